@@ -214,6 +214,7 @@ static void print_next_steps(const struct demo *d, const char *dir)
 {
     printf("The cluster is still running. Try: redis-cli -p %s HGETALL pkg:bash\n",
            strrchr(d->loader.address[0], ':') + 1);
+    cluster_print_console(&d->cluster);
     print_stop_command(stdout, d, dir);
 }
 

@@ -179,6 +179,7 @@ struct node_config {
      * that a downgrade to the previous release stays possible. */
     bool hold_cluster_version;
     bool scripting_disabled;    /* reject all Lua: scripts, functions and jobs */
+    const char *http_hosts;     /* further host names of the console, separated by commas */
     bool protected_mode;        /* without a password, serve only local clients */
     struct engine *engine;      /* the caller opens it, and closes it after node_free */
     uint64_t wal_segment_bytes; /* 0: 64 MiB */

@@ -39,6 +39,7 @@ if is_variable('synod')
     'operate': [],
     'job_cli': [],
     'auth': [],
+    'console_api': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
     'faults': ['--clock', clock],
     'crashes': [],

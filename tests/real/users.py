@@ -214,7 +214,7 @@ def metrics_need_the_info_permission_and_cover_the_shipped_dashboards(env):
     silent = [Conn(("127.0.0.1", n.port + 1000)) for _ in range(100)]
     expect(authenticated(n, "app", "sesame2").do("SET", "a", 1) == b"OK" and silent[0].rest() == b"")
     expect([get(n, "metrics", credentials)[0] for credentials in (None, b"admin:", b"admin", b"app:sesame2")] == [401, 401, 401, 403])
-    expect(get(n, "healthz")[0] == 200 and get(n, "")[0] == 404)
+    expect(get(n, "healthz")[0] == 200 and get(n, "missing")[0] == 404)
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = {name: float(value) for name, value in (line.split() for line in text.splitlines() if line[0] != "#")}
     expect(values['redis_commands_total{cmd="set"}'] == values['redis_db_keys{db="db0"}'] == 1 and values["synod_nodes_unreachable"] == 0, text)

@@ -35,6 +35,18 @@ static const char *node_path(const struct cluster *c, unsigned n, const char *en
     return out;
 }
 
+static unsigned http_port(const struct cluster *c, unsigned n)
+{
+    return c->port + n - 1 + 1000;
+}
+
+void cluster_print_console(const struct cluster *c)
+{
+    bool tls = c->extra.size && memmem(c->extra.data, c->extra.size, "tls-only yes", 12);
+    printf("Web console: %s://127.0.0.1:%u/\n", tls ? "https" : "http",
+           http_port(c, cluster_running(c, 0)));
+}
+
 void cluster_address(const struct cluster *c, unsigned n, char out[OPTION_ADDRESS_MAX])
 {
     snprintf(out, OPTION_ADDRESS_MAX, "127.0.0.1:%u", c->port + n - 1);
@@ -212,7 +224,7 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
     args_add(a, "--listen"), args_add(a, text);
     snprintf(text, sizeof text, "127.0.0.1:%u", c->port + n - 1 + 10000);
     args_add(a, "--peer"), args_add(a, text);
-    snprintf(text, sizeof text, "127.0.0.1:%u", c->port + n - 1 + 1000);
+    snprintf(text, sizeof text, "127.0.0.1:%u", http_port(c, n));
     args_add(a, "--http"), args_add(a, text);
     if (via) {
         snprintf(text, sizeof text, "127.0.0.1:%u", c->port + via - 1 + 10000);

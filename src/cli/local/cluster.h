@@ -89,6 +89,8 @@ int cluster_down(const struct cluster *c);
 
 /* Returns the process id of node n, or 0 if the node is not running. */
 pid_t cluster_pid(const struct cluster *c, unsigned n);
+/* Prints the address of the web console of the first running node. */
+void cluster_print_console(const struct cluster *c);
 /* Writes the client address of node n to `out`. */
 void cluster_address(const struct cluster *c, unsigned n, char out[OPTION_ADDRESS_MAX]);
 

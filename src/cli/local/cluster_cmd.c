@@ -145,6 +145,7 @@ static int cluster_up(const char *command, const struct cluster_request *q)
     if (status == EXIT_DONE) {
         for (unsigned n = 1; n <= c.nodes; n++)
             if (!c.removed[n]) address_print(&c, n);
+        cluster_print_console(&c);
         if (cluster_use_credentials(&c)) cluster_print_credentials(&c);
     } else {
         for (unsigned n = 1; n <= c.nodes; n++)

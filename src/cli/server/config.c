@@ -317,8 +317,11 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
          .help = "The address for connections from other nodes. Default: the --listen address with "
                  "10000 added to the port."},
         {"http", OPTION_ADDRESS, o->http, .value = "HOST:PORT",
-         .help = "The address of the HTTP endpoints /metrics, /healthz and /readyz. Default: no "
-                 "HTTP server."},
+         .help = "The address of the web console and of /metrics, /healthz and /readyz. Default: "
+                 "no HTTP server."},
+        {"http-hosts", OPTION_TEXT, &o->http_hosts, .value = "NAME,...",
+         .help = "Further host names under which browsers may open the web console, such as that "
+                 "of a proxy. IP addresses, localhost and the name in --announce always work."},
         {"announce", OPTION_ADDRESS, s->announce, .value = "HOST:PORT",
          .help = "The client address to advertise if it differs from --listen, for example behind "
                  "NAT. Other nodes use its host too. Default: the --listen address."},

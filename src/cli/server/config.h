@@ -76,6 +76,7 @@ struct server_options {
     uint64_t tls_port;                  /* 0 if not given. */
     bool tls_only;
     bool scripting_disabled;
+    const char *http_hosts;
     bool protected_mode, hold_cluster_version, no_client_handoff;
     bool witness; /* Join as a node that votes and stores the log, but no data. */
     /* True if the operator declared that all nodes were restored from backups. A data directory

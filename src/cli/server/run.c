@@ -305,6 +305,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .no_client_handoff = o->no_client_handoff,
                                  .hold_cluster_version = o->hold_cluster_version,
                                  .protected_mode = o->protected_mode,
+                                 .http_hosts = o->http_hosts,
                                  .scripting_disabled = o->scripting_disabled,
                                  .http = o->http,
                                  .zone = o->zone,

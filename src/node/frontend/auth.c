@@ -14,6 +14,9 @@
 #define FAILED_AUTH_COST_NS  (100 * MS) /* charged per wrong password, by address and user name */
 #define FAILED_AUTH_BURST_NS (20 * FAILED_AUTH_COST_NS)
 #define OPS_BURST_NS         (100 * MS)
+#define ERR_USER_CLIENTS                                                                           \
+    "ERR max number of clients reached for this user; close other connections or raise the "       \
+    "user's maxclients"
 
 void auth_hash(struct bytes password, struct buf *out)
 {
@@ -121,6 +124,18 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     return NULL;
 }
 
+static bool has_no_room(const struct client *c, const struct user *u)
+{
+    return (u != c->user || c->needs_auth) && is_at_client_limit(u);
+}
+
+const char *auth_assume(struct client *c, struct user *u)
+{
+    if (has_no_room(c, u)) return ERR_USER_CLIENTS;
+    set_user(c, u, !u->nopass);
+    return NULL;
+}
+
 bool auth_login(struct client *c, struct bytes user, struct bytes password, struct reply *out)
 {
     const char *error;
@@ -128,10 +143,7 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
     struct user *u = auth_identify(c->node, c->conn, user, password, &error);
     c->node->access.current_client = NULL;
     if (!u) return reply_error(out, error), false;
-    if ((u != c->user || c->needs_auth) && is_at_client_limit(u))
-        return reply_error(out, "ERR max number of clients reached for this user; close other "
-                                "connections or raise the user's maxclients"),
-               false;
+    if (has_no_room(c, u)) return reply_error(out, ERR_USER_CLIENTS), false;
     if (u != c->user && (c->subscriber || c->tracker || !list_empty(&c->monitor)))
         return reply_error(out, "ERR a connection that uses SUBSCRIBE, CLIENT TRACKING or MONITOR "
                                 "cannot change its user; send RESET first"),

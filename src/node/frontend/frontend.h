@@ -97,6 +97,9 @@ bool auth_rate_limit_admit(struct client *c);
 /* Authenticates the client as `user`, for AUTH and HELLO. On failure, writes an error to `out`,
  * leaves the client's user unchanged and returns false. */
 bool auth_login(struct client *c, struct bytes user, struct bytes password, struct reply *out);
+/* Makes `u`, which the caller has authenticated, the user of a new client. Returns NULL, or a
+ * static error reply if the user has too many connections. */
+const char *auth_assume(struct client *c, struct user *u);
 /* Returns the error reply with which a new connection is rejected (maxclients or protected mode),
  * or NULL if the connection is accepted. */
 const char *auth_connection_error(const struct node *n, const struct io_conn *conn);
@@ -204,7 +207,7 @@ bool frontend_on_reply(struct request *r);
 
 /* ---- http.c, metrics.c ---- */
 extern const struct io_handler http_handler;
-/* Closes HTTP connections that have not sent a request in time. */
+/* Advances the console's commands, and closes connections that have sent no request in time. */
 void http_tick(struct node *n);
 void http_free(struct node *n);
 /* Appends all metrics in the Prometheus text format. */

@@ -1,13 +1,14 @@
-/* The HTTP port: /healthz, /readyz and /metrics. /metrics requires a user that may run INFO. Each
- * connection serves one GET without a body. This subset of HTTP needs no library, and running it
- * over io.h gives it the node's TLS. */
-#include "node/frontend/frontend.h"
+/* The HTTP port: the web console (console.h), /healthz, /readyz and /metrics. /metrics requires a
+ * user that may run INFO. Each connection serves one request. This subset of HTTP needs no library,
+ * and running it over io.h gives it the node's TLS. */
+#include "node/frontend/console.h"
 #include "base/mem.h"
+#include "console/assets.h"
 
 #include <openssl/evp.h>
 
 #define HEAD_MAX 8192
-/* connections without a request yet; above this, the oldest is closed */
+/* open connections; above this, the oldest is closed */
 #define SCRAPERS_MAX       64
 #define REQUEST_TIMEOUT_NS (5000 * MS)
 
@@ -15,12 +16,14 @@ struct scraper {
     struct list link;
     struct io_conn *conn;
     uint64_t connected_at;
+    struct console_batch *batch; /* the commands of a console request, while they run */
 };
 
 static void closed(void *ctx, struct io_conn *conn, int error)
 {
     struct scraper *s = conn->user;
     (void)ctx, (void)error;
+    if (s->batch) console_batch_free(s->batch);
     list_remove(&s->link);
     mem_free(s);
 }
@@ -38,6 +41,15 @@ static struct scraper *oldest(const struct node *n)
                : LIST_OF(n->frontend.http_clients.next, struct scraper, link);
 }
 
+/* Prefers a connection that has sent no request, so that such connections cannot end the commands
+ * of a user who has logged in. */
+static void evict_one(struct node *n)
+{
+    struct list *all = &n->frontend.http_clients, *l = all->next;
+    while (l != all && LIST_OF(l, struct scraper, link)->batch) l = l->next;
+    close_connection((l == all ? oldest(n) : LIST_OF(l, struct scraper, link))->conn, false);
+}
+
 static void opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
@@ -47,7 +59,7 @@ static void opened(void *ctx, struct io_conn *conn)
     for (struct list *l = n->frontend.http_clients.next; l != &n->frontend.http_clients;
          l = l->next)
         count++;
-    if (count == SCRAPERS_MAX) close_connection(oldest(n)->conn, false);
+    if (count == SCRAPERS_MAX) evict_one(n);
     *s = (struct scraper){.conn = conn, .connected_at = n->now};
     list_push(&n->frontend.http_clients, &s->link);
     io_conn_set_user(conn, s);
@@ -95,13 +107,41 @@ static const char *handle_request(struct node *n, const struct io_conn *conn, co
     return "200 OK";
 }
 
+static bool is_for_console(const struct http_request *r)
+{
+    return bytes_starts_with(r->path, "/api/") || console_asset_find(r->path);
+}
+
+/* Returns the number of bytes consumed, which is 0 until the body is complete. The head is checked
+ * again whenever more arrives, so the checks still hold when the commands start. */
+static size_t serve_console(struct node *n, struct scraper *s, const struct http_request *r,
+                            struct bytes in, size_t head_size)
+{
+    int64_t size = console_check(n, s->conn, r);
+    if (size > (int64_t)(in.size - head_size)) {
+        io_conn_set_limit(s->conn, head_size + (size_t)size);
+        return 0;
+    }
+    if (size >= 0)
+        s->batch = console_serve(n, s->conn, r, bytes_of(in.data + head_size, (size_t)size));
+    if (!s->batch || console_batch_poll(s->batch)) close_connection(s->conn, true);
+    return in.size;
+}
+
 static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct node *n = ctx;
     struct buf body = {0};
-    if (!memmem(in.data, in.size, "\r\n\r\n", 4)) return 0;
+    struct scraper *s = conn->user;
+    struct http_request r;
+    if (s->batch) return in.size;
+    const uint8_t *end = memmem(in.data, in.size, "\r\n\r\n", 4);
+    if (!end) return 0;
+    size_t head_size = (size_t)(end - in.data) + 4;
     node_begin_event(n);
     io_set_activity(n->io, "serving an HTTP request", UINT32_MAX);
+    if (http_request_parse(bytes_of(in.data, head_size), &r) && is_for_console(&r))
+        return serve_console(n, s, &r, in, head_size);
     struct buf head = buf_copy(bytes_of(in.data, in.size < HEAD_MAX ? in.size : HEAD_MAX));
     buf_u8(&head, 0);
     const char *status = handle_request(n, conn, (const char *)head.data, &body);
@@ -120,12 +160,19 @@ const struct io_handler http_handler = {.opened = opened, .data = data, .closed 
 
 void http_tick(struct node *n)
 {
-    while (oldest(n) && node_due(n, oldest(n)->connected_at + REQUEST_TIMEOUT_NS))
-        close_connection(oldest(n)->conn, false);
+    struct list *all = &n->frontend.http_clients;
+    for (struct list *l = all->next, *next; l != all; l = next) {
+        struct scraper *s = LIST_OF(l, struct scraper, link);
+        next = l->next;
+        if (s->batch ? console_batch_poll(s->batch)
+                     : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
+            close_connection(s->conn, s->batch != NULL);
+    }
 }
 
 void http_free(struct node *n)
 {
     if (n->listeners.http) io_unlisten(n->io, n->listeners.http);
     while (oldest(n)) close_connection(oldest(n)->conn, false);
+    console_sessions_free(n);
 }

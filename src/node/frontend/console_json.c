@@ -1,0 +1,155 @@
+/* Converts between the JSON of the console's endpoint and RESP (docs/reference/http.md). */
+#include "node/frontend/console.h"
+#include "base/mem.h"
+#include "redis/protocol/reply_parse.h"
+
+#include <openssl/evp.h>
+
+#define COMMANDS_MAX     64
+#define JSON_INTEGER_MAX (1ll << 53) /* JavaScript's numbers are exact up to here */
+
+/* ---- commands ---- */
+
+static struct bytes text_of(const json_t *string)
+{
+    return bytes_of(json_string_value(string), json_string_length(string));
+}
+
+static bool append_decoded(struct bytes base64, struct buf *out)
+{
+    size_t padding = 0;
+    if (base64.size % 4) return false;
+    while (padding < 2 && base64.size && base64.data[base64.size - 1 - padding] == '=') padding++;
+    uint8_t *plain = mem_alloc(base64.size + 1);
+    int size = EVP_DecodeBlock(plain, base64.data, (int)base64.size);
+    bool valid = size == (int)(base64.size / 4 * 3);
+    if (valid) buf_append(out, plain, (size_t)size - padding);
+    mem_free(plain);
+    return valid;
+}
+
+static bool read_argument(const json_t *argument, struct buf *out)
+{
+    const json_t *base64 = json_object_get(argument, "base64");
+    buf_clear(out);
+    if (json_is_string(argument)) return buf_append_bytes(out, text_of(argument)), true;
+    return json_is_string(base64) && append_decoded(text_of(base64), out);
+}
+
+/* Returns true if the command would change the user, or break the rule of one reply per command. */
+static bool needs_own_connection(struct bytes name, struct bytes subcommand)
+{
+    static const char *const names[] = {"auth",        "hello",        "reset",       "quit",
+                                        "monitor",     "subscribe",    "psubscribe",  "ssubscribe",
+                                        "unsubscribe", "punsubscribe", "sunsubscribe"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (bytes_equal_nocase(name, names[i])) return true;
+    return bytes_equal_nocase(name, "client") &&
+           (bytes_equal_nocase(subcommand, "reply") || bytes_equal_nocase(subcommand, "tracking") ||
+            bytes_equal_nocase(subcommand, "maint_notifications"));
+}
+
+static const char *put_command(const json_t *command, struct reply *out)
+{
+    struct buf word[3] = {0}; /* the name, the first argument, and the latest of the others */
+    size_t count = json_array_size(command);
+    const char *error = count ? NULL : "each command must be a non-empty array";
+    reply_array(out, count);
+    for (size_t i = 0; i < count && !error; i++) {
+        struct buf *w = &word[i < 2 ? i : 2];
+        if (!read_argument(json_array_get(command, i), w))
+            error = "each argument must be a string, or an object with a valid \"base64\" string";
+        reply_bulk(out, buf_bytes(w));
+    }
+    if (!error && needs_own_connection(buf_bytes(&word[0]), buf_bytes(&word[1])))
+        error = "the console cannot run commands that subscribe, monitor, log in or change the "
+                "protocol, because each request has a new connection; use redis-cli";
+    for (int i = 0; i < 3; i++) buf_deinit(&word[i]);
+    return error;
+}
+
+const char *console_commands_from_json(const json_t *commands, struct buf *out)
+{
+    size_t count = json_array_size(commands);
+    const char *error = NULL;
+    if (!count || count > COMMANDS_MAX) return "\"commands\" must be an array of 1 to 64 commands";
+    for (size_t i = 0; i < count && !error; i++)
+        error = put_command(json_array_get(commands, i), &(struct reply){out, 2});
+    return error;
+}
+
+/* ---- replies ---- */
+
+static int append_dumped(const char *text, size_t size, void *out)
+{
+    buf_append(out, text, size);
+    return 0;
+}
+
+static void put_string(struct bytes s, struct buf *out)
+{
+    json_t *text = json_stringn(s.size ? (const char *)s.data : "", s.size);
+    if (text) {
+        (void)json_dump_callback(text, append_dumped, out, JSON_ENCODE_ANY);
+        return json_decref(text);
+    }
+    uint8_t *base64 = mem_alloc(s.size / 3 * 4 + 5);
+    int size = EVP_EncodeBlock(base64, s.data, (int)s.size);
+    buf_append_bytes(out, BYTES("{\"base64\":\""));
+    buf_append(out, base64, (size_t)size);
+    buf_append_bytes(out, BYTES("\"}"));
+    mem_free(base64);
+}
+
+static void put_tagged(const char *tag, struct bytes text, struct buf *out)
+{
+    buf_printf(out, "{\"%s\":", tag);
+    put_string(text, out);
+    buf_u8(out, '}');
+}
+
+static void put_array(struct bytes *in, int64_t count, struct buf *out)
+{
+    buf_u8(out, '[');
+    for (int64_t i = 0; i < count; i++) {
+        if (i) buf_u8(out, ',');
+        console_reply_to_json(in, out);
+    }
+    buf_u8(out, ']');
+}
+
+static void put_map(struct bytes *in, int64_t items, struct buf *out)
+{
+    buf_append_bytes(out, BYTES("{\"map\":["));
+    for (int64_t i = 0; i < items / 2; i++) {
+        if (i) buf_u8(out, ',');
+        put_array(in, 2, out);
+    }
+    buf_append_bytes(out, BYTES("]}"));
+}
+
+/* The recursion is bounded, because a complete reply has passed reply_parse_size. */
+void console_reply_to_json(struct bytes *in, struct buf *out)
+{
+    struct parsed_reply r;
+    size_t size = (size_t)reply_parse_element(*in, &r), format = strlen("txt:");
+    *in = bytes_of(in->data + size, in->size - size);
+    switch (r.type) {
+    case REPLY_TYPE_ERROR: return put_tagged("error", r.bytes, out);
+    case REPLY_TYPE_SIMPLE: return put_tagged("status", r.bytes, out);
+    case REPLY_TYPE_DOUBLE: return put_tagged("double", r.bytes, out);
+    case REPLY_TYPE_BIG_NUMBER: return put_tagged("integer", r.bytes, out);
+    case REPLY_TYPE_NIL: return buf_append_bytes(out, BYTES("null"));
+    case REPLY_TYPE_BOOLEAN: return buf_append_bytes(out, bytes_str(r.number ? "true" : "false"));
+    case REPLY_TYPE_STRING: return put_string(r.bytes, out);
+    case REPLY_TYPE_VERBATIM:
+        if (r.bytes.size < format) format = 0;
+        return put_string(bytes_of(r.bytes.data + format, r.bytes.size - format), out);
+    case REPLY_TYPE_INTEGER:
+        if (r.number > JSON_INTEGER_MAX || r.number < -JSON_INTEGER_MAX)
+            return buf_printf(out, "{\"integer\":\"%lld\"}", (long long)r.number);
+        return buf_printf(out, "%lld", (long long)r.number);
+    case REPLY_TYPE_MAP: return put_map(in, r.number, out);
+    default: return put_array(in, r.number, out);
+    }
+}

@@ -1,0 +1,92 @@
+#include "node/frontend/http_request.h"
+
+#include <strings.h>
+
+/* Removes and returns the bytes of *rest before `separator`, or all of them. Also removes the
+ * separator. */
+static struct bytes take_until(struct bytes *rest, const char *separator)
+{
+    size_t skip = strlen(separator);
+    const uint8_t *at = rest->size ? memmem(rest->data, rest->size, separator, skip) : NULL;
+    struct bytes taken = bytes_of(rest->data, at ? (size_t)(at - rest->data) : rest->size);
+    size_t used = taken.size + (at ? skip : 0);
+    if (used) *rest = bytes_of(rest->data + used, rest->size - used);
+    return taken;
+}
+
+static struct bytes trimmed(struct bytes b)
+{
+    while (b.size && (b.data[0] == ' ' || b.data[0] == '\t')) b.data++, b.size--;
+    while (b.size && (b.data[b.size - 1] == ' ' || b.data[b.size - 1] == '\t')) b.size--;
+    return b;
+}
+
+static bool has_control(struct bytes line)
+{
+    for (size_t i = 0; i < line.size; i++)
+        if (line.data[i] < ' ' && line.data[i] != '\t') return true;
+    return false;
+}
+
+static struct bytes *field_named(struct http_request *r, struct bytes name)
+{
+    if (bytes_equal_nocase(name, "host")) return &r->host;
+    if (bytes_equal_nocase(name, "origin")) return &r->origin;
+    if (bytes_equal_nocase(name, "authorization")) return &r->authorization;
+    if (bytes_equal_nocase(name, "content-type")) return &r->content_type;
+    if (bytes_equal_nocase(name, "content-length")) return &r->content_length;
+    return bytes_equal_nocase(name, "transfer-encoding") ? &r->transfer_encoding : NULL;
+}
+
+static bool parse_field(struct bytes line, struct http_request *r)
+{
+    if (has_control(line) || !memchr(line.data, ':', line.size)) return false;
+    struct bytes name = take_until(&line, ":"), *field = field_named(r, name);
+    if (!name.size || trimmed(name).size != name.size || (field && field->data)) return false;
+    if (field) *field = trimmed(line);
+    return true;
+}
+
+bool http_request_parse(struct bytes head, struct http_request *r)
+{
+    struct bytes line = take_until(&head, "\r\n");
+    if (has_control(line)) return false;
+    *r = (struct http_request){.method = take_until(&line, " ")};
+    struct bytes target = take_until(&line, " ");
+    r->path = take_until(&target, "?");
+    if (!bytes_starts_with(line, "HTTP/1.") || !bytes_starts_with(r->path, "/")) return false;
+    while ((line = take_until(&head, "\r\n")).size)
+        if (!parse_field(line, r)) return false;
+    return true;
+}
+
+static bool consists_of(struct bytes b, const char *characters)
+{
+    for (size_t i = 0; i < b.size; i++)
+        if (!b.data[i] || !strchr(characters, b.data[i])) return false;
+    return b.size > 0;
+}
+
+bool http_host_is_known(struct bytes host, const char *names)
+{
+    if (bytes_starts_with(host, "[")) return consists_of(host, "[]:.0123456789abcdefABCDEF");
+    struct bytes name = take_until(&host, ":");
+    if (consists_of(name, ".0123456789") || bytes_equal_nocase(name, "localhost")) return true;
+    for (struct bytes rest = bytes_str(names ? names : ""); name.size && rest.size;) {
+        struct bytes entry = trimmed(take_until(&rest, ",")), known = take_until(&entry, ":");
+        if (known.size == name.size &&
+            !strncasecmp((const char *)known.data, (const char *)name.data, name.size))
+            return true;
+    }
+    return false;
+}
+
+/* Either scheme is accepted, because a proxy may terminate TLS. */
+bool http_is_same_origin(const struct http_request *r)
+{
+    struct bytes rest = r->origin;
+    if (!rest.data) return true;
+    struct bytes scheme = take_until(&rest, "://");
+    return (bytes_equal(scheme, BYTES("http")) || bytes_equal(scheme, BYTES("https"))) &&
+           bytes_equal(rest, r->host);
+}

@@ -1,0 +1,127 @@
+#!/usr/bin/env python3
+"""The server side of the web console: its security rules, and commands over HTTP.
+
+Usage: console_api.py SYNOD
+"""
+import base64
+import http.client
+import json
+import sys
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Conn, expect, main, scenario, until
+
+ONCE = ("epoll",)
+
+
+class Browser:
+    def __init__(self, node):
+        self.port, self.token = node.port + 1000, None
+
+    def request(self, method, path, body=None, **fields):
+        """Returns the status, the header fields and the body. A field set to None is left out."""
+        fields = {"Content-Type": "application/json", "Authorization": self.token and f"Bearer {self.token}",
+                  **{name.replace("_", "-"): value for name, value in fields.items()}}
+        conn = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+        conn.request(method, path, None if body is None else json.dumps(body), {k: v for k, v in fields.items() if v})
+        response = conn.getresponse()
+        return response.status, response.headers, response.read()
+
+    def login(self, **credentials):
+        status, _, body = self.request("POST", "/api/login", credentials)
+        self.token = json.loads(body).get("token")
+        return status
+
+    def status_of(self, *commands, **fields):
+        return self.request("POST", "/api/commands", {"commands": commands}, **fields)[0]
+
+    def run(self, *commands, db=0):
+        status, _, body = self.request("POST", "/api/commands", {"commands": commands, "db": db})
+        expect(status == 200, status, body)
+        return json.loads(body)["replies"]
+
+
+def start(env, nodes=1):
+    c = env.cluster(nodes=nodes, groups=2)
+    for n in c.nodes:
+        n.extra = ["--http", f"127.0.0.1:{n.port + 1000}", "--http-hosts", "db.example,proxy.example"]
+    browser = Browser(c.up().nodes[0])
+    expect(browser.login() == 200)
+    return c, browser
+
+
+@scenario(backends=ONCE)
+def other_sites_cannot_use_the_console(env):
+    c, b = start(env)
+    write = ["SET", "k", "v"]
+    for fields, status in [({"Host": "other.example"}, 403), ({"Host": "localhost.other.example"}, 403),
+                           ({"Origin": "http://other.example"}, 403), ({"Origin": "null"}, 403),
+                           ({"Origin": "http://127.0.0.1:1"}, 403), ({"Content_Type": "text/plain"}, 415),
+                           ({"Authorization": None}, 401), ({"Authorization": "Bearer " + "0" * 64}, 401),
+                           ({"Transfer_Encoding": "chunked"}, 411), ({"Content_Length": "2000000"}, 413)]:
+        expect(b.status_of(write, **fields) == status, fields)
+    for method in ("GET", "OPTIONS"):
+        expect(b.request(method, "/api/commands", {"commands": [write]})[0] == 405)
+    expect(c.nodes[0].do("EXISTS", "k") == 0)
+    expect(b.status_of(write, Host="Proxy.example:8443", Origin="https://Proxy.example:8443") == 200)
+    expect([b.request("GET", path, Host="other.example")[0] for path in ("/", "/healthz", "/metrics")] == [403, 200, 200])
+    status, fields, _ = b.request("GET", "/")
+    expect(status == 200 and "default-src 'self'" in fields["Content-Security-Policy"])
+    token = b.token
+    expect(b.request("POST", "/api/logout", {})[0] == 200 and b.status_of(write, Authorization=f"Bearer {token}") == 401)
+
+
+@scenario(backends=ONCE)
+def the_console_has_the_rights_of_its_user_until_the_user_changes(env):
+    c, anonymous = start(env)
+    admin, b = c.nodes[0].conn(), Browser(c.nodes[0])
+    for change in (["SETUSER", "app", "resetpass", ">new"], ["SETUSER", "app", "off"], ["DELUSER", "app"]):
+        expect(admin.do("ACL", "SETUSER", "app", "reset", "on", ">sesame", "~app:*", "+get", "+set") == b"OK")
+        expect(b.login(user="app", password="wrong") == 401 and b.login(user="app", password="sesame") == 200)
+        allowed, *denied = b.run(["SET", "app:1", "v"], ["GET", "other"], ["SYNOD", "NODE", "DRAIN", "1"])
+        expect(allowed == {"status": "OK"} and all(r["error"].startswith("NOPERM") for r in denied), denied)
+        admin.do("ACL", *change)
+        expect(b.status_of(["GET", "app:1"]) == 401, change)
+    expect(admin.do("CONFIG", "SET", "requirepass", "sesame") == b"OK")
+    expect(anonymous.status_of(["PING"]) == 401 and anonymous.login() == 401)
+    expect(anonymous.login(password="sesame") == 200 and anonymous.run(["ACL", "WHOAMI"]) == ["default"])
+
+
+@scenario()
+def commands_keep_their_bytes_and_types_within_bounds(env):
+    c, b = start(env)
+    n = c.nodes[0]
+    binary = {"base64": base64.b64encode(bytes(range(256))).decode()}
+    expect(b.run(["SET", binary, binary], ["GET", binary], ["ECHO", "\0é"], ["ECHO", ""], db=1)[1:] == [binary, "\0é", ""])
+    expect(b.run(["GET", binary], ["INCRBY", "n", str(2**60)], ["HSET", "h", "f", "v"], ["HGETALL", "h"], ["ZINCRBY", "z", "1.5", "m"])
+           == [None, {"integer": str(2**60)}, 1, {"map": [["f", "v"]]}, {"double": "1.5"}])
+    traced = b.run(["MULTI"], ["INCR", "a"], ["INCR", "b"], ["TRACE", "EXEC"])[-1]
+    expect(traced[-1] == [1, 1] and "PREPARE" in str(traced), traced)
+    for command in (["subscribe", "c"], ["MONITOR"], ["CLIENT", "REPLY", "OFF"], ["AUTH", "x"], [], [1], [{"base64": "*"}]):
+        expect(b.status_of(command) == 400, command)
+    b.run(["SET", "large", "x" * 900_000])
+    replies = b.run(*[["GET", "large"]] * 8)
+    expect(replies[:4] == ["x" * 900_000] * 4 and all("4 MiB" in r["error"] for r in replies[4:]))
+
+    body = json.dumps({"commands": [["BLPOP", "queue", "0"]]})
+    with Conn(("127.0.0.1", b.port)) as waiting:
+        waiting.raw(f"POST /api/commands HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {b.token}\r\n"
+                    f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        until(10, "the command blocks", lambda: b"cmd=blpop" in n.do("CLIENT", "LIST"))
+    until(10, "closing the request ends the command", lambda: b"name=console" not in n.do("CLIENT", "LIST"))
+
+
+@scenario(backends=ONCE)
+def the_console_works_without_a_majority_and_after_a_restart(env):
+    c, b = start(env, nodes=3)
+    for other in c.nodes[1:]:
+        other.kill()
+    until(20, "the outage is shown", lambda: json.loads(b.run(["SYNOD", "STATUS"])[0])["cluster"]["state"] == "failing")
+    c.nodes[0].kill()
+    c.nodes[0].start()
+    until(20, "the old token is rejected", lambda: b.status_of(["PING"]) == 401)
+    expect(b.login() == 200 and b.run(["PING"]) == [{"status": "PONG"}])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
