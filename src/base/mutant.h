@@ -765,6 +765,12 @@ enum mutant {
     MUTANT_EVICTION_NO_THROTTLE = 374,
     /* Planted test bug: a leader does not tell its followers which keys are in use. */
     MUTANT_ACCESS_NOT_SHARED = 375,
+    /* Planted test bug: a group's successor in the map does not mark it as merged away. */
+    MUTANT_GROUP_OUTLIVES_SUCCESSOR = 400,
+    /* Planted test bug: a node never releases the state of groups that were merged away. */
+    MUTANT_GROUP_NEVER_FORGOTTEN = 401,
+    /* Planted test bug: a node confuses groups that have the same position. */
+    MUTANT_GROUP_FOUND_BY_POSITION = 402,
 };
 
 #ifdef SYNOD_MUTANTS

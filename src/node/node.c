@@ -69,7 +69,8 @@ static void set_entry_limits(struct node *n)
 static void restore_record(void *ctx, const struct wal_record *r)
 {
     struct node *n = ctx;
-    if (r->group < n->group_count && r->type != WAL_MARKER) group_restore(n->group[r->group], r);
+    struct group *g = group_find(n, r->group);
+    if (g && r->type != WAL_MARKER) group_restore(g, r);
 }
 
 static void on_wal_synced(void *ctx, uint64_t wal_lsn)
@@ -112,6 +113,18 @@ static uint64_t wal_quota(const struct node *n)
     return n->identity.witness && quota > witness_quota ? witness_quota : quota;
 }
 
+/* Finishes the replica removals that a crash interrupted. */
+static void drop_orphaned_logs(struct node *n)
+{
+    size_t count;
+    uint32_t *id = wal_list_groups(n->wal, &count);
+    for (size_t i = 0; i < count; i++) {
+        const struct group *g = group_find(n, id[i]);
+        if (!g || !g->px) wal_drop_group(n->wal, id[i]);
+    }
+    mem_free(id);
+}
+
 static bool open_state(struct node *n, char *error, size_t error_size)
 {
     struct wal_options options = {.segment_bytes = n->config.wal_segment_bytes,
@@ -131,10 +144,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
     if (error_size && error[0]) node_log(n, LOG_LEVEL_WARN, "%s", error);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->px) group_skip_wal_before_snapshot(n->group[i]);
-    for (uint32_t i = 0; i < NODE_GROUPS_MAX;
-         i++) /* finish replica drops that a crash interrupted */
-        if (wal_has_group(n->wal, i) && (i >= n->group_count || !n->group[i]->px))
-            wal_drop_group(n->wal, i);
+    drop_orphaned_logs(n);
     return true;
 }
 
@@ -282,6 +292,15 @@ fail:
     return NULL;
 }
 
+static void free_groups(struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        transfer_end(n->group[i]);
+        replica_free_creation(n->group[i]);
+        group_free(n->group[i]);
+    }
+}
+
 void node_free(struct node *n)
 {
     if (!n) return;
@@ -323,12 +342,8 @@ void node_free(struct node *n)
     else if (n->wal)
         wal_free(n->wal);
     group_free_learns(n);
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        transfer_end(n->group[i]);
-        replica_free_creation(n->group[i]);
-        group_free(n->group[i]);
-    }
-    mem_free(n->group);
+    free_groups(n);
+    mem_free(n->group), mem_free(n->group_table.by_position);
     placement_driver_free(n);
     load_report_free(n);
     txn_gc_free(n);

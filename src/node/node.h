@@ -302,7 +302,9 @@ struct node_group_view {
     struct paxos_config config;
 };
 bool node_group(struct node *n, uint32_t group, struct node_group_view *out);
+/* The size of the node's table of groups, and the id at an index of it; UINT32_MAX if unused. */
 uint32_t node_group_count(const struct node *n);
+uint32_t node_group_id(const struct node *n, uint32_t index);
 /* The resources that map-reduce jobs hold on this node, for the simulator's checks. node_jobs
  * blocks while it counts them.
  *

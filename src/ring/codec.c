@@ -20,6 +20,7 @@ void ring_row_key(struct buf *out, uint8_t type, uint32_t id)
 {
     buf_clear(out);
     buf_u8(out, type);
+    if (type == RING_ROW_GROUP) id = ring_group_position(id);
     if (type != RING_ROW_SETTINGS) put_be(out, id, 4);
 }
 
@@ -179,7 +180,7 @@ static void node_get(struct reader *r, struct ring_node *n)
 
 static void group_get(struct reader *r, uint8_t version, struct ring_group *g)
 {
-    g->id = (uint32_t)reader_bounded(r, RING_GROUPS_MAX - 1);
+    g->id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
     g->state = reader_u8(r);
     g->epoch = reader_varint(r);
     g->slot_lo = (uint16_t)reader_bounded(r, SLOT_COUNT);
@@ -198,10 +199,10 @@ static void group_get(struct reader *r, uint8_t version, struct ring_group *g)
     for (int i = 0; i < g->target_count && !r->bad; i++)
         g->target[i] = (uint16_t)reader_bounded(r, RING_NODES_MAX);
     g->leader = (uint16_t)reader_bounded(r, RING_NODES_MAX);
-    g->split_id = (uint32_t)reader_bounded(r, RING_GROUPS_MAX - 1);
+    g->split_id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
     g->split_at = (uint16_t)reader_bounded(r, SLOT_COUNT);
     if (version > 1) {
-        g->merge_id = (uint32_t)reader_bounded(r, RING_GROUPS_MAX - 1);
+        g->merge_id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
         g->merging = reader_u8(r) != 0;
         g->sealed = reader_varint(r);
     }

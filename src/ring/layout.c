@@ -16,7 +16,8 @@
 #define MERGE_SPREAD_MIN 25 /* percent of multi-slot commands above which groups are merged */
 #define HOT_PERCENT_MIN  50 /* a hot group has more than this share of its leader's commands */
 #define GROUPS_PER_NODE  16 /* load causes no splits beyond this many groups per node */
-/* Group ids are never reused. This many are left for splits, which matter more than merges. */
+/* Below cluster version 4, a merge frees no group position. This many are then left for splits,
+ * which matter more than merges. */
 #define IDS_RESERVED 1000
 
 struct layout_limits layout_limits(const struct ring_layout *s)
@@ -90,7 +91,8 @@ static void survey(struct decider *d)
     d->limits = layout_limits(d->layout);
     d->groups = layout_data_groups(in);
     d->serving = layout_data_nodes(in, RING_NODE_SERVING);
-    d->ids_left = RING_GROUPS_MAX - in->settings->next_group;
+    bool reuses = in->settings->cluster_version >= RING_GROUP_REUSE_CLUSTER_VERSION;
+    d->ids_left = RING_GROUPS_MAX - (reuses ? in->group_count : in->settings->next_group);
     d->spread_percent = layout_spread_percent(in);
     d->all_led = d->all_healthy = true;
     for (uint32_t i = 0; i < in->group_count; i++) {
@@ -188,6 +190,12 @@ static bool may_turn(const struct decider *d, bool to_merge)
 
 /* ---- the rules ---- */
 
+static bool is_short_of_ids(const struct decider *d)
+{
+    return d->in->settings->cluster_version < RING_GROUP_REUSE_CLUSTER_VERSION &&
+           d->ids_left < IDS_RESERVED;
+}
+
 static bool has_ids_to_shard(const struct decider *d)
 {
     return d->groups + d->ids_left >= LAYOUT_GROUPS;
@@ -270,7 +278,7 @@ static bool separate_halves(struct decider *d)
 static bool merge_for_commands(struct decider *d)
 {
     if (!has_lasted(d, d->state->spread_since, MERGE_PERIODS) || !may_turn(d, true) ||
-        d->ids_left < IDS_RESERVED || !d->all_healthy || d->any_moving)
+        is_short_of_ids(d) || !d->all_healthy || d->any_moving)
         return false;
     for (int i = 1; i <= RING_NODES_MAX; i++) {
         const struct layout_node *n = &d->in->node[i];

@@ -25,7 +25,7 @@
 
 /* Node ids are 1 to this, so that a set of nodes fits in 64 bits (as in lease.h). */
 #define RING_NODES_MAX     63
-#define RING_GROUPS_MAX    16384
+#define RING_GROUPS_MAX    16384 /* at the same time */
 #define RING_ADDRESS_BYTES 64
 #define RING_ZONE_BYTES    32
 
@@ -134,7 +134,7 @@ struct ring_sentinel {
 struct ring_settings {
     uint64_t cluster, epoch;
     uint32_t replicas;   /* desired number of voters per group, if there are enough nodes */
-    uint32_t next_group; /* the lowest group id that has never been assigned */
+    uint32_t next_group; /* the lowest group position that has never been used */
     uint16_t next_node;
     uint8_t cluster_version;
     uint16_t events; /* notify-keyspace-events (redis/command/notify.h), if set before version 4 */
@@ -201,6 +201,17 @@ bool ring_row_decode(struct bytes in, struct ring_row *row);
 uint64_t ring_row_epoch(const struct ring_row *row);
 
 /* ---- functions that inspect the nodes and groups of the cluster map ---- */
+
+/* A group id is never reused, but its *position* is: the id modulo RING_GROUPS_MAX. The map has one
+ * group row per position. Since cluster version 4, a split gives the new group the position of a
+ * group that was merged away, and that group's id plus RING_GROUPS_MAX. An id therefore proves that
+ * all lower ids at its position were merged away. */
+#define RING_GROUP_ID_MAX                INT32_MAX
+#define RING_GROUP_REUSE_CLUSTER_VERSION 4
+static inline uint32_t ring_group_position(uint32_t id)
+{
+    return id % RING_GROUPS_MAX;
+}
 
 /* Limits on the 16-bit ids that a group gives to its replicas. An id is never reused, because it is
  * part of Paxos ballots (term numbers). A group issues ids below RING_REPLICA_ID_END. The higher

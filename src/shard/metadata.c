@@ -249,7 +249,8 @@ int shard_records_check(struct engine *e, const struct shard_record *records, ui
 /* ---- writing ---- */
 
 struct write_item {
-    struct buf key, value, lo, hi; /* lo, hi: the key range to wipe; empty for none. */
+    struct buf key, value, lo,
+        hi; /* An empty value erases. lo, hi: the key range to wipe, if any. */
     struct shard_record record;
 };
 
@@ -286,7 +287,7 @@ static bool write_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     if (w->at == w->count) return false;
     *key = buf_bytes(&w->item[w->at].key);
     *value = buf_bytes(&w->item[w->at].value);
-    *deleted = false;
+    *deleted = value->size == 0;
     w->at++;
     return true;
 }
@@ -340,7 +341,8 @@ static struct shard_write *write_new(struct engine *e, const struct shard_record
         item->record = updates[i].record;
         item->record.config = (struct bytes){0};
         keys_applied(&item->key, updates[i].record.group);
-        shard_record_encode(&updates[i].record, &item->value);
+        ASSERT(!updates[i].erase || item->record.state == SHARD_DEAD);
+        if (!updates[i].erase) shard_record_encode(&updates[i].record, &item->value);
         if (!updates[i].wipe_data) continue;
         ASSERT(item->record.slot_lo < item->record.slot_hi);
         keys_slot(&item->lo, item->record.slot_lo);

@@ -7,7 +7,7 @@
  *
  * INV-RECORD-1: the slot ranges of a node's LIVE and INSTALLING replicas are disjoint.
  * INV-RECORD-2: the replica id in a group's record never decreases, and an id in a tombstone (DEAD)
- * is never used again.
+ * is never used again. A tombstone is erased only after its group has ceased to exist.
  *
  * Writes that would violate an invariant are rejected.
  *
@@ -88,6 +88,9 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
 struct shard_record_update {
     struct shard_record record;
     bool wipe_data; /* Also delete all data in the record's slots. */
+    /* Delete the record, which must be a tombstone, instead of writing it. The caller must have
+     * other durable proof that the group will never have a replica here again. */
+    bool erase;
 };
 
 /* An asynchronous write of replica records. shard_write_records copies its arguments and writes the

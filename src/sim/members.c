@@ -22,7 +22,7 @@ static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entr
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
-    agreement_on_applied(m, group, entry, valid, effects_hash);
+    agreement_on_applied(m, sim_group_index(m->s, group), entry, valid, effects_hash);
 }
 
 static void on_replica(void *ctx, enum node_replica_event event, uint32_t group, uint16_t replica,
@@ -30,7 +30,12 @@ static void on_replica(void *ctx, enum node_replica_event event, uint32_t group,
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
-    agreement_on_replica_event(m, event, group, replica, position, last_valid);
+    /* A node that lagged far behind may drop a split child that the checkers have forgotten. */
+    bool forgotten =
+        sim_group_find(m->s, group) == SIM_GROUPS_MAX && sim_group_is_superseded(m->s, group);
+    if (forgotten && event == NODE_REPLICA_DROPPED) return;
+    agreement_on_replica_event(m, event, sim_group_index(m->s, group), replica, position,
+                               last_valid);
 }
 
 /* ---- starting and stopping ---- */
@@ -224,9 +229,16 @@ void member_roll_back_disk(struct member *m)
               m->copy->start_count);
 }
 
+void member_forget_group(struct member *m, uint32_t group)
+{
+    m->observed[group] = (struct replica_observation){0};
+    if (m->copy) m->copy->dropped_id_max[group] = 0;
+}
+
 void members_init(struct sim *s)
 {
     size_t at = 0;
+    for (uint32_t g = 0; g < s->groups; g++) s->group_id[g] = g;
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         at += (size_t)snprintf(s->initial_cluster + at, sizeof s->initial_cluster - at,
                                "%s10.0.0.%u:17000", i ? "," : "", i + 1);
@@ -313,11 +325,9 @@ static void observe_config(struct sim *s, struct member *m, uint32_t g,
 void member_refresh_configs(struct member *m)
 {
     struct node_group_view v;
-    uint32_t groups = m->node ? node_group_count(m->node) : 0;
     if (m->node && node_id(m->node)) m->id = node_id(m->node);
-    for (uint32_t g = 0; g < groups && g < SIM_GROUPS_MAX; g++)
-        if (m->s->agreement.log[g].known && node_group(m->node, g, &v))
-            observe_config(m->s, m, g, &v);
+    for (uint32_t g = 0; m->node && g < m->s->groups; g++)
+        if (m->s->agreement.log[g].known && member_group(m, g, &v)) observe_config(m->s, m, g, &v);
 }
 
 static void check_monotonic(struct sim *s, struct member *m, uint32_t g,
@@ -346,7 +356,8 @@ static void check_map_epoch(struct sim *s, struct member *m, uint32_t g)
 {
     struct ring_row row;
     uint64_t was = m->observed[g].row_epoch;
-    if (!node_ring_row(m->node, RING_ROW_GROUP, g, &row)) return;
+    if (!node_ring_row(m->node, RING_ROW_GROUP, s->group_id[g], &row)) return;
+    if (ring_is_merged_away(&row.group)) row.group.epoch = UINT64_MAX; /* this state is final */
     m->observed[g].row_epoch = row.group.epoch;
     if (row.group.epoch < was)
         sim_fail(s, SIM_AGREEMENT,
@@ -359,7 +370,7 @@ static void observe_group(struct sim *s, struct member *m, uint32_t g)
 {
     struct node_group_view v;
     check_map_epoch(s, m, g);
-    if (!node_group(m->node, g, &v)) return;
+    if (!member_group(m, g, &v)) return;
     if (v.replica != m->observed[g].replica)
         sim_fail(s, SIM_AGREEMENT,
                  "node %u group %u: the replica has id %u, but the node last reported id %u",
@@ -396,7 +407,7 @@ void members_print(struct sim *s)
         world_log(s->w, i, "state %u, id %u, damaged %u, isolated %u", m->state, m->id, m->damaged,
                   m->isolated);
         for (uint32_t g = 0; m->state == MEMBER_UP && g < s->groups; g++) {
-            if (!node_group(m->node, g, &v)) continue;
+            if (!member_group(m, g, &v)) continue;
             print_config(&config, &v.config);
             world_log(s->w, i,
                       "group %u: replica %u, slots [%u, %u), promised %" PRIx64 ", chosen %" PRIu64
@@ -417,7 +428,7 @@ static void check_ranges_disjoint(struct sim *s, const struct member *m)
     struct node_group_view v;
     for (uint32_t g = 0; g < s->groups; g++) {
         lo[g] = hi[g] = 0;
-        if (!node_group(m->node, g, &v)) continue;
+        if (!member_group(m, g, &v)) continue;
         lo[g] = v.slot_lo;
         hi[g] = v.slot_hi;
         for (uint32_t k = 0; k < g; k++)
@@ -437,25 +448,10 @@ static void count_rival_leaders(struct sim *s)
         uint32_t serving = 0;
         for (uint32_t i = 0; i < s->nodes; i++) {
             struct node_group_view v;
-            serving += s->member[i].state == MEMBER_UP && node_group(s->member[i].node, g, &v) &&
-                       v.serving;
+            serving +=
+                s->member[i].state == MEMBER_UP && member_group(&s->member[i], g, &v) && v.serving;
         }
         if (serving > 1) SIM_COUNT(s, rival_leaders);
-    }
-}
-
-/* Tracks the highest group count that any node knows. */
-static void observe_group_count(struct sim *s)
-{
-    for (uint32_t i = 0; i < s->nodes; i++) {
-        const struct member *m = &s->member[i];
-        uint32_t groups = m->state == MEMBER_UP ? node_group_count(m->node) : 0;
-        if (groups > SIM_GROUPS_MAX)
-            sim_fail(s, SIM_AGREEMENT,
-                     "node %u has %u groups, more than the simulator supports (SIM_GROUPS_MAX)",
-                     i + 1, groups);
-        else if (groups > s->groups)
-            s->groups = groups;
     }
 }
 
@@ -473,7 +469,7 @@ static bool has_caught_up(struct sim *s, const struct member *m)
             return false;
     }
     for (uint32_t g = 0; g < s->groups; g++)
-        if (node_group(m->node, g, &v) && v.applied != s->agreement.log[g].last) return false;
+        if (member_group(m, g, &v) && v.applied != s->agreement.log[g].last) return false;
     return true;
 }
 
@@ -508,7 +504,7 @@ void members_check_invariants(struct sim *s)
 {
     observe_node_states(s);
     observe_behind(s);
-    observe_group_count(s);
+    sim_observe_groups(s);
     members_observe_layout(s);
     count_rival_leaders(s);
     batch_cases_poll(s);
@@ -539,13 +535,13 @@ void members_check_digests(struct sim *s)
         for (uint32_t i = 0; i < s->nodes; i++) {
             struct member *m = &s->member[i];
             struct node_group_view v;
-            if (m->state != MEMBER_UP || m->damaged || m->config.witness ||
-                !node_group(m->node, g, &v))
+            if (m->state != MEMBER_UP || m->damaged || m->config.witness || !member_group(m, g, &v))
                 continue;
             int at = first != UINT32_MAX;
             world_enter(s->w, i);
-            bool known = node_digest(m->node, g, &position[at], &digest[at], &keys[at]);
-            if (!node_counts_match_data(m->node, g, why, sizeof why))
+            bool known =
+                node_digest(m->node, s->group_id[g], &position[at], &digest[at], &keys[at]);
+            if (!node_counts_match_data(m->node, s->group_id[g], why, sizeof why))
                 sim_fail(s, SIM_DIVERGED, "node %u, group %u: %s", i + 1, g, why);
             world_leave(s->w, i);
             if (!known)

@@ -180,6 +180,9 @@ struct sim {
     /* The initial number of replication groups (0: the cluster chooses), the highest number of
      * groups that any node has known, and the index of the host that runs the simulated clients. */
     uint32_t initial_groups, groups, clients_host;
+    /* The simulator names a group by its index in this array, which has `groups` elements
+     * (checkers/group_index.c). */
+    uint32_t group_id[SIM_GROUPS_MAX];
     struct layout_observation layout;
     uint8_t node_state[64]; /* state of each node id in the newest cluster map */
     uint64_t lost_ids;      /* one bit per node id whose disk was lost or damaged */
@@ -343,5 +346,22 @@ uint64_t operator_poll(struct operator* o, uint64_t now);
 
 /* Updates the coverage counters for changes of the number of groups. */
 void members_observe_layout(struct sim *s);
+
+/* ---- group indexes (checkers/group_index.c) ---- */
+
+/* Returns the index of the group with this id, or SIM_GROUPS_MAX if it has none. */
+uint32_t sim_group_find(const struct sim *s, uint32_t id);
+/* Like sim_group_find, but assigns an index if needed. Fails the run if none is free. */
+uint32_t sim_group_index(struct sim *s, uint32_t id);
+/* Returns true if a later group has taken the position of the group with this id. */
+bool sim_group_is_superseded(const struct sim *s, uint32_t id);
+/* Assigns an index to each new group that a running node knows. */
+void sim_observe_groups(struct sim *s);
+/* Returns the bit of the group with this index in batch_view.groups. */
+uint64_t sim_group_bit(const struct sim *s, uint32_t group);
+/* Discards all that was observed of the group with this index on the member. */
+void member_forget_group(struct member *m, uint32_t group);
+/* Calls node_group for the group with this index. */
+bool member_group(const struct member *m, uint32_t group, struct node_group_view *out);
 
 #endif

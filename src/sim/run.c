@@ -34,7 +34,7 @@
 #define TICKS_DEFAULT     20000
 
 const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
-                                      "clocks", "elastic", "batches", NULL};
+                                      "clocks", "elastic", "batches", "reshape", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -93,7 +93,8 @@ static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
     bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES;
-    bool wanted = s->options.mode == SIM_ELASTIC || (may && draw(s, 0, 1));
+    bool wanted =
+        s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE || (may && draw(s, 0, 1));
     uint64_t spares = draw(s, 0, 3);
     if (!wanted) return;
     s->elastic = true;
@@ -142,7 +143,7 @@ static void draw_colocation(struct sim *s)
 static void draw_layout(struct sim *s)
 {
     uint64_t roll = hash_mix(s->options.seed ^ 0x6c61796f7574);
-    if (roll % (s->elastic ? 4 : 16)) return;
+    if (roll % (s->elastic ? 4 : 16) || s->options.mode == SIM_RESHAPE) return;
     s->initial_groups = 0;
     s->groups = s->knobs.replicas && s->knobs.replicas < s->initial_nodes ? LAYOUT_GROUPS : 1;
     s->knobs.layout_period_ms = roll / 16 % 2 ? 100 : 200;
@@ -274,7 +275,7 @@ static bool any_replica_installing(struct sim *s)
     struct node_group_view v;
     for (uint32_t i = 0; i < s->nodes; i++)
         for (uint32_t g = 0; g < s->groups; g++)
-            if (s->member[i].state == MEMBER_UP && node_group(s->member[i].node, g, &v) &&
+            if (s->member[i].state == MEMBER_UP && member_group(&s->member[i], g, &v) &&
                 v.installing)
                 return true;
     return false;

@@ -594,6 +594,16 @@ bool wal_has_group(const struct wal *l, uint32_t group)
     return map_get(&l->groups, group) != NULL;
 }
 
+uint32_t *wal_list_groups(const struct wal *l, size_t *count)
+{
+    uint32_t *ids = mem_alloc((l->groups.count + 1) * sizeof *ids);
+    uint64_t id;
+    void *group;
+    *count = 0;
+    for (size_t at = 0; map_next(&l->groups, &at, &id, &group);) ids[(*count)++] = (uint32_t)id;
+    return ids;
+}
+
 void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor)
 {
     struct wal_group *g = index_group(l, group);

@@ -157,6 +157,8 @@ bool wal_pressure(const struct wal *l, uint32_t *group);
 /* Returns true if the WAL contains any record of the group. If a replica should exist but has no
  * records, its WAL was lost. */
 bool wal_has_group(const struct wal *l, uint32_t group);
+/* Returns the ids of all groups that have records in the WAL, in an array that the caller frees. */
+uint32_t *wal_list_groups(const struct wal *l, size_t *count);
 /* Call when the group's local replica is removed. Appends a WAL record that makes all earlier
  * records of the group obsolete. */
 void wal_drop_group(struct wal *l, uint32_t group);

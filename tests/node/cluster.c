@@ -282,11 +282,11 @@ uint32_t cluster_leader(struct cluster *c, uint32_t group)
     return UINT32_MAX;
 }
 
-static uint32_t groups_of(struct cluster *c)
+static struct node *any_node(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->nodes; i++)
-        if (c->member[i].node) return node_group_count(c->member[i].node);
-    return 0;
+        if (c->member[i].node) return c->member[i].node;
+    return NULL;
 }
 
 static bool is_merged_away(struct cluster *c, uint32_t group)
@@ -300,8 +300,12 @@ static bool is_merged_away(struct cluster *c, uint32_t group)
 
 static bool settled(struct cluster *c)
 {
-    for (uint32_t g = 0; g < groups_of(c); g++)
-        if (cluster_leader(c, g) == UINT32_MAX && !is_merged_away(c, g)) return false;
+    const struct node *n = any_node(c);
+    for (uint32_t i = 0; n && i < node_group_count(n); i++) {
+        uint32_t g = node_group_id(n, i);
+        if (g != UINT32_MAX && cluster_leader(c, g) == UINT32_MAX && !is_merged_away(c, g))
+            return false;
+    }
     return true;
 }
 

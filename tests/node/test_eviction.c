@@ -69,7 +69,8 @@ static void assert_counts_match_data(struct cluster *c)
     for (uint32_t i = 0; i < c->nodes; i++) {
         struct node *n = c->member[i].node;
         for (uint32_t g = 0; n && g < node_group_count(n); g++)
-            if (!node_counts_match_data(n, g, why, sizeof why)) fail_msg("group %u: %s", g, why);
+            if (!node_counts_match_data(n, node_group_id(n, g), why, sizeof why))
+                fail_msg("group %u: %s", g, why);
     }
 }
 

@@ -119,8 +119,8 @@ static struct shape shape_of(const struct client *k)
     while (!m->node) m++;
     assert_true(node_ring_row(m->node, RING_ROW_SETTINGS, 0, &row));
     struct shape s = {.goal = row.settings.layout.goal};
-    for (uint32_t id = 0; id < node_group_count(m->node); id++) {
-        if (!node_ring_row(m->node, RING_ROW_GROUP, id, &row) ||
+    for (uint32_t at = 0; at < node_group_count(m->node); at++) {
+        if (!node_ring_row(m->node, RING_ROW_GROUP, node_group_id(m->node, at), &row) ||
             row.group.state != RING_GROUP_SERVING)
             continue;
         s.groups++;

@@ -192,7 +192,7 @@ static int64_t cost_of_merges(bool held)
     for (int i = 0; i < 3; i++) {
         expect_in(request_text(k, "SYNOD GROUP SPLIT 1"), ":");
         await_unchanging(&c, 1);
-        await_unchanging(&c, (uint32_t)i + 2);
+        await_unchanging(&c, 2 + (uint32_t)i * (held ? 1 : RING_GROUPS_MAX));
         expect_in(request_text(k, "SYNOD GROUP MERGE 1"), ":");
         await_unchanging(&c, 1);
     }

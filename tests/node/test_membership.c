@@ -295,8 +295,8 @@ TEST(two_groups_merge_without_losing_keys)
     k = client_open(&c, 2);
     expect_all(k, 100);
     client_sendf(k, "SYNOD GROUP SPLIT 1");
-    client_expect(k, ":3\r\n");
-    for (uint32_t n = 0; n < 3; n++) await_replica(&c, n, 3, true);
+    client_expect(k, ":16386\r\n");
+    for (uint32_t n = 0; n < 3; n++) await_replica(&c, n, 16386, true);
     expect_all(k, 100);
     cluster_deinit(&c);
 }
@@ -402,9 +402,10 @@ TEST(flushall_covers_the_slots_that_a_concurrent_split_moves)
         client_sendf(other, "DBSIZE");
         client_expect(other, ":0\r\n");
         char child_reply[16];
-        snprintf(child_reply, sizeof child_reply, ":%u\r\n", i + 2);
+        uint32_t child = 2 + i * RING_GROUPS_MAX;
+        snprintf(child_reply, sizeof child_reply, ":%u\r\n", child);
         client_expect(k, child_reply);
-        for (uint32_t n = 0; n < 3; n++) await_replica(&c, n, i + 2, true);
+        for (uint32_t n = 0; n < 3; n++) await_replica(&c, n, child, true);
         for (int w = 0; w < 100 && row_of(&c, 0, 1).split_id; w++) cluster_run(&c, 20);
         client_sendf(k, "SYNOD GROUP MERGE 1");
         client_expect(k, child_reply);
@@ -700,6 +701,92 @@ TEST(pipelined_multi_key_commands_keep_their_order_and_meet_no_error_during_a_sp
         for (int i = 0; i < CLIENTS; i++) client_expect(k[i], expected);
     }
     assert_int_not_equal(cluster_leader(&c, 1), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
+/* Splits group 1 through node 1, and waits until the map shows the new group, which must be `id`.
+ */
+static void split_off(struct client *k, uint32_t id)
+{
+    char expected[24];
+    snprintf(expected, sizeof expected, ":%u\r\n", id);
+    client_check(k, "SYNOD GROUP SPLIT 1", expected);
+    await_replica(k->cluster, 0, id, true);
+    for (int i = 0;
+         i < 300 && ring_group_is_changing((struct ring_group[]){row_of(k->cluster, 0, id)}); i++)
+        cluster_run(k->cluster, 100);
+}
+
+/* Merges group `id` into group 1. The merge is repeated if it is rejected or cancelled. */
+static void merge_back(struct client *k, uint32_t id)
+{
+    struct buf reply = {0};
+    for (int i = 0; i < 300 && row_of(k->cluster, 0, id).state != RING_GROUP_FREE; i++) {
+        client_sendf(k, "SYNOD GROUP MERGE 1");
+        (void)client_reply(k, &reply);
+        cluster_run(k->cluster, 200);
+    }
+    assert_int_equal(row_of(k->cluster, 0, id).state, RING_GROUP_FREE);
+    buf_deinit(&reply);
+}
+
+static uint32_t known_groups(struct cluster *c, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < node_group_count(c->member[node].node); i++)
+        count += node_group_id(c->member[node].node, i) != UINT32_MAX;
+    return count;
+}
+
+TEST(groups_that_were_merged_away_leave_nothing_in_memory_or_on_disk)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    fill(k, 0, 20);
+
+    for (uint32_t id = 2; id < 8 * RING_GROUPS_MAX; id += RING_GROUPS_MAX)
+        split_off(k, id), merge_back(k, id);
+    cluster_run(&c, 25000);
+
+    client_check(k, "DBSIZE", ":20\r\n");
+    for (uint32_t i = 0; i < 3; i++) assert_int_equal(known_groups(&c, i), 3);
+    cluster_kill(&c, 1);
+    cluster_start(&c, 1);                       /* loads every tombstone */
+    assert_in_range(known_groups(&c, 1), 3, 4); /* a position starts with its lowest id */
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_missed_several_holders_of_a_position_drops_its_replica_of_the_first)
+{
+    struct cluster c;
+    uint32_t last = 2 + 3 * RING_GROUPS_MAX;
+    cluster_init(&c, 3, 2, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    fill(k, 0, 20);
+    split_off(k, 2);
+    await_replica(&c, 2, 2, true);
+    cluster_run(&c, 2000);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 3000);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    join(&c, 3);
+    for (uint32_t g = 0; g < 3; g++) await_replica(&c, 3, g, true);
+    cluster_run(&c, 3000);
+    for (uint32_t id = 2; id < last; id += RING_GROUPS_MAX)
+        merge_back(k, id), split_off(k, id + RING_GROUPS_MAX);
+    fill(k, 20, 20);
+
+    cluster_start(&c, 2);
+
+    await_replica(&c, 2, 2, false);
+    assert_true(ring_is_merged_away((struct ring_group[]){row_of(&c, 2, 2)}));
+    assert_int_equal(row_of(&c, 2, last).state, RING_GROUP_SERVING);
+    client_check(client_open(&c, 2), "DBSIZE", ":40\r\n");
+    client_check(k, "SYNOD GROUP SPLIT 2",
+                 "-ERR there is no group 2; run `synod group list` to see the group ids\r\n");
     cluster_deinit(&c);
 }
 

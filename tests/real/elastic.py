@@ -448,6 +448,7 @@ def groups_merge_under_load_and_survive_killing_all_nodes(env):
         # merge again while a leader, and then every node, is killed
         for kill_all in (False, True):
             child = split(c, 1)
+            expect(child > 16384, "the split did not reuse a position:", child)
             wait_for_groups(c, child)
             until(20, "the cluster map has both groups", lambda child=child: c.execute("SYNOD", "GROUP", "MERGE", 1) == child)
             time.sleep(env.rng.random() * 0.3)
@@ -466,6 +467,14 @@ def groups_merge_under_load_and_survive_killing_all_nodes(env):
             wait_merged(c, child)
         expect(sorted(slots_of(c)) == [0, 1], "the groups are", slots_of(c))
         c.settled({i: (2, 2) for i in (1, 2, 3)})
+        # a group whose id needs more than 15 bits survives a restart
+        child = split(c, 1)
+        expect(child == 2 + 2 * 16384, "the third split created group", child)
+        wait_for_groups(c, child)
+        c.restart_all()
+        c.wait_ready()
+        wait_for_groups(c, child)
+        load.wait_progress(50)
     print(f"# two merges in {took:.1f} s; longest stall {stall:.2f} s", flush=True)
     finish(c, load)
 

@@ -27,17 +27,18 @@ static unsigned long long ms_since(const struct node *n, uint64_t at)
 
 void availability_record(struct peer *p, uint32_t group, bool leads)
 {
-    if (group >= NODE_GROUPS_MAX) return;
-    uint64_t *word = &p->watch.leads[group / 64], bit = 1ull << group % 64;
-    if (((*word & bit) != 0) == leads) return;
+    if ((map_get(&p->watch.leads, group) != NULL) == leads) return;
     if (!leads && MUTANT(MUTANT_LEADER_NEVER_RETRACTS)) return;
-    *word ^= bit;
+    if (!leads)
+        (void)map_remove(&p->watch.leads, group);
+    else if (p->watch.leads.count < NODE_GROUPS_MAX)
+        map_put(&p->watch.leads, group, p);
     p->node->cluster.availability.changed = true;
 }
 
 void availability_forget(struct peer *p)
 {
-    memset(p->watch.leads, 0, sizeof p->watch.leads);
+    map_deinit(&p->watch.leads);
     p->node->cluster.availability.changed = true;
 }
 
@@ -45,7 +46,7 @@ static bool serves(const struct group *g, uint16_t node)
 {
     if (node == g->node->identity.node) return group_serves(g);
     const struct peer *p = g->node->peers[node];
-    return p && (p->watch.leads[g->id / 64] >> g->id % 64 & 1) && node_is_reachable(g->node, node);
+    return p && map_get(&p->watch.leads, g->id) && node_is_reachable(g->node, node);
 }
 
 uint16_t availability_serving_node(const struct group *g)

@@ -23,13 +23,11 @@
 
 /* ---- rows ---- */
 
-static void apply_group_row(struct node *n, const struct ring_group *row)
+static void set_group_row(struct group *g, const struct ring_group *row)
 {
-    struct group *g = group_get_or_create(n, row->id);
-    if (row->epoch <= g->row.epoch && !MUTANT(MUTANT_MAP_ACCEPTS_OLDER_ROW)) return;
+    struct node *n = g->node;
     bool moved = row->slot_lo != g->row.slot_lo || row->slot_hi != g->row.slot_hi ||
                  row->state != g->row.state;
-    map_log_group(n, &g->row, row);
     g->row = *row;
     /* a local replica is the authority for these fields */
     if (!g->px && !g->shard && !g->lifecycle.dropping) {
@@ -40,6 +38,21 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
     group_reconcile_soon(g);
     group_mark_active(g);
     if (moved) groups_update_routes(n);
+}
+
+static void apply_group_row(struct node *n, const struct ring_group *row)
+{
+    if (group_is_superseded(n, row->id)) return;
+    struct group *g = group_get_or_create(n, row->id);
+    if (row->epoch <= g->row.epoch && !MUTANT(MUTANT_MAP_ACCEPTS_OLDER_ROW)) return;
+    map_log_group(n, &g->row, row);
+    set_group_row(g, row);
+    /* This node may have missed the rows that reported the end of the position's earlier groups. */
+    for (struct group *old = g->older; old && group_is_superseded(n, old->id); old = old->older) {
+        struct ring_group gone = group_superseded_row(old->id, row->epoch);
+        if (!ring_is_merged_away(&old->row)) set_group_row(old, &gone);
+        group_mark_active(old);
+    }
 }
 
 void ring_apply_row(struct node *n, const struct ring_row *row)
@@ -109,7 +122,7 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct ring_group *g = &n->group[i]->row;
         bool known = g->state != RING_GROUP_FREE || ring_is_merged_away(g);
-        if (!known || (above && g->epoch <= above)) continue;
+        if (!known || group_is_superseded(n, g->id) || (above && g->epoch <= above)) continue;
         row.group = *g;
         put_row(&row, &one, out);
     }

@@ -94,7 +94,7 @@ static void run_merge(void *ctx, struct view *v)
 {
     const struct group *g = ctx;
     v->cluster_version = node_cluster_version(g->node);
-    view_merge(v, g->row.merge_id, g->node->group[g->row.merge_id]->row.sealed);
+    view_merge(v, g->row.merge_id, group_of(g->node, g->row.merge_id)->row.sealed);
 }
 
 /* Returns true if this node's replica of the right group has all the data to be merged. A replica

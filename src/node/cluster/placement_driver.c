@@ -24,6 +24,7 @@
 struct group_report { /* the last report of a group's leader */
     uint64_t keys, load;
     uint16_t leader;
+    uint32_t group;
 };
 
 struct placement_driver {
@@ -32,7 +33,7 @@ struct placement_driver {
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[RING_NODES_MAX + 1];       /* by node id: when the node was last reachable */
     uint64_t master_suspected_at;               /* see sentinel_replacement */
-    struct group_report *reports;
+    struct group_report *reports;               /* by group position */
     uint32_t report_count;
     struct layout_state layout;
 };
@@ -55,41 +56,47 @@ void placement_driver_free(struct node *n)
 
 static struct group_report *report_of(struct placement_driver *d, uint32_t group)
 {
-    if (group >= d->report_count) {
-        uint32_t count = group + 64;
+    uint32_t position = ring_group_position(group);
+    if (position >= d->report_count) {
+        uint32_t count = position + 64;
         d->reports = mem_realloc(d->reports, count * sizeof *d->reports);
         memset(d->reports + d->report_count, 0, (count - d->report_count) * sizeof *d->reports);
         d->report_count = count;
     }
-    return &d->reports[group];
+    return &d->reports[position];
+}
+
+static struct group_report last_report(const struct node *n, uint32_t group)
+{
+    const struct placement_driver *d = n->cluster.placement_driver;
+    uint32_t position = ring_group_position(group);
+    bool found = d && position < d->report_count && d->reports[position].group == group;
+    return found ? d->reports[position] : (struct group_report){0};
 }
 
 void placement_driver_on_state(struct node *n, uint16_t node, const struct wire_state *s)
 {
-    *report_of(driver_of(n), s->group) = (struct group_report){s->keys, s->load, node};
+    *report_of(driver_of(n), s->group) = (struct group_report){s->keys, s->load, node, s->group};
 }
 
 /* A group that this node leads has no report from a peer, so its values are read directly. */
 static struct group_report current_report(struct node *n, uint32_t group)
 {
-    const struct group *g = n->group[group];
+    const struct group *g = group_of(n, group);
     if (g->leading && g->shard)
-        return (struct group_report){(uint64_t)g->shard->keys, g->load.rate, n->identity.node};
-    return *report_of(driver_of(n), group);
+        return (struct group_report){(uint64_t)g->shard->keys, g->load.rate, n->identity.node,
+                                     group};
+    return last_report(n, group);
 }
 
 uint64_t placement_driver_group_keys(const struct node *n, uint32_t group)
 {
-    return n->cluster.placement_driver && group < n->cluster.placement_driver->report_count
-               ? n->cluster.placement_driver->reports[group].keys
-               : 0;
+    return last_report(n, group).keys;
 }
 
 uint64_t placement_driver_group_load(const struct node *n, uint32_t group)
 {
-    return n->cluster.placement_driver && group < n->cluster.placement_driver->report_count
-               ? n->cluster.placement_driver->reports[group].load
-               : 0;
+    return last_report(n, group).load;
 }
 
 /* ---- commands to group 0, one at a time ---- */
@@ -255,8 +262,10 @@ static bool plan_make(struct plan *p, struct node *n)
     p->target = mem_zalloc((n->group_count + 1) * sizeof *p->target);
     p->running = mem_zalloc((n->group_count + 1) * sizeof *p->running);
     for (uint16_t i = 1; i <= RING_NODES_MAX; i++) plan_node(p, n, &n->ring_node[i]);
+    struct group **sorted = groups_sorted_by_id(n);
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->row.state == RING_GROUP_SERVING) plan_group(p, n, &n->group[i]->row);
+        if (sorted[i]->row.state == RING_GROUP_SERVING) plan_group(p, n, &sorted[i]->row);
+    mem_free(sorted);
     p->in.nodes = p->node;
     p->in.groups = p->group;
     p->in.options = (struct placement_options){.replicas = (uint8_t)n->ring.replicas,
@@ -315,7 +324,7 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
 {
     struct node *n = d->node;
     for (uint32_t i = 0; i < p->running_count; i++) {
-        const struct ring_group *r = &n->group[p->running[i].group]->row;
+        const struct ring_group *r = &group_of(n, p->running[i].group)->row;
         uint64_t number[1 + PAXOS_MEMBERS_MAX] = {r->id};
         uint32_t count = 1;
         for (int k = 0; k < r->target_count; k++)
@@ -339,7 +348,7 @@ static bool request_leader_change(struct placement_driver *d, const struct plan 
     struct node *n = d->node;
     for (size_t i = 0; i < p->in.group_count; i++) {
         const struct placement_group *g = &p->group[i];
-        const struct ring_group *row = &n->group[g->id]->row;
+        const struct ring_group *row = &group_of(n, g->id)->row;
         uint16_t to = p->target[i].leader;
         bool known =
             g->leader && to && to != g->leader && to != row->leader && !p->target[i].changed;
@@ -364,8 +373,9 @@ static bool request_split(struct placement_driver *d)
     bool wanted = n->ring.split_keys || n->ring.split_ops;
     for (uint32_t i = 0; i < n->group_count && wanted; i++) {
         const struct ring_group *r = &n->group[i]->row;
-        if (ring_group_is_changing(r) || r->slot_hi - r->slot_lo < 2 || !is_large(n, i)) continue;
-        send_command(d, "SPLIT", (uint64_t[]){i}, 1);
+        if (ring_group_is_changing(r) || r->slot_hi - r->slot_lo < 2 || !is_large(n, r->id))
+            continue;
+        send_command(d, "SPLIT", (uint64_t[]){r->id}, 1);
         return true;
     }
     return false;
@@ -392,11 +402,11 @@ static bool request_merge(struct placement_driver *d)
         const struct ring_group *left = &n->group[i]->row;
         if (ring_group_is_changing(left) || left->slot_hi == SLOT_COUNT) continue;
         uint32_t next = n->slot_group[left->slot_hi];
-        const struct ring_group *right = &n->group[next]->row;
+        const struct ring_group *right = &group_of(n, next)->row;
         if (ring_group_is_changing(right) || right->slot_lo != left->slot_hi ||
-            !ring_same_nodes(&left->config, &right->config) || !are_small(n, i, next))
+            !ring_same_nodes(&left->config, &right->config) || !are_small(n, left->id, next))
             continue;
-        send_command(d, "MERGE", (uint64_t[]){i}, 1);
+        send_command(d, "MERGE", (uint64_t[]){left->id}, 1);
         return true;
     }
     return false;
@@ -409,7 +419,7 @@ static bool may_move(const struct placement_driver *d, const struct plan *p,
                      const struct placement_move *m)
 {
     const struct placement_group *g = planned_group(p, m->group);
-    if (m->add) return ring_can_add_replica(&d->node->group[m->group]->row.config);
+    if (m->add) return ring_can_add_replica(&group_of(d->node, m->group)->row.config);
     return !g || g->count > d->node->ring.replicas;
 }
 

@@ -3,7 +3,11 @@
  * A replica exists exactly if the engine has a record of it (shard/shard.h). It participates only
  * once that record is durable, so that a restart finds the replica and honours its WAL records.
  * Removal writes a tombstone that keeps the replica id from ever being used on this node again,
- * because a replica that has lost its log may have made promises that it does not remember. */
+ * because a replica that has lost its log may have made promises that it does not remember.
+ *
+ * A record of a later group at the same position (ring_group_position) proves that a group was
+ * merged away, and no replica of it is created from then on. Its tombstone is then erased, so a
+ * disk keeps one tombstone per position. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -13,6 +17,7 @@
 #include <stdio.h>
 
 #define CREATE_EVERY (250 * MS)
+#define FORGET_EVERY (500 * MS)
 
 /* ---- startup ---- */
 
@@ -29,7 +34,7 @@ static void open_record(void *ctx, const struct shard_record *r)
     struct opening *o = ctx;
     o->records++;
     if (o->failed) return;
-    if (r->group >= NODE_GROUPS_MAX) {
+    if (r->group > RING_GROUP_ID_MAX) {
         snprintf(o->error, o->error_size,
                  "the store is corrupt: it has a record of group %u, which is not a valid group "
                  "id; rebuild the node with an empty data directory and --join",
@@ -65,7 +70,7 @@ static bool create_initial_replicas(struct node *n, char *error, size_t error_si
         if (row->state != RING_GROUP_SERVING || at < 0) continue;
         paxos_config_encode(&row->config, &config[count]);
         b[count] =
-            (struct shard_record_update){.record = {.group = i,
+            (struct shard_record_update){.record = {.group = row->id,
                                                     .state = SHARD_LIVE,
                                                     .replica = row->config.member[at].replica,
                                                     .slot_lo = row->slot_lo,
@@ -136,6 +141,12 @@ void replica_free_creation(struct group *g)
     g->lifecycle.creation = NULL;
 }
 
+/* Earlier groups at this position may be waiting for this group's record (forget_superseded). */
+static void wake_predecessors(struct group *g)
+{
+    while ((g = g->older)) group_mark_active(g);
+}
+
 static void on_created(void *ctx, int error)
 {
     struct replica_creation *b = ctx;
@@ -157,6 +168,7 @@ static void on_created(void *ctx, int error)
         } else {
             group_notify_checker(g, NODE_REPLICA_CREATED);
             group_start(g);
+            wake_predecessors(g);
         }
         node_send_state_now(n);
         trace_line("group %u: replica %u was created", g->id, g->replica);
@@ -171,7 +183,7 @@ static bool range_is_taken(struct node *n, const struct wire_create *w)
         bool here = g->px || g->lifecycle.dropping || g->lifecycle.pending;
         /* the slots of a pending split child still belong to its parent in the store */
         if (g->shard && shard_has_unflushed_child(g->shard)) return true;
-        if (here && i != w->group && g->slot_lo < w->slot_hi && w->slot_lo < g->slot_hi)
+        if (here && g->id != w->group && g->slot_lo < w->slot_hi && w->slot_lo < g->slot_hi)
             return true;
     }
     return false;
@@ -186,11 +198,12 @@ void replica_on_create(struct peer *p, struct bytes payload)
     struct node *n = p->node;
     struct wire_create w;
     struct paxos_config config;
-    if (!wire_get_create(payload, &w) || w.group >= NODE_GROUPS_MAX ||
+    if (!wire_get_create(payload, &w) || w.group > RING_GROUP_ID_MAX ||
         !paxos_config_decode(w.config, &config)) {
         n->stats.bad_frames++;
         return;
     }
+    if (group_newest_successor(n, w.group)) return;
     struct group *g = group_get_or_create(n, w.group);
     bool tombstoned = w.replica <= g->lifecycle.tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
     if (!n->lifecycle.active || g->lifecycle.pending || g->lifecycle.dropping || tombstoned ||
@@ -258,8 +271,8 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
     if (g->px || g->lifecycle.pending || child->replica <= g->lifecycle.tombstone) return;
-    /* the parent's configuration predates this replica */
-    if (!has_replica(child->config, child->replica)) {
+    /* the parent's configuration predates this replica, or the child was merged away long ago */
+    if (!has_replica(child->config, child->replica) || group_newest_successor(n, g->id)) {
         g->replica = child->replica;
         g->slot_lo = child->slot_lo;
         g->slot_hi = child->slot_hi;
@@ -273,6 +286,7 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     }
     group_notify_checker(g, NODE_REPLICA_SPLIT);
     group_start(g);
+    wake_predecessors(g);
     /* the child has the same suspect data */
     if (parent->rebuild.suspect) group_rebuild(g, parent->rebuild.reason);
     if (parent->leading) group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
@@ -321,6 +335,8 @@ static void finish_removal(struct group *g)
     g->slot_lo = g->row.slot_lo;
     g->slot_hi = g->row.slot_hi;
     wal_drop_group(n->wal, g->id);
+    group_mark_active(g);
+    wake_predecessors(g);
     node_send_state_now(n);
     trace_line("group %u: replica %u was removed", g->id, g->lifecycle.tombstone);
 }
@@ -409,6 +425,48 @@ static bool is_removed(const struct group *g)
     return true;
 }
 
+/* ---- groups whose position has passed to another group ---- */
+
+static bool successor_has_record(const struct group *g)
+{
+    for (const struct group *s = group_newest_successor(g->node, g->id); s != g; s = s->older)
+        if (s->px || s->lifecycle.tombstone) return true;
+    return false;
+}
+
+static void on_tombstone_erased(void *ctx, int error)
+{
+    struct group *g = ctx;
+    node_begin_event(g->node);
+    g->lifecycle.writing = NULL;
+    g->lifecycle.pending = false;
+    if (!error) g->lifecycle.tombstone = 0;
+    group_schedule_tick(g, g->node->now + FORGET_EVERY);
+}
+
+static void erase_tombstone(struct group *g)
+{
+    struct node *n = g->node;
+    struct shard_record_update u = {
+        .record = {.group = g->id, .state = SHARD_DEAD, .replica = g->lifecycle.tombstone},
+        .erase = true};
+    if (!group_due(g, g->retention.flush_retry_at)) return;
+    g->retention.flush_retry_at = n->now + FORGET_EVERY;
+    g->lifecycle.pending = true;
+    g->lifecycle.writing =
+        shard_write_records(n->io, n->config.engine, &u, 1, on_tombstone_erased, g);
+}
+
+static void forget_superseded(struct group *g)
+{
+    if (g->lifecycle.pending || MUTANT(MUTANT_GROUP_NEVER_FORGOTTEN)) return;
+    if (g->lifecycle.tombstone) {
+        if (successor_has_record(g)) erase_tombstone(g);
+    } else if (router_uses_group(g->node, g->id) || !group_forget(g)) {
+        group_schedule_tick(g, g->node->now + FORGET_EVERY);
+    }
+}
+
 void replica_lifecycle_tick(struct group *g)
 {
     if (g->lifecycle.dropping || (g->px && ring_is_merged_away(&g->row)))
@@ -417,4 +475,6 @@ void replica_lifecycle_tick(struct group *g)
         remove_replica(g);
     else if (g->px && is_removed(g))
         replica_drop(g);
+    else if (!g->px && !g->shard && group_is_superseded(g->node, g->id))
+        forget_superseded(g);
 }

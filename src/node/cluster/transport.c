@@ -268,8 +268,8 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     if (p->report.complete) availability_forget(p);
     while (reader_remaining(&r) && wire_get_state(&r, &s)) {
         availability_record(p, s.group, s.leads);
-        if (s.group >= n->group_count) continue;
-        struct group *g = n->group[s.group];
+        struct group *g = group_find(n, s.group);
+        if (!g) continue;
         if (s.leads) placement_driver_on_state(n, p->id, &s);
         if (g->px) {
             group_peer_state(g, p->id, &s);
@@ -286,11 +286,12 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
 {
     struct bytes message;
     uint32_t group;
-    if (!wire_get_paxos(payload, &group, &message) || group >= n->group_count) {
+    if (!wire_get_paxos(payload, &group, &message)) {
         n->stats.bad_frames++;
         return;
     }
-    if (n->lifecycle.active) group_message(n->group[group], message, whole, p->id);
+    struct group *g = group_find(n, group); /* NULL: too new or too old for this node */
+    if (g && n->lifecycle.active) group_message(g, message, whole, p->id);
 }
 
 static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
@@ -858,6 +859,7 @@ bool peers_changed(struct node *n)
 
 static void peer_release(struct peer *p)
 {
+    map_deinit(&p->watch.leads);
     p->node->peers[p->id] = NULL;
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < sizeof of / sizeof *of; i++) buf_deinit(of[i]);

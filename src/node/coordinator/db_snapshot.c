@@ -303,7 +303,7 @@ static bool groups_collect(struct snapshot_creation *c)
     uint32_t capacity = 0;
     groups_free(c);
     for (uint32_t slot = 0; slot < SLOT_COUNT;) {
-        struct group *g = n->group[n->slot_group[slot]];
+        struct group *g = group_at_slot(n, slot);
         uint16_t leader = group_leader_node(g);
         bool led = leader && node_is_reachable(n, leader);
         if (!led) {
@@ -414,7 +414,7 @@ void db_snapshot_release(struct node *n, uint64_t snapshot_id)
     for (uint32_t i = 0; i < n->group_count; i++) {
         if (n->group[i]->row.state != RING_GROUP_SERVING) continue;
         router_send(
-            n, i,
+            n, n->group[i]->id,
             &(struct router_command){
                 .name = "synod|letgo", .arg = arg, .count = 2, .timeout_ns = RELEASE_TIMEOUT});
     }

@@ -82,7 +82,7 @@ struct batch_view txn_batch_view(const struct transaction *t)
     struct batch_view v = {.id = t->id.seq, .step = BATCH_REPLIED};
     uint8_t phase = t->machine.phase;
     for (uint32_t i = 0; i < t->parts; i++)
-        if (t->part[i].group < 64) v.groups |= 1ull << t->part[i].group;
+        v.groups |= 1ull << ring_group_position(t->part[i].group) % 64;
     if (!b) return v;
     if (phase > TXN_EVALUATING)
         v.step = phase <= TXN_VALIDATING_READERS ? BATCH_VALIDATING : BATCH_COMMITTING;

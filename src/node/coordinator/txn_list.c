@@ -80,7 +80,7 @@ void txn_list(struct node *n, struct reply *out)
     for (uint32_t g = 0; g < n->group_count; g++) {
         for (const struct lock_owner *o = n->group[g]->locks.first; o; o = o->next) {
             put_head(out, o->id, "participant", states[o->state], (n->now - o->at) / MS, NULL, 1);
-            reply_i64(out, g);
+            reply_i64(out, n->group[g]->id);
             reply_bulk_str(out, "members"), reply_nil(out); /* only the coordinator knows */
         }
     }

@@ -107,7 +107,7 @@ static struct queue_key *key_add(struct queue_entry *e, struct queue_key k)
 static bool lacks_leader(const struct queue_entry *e, const struct queue_key *k)
 {
     const struct node *n = e->t->node;
-    return !group_leader_is_reachable(n->group[n->slot_group[k->slot]]);
+    return !group_leader_is_reachable(group_at_slot(n, k->slot));
 }
 
 static bool is_blocked(const struct queue_entry *e, const struct queue_key *k)

@@ -1,5 +1,8 @@
 /* Recovers transactions whose coordinator has failed or stalled. The leaders of the participating
- * groups query each other and then commit or abort (docs/internals/two-phase-commit.md). */
+ * groups query each other and then commit or abort (docs/internals/two-phase-commit.md).
+ *
+ * A group that was merged away is not queried. It was sealed first, and a seal requires that no
+ * transaction is prepared or decided there. */
 #include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -82,19 +85,11 @@ static void on_decide_reply(void *ctx, struct parsed_reply result)
         mem_free(e);
 }
 
-/* A merged group was sealed first, and a seal requires that no transaction is prepared or decided
- * there. */
-static bool is_merged_away(const struct node *n, uint32_t group)
-{
-    const struct group *g = group_find(n, group);
-    return g && ring_is_merged_away(&g->row);
-}
-
 /* One participant is not prepared and never will be. The primary has the final say, because the
  * transaction may already have finished there. */
 static void resolve_at_primary(struct txn_recovery *e)
 {
-    if (is_merged_away(e->node, e->primary))
+    if (group_is_merged_away(e->node, e->primary))
         finish_here(e, false);
     else
         send_step(e->node, e->primary, "synod|resolve", e->id, -1, on_resolve_reply, e);
@@ -129,7 +124,7 @@ static void poll_participants(struct txn_recovery *e, struct reader *groups)
     while (reader_remaining(groups)) {
         uint32_t group = reader_u32(groups);
         e->in_flight++;
-        if (is_merged_away(e->node, group))
+        if (group_is_merged_away(e->node, group))
             on_prepared_reply(e, local_result(0));
         else
             send_step(e->node, group, "synod|prepared", e->id, -1, on_prepared_reply, e);
@@ -174,7 +169,8 @@ static void on_finish_reply(void *ctx, struct parsed_reply result)
 static void finish_participants(struct txn_recovery *e)
 {
     struct node *n = e->node;
-    struct lock_owner *o = locks_find(&n->group[e->group]->locks, e->id);
+    struct group *g = group_find(n, e->group);
+    struct lock_owner *o = g ? locks_find(&g->locks, e->id) : NULL;
     struct txn_record r;
     if (!o || o->state != LOCK_DECIDED || !txn_record_get(o->record, &r)) {
         mem_free(e);
@@ -185,7 +181,7 @@ static void finish_participants(struct txn_recovery *e)
     e->in_flight = r.count + 1;
     for (uint32_t i = 0; i < r.count; i++) {
         uint32_t group = reader_u32(&groups);
-        if (group == e->group || is_merged_away(n, group))
+        if (group == e->group || group_is_merged_away(n, group))
             on_finish_reply(e, local_result(1));
         else
             send_step(n, group, "synod|finish", e->id, 1, on_finish_reply, e);

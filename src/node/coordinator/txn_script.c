@@ -434,7 +434,7 @@ void transaction_script_run(struct transaction *t)
 void txn_from_leader(struct request *r)
 {
     struct node *n = r->node;
-    struct group *g = n->group[r->group];
+    struct group *g = group_of(n, r->group);
     if (!r->offload.age) r->offload.age = r->lock.claim ? r->lock.claim->request.start : txn_age(n);
     lock_order_leave(&r->lock.claim);
     if (MUTANT(MUTANT_SCRIPT_OVERTAKEN)) order_advance(r);

@@ -199,6 +199,6 @@ void txn_status(struct client *c, const struct command *cmd, const struct cmd_ar
     request_claim_parent(q->r); /* query_release completes the request */
     q->found = mem_zalloc(n->group_count * sizeof *q->found);
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (fanout_includes(n->group[i])) query_group(q, i);
+        if (fanout_includes(n->group[i])) query_group(q, n->group[i]->id);
     query_release(q);
 }

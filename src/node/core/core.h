@@ -26,6 +26,15 @@
 
 #define INVALIDATE_ALL UINT64_MAX
 
+/* Finds a group's struct by its id (groups/groups.c). */
+struct group_table {
+    /* For each position (ring_group_position), the groups that have had it and are still known, in
+     * order of descending id. */
+    struct group **by_position;
+    uint32_t positions;
+    struct group *unused; /* structs that can be reused */
+};
+
 struct node {
     struct io *io;
     struct node_hooks hooks;
@@ -53,8 +62,11 @@ struct node {
 
     /* The fields below hold the replication groups (one for each range of hash slots) and their
      * storage. */
-    struct group **group; /* indexed by id; no NULL below group_count */
-    uint32_t group_count, group_capacity;
+    /* All group structs, in no particular order except that group 0 is first. Use group_find to
+     * look up an id (groups/groups.h). */
+    struct group **group;
+    uint32_t group_count;
+    struct group_table group_table;
     uint32_t *slot_group;  /* slot -> group id */
     uint64_t leader_epoch; /* incremented when this node learns of any group's leader change */
     struct wal *wal;

@@ -8,14 +8,15 @@
 #define SYNOD_NODE_CORE_PEER_H
 
 #include "base/list.h"
+#include "base/map.h"
 #include "node/node.h"
 #include "node/wire/chunking.h"
 #include "node/wire/peer_auth.h"
 #include "node/wire/wire.h"
 
-struct peer_watch {                       /* cluster/availability.c */
-    uint64_t leads[NODE_GROUPS_MAX / 64]; /* a bit for each group that the peer reports to serve */
-    bool reachable;                       /* as last logged */
+struct peer_watch {   /* cluster/availability.c */
+    struct map leads; /* its keys are the ids of the groups that the peer reports to serve */
+    bool reachable;   /* as last logged */
     uint64_t lost_at; /* the time of its last message before it became unreachable; else 0 */
     int error; /* why the last outgoing connection ended: an errno; -1: closed; 0: timed out */
 };

@@ -126,7 +126,7 @@ static void cancel_if_ended(struct blocked *b)
 
 /* ---- sending SYNOD AWAIT ---- */
 
-static uint32_t group_of(const struct node *n, struct bytes key)
+static uint32_t group_of_key(const struct node *n, struct bytes key)
 {
     return n->slot_group[node_slot(n, key)];
 }
@@ -146,7 +146,7 @@ static void await_args_add(struct await_args *g, struct bytes arg)
 static void await_args_add_item(void *ctx, const struct blocking_item *item)
 {
     struct await_args *g = ctx;
-    if (group_of(g->node, item->key) != g->group) return;
+    if (group_of_key(g->node, item->key) != g->group) return;
     await_args_add(g, item->key);
     if (g->keys_only) return;
     static const char kinds[] = "lzsgLZSG";
@@ -214,7 +214,7 @@ static void send_await(struct blocked *b, struct group_wait *w)
 static void add_group(void *ctx, const struct blocking_item *item)
 {
     struct blocked *b = ctx;
-    uint32_t group = group_of(b->r->node, item->key);
+    uint32_t group = group_of_key(b->r->node, item->key);
     for (uint32_t i = 0; i < b->wait_count; i++)
         if (b->waits[i].group == group) return;
     b->waits = mem_realloc(b->waits, (b->wait_count + 1) * sizeof *b->waits);
@@ -304,7 +304,7 @@ static void resolve_stream_id(void *ctx, const struct blocking_item *item)
     struct ids *ids = ctx;
     struct request *r = ids->b->r;
     bool is_dollar = item->kind == 's' && bytes_equal(item->arg, BYTES("$"));
-    if (!is_dollar || group_of(r->node, item->key) != ids->group) return;
+    if (!is_dollar || group_of_key(r->node, item->key) != ids->group) return;
     struct bytes id = reader_blob(&ids->in);
     if (id.size == 0 || id.size > STREAM_ID_BYTES_MAX) return;
     if (!ids->b->stream_ids)

@@ -73,10 +73,10 @@ static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each 
     size_t count = 0;
     if (!n->group_count) return 0; /* the node has not joined a cluster yet */
     for (int lo = 0, hi; lo < SLOT_COUNT; lo = hi) {
-        struct group *g = n->group[n->slot_group[lo]];
+        struct group *g = group_at_slot(n, lo);
         uint16_t leader = group_master(g);
         for (hi = lo + 1; hi < SLOT_COUNT; hi++) {
-            const struct group *next = n->group[n->slot_group[hi]];
+            const struct group *next = group_at_slot(n, hi);
             if (by_node ? group_master(next) != leader : next != g) break;
         }
         if (by_node && leader != node) continue;

@@ -374,9 +374,9 @@ static void info_limits(struct node *n, struct buf *out)
         const struct group *g = n->group[i];
         if (g->row.state != RING_GROUP_SERVING) continue;
         if (g->row.config.next_replica > replica_ids)
-            replica_ids = g->row.config.next_replica, replica_group = i;
+            replica_ids = g->row.config.next_replica, replica_group = g->id;
         if (g->shard && g->shard->objid_base + g->shard->applied > object_ids)
-            object_ids = g->shard->objid_base + g->shard->applied, object_group = i;
+            object_ids = g->shard->objid_base + g->shard->applied, object_group = g->id;
     }
     buf_printf(out, "replica_ids_used_ppm:%llu\r\nreplica_ids_group:%u\r\n",
                ppm(replica_ids, RING_REPLICA_ID_END), replica_group);

@@ -47,7 +47,7 @@ static void put_groups(struct node *n, struct buf *out)
         if (!g->leading) continue;
         for (uint8_t db = 0; db < g->shard->key_counts.dbs; db++)
             keys[db] += g->shard->key_counts.db[db].keys;
-        buf_printf(out, "synod_group_commands_total{group=\"%u\",slots=\"%u-%u\"} %llu\n", i,
+        buf_printf(out, "synod_group_commands_total{group=\"%u\",slots=\"%u-%u\"} %llu\n", g->id,
                    g->slot_lo, g->slot_hi - 1, (unsigned long long)g->load.total);
     }
     metrics_head(out, "redis_db_keys");

@@ -488,9 +488,9 @@ static void watch_groups(struct client *c, const struct cmd_args *a)
     bool *sent = mem_zalloc(n->group_count * sizeof *sent);
     r->frontend.purpose = PURPOSE_WATCH;
     for (uint32_t i = 2; i < a->count; i++) {
-        uint32_t group = n->slot_group[node_slot(n, a->v[i])];
-        if (!sent[group]) watch_part(r, a, group);
-        sent[group] = true;
+        const struct group *g = group_at_slot(n, node_slot(n, a->v[i]));
+        if (!sent[g->index]) watch_part(r, a, g->id);
+        sent[g->index] = true;
     }
     mem_free(sent);
 }

@@ -326,7 +326,7 @@ static void local_debug_digest(struct local_context *l)
 {
     uint64_t sum = 0, position, digest, keys;
     for (uint32_t i = 0; i < l->n->group_count; i++)
-        if (node_digest(l->n, i, &position, &digest, &keys)) sum += digest;
+        if (node_digest(l->n, l->n->group[i]->id, &position, &digest, &keys)) sum += digest;
     char text[41];
     snprintf(text, sizeof text, "%016llx", (unsigned long long)sum);
     reply_simple(l->out, text);
@@ -429,8 +429,9 @@ static void local_synod_digest(struct local_context *l)
 {
     struct buf text = {0};
     int64_t group = UINT32_MAX;
-    if (l->a->count > 3 || (l->a->count == 3 && (!bytes_to_i64(l->a->v[2], &group) || group < 0 ||
-                                                 group >= l->n->group_count))) {
+    if (l->a->count > 3 ||
+        (l->a->count == 3 && (!bytes_to_i64(l->a->v[2], &group) || group < 0 ||
+                              group > RING_GROUP_ID_MAX || !group_find(l->n, (uint32_t)group)))) {
         reply_error(
             l->out,
             "ERR syntax: SYNOD DIGEST [group]; run `synod group list` to see the group ids");
@@ -444,8 +445,9 @@ static void local_synod_digest(struct local_context *l)
 static void local_synod_rebuild(struct local_context *l)
 {
     int64_t id;
-    struct group *g =
-        bytes_to_i64(l->a->v[2], &id) && id >= 0 && id < l->n->group_count ? l->n->group[id] : NULL;
+    struct group *g = bytes_to_i64(l->a->v[2], &id) && id >= 0 && id <= RING_GROUP_ID_MAX
+                          ? group_find(l->n, (uint32_t)id)
+                          : NULL;
     if (!g || !g->px || l->n->identity.witness) {
         reply_error(l->out, "ERR this node has no data replica of that group; run `synod group "
                             "list` to see which nodes have one");

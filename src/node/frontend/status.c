@@ -250,8 +250,10 @@ void status_json(struct node *n, struct buf *out)
     snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
     for (uint16_t i = 1; i <= n->node_id_max; i++)
         if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
+    struct group **sorted = groups_sorted_by_id(n);
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (group_exists(n->group[i])) json_array_append_new(groups, group_json(n->group[i]));
+        if (group_exists(sorted[i])) json_array_append_new(groups, group_json(sorted[i]));
+    mem_free(sorted);
     json_t *whole = json_pack(
         "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster", "id", id,
         "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state", cluster_state(n),
@@ -278,10 +280,10 @@ void status_json(struct node *n, struct buf *out)
 void status_digest(struct node *n, uint32_t group, struct buf *out)
 {
     uint64_t position, digest, keys;
-    uint32_t first = group == UINT32_MAX ? 0 : group,
-             end = group < n->group_count ? group + 1 : n->group_count;
-    for (uint32_t i = first; i < end; i++)
-        if (node_digest(n, i, &position, &digest, &keys))
-            buf_printf(out, "%u %llu %016llx %llu\n", i, (unsigned long long)position,
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        uint32_t id = n->group[i]->id;
+        if ((group == UINT32_MAX || group == id) && node_digest(n, id, &position, &digest, &keys))
+            buf_printf(out, "%u %llu %016llx %llu\n", id, (unsigned long long)position,
                        (unsigned long long)digest, (unsigned long long)keys);
+    }
 }

@@ -4,6 +4,7 @@
  *   row = group varint, slot_lo:2, slot_hi:2, exhausted databases (a bit set, varint), dbs:1, and a
  *         varint with the live bytes of each database below `dbs` */
 #include "node/groups/data_limit.h"
+#include "node/groups/groups.h"
 #include "base/mem.h"
 #include "node/core/peer.h"
 #include "node/core/settings.h"
@@ -30,6 +31,7 @@ struct usage {
     uint64_t exhausted; /* the databases in which the leader found nothing to evict */
     uint64_t at;        /* when it was sent or received; 0: there is no report */
     int64_t *bytes;     /* by database; has `dbs` elements */
+    uint32_t group;
 };
 
 struct pool {
@@ -48,7 +50,7 @@ struct data_limits {
     uint64_t evicting_dbs; /* the databases with a policy other than noeviction */
     uint8_t policy[KEYS_DATABASES], pool_of[KEYS_DATABASES];
     struct pool pool[KEYS_DATABASES + 1];
-    struct usage *usage; /* by group id */
+    struct usage *usage; /* by group index */
     uint32_t usage_count;
     struct access_table access;
 };
@@ -124,11 +126,13 @@ static void load_settings(struct node *n, struct data_limits *l)
 
 /* ---- reports ---- */
 
-static struct usage *usage_of(struct data_limits *l, uint32_t group)
+static struct usage *usage_of(struct data_limits *l, const struct group *g)
 {
-    if (group >= l->usage_count) l->usage = mem_realloc(l->usage, (group + 1) * sizeof *l->usage);
-    while (group >= l->usage_count) l->usage[l->usage_count++] = (struct usage){0};
-    return &l->usage[group];
+    uint32_t i = g->index;
+    if (i >= l->usage_count) l->usage = mem_realloc(l->usage, (i + 1) * sizeof *l->usage);
+    while (i >= l->usage_count) l->usage[l->usage_count++] = (struct usage){0};
+    if (l->usage[i].group != g->id) l->usage[i].at = 0;
+    return &l->usage[i];
 }
 
 /* Copies `from` into `u`, and returns true if that changed anything except the time. */
@@ -150,8 +154,8 @@ static struct usage local_usage(const struct group *g, int64_t bytes[KEYS_DATABA
     const struct shard *s = g->shard;
     for (uint8_t db = 0; db < s->key_counts.dbs; db++)
         bytes[db] = key_counts_bytes(&s->key_counts, db);
-    return (struct usage){s->slot_lo,         s->slot_hi,   s->key_counts.dbs,
-                          evict_exhausted(g), g->node->now, bytes};
+    return (struct usage){
+        s->slot_lo, s->slot_hi, s->key_counts.dbs, evict_exhausted(g), g->node->now, bytes, g->id};
 }
 
 /* Returns the best knowledge of a group; the result may point to `scratch`. A report on other slots
@@ -160,7 +164,7 @@ static struct usage known_usage(struct data_limits *l, const struct group *g,
                                 int64_t scratch[KEYS_DATABASES])
 {
     const struct node *n = g->node;
-    const struct usage *u = usage_of(l, g->id);
+    const struct usage *u = usage_of(l, g);
     if (g->slot_lo >= g->slot_hi || n->slot_group[g->slot_lo] != g->id) return (struct usage){0};
     bool reported = u->at && u->slot_lo == g->slot_lo && u->slot_hi == g->slot_hi;
     bool local = g->shard && g->shard->state == SHARD_LIVE && !g->shard->witness;
@@ -169,9 +173,9 @@ static struct usage known_usage(struct data_limits *l, const struct group *g,
     return reported ? *u : (struct usage){0};
 }
 
-static void put_row(struct buf *out, uint32_t group, const struct usage *u)
+static void put_row(struct buf *out, const struct usage *u)
 {
-    buf_varint(out, group);
+    buf_varint(out, u->group);
     buf_u16(out, u->slot_lo), buf_u16(out, u->slot_hi);
     buf_varint(out, u->exhausted);
     buf_u8(out, u->dbs);
@@ -186,7 +190,7 @@ static void send_report(struct node *n, struct data_limits *l)
     for (uint32_t i = 0; i < n->group_count; i++) {
         if (!group_serves(n->group[i]) || !n->group[i]->shard) continue;
         struct usage u = local_usage(n->group[i], bytes);
-        if (usage_store(usage_of(l, i), &u) || all) put_row(&rows, i, &u);
+        if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u);
     }
     for (uint16_t i = 1; i <= n->node_id_max && (rows.size || l->access.hints.size); i++) {
         struct buf *out = n->peers[i] ? peer_out(n, i) : NULL;
@@ -203,8 +207,8 @@ static void send_report(struct node *n, struct data_limits *l)
 static bool read_row(struct node *n, struct reader *r)
 {
     int64_t bytes[KEYS_DATABASES];
-    uint64_t group = reader_varint(r);
-    struct usage u = {.slot_lo = reader_u16(r), .at = n->now, .bytes = bytes};
+    uint32_t group = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
+    struct usage u = {.slot_lo = reader_u16(r), .at = n->now, .bytes = bytes, .group = group};
     u.slot_hi = reader_u16(r);
     u.exhausted = reader_varint(r);
     u.dbs = reader_u8(r);
@@ -213,8 +217,8 @@ static bool read_row(struct node *n, struct reader *r)
         uint64_t number = reader_varint(r);
         bytes[db] = (int64_t)(number < GROUP_BYTES_MAX ? number : GROUP_BYTES_MAX);
     }
-    if (!r->bad && group < n->group_count)
-        (void)usage_store(usage_of(n->replicas.limits.state, (uint32_t)group), &u);
+    const struct group *g = r->bad ? NULL : group_find(n, group);
+    if (g) (void)usage_store(usage_of(n->replicas.limits.state, g), &u);
     return !r->bad;
 }
 
@@ -229,8 +233,7 @@ bool data_limit_on_frame(struct node *n, struct bytes payload)
     while (n->group_count && reader_remaining(&hints)) {
         const uint8_t *hint = reader_take(&hints, ACCESS_HINT_BYTES).data;
         if (be16_get(hint) >= SLOT_COUNT) return false;
-        uint32_t group = n->slot_group[be16_get(hint)];
-        const struct shard *s = group < n->group_count ? n->group[group]->shard : NULL;
+        const struct shard *s = group_at_slot(n, be16_get(hint))->shard;
         if (s && !s->witness) access_apply_hint(n->replicas.limits.access, hint, n->wall_ms);
     }
     return true;

@@ -72,6 +72,11 @@ static bool is_check_urgent(const struct node *n)
 
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
  * flushes a group that retains its oldest segment. */
+static bool may_flush_for_wal(const struct group *g)
+{
+    return g && g->shard && !g->lifecycle.dropping && g->node->now >= g->retention.flush_retry_at;
+}
+
 void groups_flush_tick(struct node *n)
 {
     size_t total = 0;
@@ -104,10 +109,8 @@ void groups_flush_tick(struct node *n)
     bool begun = false;
     if (n->storage.flush.memtables_over_limit && largest) {
         begun = group_flush(largest);
-    } else if (wal_pressure(n->wal, &oldest) && oldest < n->group_count &&
-               n->group[oldest]->shard && !n->group[oldest]->lifecycle.dropping &&
-               n->now >= n->group[oldest]->retention.flush_retry_at) {
-        struct group *g = n->group[oldest];
+    } else if (wal_pressure(n->wal, &oldest) && may_flush_for_wal(group_find(n, oldest))) {
+        struct group *g = group_of(n, oldest);
         /* A flush frees no segment whose entries a snapshot's receiver still needs. */
         begun = n->hooks.replica->log_needed(g) > g->shard->flushed && group_flush(g);
         if (!begun) group_update_wal_floor(g);

@@ -2,30 +2,141 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
+#include <stdlib.h>
+
+/* ---- the table of groups ---- */
+
+static void group_init(struct group *g, struct node *n, uint32_t index, uint32_t term)
+{
+    *g = (struct group){
+        .node = n, .id = GROUP_ID_UNUSED, .index = index, .term = term, .schedule = g->schedule};
+    list_init(&g->queue.waiting);
+    list_init(&g->pins);
+    list_init(&g->expiry.link);
+}
+
+/* Grows an array of `count` groups so that it can take one more. */
+static struct group **grow(struct group **array, uint32_t count)
+{
+    return count & (count - 1) ? array
+                               : mem_realloc(array, (count ? 2 * count : 1) * sizeof *array);
+}
+
+static struct group *take_unused(struct node *n)
+{
+    struct group *g = n->group_table.unused;
+    if (g) {
+        n->group_table.unused = g->older;
+        return g;
+    }
+    g = mem_zalloc(sizeof *g);
+    /* the term is even while this node does not lead */
+    group_init(g, n, n->group_count, (uint32_t)n->config.age.counters & ~1u);
+    list_init(&g->schedule.batching);
+    g->schedule.tick_timer.fire = n->hooks.replica->on_timer;
+    n->group = grow(n->group, n->group_count);
+    return n->group[n->group_count++] = g;
+}
+
+/* Returns the link of the position's list at which the id is or belongs. */
+static struct group **link_of(struct node *n, uint32_t id)
+{
+    struct group **at = &n->group_table.by_position[ring_group_position(id)];
+    while (*at && (*at)->id > id) at = &(*at)->older;
+    return at;
+}
+
+static struct group *group_add(struct node *n, uint32_t id)
+{
+    struct group *g = take_unused(n), **at = link_of(n, id);
+    g->id = id;
+    g->older = *at;
+    *at = g;
+    if (group_is_superseded(n, id)) g->row = group_superseded_row(id, 1);
+    group_mark_active(g);
+    return g;
+}
+
 struct group *group_get_or_create(struct node *n, uint32_t id)
 {
-    ASSERT(id < NODE_GROUPS_MAX);
-    if (id >= n->group_capacity) {
-        uint32_t capacity = n->group_capacity ? n->group_capacity : 16;
-        while (capacity <= id) capacity *= 2;
-        n->group = mem_realloc(n->group, capacity * sizeof *n->group);
-        n->group_capacity = capacity;
+    struct group_table *t = &n->group_table;
+    ASSERT(id <= RING_GROUP_ID_MAX);
+    while (t->positions <= ring_group_position(id)) {
+        t->by_position = grow(t->by_position, t->positions);
+        t->by_position[t->positions++] = NULL;
+        (void)group_add(n, t->positions - 1);
     }
-    while (n->group_count <= id) {
-        struct group *g = mem_zalloc(sizeof *g);
-        g->node = n;
-        g->id = n->group_count;
-        g->term = (uint32_t)n->config.age.counters & ~1u; /* even while this node does not lead */
-        list_init(&g->queue.waiting);
-        list_init(&g->pins);
-        list_init(&g->expiry.link);
-        list_init(&g->schedule.batching);
-        g->schedule.tick_timer.fire = n->hooks.replica->on_timer;
-        group_mark_active(g);
-        n->group[n->group_count++] = g;
-    }
-    return n->group[id];
+    struct group *g = group_find(n, id);
+    return g ? g : group_add(n, id);
 }
+
+static int by_id(const void *a, const void *b)
+{
+    uint32_t x = (*(struct group *const *)a)->id, y = (*(struct group *const *)b)->id;
+    return (x > y) - (x < y);
+}
+
+struct group **groups_sorted_by_id(const struct node *n)
+{
+    struct group **sorted = mem_alloc((n->group_count + 1) * sizeof *sorted);
+    for (uint32_t i = 0; i < n->group_count; i++) sorted[i] = n->group[i];
+    qsort(sorted, n->group_count, sizeof *sorted, by_id);
+    return sorted;
+}
+
+struct group *group_newest_successor(const struct node *n, uint32_t id)
+{
+    uint32_t position = ring_group_position(id);
+    if (position >= n->group_table.positions) return NULL;
+    struct group *g = n->group_table.by_position[position];
+    return g->id > id ? g : NULL;
+}
+
+bool group_is_superseded(const struct node *n, uint32_t id)
+{
+    for (const struct group *g = group_newest_successor(n, id); g && g->id > id; g = g->older)
+        if (g->row.epoch) return !MUTANT(MUTANT_GROUP_OUTLIVES_SUCCESSOR);
+    return false;
+}
+
+bool group_is_merged_away(const struct node *n, uint32_t id)
+{
+    const struct group *g = group_find(n, id);
+    return g ? ring_is_merged_away(&g->row) : group_is_superseded(n, id);
+}
+
+struct ring_group group_superseded_row(uint32_t id, uint64_t epoch)
+{
+    return (struct ring_group){.id = id, .state = RING_GROUP_FREE, .epoch = epoch};
+}
+
+static bool is_in_use(const struct group *g)
+{
+    const struct node *n = g->node;
+    if (!list_empty(&g->pins) || !list_empty(&g->expiry.link) || g->leadership.outbox.first ||
+        g->report.sent.replica || group_has_unflushed_merge(g))
+        return true;
+    for (int i = 0; i < GROUP_PAST_TERMS; i++)
+        if (g->leadership.past_terms[i]) return true;
+    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+        if (n->slot_group[slot] == g->id) return true;
+    return false;
+}
+
+bool group_forget(struct group *g)
+{
+    struct node *n = g->node;
+    ASSERT(!g->px && !g->shard && !g->lifecycle.tombstone && list_empty(&g->queue.waiting));
+    if (is_in_use(g)) return false;
+    *link_of(n, g->id) = g->older;
+    group_deinit(g);
+    group_init(g, n, g->index, g->term);
+    g->older = n->group_table.unused;
+    n->group_table.unused = g;
+    return true;
+}
+
+/* ---- routes, pins and outboxes ---- */
 
 bool group_has_unflushed_merge(const struct group *g)
 {
@@ -39,7 +150,7 @@ void groups_update_routes(struct node *n)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (g->row.state != RING_GROUP_SERVING) continue;
-        for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = i;
+        for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = g->id;
     }
     /* After a local split or merge, a replica has its slots before the cluster map shows them. A
      * replica that has more slots than the map without a merge has not yet applied a split (seed
@@ -49,7 +160,7 @@ void groups_update_routes(struct node *n)
         bool merged = g->row.merge_id && g->slot_hi > g->row.slot_hi;
         bool known = g->row.state == RING_GROUP_SERVING && !merged;
         if (known || !g->shard || g->lifecycle.dropping || ring_is_merged_away(&g->row)) continue;
-        for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = i;
+        for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = g->id;
     }
     node_note_leader_change(n);
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -76,7 +187,7 @@ static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
 struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo,
                             uint16_t slot_hi)
 {
-    struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], snapshot_id);
+    struct pin *p = pin_find(group_at_slot(n, slot_lo), snapshot_id);
     for (uint32_t i = 0; i < n->group_count && !has_slots(p, slot_lo, slot_hi); i++)
         p = pin_find(n->group[i], snapshot_id);
     return has_slots(p, slot_lo, slot_hi) ? p : NULL;

@@ -3,7 +3,9 @@
  * files (scrub.c), and read access for tests (inspect.c).
  *
  * This is the lowest module that may access more than one replica; tools/layers enforces that. A
- * struct group keeps its address until the node is freed.
+ * struct group keeps its address until the node is freed. Once its group has been merged away and
+ * has a successor (ring_group_position), the struct is reused for another group, but its term
+ * number keeps increasing.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_GROUPS_GROUPS_H
@@ -14,7 +16,26 @@
 /* Returns the group with this id, or NULL if the node does not know it. */
 static inline struct group *group_find(const struct node *n, uint32_t id)
 {
-    return id < n->group_count ? n->group[id] : NULL;
+    uint32_t position = ring_group_position(id);
+    if (position >= n->group_table.positions) return NULL;
+    struct group *g = n->group_table.by_position[position];
+    while (g && g->id != id && !MUTANT(MUTANT_GROUP_FOUND_BY_POSITION)) g = g->older;
+    return g;
+}
+
+/* Returns a group that the node must know: that of an existing request, or one that the slot table
+ * names. */
+static inline struct group *group_of(const struct node *n, uint32_t id)
+{
+    struct group *g = n->group_table.by_position[ring_group_position(id)];
+    while (g->id != id && !MUTANT(MUTANT_GROUP_FOUND_BY_POSITION)) g = g->older;
+    return g;
+}
+
+/* Returns the group to which commands for this slot are routed. */
+static inline struct group *group_at_slot(const struct node *n, uint32_t slot)
+{
+    return group_of(n, n->slot_group[slot]);
 }
 
 /* Returns whether a command's delayed reply may now be sent. The conditions recorded in its barrier
@@ -23,8 +44,10 @@ static inline struct group *group_find(const struct node *n, uint32_t id)
 static inline enum barrier_state barrier_state(const struct node *n, const struct reply_barrier *h)
 {
     if (h->group == UINT32_MAX) return BARRIER_READY;
-    struct group *g = n->group[h->group];
-    if (h->message_ticket > g->leadership.outbox.done) return BARRIER_WAIT;
+    struct group *g = group_find(n, h->group);
+    if (!g) return h->read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN; /* as for any forgotten term */
+    if (h->message_ticket > g->leadership.outbox.done && g->leadership.outbox.first)
+        return BARRIER_WAIT;
     if (h->handoff_chain && handoff_chain_is_open(g, h->handoff_chain)) return BARRIER_WAIT;
     enum barrier_state state = group_barrier_state(g, h);
     return state == BARRIER_READY && h->invalidation_round > n->invalidation.acked_round
@@ -36,9 +59,23 @@ static inline enum barrier_state barrier_state(const struct node *n, const struc
 /* Publishes the messages whose writes are chosen (replica/outbox.h). Call it in every loop
  * iteration, before replies are released. */
 void outboxes_turn(struct node *n);
-/* Returns the replication group with this id. Creates its struct if it is missing, and those of all
- * missing lower ids too. */
+/* Returns the replication group with this id. Creates its struct if it is missing, and one for each
+ * unused lower position too. */
 struct group *group_get_or_create(struct node *n, uint32_t id);
+/* Returns a copy of n->group in order of ascending id. The caller frees it. */
+struct group **groups_sorted_by_id(const struct node *n);
+/* Returns the group with the highest id that the node knows at this id's position, if that id is
+ * higher than `id`, and otherwise NULL. Earlier groups follow through `older`. */
+struct group *group_newest_successor(const struct node *n, uint32_t id);
+/* Returns true if this node's cluster map has given the id's position to a later group. */
+bool group_is_superseded(const struct node *n, uint32_t id);
+/* Returns true if this node's cluster map shows that the group was merged into another. */
+bool group_is_merged_away(const struct node *n, uint32_t id);
+/* Returns the row that stands for a superseded group, whose own row no longer exists. */
+struct ring_group group_superseded_row(uint32_t id, uint64_t epoch);
+/* Releases the struct of a superseded group that has neither a replica nor a tombstone. Returns
+ * false if it is still in use. */
+bool group_forget(struct group *g);
 /* Rebuilds the node's table from hash slot to replication group, and retries all waiting commands
  * with the new routes. */
 void groups_update_routes(struct node *n);

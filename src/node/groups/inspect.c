@@ -40,6 +40,11 @@ uint32_t node_group_count(const struct node *n)
     return n->group_count;
 }
 
+uint32_t node_group_id(const struct node *n, uint32_t index)
+{
+    return n->group[index]->id;
+}
+
 bool node_digest(struct node *n, uint32_t group, uint64_t *position, uint64_t *digest,
                  uint64_t *keys)
 {
@@ -117,8 +122,10 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
         out->node = n->ring_node[id];
         return out->node.id != 0;
     default:
-        if (id >= n->group_count) return false;
-        out->group = n->group[id]->row;
+        if (group_find(n, id))
+            out->group = group_of(n, id)->row;
+        else if (group_is_superseded(n, id))
+            out->group = group_superseded_row(id, 1);
         return out->group.state != RING_GROUP_FREE || ring_is_merged_away(&out->group);
     }
 }

@@ -22,14 +22,14 @@ struct group_shadow {
 
 struct shadows {
     struct node *node;
-    struct group_shadow *of; /* by group id */
+    struct group_shadow *of; /* by group index */
     uint32_t count;          /* number of groups when the last round began */
     uint64_t round_at;       /* 0: no round is planned */
     uint64_t applied_bytes;  /* node->replicas.applied_bytes when the last round began */
     uint64_t stride;         /* one key in this many is looked up */
     bool flush_due;
     uint64_t trimmed_bytes; /* node->replicas.applied_bytes when every group was last flushed */
-    uint32_t trim_left;     /* groups with lower ids must still be flushed to shrink the WAL */
+    uint32_t trim_left;     /* groups with lower indexes must still be flushed to shrink the WAL */
 
     struct layers_shadow *estimate; /* NULL: none is running */
     uint32_t group;
@@ -150,7 +150,7 @@ static void flush_most_shadowing(struct shadows *s)
         struct group *g = n->group[i];
         if (!has_data(g) || s->of[i].flushed != g->shard->flushed) continue;
         total += s->of[i].bytes;
-        if (!most || s->of[i].bytes > s->of[most->id].bytes) most = g;
+        if (!most || s->of[i].bytes > s->of[most->index].bytes) most = g;
     }
     s->flush_due = most && (total >= threshold_bytes(n) || MUTANT(MUTANT_SHADOW_ALWAYS_FLUSHED));
     if (s->flush_due && n->now >= most->retention.flush_retry_at) (void)group_flush(most);

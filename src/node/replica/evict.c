@@ -49,7 +49,7 @@ struct evictor {
 
 struct eviction {
     struct node *node;
-    struct evictor **of_group; /* by group id */
+    struct evictor **of_group; /* by group index */
     uint32_t group_count;
     uint64_t round;
     uint64_t evaluated;            /* stats.evaluated at the end of the previous iteration */
@@ -111,7 +111,7 @@ static bool is_current(const struct evictor *e)
 static struct evictor *evictors_of(const struct group *g)
 {
     const struct eviction *x = g->node->replicas.limits.eviction;
-    struct evictor *first = g->id < x->group_count ? x->of_group[g->id] : NULL;
+    struct evictor *first = g->index < x->group_count ? x->of_group[g->index] : NULL;
     return first && is_current(first) ? first : NULL;
 }
 
@@ -145,14 +145,14 @@ void evict_assign(struct group *g, uint64_t dbs, enum eviction_policy policy, do
 {
     struct eviction *x = g->node->replicas.limits.eviction;
     struct evictor *e = evictors_of(g);
-    if (g->id >= x->group_count)
-        x->of_group = mem_realloc(x->of_group, (g->id + 1) * sizeof *x->of_group);
-    while (g->id >= x->group_count) x->of_group[x->group_count++] = NULL;
-    if (!e) evictors_free(x, g->id);
+    if (g->index >= x->group_count)
+        x->of_group = mem_realloc(x->of_group, (g->index + 1) * sizeof *x->of_group);
+    while (g->index >= x->group_count) x->of_group[x->group_count++] = NULL;
+    if (!e) evictors_free(x, g->index);
     while (e && e->dbs != dbs) e = e->next;
     if (!e) {
         e = mem_alloc(sizeof *e);
-        *e = (struct evictor){.next = x->of_group[g->id],
+        *e = (struct evictor){.next = x->of_group[g->index],
                               .group = g,
                               .term = g->term,
                               .slot_hi = g->shard->slot_hi,
@@ -160,7 +160,7 @@ void evict_assign(struct group *g, uint64_t dbs, enum eviction_policy policy, do
                               .policy = policy,
                               .eligible_position = g->shard->written_high};
         list_init(&e->link);
-        x->of_group[g->id] = e;
+        x->of_group[g->index] = e;
     }
     e->debt_bytes = debt_bytes;
     e->round = x->round;

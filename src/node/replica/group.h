@@ -132,9 +132,13 @@ struct group_availability { /* as of the last scan of cluster/availability.c */
     uint64_t lost_at;       /* node time in ns since which no node serves the group; 0: one does */
 };
 
+#define GROUP_ID_UNUSED UINT32_MAX
+
 struct group {
     struct node *node;
-    uint32_t id;
+    uint32_t id;                /* GROUP_ID_UNUSED if the struct awaits reuse */
+    uint32_t index;             /* in node->group; never changes, but may pass to another group */
+    struct group *older;        /* the next in its list of node->group_table */
     struct ring_group row;      /* its cluster map row; id 0 and state FREE: not in the map yet */
     uint16_t slot_lo, slot_hi;  /* from the local replica if there is one, else from `row` */
     struct paxos_config config; /* the members, from the same source as the slots */

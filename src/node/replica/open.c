@@ -175,11 +175,10 @@ void group_stop(struct group *g)
     memset(g->peer, 0, sizeof g->peer);
 }
 
-void group_free(struct group *g)
+void group_deinit(struct group *g)
 {
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     pins_free(g);
-    timer_cancel(&g->node->timers, &g->schedule.tick_timer);
     buf_deinit(&g->freeze_rows);
     rebuild_reset(g);
     shard_write_abandon(g->lifecycle.writing);
@@ -196,5 +195,11 @@ void group_free(struct group *g)
     watch_clear(&g->watch);
     locks_clear(&g->locks);
     locks_clear(&g->follower.prepared);
+}
+
+void group_free(struct group *g)
+{
+    timer_cancel(&g->node->timers, &g->schedule.tick_timer);
+    group_deinit(g);
     mem_free(g);
 }

@@ -199,6 +199,8 @@ bool group_open_shard(struct group *g, char *error, size_t error_size);
 void group_restore(struct group *g, const struct wal_record *r);
 void group_start(struct group *g);
 void group_free(struct group *g);
+/* Frees all that the group owns, but keeps its struct and its timer. */
+void group_deinit(struct group *g);
 /* Prevents WAL entries that precede the replica's last installed snapshot from being sent to
  * followers, because they may never have been committed. Call it once the WAL is open. */
 void group_skip_wal_before_snapshot(struct group *g);

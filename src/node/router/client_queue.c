@@ -222,7 +222,7 @@ void client_requeue_lost(struct client *c)
     for (uint32_t i = 0, first = first_resendable(c); i < c->replies.count; i++) {
         struct queued_reply *a = client_reply_at(c, i);
         if (i >= first && a->evaluated_command && !a->request &&
-            a->barrier.term != n->group[a->barrier.group]->term) {
+            a->barrier.term != group_get_or_create(n, a->barrier.group)->term) {
             struct cmd_args args = saved_args_at(c, a, args_buf_at, &storage);
             struct request *r = a->request = request_for(c, i);
             request_set_command(r, a->evaluated_command, &args, a->version);
@@ -267,14 +267,14 @@ void client_reserve_reply(struct request *r, size_t bytes)
 
 void client_note_write(struct client *c, uint32_t group)
 {
-    uint32_t words = group / 64 + 1;
+    uint32_t position = ring_group_position(group), words = position / 64 + 1;
     if (words > c->written.words) {
         c->written.bits = mem_realloc(c->written.bits, words * sizeof *c->written.bits);
         memset(c->written.bits + c->written.words, 0,
                (words - c->written.words) * sizeof *c->written.bits);
         c->written.words = words;
     }
-    c->written.bits[group / 64] |= 1ull << group % 64;
+    c->written.bits[position / 64] |= 1ull << position % 64;
 }
 
 /* Returns true if the client's buffered and reserved replies exceed the limit. */
@@ -340,18 +340,19 @@ void client_resume_pipeline(struct client *c)
 
 /* ---- monotonic reads for READONLY clients ---- */
 
-static struct read_floor *read_floor_of(struct client *c, uint32_t group)
+static struct read_floor *read_floor_of(struct client *c, const struct group *g)
 {
-    if (group >= c->follower_reads.floor_count) {
+    if (g->index >= c->follower_reads.floor_count) {
         uint32_t groups = c->node->group_count;
-        ASSERT(group < groups);
         c->follower_reads.floors =
             mem_realloc(c->follower_reads.floors, groups * sizeof *c->follower_reads.floors);
         memset(c->follower_reads.floors + c->follower_reads.floor_count, 0,
                (groups - c->follower_reads.floor_count) * sizeof *c->follower_reads.floors);
         c->follower_reads.floor_count = groups;
     }
-    return &c->follower_reads.floors[group];
+    struct read_floor *f = &c->follower_reads.floors[g->index];
+    if (f->group != g->id) *f = (struct read_floor){.group = g->id};
+    return f;
 }
 
 /* The client's earlier commands were not tracked, so assume that it has seen everything that any
@@ -362,26 +363,27 @@ void client_set_readonly(struct client *c)
     c->readonly = true;
     if (c->follower_reads.floors) return;
     for (uint32_t i = 0; i < n->group_count; i++)
-        *read_floor_of(c, i) =
-            (struct read_floor){n->group[i]->seen_position, c->replies.seq + c->replies.count};
+        *read_floor_of(c, n->group[i]) = (struct read_floor){
+            n->group[i]->id, n->group[i]->seen_position, c->replies.seq + c->replies.count};
 }
 
 void client_raise_read_floor(struct client *c, uint32_t group, uint64_t visible_position)
 {
-    if (!c->follower_reads.floors || group >= c->node->group_count) return;
-    struct read_floor *s = read_floor_of(c, group);
+    const struct group *g = c->follower_reads.floors ? group_find(c->node, group) : NULL;
+    if (!g) return;
+    struct read_floor *s = read_floor_of(c, g);
     if (visible_position > s->position) s->position = visible_position;
 }
 
 void client_note_pending_group(struct client *c, uint32_t group)
 {
-    if (c->follower_reads.floors)
-        read_floor_of(c, group)->after_reply_seq = c->replies.seq + c->replies.count;
+    const struct group *g = c->follower_reads.floors ? group_find(c->node, group) : NULL;
+    if (g) read_floor_of(c, g)->after_reply_seq = c->replies.seq + c->replies.count;
 }
 
 bool client_may_follower_read(struct client *c, const struct group *g)
 {
-    const struct read_floor *s = read_floor_of(c, g->id);
+    const struct read_floor *s = read_floor_of(c, g);
     return MUTANT(MUTANT_FOLLOWER_READ_IGNORES_SESSION) ||
            (s->after_reply_seq <= c->replies.seq && s->position <= g->shard->applied);
 }

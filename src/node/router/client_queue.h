@@ -49,6 +49,7 @@ enum client_handoff {
 /* For a READONLY client and one group: how far a follower must have caught up, so that the client
  * never reads older data than it has already read or written. */
 struct read_floor {
+    uint32_t group;
     uint64_t position; /* a follower must have applied this log position */
     /* The sequence number that follows the client's latest command for this group. Follower reads
      * wait until all earlier replies are sent, because only then is the required log index

@@ -53,7 +53,7 @@ static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
 static bool belongs_to_other_master(const struct request *parent, uint32_t group)
 {
     const struct node *n = parent->node;
-    return n->config.redirect && !parent->writes && !group_master_is_local(n->group[group]);
+    return n->config.redirect && !parent->writes && !group_master_is_local(group_of(n, group));
 }
 
 /* Children cover slot ranges, not groups, because groups may split and merge meanwhile. */
@@ -223,9 +223,9 @@ static void fanout_next_group(struct request *parent)
 {
     const struct node *n = parent->node;
     while (parent->fanout.items++ < n->group_count) {
-        uint32_t group = parent->fanout.next_group++ % n->group_count;
-        if (!fanout_includes(n->group[group]) || belongs_to_other_master(parent, group)) continue;
-        (void)fanout_child(parent, group, 0, 0);
+        const struct group *g = n->group[parent->fanout.next_group++ % n->group_count];
+        if (!fanout_includes(g) || belongs_to_other_master(parent, g->id)) continue;
+        (void)fanout_child(parent, g->id, 0, 0);
         return;
     }
     parent_finish(parent);

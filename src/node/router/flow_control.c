@@ -107,7 +107,7 @@ void credit_request(struct request *r)
     r->credit.needed = n->replicas.reply_bytes_needed;
     if (!r->origin.conn) { /* the connection is closed, so no credit can arrive */
         r->abandoned = true;
-        group_signal(n->group[r->group], WAIT_ANY_REASON);
+        group_signal(group_of(n, r->group), WAIT_ANY_REASON);
         return;
     }
     buf_u64(&size, r->credit.needed);
@@ -160,7 +160,7 @@ void credit_received(struct peer *p, const struct wire_command *w)
              l = l->next)
             discard_reply(LIST_OF(l, struct request, link));
     }
-    group_signal(n->group[r->group], WAIT_ANY_REASON);
+    group_signal(group_of(n, r->group), WAIT_ANY_REASON);
 }
 
 /* ---- per-client order at the leader ---- */
@@ -210,11 +210,11 @@ void order_advance(struct request *r)
     struct request *next = LIST_OF(link, struct request, link);
     list_join(&next->order.followers, &r->order.followers);
     next->order.role = ORDER_NONE;
-    next->wait_reason = n->group[r->group]->queue.wait_reasons = WAIT_ANY_REASON;
+    next->wait_reason = group_of(n, r->group)->queue.wait_reasons = WAIT_ANY_REASON;
     order_become_head(next);
     bool last = list_empty(&r->link) || slice_is_over(n);
-    list_push_front(last ? n->group[r->group]->queue.waiting.prev : &r->link, link);
-    group_signal(n->group[r->group], WAIT_ANY_REASON);
+    list_push_front(last ? group_of(n, r->group)->queue.waiting.prev : &r->link, link);
+    group_signal(group_of(n, r->group), WAIT_ANY_REASON);
 }
 
 /* ---- returning the commands behind one that belongs to other groups ----

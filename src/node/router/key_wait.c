@@ -66,7 +66,7 @@ void key_wait_begin(struct request *r, struct group *g)
 
 void key_wait_end(struct request *r)
 {
-    struct group *g = r->node->group[r->group];
+    struct group *g = group_of(r->node, r->group);
     if (!r->key_wait.waiter) return;
     waits_drop(&g->waits, r->key_wait.waiter);
     r->key_wait.waiter = NULL;

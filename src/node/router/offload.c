@@ -237,7 +237,7 @@ static void run(void *ctx)
 static void expire(void *ctx, struct view *v)
 {
     struct offload *a = ctx;
-    struct group *g = a->r->node->group[a->r->group];
+    struct group *g = group_of(a->r->node, a->r->group);
     v->leader.locks = &g->locks;
     struct reader r = reader_of(buf_bytes(&a->view.effects));
     struct effect e;
@@ -257,7 +257,7 @@ static bool delete_expired(struct offload *a)
 {
     struct request *r = a->r;
     struct node *n = r->node;
-    struct group *g = n->group[r->group];
+    struct group *g = group_of(n, r->group);
     struct shard_task task = {.run = expire, .ctx = a, .block = true, .db = r->db};
     uint64_t seen_position;
     if (!view_wrote(&a->view)) return true;
@@ -284,7 +284,7 @@ static void done(void *ctx)
     struct offload *a = ctx;
     struct request *r = a->r;
     struct node *n = r->node;
-    struct group *g = n->group[r->group];
+    struct group *g = group_of(n, r->group);
     struct reply out = {&r->reply, r->version};
     node_begin_event(n);
     io_set_activity(n->io, r->command->name, r->group);

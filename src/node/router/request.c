@@ -180,7 +180,7 @@ void request_free(struct request *r)
 {
     if (r->messages.data) publish(r);
     trace_end(r->trace.timeline);
-    if (r->key_wait.waiter) waits_drop(&r->node->group[r->group]->waits, r->key_wait.waiter);
+    if (r->key_wait.waiter) waits_drop(&group_of(r->node, r->group)->waits, r->key_wait.waiter);
     if (r->frontend.blocked) r->node->hooks.router->on_free(r);
     order_advance(r);
     lock_order_leave(&r->lock.claim);
@@ -211,9 +211,8 @@ void request_wake(struct request *r)
 {
     struct node *n = r->node;
     if (r->owner_timer) return timer_set(&n->timers, r->owner_timer, n->now);
-    if (r->group < n->group_count)
-        group_signal(n->group[r->group],
-                     r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
+    struct group *own = group_find(n, r->group);
+    if (own) group_signal(own, r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
     for (uint32_t g = 0; r->fanout.children && g < n->group_count; g++)
         group_signal(n->group[g], WAIT_ANY_REASON);
 }
@@ -250,7 +249,7 @@ void trace_reply(struct request *r, struct bytes wire)
     struct reader in = reader_of(wire);
     struct bytes report = reader_take(&in, reader_u32(&in)),
                  reply = bytes_of(in.at, reader_remaining(&in));
-    const struct group *g = n->group[r->group];
+    const struct group *g = group_of(n, r->group);
 
     if (in.bad) reply = wire, report = (struct bytes){0}; /* a plain error reply */
     if (r->trace.report) {
@@ -277,10 +276,10 @@ static void wrap_traced(struct request *r)
     struct buf report = {0}, combined = {0};
     if (r->trace.report) {
         if (r->trace.timeline)
-            trace_report(r->node->group[r->group], r->trace.timeline, r->trace.report);
+            trace_report(group_of(r->node, r->group), r->trace.timeline, r->trace.report);
         return;
     }
-    if (r->trace.timeline) trace_report(r->node->group[r->group], r->trace.timeline, &report);
+    if (r->trace.timeline) trace_report(group_of(r->node, r->group), r->trace.timeline, &report);
     buf_u32(&combined, (uint32_t)report.size);
     buf_append_bytes(&combined, buf_bytes(&report));
     buf_append_bytes(&combined, buf_bytes(&r->reply));
@@ -371,9 +370,8 @@ static void time_out(struct request *r)
 /* Queues the request for a retry. Its client's new commands wait until it is done. */
 static void requeue(struct request *r)
 {
-    ASSERT(r->group < r->node->group_count);
     buf_clear(&r->messages);
-    request_wait(r, r->node->group[r->group]);
+    request_wait(r, group_of(r->node, r->group));
     r->wait_reason = WAIT_LEADER; /* retry on a leader change, or after a tick */
     if (r->client && !r->client->pipeline_blocker) r->client->pipeline_blocker = r;
     request_wake_pipeline(r->client);
@@ -511,8 +509,9 @@ void request_start(struct request *r, uint32_t group)
 {
     lock_order_leave(&r->lock.claim);
     r->group = group;
-    request_wait(r, r->node->group[group]);
-    group_signal(r->node->group[group], WAIT_ANY_REASON);
+    struct group *g = group_get_or_create(r->node, group); /* it may have been forgotten */
+    request_wait(r, g);
+    group_signal(g, WAIT_ANY_REASON);
 }
 
 /* Returns true if a later command of the same client has run, or may have run, in the request's
@@ -577,7 +576,7 @@ static void request_try(struct request *r, struct group *g);
 static void resume_after_slice(struct slice_waiter *w)
 {
     struct request *r = LIST_OF(w, struct request, slice);
-    request_try(r, r->node->group[r->group]);
+    request_try(r, group_of(r->node, r->group));
 }
 
 /* The group is not signalled, because the requests before this one have already been tried. */
@@ -764,7 +763,7 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
     struct node *n = r->node;
     node_begin_event(n);
     r->state = REQUEST_WAITING;
-    if (f->result == ENGINE_E_IO && !rebuild_on_read_error(n->group[r->group])) {
+    if (f->result == ENGINE_E_IO && !rebuild_on_read_error(group_of(n, r->group))) {
         buf_clear(&r->reply);
         replica_reply_io_error(&(struct reply){&r->reply, r->version});
         r->failure.refused = true;
@@ -775,7 +774,7 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
         request_drop(r);
         return;
     }
-    group_signal(n->group[r->group], WAIT_ANY_REASON);
+    group_signal(group_of(n, r->group), WAIT_ANY_REASON);
 }
 
 /* ---- forwarding ---- */
@@ -996,8 +995,8 @@ void request_try_newest_lock(struct node *n)
 {
     uint64_t id = n->router.last_id;
     struct request *r = newest_request(n, id);
-    if (!r || r->command->kind != CMD_IS_LOCK || !group_serves(n->group[r->group])) return;
-    request_try(r, n->group[r->group]);
+    if (!r || r->command->kind != CMD_IS_LOCK || !group_serves(group_of(n, r->group))) return;
+    request_try(r, group_of(n, r->group));
     r = newest_request(n, id); /* a request that failed has been freed */
     if (r && r->state == REQUEST_RUNNING) request_done(r);
 }
@@ -1198,7 +1197,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     } else {
         r->forward.moved = w->status == WIRE_MOVED;
         requeue(r);
-        if (w->status == WIRE_FENCED) group_signal(n->group[r->group], WAIT_LEADER);
+        if (w->status == WIRE_FENCED) group_signal(group_of(n, r->group), WAIT_LEADER);
     }
 }
 
@@ -1290,7 +1289,7 @@ static bool is_refused_early(const struct request *r)
     if (r->lock.blocked) return true;
     bool in_progress = r->offload.state || r->staged || r->credit.awaited || r->wait.replicas;
     return r->origin.node && !in_progress && is_for_client(r) &&
-           !txn_is_group_command(r->command) && group_serves(r->node->group[r->group]);
+           !txn_is_group_command(r->command) && group_serves(group_of(r->node, r->group));
 }
 
 /* The deadline does not run while the request waits for its own client to read, or behind an

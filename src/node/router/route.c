@@ -126,7 +126,7 @@ static struct group *find_group(struct client *c, const struct command *cmd,
     if (cmd->flags & CMD_SYSTEM) return n->group[0]; /* the meta group stores the cluster map */
     cmd = idempotency_unwrap(cmd, a, &request);
     switch (slot_named(cmd, &request, slot)) {
-    case SLOT_FOUND: return n->group[n->slot_group[*slot]];
+    case SLOT_FOUND: return group_at_slot(n, *slot);
     case SLOT_BAD: reply_error(out, "ERR Invalid slot"); return NULL;
     case SLOT_NONE: break;
     }
@@ -151,7 +151,7 @@ static struct group *find_group(struct client *c, const struct command *cmd,
         n->stats.keyed++;
         n->stats.multi_slot += k.multi_slot || cross_group || c->session;
     }
-    if (!cross_group) return n->group[k.group];
+    if (!cross_group) return group_of(n, (uint32_t)k.group);
     *slot = SLOT_CROSS_GROUP;
     return NULL;
 }
@@ -177,5 +177,5 @@ struct group *route_keys(struct node *n, const struct command *cmd, const struct
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
     if (!keys_of(cmd, a, &k) || k.group < 0) return NULL;
     *slot = (uint16_t)k.slot;
-    return n->group[k.group];
+    return group_of(n, (uint32_t)k.group);
 }

@@ -30,13 +30,20 @@ static struct request *request_of(struct node *n, const struct router_command *c
 
 void router_send(struct node *n, uint32_t group, const struct router_command *c)
 {
-    if (group < n->group_count)
+    if (group_find(n, group) || group_is_superseded(n, group))
         request_start(request_of(n, c), group);
     else if (c->done)
         c->done(c->ctx, (struct parsed_reply){
                             REPLY_STATUS_TRYAGAIN,
                             .bytes = BYTES("TRYAGAIN this node does not know the group yet; "
                                            "nothing was changed, send the command again")});
+}
+
+bool router_uses_group(const struct node *n, uint32_t group)
+{
+    for (const struct list *l = n->router.requests.next; l != &n->router.requests; l = l->next)
+        if (LIST_OF(l, const struct request, all)->group == group) return true;
+    return false;
 }
 
 struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c)

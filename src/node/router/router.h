@@ -62,4 +62,7 @@ static inline void router_send_args(struct node *n, uint32_t group, const char *
     router_send(n, group, &(struct router_command){name, arg, count, done, .ctx = ctx});
 }
 
+/* Returns true if any request refers to the group. Takes time in proportion to their number. */
+bool router_uses_group(const struct node *n, uint32_t group);
+
 #endif

@@ -97,9 +97,10 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
     r->wait.replicas = wait_count(n->group[0], requested);
     request_set_deadline(r, wait_deadline(n, (int64_t)timeout_ms));
     r->fanout.sum = n->group[0]->config.count ? n->group[0]->config.count - 1 : 0;
-    for (uint32_t g = 0; g < n->group_count; g++) {
-        bool written = g / 64 < c->written.words && c->written.bits[g / 64] >> g % 64 & 1;
-        if (n->group[g]->row.state != RING_GROUP_SERVING) continue;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        uint32_t g = n->group[i]->id, at = ring_group_position(g);
+        bool written = at / 64 < c->written.words && c->written.bits[at / 64] >> at % 64 & 1;
+        if (n->group[i]->row.state != RING_GROUP_SERVING) continue;
         if (!written && (g > 0 || c->written.bits))
             continue; /* without writes, query only group 0 */
         struct request *child = fanout_child(r, g, 0, 0);

@@ -582,6 +582,7 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
 static void group_split(struct map_change *c, struct ring_group *g, const struct cmd_args *a)
 {
     int64_t at = (g->slot_lo + g->slot_hi) / 2;
+    uint32_t id;
     if (a->count > 4 && !arg_i64(c, a, 4, &at)) return;
     if (!map_check_group_idle(c, g)) return;
     if (at <= g->slot_lo || at >= g->slot_hi) {
@@ -589,15 +590,9 @@ static void group_split(struct map_change *c, struct ring_group *g, const struct
                      "ERR group %u has slots %u to %u; the split slot must be in that range and "
                      "above its first slot",
                      g->id, g->slot_lo, g->slot_hi - 1);
-    } else if (c->settings.next_group >= RING_GROUPS_MAX) {
-        reply_errorf(c->out,
-                     "ERR there are %d groups, which is the limit; no further split is possible",
-                     RING_GROUPS_MAX);
-    } else {
-        struct ring_group child = {.id = c->settings.next_group++,
-                                   .state = RING_GROUP_CREATING,
-                                   .slot_lo = (uint16_t)at,
-                                   .slot_hi = g->slot_hi};
+    } else if (map_new_group_id(c, &id)) {
+        struct ring_group child = {
+            .id = id, .state = RING_GROUP_CREATING, .slot_lo = (uint16_t)at, .slot_hi = g->slot_hi};
         g->split_id = child.id;
         g->split_at = (uint16_t)at;
         map_put_group(c, g);

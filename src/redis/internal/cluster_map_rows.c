@@ -94,11 +94,11 @@ bool map_get_node(struct map_change *c, int64_t id, struct ring_node *n)
 bool map_get_group(struct map_change *c, int64_t id, struct ring_group *g)
 {
     struct ring_row row;
-    enum row_found found = id >= 0 && id < RING_GROUPS_MAX
+    enum row_found found = id >= 0 && id <= RING_GROUP_ID_MAX
                                ? map_get_row(c->v, RING_ROW_GROUP, (uint32_t)id, &row)
                                : ROW_ABSENT;
     if (found == ROW_MISS) return false;
-    if (found == ROW_ABSENT || row.group.state == RING_GROUP_FREE) {
+    if (found == ROW_ABSENT || row.group.state == RING_GROUP_FREE || row.group.id != id) {
         reply_errorf(c->out,
                      "ERR there is no group %lld; run `synod group list` to see the group ids",
                      (long long)id);
@@ -127,6 +127,30 @@ bool map_visit(struct view *v, struct map_visitor *w)
     enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_row, w);
     buf_deinit(&lo), buf_deinit(&hi);
     return r != VIEW_MISS;
+}
+
+static void find_free_position(void *ctx, const struct ring_group *g)
+{
+    uint32_t *id = ctx;
+    bool vacant = ring_is_merged_away(g) && g->id <= RING_GROUP_ID_MAX - RING_GROUPS_MAX;
+    if (vacant && (!*id || g->id + RING_GROUPS_MAX < *id)) *id = g->id + RING_GROUPS_MAX;
+}
+
+bool map_new_group_id(struct map_change *c, uint32_t *id)
+{
+    bool reuses = c->settings.cluster_version >= RING_GROUP_REUSE_CLUSTER_VERSION;
+    *id = 0;
+    if (reuses && !map_visit(c->v, &(struct map_visitor){.group = find_free_position, .ctx = id}))
+        return false;
+    if (!*id && c->settings.next_group < RING_GROUPS_MAX) *id = c->settings.next_group++;
+    if (*id) return true;
+    reply_errorf(c->out,
+                 reuses ? "ERR cannot split, because all %d group positions are in use; merge two "
+                          "groups first"
+                        : "ERR cannot split, because all %d group ids are used; upgrade all nodes, "
+                          "which lifts this limit",
+                 RING_GROUPS_MAX);
+    return false;
 }
 
 bool arg_is(const struct cmd_args *a, uint32_t i, const char *word)

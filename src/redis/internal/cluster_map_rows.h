@@ -56,6 +56,10 @@ struct map_visitor {
 /* Calls the visitor for every replication group and every node in the cluster map. Returns false if
  * data must first be loaded from disk. */
 bool map_visit(struct view *v, struct map_visitor *w);
+/* Chooses the id of a new group: the lowest fresh id at the position of a group that was merged
+ * away, or else the next unused position. The caller must write the group's row. Returns false if
+ * data must first be loaded from disk, or after an error reply. */
+bool map_new_group_id(struct map_change *c, uint32_t *id);
 
 bool arg_is(const struct cmd_args *a, uint32_t i, const char *word);
 /* Parses argument `i` as an integer. Returns false after writing an error if it is missing or

@@ -30,7 +30,7 @@ void batch_cases_on_leader_lost(struct member *m, uint32_t group)
         const struct member *coordinator = &s->member[host];
         if (coordinator->state != MEMBER_UP || world_dead(s->w, host)) continue;
         for (uint32_t i = txn_inspect_batches(coordinator->node, batch, SIM_BATCHES_MAX); i--;)
-            *counter[batch[i].step] += batch[i].groups >> group & 1;
+            *counter[batch[i].step] += (batch[i].groups & sim_group_bit(s, group)) != 0;
     }
 }
 
@@ -53,7 +53,7 @@ void batch_cases_on_death(struct member *m)
     for (uint32_t i = txn_inspect_batches(m->node, batch, SIM_BATCHES_MAX); i--;)
         ++*counter[batch[i].step];
     for (uint32_t g = 0; g < m->s->groups; g++)
-        if (node_group(m->node, g, &v) && v.serving) batch_cases_on_leader_lost(m, g);
+        if (member_group(m, g, &v) && v.serving) batch_cases_on_leader_lost(m, g);
 }
 
 /* ---- snapshots, splits and merges ---- */
@@ -66,8 +66,8 @@ static void count_meetings(struct member *m, const struct batch_view *batch)
     for (uint32_t g = 0; g < s->groups; g++) {
         const struct member *leader = &s->member[s->serving_host[g]];
         struct node_group_view v;
-        if (!(batch->groups >> g & 1) || leader->state != MEMBER_UP ||
-            !node_group(leader->node, g, &v) || !v.serving)
+        if (!(batch->groups & sim_group_bit(s, g)) || leader->state != MEMBER_UP ||
+            !member_group(leader, g, &v) || !v.serving)
             continue;
         count_once(v.frozen, &notes->met_snapshot, &c->batch_meets_snapshot);
         count_once(v.splitting, &notes->met_split, &c->batch_meets_split);

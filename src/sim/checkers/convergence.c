@@ -29,7 +29,7 @@ static bool is_merged_away(const struct sim *s, uint32_t group)
     struct ring_row row;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP &&
-            node_ring_row(s->member[i].node, RING_ROW_GROUP, group, &row) &&
+            node_ring_row(s->member[i].node, RING_ROW_GROUP, s->group_id[group], &row) &&
             ring_is_merged_away(&row.group))
             return true;
     return false;
@@ -101,7 +101,7 @@ static bool effective_config(const struct member *m, uint32_t group,
     struct node_group_view v;
     bool member = false;
     if (m->state == MEMBER_UP) {
-        if (!node_group(m->node, group, &v)) return false;
+        if (!member_group(m, group, &v)) return false;
         *out = v.config;
         return true;
     }
@@ -116,7 +116,7 @@ bool member_store_is_intact(struct member *m)
     if (!m->store_corrupt) return true;
     if (m->state != MEMBER_UP || engine_mem_is_corrupt(m->disk)) return false;
     for (uint32_t g = 0; g < m->s->groups; g++)
-        if (node_group(m->node, g, &v) && (v.installing || v.suspect)) return false;
+        if (member_group(m, g, &v) && (v.installing || v.suspect)) return false;
     m->store_corrupt = false;
     return true;
 }
@@ -209,7 +209,7 @@ static bool replica_converged(struct convergence *t, const struct ring_group *ro
 {
     struct node_group_view v;
     struct member *m = member_of_id(t->s, p->node);
-    const struct agreed_log *c = &t->s->agreement.log[row->id];
+    const struct agreed_log *c = &t->s->agreement.log[sim_group_find(t->s, row->id)];
     if (!may_keep_replicas(t, p->node))
         return NOT_CONVERGED(t, "group %u is still on node id %u, which is %s", row->id, p->node,
                              ring_node_state_name(state_of(t, p->node)));
@@ -241,7 +241,7 @@ static bool group_converged(struct convergence *t, uint32_t g)
     struct ring_row row;
     uint64_t position;
     const struct paxos_config *c = members_newest_config(t->s, g, &position);
-    if (!node_ring_row(t->map, RING_ROW_GROUP, g, &row)) return true;
+    if (!node_ring_row(t->map, RING_ROW_GROUP, t->s->group_id[g], &row)) return true;
     const struct ring_group *r = &row.group;
     if (ring_is_merged_away(r)) return true;
     if (ring_group_is_changing(r))
@@ -272,6 +272,9 @@ static bool has_newest_row(struct convergence *t, const struct member *m, uint8_
     if (!node_ring_row(t->map, type, id, &newest)) return true;
     uint64_t epoch = node_ring_row(m->node, type, id, &here) ? ring_row_epoch(&here) : 0;
     if (epoch == ring_row_epoch(&newest)) return true;
+    if (type == RING_ROW_GROUP && sim_group_is_superseded(t->s, id) && epoch &&
+        ring_is_merged_away(&here.group))
+        return true; /* such a group has no row of its own */
     return NOT_CONVERGED(t,
                          "node %u has cluster map row %c%u at epoch %" PRIu64
                          ", but the newest is at epoch %" PRIu64,
@@ -283,8 +286,20 @@ static bool has_newest_map(struct convergence *t, const struct member *m)
     for (uint32_t i = 1; i <= RING_NODES_MAX; i++)
         if (!has_newest_row(t, m, RING_ROW_NODE, i)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++)
-        if (!has_newest_row(t, m, RING_ROW_GROUP, g)) return false;
+        if (!has_newest_row(t, m, RING_ROW_GROUP, t->s->group_id[g])) return false;
     return has_newest_row(t, m, RING_ROW_SETTINGS, 0);
+}
+
+/* A node may keep two groups per position: the current one, and the last of which it has a
+ * tombstone. It releases the others within half a minute, for which only one mode waits. */
+static bool has_forgotten_old_groups(struct convergence *t, const struct member *m)
+{
+    uint32_t known = 0;
+    for (uint32_t i = 0; i < node_group_count(m->node); i++)
+        known += node_group_id(m->node, i) <= RING_GROUP_ID_MAX;
+    if (t->s->options.mode != SIM_RESHAPE || known <= 2 * t->settings.next_group) return true;
+    return NOT_CONVERGED(t, "node %u still keeps %u groups in %u positions", m->host + 1, known,
+                         t->settings.next_group);
 }
 
 /* Checks a running node: it has joined and was not removed, its store is intact, its cluster map is
@@ -302,11 +317,11 @@ static bool member_converged(struct convergence *t, struct member *m)
                              m->host + 1, ring_node_state_name(state_of(t, m->id)));
     if (!member_store_is_intact(m))
         return NOT_CONVERGED(t, "node %u has not repaired its corrupt store", m->host + 1);
-    if (!has_newest_map(t, m)) return false;
+    if (!has_newest_map(t, m) || !has_forgotten_old_groups(t, m)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++) {
         const struct paxos_config *c = members_newest_config(t->s, g, NULL);
         bool member = false;
-        if (!node_group(m->node, g, &v)) continue;
+        if (!member_group(m, g, &v)) continue;
         for (int i = 0; c && i < c->count; i++) member |= c->member[i].replica == v.replica;
         if (!member)
             return NOT_CONVERGED(

@@ -51,7 +51,8 @@ static uint32_t draw_leader(struct nemesis *n, uint64_t groups, uint32_t coordin
     uint32_t from = (uint32_t)draw(n, 0, s->groups - 1);
     for (uint32_t i = 0; i < s->groups; i++) {
         uint32_t g = (from + i) % s->groups;
-        if (groups >> g & 1 && s->serving_host[g] != coordinator) return s->serving_host[g];
+        if (groups & sim_group_bit(s, g) && s->serving_host[g] != coordinator)
+            return s->serving_host[g];
     }
     return coordinator;
 }

@@ -71,7 +71,7 @@ struct member *nemesis_leader(struct nemesis *n)
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct node_group_view v;
         struct member *m = &s->member[i];
-        if (m->state == MEMBER_UP && node_group(m->node, group, &v) && v.is_leader) return m;
+        if (m->state == MEMBER_UP && member_group(m, group, &v) && v.is_leader) return m;
     }
     return any_up(n);
 }

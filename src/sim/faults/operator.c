@@ -39,6 +39,7 @@ struct operator
     bool open, awaits_reply, moves_enabled;
     bool switch_node; /* this node cannot serve the request, so connect to another one */
     bool enabling_moves;
+    bool reshapes; /* most commands are splits and merges, in quick succession */
     uint64_t next_at, sent_at;
     char command[120];
 };
@@ -152,32 +153,56 @@ static uint16_t pick_member(struct operator* o, uint32_t group)
     return c ? c->member[draw(o, 0, (uint64_t)c->count - 1)].node : 1;
 }
 
+/* Returns the index of a random group, which is usually one that has not been merged away. Sets
+ * *live to the number of those. */
+static uint32_t pick_group(struct operator* o, uint32_t *live)
+{
+    struct node *map = members_newest_map(o->s);
+    uint32_t found[SIM_GROUPS_MAX];
+    struct ring_row row;
+    *live = 0;
+    for (uint32_t g = 0; map && g < o->s->groups; g++)
+        if (node_ring_row(map, RING_ROW_GROUP, o->s->group_id[g], &row) &&
+            !ring_is_merged_away(&row.group))
+            found[(*live)++] = g;
+    return *live && draw(o, 0, 7) ? found[draw(o, 0, *live - 1)]
+                                  : (uint32_t)draw(o, 0, o->s->groups - 1);
+}
+
 static void send_group_command(struct operator* o, enum verb verb)
 {
-    uint32_t group = (uint32_t)draw(o, 0, o->s->groups - 1);
+    uint32_t live, group = pick_group(o, &live), id = o->s->group_id[group];
     switch (verb) {
     case VERB_MOVE:
         SIM_COUNT(o->s, moves);
-        send_command(o, "SYNOD GROUP MOVE %u %u %u", group, pick_member(o, group),
+        send_command(o, "SYNOD GROUP MOVE %u %u %u", id, pick_member(o, group),
                      pick_node(o, RING_NODE_SERVING));
         break;
     case VERB_MERGE:
         SIM_COUNT(o->s, merge_requests);
-        send_command(o, "SYNOD GROUP MERGE %u", group);
+        send_command(o, "SYNOD GROUP MERGE %u", id);
         break;
     case VERB_LEAD:
         SIM_COUNT(o->s, leader_requests);
-        send_command(o, "SYNOD GROUP TRANSFER %u %u", group, pick_member(o, group));
+        send_command(o, "SYNOD GROUP TRANSFER %u %u", id, pick_member(o, group));
         break;
     default:
-        if (o->s->groups >= SPLIT_GROUPS_MAX) return;
+        if (live >= SPLIT_GROUPS_MAX) return;
         SIM_COUNT(o->s, split_requests);
         if (draw(o, 0, 1))
-            send_command(o, "SYNOD GROUP SPLIT %u", group);
+            send_command(o, "SYNOD GROUP SPLIT %u", id);
         else
-            send_command(o, "SYNOD GROUP SPLIT %u %u", group, (unsigned)draw(o, 0, SLOT_COUNT - 1));
+            send_command(o, "SYNOD GROUP SPLIT %u %u", id, (unsigned)draw(o, 0, SLOT_COUNT - 1));
         break;
     }
+}
+
+/* Keeps the number of groups low, so that their positions are reused quickly. */
+static void send_reshape(struct operator* o)
+{
+    uint32_t live;
+    (void)pick_group(o, &live);
+    send_group_command(o, live > draw(o, 3, 6) ? VERB_MERGE : VERB_SPLIT);
 }
 
 static void send_setting(struct operator* o)
@@ -231,6 +256,7 @@ static void send_next_command(struct operator* o)
         send_cleanup_command(o);
         return;
     }
+    if (o->reshapes && draw(o, 0, 31)) return send_reshape(o);
     if (!o->s->initial_groups && draw(o, 0, 3) == 0) return send_layout(o);
     for (int v = 0; v < VERBS; v++) all += o->chance[v];
     roll = draw(o, 0, all - 1);
@@ -372,6 +398,8 @@ struct operator* operator_new(struct sim *s)
     for (int v = 0; v < VERBS; v++) all += o->chance[v] = draw(o, 0, 2) ? weight[v] : 0;
     if (!all) o->chance[VERB_MOVE] = 1;
     o->mean_ns = draw(o, 100, 2000) * MILLISECOND;
+    o->reshapes = s->options.mode == SIM_RESHAPE || (s->initial_groups && draw(o, 0, 3) == 0);
+    if (o->reshapes) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
     o->next_at = 0;
     return o;
 }

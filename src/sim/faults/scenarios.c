@@ -141,7 +141,7 @@ static void for_each_crossing_link(struct nemesis *n, uint32_t hosts,
 static bool group_on(struct nemesis *n, uint32_t host, uint32_t group, struct node_group_view *v)
 {
     const struct member *m = &n->s->member[host];
-    return m->state == MEMBER_UP && node_group(m->node, group, v);
+    return m->state == MEMBER_UP && member_group(m, group, v);
 }
 
 /* Returns the host that runs this replica with a complete state, or UINT32_MAX if there is none. */

@@ -816,7 +816,8 @@ void registers_require_writes(struct registers *l)
     for (uint32_t i = 0; i < RANGES; i++)
         require_write(l, i * SLOT_COUNT / RANGES, (i + 1) * SLOT_COUNT / RANGES);
     for (uint32_t g = 0; map && g < l->s->groups; g++)
-        if (node_ring_row(map, RING_ROW_GROUP, g, &row) && row.group.slot_lo < row.group.slot_hi)
+        if (node_ring_row(map, RING_ROW_GROUP, l->s->group_id[g], &row) &&
+            row.group.slot_lo < row.group.slot_hi)
             require_write(l, row.group.slot_lo, row.group.slot_hi);
     io_wake(l->io);
 }
