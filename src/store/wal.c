@@ -130,8 +130,11 @@ static struct wal_block *open_block_for(struct wal *l, size_t bytes)
     if (!b) {
         struct wal_segment *s = tail_segment(l);
         size_t need = sizeof(struct wal_block_header) + bytes;
-        if (!block_fits(s, s->end, need)) s = segment_push(l, s->sequence + 1);
-        /* The caller keeps values well below segment_bytes. */
+        if (!block_fits(s, s->end, need)) {
+            s = segment_push(l, s->sequence + 1);
+            /* A leader with larger segments may send a record that needs an oversized segment. */
+            if (!block_fits(s, s->end, need)) s->bytes += wal_align_size(need);
+        }
         ASSERT(block_fits(s, s->end, need));
         b = l->open_block = block_begin(l, s, l->appended + 1);
     }

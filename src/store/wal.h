@@ -47,8 +47,8 @@ struct wal_record {
 };
 
 struct wal_options {
-    /* The size of a WAL segment file: 64 MiB by default, less in the simulator. A segment must hold
-     * the largest log entry (33 MiB). */
+    /* The size of a WAL segment file: 64 MiB by default, less in the simulator. A record that does
+     * not fit gets a larger file, which is deleted instead of recycled. */
     uint64_t segment_bytes;
     /* The target limit on the WAL's total size. Above it, wal_pressure names a group whose memtable
      * should be flushed, so that the oldest segment file can be recycled. */

@@ -23,16 +23,26 @@ void wal_add_spare(struct wal *l, struct io_file *file, const char *name)
     }
     struct wal_spare *s = &l->spare[l->spare_count++];
     s->file = file;
+    s->bytes = io_file_size(l->io, file);
     snprintf(s->name, sizeof s->name, "%s", name);
+}
+
+/* Returns the newest spare of this size, or NULL. */
+static struct wal_spare *spare_find(const struct wal *l, uint64_t bytes)
+{
+    for (uint32_t i = l->spare_count; i-- > 0;)
+        if (l->spare[i].bytes == bytes) return &l->spare[i];
+    return NULL;
 }
 
 bool wal_take_spare(struct wal *l, struct wal_segment *s)
 {
     ASSERT(!s->file);
-    if (!l->spare_count) return false;
-    const struct wal_spare *spare = &l->spare[--l->spare_count];
+    struct wal_spare *spare = spare_find(l, s->bytes);
+    if (!spare) return false;
     s->file = spare->file;
     memcpy(s->name, spare->name, sizeof s->name);
+    *spare = l->spare[--l->spare_count];
     return true;
 }
 
@@ -102,9 +112,8 @@ static uint64_t margin(const struct wal *l)
  * waiting for a file, no margin is required. Pending flushes then have priority only while the
  * oldest segment has live entries, because a flush can free that segment. A segment that holds only
  * promises is freed by appends. */
-static uint64_t space_needed_for_segment(const struct wal *l)
+static uint64_t space_needed_for_segment(const struct wal *l, uint64_t segment)
 {
-    uint64_t segment = l->options.segment_bytes;
     if (tail_needs_file(l)) return segment + (l->segment[0]->live ? l->reserve : 0);
     return segment + l->reserve + margin(l);
 }
@@ -116,28 +125,65 @@ static uint32_t spares_kept(struct wal *l)
     return release ? 0 : l->options.spare_segments + !l->space_low;
 }
 
-static void adjust_spares(struct wal *l, uint64_t now)
+/* Returns the size of the next file that the WAL will need. It exceeds the configured size if an
+ * oversized record is waiting. */
+static uint64_t next_file_bytes(const struct wal *l)
 {
-    if (l->job.busy) return;
-    if (l->spare_count > spares_kept(l)) {
-        const struct wal_spare *spare = &l->spare[--l->spare_count];
-        io_file_close(l->io, spare->file);
-        memcpy(l->job.name, spare->name, sizeof l->job.name);
-        job_start(l, 0);
-        return;
-    }
-    /* The next iteration checks how many spares remain. */
-    bool will_be_taken = tail_needs_file(l) && l->spare_count;
-    if (will_be_taken || l->spare_count >= l->options.spare_segments + tail_needs_file(l)) return;
+    uint64_t bytes = l->options.segment_bytes;
+    for (uint32_t i = l->segment_count; i-- > 0 && !l->segment[i]->file;)
+        bytes = l->segment[i]->bytes;
+    return bytes;
+}
+
+static void spare_delete(struct wal *l, struct wal_spare *spare)
+{
+    io_file_close(l->io, spare->file);
+    memcpy(l->job.name, spare->name, sizeof l->job.name);
+    *spare = l->spare[--l->spare_count];
+    job_start(l, 0);
+}
+
+static void spare_create(struct wal *l, uint64_t bytes, uint64_t now)
+{
     if (l->create_failed && now < l->retry_at) return;
-    if (io_disk_free_bytes(l->io) < (int64_t)space_needed_for_segment(l)) {
+    if (io_disk_free_bytes(l->io) < (int64_t)space_needed_for_segment(l, bytes)) {
         l->create_failed = true;
         l->retry_at = now + WAL_RETRY_NS;
         return;
     }
     snprintf(l->job.name, sizeof l->job.name, WAL_FILE_PREFIX "%06llu",
              (unsigned long long)l->next_name);
-    job_start(l, l->options.segment_bytes);
+    job_start(l, bytes);
+}
+
+/* Returns a spare that no segment can use, or NULL. Such a file held an oversized record, or was
+ * created before the configured size changed. */
+static struct wal_spare *spare_find_unusable(const struct wal *l, uint64_t next_bytes)
+{
+    for (uint32_t i = 0; i < l->spare_count; i++) {
+        uint64_t bytes = l->spare[i].bytes;
+        if (bytes != l->options.segment_bytes && bytes != next_bytes) return &l->spare[i];
+    }
+    return NULL;
+}
+
+static void adjust_spares(struct wal *l, uint64_t now)
+{
+    if (l->job.busy) return;
+    uint64_t bytes = next_file_bytes(l);
+    struct wal_spare *unusable = spare_find_unusable(l, bytes);
+    if (unusable) {
+        spare_delete(l, unusable);
+    } else if (bytes != l->options.segment_bytes) {
+        if (!spare_find(l, bytes)) spare_create(l, bytes, now);
+    } else if (l->spare_count > spares_kept(l)) {
+        spare_delete(l, &l->spare[l->spare_count - 1]);
+    } else {
+        /* The next iteration checks how many spares remain. */
+        bool will_be_taken = tail_needs_file(l) && l->spare_count;
+        if (!will_be_taken && l->spare_count < l->options.spare_segments + tail_needs_file(l))
+            spare_create(l, bytes, now);
+    }
 }
 
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes)
@@ -161,7 +207,7 @@ void wal_release_spare(struct wal *l)
  * to the tail. Without those writes, the oldest segment could not be recycled. */
 static enum wal_space_state current_space_state(const struct wal *l)
 {
-    bool no_segment = !l->spare_count && l->create_failed;
+    bool no_segment = l->create_failed && !spare_find(l, next_file_bytes(l));
     if (no_segment && tail_free_bytes(l) < l->options.segment_bytes / 16) return WAL_SPACE_NONE;
     if (l->space_critical) return WAL_SPACE_NONE;
     return no_segment || l->space_low ? WAL_SPACE_LOW : WAL_SPACE_OK;

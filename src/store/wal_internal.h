@@ -138,6 +138,7 @@ struct wal_job {
 };
 
 struct wal_spare {
+    uint64_t bytes;
     struct io_file *file;
     char name[WAL_NAME_MAX];
 };
@@ -239,7 +240,7 @@ uint8_t *wal_align_buffer(uint8_t *raw);
  * WAL's record of whether disk space is low. */
 void wal_gc(struct wal *l, uint64_t now);
 /* Assigns a preallocated spare file to a new WAL segment that has no file yet. Returns false if
- * there is no spare. */
+ * there is no spare of the segment's size. */
 bool wal_take_spare(struct wal *l, struct wal_segment *s);
 void wal_add_spare(struct wal *l, struct io_file *file, const char *name);
 

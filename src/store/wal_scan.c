@@ -111,7 +111,8 @@ static uint32_t find_sequence(const struct scan *s, uint64_t sequence)
 
 /* Rejects truncated segment files. Segments are created at their full size and no write changes it,
  * so a shorter file was truncated by another program and may have lost durable records. If a header
- * does not record the size, the largest file gives the expected size. */
+ * does not record the size, the largest file gives the expected size. A file without a valid header
+ * is a spare of any size, unless it is so short that truncation may have removed the header. */
 static enum wal_open_result check_file_sizes(struct scan *s)
 {
     uint64_t largest = 0;
@@ -119,6 +120,7 @@ static enum wal_open_result check_file_sizes(struct scan *s)
         if (s->file[i].bytes > largest) largest = s->file[i].bytes;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct scan_file *f = &s->file[i];
+        if (f->header_state != WAL_DECODE_OK && f->bytes >= IO_BLOCK) continue;
         bool has_size = f->header_state == WAL_DECODE_OK && f->h.pages;
         uint64_t expected = has_size ? (uint64_t)f->h.pages * IO_BLOCK : largest;
         if (f->bytes >= expected) continue;
