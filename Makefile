@@ -31,7 +31,7 @@ RUN       ?=
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
-    canary fuzz bench check format deb deb-test dist dist-test install clean deps help
+    canary fuzz bench bench-small check format deb deb-test dist dist-test install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
 
@@ -102,6 +102,10 @@ canary: all ## Check that the tests detect each deliberately planted bug
 fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
 	tools/deps --test
 	tools/fuzz $(FUZZ_SECONDS)
+
+bench-small: program ## Check the disk and memory of --profile small with 1 GB of data
+	bench/small.py $(SYNOD) --value-bytes 1000
+	bench/small.py $(SYNOD) --value-bytes 100
 
 bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	tools/deps --test

@@ -948,7 +948,7 @@ TEST(config_set_accepts_sizes_with_units)
     client_check(a, "CONFIG SET node-memory 1.5GB snapshot-rate 50mb", "+OK\r\n");
     client_check(a, "CONFIG GET node-memory", "*2\r\n$11\r\nnode-memory\r\n$10\r\n1610612736\r\n");
     client_check(a, "CONFIG GET snapshot-rate", "*2\r\n$13\r\nsnapshot-rate\r\n$8\r\n52428800\r\n");
-    client_check(a, "CONFIG SET node-memory 255mb",
+    client_check(a, "CONFIG SET node-memory 127mb",
                  "-ERR CONFIG SET failed (possibly related to argument 'node-memory') - argument "
                  "couldn't be parsed\r\n");
     client_close(a);

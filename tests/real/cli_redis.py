@@ -73,7 +73,7 @@ def check_hints():
                            ("job query COUNT --limit memroy=1gb", "did you mean 'memory'?"),
                            (f"server --config {config.name}", ":2: unknown option 'memroy' (did you mean 'memory'?)"),
                            ("server --memory 2xb", "unknown unit 'xb'"),
-                           ("server --memory 2", "from 256mb to 16tb, not '2'; a bare number is in MiB"),
+                           ("server --memory 2", "from 128mb to 16tb, not '2'; a bare number is in MiB"),
                            ("server --dead-node-timeout 1500ms", "not a whole number of seconds"),
                            ("set dead-node-timeout-ms 250ms", "from 1s to 1d")):
             done = synod(*line.split())

@@ -65,6 +65,7 @@ if is_variable('synod')
     'scripts': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'disk_rollback': [],
+    'small': [],
     'snapshot_transfer': [],
     'soak': [],
     'spark': [],

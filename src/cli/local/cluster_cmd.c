@@ -28,6 +28,7 @@ static const struct {
     {"replicas", "N", "The number of replicas per group. Default: one on each node, up to 5."},
     {"colocate", "RULES",
      "Changes to the colocation rules, as for `synod server`. Default: no changes."},
+    {"profile", "default|small", "The nodes' profile, as for `synod server`. Default: default."},
     {"io", "auto|uring|epoll", "The nodes' I/O backend. Default: auto."},
     {"read-mode", "lease|quorum",
      "How a leader confirms its leadership for a read. Default: lease."},

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "cli/server/addresses.h"
 #include "cli/server/redis_conf.h"
+#include "node/core/memory_budget.h"
 #include "ring/colocation.h"
 #include "shard/key_layout.h"
 
@@ -16,6 +17,7 @@ static const char *const read_mode_choices[] = {"lease", "quorum", NULL};
 static const char *const log_level_choices[] = {"debug", "info", "warn", "error", NULL};
 static const char *const log_format_choices[] = {"text", "json", NULL};
 static const char *const no_yes_choices[] = {"no", "yes", NULL};
+static const char *const profile_choices[] = {"default", "small", NULL};
 static const char *const redirect_choices[] = {"forward", "moved", NULL};
 
 static const char usage[] =
@@ -231,9 +233,15 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
     buf_append(all, table, sizeof table);
 }
 
+/* The defaults of each profile in MiB, indexed like profile_choices. A memory budget of 0 means
+ * half of the available memory. All other sizes are derived from these two. */
+static const struct {
+    uint64_t memory, wal_segment;
+} profiles[] = {{0, 64}, {128, 8}};
+
 struct tuning {
     uint64_t memory, wal_segment, databases;
-    int scripting;
+    int profile, scripting;
     int io, read_mode, redirect, log_level, log_format;
 };
 
@@ -241,7 +249,11 @@ struct tuning {
 static void add_tuning_options(struct buf *all, struct server_options *o, struct tuning *t)
 {
     const struct option table[] = {
-        {"memory", OPTION_NUMBER, &t->memory, SERVER_MEMORY_MIN >> 20, 1u << 24, .value = "SIZE",
+        {"profile", OPTION_CHOICE, &t->profile, .choices = profile_choices,
+         .value = "default|small",
+         .help = "A set of defaults for other options. For devices with little memory and disk, "
+                 "small sets --memory 128mb and --wal-segment-size 8mb. Default: default."},
+        {"memory", OPTION_NUMBER, &t->memory, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
          .help = "The node's memory budget. Up to a quarter caches stored data. Above three "
                  "quarters, the node rejects client commands. Default: half of the memory of the "
@@ -288,8 +300,8 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
 static void tuning_apply(struct server_options *o, const struct tuning *t)
 {
     o->databases = (uint8_t)t->databases;
-    o->memory = t->memory << 20;
-    o->wal_segment = t->wal_segment << 20;
+    o->memory = (t->memory ? t->memory : profiles[t->profile].memory) << 20;
+    o->wal_segment = (t->wal_segment ? t->wal_segment : profiles[t->profile].wal_segment) << 20;
     o->io = (enum server_io)t->io;
     o->read_mode = (enum server_read_mode)t->read_mode;
     o->log_level = (enum log_level)t->log_level;
@@ -383,8 +395,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
     int protected_mode = 1;
     struct shape shape = {.capacity = 100, .dead_node_timeout_s = 300};
-    struct tuning tuning = {.wal_segment = 64,
-                            .scripting = 1,
+    struct tuning tuning = {.scripting = 1,
                             .io = SERVER_IO_AUTO,
                             .read_mode = SERVER_READ_LEASE,
                             .log_level = LOG_LEVEL_INFO};

@@ -18,8 +18,6 @@ enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
 
 extern const char *const server_certs_choices[]; /* Indexed by enum host_certs; ends with NULL. */
 
-#define SERVER_MEMORY_MIN (256ull << 20)
-
 #define SERVER_BINDS_MAX 16 /* The most hosts in --bind. */
 
 /* The options that come from Redis's directives (redis_conf.h). A string is NULL if not given. */

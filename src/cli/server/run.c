@@ -26,10 +26,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#define SMALL_MEMORY  (512u << 20)
-#define CACHE_MIN     (32u << 20)
-#define JOB_SLOTS_MAX 8
-#define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
+#define AUTO_MEMORY_MIN (256u << 20) /* The lowest budget that is chosen without --memory. */
+#define SMALL_MEMORY    (512u << 20)
+#define JOB_SLOTS_MAX   8
+#define FILES_OWN       512u /* Descriptors reserved for RocksDB, the WAL and peers. */
 
 /* Set by the signal handler. They can be global because a process runs one server. */
 static volatile sig_atomic_t stop_requested, reopen_requested;
@@ -162,7 +162,7 @@ static uint64_t memory_budget(const struct server_options *o)
     uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t limit = cgroup_memory_limit("/proc/self");
     uint64_t usable = limit < machine ? limit : machine;
-    uint64_t budget = usable / 2 > SERVER_MEMORY_MIN ? usable / 2 : SERVER_MEMORY_MIN;
+    uint64_t budget = usable / 2 > AUTO_MEMORY_MIN ? usable / 2 : AUTO_MEMORY_MIN;
     if (o->memory) budget = o->memory;
     snprintf(line, sizeof line, "the memory budget is %llu MiB; the %s has %llu MiB%s",
              (unsigned long long)(budget >> 20), limit < machine ? "control group" : "machine",
@@ -263,8 +263,7 @@ static void initial_cluster_join(const struct server_options *o, char *out, size
  * budget, so a small node gets less. With full caches it would otherwise reject all commands. */
 static size_t cache_of(uint64_t memory)
 {
-    size_t part = (size_t)(memory < SMALL_MEMORY ? memory / 8 : memory / 4);
-    return part > CACHE_MIN ? part : CACHE_MIN;
+    return (size_t)(memory < SMALL_MEMORY ? memory / 8 : memory / 4);
 }
 
 static bool server_open(struct server *s, const struct server_options *o, char *error,

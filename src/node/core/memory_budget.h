@@ -9,7 +9,7 @@
 
 #include "node/core/core.h"
 
-#define BUDGET_MIN (256ull << 20)
+#define BUDGET_MIN (128ull << 20)
 #define ERR_MEMORY_BUDGET                                                                          \
     "OOM this node has used up its memory budget (node-memory), usually for replies that clients " \
     "do not read; nothing was changed, retry later"

@@ -145,7 +145,7 @@ static const struct node_parameter node_parameters[] = {
     {"no-appendfsync-on-rewrite", .fixed = "no",
      .help = "Always no: a write is durable before its reply."},
     {"node-memory", get_budget, set_budget,
-     .help = "The memory budget in bytes or with a unit such as 2gb: at least 256mb, or 0 for no "
+     .help = "The memory budget in bytes or with a unit such as 2gb: at least 128mb, or 0 for no "
              "limit. Default: the value of --memory."},
     {"pidfile", .fixed = "", .help = "The value of --pidfile."},
     {"port", get_port, .help = "The advertised client port."},

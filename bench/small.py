@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+"""Measures the disk and peak memory of a node with --profile small.
+
+Usage: bench/small.py SYNOD [--megabytes N] [--value-bytes N] [--port N]
+
+Measures an empty node, writes N megabytes of incompressible values, kills the node, restarts it,
+and verifies a sample of the values. Exits with 1 if a figure exceeds its limit.
+"""
+import argparse
+import hashlib
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+MB = 10**6
+BATCH_BYTES = 200_000
+SAMPLE_BATCHES = 100
+
+
+class Node:
+    def __init__(self, program, directory, port):
+        self.process = subprocess.Popen(
+            [program, "server", "--profile", "small", "--data", directory, "--listen", f"127.0.0.1:{port}"],
+            stdout=subprocess.DEVNULL)
+        while True:
+            if self.process.poll() is not None:
+                sys.exit("the node exited during startup")
+            try:
+                self.socket = socket.create_connection(("127.0.0.1", port))
+                break
+            except ConnectionRefusedError:
+                time.sleep(0.05)
+        self.replies = self.socket.makefile("rb")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
+
+    def run(self, commands, expected):
+        self.socket.sendall(commands)
+        for reply in expected:
+            line = self.replies.readline()
+            if line.startswith(b"-") or line + self.replies.read(max(0, len(reply) - len(line))) != reply:
+                sys.exit(f"unexpected reply: {line!r}")
+
+    def peak_bytes(self):
+        with open(f"/proc/{self.process.pid}/status") as status:
+            return next(int(line.split()[1]) * 1024 for line in status if line.startswith("VmHWM"))
+
+
+def disk_bytes(directory):
+    files = [os.stat(os.path.join(parent, name)) for parent, _, names in os.walk(directory) for name in names]
+    return sum(max(f.st_size, f.st_blocks * 512) for f in files)
+
+
+def batch(number, value_bytes):
+    """Returns the keys and values of one batch. The keys of all batches are interleaved."""
+    data = hashlib.shake_128(b"%d" % number).digest(BATCH_BYTES)
+    return [(b"%06d:%08d" % (at, number), data[at:at + value_bytes])
+            for at in range(0, BATCH_BYTES - value_bytes + 1, value_bytes)]
+
+
+def bulk(value):
+    return b"$%d\r\n%s\r\n" % (len(value), value)
+
+
+def within(name, size, limit_mb):
+    print(f"{name}: {size / MB:.1f} MB (limit {limit_mb} MB)", flush=True)
+    return size <= limit_mb * MB
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("synod")
+    parser.add_argument("--megabytes", type=int, default=1000)
+    parser.add_argument("--value-bytes", type=int, default=1000)
+    parser.add_argument("--port", type=int, default=7400)
+    args = parser.parse_args()
+    batches = args.megabytes * MB // BATCH_BYTES
+    with tempfile.TemporaryDirectory() as directory:
+        with Node(args.synod, directory, args.port) as node:
+            node.run(b"SET first 1\r\n", [b"+OK\r\n"])
+            time.sleep(2)  # Include the spare WAL segment and the background threads.
+            ok = within("empty node, disk", disk_bytes(directory), 48)
+            ok &= within("empty node, peak memory", node.peak_bytes(), 48)
+            for number in range(batches):
+                rows = batch(number, args.value_bytes)
+                node.run(b"".join(b"*3\r\n$3\r\nSET\r\n" + bulk(k) + bulk(v) for k, v in rows),
+                         [b"+OK\r\n"] * len(rows))
+            ok &= within("writing, peak memory", node.peak_bytes(), 160)
+        with Node(args.synod, directory, args.port) as node:
+            for number in range(0, batches, max(1, batches // SAMPLE_BATCHES)):
+                rows = batch(number, args.value_bytes)
+                node.run(b"".join(b"GET %s\r\n" % k for k, _ in rows), [bulk(v) for _, v in rows])
+            ok &= within("recovery and reading, peak memory", node.peak_bytes(), 160)
+    return 0 if ok else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
