@@ -30,6 +30,7 @@ PREFIX    ?= /usr/local
 RUN       ?=
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
+.PHONY: console-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
     canary fuzz bench bench-small check format deb deb-test dist dist-test install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
@@ -74,6 +75,13 @@ apps: program ## Test job libraries such as Sidekiq and BullMQ during a failover
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
+
+console-test: program ## Test the web console in Chromium
+	@tools/deps --console
+	mkdir -p $(BUILD)/tests/console
+	cp tests/console/* $(BUILD)/tests/console
+	npm ci --prefix $(BUILD)/tests/console --no-audit --no-fund --ignore-scripts
+	node $(BUILD)/tests/console/browser.js $(SYNOD)
 
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim

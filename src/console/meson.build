@@ -1,7 +1,14 @@
 # The web console's files, embedded as a table (assets.h). static/vendor holds the unmodified
 # dist/uPlot.iife.min.js, dist/uPlot.min.css and LICENSE of uPlot 1.6.32, from npm.
-console_files = files('static/index.html',
-  'static/vendor/uplot.js', 'static/vendor/uplot.css', 'static/vendor/uplot.LICENSE')
+console_files = files(
+  'static/actions.js', 'static/api.js', 'static/changes.js',
+  'static/charts.js', 'static/cluster.js',
+  'static/console.css', 'static/dom.js', 'static/format.js', 'static/icon.svg', 'static/index.html',
+  'static/load.js', 'static/main.js', 'static/pages/activity.js', 'static/pages/command.js',
+  'static/pages/events.js', 'static/pages/groups.js', 'static/pages/jobs.js',
+  'static/pages/nodes.js', 'static/pages/overview.js', 'static/poll.js', 'static/resp_text.js',
+  'static/ring.js', 'static/timeline.js', 'static/vendor/uplot.LICENSE', 'static/vendor/uplot.css',
+  'static/vendor/uplot.js', 'static/widgets.js')
 console_table = custom_target('console_table', input: console_files, output: 'asset_table.c',
   command: [find_program('embed'), '@OUTPUT@', '@CURRENT_SOURCE_DIR@/static', '@INPUT@'])
 console_lib = static_library('synod_console', 'assets.c', console_table,

@@ -1,0 +1,55 @@
+import { changeOf, sum } from "../cluster.js";
+import { h } from "../dom.js";
+import { compact, count, micros } from "../format.js";
+import { latencyChart, load, throughputChart, totalRate } from "../load.js";
+import { status } from "../poll.js";
+import { ring } from "../ring.js";
+import { card, muted, show } from "../widgets.js";
+import { eventList } from "./events.js";
+import { nodeTable } from "./nodes.js";
+
+const NODES_MAX = 7;
+const EVENTS_MAX = 6;
+
+function stats({ nodes, groups }) {
+  const stat = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, value));
+  const share = (rows, test) => [count(rows.filter(test).length), muted(` of ${count(rows.length)}`)];
+  const measured = (name, format) => {
+    const value = load.error ? null : load.value?.[name];
+    return typeof value === "number" ? format(value) : "–";
+  };
+  return h("dl.card.stats", null,
+    stat("Nodes up", share(nodes, (node) => node.up)),
+    stat("Groups with a leader", share(groups, (group) => group.leader)),
+    stat("Moves and splits", count(groups.filter(changeOf).length)),
+    stat("Keys", compact(sum(groups, (group) => group.keys))),
+    stat("Commands/s", compact(totalRate(nodes))),
+    stat("p99 latency here", measured("p99", micros)));
+}
+
+// Nodes with a problem come first if not all nodes fit.
+function someNodes({ nodes }) {
+  if (nodes.length <= NODES_MAX) return nodeTable(nodes);
+  return nodeTable([...nodes].sort((a, b) => (a.status === "up") - (b.status === "up")).slice(0, NODES_MAX));
+}
+
+const link = (page, text) => h("a", { href: `#${page}` }, text);
+
+export default {
+  title: "Overview",
+  icon: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
+  render: () => [
+    status.value && stats(status.value),
+    h("div.columns", null,
+      card("Throughput", "Commands per second", show(status, () => throughputChart.placeholder())),
+      card("Latency", "From arrival to reply, for this node's clients", show(load, () => latencyChart.placeholder()))),
+    h("div.columns.uneven", null,
+      card("Slot ring", link("groups", "All groups"), show(status, ring)),
+      card("Recent events", link("events", "All events"), eventList(EVENTS_MAX))),
+    card("Nodes", link("nodes", `All ${status.value?.nodes.length ?? ""} nodes`), show(status, someNodes)),
+  ],
+  draw() {
+    throughputChart.draw();
+    latencyChart.draw();
+  },
+};

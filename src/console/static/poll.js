@@ -1,0 +1,56 @@
+// The data that the pages show. Each source is polled separately, so that a command that waits for
+// a majority does not delay the others.
+import { Refused, ReplyError, call } from "./api.js";
+import { recordChanges } from "./changes.js";
+
+const TIMEOUT_MS = 4000;
+
+// `value` is the last result, or undefined. `error` describes the last poll's failure, if any.
+export class Source {
+  value;
+  error = null;
+  denied = false;
+  unauthenticated = false;
+  updatedMs = 0;
+  #load;
+  #loading = false;
+
+  constructor(load) {
+    this.#load = load;
+  }
+
+  // Returns true if it polled, and false if an earlier poll is still running.
+  async poll() {
+    if (this.#loading) return false;
+    this.#loading = true;
+    try {
+      this.value = await this.#load(this.value);
+      Object.assign(this, { error: null, denied: false, unauthenticated: false, updatedMs: Date.now() });
+    } catch (error) {
+      this.#fail(error);
+    }
+    this.#loading = false;
+    return true;
+  }
+
+  #fail(error) {
+    const unanswered = error.name === "TimeoutError" || /fetch|load failed/i.test(error.message);
+    const answered = error instanceof ReplyError || error instanceof Refused;
+    if (!answered && !unanswered) console.error(error);
+    this.error = answered ? error.message : "The node did not answer.";
+    this.denied = error instanceof ReplyError && error.message.startsWith("NOPERM");
+    this.unauthenticated = error.status === 401;
+    if (this.denied) this.value = undefined;
+  }
+}
+
+export const ask = (...command) => call(command, TIMEOUT_MS);
+
+export const status = new Source(async (previous) => {
+  const current = JSON.parse(await ask("SYNOD", "STATUS"));
+  if (previous) recordChanges(previous, current);
+  return current;
+});
+export const hotKeys = new Source(() => ask("SYNOD", "HOT"));
+export const slowLog = new Source(() => ask("SLOWLOG", "GET", 128));
+export const transactions = new Source(() => ask("TXN", "LIST"));

@@ -1,0 +1,55 @@
+// Reads command lines and prints replies in the notation of redis-cli.
+import { decode } from "./api.js";
+import { visible } from "./format.js";
+
+const ELEMENTS_MAX = 500;
+const STRING_LENGTH_MAX = 4000;
+const ESCAPES = { n: "\n", r: "\r", t: "\t", a: "\x07", b: "\b" };
+const WORD = /^(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)'|([^\s"']\S*))(?:\s+|$)/;
+
+// An argument in double quotes may contain any byte as \xNN, so it is sent as Base64.
+function unescape(text) {
+  const latin1 = Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
+  const binary = latin1.replace(/\\(?:x([0-9a-fA-F]{2})|([^]))/g,
+    (_, hex, character) => (hex ? String.fromCharCode(parseInt(hex, 16)) : ESCAPES[character] ?? character));
+  return { base64: btoa(binary) };
+}
+
+// Splits a line into commands, which a semicolon between spaces separates. Throws if it is malformed.
+export function parseCommands(line) {
+  const commands = [[]];
+  for (let rest = line.trim(); rest; ) {
+    const [whole, double, single, bare] = rest.match(WORD) ?? [];
+    if (!whole) throw new Error("A quoted argument must end with its quote, followed by a space.");
+    if (bare === ";") commands.push([]);
+    else commands.at(-1).push(bare ?? single?.replaceAll("\\'", "'") ?? unescape(double));
+    rest = rest.slice(whole.length);
+  }
+  return commands.filter((command) => command.length);
+}
+
+function numbered(items, lines) {
+  if (items.length === 0) return ["(empty)"];
+  const shown = items.slice(0, ELEMENTS_MAX), width = `${shown.length}) `.length;
+  const more = items.length > shown.length ? [`(${items.length - shown.length} more)`] : [];
+  return [...shown.flatMap((item, index) =>
+    lines(item).map((line, at) => (at ? "" : `${index + 1}) `).padStart(width) + line)), ...more];
+}
+
+// Returns the lines for a reply in the server's JSON form.
+export function replyLines(reply) {
+  const text = (value) => visible(decode(value), STRING_LENGTH_MAX);
+  if (reply === null) return ["(nil)"];
+  if (Array.isArray(reply)) return numbered(reply, replyLines);
+  if (typeof reply === "boolean") return [`(${reply})`];
+  if (typeof reply === "number" || reply.integer) return [`(integer) ${text(reply)}`];
+  if (reply.double) return [`(double) ${text(reply)}`];
+  if (reply.error !== undefined) return [`(error) ${text(reply.error)}`];
+  if (reply.status !== undefined) return [text(reply)];
+  if (reply.map)
+    return numbered(reply.map, ([key, value]) =>
+      replyLines(value).map((line, at) => (at ? `   ${line}` : `${replyLines(key)} => ${line}`)));
+  if (/\n$/.test(reply)) return reply.trimEnd().split(/\r?\n/, ELEMENTS_MAX + 1).map((line, at) =>
+    (at < ELEMENTS_MAX ? text(line) : "(more lines)"));
+  return [`"${text(reply)}"`];
+}
