@@ -31,7 +31,7 @@ node_sources = files(
   'frontend/client.c', 'frontend/client_admin.c', 'frontend/cluster_command.c', 'frontend/connection.c',
   'frontend/client_bus.c', 'frontend/client_filter.c', 'frontend/client_frames.c', 'frontend/tracking_redirect.c',
   'frontend/console.c', 'frontend/console_batch.c', 'frontend/console_json.c',
-  'frontend/console_session.c', 'frontend/http_request.c',
+  'frontend/console_session.c', 'frontend/http_request.c', 'frontend/gather.c', 'core/event_log.c',
   'frontend/cluster_config.c', 'frontend/dispatch.c', 'frontend/http.c', 'frontend/info.c',
   'frontend/job_command.c', 'frontend/shutdown.c', 'frontend/server_commands.c', 'frontend/metrics.c',
   'frontend/multi.c', 'frontend/multi_tail.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',

@@ -1,6 +1,7 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
+#include "node/core/event_log.h"
 #include "node/groups/data_limit.h"
 #include "node/replica/evict.h"
 #include "node/groups/recount.h"
@@ -365,6 +366,7 @@ void node_free(struct node *n)
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);
+    event_log_free(n);
     mem_free(n);
 }
 

@@ -111,12 +111,38 @@ def commands_keep_their_bytes_and_types_within_bounds(env):
     until(10, "closing the request ends the command", lambda: b"name=console" not in n.do("CLIENT", "LIST"))
 
 
+def gather(b, report):
+    return dict(b.run(["SYNOD", "GATHER", report])[0]["map"])
+
+
+@scenario(backends=ONCE)
+def reports_cover_all_nodes_and_obey_the_rights_of_the_user(env):
+    c, b = start(env, nodes=3)
+    other = c.nodes[2].conn()
+    until(20, "all nodes report", lambda: len(gather(b, "LOAD")) == 3)
+    other.pipeline([("GET", "secret" if i % 3 else "app:1") for i in range(9000)])
+    expect([dict(load["map"])["commands"] for _, load in sorted(gather(b, "LOAD").items())] == [0, 0, 9000])
+    expect({key[0] for keys in gather(b, "HOT").values() for key in keys} == {"secret", "app:1"})
+    expect(c.nodes[0].do("ACL", "SETUSER", "app", "on", ">sesame", "~app:*", "+synod|gather", "+synod|hot") == b"OK")
+    app = Browser(c.nodes[0])
+    expect(app.login(user="app", password="sesame") == 200)
+    expect({key[0] for keys in gather(app, "HOT").values() for key in keys} == {"app:1"})
+    expect(all(r["error"].startswith("NOPERM") for r in app.run(*[["SYNOD", "GATHER", name] for name in ("LOAD", "SLOWLOG", "TXNS")])))
+    other.do("CONFIG", "SET", "slowlog-log-slower-than", 0)
+    other.pipeline([("ECHO", "slow"), ("BEGIN",), ("SET", "k", "v")])
+    expect(["ECHO", "slow"] in [entry[3] for entry in gather(b, "SLOWLOG")[3]])
+    expect("its client" in [dict(t["map"])["waits-for"] for t in gather(b, "TXNS")[3]])
+
+
 @scenario(backends=ONCE)
 def the_console_works_without_a_majority_and_after_a_restart(env):
     c, b = start(env, nodes=3)
     for other in c.nodes[1:]:
         other.kill()
     until(20, "the outage is shown", lambda: json.loads(b.run(["SYNOD", "STATUS"])[0])["cluster"]["state"] == "failing")
+    until(20, "the events show it", lambda: {"leader", "node", "outage"} <= {dict(e["map"])["kind"] for e in b.run(["SYNOD", "EVENTS"])[0]})
+    expect(list(gather(b, "LOAD")) == [1] and b.run(["SYNOD", "EVENTS", "99999"]) == [[]])
+    expect("reaches 1 of 3" in c.nodes[0].status()["cluster"]["summary"])
     c.nodes[0].kill()
     c.nodes[0].start()
     until(20, "the old token is rejected", lambda: b.status_of(["PING"]) == 401)

@@ -14,6 +14,7 @@
  *                  "degraded": the same, but a replica is down or being rebuilt
  *                  "failing": some group has no leader
  *                  "joining": the replying node is not yet a member of a cluster
+ *   summary        the state as a sentence (optional)
  *   self           the replying node's id
  *   replicas       the desired number of replicas per group
  *   dead_node_timeout_ms

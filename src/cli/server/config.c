@@ -333,7 +333,8 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
                  "no HTTP server."},
         {"http-hosts", OPTION_TEXT, &o->http_hosts, .value = "NAME,...",
          .help = "Further host names under which browsers may open the web console, such as that "
-                 "of a proxy. IP addresses, localhost and the name in --announce always work."},
+                 "of a proxy. IP addresses, localhost and the name in --announce always work. "
+                 "Default: none."},
         {"announce", OPTION_ADDRESS, s->announce, .value = "HOST:PORT",
          .help = "The client address to advertise if it differs from --listen, for example behind "
                  "NAT. Other nodes use its host too. Default: the --listen address."},

@@ -9,6 +9,7 @@
  * Routing does not use this information: it keeps the last known leader as its best guess
  * (group_leader_node). */
 #include "node/cluster/cluster.h"
+#include "node/core/event_log.h"
 
 #include <stdio.h>
 
@@ -192,8 +193,11 @@ static void watch_peer(struct peer *p)
     if (!reachable) {
         w->lost_at = p->last_received_at;
         log_peer_lost(p);
+        event_log_add(n, "node", -1, p->id, "node %u is unreachable: %s", p->id,
+                      p->report.stopping ? "it was shut down" : unreachable_reason(p));
         return;
     }
+    event_log_add(n, "node", -1, p->id, "node %u is reachable", p->id);
     if (w->lost_at)
         node_log(n, LOG_LEVEL_INFO, "node %u at %s is reachable again after %llu ms", p->id,
                  p->address, ms_since(n, w->lost_at));

@@ -40,7 +40,7 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
 {
     struct buf name = {0};
     txn_put_name(&name, id);
-    reply_map(out, 8);
+    reply_map(out, 9);
     reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
     reply_bulk_str(out, "coordinator"), reply_i64(out, txn_node(id));
     reply_bulk_str(out, "role"), reply_bulk_str(out, role);
@@ -49,6 +49,24 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
     put_client(out, client);
     reply_bulk_str(out, "groups"), reply_array(out, groups);
     buf_deinit(&name);
+}
+
+static void put_waits_for(const struct transaction *t, struct reply *out)
+{
+    struct buf text = {0};
+    if (transaction_idle(t))
+        buf_printf(&text, "its client");
+    else if (txn_queue_is_waiting(t))
+        buf_printf(&text, "earlier transactions on the same keys");
+    else if (t->batching.head)
+        buf_printf(&text, "its batch");
+    bool groups = !text.size && t->begun;
+    for (uint32_t i = 0; groups && i < t->parts; i++)
+        if (t->state[i].outstanding)
+            buf_printf(&text, "%sgroup %u", text.size ? ", " : "", t->part[i].group);
+    reply_bulk_str(out, "waits-for");
+    text.size ? reply_bulk(out, buf_bytes(&text)) : reply_nil(out);
+    buf_deinit(&text);
 }
 
 static void put_coordinated(const struct transaction *t, struct reply *out)
@@ -61,6 +79,7 @@ static void put_coordinated(const struct transaction *t, struct reply *out)
              t->parts);
     for (uint32_t i = 0; i < t->parts; i++) reply_i64(out, t->part[i].group);
     reply_bulk_str(out, "members"), reply_i64(out, txn_batch_size(t));
+    put_waits_for(t, out);
 }
 
 static size_t count_all(const struct node *n)
@@ -82,6 +101,7 @@ void txn_list(struct node *n, struct reply *out)
             put_head(out, o->id, "participant", states[o->state], (n->now - o->at) / MS, NULL, 1);
             reply_i64(out, n->group[g]->id);
             reply_bulk_str(out, "members"), reply_nil(out); /* only the coordinator knows */
+            reply_bulk_str(out, "waits-for"), reply_nil(out);
         }
     }
 }

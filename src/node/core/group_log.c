@@ -1,4 +1,5 @@
 #include "node/core/core.h"
+#include "node/core/event_log.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -21,6 +22,13 @@ static const struct {
     [GROUP_EVENT_DROPPED] = {LOG_LEVEL_INFO, "replicas left this node"},
 };
 
+/* The kinds under which SYNOD EVENTS shows the events that every node sees. */
+static const char *const public_kinds[GROUP_EVENTS] = {[GROUP_EVENT_NEW_LEADER] = "leader",
+                                                       [GROUP_EVENT_AVAILABLE] = "leader",
+                                                       [GROUP_EVENT_UNAVAILABLE] = "outage",
+                                                       [GROUP_EVENT_MOVE] = "move",
+                                                       [GROUP_EVENT_RESIZE] = "resize"};
+
 bool group_log(struct node *n, uint32_t group, enum group_event event, const char *format, ...)
 {
     struct group_log *log = &n->group_log;
@@ -35,6 +43,8 @@ bool group_log(struct node *n, uint32_t group, enum group_event event, const cha
     }
     bool listed = ++log->events[event] <= GROUP_LOG_LINES_MAX;
     node_log(n, listed ? kinds[event].level : LOG_LEVEL_DEBUG, "group %u: %s", group, text);
+    if (listed && public_kinds[event])
+        event_log_add(n, public_kinds[event], group, -1, "group %u: %s", group, text);
     return listed;
 }
 
@@ -48,6 +58,9 @@ static void summarize(struct node *n, enum group_event event)
         if (log->led_by[id]) buf_printf(&text, "; node %u took over %u", id, log->led_by[id]);
     node_log(n, kinds[event].level, "%.*s (--log-level debug lists each)", (int)text.size,
              (const char *)text.data);
+    if (public_kinds[event])
+        event_log_add(n, public_kinds[event], -1, -1, "%.*s", (int)text.size,
+                      (const char *)text.data);
     buf_deinit(&text);
 }
 

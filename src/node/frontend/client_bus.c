@@ -135,7 +135,8 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
     if (!call->type->run(&here, n->identity.node, &call->sum)) return call_free(call);
     call->sum.node = n->identity.node;
     bool alone = node_cluster_version(n) < CLIENT_BUS_CLUSTER_VERSION ||
-                 (call->type->per_node ? n->config.redirect : call->sum.count > 0);
+                 (call->type->per_node ? n->config.redirect && !call->type->ignores_redirect
+                                       : call->sum.count > 0);
     if (alone || !call_advance(n, call) || !local_may_wait(l)) {
         (void)call->type->reply(l, &call->sum, NULL);
         return call_free(call);

@@ -13,6 +13,7 @@
  *   tracking_redirect.c   cache invalidations for a client of another node
  *   monitor.c             MONITOR
  *   hotkeys_command.c     HOTKEYS
+ *   gather.c              SYNOD GATHER
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_CLIENT_BUS_H
@@ -43,6 +44,7 @@ enum client_message {
     CLIENT_NOTICE_MONITORING,
     /* Further calls. */
     CLIENT_CALL_HOTKEYS,
+    CLIENT_CALL_GATHER,
 };
 
 /* Why a result lacks its text. */
@@ -70,10 +72,11 @@ struct client_call_type {
      * request that has waited for other nodes, or NULL. Returns false if the function has passed
      * `r` to another module, which completes it. */
     bool (*reply)(struct local_context *l, const struct client_result *sum, struct request *r);
+    bool ignores_redirect; /* the call goes to all nodes even with --redirect moved */
 };
 extern const struct client_call_type client_call_list, client_call_kill, client_call_unblock,
     client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor,
-    client_call_hotkeys;
+    client_call_hotkeys, client_call_gather;
 
 struct client_bus {
     struct list calls; /* calls that wait for answers, oldest first */

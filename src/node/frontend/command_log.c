@@ -91,6 +91,16 @@ static void reply_entry(const struct command_log_entry *e, struct reply *out)
     reply_bulk(out, buf_bytes(&e->client_name));
 }
 
+void command_log_reply(const struct node *n, enum command_log_type type, uint64_t count,
+                       struct reply *out)
+{
+    const struct command_log *log = &n->frontend.logs[type];
+    if (count > length_of(n, type)) count = length_of(n, type);
+    reply_array(out, count);
+    for (uint64_t i = 0; i < count; i++)
+        reply_entry(&log->entry[(log->count - 1 - i) % COMMAND_LOG_ENTRIES], out);
+}
+
 static void local_get(struct local_context *l)
 {
     int64_t want = GET_DEFAULT;
@@ -98,12 +108,7 @@ static void local_get(struct local_context *l)
         return reply_error(l->out, "ERR count should be greater than or equal to -1");
     int type = type_of(l);
     if (type < 0) return;
-    const struct command_log *log = &l->n->frontend.logs[type];
-    uint64_t count = length_of(l->n, type);
-    if (want >= 0 && (uint64_t)want < count) count = (uint64_t)want;
-    reply_array(l->out, count);
-    for (uint64_t i = 0; i < count; i++)
-        reply_entry(&log->entry[(log->count - 1 - i) % COMMAND_LOG_ENTRIES], l->out);
+    command_log_reply(l->n, type, (uint64_t)want, l->out);
 }
 
 static void local_len(struct local_context *l)

@@ -3,7 +3,7 @@
  *
  * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
  * includes the time spent on disks and other nodes, because that dominates the execution time. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/server_commands.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -68,6 +68,35 @@ static void each_used(struct node *n, stats_each *each, void *ctx)
         for (size_t i = 0; i < count; i++, u++)
             if (u->latency.count) each(&command_table[t].row[i], u, ctx);
     }
+}
+
+struct load {
+    uint64_t commands, errors, bucket[LATENCY_BUCKETS];
+};
+
+/* Leaves out the commands that a node answers by itself, because monitoring consists of those. */
+static void add_load(const struct command *c, const struct command_stat *u, void *ctx)
+{
+    struct load *sum = ctx;
+    if (c->flags & CMD_LOCAL && c->kind != CMD_IS_EXEC) return;
+    sum->commands += u->latency.count;
+    sum->errors += u->failed;
+    for (int b = 0; b < LATENCY_BUCKETS && !c->blocks_on; b++)
+        sum->bucket[b] += u->latency.bucket[b];
+}
+
+void command_stats_reply_load(struct node *n, struct reply *out)
+{
+    struct load sum = {0};
+    each_used(n, add_load, &sum);
+    reply_map(out, 4);
+    reply_bulk_str(out, "uptime-ms");
+    reply_i64(out, (int64_t)((n->now - n->lifecycle.started_at) / MS));
+    reply_bulk_str(out, "commands"), reply_i64(out, (int64_t)sum.commands);
+    reply_bulk_str(out, "errors"), reply_i64(out, (int64_t)sum.errors);
+    reply_bulk_str(out, "latency-us"), reply_array(out, LATENCY_BUCKETS);
+    for (int b = 0; b < LATENCY_BUCKETS; b++)
+        reply_array(out, 2), reply_i64(out, 1ll << b), reply_i64(out, (int64_t)sum.bucket[b]);
 }
 
 static void put_stats(const struct command *c, const struct command_stat *u, void *ctx)

@@ -457,24 +457,6 @@ static void local_synod_rebuild(struct local_context *l)
     reply_ok(l->out);
 }
 
-static void local_synod_hot(struct local_context *l)
-{
-    const struct command_stats *u = &l->n->command_stats;
-    size_t count = 0, before = l->out->out->size;
-    hot_keys_decay(l->n);
-    for (const struct hot_key *k = u->hot; k < u->hot + sizeof u->hot / sizeof *k; k++) {
-        struct bytes name = bytes_of(k->name, k->size);
-        if (k->weight < 2 || !user_may_read(l->c->user, k->db, name)) continue;
-        count++;
-        reply_array(l->out, 3);
-        reply_bulk(l->out, name), reply_i64(l->out, k->db),
-            reply_i64(l->out, (int64_t)k->weight * SAMPLE_EVERY);
-    }
-    size_t head = l->out->out->size;
-    reply_array(l->out, count);
-    reply_move_header(l->out, head, before);
-}
-
 static void local_synod_plan(struct local_context *l)
 {
     struct buf text = {0};
@@ -636,7 +618,6 @@ static const struct local_handler server_handlers[] = {
     {"script|kill", local_script_kill},
     {"synod|digest", local_synod_digest},
     {"synod|rebuild", local_synod_rebuild},
-    {"synod|hot", local_synod_hot},
     {"synod|plan", local_synod_plan},
     {"synod|status", local_synod_status},
     {"txn|list", local_txn_list},
@@ -670,10 +651,10 @@ static void bind_help(void *ctx, const struct command *cmd)
 void local_handlers_init(struct node *n)
 {
     const struct local_handler *all[] = {
-        server_handlers,  acl_handlers,      monitor_handlers,    client_handlers,
-        cluster_handlers, config_handlers,   job_handlers,        shutdown_handlers,
-        pubsub_handlers,  snapshot_handlers, tracking_handlers,   sentinel_handlers,
-        migrate_handlers, hotkeys_handlers,  command_log_handlers};
+        server_handlers,  acl_handlers,      monitor_handlers,     client_handlers,
+        cluster_handlers, config_handlers,   job_handlers,         shutdown_handlers,
+        pubsub_handlers,  snapshot_handlers, tracking_handlers,    sentinel_handlers,
+        migrate_handlers, hotkeys_handlers,  command_log_handlers, gather_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

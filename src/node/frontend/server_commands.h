@@ -53,7 +53,13 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
-    tracking_handlers[];
+    tracking_handlers[], gather_handlers[];
+
+/* Writes the latest `count` entries of a command log, newest first, as SLOWLOG GET does. */
+void command_log_reply(const struct node *n, enum command_log_type type, uint64_t count,
+                       struct reply *out);
+/* Writes this node's report for SYNOD GATHER LOAD (docs/reference/http.md). */
+void command_stats_reply_load(struct node *n, struct reply *out);
 
 #define TEXT_SETTING_NEEDS_UPGRADE                                                                 \
     "ERR this cluster-wide setting cannot be changed until all nodes are upgraded (see INFO "      \

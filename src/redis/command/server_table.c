@@ -543,6 +543,13 @@ const struct command local_commands[] = {
         "O(N) where N is the number of keys",
         "Returns the log position, data digest and key count of each replica on this node",
         "[group]"),
+    SUB("events", "synod", -2, CMD_LOADING | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
+        "Returns the recent elections, outages, node changes, moves, splits and merges that this "
+        "node saw",
+        "[after-id]"),
+    SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
+        "O(N) where N is the number of nodes",
+        "Returns the load, hot keys, slow log or transactions of each reachable node", "report"),
     SUB("help", "synod", 2, CMD_LOADING, "cluster", "synod 0.1", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
     SUB("hot", "synod", 2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
