@@ -560,6 +560,17 @@ enum mutant {
 
     /* Planted test bug: a leader that stepped down is still reported as the leader. */
     MUTANT_LEADER_NEVER_RETRACTS = 281,
+    /* Planted test bug: a restarted node counts as caught up before it may vote. */
+    MUTANT_STOP_IGNORES_LEASE_WAIT = 410,
+    /* Planted test bug: a node counts as caught up although it lacks many log entries. */
+    MUTANT_STOP_IGNORES_LAG = 411,
+    /* Planted test bug: a node counts as caught up before its predecessor's replicas are rebuilt.
+     */
+    MUTANT_STOP_IGNORES_REPLACED = 412,
+    /* Planted test bug: a node may be stopped although two other nodes cannot reach each other. */
+    MUTANT_STOP_IGNORES_PARTITION = 413,
+    /* Planted test bug: a node may be stopped although another node has not caught up. */
+    MUTANT_STOP_IGNORES_PEERS = 414,
 
     /* Deliberate bugs in the handling of large values and long-running commands. */
 

@@ -315,6 +315,10 @@ void status_print(FILE *out, const struct cluster_status *o)
     status_print_moves(out, o);
     for (size_t i = 0; i < o->group_count; i++) print_rebuilds(out, &o->group[i]);
     status_print_transactions(out, o);
+    if (o->safe_to_stop)
+        fprintf(out, "safe to stop a node: yes\n");
+    else if (o->safe_to_stop_reason[0])
+        fprintf(out, "safe to stop a node: no, %s\n", o->safe_to_stop_reason);
     print_summary(out, o);
     print_recovered(out, o);
     if (o->layout.faster_in_one_group)

@@ -33,6 +33,8 @@
  *     period_ms, split_bytes, split_busy_percent
  *                  the thresholds for automatic changes
  *   snapshot_pins  replica states that the replying node retains for database snapshots
+ *   safe_to_stop   an object with the result of /safe-to-stop (optional): `safe`, a boolean, and
+ *                  `reason`, one line of text
  *   certificate_expiry_s
  *                  the Unix time at which the replying node's TLS certificate expires (optional)
  *

@@ -70,6 +70,8 @@ struct cluster_status {
     /* The Unix time at which the replying node's TLS certificate expires; 0 without a
      * certificate. */
     int64_t certificate_expiry_s;
+    bool safe_to_stop;
+    char safe_to_stop_reason[160]; /* Empty if the node is too old to report it. */
     /* The "layout" object of the reply. All zeros if the node is too old to report it. */
     struct status_layout {
         int64_t groups, goal, multi_slot_percent;

@@ -1,9 +1,10 @@
-/* The HTTP port: the web console (console.h), /healthz, /readyz and /metrics. /metrics requires a
+/* The HTTP port: the web console (console.h), the health checks and /metrics. /metrics requires a
  * user that may run INFO. Each connection serves one request. This subset of HTTP needs no library,
  * and running it over io.h gives it the node's TLS. */
 #include "node/frontend/console.h"
 #include "base/mem.h"
 #include "console/assets.h"
+#include "node/cluster/stop_check.h"
 
 #include <openssl/evp.h>
 
@@ -87,6 +88,15 @@ static bool is_path(const char *head, const char *path)
     return bytes_equal(bytes_of(head + 4, strcspn(head + 4, " ?")), bytes_str(path));
 }
 
+static const char *run_check(struct node *n, bool (*check)(struct node *, struct stop_verdict *),
+                             struct buf *body)
+{
+    struct stop_verdict v;
+    bool passed = check(n, &v);
+    buf_printf(body, "%s\n", v.reason);
+    return passed ? "200 OK" : "503 Service Unavailable";
+}
+
 /* Handles a request and returns the HTTP status. A node is ready if at least one group is served,
  * because one unavailable group must not remove all nodes from a load balancer. */
 static const char *handle_request(struct node *n, const struct io_conn *conn, const char *head,
@@ -98,6 +108,8 @@ static const char *handle_request(struct node *n, const struct io_conn *conn, co
         return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n)
                    ? "200 OK"
                    : "503 Service Unavailable";
+    if (is_path(head, "/caught-up")) return run_check(n, stop_check_caught_up, body);
+    if (is_path(head, "/safe-to-stop")) return run_check(n, stop_check_cluster, body);
     if (!is_path(head, "/metrics")) return "404 Not Found";
     const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, head);
     if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";

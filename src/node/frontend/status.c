@@ -1,6 +1,7 @@
 /* SYNOD STATUS, whose JSON is described in cli/admin/status.h, and SYNOD DIGEST. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
+#include "node/cluster/stop_check.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/frontend/status_aliases.h"
 
@@ -25,6 +26,8 @@ void status_report(struct node *n, struct wire_report *r)
     r->partitioned = n->cluster.health.partitioned.unhealthy;
     r->disk_full = n->cluster.health.disk_full.unhealthy;
     r->stopping = n->frontend.shutdown.stopping;
+    r->catching_up = node_cluster_version(n) >= STOP_CHECK_CLUSTER_VERSION &&
+                     !stop_check_caught_up(n, &(struct stop_verdict){0});
     r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
     r->reachable_nodes = n->cluster.health.reachable_nodes;
     r->workers = tasks_slots(n);
@@ -262,6 +265,13 @@ static json_t *layout_json(struct node *n)
     return j;
 }
 
+static json_t *safe_to_stop_json(struct node *n)
+{
+    struct stop_verdict v;
+    bool safe = stop_check_cluster(n, &v);
+    return json_pack("{s:b, s:s}", "safe", (int)safe, "reason", v.reason);
+}
+
 void status_json(struct node *n, struct buf *out)
 {
     char id[17];
@@ -285,6 +295,7 @@ void status_json(struct node *n, struct buf *out)
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
     json_object_set_new(json_object_get(whole, "cluster"), "summary", summary_json(n));
+    json_object_set_new(json_object_get(whole, "cluster"), "safe_to_stop", safe_to_stop_json(n));
     if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
                             json_integer(n->frontend.host_info.certificate_expiry_s));

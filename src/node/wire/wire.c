@@ -260,7 +260,7 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     /* cluster version 0 reads either bit as a full disk */
-    uint64_t unfit = r->disk_full + 2u * r->stopping;
+    uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up;
     const uint64_t v[] = {r->leads,
                           r->keys,
                           r->disk_bytes,
@@ -304,6 +304,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     uint64_t unfit = reader_varint(in);
     r->disk_full = unfit & 1;
     r->stopping = unfit & 2;
+    r->catching_up = unfit & 4;
     r->wall_ms = (int64_t)reader_varint(in);
 }
 

@@ -86,6 +86,7 @@ struct wire_report {
     /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
      * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
+    bool catching_up;         /* it fails stop_check_caught_up; since cluster version 4 */
     int64_t wall_ms;          /* the sender's uncorrected Unix time */
     uint64_t reachable_nodes; /* not counting the sender */
     bool complete;            /* the frame has a row for every replica of the sender */

@@ -1,0 +1,172 @@
+/* Decides whether this node has caught up, and whether a node may be stopped (stop_check.h). */
+#include "node/cluster/stop_check.h"
+#include "node/cluster/cluster.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+/* Under load a follower is always a few entries behind the position that its leader reports. */
+#define LAG_ENTRIES_MAX 64
+#define REPORT_AGE_MAX  (2000 * MS) /* nodes send a STATE frame at least every 500 ms */
+
+__attribute__((format(printf, 2, 3))) static bool fail(struct stop_verdict *v, const char *format,
+                                                       ...)
+{
+    va_list args;
+    va_start(args, format);
+    vsnprintf(v->reason, sizeof v->reason, format, args);
+    va_end(args);
+    return false;
+}
+
+static bool pass(struct stop_verdict *v, const char *reason)
+{
+    snprintf(v->reason, sizeof v->reason, "%s", reason);
+    return true;
+}
+
+/* The report must come from the peer's current process. Its age counts from the heartbeat that it
+ * echoes, because frames may have waited in the socket while this node was paused. */
+static bool has_recent_report(struct node *n, uint16_t id)
+{
+    const struct peer *p = n->peers[id];
+    return node_is_reachable(n, id) && p->in && p->report_at >= p->up_since &&
+           n->now <= p->state_valid_at + REPORT_AGE_MAX + n->config.timing.heartbeat_ms * MS;
+}
+
+static uint32_t count_role(const struct paxos_config *c, uint8_t role)
+{
+    uint32_t count = 0;
+    for (int i = 0; i < c->count; i++) count += c->member[i].role == role;
+    return count;
+}
+
+/* ---- this node ---- */
+
+static bool check_membership(struct node *n, struct stop_verdict *v)
+{
+    uint16_t self = n->identity.node;
+    if (!n->lifecycle.active || !n->ring.epoch) return fail(v, "this node is not in a cluster yet");
+    if (n->frontend.shutdown.stopping) return fail(v, "node %u is shutting down", self);
+    if (!ring_node_is_live(&n->ring_node[self]))
+        return fail(v, "node %u is %s in the cluster map", self,
+                    ring_node_state_name(n->ring_node[self].state));
+    if (n->now < n->leases.no_promise_until && !MUTANT(MUTANT_STOP_IGNORES_LEASE_WAIT))
+        return fail(v, "node %u has just restarted and does not vote yet", self);
+    return true;
+}
+
+static bool check_replica(struct group *g, struct stop_verdict *v)
+{
+    struct node *n = g->node;
+    uint16_t self = n->identity.node, leader = availability_serving_node(g);
+    int at = paxos_config_member(&g->config, self);
+    if (!g->px || !g->shard || at < 0 || g->config.member[at].role == PAXOS_LEARNER)
+        return fail(v, "node %u is still receiving its replica of group %u", self, g->id);
+    if (g->broken || g->rebuild.suspect != REPLICA_HEALTHY)
+        return fail(v, "node %u must rebuild its replica of group %u", self, g->id);
+    if (!leader) return fail(v, "group %u has no leader", g->id);
+    if (leader == self) return true;
+    const struct group_peer *gp = group_peer(g, leader);
+    if (!gp || !gp->leads || !has_recent_report(n, leader))
+        return fail(v, "node %u has no recent report from the leader of group %u", self, g->id);
+    if (g->shard->applied + LAG_ENTRIES_MAX < gp->applied && !MUTANT(MUTANT_STOP_IGNORES_LAG))
+        return fail(v, "node %u is %llu log entries behind in group %u", self,
+                    (unsigned long long)(gp->applied - g->shard->applied), g->id);
+    return true;
+}
+
+/* Returns true if placement will add this node to a group that has too few replicas (rules R3 and
+ * R8 in ring/placement.h). Moves that only improve the balance do not count. */
+static bool is_needed_by(const struct group *g, const struct ring_node *node)
+{
+    const struct paxos_config *c = &g->row.config;
+    uint32_t copies = count_role(c, PAXOS_VOTER);
+    if (node->state != RING_NODE_SERVING || copies >= g->node->ring.replicas) return false;
+    return !node->witness || (copies % 2 == 0 && !count_role(c, PAXOS_WITNESS));
+}
+
+/* Returns the member of the group that this node has replaced, or 0. */
+static uint16_t lost_member(const struct group *g)
+{
+    for (int i = 0; i < g->row.config.count; i++) {
+        uint16_t id = g->row.config.member[i].node;
+        if (node_replacement(g->node, id) == g->node->identity.node) return id;
+    }
+    return 0;
+}
+
+static bool check_own_part(struct group *g, struct stop_verdict *v)
+{
+    uint16_t self = g->node->identity.node, lost = lost_member(g);
+    if (lost && !MUTANT(MUTANT_STOP_IGNORES_REPLACED))
+        return fail(v, "node %u replaces node %u, whose replica of group %u is not rebuilt yet",
+                    self, lost, g->id);
+    if (paxos_config_member(&g->row.config, self) >= 0) return check_replica(g, v);
+    if (is_needed_by(g, &g->node->ring_node[self]))
+        return fail(v, "node %u has not received its replica of group %u yet", self, g->id);
+    return true;
+}
+
+bool stop_check_caught_up(struct node *n, struct stop_verdict *v)
+{
+    bool in_contact = false;
+    if (!check_membership(n, v)) return false;
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+        if (!n->peers[i] || !has_recent_report(n, i)) continue;
+        if (n->peers[i]->report.epoch > n->ring.epoch)
+            return fail(v, "node %u has an outdated cluster map", n->identity.node);
+        in_contact = true;
+    }
+    if (!in_contact && !group_serves(n->group[0]))
+        return fail(v, "node %u reaches no other node", n->identity.node);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->row.state == RING_GROUP_SERVING && !check_own_part(n->group[i], v))
+            return false;
+    return pass(v, "this node has caught up");
+}
+
+/* ---- the cluster ---- */
+
+/* A peer that reaches fewer nodes than this one may depend on this one for its majority. */
+static bool check_peer(struct node *n, uint16_t id, struct stop_verdict *v)
+{
+    if (!has_recent_report(n, id)) return fail(v, "node %u is unreachable", id);
+    const struct wire_report *r = &n->peers[id]->report;
+    if (r->stopping) return fail(v, "node %u is shutting down", id);
+    if (r->disk_full) return fail(v, "the disk of node %u is full", id);
+    if (r->reachable_nodes < n->cluster.health.reachable_nodes &&
+        !MUTANT(MUTANT_STOP_IGNORES_PARTITION))
+        return fail(v, "node %u cannot reach all other nodes", id);
+    if (r->catching_up && !MUTANT(MUTANT_STOP_IGNORES_PEERS))
+        return fail(v, "node %u has not caught up; its /caught-up gives the reason", id);
+    return true;
+}
+
+static bool check_group(struct group *g, struct stop_verdict *v)
+{
+    const struct paxos_config *c = &g->row.config;
+    uint32_t voters = c->count - count_role(c, PAXOS_LEARNER);
+    for (int i = 0; i < c->count; i++) {
+        uint16_t id = c->member[i].node;
+        if (id != g->node->identity.node && !check_peer(g->node, id, v)) return false;
+    }
+    if (!availability_serving_node(g)) return fail(v, "group %u has no leader", g->id);
+    /* The row of a group follows its real membership only after a move has ended. */
+    if (g->row.target_count) return fail(v, "a replica of group %u is being moved", g->id);
+    if (voters < 3)
+        return fail(v, "group %u has %u voter%s, but needs 3 to survive the loss of one", g->id,
+                    voters, voters == 1 ? "" : "s");
+    return true;
+}
+
+bool stop_check_cluster(struct node *n, struct stop_verdict *v)
+{
+    if (!check_membership(n, v)) return false;
+    if (n->cluster.health.disk_full.unhealthy)
+        return fail(v, "the disk of node %u is full", n->identity.node);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->row.state == RING_GROUP_SERVING && !check_group(n->group[i], v))
+            return false;
+    return stop_check_caught_up(n, v) && pass(v, "any one node may be stopped");
+}
