@@ -776,6 +776,14 @@ enum mutant {
     MUTANT_EVICTION_NO_THROTTLE = 374,
     /* Planted test bug: a leader does not tell its followers which keys are in use. */
     MUTANT_ACCESS_NOT_SHARED = 375,
+    /* Planted test bug: the first seed bootstraps without the seeds that do not answer. */
+    MUTANT_SEEDS_SKIP_SILENT = 380,
+    /* Planted test bug: a seed that is a member of a cluster counts as an empty one. */
+    MUTANT_SEEDS_IGNORE_MEMBER = 381,
+    /* Planted test bug: an empty seed ignores the members that connect to it. */
+    MUTANT_SEEDS_IGNORE_SURVIVORS = 382,
+    /* Planted test bug: --bootstrap no has no effect. */
+    MUTANT_SEEDS_ALWAYS_BOOTSTRAP = 383,
     /* Planted test bug: a group's successor in the map does not mark it as merged away. */
     MUTANT_GROUP_OUTLIVES_SUCCESSOR = 400,
     /* Planted test bug: a node never releases the state of groups that were merged away. */

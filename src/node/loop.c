@@ -108,6 +108,8 @@ void node_on_timer(struct timer *a)
     ring_tick(n);
     load_report_tick(n);
     placement_driver_tick(n);
+    seeds_tick(n);
+    if (n->lifecycle.dead) return;
     join_tick(n);
     health_tick(n);
     availability_tick(n);

@@ -285,6 +285,8 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (has_map) node_on_id_assigned(n);
     if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)
         node_start_participating(n);
+    else if (bootstrap_was_seeded(&n->identity) && !n->identity.rolled_back)
+        bootstrap_finish(n);
     io->client = (struct io_client){loop_iterate, n};
     n->lifecycle.started = true;
     return n;
@@ -335,6 +337,7 @@ void node_free(struct node *n)
     pubsub_free(n);
     rollback_free(n);
     handshake_free(n);
+    seeds_free(n);
     join_free(n);
     join_free_requests(n);
     peers_free(n);

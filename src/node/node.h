@@ -19,6 +19,7 @@
 
 #define NODE_NODES_MAX         63 /* equal to RING_NODES_MAX */
 #define NODE_INITIAL_NODES_MAX 16 /* most nodes that can bootstrap a cluster */
+#define NODE_SEEDS_MAX         32
 #define NODE_GROUPS_MAX        16384
 #define NODE_PASSWORD_MAX      512 /* bytes */
 /* The number of map-reduce tasks that may run on a node beyond its configured limit (jobs.slots).
@@ -132,6 +133,13 @@ struct node_bind {
     const char *more[NODE_MORE_LISTENERS_MAX]; /* further client addresses; NULL: unused */
 };
 
+/* With seeds, a node decides by itself whether to bootstrap, join or rejoin (cluster/seeds.c). */
+struct node_seeds {
+    const char *list;      /* comma-separated peer addresses, the same on all nodes; NULL: none */
+    uint32_t initial_size; /* this many seeds, from the first, form a new cluster; 0: all */
+    bool never_bootstrap;
+};
+
 struct node_config {
     const char *listen; /* advertised client address, "host:port" */
     const char *peer;   /* advertised address for other nodes */
@@ -142,7 +150,8 @@ struct node_config {
      * each of them. NULL: use the cluster recorded in the data directory, or create a single-node
      * cluster. */
     const char *initial_cluster;
-    const char *join; /* peer address of any member of the cluster to join; may be NULL */
+    const char *join;        /* peer address of any member of the cluster to join; may be NULL */
+    struct node_seeds seeds; /* instead of initial_cluster and join */
     /* Set to join an existing cluster as a witness, a node that votes and keeps the replicated log
      * but stores no data. */
     bool witness;

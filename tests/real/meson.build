@@ -74,6 +74,7 @@ if is_variable('synod')
     'transfers': [],
     'upgrade': [],
     'users': [],
+    'seeds': [],
     'witness': [],
   }
   hiredis = dependency('hiredis', required: false)

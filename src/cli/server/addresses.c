@@ -113,6 +113,8 @@ static void own_host(const struct server_options *o, char *out, size_t size)
     uint16_t port;
     if (o->initial_self < o->initial_count)
         (void)address_split(o->initial_cluster[o->initial_self], out, size, &port);
+    else if (o->has_seeds)
+        host_toward(o->initial_cluster[0], out, size);
     else /* 192.0.2.1 is reserved for documentation, so it selects the default route. */
         host_toward(*o->join ? o->join : "192.0.2.1:9", out, size);
 }
@@ -136,7 +138,7 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
         if (strcmp(o->initial_cluster[o->initial_self], o->peer) == 0 ||
             (!*announce && is_own_address(o->initial_cluster[o->initial_self], o->bind_peer)))
             break;
-    own_host(o, host, sizeof host);
+    if (!*announce) own_host(o, host, sizeof host);
     for (size_t i = 0; i < 3; i++)
         if (is_wildcard(advertised[i])) put_host(advertised[i], host);
     if (o->initial_self < o->initial_count) strcpy(o->peer, o->initial_cluster[o->initial_self]);

@@ -29,30 +29,31 @@ static const char usage[] =
     "and reloads its TLS files. A cluster-wide CONFIG parameter, such as --maxclients or\n"
     "--timeout, is also an option, which counts until CONFIG SET overrides it.\n";
 
-/* Parses "HOST:PORT,HOST:PORT,..." into o->initial_cluster. */
-static int initial_cluster_parse(struct server_options *o, const char *command, const char *list)
+/* Parses the list of --initial-cluster or --seeds into o->initial_cluster. A seed without a port
+ * gets that of this node's peer address. */
+static int peer_list_parse(struct server_options *o, const char *command, const char *list)
 {
+    const char *option = o->has_seeds ? "--seeds" : "--initial-cluster";
     for (const char *at = list;;) {
         size_t size = strcspn(at, ",");
         if (o->initial_count == SERVER_INITIAL_NODES_MAX)
             return cli_usage(command,
-                             "--initial-cluster lists more than %d nodes; start with fewer, and "
-                             "add the others with --join",
-                             SERVER_INITIAL_NODES_MAX);
+                             "%s lists more than %d nodes; list fewer, and let the others join",
+                             option, SERVER_INITIAL_NODES_MAX);
         char *to = o->initial_cluster[o->initial_count];
         char host[256];
         uint16_t port;
-        if (size >= OPTION_ADDRESS_MAX)
-            return cli_usage(command, "--initial-cluster contains an address that is too long");
-        memcpy(to, at, size);
-        to[size] = 0;
+        bool bare = o->has_seeds && size && (!memchr(at, ':', size) || at[size - 1] == ']');
+        if (snprintf(to, OPTION_ADDRESS_MAX, "%.*s%s", (int)size, at,
+                     bare ? strrchr(o->peer, ':') : "") >= OPTION_ADDRESS_MAX)
+            return cli_usage(command, "%s contains an address that is too long", option);
         if (!address_split(to, host, sizeof host, &port))
-            return cli_usage(
-                command,
-                "invalid address '%s' in --initial-cluster: expected HOST:PORT,HOST:PORT,...", to);
+            return cli_usage(command,
+                             "invalid address '%s' in %s: expected HOST:PORT,HOST:PORT,...", to,
+                             option);
         for (unsigned i = 0; i < o->initial_count; i++)
             if (strcmp(o->initial_cluster[i], to) == 0)
-                return cli_usage(command, "--initial-cluster lists %s twice", to);
+                return cli_usage(command, "%s lists %s twice", option, to);
         o->initial_count++;
         if (!at[size]) return EXIT_DONE;
         at += size + 1;
@@ -75,25 +76,31 @@ static int address_default(const char *command, const char *listen, const char *
 
 /* Derives the addresses, and checks the constraints between options. */
 static int server_options_finish(struct server_options *o, const char *command,
-                                 const char *initial_cluster, const char *announce,
-                                 uint64_t replicas)
+                                 const char *initial_cluster, const char *seeds,
+                                 const char *announce, uint64_t replicas)
 {
     if (!o->data_dir)
         return cli_usage(command, "--data DIR is required: the directory for this node's data");
+    o->has_seeds = seeds != NULL;
+    if (seeds && (*o->join || initial_cluster))
+        return cli_usage(command, "--seeds replaces --join and --initial-cluster; remove them");
+    if (!seeds && (o->initial_size || o->never_bootstrap))
+        return cli_usage(command, "--initial-size and --bootstrap require --seeds");
     if (*o->join && (initial_cluster || o->groups || replicas))
         return cli_usage(
             command, "--join cannot be combined with --initial-cluster, --groups or --replicas, "
                      "because a joining node takes these settings from the cluster");
-    if (o->witness && !*o->join)
-        return cli_usage(command,
-                         "--witness requires --join, because the initial nodes must store data");
+    if (o->witness && !*o->join && !seeds)
+        return cli_usage(
+            command,
+            "--witness requires --join or --seeds, because the initial nodes must store data");
     char problem[256];
     if (!colocation_init(&(struct colocation){0}, o->colocate, problem, sizeof problem))
         return cli_usage(command, "%s", problem);
     int status = address_default(command, o->listen, "peer", 10000, o->peer);
     if (status == EXIT_DONE) status = address_default(command, o->listen, "http", 1000, o->http);
-    if (status == EXIT_DONE && initial_cluster)
-        status = initial_cluster_parse(o, command, initial_cluster);
+    if (status == EXIT_DONE && (seeds || initial_cluster))
+        status = peer_list_parse(o, command, seeds ? seeds : initial_cluster);
     if (status == EXIT_DONE) status = addresses_resolve(o, command, announce);
     if (status != EXIT_DONE) return status;
 
@@ -111,6 +118,10 @@ static int server_options_finish(struct server_options *o, const char *command,
             o->peer, initial_cluster);
 
     unsigned nodes = o->initial_count ? o->initial_count : 1;
+    if (o->initial_size > nodes)
+        return cli_usage(
+            command, "--initial-size exceeds the %u addresses in --seeds; list every initial node",
+            nodes);
     if (replicas && initial_cluster && replicas > nodes)
         return cli_usage(
             command,
@@ -312,7 +323,8 @@ static void tuning_apply(struct server_options *o, const struct tuning *t)
 
 struct shape {
     uint64_t groups, replicas, capacity, dead_node_timeout_s;
-    const char *initial_cluster;
+    const char *initial_cluster, *seeds;
+    int bootstrap;
     char announce[OPTION_ADDRESS_MAX];
 };
 
@@ -341,6 +353,16 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"zone", OPTION_TEXT, &o->zone, .value = "NAME",
          .help = "The node's failure zone, such as a rack or data center. Each group's replicas "
                  "are spread over zones. Default: a zone named \"default\"."},
+        {"seeds", OPTION_TEXT, &s->seeds, .value = "HOST[:PORT],...",
+         .help = "Peer addresses through which the node bootstraps, joins or rejoins a cluster as "
+                 "needed. Give every node the same list. PORT defaults to this node's peer port. "
+                 "Default: none."},
+        {"initial-size", OPTION_NUMBER, &o->initial_size, 1, 16, .value = "N",
+         .help = "With --seeds: the first N seeds form a new cluster, and all of them must answer. "
+                 "Default: the number of seeds."},
+        {"bootstrap", OPTION_CHOICE, &s->bootstrap, .choices = no_yes_choices, .value = "yes|no",
+         .help = "With --seeds: whether a new cluster may be created if no seed knows of one. Set "
+                 "it to no after installation. Default: yes."},
         {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .alias = "found",
          .value = "HOST:PORT,...",
          .help = "Bootstrap a new cluster from the nodes with these peer addresses. Give every "
@@ -349,8 +371,8 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
          .help =
              "Join an existing cluster through the member with this peer address. Default: none."},
         {"witness", OPTION_FLAG, &o->witness,
-         .help =
-             "With --join: vote and store the replicated log, but store no data and never lead."},
+         .help = "With --join or --seeds: vote and store the replicated log, but store no data and "
+                 "never lead."},
         {"hold-cluster-version", OPTION_FLAG, &o->hold_cluster_version, .alias = "hold-level",
          .help = "During a rolling upgrade, keep the cluster from enabling new formats, so that "
                  "you can still roll back to the previous release."},
@@ -388,14 +410,14 @@ static bool wants_open_peer_port(const struct server_options *o, const struct re
                                  const struct shape *shape)
 {
     return !o->protected_mode && !redis->protected_mode_from_redis &&
-           (!redis->bind || *o->peer || *o->join || shape->initial_cluster);
+           (!redis->bind || *o->peer || *o->join || shape->initial_cluster || shape->seeds);
 }
 
 int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
 {
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
     int protected_mode = 1;
-    struct shape shape = {.capacity = 100, .dead_node_timeout_s = 300};
+    struct shape shape = {.bootstrap = 1, .capacity = 100, .dead_node_timeout_s = 300};
     struct tuning tuning = {.scripting = 1,
                             .io = SERVER_IO_AUTO,
                             .read_mode = SERVER_READ_LEASE,
@@ -423,7 +445,9 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     o->groups = (unsigned)shape.groups;
     o->capacity = (unsigned)shape.capacity;
     o->dead_node_timeout_s = (unsigned)shape.dead_node_timeout_s;
+    o->never_bootstrap = !shape.bootstrap;
     o->protected_mode = protected_mode;
     o->peer_port_unprotected = wants_open_peer_port(o, &redis, &shape);
-    return server_options_finish(o, argv[0], shape.initial_cluster, shape.announce, shape.replicas);
+    return server_options_finish(o, argv[0], shape.initial_cluster, shape.seeds, shape.announce,
+                                 shape.replicas);
 }

@@ -51,6 +51,9 @@ struct server_options {
     unsigned initial_count;
     unsigned initial_self; /* The index of `peer` in initial_cluster, if that is not empty. */
     char join[OPTION_ADDRESS_MAX]; /* Any member's peer address, or empty. */
+    /* True if initial_cluster holds the addresses of --seeds, which need not include this node. */
+    bool has_seeds, never_bootstrap;
+    uint64_t initial_size; /* 0 if not given. */
 
     unsigned groups;      /* Used at bootstrap. 0 if not given. */
     const char *colocate; /* Changes to the default colocation rules. NULL if not given. */

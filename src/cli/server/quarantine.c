@@ -73,13 +73,14 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
     if (!failed) failed = node_reset_for_rejoin(io);
     if (failed) {
         snprintf(error, error_size,
-                 "cannot move this node's rolled-back data to %s/%s: %s; correct the cause and "
+                 "cannot move this node's old data to %s/%s: %s; correct the cause and "
                  "start the node again",
                  dir, name, strerror(-failed));
         return false;
     }
     snprintf(line, sizeof line,
-             "this node's disk was rolled back, so it rejoins the cluster empty; its old data was "
+             "this node's disk was rolled back or its node was removed, so it rejoins the cluster "
+             "empty; its old data was "
              "moved to %s/%s, which you can delete once `synod status` reports state ok",
              dir, name);
     log(NULL, LOG_LEVEL_WARN, line);

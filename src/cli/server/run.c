@@ -298,6 +298,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                   error, error_size);
     if (!s->engine) return false;
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
+    const char *peers = o->initial_count ? s->initial_cluster : NULL;
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
                                  .password = o->password,
@@ -313,7 +314,10 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .restored_from_backup = o->restored_from_backup,
                                  .capacity = o->capacity,
                                  .dead_node_timeout_ms = o->dead_node_timeout_s * 1000,
-                                 .initial_cluster = o->initial_count ? s->initial_cluster : NULL,
+                                 .initial_cluster = o->has_seeds ? NULL : peers,
+                                 .seeds.list = o->has_seeds ? peers : NULL,
+                                 .seeds.initial_size = (uint32_t)o->initial_size,
+                                 .seeds.never_bootstrap = o->never_bootstrap,
                                  .groups = o->groups,
                                  .colocate = o->colocate,
                                  .replicas = o->replicas,

@@ -72,6 +72,24 @@ bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char 
     return true;
 }
 
+/* Sets the numbers of replicas and groups of a new cluster. */
+static bool choose_shape(struct node *n, char *error, size_t error_size)
+{
+    struct identity *id = &n->identity;
+    const struct node_config *c = &n->config;
+    id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
+    id->groups = c->groups ? c->groups : default_groups(id, node_cluster_version_max(n));
+    if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
+        id->replicas > PAXOS_MEMBERS_MAX) {
+        snprintf(error, error_size,
+                 "--groups must be at most %d, and --replicas must be at most the number of nodes "
+                 "(%u) and at most %d",
+                 NODE_GROUPS_MAX, id->node_count, PAXOS_MEMBERS_MAX);
+        return false;
+    }
+    return true;
+}
+
 static bool identity_create_bootstrap(struct node *n, char *error, size_t error_size)
 {
     struct identity *id = &n->identity;
@@ -95,16 +113,7 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
                  c->peer);
         return false;
     }
-    id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
-    id->groups = c->groups ? c->groups : default_groups(id, node_cluster_version_max(n));
-    if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
-        id->replicas > PAXOS_MEMBERS_MAX) {
-        snprintf(error, error_size,
-                 "--groups must be at most %d, and --replicas must be at most the number of nodes "
-                 "(%u) and at most %d",
-                 NODE_GROUPS_MAX, id->node_count, PAXOS_MEMBERS_MAX);
-        return false;
-    }
+    if (!choose_shape(n, error, error_size)) return false;
     id->cluster = cluster_id(id);
     id->disk = io_random(n->io) | 1;
     id->disks[id->node] = id->disk;
@@ -112,10 +121,62 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     return colocation_bootstrap(n, error, error_size);
 }
 
+/* Covers everything on which the initial nodes must agree. Because it includes their disks, a
+ * second cluster with the same names gets another id, and the two reject each other. */
+static uint64_t seeded_cluster_id(const struct identity *id)
+{
+    uint64_t h = hash64(bytes_str(id->colocation.text), cluster_id(id));
+    for (int i = 1; i <= id->node_count; i++) h = hash_mix(h ^ id->disks[i]);
+    return hash_mix(h ^ ((uint64_t)id->groups << 32 | id->replicas)) | 1;
+}
+
+bool bootstrap_was_seeded(const struct identity *id)
+{
+    return id->node_count && id->cluster == seeded_cluster_id(id);
+}
+
+/* The restart lets the normal startup code create the initial replicas. */
+void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan)
+{
+    struct identity *id = &n->identity;
+    char error[512];
+    id->node_count = plan->initial_count;
+    for (uint16_t i = 1; i <= id->node_count; i++) {
+        const struct wire_initial_node *node = &plan->initial[i - 1];
+        snprintf(id->address[i], sizeof id->address[i], "%.*s", (int)node->peer.size,
+                 (const char *)node->peer.data);
+        id->disks[i] = node->disk;
+        if (node->disk == id->disk) id->node = i;
+    }
+    if (!choose_shape(n, error, sizeof error) || !colocation_bootstrap(n, error, sizeof error)) {
+        node_fatal(n, "cannot bootstrap: %s", error);
+        return;
+    }
+    id->cluster = seeded_cluster_id(id);
+    if (plan->cluster && plan->cluster != id->cluster)
+        node_fatal(n,
+                   "cannot bootstrap: %s created the cluster with other options; give all nodes "
+                   "the same --groups, --replicas and --colocate",
+                   id->address[1]);
+    else if (identity_save_or_stop(n))
+        node_restart(n, "no seed knew of a cluster, so this node restarts as node %u of a new one",
+                     id->node);
+}
+
+void bootstrap_finish(struct node *n)
+{
+    n->identity.bootstrapped = true;
+    if (!identity_save_or_stop(n)) return;
+    node_log(n, LOG_LEVEL_INFO, "bootstrapped a cluster of %u nodes; this is node %u",
+             n->identity.node_count, n->identity.node);
+    node_start_participating(n);
+}
+
 /* A joining node starts with only a data directory id. The cluster supplies the rest (join.c). */
 static bool identity_create_joining(struct node *n, char *error, size_t error_size)
 {
-    if (n->config.initial_cluster || n->config.groups || n->config.replicas) {
+    const struct node_config *c = &n->config;
+    if (c->join && (c->initial_cluster || c->groups || c->replicas)) {
         snprintf(error, error_size,
                  "--join cannot be combined with --initial-cluster, --groups or --replicas, "
                  "because the existing cluster defines them; remove those options");
@@ -163,7 +224,8 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
                  id->groups, id->replicas);
         return false;
     }
-    if (id->node_count > 1 && !id->bootstrapped && strcmp(id->address[id->node], c->peer) != 0) {
+    if (id->node_count > 1 && !id->bootstrapped && !bootstrap_was_seeded(id) &&
+        strcmp(id->address[id->node], c->peer) != 0) {
         snprintf(error, error_size,
                  "this data directory belongs to node %u with peer address %s, not %s; start it "
                  "with --peer %s",
@@ -206,6 +268,7 @@ static void count_file(void *ctx, const char *name)
 bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
 {
     int wal_files = 0;
+    bool joins = n->config.join || n->config.seeds.list;
     enum identity_result result = identity_load(n->io, &n->identity);
     (void)io_file_list(n->io, "log-", count_file, &wal_files);
     if (result != IDENTITY_E_IO && !identity_matches_wal(n, &result, wal_files, error, error_size))
@@ -223,11 +286,11 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
             "with an empty data directory and --join to rebuild the node under a new id");
         return false;
     case IDENTITY_NONE:
-        if (n->config.join ? !identity_create_joining(n, error, error_size)
-                           : !identity_create_bootstrap(n, error, error_size))
+        if (joins ? !identity_create_joining(n, error, error_size)
+                  : !identity_create_bootstrap(n, error, error_size))
             return false;
         n->identity.incarnation = n->config.age.counters;
-        if (!n->config.join && !n->config.initial_cluster)
+        if (!joins && !n->config.initial_cluster)
             node_log(n, LOG_LEVEL_INFO,
                      "bootstrapping a new cluster of one node, because the data directory is empty "
                      "and neither --initial-cluster nor --join was given");

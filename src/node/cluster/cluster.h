@@ -132,6 +132,29 @@ bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char 
  * the node's identity file. Every node listed in --initial-cluster computes the same map. */
 void ring_bootstrap(struct node *n);
 
+/* Makes this empty node one of the initial nodes in `plan`, saves its identity and restarts it.
+ * plan->cluster is 0 on the node that creates the cluster. Stops the node if its options would give
+ * a different cluster than the plan's. */
+void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan);
+/* Returns true for an initial node of a cluster that was created through --seeds. The cluster id
+ * then fixes the data directories of all initial nodes. */
+bool bootstrap_was_seeded(const struct identity *id);
+/* Records that this initial node is a confirmed member, and starts to participate. */
+void bootstrap_finish(struct node *n);
+
+/* ---- finding or creating a cluster through --seeds (seeds.c) ---- */
+/* Starts probing the seeds. Returns false with a message in `error` if the options are invalid. */
+bool seeds_start(struct node *n, char *error, size_t error_size);
+/* Probes the seeds until this node is a member, and makes a removed node rejoin. */
+void seeds_tick(struct node *n);
+void seeds_free(struct node *n);
+/* Answers another node's PROBE frame on connection `c`. */
+void seeds_on_probe(struct node *n, struct io_conn *c, struct bytes payload);
+/* Records that the node at `address` is a member of a cluster, which prevents bootstrapping. */
+void seeds_on_contact(struct node *n, struct bytes address);
+/* Returns the peer address of a member to join through, or "" if none is known. */
+const char *seeds_join_address(const struct node *n);
+
 /* ---- checking this node's own health (health.c) ---- */
 /* Checks this node's write-ahead log latency, connectivity, free disk space and clock. While the
  * disk is slow or full or the node is partitioned, hands the leader role of each group that it
@@ -202,6 +225,13 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
 /* Returns true if all disk ids and process run ids that this node has recorded about other nodes
  * (rollback_record_peer) have been written to disk. */
 bool rollback_records_durable(const struct node *n);
+/* Marks the data directory to be set aside, and restarts the node, which then joins as a new node
+ * through the addresses in `join`. Does nothing while the identity file is being written, so the
+ * caller must repeat the call. */
+void rollback_set_aside(struct node *n, const char *join, const char *reason);
+/* Writes the identity file and blocks until it is durable. Stops the node and returns false if the
+ * write fails. */
+bool identity_save_or_stop(struct node *n);
 /* Writes the identity file in the background. A failed write stops the node. */
 void identity_save_async(struct node *n);
 void rollback_free(struct node *n);

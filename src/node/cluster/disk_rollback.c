@@ -85,6 +85,17 @@ void identity_save_async(struct node *n)
         identity_write_start(n);
 }
 
+bool identity_save_or_stop(struct node *n)
+{
+    int error = identity_save(n->io, &n->identity);
+    if (error)
+        node_fatal(n,
+                   "cannot write the identity file: %s; this node is stopping; check the data "
+                   "directory's disk and restart it",
+                   strerror(-error));
+    return !error;
+}
+
 void rollback_free(struct node *n)
 {
     mem_free(n->cluster.identity_write);
@@ -170,13 +181,7 @@ static void stop_rolled_back(struct node *n, struct peer *p, const char *text, b
     }
     id->rolled_back = true;
     if (replaceable) list_peers(n, id->join, sizeof id->join);
-    int error = identity_save(n->io, id);
-    if (error)
-        node_fatal(n,
-                   "cannot write the identity file: %s; this node is stopping; check the data "
-                   "directory's disk and restart it",
-                   strerror(-error));
-    else
+    if (identity_save_or_stop(n))
         node_restart(n,
                      replaceable
                          ? "the data of this node is set aside, and it restarts to rejoin as a "
@@ -186,32 +191,27 @@ static void stop_rolled_back(struct node *n, struct peer *p, const char *text, b
                      p->id, text);
 }
 
-/* An earlier start with --initial-cluster left an identity that the cluster rejects, and this start
- * has --join. The identity never took part, so it has promised nothing and can be set aside. It is
- * kept until a rejection proves it useless, because a new cluster cannot start without it. */
-static void restart_to_join(struct node *n)
+void rollback_set_aside(struct node *n, const char *join, const char *reason)
 {
     struct identity *id = &n->identity;
-    if (n->cluster.identity_write) return; /* the next connection is rejected too */
+    if (n->cluster.identity_write) return;
     id->rolled_back = true;
-    snprintf(id->join, sizeof id->join, "%s", n->config.join);
-    int error = identity_save(n->io, id);
-    if (error)
-        node_fatal(n,
-                   "cannot write the identity file: %s; this node is stopping; check the data "
-                   "directory's disk and restart it",
-                   strerror(-error));
-    else
+    snprintf(id->join, sizeof id->join, "%s", join);
+    if (identity_save_or_stop(n))
         node_restart(n,
-                     "the cluster rejects this data directory as node %u, and it holds no data; it "
-                     "is set aside, and this node restarts to join through %s",
-                     id->node, id->join);
+                     "the data directory of node %u is set aside, because %s; this node restarts "
+                     "to join through %s",
+                     id->node, reason, id->join);
 }
 
 bool rollback_on_rejected(struct node *n, struct peer *p, const char *text)
 {
-    if (n->identity.node_count && !n->identity.bootstrapped && n->config.join) {
-        restart_to_join(n);
+    /* An earlier start with --initial-cluster left an identity that the cluster rejects. It never
+     * took part, so it has promised nothing. It is kept until a rejection proves it useless,
+     * because a new cluster cannot start without it. */
+    const char *join = n->config.join ? n->config.join : n->config.seeds.list;
+    if (n->identity.node_count && !n->identity.bootstrapped && join) {
+        rollback_set_aside(n, join, "the cluster rejects it and it holds no data");
         return true;
     }
     bool replaceable = strncmp(text, PREFIX_SPARED, strlen(PREFIX_SPARED)) == 0;

@@ -27,6 +27,7 @@ struct joining {
 
 static const char *join_list(const struct node *n)
 {
+    if (n->config.seeds.list) return seeds_join_address(n);
     return n->config.join ? n->config.join : n->identity.join;
 }
 
@@ -51,7 +52,8 @@ static void retry_later(struct joining *j, const char *why)
 static bool is_permanent_error(const struct joining *j, struct bytes text)
 {
     static const char *const codes[] = {"REMOVED", "FULL", "ERR", "INUSE"};
-    bool early = j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
+    /* With --seeds, the node waits for as long as the old node at its address answers. */
+    bool early = j->node->config.seeds.list || j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
     for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
         size_t size = strlen(codes[i]);
         if (text.size > size && memcmp(text.data, codes[i], size) == 0) return i < 3 || !early;
@@ -168,7 +170,9 @@ static const struct io_handler joining_handler = {
 
 bool join_start(struct node *n, char *error, size_t error_size)
 {
-    if (!join_list(n)[0]) {
+    if (n->config.seeds.list) {
+        if (!seeds_start(n, error, error_size)) return false;
+    } else if (!join_list(n)[0]) {
         snprintf(error, error_size,
                  n->identity.node
                      ? "this node's copy of the cluster map is missing or damaged; start it with "
@@ -204,7 +208,7 @@ void join_tick(struct node *n)
         retry_later(
             j, "no reply within 15 s (--join needs a node's peer address, not its client address)");
     }
-    if (j->conn || !node_due(n, j->dial_at)) return;
+    if (j->conn || !join_list(n)[0] || !node_due(n, j->dial_at)) return;
     next_address(j);
     j->conn = io_connect(n->io, j->address, &joining_handler, j);
     if (!j->conn) {

@@ -334,14 +334,15 @@ static bool is_participating(const struct node *n, int i)
  * disk that has connected but does not participate yet may still be rejected by a majority that
  * knows an earlier disk (bootstrap_if_ready). Even if it is accepted, it may need an initial node
  * that the map could remove in the meantime (seed 13000812). After an unsafe recovery
- * (unsafe_recovery.c) the operator has declared the other nodes lost, so there is no wait. */
+ * (unsafe_recovery.c) the operator has declared the other nodes lost, so there is no wait. Nor is
+ * there one with --seeds, where the disks were fixed before any node participated. */
 static bool propose_first_map(struct node *n)
 {
     const struct identity *id = &n->identity;
     struct buf rows = {0};
     bool recovered = n->group[0]->shard->recovered_ms;
     for (int i = 1; i <= id->node_count; i++)
-        if (!is_participating(n, i) && !recovered) return false;
+        if (!is_participating(n, i) && !recovered && !bootstrap_was_seeded(id)) return false;
     for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
     n->ring.cluster_version = node_cluster_version_common(n, false);
     n->ring.layout = (struct ring_layout){.automatic = !n->config.groups,

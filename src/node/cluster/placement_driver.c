@@ -34,6 +34,7 @@ struct placement_driver {
     uint64_t seen_at[RING_NODES_MAX + 1];       /* by node id: when the node was last reachable */
     uint64_t master_suspected_at;               /* see sentinel_replacement */
     struct group_report *reports;               /* by group position */
+    uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
     uint32_t report_count;
     struct layout_state layout;
 };
@@ -160,6 +161,38 @@ static bool update_node_states(struct placement_driver *d)
         sent = true;
     }
     return sent;
+}
+
+/* Returns true if no group has a replica on the node, and no move could add one. */
+static bool is_empty(const struct node *n, uint16_t id)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct ring_group *r = &n->group[i]->row;
+        if (r->state == RING_GROUP_FREE) continue;
+        if (r->target_count || paxos_config_member(&r->config, id) >= 0) return false;
+    }
+    return true;
+}
+
+/* A replaced node can never return, so it is removed once its replicas have been rebuilt. Group 0
+ * checks the removal like an operator's. Returns true if a command was sent. */
+static bool remove_replaced_node(struct placement_driver *d)
+{
+    struct node *n = d->node;
+    for (uint16_t i = 1; i <= RING_NODES_MAX && n->now >= d->remove_at; i++) {
+        uint16_t id = n->ring_node[i].id, replacement = id ? node_replacement(n, id) : 0;
+        if (!replacement || !is_empty(n, id)) continue;
+        char text[8];
+        struct bytes arg[] = {BYTES("REMOVE"),
+                              bytes_of(text, (size_t)snprintf(text, sizeof text, "%u", id))};
+        node_log(n, LOG_LEVEL_INFO, "removing node %u, which node %u has replaced", id,
+                 replacement);
+        d->command_pending = true;
+        d->remove_at = n->now + PLAN_IDLE;
+        router_send_args(n, 0, "synod|node", arg, 2, on_command_reply, d);
+        return true;
+    }
+    return false;
 }
 
 static bool replace_sentinel_master(struct placement_driver *d)
@@ -514,7 +547,7 @@ void placement_driver_tick(struct node *n)
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
     if (d->command_pending || update_node_states(d) || replace_sentinel_master(d) ||
-        raise_cluster_version(d))
+        raise_cluster_version(d) || remove_replaced_node(d))
         return;
     if (n->now < d->plan_at && (n->ring.epoch == d->plan_epoch || n->now < d->plan_soonest)) return;
     uint64_t began = io_now(n->io);

@@ -115,7 +115,8 @@ bool replicas_open(struct node *n, char *error, size_t error_size)
     if (!open_all(n, &records, error, error_size)) return false;
     if (records || !n->identity.node_count || !has_initial_replicas(n)) return true;
     (void)io_file_list(n->io, "log-", count_file, &wal_files);
-    if (wal_files) {
+    /* a node opens its WAL while it probes its seeds, but writes nothing until it participates */
+    if (wal_files && (n->identity.bootstrapped || !bootstrap_was_seeded(&n->identity))) {
         snprintf(error, error_size,
                  "the data directory has a write-ahead log, but its store is empty or missing; "
                  "restore the store, or use an empty directory with --join");

@@ -103,18 +103,7 @@ static void bootstrap_if_ready(struct node *n)
     if (n->identity.bootstrapped || n->identity.rolled_back || !rollback_records_durable(n) ||
         !majority_recorded_disk(n))
         return;
-    n->identity.bootstrapped = true;
-    int error = identity_save(n->io, &n->identity);
-    if (error) {
-        node_fatal(n,
-                   "cannot write the identity file: %s; this node is stopping; check the data "
-                   "directory's disk and restart it",
-                   strerror(-error));
-        return;
-    }
-    node_log(n, LOG_LEVEL_INFO, "bootstrapped a cluster of %u nodes; this is node %u",
-             n->identity.node_count, n->identity.node);
-    node_start_participating(n);
+    bootstrap_finish(n);
 }
 
 /* Returns true, with the rejection in `text`, if the peer's disk was retired permanently: its node
@@ -184,7 +173,10 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
 {
     char text[256];
     /* this node has not finished joining, although the peer already knows it */
-    if (!n->identity.node) return NULL;
+    if (!n->identity.node) {
+        seeds_on_contact(n, h->peer);
+        return NULL;
+    }
     if (h->cluster != n->identity.cluster) {
         snprintf(text, sizeof text,
                  "connection rejected: this is cluster %016llx, but the connecting node belongs to "
@@ -310,12 +302,15 @@ static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
 /* A rejection stops only a node that never participated, or one that was removed. A removal refers
  * to this node's own data directory id, so it cannot come from another cluster that now has the
  * peer's address. A node that was removed while offline may still hold replicas, but those were
- * rebuilt elsewhere first. */
+ * rebuilt elsewhere first. With --seeds, a removed node waits or rejoins instead (seeds.c). */
 static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
 {
     char text[300];
     copy_text(text, sizeof text, payload);
-    if (strncmp(text, PREFIX_REMOVED, strlen(PREFIX_REMOVED)) == 0)
+    bool removed = strncmp(text, PREFIX_REMOVED, strlen(PREFIX_REMOVED)) == 0;
+    if (removed && n->config.seeds.list)
+        peer_warn(p, text + strlen(PREFIX_REMOVED), p->address);
+    else if (removed)
         node_fatal(n, "%s", text + strlen(PREFIX_REMOVED));
     else if (rollback_on_rejected(n, p, text))
         return;
@@ -432,6 +427,8 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
     } else if (type == WIRE_JOIN && !dialled) {
         join_on_request(n, c, payload);
         return true;
+    } else if (type == WIRE_PROBE && !dialled) {
+        seeds_on_probe(n, c, payload);
     } else if (type == WIRE_REFUSE && dialled) {
         on_refuse(n, dialled, payload);
     }
@@ -646,11 +643,12 @@ static void out_drained(void *ctx, struct io_conn *c)
 static const struct io_handler peer_out_handler = {
     .opened = out_opened, .data = out_data, .drained = out_drained, .closed = out_closed};
 
-/* Picks a random address from --initial-cluster or --join, other than this node's own. Returns
- * false if there is none. */
+/* Picks a random address from --seeds, --initial-cluster or --join, other than this node's own.
+ * Returns false if there is none. */
 static bool pick_seed_address(struct node *n, char *out, size_t size)
 {
     const char *list = n->config.initial_cluster ? n->config.initial_cluster : n->config.join;
+    if (!list) list = n->config.seeds.list;
     uint32_t count = 0;
     for (const char *at = list; at && *at; at += *at == ',') {
         size_t length = strcspn(at, ",");
@@ -897,7 +895,11 @@ void peer_update(struct node *n, uint16_t id)
     if (!n->identity.node) return; /* node_on_id_assigned calls this function again */
     if (id == n->identity.node) {
         if (row->disk != n->identity.disk) return;
-        if (row->state == RING_NODE_REMOVED)
+        if (row->state == RING_NODE_REMOVED && n->config.seeds.list)
+            node_log(n, LOG_LEVEL_WARN,
+                     "this node was removed from the cluster; at its first start after the "
+                     "removal, it joins as a new node");
+        else if (row->state == RING_NODE_REMOVED)
             node_fatal(
                 n,
                 "this node was removed from the cluster; its data directory is no longer needed");

@@ -372,6 +372,52 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     return !r.bad;
 }
 
+void wire_put_probe(struct buf *out, bool from_first_seed)
+{
+    size_t begun = wire_begin(out, WIRE_PROBE);
+    buf_u8(out, from_first_seed);
+    wire_end(out, begun);
+}
+
+bool wire_probe_is_from_first_seed(struct bytes payload)
+{
+    return payload.size && payload.data[0];
+}
+
+void wire_put_seed(struct buf *out, const struct wire_seed *s)
+{
+    size_t begun = wire_begin(out, WIRE_SEED);
+    buf_u64(out, s->disk);
+    buf_u64(out, s->cluster);
+    buf_u8(out, s->witness);
+    buf_u8(out, s->knows_of_cluster);
+    buf_blob(out, s->peer);
+    buf_u8(out, s->initial_count);
+    for (int i = 0; i < s->initial_count; i++) {
+        buf_blob(out, s->initial[i].peer);
+        buf_u64(out, s->initial[i].disk);
+    }
+    wire_end(out, begun);
+}
+
+bool wire_get_seed(struct bytes payload, struct wire_seed *s)
+{
+    struct reader r = reader_of(payload);
+    s->disk = reader_u64(&r);
+    s->cluster = reader_u64(&r);
+    s->witness = reader_u8(&r) != 0;
+    s->knows_of_cluster = reader_u8(&r) != 0;
+    s->peer = reader_blob(&r);
+    s->initial_count = reader_u8(&r);
+    if (s->initial_count > NODE_INITIAL_NODES_MAX || (s->initial_count && !s->cluster))
+        return false;
+    for (int i = 0; i < s->initial_count; i++) {
+        s->initial[i].peer = reader_blob(&r);
+        s->initial[i].disk = reader_u64(&r);
+    }
+    return !r.bad && s->disk;
+}
+
 void wire_put_joined(struct buf *out, const struct wire_joined *j)
 {
     size_t begun = wire_begin(out, WIRE_JOINED);

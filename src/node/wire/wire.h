@@ -48,6 +48,8 @@ enum wire_type {
     WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
     WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 4 */
     WIRE_USAGE,    /* live bytes and used keys (groups/data_limit.c); since cluster version 4 */
+    WIRE_PROBE,    /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
+    WIRE_SEED,     /* reply to PROBE */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -173,6 +175,22 @@ struct wire_join { /* a new node's disk id, properties and addresses */
     struct bytes peer, client, http, zone;
 };
 
+struct wire_initial_node {
+    struct bytes peer;
+    uint64_t disk;
+};
+
+struct wire_seed { /* a seed's answer to a probe */
+    uint64_t disk;
+    uint64_t cluster; /* 0: the seed is not a member of a cluster */
+    bool witness;
+    bool knows_of_cluster; /* it is not a member, but has evidence that a cluster exists */
+    struct bytes peer;
+    /* The cluster's initial nodes, if the seed is one of them and they started with --seeds. */
+    uint8_t initial_count;
+    struct wire_initial_node initial[NODE_INITIAL_NODES_MAX];
+};
+
 struct wire_joined {
     uint16_t node;
     uint64_t cluster;
@@ -263,6 +281,10 @@ void wire_put_state(struct buf *out,
 bool wire_get_state(struct reader *r, struct wire_state *s);
 void wire_put_join(struct buf *out, const struct wire_join *j);
 bool wire_get_join(struct bytes payload, struct wire_join *j);
+void wire_put_probe(struct buf *out, bool from_first_seed);
+bool wire_probe_is_from_first_seed(struct bytes payload);
+void wire_put_seed(struct buf *out, const struct wire_seed *s);
+bool wire_get_seed(struct bytes payload, struct wire_seed *s);
 void wire_put_joined(struct buf *out, const struct wire_joined *j);
 bool wire_get_joined(struct bytes payload, struct wire_joined *j);
 void wire_put_create(struct buf *out, const struct wire_create *c);

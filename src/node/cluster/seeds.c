@@ -1,0 +1,344 @@
+/* Decides how a node that was started with --seeds becomes a member (docs/internals/membership.md).
+ *
+ * A node with an empty data directory probes all seeds in rounds. If a seed is a member of a
+ * cluster, the node joins through it (join.c). Only the first seed may create a cluster, and only
+ * after a round in which every initial seed answered and no seed knew of a cluster. It records the
+ * initial seeds' data directory ids, which determine the cluster id. Each of the other initial
+ * seeds finds its own id in a later answer, and takes its place in that cluster. */
+#include "node/cluster/cluster.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+
+#include <stdio.h>
+
+#define ROUND_PAUSE   (200 * MS)
+#define ROUND_TIMEOUT (2000 * MS)
+/* Members dial a lost node's address at least every 1.5 s. The first seed waits this long before it
+ * bootstraps, so that surviving members which are not seeds can reach it. */
+#define LISTEN_FIRST (2000 * MS)
+/* Contact with a member prevents bootstrapping for this long. The memory must expire, because the
+ * first seed may have lost its disk before any other node took its place in the cluster. */
+#define REMEMBER_FOR     (10000 * MS)
+#define LOG_EVERY        (5000 * MS)
+#define ANSWER_BYTES_MAX 8192
+
+struct probe {
+    struct seeds *seeds;
+    char address[RING_ADDRESS_BYTES];
+    struct io_conn *conn; /* NULL once the probe has ended */
+    struct peer_auth auth;
+    uint64_t disk; /* the seed's data directory id; 0: no answer in this round */
+    bool witness, member;
+    char obstacle[RING_ADDRESS_BYTES + 128]; /* why this seed prevents bootstrapping, or empty */
+};
+
+struct seeds {
+    struct node *node;
+    struct probe probe[NODE_SEEDS_MAX];
+    uint32_t count, initial_count;
+    bool in_round;
+    /* This node has answered the first seed since the round began. The first seed may rely on that
+     * answer, so older answers must not make this node a member of an earlier cluster. */
+    bool round_outdated;
+    uint64_t round_at;   /* the end of this round, or the start of the next */
+    uint64_t contact_at; /* the last contact with a member; 0: none */
+    uint64_t log_at;
+    char contact[RING_ADDRESS_BYTES]; /* that member's address */
+    char through[RING_ADDRESS_BYTES]; /* the member to join through; empty: none */
+};
+
+static bool is_self(const struct probe *p)
+{
+    return strcmp(p->address, p->seeds->node->advertised.peer) == 0;
+}
+
+static bool had_recent_contact(const struct seeds *s)
+{
+    return s->contact_at && s->node->now < s->contact_at + REMEMBER_FOR;
+}
+
+/* A data directory that was set aside leaves identity.join behind. */
+static bool knows_of_cluster(const struct node *n)
+{
+    return n->identity.join[0] || (n->cluster.seeds && had_recent_contact(n->cluster.seeds));
+}
+
+void seeds_on_contact(struct node *n, struct bytes address)
+{
+    struct seeds *s = n->cluster.seeds;
+    if (!s || MUTANT(MUTANT_SEEDS_IGNORE_SURVIVORS)) return;
+    s->contact_at = n->now;
+    snprintf(s->contact, sizeof s->contact, "%.*s", (int)address.size, (const char *)address.data);
+}
+
+const char *seeds_join_address(const struct node *n)
+{
+    return n->cluster.seeds ? n->cluster.seeds->through : "";
+}
+
+/* ---- answering a probe ---- */
+
+void seeds_on_probe(struct node *n, struct io_conn *c, struct bytes payload)
+{
+    const struct identity *id = &n->identity;
+    struct wire_seed answer = {.disk = id->disk,
+                               .cluster = id->cluster,
+                               .witness = id->witness,
+                               .knows_of_cluster = knows_of_cluster(n),
+                               .peer = bytes_str(n->advertised.peer)};
+    if (n->cluster.seeds && wire_probe_is_from_first_seed(payload))
+        n->cluster.seeds->round_outdated = true;
+    for (int i = 1; i <= id->node_count && bootstrap_was_seeded(id); i++)
+        answer.initial[answer.initial_count++] =
+            (struct wire_initial_node){bytes_str(id->address[i]), id->disks[i]};
+    wire_put_seed(io_conn_out(c), &answer);
+}
+
+/* ---- probing ---- */
+
+static void probe_end(struct probe *p, const char *obstacle)
+{
+    if (p->conn) io_conn_close(p->conn, false);
+    p->conn = NULL;
+    snprintf(p->obstacle, sizeof p->obstacle, "%s", obstacle);
+}
+
+static bool lists_disk(const struct wire_seed *answer, uint64_t disk)
+{
+    for (uint32_t i = 0; i < answer->initial_count; i++)
+        if (answer->initial[i].disk == disk) return true;
+    return false;
+}
+
+static void on_answer(struct probe *p, const struct wire_seed *answer)
+{
+    struct node *n = p->seeds->node;
+    probe_end(p, "");
+    if (!n->identity.node && lists_disk(answer, n->identity.disk)) {
+        if (!p->seeds->round_outdated) bootstrap_from_seeds(n, answer);
+        snprintf(p->obstacle, sizeof p->obstacle, "has created a cluster");
+        return;
+    }
+    p->disk = answer->disk;
+    p->witness = answer->witness;
+    p->member = answer->cluster && !MUTANT(MUTANT_SEEDS_IGNORE_MEMBER);
+    if (p->member)
+        seeds_on_contact(n, bytes_str(p->address));
+    else if (answer->knows_of_cluster)
+        snprintf(p->obstacle, sizeof p->obstacle, "knows of an existing cluster");
+    else if (!bytes_equal(answer->peer, bytes_str(p->address)))
+        snprintf(p->obstacle, sizeof p->obstacle,
+                 "announces itself as %.*s; use the same name in --seeds and in its --announce",
+                 (int)answer->peer.size, (const char *)answer->peer.data);
+}
+
+static void send_probe_if_authenticated(struct probe *p)
+{
+    if (p->auth.state == PEER_AUTH_DONE)
+        wire_put_probe(io_conn_out(p->conn), is_self(&p->seeds->probe[0]));
+}
+
+static size_t probe_data(void *ctx, struct io_conn *c, struct bytes in)
+{
+    struct probe *p = ctx;
+    struct wire_seed answer;
+    struct bytes payload;
+    uint8_t type;
+    node_begin_event(p->seeds->node);
+    size_t size = wire_frame_size(in);
+    if (size == 0) return 0;
+    bool good = size != SIZE_MAX && wire_open(bytes_of(in.data, size), &type, &payload);
+    if (good && p->auth.state != PEER_AUTH_DONE) {
+        peer_auth_step(&p->auth, type, payload, io_conn_out(c));
+        send_probe_if_authenticated(p);
+        if (p->auth.state != PEER_AUTH_FAILED) return size;
+        type = WIRE_REFUSE;
+    }
+    if (good && type == WIRE_SEED && wire_get_seed(payload, &answer))
+        on_answer(p, &answer);
+    else if (good && type == WIRE_REFUSE)
+        probe_end(p, "rejects this node: " TEXT_SECRET_MISMATCH);
+    else
+        probe_end(p, "does not use synod's peer protocol; --seeds needs peer addresses");
+    return in.size;
+}
+
+static void probe_opened(void *ctx, struct io_conn *c)
+{
+    (void)ctx;
+    io_conn_set_limit(c, ANSWER_BYTES_MAX);
+}
+
+static void probe_closed(void *ctx, struct io_conn *c, int error)
+{
+    struct probe *p = ctx;
+    (void)c;
+    node_begin_event(p->seeds->node);
+    p->conn = NULL;
+    snprintf(p->obstacle, sizeof p->obstacle, "does not answer (%s)",
+             error ? strerror(-error) : "it closed the connection");
+}
+
+static const struct io_handler probe_handler = {
+    .opened = probe_opened, .data = probe_data, .closed = probe_closed};
+
+static void round_begin(struct seeds *s)
+{
+    struct node *n = s->node;
+    s->in_round = true;
+    s->round_outdated = false;
+    s->round_at = n->now + ROUND_TIMEOUT;
+    for (struct probe *p = s->probe; p < s->probe + s->count; p++) {
+        p->disk = is_self(p) ? n->identity.disk : 0;
+        p->witness = p->member = false;
+        p->obstacle[0] = 0;
+        if (is_self(p)) continue;
+        p->conn = io_connect(n->io, p->address, &probe_handler, p);
+        if (!p->conn) {
+            probe_end(p, "is not a valid address");
+            continue;
+        }
+        handshake_begin_auth(n, p->conn, &p->auth, true);
+        send_probe_if_authenticated(p);
+    }
+}
+
+/* ---- deciding ---- */
+
+/* Picks a random member, so that one without a majority cannot block the join forever. */
+static void choose_member(struct seeds *s)
+{
+    const char *address = had_recent_contact(s) ? s->contact : "";
+    uint32_t members = 0;
+    for (const struct probe *p = s->probe; p < s->probe + s->count; p++)
+        if (p->member && io_random(s->node->io) % ++members == 0) address = p->address;
+    snprintf(s->through, sizeof s->through, "%s", address);
+}
+
+/* Returns the first seed that prevents bootstrapping, or NULL. A seed after the initial ones need
+ * not answer, because it may not exist yet. */
+static const struct probe *find_obstacle(const struct seeds *s)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct probe *p = &s->probe[i];
+        bool required = i < s->initial_count && !MUTANT(MUTANT_SEEDS_SKIP_SILENT);
+        if (p->obstacle[0] && (required || p->disk)) return p;
+    }
+    return NULL;
+}
+
+/* Returns true, with the reason in `why`, if this node may not create a cluster after this round.
+ */
+static bool must_wait(const struct seeds *s, char *why, size_t size)
+{
+    const struct node *n = s->node;
+    const struct probe *p = find_obstacle(s);
+    if (n->identity.node || knows_of_cluster(n))
+        snprintf(why, size, "this node knows of a cluster, but no seed answers as its member");
+    else if (n->config.seeds.never_bootstrap && !MUTANT(MUTANT_SEEDS_ALWAYS_BOOTSTRAP))
+        snprintf(why, size,
+                 "no seed answers as a member, and --bootstrap no forbids a new cluster; start the "
+                 "existing nodes, or use --bootstrap yes if there are none");
+    else if (p)
+        snprintf(why, size, "seed %s %s; a new cluster needs all %u initial seeds", p->address,
+                 p->obstacle, s->initial_count);
+    else if (!is_self(&s->probe[0]))
+        snprintf(why, size, "the first seed, %s, has not created the cluster yet",
+                 s->probe[0].address);
+    else if (n->identity.witness)
+        snprintf(why, size, "a witness cannot create a cluster; list a data node first in --seeds");
+    else
+        return false;
+    return true;
+}
+
+static void create_cluster(const struct seeds *s)
+{
+    struct wire_seed plan = {0};
+    for (const struct probe *p = s->probe; p < s->probe + s->initial_count; p++)
+        if (p->disk && !p->witness)
+            plan.initial[plan.initial_count++] =
+                (struct wire_initial_node){bytes_str(p->address), p->disk};
+    bootstrap_from_seeds(s->node, &plan);
+}
+
+static void round_end(struct seeds *s)
+{
+    struct node *n = s->node;
+    char why[2 * RING_ADDRESS_BYTES + 256];
+    for (struct probe *p = s->probe; p < s->probe + s->count; p++)
+        if (p->conn) probe_end(p, "does not answer (timeout)");
+    s->in_round = false;
+    s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
+    choose_member(s);
+    if (s->through[0] || n->now < n->lifecycle.started_at + LISTEN_FIRST) return;
+    if (!must_wait(s, why, sizeof why)) {
+        create_cluster(s);
+    } else if (n->now >= s->log_at) {
+        s->log_at = n->now + LOG_EVERY;
+        node_log(n, LOG_LEVEL_WARN, "waiting for a cluster: %s", why);
+    }
+}
+
+static bool has_open_probe(const struct seeds *s)
+{
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->probe[i].conn) return true;
+    return false;
+}
+
+/* Group 0 removes only a node that holds no replica, so its data is no longer needed. A node that
+ * is removed while it runs stays out, because the operator is about to stop it. */
+static void rejoin_if_removed(struct node *n)
+{
+    const struct ring_node *row = &n->ring_node[n->identity.node];
+    if (row->state != RING_NODE_REMOVED || row->disk != n->identity.disk ||
+        row->since_ms >= n->lifecycle.started_ms)
+        return;
+    rollback_set_aside(n, n->config.seeds.list, "it was removed from the cluster");
+}
+
+void seeds_tick(struct node *n)
+{
+    struct seeds *s = n->cluster.seeds;
+    if (n->config.seeds.list && n->identity.node) rejoin_if_removed(n);
+    if (!s || n->lifecycle.dead) return;
+    if (n->lifecycle.active) {
+        seeds_free(n);
+        return;
+    }
+    if (s->in_round && (!has_open_probe(s) || node_due(n, s->round_at))) round_end(s);
+    if (!s->in_round && !n->lifecycle.dead && node_due(n, s->round_at)) round_begin(s);
+    node_schedule_tick(n, s->in_round && !has_open_probe(s) ? n->now : s->round_at);
+}
+
+bool seeds_start(struct node *n, char *error, size_t error_size)
+{
+    struct seeds *s = n->cluster.seeds = mem_zalloc(sizeof *s);
+    const char *at = n->config.seeds.list;
+    s->node = n;
+    while (*at && s->count < NODE_SEEDS_MAX) {
+        struct probe *p = &s->probe[s->count++];
+        size_t size = strcspn(at, ",");
+        p->seeds = s;
+        snprintf(p->address, sizeof p->address, "%.*s", (int)size, at);
+        at += size + (at[size] == ',');
+    }
+    s->initial_count = n->config.seeds.initial_size ? n->config.seeds.initial_size : s->count;
+    if (!*at && s->count && s->initial_count <= s->count &&
+        s->initial_count <= NODE_INITIAL_NODES_MAX)
+        return true;
+    snprintf(error, error_size,
+             "--seeds must list 1 to %d addresses, and --initial-size must be at most their number "
+             "and at most %d",
+             NODE_SEEDS_MAX, NODE_INITIAL_NODES_MAX);
+    return false;
+}
+
+void seeds_free(struct node *n)
+{
+    struct seeds *s = n->cluster.seeds;
+    for (uint32_t i = 0; s && i < s->count; i++) probe_end(&s->probe[i], "");
+    mem_free(s);
+    n->cluster.seeds = NULL;
+}
