@@ -255,6 +255,21 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     return n;
 }
 
+/* Returns false, with a message, if the cluster map has no room for an advertised name. */
+static bool advertised_names_fit(const struct node_config *c, char *error, size_t error_size)
+{
+    const char *addresses[] = {c->listen, c->peer, c->http ? c->http : ""};
+    for (size_t i = 0; i < sizeof addresses / sizeof *addresses; i++) {
+        if (strlen(addresses[i]) < RING_ADDRESS_BYTES) continue;
+        snprintf(error, error_size, "this node's address exceeds %d bytes; use a shorter host name",
+                 RING_ADDRESS_BYTES - 1);
+        return false;
+    }
+    if (!c->zone || strlen(c->zone) < RING_ZONE_BYTES) return true;
+    snprintf(error, error_size, "--zone exceeds %d bytes; use a shorter name", RING_ZONE_BYTES - 1);
+    return false;
+}
+
 struct node *node_new(struct io *io, const struct node_config *config, char *error,
                       size_t error_size)
 {
@@ -264,6 +279,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     n->cache = value_cache_new(n->config.cache_bytes);
     budget_set(n, n->config.budget_bytes);
     slice_begin(n);
+    if (!advertised_names_fit(config, error, error_size)) goto fail;
     if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;

@@ -8,6 +8,7 @@
 
 #include "base/bytes.h"
 #include "cli/client.h"
+#include "cli/options.h"
 
 #define STATUS_NODES_MAX    63
 #define STATUS_REPLICAS_MAX 8
@@ -16,7 +17,7 @@
 
 struct status_node {
     int64_t id;
-    char address[80], peer[80], zone[40], state[16], io[16];
+    char address[OPTION_ADDRESS_MAX], peer[OPTION_ADDRESS_MAX], zone[40], state[16], io[16];
     bool up;      /* Recently reachable, in any state. */
     bool witness; /* Votes, but stores no data. */
     int64_t age_ms, capacity, leads, follows, keys /* -1 if unknown */, disk_bytes, wal_bytes,

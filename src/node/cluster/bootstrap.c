@@ -18,6 +18,13 @@ static bool parse_initial_cluster(const char *list, struct identity *id, char *e
                                   size_t error_size)
 {
     const char *at = list;
+    if (strlen(list) > IDENTITY_ADDRESSES_BYTES_MAX) {
+        snprintf(error, error_size,
+                 "the addresses of the initial nodes exceed %d bytes in total; use shorter host "
+                 "names, or start with fewer nodes and add the others later",
+                 IDENTITY_ADDRESSES_BYTES_MAX);
+        return false;
+    }
     while (*at) {
         size_t size = strcspn(at, ",");
         if (size == 0 || size >= sizeof id->address[0] ||

@@ -21,7 +21,7 @@ struct joining {
     struct peer_auth auth;
     /* current position in the list of --join addresses; NULL before the first attempt */
     const char *at;
-    char address[64]; /* the member that is being contacted */
+    char address[RING_ADDRESS_BYTES]; /* the member that is being contacted */
     uint64_t dial_at, give_up_at, logged_at, began_at;
 };
 

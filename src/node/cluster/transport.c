@@ -153,7 +153,7 @@ static struct peer *add_unmapped_peer(struct node *n, uint16_t id)
 /* The id may have been removed from the cluster since its disk was lost; then it has no peer. */
 static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
 {
-    char text[320];
+    char text[320 + RING_ADDRESS_BYTES];
     snprintf(text, sizeof text,
              "node %u lost its disk: the cluster has another data directory on record for it. "
              "Restore the old data directory, or start with --join %s instead of "

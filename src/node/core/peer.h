@@ -24,11 +24,12 @@ struct peer_watch {   /* cluster/availability.c */
 struct peer {
     struct node *node;
     uint16_t id;
-    char address[64];      /* the address to dial: from its last HELLO or the cluster map */
-    char map_address[64];  /* its address as last seen in the cluster map */
-    struct io_conn *out;   /* dialled by this node; carries this node's messages */
-    struct peer_auth auth; /* authentication state of `out` */
-    bool out_ready;        /* the peer's HELLO arrived on `out`, at up_since */
+    char address[RING_ADDRESS_BYTES]; /* the address to dial: from its last HELLO or the cluster map
+                                       */
+    char map_address[RING_ADDRESS_BYTES]; /* its address as last seen in the cluster map */
+    struct io_conn *out;                  /* dialled by this node; carries this node's messages */
+    struct peer_auth auth;                /* authentication state of `out` */
+    bool out_ready;                       /* the peer's HELLO arrived on `out`, at up_since */
     /* True if the peer's handshake message (HELLO) has arrived on the outgoing or the incoming
      * connection, respectively, but this node has not yet saved the peer's identity to disk. */
     bool out_hello_pending, in_hello_pending;
@@ -43,7 +44,7 @@ struct peer {
     uint64_t dial_at, backoff;
     bool knows_my_disk; /* it has recorded this node's disk id */
     bool removed;       /* removed from the cluster; freed in the next loop iteration */
-    char client[64], http[64], zone[32];
+    char client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
     uint64_t disk;  /* disk id from its accepted HELLO; 0: none */
     uint64_t epoch; /* last reported epoch of its cluster map */
     uint64_t incarnation;

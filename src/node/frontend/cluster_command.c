@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 struct node_info {
-    char id[41], host[64];
+    char id[41], host[RING_ADDRESS_BYTES];
     int64_t port, bus;
     bool up;
 };
@@ -42,7 +42,7 @@ static struct node_info node_info_of(const struct client *c, uint16_t id)
 {
     struct node *n = c->node;
     struct node_info p = {.up = true};
-    char peer_host[64];
+    char peer_host[RING_ADDRESS_BYTES];
     struct address at = client_address_of(c, id);
     memcpy(p.id, cluster_node_name(n, id).text, sizeof p.id);
     split_address(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);

@@ -7,7 +7,7 @@
 
 #include "base/io.h"
 #include "node/node.h"
-#include "ring/colocation.h"
+#include "ring/ring.h"
 
 /* An incarnation is one run of a node's process, identified by a start counter and a random id.
  * Incarnations reveal a data directory that was rolled back to an older copy. The node persists its
@@ -17,6 +17,8 @@
  * alone is not enough, because the next start of the copy would reuse the number. */
 #define IDENTITY_INCARNATIONS 32
 #define IDENTITY_JOIN_MAX     1000
+/* The total size of the initial members' addresses for which a copy of the identity has room. */
+#define IDENTITY_ADDRESSES_BYTES_MAX 1100
 
 struct incarnation {
     uint64_t number, id; /* id 0: unknown */
@@ -48,7 +50,7 @@ struct identity {
     bool witness;        /* permanent: the node's replicas vote but store no data */
     uint16_t node_count; /* number of initial members; 0: this node joined later */
     /* the initial members' peer addresses, by node id */
-    char address[NODE_INITIAL_NODES_MAX + 1][64];
+    char address[NODE_INITIAL_NODES_MAX + 1][RING_ADDRESS_BYTES];
     /* the initial members' disk ids as first seen; 0: not seen yet */
     uint64_t disks[NODE_INITIAL_NODES_MAX + 1];
     /* Comma-separated addresses of cluster members through which this node joins if none are

@@ -98,6 +98,13 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
     map_put_node(c, n);
 }
 
+static bool has_long_address(const struct ring_node *n)
+{
+    return strlen(n->peer) >= RING_SHORT_ADDRESS_BYTES ||
+           strlen(n->client) >= RING_SHORT_ADDRESS_BYTES ||
+           strlen(n->http) >= RING_SHORT_ADDRESS_BYTES;
+}
+
 /* MAP JOIN disk capacity peer client http zone [witness]: replies with the node id for this data
  * directory, which may be new or already known. A new directory at the address of a node that is
  * down replaces that node. The old node is declared dead, because its disk can never return at that
@@ -116,6 +123,13 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
         !text_arg(a->v[7], n.http, sizeof n.http) || !text_arg(a->v[8], n.zone, sizeof n.zone) ||
         !n.peer[0]) {
         reply_error(out, ERR_SYNTAX);
+        return;
+    }
+    if (c.settings.cluster_version < RING_LONG_ADDRESS_CLUSTER_VERSION && has_long_address(&n)) {
+        reply_errorf(out,
+                     "TRYAGAIN an address of more than %d bytes needs cluster version %d; finish "
+                     "the rolling upgrade, or use a shorter host name",
+                     RING_SHORT_ADDRESS_BYTES - 1, RING_LONG_ADDRESS_CLUSTER_VERSION);
         return;
     }
     n.disk = (uint64_t)disk;
