@@ -202,8 +202,7 @@ static bool authenticate(struct client *c, const char *address, char *error, siz
     return false;
 }
 
-/* Connects a socket to "host:port". Returns it, or -1 with a message in `error`. */
-static int address_connect(const char *address, uint64_t deadline, char *error, size_t error_size)
+int client_open_socket(const char *address, uint64_t deadline, char *error, size_t error_size)
 {
     char host[256], service[8];
     uint16_t port;
@@ -237,7 +236,7 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
     char host[256];
     uint16_t port;
     uint64_t deadline = clock_ms() + timeout_ms;
-    int fd = address_connect(address, deadline, error, error_size);
+    int fd = client_open_socket(address, deadline, error, error_size);
     if (fd < 0) return NULL;
     (void)address_split(address, host, sizeof host, &port);
 
@@ -397,7 +396,7 @@ static const char *diagnose_port(const char *address)
     for (size_t i = 0; i < sizeof probes / sizeof *probes; i++) {
         char ignored[64];
         uint64_t deadline = clock_ms() + PROBE_TIMEOUT_MS;
-        int fd = address_connect(address, deadline, ignored, sizeof ignored);
+        int fd = client_open_socket(address, deadline, ignored, sizeof ignored);
         if (fd < 0) return "the node may have stopped";
         bool matches = probes[i].matches(fd, deadline);
         close(fd);

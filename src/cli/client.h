@@ -45,6 +45,10 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
                               size_t error_size);
 void client_free(struct client *c); /* Accepts NULL. */
 
+/* Connects a non-blocking TCP socket to "host:port" before `deadline`, a value of clock_ms().
+ * Returns the socket, or -1 with a message in `error`. */
+int client_open_socket(const char *address, uint64_t deadline, char *error, size_t error_size);
+
 /* Appends one request of `argc` binary-safe arguments to the send buffer. Sends nothing. */
 void client_append(struct client *c, size_t argc, const struct bytes *argv);
 /* Appends complete requests that are already encoded as RESP. */

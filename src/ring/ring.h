@@ -26,7 +26,7 @@
 /* Node ids are 1 to this, so that a set of nodes fits in 64 bits (as in lease.h). */
 #define RING_NODES_MAX     63
 #define RING_GROUPS_MAX    16384 /* at the same time */
-#define RING_ADDRESS_BYTES 256 /* HOST:PORT and a NUL; fits the DNS name of any Kubernetes pod */
+#define RING_ADDRESS_BYTES 256   /* HOST:PORT and a NUL; fits the DNS name of any Kubernetes pod */
 #define RING_ZONE_BYTES    32
 /* Before this cluster version, an address and its NUL must fit in RING_SHORT_ADDRESS_BYTES. */
 #define RING_LONG_ADDRESS_CLUSTER_VERSION 4

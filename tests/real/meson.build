@@ -74,6 +74,7 @@ if is_variable('synod')
     'transfers': [],
     'upgrade': [],
     'users': [],
+    'container_cli': [],
     'seeds': [],
     'witness': [],
   }

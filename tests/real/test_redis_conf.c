@@ -198,4 +198,53 @@ TEST(user_defines_an_acl_user_unless_it_is_the_flag_for_an_account)
     assert_string_equal(o->user, "root");
 }
 
+/* Like parse, with the environment variables of the NULL-terminated list and no others. */
+static const struct parsed *parse_in(char **variables, const char *file, const char *arguments)
+{
+    char **saved = environ;
+    environ = variables;
+    const struct parsed *p = parse(file, arguments);
+    environ = saved;
+    return p;
+}
+
+TEST(the_environment_overrides_files_and_flags_override_the_environment)
+{
+    char *variables[] = {"SYNOD_PORT=7005",          "SYNOD_LISTEN=127.0.0.2:1",
+                         "SYNOD_ZONE=variable",      "SYNOD_DATA=variable",
+                         "SYNOD_CONFIG=redis.conf",  "SYNOD_REQUIREPASS=",
+                         "SYNOD_MAXCLIENTS=77",      "SYNOD_NO_CLIENT_HANDOFF=yes",
+                         "SYNOD_SERVER_USER=nobody", NULL};
+    const struct parsed *p =
+        parse_in(variables, "zone file\ndata file\nrequirepass file", "--data flag");
+    assert_int_equal(p->status, EXIT_DONE);
+    assert_string_equal(p->o.data_dir, "flag");
+    assert_string_equal(p->o.zone, "variable");
+    assert_string_equal(p->o.password, "file");
+    assert_string_equal(p->o.bind_listen, "127.0.0.2:7005");
+    assert_string_equal(p->o.user, "nobody");
+    assert_true(p->o.no_client_handoff && has_setting(&p->o, "maxclients", "77"));
+}
+
+TEST(variables_of_clients_and_of_kubernetes_are_not_options)
+{
+    char *variables[] = {"SYNOD_USER=ann", "SYNOD_PASSWORD=secret",
+                         "SYNOD_PORT=tcp://10.0.0.1:6379", "SYNOD_SERVICE_HOST=10.0.0.1", NULL};
+    const struct parsed *p = parse_in(variables, "", "--data d");
+    assert_int_equal(p->status, EXIT_DONE);
+    assert_true(!p->o.user && !p->o.password);
+    assert_string_equal(p->o.bind_listen, "127.0.0.1:6379");
+    assert_non_null(strstr(p->o.redis.warning, "SYNOD_SERVICE_HOST"));
+}
+
+TEST(a_misspelled_or_invalid_variable_is_an_error_that_names_it)
+{
+    const struct parsed *p = parse_in((char *[]){"SYNOD_REQUIRE_PASS=x", NULL}, "", "--data d");
+    assert_int_equal(p->status, EXIT_USAGE);
+    assert_non_null(
+        strstr(p->error, "SYNOD_REQUIRE_PASS matches no option (did you mean '--requirepass'"));
+    p = parse_in((char *[]){"SYNOD_MEMORY=much", NULL}, "", "--data d");
+    assert_non_null(strstr(p->error, "SYNOD_MEMORY cannot be 'much'"));
+}
+
 TEST_MAIN

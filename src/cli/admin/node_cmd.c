@@ -6,24 +6,23 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 static const char usage[] =
-    "usage: synod node list                 List the nodes with their state, replicas and disk "
-    "use\n"
-    "       synod node drain ID             Move all of a node's replicas to other nodes\n"
-    "       synod node undrain ID           Cancel a drain, so that the node receives replicas "
-    "again\n"
-    "       synod node remove ID            Permanently remove a node that is drained or down\n"
-    "       synod node capacity ID N        Set a node's relative share of the data (normally "
-    "100)\n\n"
-    "Removing a node that is down declares it dead, and its replicas are rebuilt on other\n"
-    "nodes.\n";
+    "usage: synod node list             List the nodes with their state, replicas and disk use\n"
+    "       synod node drain NODE       Move all of a node's replicas to other nodes\n"
+    "       synod node undrain NODE     Cancel a drain, so that the node receives replicas again\n"
+    "       synod node remove NODE      Permanently remove a node that is drained or down\n"
+    "       synod node capacity NODE N  Set a node's relative share of the data (normally 100)\n\n"
+    "NODE is a node's id, its client or peer address, its host name, the part of that name\n"
+    "before the first dot, or `self` for the node at --at. Removing a node that is down\n"
+    "declares it dead, and its replicas are rebuilt on other nodes.\n";
 
 struct node_request {
-    const char *verb;
+    const char *verb, *name;
     char at[OPTION_ADDRESS_MAX];
     int64_t id, number;
-    bool wait;
+    bool wait, if_exists;
 };
 
 static int node_list(struct client **c, const struct node_request *q)
@@ -133,20 +132,74 @@ static const struct {
     int (*run)(struct client **c, const struct node_request *q);
 } verbs[] = {
     {"list", "no arguments", 0, false, node_list},
-    {"drain", "a node id", 1, true, node_drain},
-    {"undrain", "a node id", 1, false, node_undrain},
-    {"remove", "a node id", 1, true, node_remove},
-    {"capacity", "a node id and a capacity", 2, false, node_capacity},
+    {"drain", "a node's id or name", 1, true, node_drain},
+    {"undrain", "a node's id or name", 1, false, node_undrain},
+    {"remove", "a node's id or name", 1, true, node_remove},
+    {"capacity", "a node and a capacity", 2, false, node_capacity},
 };
 
 static int args_parse(const char *command, struct node_request *q, int arg_count, char **args,
                       const char *takes)
 {
-    if (arg_count > 0 && (!bytes_to_i64(bytes_str(args[0]), &q->id) || q->id < 1))
+    q->name = arg_count > 0 ? args[0] : NULL;
+    if (q->name && (!*q->name || (bytes_to_i64(bytes_str(q->name), &q->id) && q->id < 1)))
         return cli_usage(command, "%s takes %s, not '%s'", q->verb, takes, args[0]);
     if (arg_count > 1 &&
         (!bytes_to_i64(bytes_str(args[1]), &q->number) || q->number < 1 || q->number > 1000000))
         return cli_usage(command, "the capacity must be from 1 to 1000000, not '%s'", args[1]);
+    return EXIT_DONE;
+}
+
+/* Returns true if `name` is the address, its host, or the first label of its host name. */
+static bool address_has_name(const char *address, const char *name)
+{
+    char host[256];
+    uint16_t port;
+    if (!address_split(address, host, sizeof host, &port)) return false;
+    if (strcasecmp(address, name) == 0 || strcasecmp(host, name) == 0) return true;
+    host[strcspn(host, ".")] = 0;
+    return strcasecmp(host, name) == 0;
+}
+
+/* Sets q->id to the node that q->name denotes, or to 0 if there is none. A name never denotes a
+ * node that has been replaced. Returns false after printing an error if the name is ambiguous. */
+static bool find_named_node(const struct cluster_status *o, struct node_request *q)
+{
+    if (strcmp(q->name, "self") == 0) q->id = o->self;
+    if (q->id) {
+        if (!status_find_node(o, q->id)) q->id = 0;
+        return true;
+    }
+    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
+        if (!address_has_name(n->address, q->name) && !address_has_name(n->peer, q->name)) continue;
+        if (strcmp(n->state, "removed") == 0 || successor_of(o, n->id)) continue;
+        if (q->id) {
+            cli_fail("nodes %lld and %lld both have the name '%s'; give the node's id or HOST:PORT "
+                     "from `synod node list`",
+                     (long long)q->id, (long long)n->id, q->name);
+            return false;
+        }
+        q->id = n->id;
+    }
+    return true;
+}
+
+/* Looks up the request's node unless its id was given, and then runs the subcommand. */
+static int run_on_node(struct client **c, struct node_request *q,
+                       int (*run)(struct client **c, const struct node_request *q))
+{
+    struct cluster_status o;
+    if (!q->name || (q->id && !q->if_exists)) return run(c, q);
+    if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
+    bool is_member = status_find_node(&o, o.self), unique = find_named_node(&o, q);
+    status_free(&o);
+    if (!is_member)
+        return cli_fail("the connected node has not joined a cluster; choose another with --at");
+    if (!unique) return EXIT_FAILED;
+    if (q->id) return run(c, q);
+    if (!q->if_exists)
+        return cli_fail("no node has the name '%s'; `synod node list` shows the nodes", q->name);
+    printf("the cluster has no node '%s', so nothing was changed\n", q->name);
     return EXIT_DONE;
 }
 
@@ -158,6 +211,9 @@ int cmd_node(int argc, char **argv)
         {"wait", OPTION_FLAG, &q.wait,
          .help =
              "For drain and remove: wait until the operation is complete, and show its progress."},
+        {"if-exists", OPTION_FLAG, &q.if_exists,
+         .help = "Succeed without a change if there is no such node, so that a script can be "
+                 "repeated."},
         {0},
     };
     int arg_count;
@@ -178,7 +234,7 @@ int cmd_node(int argc, char **argv)
         status = args_parse(argv[0], &q, verbs[i].arg_count, argv + 2, verbs[i].takes);
         struct client *c = status == EXIT_DONE ? admin_connect(q.at) : NULL;
         if (c)
-            status = verbs[i].run(&c, &q);
+            status = run_on_node(&c, &q, verbs[i].run);
         else if (status == EXIT_DONE)
             status = EXIT_FAILED;
         client_free(c);

@@ -27,7 +27,8 @@ static const char usage[] =
     "nodes in --initial-cluster, or joins an existing cluster through --join. With neither\n"
     "option it becomes a single-node cluster. SIGTERM stops the node; SIGHUP reopens its logs\n"
     "and reloads its TLS files. A cluster-wide CONFIG parameter, such as --maxclients or\n"
-    "--timeout, is also an option, which counts until CONFIG SET overrides it.\n";
+    "--timeout, is also an option, which counts until CONFIG SET overrides it. Every option\n"
+    "is also an environment variable, such as SYNOD_LOG_LEVEL for --log-level.\n";
 
 /* Parses the list of --initial-cluster or --seeds into o->initial_cluster. A seed without a port
  * gets that of this node's peer address. */

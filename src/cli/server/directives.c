@@ -6,6 +6,7 @@
 #include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #define FILE_BYTES_MAX (1u << 20)
 #define FILES_MAX      200 /* in total, which also ends a cycle of includes */
@@ -125,7 +126,7 @@ static int read_file(struct reading *r, enum directive_source source, const char
 /* A pattern with wildcards may match no file, but a plain name must exist. */
 static int include(struct reading *r, const struct directive *d)
 {
-    enum directive_source source = d->source == DIRECTIVE_FLAG ? DIRECTIVE_REDIS_FILE : d->source;
+    enum directive_source source = directive_is_in_file(d) ? d->source : DIRECTIVE_REDIS_FILE;
     glob_t found = {0};
     if (d->count != 1) return cli_usage(r->command, "%s needs one file name", d->label);
     const char *pattern = options_text_path(r->reader->text, r->dir, d->value);
@@ -152,7 +153,7 @@ static int deliver(struct reading *r, struct directive d, struct bytes name, str
     if (strcmp(d.name, "include") == 0) return include(r, &d);
     if (strcmp(d.name, "dir") == 0 && d.value && *d.value) r->dir = d.value;
     if (strcmp(d.name, "config") != 0) return r->reader->apply(r->reader->ctx, &d);
-    if (d.source != DIRECTIVE_FLAG)
+    if (directive_is_in_file(&d))
         return cli_usage(r->command, "%s is only a flag; use `include FILE` in a file", d.label);
     if (!d.value) return cli_usage(r->command, "--config needs a file name");
     return read_file(r, DIRECTIVE_SYNOD_FILE, d.value);
@@ -216,6 +217,58 @@ static int read_file(struct reading *r, enum directive_source source, const char
     return status;
 }
 
+/* ---- the environment ---- */
+
+#define VARIABLE_PREFIX "SYNOD_"
+
+/* Returns true for the variables that configure the command-line clients (cli/client.h), and for
+ * those that Kubernetes defines for a Service named synod, such as SYNOD_PORT=tcp://10.0.0.1:6379.
+ */
+static bool is_foreign_variable(const char *entry)
+{
+    static const char *const patterns[] = {"PASSWORD=*", "USER=*", "CACERT=*", "CERT=*",
+                                           "*PORT=tcp://*"};
+    struct bytes rest = bytes_str(entry + strlen(VARIABLE_PREFIX));
+    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+        if (bytes_glob(bytes_str(patterns[i]), rest, false)) return true;
+    return false;
+}
+
+/* Applies one "SYNOD_NAME=value" entry of the environment. An empty value counts as unset. */
+static int read_variable(struct reading *r, const char *entry)
+{
+    char label[LABEL_SIZE], name[LABEL_SIZE];
+    struct arguments a = {0};
+    const char *value = strchr(entry, '=');
+    if (!value || !value[1] || is_foreign_variable(entry)) return EXIT_DONE;
+    snprintf(label, sizeof label, "%.*s", (int)(value - entry), entry);
+    strcpy(name, label + strlen(VARIABLE_PREFIX));
+    for (char *c = name; (c = strchr(c, '_'));) *c = '-';
+    if (strcmp(name, "SERVER-USER") == 0) strcpy(name, "user");
+    arguments_add(&a, bytes_str(value + 1));
+    return deliver(r, (struct directive){DIRECTIVE_ENVIRONMENT, .label = label}, bytes_str(name),
+                   &a);
+}
+
+/* The environment has no order, so the variables that others override are read first. */
+enum variable_pass { VARIABLE_CONFIG, VARIABLE_LISTEN, VARIABLE_OTHERS };
+
+static int read_variables(struct reading *r, enum variable_pass pass)
+{
+    int status = EXIT_DONE;
+    for (char **entry = environ; *entry && status == EXIT_DONE; entry++) {
+        struct bytes text = bytes_str(*entry);
+        enum variable_pass own = VARIABLE_OTHERS;
+        if (bytes_starts_with(text, VARIABLE_PREFIX "CONFIG=") ||
+            bytes_starts_with(text, VARIABLE_PREFIX "INCLUDE="))
+            own = VARIABLE_CONFIG;
+        if (bytes_starts_with(text, VARIABLE_PREFIX "LISTEN=")) own = VARIABLE_LISTEN;
+        if (own == pass && bytes_starts_with(text, VARIABLE_PREFIX))
+            status = read_variable(r, *entry);
+    }
+    return status;
+}
+
 /* ---- the command line ---- */
 
 static bool is_flag(const char *word)
@@ -269,6 +322,9 @@ int directives_read(const struct directive_reader *reader, int argc, char **argv
     bool redis = directives_have_redis_file(argc, argv);
     int status = read_flags(&r, argc, argv, 1 + redis, PASS_HELP);
     if (status == EXIT_DONE && redis) status = read_file(&r, DIRECTIVE_REDIS_FILE, argv[1]);
+    if (status == EXIT_DONE) status = read_variables(&r, VARIABLE_CONFIG);
     if (status == EXIT_DONE) status = read_flags(&r, argc, argv, 1 + redis, PASS_CONFIG);
+    if (status == EXIT_DONE) status = read_variables(&r, VARIABLE_LISTEN);
+    if (status == EXIT_DONE) status = read_variables(&r, VARIABLE_OTHERS);
     return status == EXIT_DONE ? read_flags(&r, argc, argv, 1 + redis, PASS_OTHERS) : status;
 }

@@ -1,9 +1,11 @@
-/* Reads the directives that configure a server, each a name with a value, from three sources in
+/* Reads the directives that configure a server, each a name with a value, from four sources in
  * this order:
  *
  * 1. a file in the syntax of redis.conf, if the first argument names one;
- * 2. the files of --config, in which a value is the rest of the line without enclosing quotes;
- * 3. the flags on the command line.
+ * 2. the files of SYNOD_CONFIG and --config, in which a value is the rest of the line without
+ * enclosing quotes;
+ * 3. the environment, in which SYNOD_LOG_LEVEL stands for --log-level;
+ * 4. the flags on the command line.
  *
  * This module knows only syntax and `include`. The caller gives the directives their meaning. */
 #ifndef SYNOD_CLI_SERVER_DIRECTIVES_H
@@ -11,7 +13,12 @@
 
 #include "cli/options.h"
 
-enum directive_source { DIRECTIVE_REDIS_FILE, DIRECTIVE_SYNOD_FILE, DIRECTIVE_FLAG };
+enum directive_source {
+    DIRECTIVE_REDIS_FILE,
+    DIRECTIVE_SYNOD_FILE,
+    DIRECTIVE_ENVIRONMENT,
+    DIRECTIVE_FLAG
+};
 
 struct directive {
     enum directive_source source;
@@ -21,8 +28,14 @@ struct directive {
     /* One of several arguments contains a blank outside of parentheses, or a control character, so
      * splitting `value` again would give other words. */
     bool ambiguous;
-    const char *label; /* for messages: "--name" or "FILE:LINE: name"; valid during the callback */
+    const char *label; /* for messages: "--name", "SYNOD_NAME" or "FILE:LINE: name"; valid during
+                          the callback */
 };
+
+static inline bool directive_is_in_file(const struct directive *d)
+{
+    return d->source == DIRECTIVE_REDIS_FILE || d->source == DIRECTIVE_SYNOD_FILE;
+}
 
 /* Owns the strings into which directives and server options point. Initialize it with {0}, and free
  * it after their last use. */

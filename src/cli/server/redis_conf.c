@@ -153,6 +153,18 @@ static int add_user(struct redis_conf *r, const struct directive *d)
     return EXIT_DONE;
 }
 
+/* Other programs share the environment, so a variable is an error only if it looks like a
+ * misspelled option. The warning about ignored directives lists the others. */
+static int unknown_variable(struct redis_conf *r, const struct directive *d,
+                            struct suggestion *nearest)
+{
+    if (nearest->best && nearest->distance <= 2)
+        return cli_usage(r->command, "the variable %s matches no option%s", d->label,
+                         suggest_hint(nearest, "--"));
+    put(&r->ignored, d->label, "");
+    return EXIT_DONE;
+}
+
 static int unknown(struct redis_conf *r, const struct directive *d)
 {
     struct suggestion nearest = {.typed = bytes_str(d->name)};
@@ -160,6 +172,7 @@ static int unknown(struct redis_conf *r, const struct directive *d)
     option_suggest(r->table, &nearest);
     if (flag) suggest_offer(&nearest, "help");
     for (size_t i = 0; i < SETTING_COUNT; i++) suggest_offer(&nearest, setting_table[i].name);
+    if (d->source == DIRECTIVE_ENVIRONMENT) return unknown_variable(r, d, &nearest);
     size_t place = flag ? 0 : strlen(d->label) - strlen(d->name); /* the size of "FILE:LINE: " */
     return cli_usage(r->command, "%.*sunknown option '%s%s'%s", (int)place, d->label,
                      flag ? "--" : "", d->name, suggest_hint(&nearest, flag ? "--" : ""));
