@@ -1,0 +1,174 @@
+{{/* The prefix of all names. It leaves room for the suffixes within 63 characters. */}}
+{{- define "synod.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-synod" .Release.Name) (contains "synod" .Release.Name) -}}
+{{- if gt (len $name) 50 -}}
+{{- fail (printf "the name %s is longer than 50 characters; choose a shorter release name" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end }}
+
+{{/* The domain under which each pod has its own name. */}}
+{{- define "synod.domain" -}}
+{{ include "synod.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "synod.firstPod" -}}
+{{ include "synod.name" . }}-0.{{ include "synod.domain" . }}
+{{- end }}
+
+{{- define "synod.authSecret" -}}
+{{ .Values.auth.existingSecret | default (printf "%s-auth" (include "synod.name" .)) }}
+{{- end }}
+
+{{/* Selects the server pods, but not the pods of hooks. */}}
+{{- define "synod.selector" -}}
+app.kubernetes.io/name: synod
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/component: server
+{{- end }}
+
+{{- define "synod.labels" -}}
+app.kubernetes.io/name: synod
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* The pod fields that servers and hooks share. Service links are off, because a Service named
+synod would define SYNOD_PORT, which is an option of the server. */}}
+{{- define "synod.pod" -}}
+enableServiceLinks: false
+automountServiceAccountToken: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
+{{- end }}
+
+{{- define "synod.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{/* The variables of synod's administrative commands, in hooks and in `kubectl exec`. */}}
+{{- define "synod.clientEnv" -}}
+- name: SYNOD_PASSWORD
+  valueFrom:
+    secretKeyRef:
+      name: {{ include "synod.authSecret" . }}
+      key: password
+{{- if .Values.tls.existingSecret }}
+- name: SYNOD_CACERT
+  value: /etc/synod/tls/ca.crt
+{{- end }}
+{{- end }}
+
+{{/* The server's options as environment variables. Helm reads numbers in a values file as floating
+point, and would print large ones with an exponent. */}}
+{{- define "synod.options" -}}
+{{- $name := include "synod.name" . }}
+{{- $seeds := list }}
+{{- range until (int .Values.seeds) }}
+{{- $seeds = append $seeds (printf "%s-%d.%s" $name . (include "synod.domain" $)) }}
+{{- end }}
+{{- $service := printf "%s.%s" $name .Release.Namespace }}
+{{- $hosts := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) }}
+{{- $options := dict "data" "/data" "listen" "0.0.0.0:6379" "peer" "0.0.0.0:16379" "http" "0.0.0.0:7379"
+      "seeds" (join "," $seeds) "bootstrap" "no" "secret-file" "/etc/synod/auth/peer-secret"
+      "http-hosts" (join "," (concat $hosts .Values.console.hosts)) }}
+{{- if .Values.tls.existingSecret }}
+{{- $options = merge $options (dict "tls-only" "yes" "tls-cluster" "yes" "tls-cert-file" "/etc/synod/tls/tls.crt"
+      "tls-key-file" "/etc/synod/tls/tls.key" "tls-ca-cert-file" "/etc/synod/tls/ca.crt") }}
+{{- end }}
+{{- range $key, $value := .Values.config }}
+{{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "port" "bind" "join" "initial-cluster" "initial-size" "witness")) }}
+{{- fail (printf "config.%s conflicts with the options that the chart sets; remove it" $key) }}
+{{- end }}
+{{- if kindIs "bool" $value }}{{ $value = ternary "yes" "no" $value }}{{ end }}
+{{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
+{{- $_ := set $options $key $value }}
+{{- end }}
+{{- range $key, $value := $options }}
+SYNOD_{{ $key | upper | replace "-" "_" }}: {{ $value | quote }}
+{{- end }}
+{{- end }}
+
+{{/* A hook Job that runs synod commands one after the other. Takes root, name, events, seconds and
+steps; a step is a list of a container name and the arguments. Every step can be repeated. A Job that
+failed is kept for its logs until the next attempt. */}}
+{{- define "synod.job" -}}
+{{- $root := .root -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "synod.name" $root }}-{{ .name }}
+  labels: {{- include "synod.labels" $root | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ .events }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: {{ .retries }}
+  activeDeadlineSeconds: {{ int .seconds }}
+  template:
+    metadata:
+      labels:
+        {{- include "synod.labels" $root | nindent 8 }}
+        app.kubernetes.io/component: hook
+    spec:
+      restartPolicy: Never
+      {{- include "synod.pod" $root | nindent 6 }}
+      {{- range $field, $steps := dict "initContainers" (initial .steps) "containers" (list (last .steps)) }}
+      {{- if $steps }}
+      {{ $field }}:
+        {{- range $steps }}
+        - name: {{ first . }}
+          {{- include "synod.container" $root | nindent 10 }}
+          args: {{ toJson (rest .) }}
+          env:
+            {{- include "synod.clientEnv" $root | nindent 12 }}
+            - name: SYNOD_HTTP
+              value: {{ include "synod.firstPod" $root }}:7379
+            {{- if $root.Values.tls.existingSecret }}
+            - name: SYNOD_TLS_ONLY
+              value: "yes"
+          volumeMounts:
+            - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
+            {{- end }}
+          resources:
+            requests: {cpu: 10m, memory: 64Mi}
+            limits: {memory: 64Mi}
+        {{- end }}
+      {{- end }}
+      {{- end }}
+      {{- with $root.Values.tls.existingSecret }}
+      volumes:
+        - name: tls
+          secret:
+            secretName: {{ . }}
+            items: [{key: ca.crt, path: ca.crt}]
+      {{- end }}
+{{- end }}

@@ -1,0 +1,64 @@
+{{- $name := include "synod.name" . }}
+{{- $wait := printf "%ds" (int .Values.hooks.waitSeconds) }}
+
+{{- /* Pods may bootstrap only while the ConfigMap NAME-bootstrap says so. Helm creates it before the
+installation. Once the cluster is ready, a second hook of the same name replaces it and is then
+deleted. This needs no API access from a pod, and restarts no pod. If an installation fails, the
+upgrade that completes it ends the permission. */}}
+{{- if .Values.bootstrap }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-bootstrap
+  labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install
+    helm.sh/hook-delete-policy: before-hook-creation
+data:
+  SYNOD_BOOTSTRAP: "yes"
+{{- end }}
+{{- $permitted := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-bootstrap" $name) }}
+{{- if or .Release.IsInstall $permitted }}
+---
+{{ include "synod.job" (dict "root" . "name" "ready" "events" "post-install,post-upgrade" "retries" 0
+     "seconds" (add .Values.hooks.waitSeconds 300) "steps" (list (list "ready" "health" "--ready" "--wait" $wait))) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-bootstrap
+  labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-weight: "1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+data:
+  SYNOD_BOOTSTRAP: "no"
+{{- end }}
+
+{{- /* Before an upgrade, drain and remove the nodes whose pods it deletes. A preStop hook cannot do
+this, because it cannot tell a scale-down from a restart. All drains start before the first wait, so
+that no replica moves to another departing node. */}}
+{{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $current := int (.Values.hooks.currentReplicas | default (dig "spec" "replicas" 0 $old)) }}
+{{- $departing := untilStep (int .Values.replicas) $current 1 }}
+{{- $at := printf "%s:6379" (include "synod.firstPod" .) }}
+{{- $steps := list }}
+{{- range $departing }}
+{{- $steps = append $steps (list (printf "drain-%d" .) "node" "drain" (printf "%s-%d" $name .) "--if-exists" "--at" $at) }}
+{{- end }}
+{{- range $departing }}
+{{- $steps = append $steps (list (printf "wait-%d" .) "node" "drain" (printf "%s-%d" $name .) "--if-exists" "--wait" "--at" $at) }}
+{{- end }}
+{{- range $departing }}
+{{- $steps = append $steps (list (printf "remove-%d" .) "node" "remove" (printf "%s-%d" $name .) "--if-exists" "--wait" "--at" $at) }}
+{{- end }}
+{{- if and .Values.hooks.requireSafeToStop (ge (int .Values.seeds) 3) (not $permitted) }}
+{{- $steps = append $steps (list "safe-to-stop" "health" "--safe-to-stop" "--wait" $wait) }}
+{{- end }}
+{{- if $steps }}
+---
+{{ include "synod.job" (dict "root" . "name" "upgrade" "events" "pre-upgrade" "retries" (ternary 0 3 (empty $departing))
+     "seconds" (add .Values.hooks.waitSeconds .Values.hooks.drainTimeoutSeconds) "steps" $steps) }}
+{{- end }}

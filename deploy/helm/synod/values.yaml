@@ -1,0 +1,87 @@
+# See docs/how-to/kubernetes.md in synod's repository.
+
+image:
+  # No image is published. Build deploy/Containerfile and push it to your registry.
+  repository: localhost/synod
+  tag: ""  # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: []  # names of Secrets
+
+# The number of nodes. Change it only with `helm upgrade`, which drains the departing nodes.
+replicas: 3
+
+# The first `seeds` pods create the cluster, and the others join through them. This is also the
+# number of copies of each key, and the lowest value of `replicas`. It cannot be changed later.
+seeds: 3
+
+# Whether `helm install` may create a new cluster. The permission ends with the installation. Set it
+# to false when you install over existing volumes.
+bootstrap: true
+
+# More server options, by their names without the dashes, such as `maxmemory: 4gb`.
+config: {}
+
+auth:
+  # A Secret with the keys `password` (for clients) and `peer-secret` (for nodes; 16 to 1024 bytes).
+  # If this is empty, the chart generates one and keeps it after `helm uninstall`.
+  existingSecret: ""
+
+tls:
+  # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. If set, all ports require TLS. The
+  # certificate must allow serverAuth and clientAuth, and name the client Service and
+  # *.RELEASE-headless.NAMESPACE.svc.CLUSTER_DOMAIN.
+  existingSecret: ""
+
+persistence:
+  size: 10Gi
+  storageClass: ""  # default: the cluster's default class
+
+# synod takes half of the memory limit as its budget.
+resources:
+  requests:
+    cpu: 500m
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+console:
+  # More host names under which browsers open the console, such as that of an Ingress.
+  hosts: []
+
+spread:
+  # DoNotSchedule or ScheduleAnyway. Two pods on one machine can fail together, so relax `hosts`
+  # only for experiments.
+  hosts: DoNotSchedule
+  zones: ScheduleAnyway
+
+# How long a pod may take to catch up before it is restarted. A new volume must copy its whole share.
+startupTimeoutSeconds: 21600
+minReadySeconds: 5
+
+hooks:
+  # Refuse an upgrade unless the cluster can lose a node. Turn this off for an upgrade that repairs
+  # the cluster.
+  requireSafeToStop: true
+  # How long a hook waits for the cluster to become ready or safe. Draining is limited only by
+  # drainTimeoutSeconds.
+  waitSeconds: 240
+  drainTimeoutSeconds: 21600
+  # The present number of pods, for tools that render the chart without access to the cluster.
+  # With 0, the chart reads it from the StatefulSet.
+  currentReplicas: 0
+
+serviceMonitor:
+  enabled: false  # needs the Prometheus Operator
+  interval: 15s
+  labels: {}
+
+clusterDomain: cluster.local
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
