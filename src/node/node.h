@@ -85,6 +85,12 @@ struct node_eviction {
     int64_t expire_ms; /* -1: the key has no expiry */
 };
 
+/* Figures of the process that runs a node. The node must not read them from the kernel itself,
+ * because a simulation would then not be repeatable (tools/purity). */
+struct node_process_usage {
+    uint64_t pid, resident_bytes_max, cpu_user_us, cpu_system_us;
+};
+
 struct node_callbacks {
     log_line_fn *log_line; /* receives each operator log line; may be NULL */
     /* Callback that receives each line of the security audit log: JSON, including the newline. May
@@ -121,8 +127,15 @@ struct node_callbacks {
     /* Returns the CPU time that the calling thread has used, in ns. If NULL, the time limit of
      * scripts applies to an estimate. */
     uint64_t (*thread_cpu_ns)(void *ctx);
+    /* Returns the figures of the process, for reports. If NULL, they are all 0. */
+    struct node_process_usage (*process_usage)(void *ctx);
     void *ctx;
 };
+
+static inline struct node_process_usage node_process_usage(const struct node_callbacks *c)
+{
+    return c->process_usage ? c->process_usage(c->ctx) : (struct node_process_usage){0};
+}
 
 #define NODE_MORE_LISTENERS_MAX 32
 

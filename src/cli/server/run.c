@@ -147,6 +147,18 @@ static uint64_t resident(void *ctx, uint64_t enough)
     return resident_now();
 }
 
+static struct node_process_usage process_usage(void *ctx)
+{
+    struct rusage u = {0};
+    (void)ctx;
+    (void)getrusage(RUSAGE_SELF, &u);
+    return (struct node_process_usage){
+        .pid = (uint64_t)getpid(),
+        .resident_bytes_max = (uint64_t)u.ru_maxrss * 1024,
+        .cpu_user_us = (uint64_t)u.ru_utime.tv_sec * 1000000 + (uint64_t)u.ru_utime.tv_usec,
+        .cpu_system_us = (uint64_t)u.ru_stime.tv_sec * 1000000 + (uint64_t)u.ru_stime.tv_usec};
+}
+
 static uint64_t thread_cpu_ns(void *ctx)
 {
     struct timespec t = {0};
@@ -339,6 +351,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .wal_segment_bytes = o->wal_segment,
                                  .budget_bytes = memory,
                                  .callbacks.thread_cpu_ns = thread_cpu_ns,
+                                 .callbacks.process_usage = process_usage,
                                  .callbacks.resident_bytes = resident};
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);

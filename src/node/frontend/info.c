@@ -11,8 +11,6 @@
 #include "shard/key_layout.h"
 
 #include <stdio.h>
-#include <sys/resource.h>
-#include <unistd.h>
 
 typedef void info_section(struct node *n, struct buf *out);
 
@@ -32,8 +30,9 @@ static void info_server(struct node *n, struct buf *out)
     buf_printf(out,
                "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\n"
                "server_time_usec:%lld\r\n",
-               n->config.backend_name ? n->config.backend_name : "?", (long)getpid(),
-               n->cluster.run_id, port_of(n->advertised.client), (long long)n->wall_ms * 1000);
+               n->config.backend_name ? n->config.backend_name : "?",
+               (long)node_process_usage(&n->config.callbacks).pid, n->cluster.run_id,
+               port_of(n->advertised.client), (long long)n->wall_ms * 1000);
     buf_printf(out,
                "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nhz:100\r\nnode_id:%u\r\n"
                "cluster_id:%016llx\r\n",
@@ -80,9 +79,8 @@ uint64_t info_memory_bytes(struct node *n)
 static void info_memory(struct node *n, struct buf *out)
 {
     size_t memtable_bytes = 0;
-    uint64_t memory = info_memory_bytes(n), peak = memory;
-    struct rusage u;
-    if (!getrusage(RUSAGE_SELF, &u)) peak = (uint64_t)u.ru_maxrss * 1024;
+    uint64_t memory = info_memory_bytes(n);
+    uint64_t peak = node_process_usage(&n->config.callbacks).resident_bytes_max;
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->shard) memtable_bytes += layers_memory(n->group[i]->shard->layers);
     buf_printf(out,
@@ -306,12 +304,9 @@ static void info_replication(struct node *n, struct buf *out)
 
 static void info_cpu(struct node *n, struct buf *out)
 {
-    struct rusage u;
-    (void)n;
-    if (getrusage(RUSAGE_SELF, &u)) return;
-    buf_printf(out, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n",
-               (long)u.ru_stime.tv_sec, (long)u.ru_stime.tv_usec, (long)u.ru_utime.tv_sec,
-               (long)u.ru_utime.tv_usec);
+    struct node_process_usage u = node_process_usage(&n->config.callbacks);
+    buf_printf(out, "used_cpu_sys:%.6f\r\nused_cpu_user:%.6f\r\n", (double)u.cpu_system_us / 1e6,
+               (double)u.cpu_user_us / 1e6);
 }
 
 static void info_cluster(struct node *n, struct buf *out)

@@ -4,22 +4,19 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
 
-#include <sys/resource.h>
-
 #define KEYS_PER_COMMAND_MAX 1024 /* further keys are ignored, to bound the work */
 
-static void read_process_cpu(uint64_t us[2])
+static void read_process_cpu(const struct node *n, uint64_t us[2])
 {
-    struct rusage u = {0};
-    (void)getrusage(RUSAGE_SELF, &u);
-    us[0] = (uint64_t)u.ru_utime.tv_sec * 1000000 + (uint64_t)u.ru_utime.tv_usec;
-    us[1] = (uint64_t)u.ru_stime.tv_sec * 1000000 + (uint64_t)u.ru_stime.tv_usec;
+    struct node_process_usage u = node_process_usage(&n->config.callbacks);
+    us[0] = u.cpu_user_us;
+    us[1] = u.cpu_system_us;
 }
 
 void hot_session_process_cpu(const struct hot_session *s, uint64_t us[2])
 {
     memcpy(us, s->cpu_stopped, sizeof s->cpu_stopped);
-    if (s->active) read_process_cpu(us);
+    if (s->active) read_process_cpu(s->node, us);
     for (int i = 0; i < 2; i++) us[i] -= s->cpu_started[i];
 }
 
@@ -29,7 +26,7 @@ bool hot_session_stop(struct node *n)
     if (!hot_session_is_active(n)) return false;
     s->active = false;
     s->stopped_at = n->now;
-    read_process_cpu(s->cpu_stopped);
+    read_process_cpu(n, s->cpu_stopped);
     timer_cancel(&n->timers, &s->end);
     return true;
 }
@@ -60,7 +57,7 @@ void hot_session_start(struct node *n, const struct hot_options *options)
     s->end.fire = on_end;
     s->started_ms = n->wall_ms;
     s->started_at = n->now;
-    read_process_cpu(s->cpu_started);
+    read_process_cpu(n, s->cpu_started);
     if (options->duration_ms) timer_set(&n->timers, &s->end, n->now + options->duration_ms * MS);
 }
 
