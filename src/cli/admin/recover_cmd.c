@@ -68,7 +68,7 @@ static void print_time(int64_t ms)
 
 static void print_survivors(const struct data_directory *p)
 {
-    printf("%-6s %-12s %-9s %-16s %-14s %-12s %-20s%s\n", "group", "slots", "replicas", "ballot",
+    printf("%-10s %-12s %-9s %-16s %-14s %-12s %-20s%s\n", "group", "slots", "replicas", "ballot",
            "last position", "applied", "last write", "recovered");
     for (uint32_t i = 0; i < p->count; i++) {
         const struct node_surviving_replica *s = &p->list[i];
@@ -77,7 +77,7 @@ static void print_survivors(const struct data_directory *p)
         snprintf(ballot, sizeof ballot, "%llu.%u",
                  (unsigned long long)paxos_ballot_round(s->ballot),
                  paxos_ballot_replica(s->ballot));
-        printf("%-6u %-12s %-9d %-16s %-14llu %-12llu ", s->group, slots, s->config.count, ballot,
+        printf("%-10u %-12s %-9d %-16s %-14llu %-12llu ", s->group, slots, s->config.count, ballot,
                (unsigned long long)s->last, (unsigned long long)s->applied);
         print_time(s->at_ms);
         print_time(s->recovered_ms);

@@ -113,15 +113,20 @@ static void replicas_text(const struct status_group *g, struct buf *out)
 void status_print_groups(FILE *out, const struct cluster_status *o)
 {
     struct buf slots = {0}, replicas = {0};
-    fprintf(out, "%5s  %-15s  %6s  %9s  %7s  %12s  %s\n", "group", "slots", "leader", "keys",
-            "ops/s", "chosen", "replicas (node:lag)");
+    int id_width = 5;
+    for (size_t i = 0; i < o->group_count; i++) {
+        int digits = snprintf(NULL, 0, "%lld", (long long)o->group[i].id);
+        if (digits > id_width) id_width = digits;
+    }
+    fprintf(out, "%*s  %-15s  %6s  %9s  %7s  %12s  %s\n", id_width, "group", "slots", "leader",
+            "keys", "ops/s", "chosen", "replicas (node:lag)");
     for (size_t i = 0; i < o->group_count; i++) {
         const struct status_group *g = &o->group[i];
         char leader[24] = "none", k[24], ops[24];
         if (g->leader) snprintf(leader, sizeof leader, "%lld", (long long)g->leader);
         slots_text(g, &slots);
         replicas_text(g, &replicas);
-        fprintf(out, "%5lld  %-15.*s  %6s  %9s  %7s  %12lld  %.*s\n", (long long)g->id,
+        fprintf(out, "%*lld  %-15.*s  %6s  %9s  %7s  %12lld  %.*s\n", id_width, (long long)g->id,
                 (int)slots.size, (const char *)slots.data, leader, count_text(g->keys, k),
                 count_text(g->ops_per_s, ops), (long long)g->chosen, (int)replicas.size,
                 (const char *)replicas.data);
