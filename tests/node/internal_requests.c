@@ -21,17 +21,23 @@ struct txn_id internal_txn_id(const struct node *n, uint64_t seq)
     return (struct txn_id){(uint64_t)n->identity.node << 48 | incarnation, seq};
 }
 
+uint32_t internal_txn_count(const struct node *n, uint32_t group)
+{
+    return (uint32_t)group_of(n, group)->locks.owners;
+}
+
 uint64_t internal_row_count(const struct node *n, uint32_t group)
 {
     uint64_t digest, keys;
-    enum engine_result r = layers_digest(n->group[group]->shard->layers, &digest, &keys);
+    enum engine_result r = layers_digest(group_of(n, group)->shard->layers, &digest, &keys);
     return r == ENGINE_FOUND ? keys : UINT64_MAX;
 }
 
 void internal_hand_over(struct node *n, uint32_t group, uint16_t to)
 {
     node_begin_event(n);
-    group_hand_over(n->group[group], group_replica_on(n->group[group], to));
+    struct group *g = group_of(n, group);
+    group_hand_over(g, group_replica_on(g, to));
 }
 
 void internal_disable_job_owner(struct node *n)
@@ -41,7 +47,7 @@ void internal_disable_job_owner(struct node *n)
 
 uint64_t internal_next_tick(const struct node *n, uint32_t group)
 {
-    return n->group[group]->schedule.tick_timer.at;
+    return group_of(n, group)->schedule.tick_timer.at;
 }
 
 uint32_t internal_pin_count(const struct node *n)

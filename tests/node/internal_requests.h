@@ -15,6 +15,9 @@ void internal_send(struct node *n, const char *name, const struct cmd_args *a,
                    internal_reply_fn *done, void *ctx);
 void internal_run_txn(struct node *n, const char *name, const struct cmd_args *a,
                       internal_reply_fn *done, void *ctx);
+/* Returns the number of transactions that have locks or a record in the group, which the node must
+ * lead. */
+uint32_t internal_txn_count(const struct node *n, uint32_t group);
 /* Returns the number of rows, of any kind, in the node's replica of the group. */
 uint64_t internal_row_count(const struct node *n, uint32_t group);
 /* Returns a transaction id that names this node as the coordinator. */

@@ -20,7 +20,7 @@ test('node_client_bus', executable('test_client_bus', 'test_client_bus.c', 'clus
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_blocked', executable('test_blocked', 'test_blocked.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_membership', executable('test_membership', 'test_membership.c', 'cluster.c', mutant_env, include_directories: test_inc,
+test('node_membership', executable('test_membership', 'test_membership.c', 'internal_requests.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_server_commands', executable('test_server_commands', 'test_server_commands.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)

@@ -1,7 +1,9 @@
 /* Nodes that join and leave, and groups that move, split and merge. These are regression tests for
  * bugs that the simulator found. */
 #include "cluster.h"
+#include "internal_requests.h"
 
+#include "redis/internal/participant.h"
 #include "ring/ring.h"
 
 static struct ring_group row_of(struct cluster *c, uint32_t node, uint32_t group)
@@ -787,6 +789,88 @@ TEST(a_node_that_missed_several_holders_of_a_position_drops_its_replica_of_the_f
     client_check(client_open(&c, 2), "DBSIZE", ":40\r\n");
     client_check(k, "SYNOD GROUP SPLIT 2",
                  "-ERR there is no group 2; run `synod group list` to see the group ids\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- transactions that name a group whose position was reused ---- */
+
+struct txn_reply {
+    bool arrived;
+    int64_t number; /* an integer reply, or the token in the reply to LOCK */
+};
+
+static void on_txn_reply(void *ctx, struct parsed_reply got)
+{
+    struct reader r = reader_of(got.bytes);
+    assert_int_not_equal(got.type, REPLY_TYPE_ERROR);
+    *(struct txn_reply *)ctx = (struct txn_reply){
+        true, got.type == REPLY_TYPE_INTEGER ? got.number : (int64_t)reader_u64(&r)};
+}
+
+/* Sends a step of two-phase commit from node 1 to group 0, and waits for the reply. */
+static int64_t txn_step(struct cluster *c, const char *name, struct bytes *args, uint32_t count)
+{
+    struct txn_reply reply = {0};
+    world_enter(c->w, 0);
+    internal_send(c->member[0].node, name, &(struct cmd_args){args, count}, on_txn_reply, &reply);
+    world_leave(c->w, 0);
+    for (int i = 0; i < 1000 && !reply.arrived; i++) cluster_run(c, 1);
+    assert_true(reply.arrived);
+    return reply.number;
+}
+
+/* Acts as the coordinator of a transaction in the groups 0 and `other`. Locks the key "b" and
+ * prepares in group 0, where it also commits if `decides` is true, and then does nothing more. */
+static void abandon_transaction(struct cluster *c, uint32_t other, uint32_t primary, bool decides)
+{
+    struct buf id = {0}, items = {0}, groups = {0}, token = {0}, record = {0};
+    struct bytes zero = bytes_of((uint8_t[8]){0}, 8), none = bytes_str("");
+    txn_put_id(&id, internal_txn_id(c->member[0].node, world_now(c->w)));
+    locks_put_item(&items, LOCK_EXCLUSIVE, bytes_str("b"));
+    buf_u32(&groups, 0), buf_u32(&groups, other);
+    txn_record_put(&record, &(struct txn_record){TXN_PREPARED, 0, primary, 2, buf_bytes(&groups),
+                                                 buf_bytes(&items), none});
+    struct bytes txn = buf_bytes(&id);
+    struct bytes lock[] = {txn, zero, zero, none, none, zero, none, buf_bytes(&items)};
+    buf_u64(&token, (uint64_t)txn_step(c, "synod|lock", lock, 8));
+    (void)txn_step(c, "synod|prepare", (struct bytes[]){txn, buf_bytes(&token), buf_bytes(&record)},
+                   3);
+    if (decides) assert_int_equal(txn_step(c, "synod|decide", &txn, 1), 1);
+    buf_deinit(&id), buf_deinit(&items), buf_deinit(&groups);
+    buf_deinit(&token), buf_deinit(&record);
+}
+
+static uint32_t transactions_in_group_0(struct cluster *c)
+{
+    return internal_txn_count(c->member[cluster_leader(c, 0)].node, 0);
+}
+
+TEST(recovery_ends_a_transaction_whose_participant_was_merged_away_and_its_position_reused)
+{
+    struct cluster c;
+    uint32_t gone = 2 + RING_GROUPS_MAX;
+    const struct {
+        uint32_t primary;
+        bool decides;
+    } cases[] = {{0, false}, {gone, false}, {0, true}};
+    cluster_init(&c, 3, 2, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    split_off(k, 2), merge_back(k, 2);
+    split_off(k, gone), merge_back(k, gone);
+    split_off(k, gone + RING_GROUPS_MAX);
+    cluster_run(&c, 25000);
+    for (uint32_t n = 0; n < 3; n++) assert_int_equal(known_groups(&c, n), 3);
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        abandon_transaction(&c, gone, cases[i].primary, cases[i].decides);
+        assert_int_equal(transactions_in_group_0(&c), 1);
+
+        cluster_run(&c, 5000);
+
+        assert_int_equal(transactions_in_group_0(&c), 0);
+        client_check(k, "SET b 1", "+OK\r\n");
+    }
     cluster_deinit(&c);
 }
 
