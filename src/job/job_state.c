@@ -340,6 +340,8 @@ static void node_up(struct job *j, uint32_t id, uint16_t slots)
         n = &j->node[j->nodes++];
         *n = (struct job_node){.id = id};
     }
+    for (uint32_t i = 0; !n && i < j->nodes; i++) /* a lost node runs nothing, so forget it */
+        if (!j->node[i].up) n = &j->node[i], n->id = id;
     if (n) n->slots = slots, n->up = true;
 }
 

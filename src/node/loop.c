@@ -209,7 +209,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
     if (reads_at < deadline) deadline = reads_at;
-    if (n->node_id_max > 1 && n->transport.heartbeat_at < deadline)
+    if (!node_is_alone(n) && n->transport.heartbeat_at < deadline)
         deadline = n->transport.heartbeat_at;
     return n->loop.replies_ready || n->replicas.ready_groups || more ||
                    !list_empty(&n->slice.waiting)

@@ -13,11 +13,11 @@
 
 #include "base/io.h"
 #include "base/log_level.h"
+#include "base/node_id.h"
 #include "base/trace.h"
 #include "paxos/paxos.h"
 #include "store/engine.h"
 
-#define NODE_NODES_MAX         63 /* equal to RING_NODES_MAX */
 #define NODE_INITIAL_NODES_MAX 16 /* most nodes that can bootstrap a cluster */
 #define NODE_SEEDS_MAX         32
 #define NODE_GROUPS_MAX        16384

@@ -569,7 +569,7 @@ uint64_t election_deadline(const struct paxos *px)
     if (px->role != PAXOS_FOLLOWER)
         return px->vote_resend_at < px->candidate_until ? px->vote_resend_at : px->candidate_until;
     if (px->leader == 0) return paxos_may_campaign(px) ? px->campaign_at : UINT64_MAX;
-    uint64_t last_at = px->opt.leases->peer[paxos_node_of(px, px->leader)].heartbeat_at;
+    uint64_t last_at = lease_peer_of(px->opt.leases, paxos_node_of(px, px->leader))->heartbeat_at;
     if (last_at == 0) last_at = px->leader_since;
     return last_at + px->opt.election_timeout_ns + 1;
 }

@@ -16,10 +16,35 @@ static uint64_t tagged(uint64_t incarnation, uint32_t count)
     return ((incarnation - 1) % UINT32_MAX + 1) << 32 | count;
 }
 
+static uint16_t generation_of(uint16_t id)
+{
+    return (uint16_t)((id - node_position(id)) / NODE_POSITIONS);
+}
+
+const struct lease_peer *lease_peer_of(const struct lease_table *t, uint16_t peer)
+{
+    static const struct lease_peer none = {0};
+    const struct lease_peer *p = &t->peer[node_position(peer)];
+    return p->generation == generation_of(peer) ? p : &none;
+}
+
+/* The two counters continue, so that no mark or heartbeat number is repeated. */
+bool lease_assign(struct lease_table *t, uint16_t peer)
+{
+    struct lease_peer *p = &t->peer[node_position(peer)];
+    if (generation_of(peer) <= p->generation) return generation_of(peer) == p->generation;
+    uint64_t until = p->granted_until ? p->granted_until : p->former_granted_until;
+    *p = (struct lease_peer){.generation = generation_of(peer),
+                             .former_granted_until = until,
+                             .groups_taken = p->groups_taken,
+                             .seq = p->seq};
+    return true;
+}
+
 void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint64_t duration_ns,
                 uint32_t drift_ppm, uint64_t now, bool fresh)
 {
-    ASSERT(self > 0 && self < LEASE_NODES_MAX);
+    ASSERT(self > 0);
     ASSERT(duration_ns > 0 && drift_ppm < 500000);
 
     memset(t, 0, sizeof *t);
@@ -34,10 +59,10 @@ void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint
 
 struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t now)
 {
-    ASSERT(peer < LEASE_NODES_MAX);
     ASSERT(peer != t->self);
+    if (!lease_assign(t, peer)) return (struct lease_heartbeat){0};
 
-    struct lease_peer *p = &t->peer[peer];
+    struct lease_peer *p = &t->peer[node_position(peer)];
     /* Sequence numbers include the incarnation, because a reply to a heartbeat from before a
      * restart may refer to a different clock (L5). */
     uint32_t count = (uint32_t)p->seq + 1;
@@ -51,8 +76,8 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
  * (L2). */
 void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a, uint64_t now)
 {
-    if (peer >= LEASE_NODES_MAX || peer == t->self) return; /* invalid sender */
-    struct lease_peer *p = &t->peer[peer];
+    struct lease_peer *p = &t->peer[node_position(peer)];
+    if (peer == t->self || p->generation != generation_of(peer)) return; /* invalid sender */
     /* Ignore a reply to a heartbeat that this incarnation did not send, or whose send time is in
      * the future. It is stale or forged. */
     bool mine = a->seq == tagged(t->incarnation, (uint32_t)a->seq);
@@ -74,8 +99,7 @@ void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_rep
 
 uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint64_t mark)
 {
-    if (peer >= LEASE_NODES_MAX) return 0;
-    const struct lease_peer *p = &t->peer[peer];
+    const struct lease_peer *p = lease_peer_of(t, peer);
     if (p->supported_mark != mark && !MUTANT(MUTANT_LEASE_MARK_IGNORED)) return 0;
     return p->supported_until;
 }
@@ -83,8 +107,8 @@ uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint6
 struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
                                       const struct lease_heartbeat *hb, uint64_t now)
 {
-    if (peer >= LEASE_NODES_MAX || peer == t->self) return (struct lease_reply){0};
-    struct lease_peer *p = &t->peer[peer];
+    if (peer == t->self || !lease_assign(t, peer)) return (struct lease_reply){0};
+    struct lease_peer *p = &t->peer[node_position(peer)];
 
     /* A delayed heartbeat from an earlier incarnation gets no grant. A grant to an earlier
      * incarnation still runs its full time, so granted_until never decreases. */
@@ -101,27 +125,28 @@ struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now)
 {
     if (now < t->no_promise_until) return false;
-    if (holder == 0 || holder == t->self || holder >= LEASE_NODES_MAX) return true;
-    return MUTANT(MUTANT_GRANT_IGNORED) || now >= t->peer[holder].granted_until;
+    if (holder == 0 || holder == t->self) return true;
+    const struct lease_peer *p = &t->peer[node_position(holder)];
+    if (generation_of(holder) < p->generation) return now >= p->former_granted_until;
+    return MUTANT(MUTANT_GRANT_IGNORED) || now >= lease_peer_of(t, holder)->granted_until;
 }
 
 void lease_note_group_taken(struct lease_table *t, uint16_t holder)
 {
-    if (holder == 0 || holder == t->self || holder >= LEASE_NODES_MAX) return;
-    t->peer[holder].groups_taken += 1;
+    if (holder == 0 || holder == t->self) return;
+    t->peer[node_position(holder)].groups_taken += 1;
 }
 
 uint64_t lease_mark(const struct lease_table *t, uint16_t peer)
 {
-    if (peer >= LEASE_NODES_MAX) return 0;
-    return tagged(t->incarnation, t->peer[peer].groups_taken);
+    return tagged(t->incarnation, t->peer[node_position(peer)].groups_taken);
 }
 
 bool lease_suspects(const struct lease_table *t, uint16_t peer, uint64_t timeout, uint64_t since,
                     uint64_t now)
 {
-    if (peer == t->self || peer >= LEASE_NODES_MAX) return false;
-    uint64_t last_at = t->peer[peer].heartbeat_at;
+    if (peer == t->self) return false;
+    uint64_t last_at = lease_peer_of(t, peer)->heartbeat_at;
     if (last_at == 0) last_at = since;
     return now > last_at && now - last_at > timeout;
 }

@@ -21,9 +21,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LEASE_NODES_MAX 64 /* node ids are below this limit */
+#include "base/node_id.h"
 
 struct lease_peer {
+    uint16_t generation;           /* the number of lower node ids with the position of this peer */
+    uint64_t former_granted_until; /* when the leases granted to those nodes expire */
     /* State for the heartbeats received from a peer node, each of which grants that node a leader
      * lease. */
     uint64_t heartbeat_at;  /* when its last heartbeat arrived; 0 if never */
@@ -52,7 +54,7 @@ struct lease_table {
     uint32_t drift_ppm;        /* maximum clock drift in parts per million; 5000 is 0.5 % */
     uint64_t no_promise_until; /* end of the wait after a restart (L4) */
     bool released; /* reserved: this node sends no heartbeats (disk or event loop stuck) */
-    struct lease_peer peer[LEASE_NODES_MAX];
+    struct lease_peer peer[NODE_POSITIONS + 1]; /* by position; see lease_peer_of */
 };
 
 struct lease_heartbeat {
@@ -70,6 +72,13 @@ struct lease_reply {
  * wait, but only if the node has never voted (empty data directory). */
 void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint64_t duration_ns,
                 uint32_t drift_ppm, uint64_t now, bool fresh);
+
+/* Returns the state for node `peer`, which is all zeros if another node has its position. */
+const struct lease_peer *lease_peer_of(const struct lease_table *t, uint16_t peer);
+/* Gives node `peer` its position, unless a later node has it. It inherits no lease in either
+ * direction, and a lease granted to the former node still runs its full time. Returns false if a
+ * later node has the position. Sending or receiving a heartbeat does the same. */
+bool lease_assign(struct lease_table *t, uint16_t peer);
 
 /* Builds the next heartbeat for node `peer`, which requests a renewal of this node's leader lease.
  * `now` must be read before the heartbeat is sent. */

@@ -581,8 +581,8 @@ bool paxos_is_quiescent(const struct paxos *px, uint64_t now)
     /* The caller reports a node as unreachable only if it has received a heartbeat from it
      * before. */
     uint16_t node = px->leader ? paxos_node_of(px, px->leader) : 0;
-    return px->role == PAXOS_FOLLOWER && node && px->opt.leases->peer[node].heartbeat_at &&
-           election_deadline(px) > now;
+    return px->role == PAXOS_FOLLOWER && node &&
+           lease_peer_of(px->opt.leases, node)->heartbeat_at && election_deadline(px) > now;
 }
 
 const struct paxos_stats *paxos_stats(const struct paxos *px)

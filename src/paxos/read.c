@@ -22,7 +22,7 @@ uint64_t read_support_end(const struct paxos *px)
                                   : 0;
         uint16_t node = px->opt.config.member[i].node;
         if (MUTANT(MUTANT_UNMARKED_SUPPORT) && i != px->self && !peer->marked)
-            end[i] = px->opt.leases->peer[node].supported_until;
+            end[i] = lease_peer_of(px->opt.leases, node)->supported_until;
     }
     uint32_t quorum = paxos_quorum_accept(&px->opt.config);
     if (MUTANT(MUTANT_LEASE_MINORITY)) quorum -= 1;

@@ -21,6 +21,7 @@ void ring_row_key(struct buf *out, uint8_t type, uint32_t id)
     buf_clear(out);
     buf_u8(out, type);
     if (type == RING_ROW_GROUP) id = ring_group_position(id);
+    if (type == RING_ROW_NODE) id = node_position((uint16_t)id);
     if (type != RING_ROW_SETTINGS) put_be(out, id, 4);
 }
 
@@ -143,7 +144,7 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->epoch = reader_varint(r);
     s->replicas = (uint32_t)reader_bounded(r, PAXOS_MEMBERS_MAX);
     s->next_group = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
-    s->next_node = (uint16_t)reader_bounded(r, RING_NODES_MAX + 1);
+    s->next_node = (uint16_t)reader_bounded(r, NODE_ID_MAX + 1);
     s->dead_node_timeout_ms = (uint32_t)reader_bounded(r, UINT32_MAX);
     s->moves_max = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
     s->split_keys = reader_varint(r);
@@ -153,7 +154,7 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->events = s->cluster_version ? reader_u16(r) : 0;
     if (s->cluster_version >= 3 && reader_remaining(r)) layout_get(r, &s->layout);
     if (s->cluster_version >= RING_SENTINEL_CLUSTER_VERSION && reader_remaining(r)) {
-        s->sentinel.master = (uint16_t)reader_bounded(r, RING_NODES_MAX);
+        s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
         s->sentinel.epoch = reader_bounded(r, INT64_MAX);
         r->bad |= !s->sentinel.epoch;
     }
@@ -161,7 +162,7 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
 
 static void node_get(struct reader *r, struct ring_node *n)
 {
-    n->id = (uint16_t)reader_bounded(r, RING_NODES_MAX);
+    n->id = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     n->state = reader_u8(r);
     uint8_t flags = reader_u8(r);
     n->drained = flags & NODE_DRAINED;
@@ -191,14 +192,14 @@ static void group_get(struct reader *r, uint8_t version, struct ring_group *g)
     if (g->config.count > PAXOS_MEMBERS_MAX) r->bad = true;
     for (int i = 0; i < g->config.count && !r->bad; i++) {
         g->config.member[i].replica = (uint16_t)reader_bounded(r, UINT16_MAX);
-        g->config.member[i].node = (uint16_t)reader_bounded(r, RING_NODES_MAX);
+        g->config.member[i].node = (uint16_t)reader_bounded(r, NODE_ID_MAX);
         g->config.member[i].role = reader_u8(r);
     }
     g->target_count = reader_u8(r);
     if (g->target_count > PAXOS_MEMBERS_MAX) r->bad = true;
     for (int i = 0; i < g->target_count && !r->bad; i++)
-        g->target[i] = (uint16_t)reader_bounded(r, RING_NODES_MAX);
-    g->leader = (uint16_t)reader_bounded(r, RING_NODES_MAX);
+        g->target[i] = (uint16_t)reader_bounded(r, NODE_ID_MAX);
+    g->leader = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     g->split_id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
     g->split_at = (uint16_t)reader_bounded(r, SLOT_COUNT);
     if (version > 1) {

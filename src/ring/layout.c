@@ -43,7 +43,7 @@ uint32_t layout_data_groups(const struct layout_input *in)
 int layout_spread_percent(const struct layout_input *in)
 {
     uint64_t keyed = 0, spread = 0;
-    for (int i = 1; i <= RING_NODES_MAX; i++) {
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
         if (!in->node[i].reported) continue;
         keyed += in->node[i].report.keyed_per_minute;
         spread += in->node[i].report.spread_per_minute;
@@ -60,7 +60,7 @@ static bool is_serving(const struct layout_node *n)
 uint32_t layout_data_nodes(const struct layout_input *in, uint8_t state)
 {
     uint32_t count = 0;
-    for (int i = 1; i <= RING_NODES_MAX; i++)
+    for (int i = 1; i <= NODE_POSITIONS; i++)
         count += in->node[i].state == state && !in->node[i].witness;
     return count;
 }
@@ -123,10 +123,10 @@ static uint16_t least_busy_node(const struct decider *d, uint64_t among)
 {
     uint16_t best = 0;
     unsigned least = d->limits.busy_percent + 1u;
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
         if (among >> i & 1 && is_serving(n) && n->reported && n->report.busy_percent < least)
-            best = i, least = n->report.busy_percent;
+            best = n->id, least = n->report.busy_percent;
     }
     return best;
 }
@@ -143,13 +143,13 @@ static bool decide(struct decider *d, uint8_t action, uint8_t reason)
 
 /* A split moves no load away from a node unless another node can lead the new group. While the
  * cluster has few groups, a split also makes multi-slot commands more expensive. */
-static bool load_calls_for_split(const struct decider *d, uint16_t id)
+static bool load_calls_for_split(const struct decider *d, uint16_t position)
 {
-    const struct layout_node *n = &d->in->node[id];
+    const struct layout_node *n = &d->in->node[position];
     if (!n->reported || n->report.busy_percent <= d->limits.busy_percent || d->serving < 2)
         return false;
     const struct layout_group *g = group_of_peak(d, &n->report.hottest);
-    if (!g || g->leader != id || n->report.hottest.amount <= HOT_PERCENT_MIN) return false;
+    if (!g || g->leader != n->id || n->report.hottest.amount <= HOT_PERCENT_MIN) return false;
     if (d->groups < LAYOUT_GROUPS) return d->spread_percent < SPLIT_SPREAD_MAX;
     return d->groups < GROUPS_PER_NODE * d->serving && least_busy_node(d, g->voters);
 }
@@ -237,7 +237,7 @@ static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t r
 
 static bool split_for_size(struct decider *d)
 {
-    for (int i = 1; i <= RING_NODES_MAX; i++) {
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
         const struct layout_peak *p = &n->report.largest;
         if (n->reported && p->amount > d->limits.split_bytes && group_of_peak(d, p) &&
@@ -249,11 +249,11 @@ static bool split_for_size(struct decider *d)
 
 static bool split_for_load(struct decider *d)
 {
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         if (!has_lasted(d, d->state->busy_since[i], 1) ||
             !split_peak(d, &d->in->node[i].report.hottest, LAYOUT_FOR_LOAD))
             continue;
-        d->out->node = i;
+        d->out->node = d->in->node[i].id;
         if (d->out->action == LAYOUT_SPLIT) d->state->relieve_slot = d->out->slot;
         return true;
     }
@@ -270,7 +270,7 @@ static bool separate_halves(struct decider *d)
     d->state->relieve_slot = 0;
     if (!g || g == d->in->group || g->leader != g[-1].leader) return false;
     d->out->group = g->id;
-    d->out->node = least_busy_node(d, g->voters & ~(1ull << g->leader));
+    d->out->node = least_busy_node(d, g->voters & ~node_bit(g->leader));
     return d->out->node && decide(d, LAYOUT_TRANSFER, LAYOUT_FOR_LOAD);
 }
 
@@ -280,7 +280,7 @@ static bool merge_for_commands(struct decider *d)
     if (!has_lasted(d, d->state->spread_since, MERGE_PERIODS) || !may_turn(d, true) ||
         is_short_of_ids(d) || !d->all_healthy || d->any_moving)
         return false;
-    for (int i = 1; i <= RING_NODES_MAX; i++) {
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
         if (is_serving(n) && (!n->reported || n->report.bytes >= d->limits.split_bytes / 2))
             return false;
@@ -346,7 +346,7 @@ struct layout_decision layout_decide(const struct layout_input *in, struct layou
     struct decider d = {.in = in, .state = state, .out = &out};
     survey(&d);
     bool automatic = d.layout->automatic || MUTANT(MUTANT_LAYOUT_IGNORES_PIN);
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++)
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
         track(&state->busy_since[i], automatic && load_calls_for_split(&d, i), in->now_ms);
     track(&state->spread_since, automatic && commands_call_for_merge(&d), in->now_ms);
 

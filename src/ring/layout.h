@@ -62,6 +62,7 @@ bool layout_report_decode(struct bytes in, struct layout_report *r);
 /* ---- decisions ---- */
 
 struct layout_node {
+    uint16_t id;
     uint8_t state; /* enum ring_node_state */
     bool witness;
     bool reported; /* `report` is recent */
@@ -80,7 +81,7 @@ struct layout_group {
 
 struct layout_input {
     const struct ring_settings *settings;
-    struct layout_node node[RING_NODES_MAX + 1]; /* by node id */
+    struct layout_node node[NODE_POSITIONS + 1]; /* by position */
     struct layout_group *group;                  /* at least one, in the order of their slots */
     uint32_t group_count;
     uint64_t now_ms; /* monotonic, and greater than 0 */
@@ -90,7 +91,7 @@ struct layout_input {
 /* The memory between two decisions. All zeros is the initial state. Losing the memory only restarts
  * the waiting times. Times are layout_input.now_ms, and 0 means never. */
 struct layout_state {
-    uint64_t busy_since[RING_NODES_MAX + 1]; /* by node id: since when it calls for a split */
+    uint64_t busy_since[NODE_POSITIONS + 1]; /* by position: since when it calls for a split */
     uint64_t spread_since;                   /* since when the commands call for a merge */
     uint64_t declined_at;                    /* the last LAYOUT_DECLINE */
     uint64_t merge_at;                       /* the last LAYOUT_MERGE */

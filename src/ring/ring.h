@@ -20,11 +20,10 @@
 #define SYNOD_RING_RING_H
 
 #include "base/buf.h"
+#include "base/node_id.h"
 #include "paxos/paxos.h"
 #include "ring/colocation.h"
 
-/* Node ids are 1 to this, so that a set of nodes fits in 64 bits (as in lease.h). */
-#define RING_NODES_MAX     63
 #define RING_GROUPS_MAX    16384 /* at the same time */
 #define RING_ADDRESS_BYTES 256   /* HOST:PORT and a NUL; fits the DNS name of any Kubernetes pod */
 #define RING_ZONE_BYTES    32
@@ -52,8 +51,8 @@ enum ring_node_state {
      * rebuilt on other nodes. It may still return, without those replicas. */
     RING_NODE_DEAD,
     /* The node was removed from the cluster permanently, and peers reject any process that runs
-     * with its data directory. Its record stays in the cluster map so that the node id is not
-     * reused. */
+     * with its data directory. Its record stays in the cluster map until a new node takes its
+     * position (base/node_id.h). */
     RING_NODE_REMOVED,
 };
 

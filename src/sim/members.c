@@ -490,7 +490,7 @@ static void observe_node_states(struct sim *s)
 {
     struct node *map = members_newest_map(s);
     struct ring_row row;
-    for (uint16_t i = 1; map && i <= RING_NODES_MAX; i++) {
+    for (uint16_t i = 1; map && i <= NODE_POSITIONS; i++) {
         if (!node_ring_row(map, RING_ROW_NODE, i, &row)) continue;
         uint8_t was = s->node_state[i], is = row.node.state;
         s->node_state[i] = is;

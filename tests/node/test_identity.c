@@ -38,7 +38,7 @@ static struct identity sample(void)
     for (int i = 1; i <= 3; i++) {
         snprintf(id.address[i], sizeof id.address[i], "10.0.0.%d:17000", i);
         id.disks[i] = (uint64_t)i * 1000;
-        id.known[i] = (struct incarnation){(uint64_t)i, (uint64_t)i * 77};
+        id.known[i] = (struct incarnation){(uint64_t)i, (uint64_t)i * 77, (uint16_t)i};
     }
     identity_new_incarnation(&id, 4);
     id.rolled_back = true;
@@ -131,7 +131,7 @@ TEST(the_largest_identity_fits)
     id.replicas = 7;
     for (int i = 1; i <= NODE_INITIAL_NODES_MAX; i++)
         memset(id.address[i], 'h', sizeof id.address[i] - 1);
-    for (int i = 1; i <= NODE_NODES_MAX; i++) id.known[i] = (struct incarnation){1, 2};
+    for (int i = 1; i <= NODE_POSITIONS; i++) id.known[i] = (struct incarnation){1, 2, (uint16_t)i};
     memset(id.join, 'j', sizeof id.join - 1);
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);

@@ -66,7 +66,7 @@ static bool is_whole(struct fleet *f)
             row.node.state != RING_NODE_SERVING || !row.node.client[0])
             return false;
     }
-    for (uint32_t id = 1; id <= RING_NODES_MAX; id++)
+    for (uint32_t id = 1; id <= NODE_POSITIONS; id++)
         listed += node_ring_row(n, RING_ROW_NODE, id, &row) && row.node.state != RING_NODE_REMOVED;
     return listed == wanted && node_ring_row(n, RING_ROW_GROUP, 0, &group) &&
            !group.group.target_count && group.group.config.count == 3;

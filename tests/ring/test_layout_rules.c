@@ -21,7 +21,8 @@ struct model {
 
 static void set_nodes(struct model *m, uint16_t nodes)
 {
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
+        m->in.node[i].id = (uint16_t)i;
         m->in.node[i].state = i <= nodes ? RING_NODE_SERVING : RING_NODE_FREE;
         m->in.node[i].reported = i <= nodes;
     }

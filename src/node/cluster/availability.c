@@ -46,7 +46,7 @@ void availability_forget(struct peer *p)
 static bool serves(const struct group *g, uint16_t node)
 {
     if (node == g->node->identity.node) return group_serves(g);
-    const struct peer *p = g->node->peers[node];
+    const struct peer *p = node_peer(g->node, node);
     return p && map_get(&p->watch.leads, g->id) && node_is_reachable(g->node, node);
 }
 
@@ -56,7 +56,7 @@ uint16_t availability_serving_node(const struct group *g)
      * the new leader. */
     uint16_t likely = group_leader_node(g);
     if (likely && serves(g, likely)) return likely;
-    for (uint16_t node = 1; node <= g->node->node_id_max; node++)
+    NODE_FOR_EACH (g->node, node)
         if (serves(g, node)) return node;
     return 0;
 }
@@ -95,7 +95,7 @@ static void log_new_leader(struct group *g, uint16_t leader)
             ? group_log(n, g->id, GROUP_EVENT_NEW_LEADER,
                         "the leader changed from node %u to node %u%s", a->leader, leader, gap)
             : group_log(n, g->id, GROUP_EVENT_NEW_LEADER, "the leader is node %u", leader);
-    n->group_log.led_by[leader] += !listed;
+    n->group_log.led_by[node_position(leader)] += !listed;
 }
 
 /* Logs the outage of a group without a leader: early if too few voters are reachable to elect one,
@@ -104,7 +104,7 @@ static uint64_t check_outage(struct group *g)
 {
     struct node *n = g->node;
     struct group_availability *a = &g->availability;
-    char missing[4 * PAXOS_MEMBERS_MAX + 1] = "";
+    char missing[sizeof ",65535" * PAXOS_MEMBERS_MAX] = "";
     uint32_t voters = 0, reachable = 0;
     if (a->unavailable) return UINT64_MAX;
     if (n->now < a->lost_at + HANDOVER_GRACE) return a->lost_at + HANDOVER_GRACE;
@@ -136,7 +136,7 @@ static uint64_t check_outage(struct group *g)
 static uint64_t outage_start(const struct group *g)
 {
     const struct node *n = g->node;
-    const struct peer *last = n->peers[g->availability.leader];
+    const struct peer *last = node_peer(n, g->availability.leader);
     uint64_t timeout = n->config.timing.election_ms * MS;
     if (!last || !last->watch.lost_at) return n->now;
     return n->now - last->watch.lost_at > timeout ? n->now - timeout : last->watch.lost_at;
@@ -216,8 +216,8 @@ static void log_missing_peers(struct node *n)
         !node_due(n, a->remind_at))
         return;
     a->remind_at = bootstrapping ? n->now + REMIND_EVERY : UINT64_MAX;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        const struct peer *p = n->peers[i];
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
         if (!p || p->out_ready || p->watch.lost_at || node_replacement(n, i)) continue;
         node_log(n, LOG_LEVEL_WARN, "waiting for node %u at %s: %s%s", i, p->address,
                  unreachable_reason(p),
@@ -238,8 +238,8 @@ void availability_tick(struct node *n)
                  "blocked), so peers may appear unreachable for a moment",
                  ms_since(n, a->ticked_at));
     a->ticked_at = n->now;
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
-        if (n->peers[i]) watch_peer(n->peers[i]);
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i)) watch_peer(node_peer(n, i));
     bool changed = a->changed || a->leader_epoch != n->leader_epoch;
     uint64_t pause = TICK * (n->group_count / 1024); /* a scan of many groups takes time */
     uint64_t at = changed ? a->scanned_at + pause : a->scan_at;

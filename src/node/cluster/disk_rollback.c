@@ -23,8 +23,9 @@ bool rollback_detect(const struct node *n, const struct peer *p, const struct wi
 {
     if (!h->history.id[0]) return true;
     if (MUTANT(MUTANT_LOST_DISK_REJOIN)) return false;
-    enum identity_verdict w =
-        identity_compare(n->identity.known[p->id], h->incarnation, h->history.id);
+    struct incarnation known = n->identity.known[node_position(p->id)];
+    if (known.node != p->id) known = (struct incarnation){0};
+    enum identity_verdict w = identity_compare(known, h->incarnation, h->history.id);
     return w == IDENTITY_ROLLED_BACK || (w == IDENTITY_LATER && h->wal_end < p->wal_synced);
 }
 
@@ -111,12 +112,12 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
                           uint64_t disk)
 {
     struct identity *id = &n->identity;
-    struct incarnation *known = &id->known[p->id];
+    struct incarnation *known = &id->known[node_position(p->id)];
     /* the cluster map records the disks of nodes that joined */
     bool new_disk = p->id <= id->node_count && disk != h->disk;
     if (!new_disk && known->id == h->history.id[0]) return;
     if (new_disk) id->disks[p->id] = h->disk;
-    *known = (struct incarnation){h->incarnation, h->history.id[0]};
+    *known = (struct incarnation){h->incarnation, h->history.id[0], p->id};
     identity_save_async(n);
 }
 
@@ -160,8 +161,8 @@ static void list_peers(const struct node *n, char *out, size_t size)
 {
     size_t at = 0;
     out[0] = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        const struct peer *p = n->peers[i];
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
         size_t more = p ? strlen(p->address) : 0;
         if (!more || node_replacement(n, i) || at + more + 2 > size) continue;
         at += (size_t)snprintf(out + at, size - at, "%s%s", at ? "," : "", p->address);

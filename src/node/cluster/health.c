@@ -48,10 +48,10 @@ static uint64_t sample_write_us(struct node *n)
 
 static uint64_t median_of_others(const struct node *n)
 {
-    uint64_t v[NODE_NODES_MAX];
+    uint64_t v[NODE_POSITIONS];
     uint32_t count = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        const struct peer *p = n->peers[i];
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
         if (!p || !p->out_ready || !p->report.write_us) continue;
         uint32_t at = count++;
         for (; at && v[at - 1] > p->report.write_us; at--) v[at] = v[at - 1];
@@ -95,10 +95,11 @@ static void check_connectivity(struct node *n)
     struct health *h = &n->cluster.health;
     uint64_t most = 0;
     h->reachable_nodes = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+    NODE_FOR_EACH (n, i) {
         if (i == n->identity.node || !node_is_reachable(n, i)) continue;
         h->reachable_nodes++;
-        if (n->peers[i]->report.reachable_nodes > most) most = n->peers[i]->report.reachable_nodes;
+        if (node_peer(n, i)->report.reachable_nodes > most)
+            most = node_peer(n, i)->report.reachable_nodes;
     }
     if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER,
                           PARTITIONED_CLEARS_AFTER))
@@ -177,7 +178,7 @@ void health_rebalance_leaders(struct node *n)
         struct group *g = n->group[i];
         if (!g->leading || group_is_frozen(g)) continue;
         uint16_t preferred = group_preferred_leader(g), to = group_replica_on(g, preferred);
-        struct peer *p = preferred == n->identity.node ? NULL : n->peers[preferred];
+        struct peer *p = preferred == n->identity.node ? NULL : node_peer(n, preferred);
         const struct group_peer *gp = p ? group_peer(g, preferred) : NULL;
         if (gp && gp->suspect) continue;
         if (!p || !p->out_ready || !peer_accepts_leadership(n, preferred) ||

@@ -66,7 +66,7 @@ static const char *on_joined(struct node *n, struct bytes payload)
 {
     struct wire_joined w;
     struct ring_row row;
-    if (!wire_get_joined(payload, &w) || !w.node || w.node > NODE_NODES_MAX || !w.cluster)
+    if (!wire_get_joined(payload, &w) || !w.node || w.node > NODE_ID_MAX || !w.cluster)
         return "the reply is malformed";
     if (n->identity.node && (n->identity.node != w.node || n->identity.cluster != w.cluster)) {
         node_fatal(n,

@@ -34,8 +34,9 @@ struct load_reports {
     double busy, keyed_per_minute, spread_per_minute; /* moving averages */
     bool running, has_sizes;
     struct size_survey sizes;
-    struct layout_report report[RING_NODES_MAX + 1]; /* by node id, including this node */
-    uint64_t report_at[RING_NODES_MAX + 1];          /* 0: no report */
+    struct layout_report report[NODE_POSITIONS + 1]; /* by position, including this node */
+    uint64_t report_at[NODE_POSITIONS + 1];          /* 0: no report */
+    uint16_t report_from[NODE_POSITIONS + 1];
 };
 
 static struct load_reports *reports_of(struct node *n)
@@ -95,7 +96,7 @@ static void sizes_run(void *ctx)
 static void sizes_done(void *ctx)
 {
     struct load_reports *l = ctx;
-    struct layout_report *own = &l->report[l->node->identity.node];
+    struct layout_report *own = &l->report[node_position(l->node->identity.node)];
     own->bytes = l->sizes.bytes;
     own->largest = l->sizes.largest;
     l->running = false;
@@ -161,7 +162,7 @@ static void average_add(double *average, uint64_t *before, uint64_t counter, dou
 static void measure_load(struct load_reports *l)
 {
     struct node *n = l->node;
-    struct layout_report *own = &l->report[n->identity.node];
+    struct layout_report *own = &l->report[node_position(n->identity.node)];
     struct io_loop_stats loop;
     io_get_loop_stats(n->io, &loop);
     double per_ns = l->measured_at ? 1 / (double)(n->now - l->measured_at) : 0;
@@ -179,8 +180,8 @@ static void measure_load(struct load_reports *l)
 
 static void broadcast(struct node *n, const struct layout_report *r)
 {
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        struct buf *out = n->peers[i] ? peer_out(n, i) : NULL;
+    NODE_FOR_EACH (n, i) {
+        struct buf *out = node_peer(n, i) ? peer_out(n, i) : NULL;
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_LOAD);
         layout_report_encode(r, out);
@@ -196,8 +197,9 @@ void load_report_tick(struct node *n)
     if (!l->running && n->now >= l->size_at) sizes_start(l);
     measure_load(l);
     if (!l->has_sizes) return;
-    l->report_at[n->identity.node] = n->now;
-    broadcast(n, &l->report[n->identity.node]);
+    l->report_at[node_position(n->identity.node)] = n->now;
+    l->report_from[node_position(n->identity.node)] = n->identity.node;
+    broadcast(n, &l->report[node_position(n->identity.node)]);
 }
 
 bool load_report_on_frame(struct peer *p, struct bytes payload)
@@ -205,8 +207,9 @@ bool load_report_on_frame(struct peer *p, struct bytes payload)
     struct layout_report r;
     if (!layout_report_decode(payload, &r)) return false;
     struct load_reports *l = reports_of(p->node);
-    l->report[p->id] = r;
-    l->report_at[p->id] = p->node->now;
+    l->report[node_position(p->id)] = r;
+    l->report_from[node_position(p->id)] = p->id;
+    l->report_at[node_position(p->id)] = p->node->now;
     return true;
 }
 
@@ -224,8 +227,8 @@ static struct layout_group describe_group(struct group *g)
                                .healthy = true};
     for (int i = 0; i < r->config.count; i++) {
         const struct paxos_member *m = &r->config.member[i];
-        if (m->role == PAXOS_VOTER) out.voters |= 1ull << m->node;
-        out.healthy &= g->node->ring_node[m->node].state == RING_NODE_SERVING &&
+        if (m->role == PAXOS_VOTER) out.voters |= node_bit(m->node);
+        out.healthy &= node_row(g->node, m->node)->state == RING_NODE_SERVING &&
                        node_is_reachable(g->node, m->node);
     }
     return out;
@@ -243,11 +246,13 @@ void load_report_describe(struct node *n, struct layout_input *in)
     uint64_t age_max = 3 * load_report_interval(n) + 1000 * MS;
     *in = (struct layout_input){
         .settings = &n->ring, .now_ms = n->now / MS + 1, .wall_ms = n->wall_ms};
-    for (int i = 1; i <= RING_NODES_MAX; i++)
+    for (int i = 1; i <= NODE_POSITIONS; i++)
         in->node[i] =
-            (struct layout_node){.state = n->ring_node[i].state,
-                                 .witness = n->ring_node[i].witness,
-                                 .reported = l->report_at[i] && n->now - l->report_at[i] <= age_max,
+            (struct layout_node){.id = n->nodes.row[i].id,
+                                 .state = n->nodes.row[i].state,
+                                 .witness = n->nodes.row[i].witness,
+                                 .reported = l->report_from[i] == n->nodes.row[i].id &&
+                                             l->report_at[i] && n->now - l->report_at[i] <= age_max,
                                  .report = l->report[i]};
     in->group = mem_alloc((n->group_count + 1) * sizeof *in->group);
     for (uint32_t i = 0; i < n->group_count; i++)

@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#define LIST_BYTES (PAXOS_MEMBERS_MAX * sizeof ",63 (learner)")
+#define LIST_BYTES (PAXOS_MEMBERS_MAX * sizeof ",65535 (learner)")
 
 static void list_add(char list[LIST_BYTES], uint16_t node, const char *suffix)
 {
@@ -106,7 +106,7 @@ static void put_reason(const struct layout_input *in, const struct layout_decisi
                           (unsigned long long)layout_limits(&s->layout).split_bytes);
     case LAYOUT_FOR_LOAD:
         return buf_printf(out, "node %u is %u %% busy and group %u has %u %% of its commands",
-                          l->node, in->node[l->node].report.busy_percent, l->group,
+                          l->node, in->node[node_position(l->node)].report.busy_percent, l->group,
                           (unsigned)l->peak.amount);
     case LAYOUT_FOR_COMMANDS:
         return buf_printf(

@@ -72,7 +72,7 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         node_send_state_now(n); /* announce the new epoch to the peers at once */
         break;
     case RING_ROW_NODE: {
-        struct ring_node *at = &n->ring_node[row->node.id];
+        struct ring_node *at = &n->nodes.row[node_position(row->node.id)];
         if (at->id && row->node.epoch <= at->epoch) return;
         *at = row->node;
         peer_update(n, row->node.id);
@@ -113,9 +113,9 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
 {
     struct buf one = {0};
     struct ring_row row = {.type = RING_ROW_NODE};
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
-        if (!n->ring_node[i].id || (above && n->ring_node[i].epoch <= above)) continue;
-        row.node = n->ring_node[i];
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
+        if (!n->nodes.row[i].id || (above && n->nodes.row[i].epoch <= above)) continue;
+        row.node = n->nodes.row[i];
         put_row(&row, &one, out);
     }
     row.type = RING_ROW_GROUP;
@@ -324,7 +324,8 @@ static void on_command_reply(void *ctx, struct parsed_reply result)
  * participating nodes send heartbeats. */
 static bool is_participating(const struct node *n, int i)
 {
-    return n->identity.disks[i] && (i == n->identity.node || n->leases.peer[i].heartbeat_at);
+    return n->identity.disks[i] &&
+           (i == n->identity.node || lease_peer_of(&n->leases, (uint16_t)i)->heartbeat_at);
 }
 
 /* Proposes the first cluster map, built from the information that every initial node has. Returns
@@ -343,7 +344,7 @@ static bool propose_first_map(struct node *n)
     bool recovered = n->group[0]->shard->recovered_ms;
     for (int i = 1; i <= id->node_count; i++)
         if (!is_participating(n, i) && !recovered && !bootstrap_was_seeded(id)) return false;
-    for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
+    for (int i = 1; i <= id->node_count; i++) n->nodes.row[i].disk = id->disks[i];
     n->ring.cluster_version = node_cluster_version_common(n, false);
     n->ring.layout = (struct ring_layout){.automatic = !n->config.groups,
                                           .period_ms = n->config.layout_period_ms};
@@ -351,7 +352,7 @@ static bool propose_first_map(struct node *n)
     n->ring.cluster_version = 0; /* both until the proposed map is chosen */
     n->ring.layout = (struct ring_layout){0};
     struct reader r = reader_of(buf_bytes(&rows));
-    size_t most = 1 + 2 + RING_NODES_MAX + (size_t)n->group_count;
+    size_t most = 1 + 2 + NODE_POSITIONS + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};
     a.v[0] = BYTES("BOOT");
     while (reader_remaining(&r)) a.v[a.count++] = reader_blob(&r);
@@ -392,6 +393,6 @@ void ring_tick(struct node *n)
     if (n->ring.epoch == 0)
         n->cluster.map.request_pending =
             n->group[0]->leading && n->identity.node_count && propose_first_map(n);
-    else if (!own_row_is_current(n, &n->ring_node[n->identity.node]))
+    else if (!own_row_is_current(n, node_row(n, n->identity.node)))
         n->cluster.map.request_pending = true, register_self(n);
 }

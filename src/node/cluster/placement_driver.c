@@ -31,7 +31,7 @@ struct placement_driver {
     struct node *node;
     bool leading, command_pending;
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
-    uint64_t seen_at[RING_NODES_MAX + 1];       /* by node id: when the node was last reachable */
+    uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
     uint64_t master_suspected_at;               /* see sentinel_replacement */
     struct group_report *reports;               /* by group position */
     uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
@@ -129,8 +129,8 @@ static uint8_t next_node_state(struct placement_driver *d, const struct ring_nod
 {
     struct node *n = d->node;
     bool reachable = node_is_reachable(n, r->id);
-    if (reachable) d->seen_at[r->id] = n->now;
-    uint64_t unreachable_ns = n->now - d->seen_at[r->id];
+    if (reachable) d->seen_at[node_position(r->id)] = n->now;
+    uint64_t unreachable_ns = n->now - d->seen_at[node_position(r->id)];
     switch (r->state) {
     case RING_NODE_JOINING:
     case RING_NODE_DEAD: return reachable ? RING_NODE_SERVING : r->state;
@@ -147,8 +147,8 @@ static bool update_node_states(struct placement_driver *d)
 {
     struct node *n = d->node;
     bool sent = false;
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
-        const struct ring_node *r = &n->ring_node[i];
+    NODE_FOR_EACH (n, i) {
+        const struct ring_node *r = node_row(n, i);
         if (!r->id) continue;
         uint8_t next = next_node_state(d, r);
         if (next == r->state || sent) continue;
@@ -179,8 +179,8 @@ static bool is_empty(const struct node *n, uint16_t id)
 static bool remove_replaced_node(struct placement_driver *d)
 {
     struct node *n = d->node;
-    for (uint16_t i = 1; i <= RING_NODES_MAX && n->now >= d->remove_at; i++) {
-        uint16_t id = n->ring_node[i].id, replacement = id ? node_replacement(n, id) : 0;
+    for (uint16_t i = 1; i <= NODE_POSITIONS && n->now >= d->remove_at; i++) {
+        uint16_t id = n->nodes.row[i].id, replacement = id ? node_replacement(n, id) : 0;
         if (!replacement || !is_empty(n, id)) continue;
         char text[8];
         struct bytes arg[] = {BYTES("REMOVE"),
@@ -209,7 +209,7 @@ static bool replace_sentinel_master(struct placement_driver *d)
 /* ---- planning ---- */
 
 struct plan {
-    struct placement_node node[RING_NODES_MAX];
+    struct placement_node node[NODE_POSITIONS];
     struct placement_group *group;
     struct placement_target *target;
     struct placement_move *running;
@@ -221,8 +221,8 @@ struct plan {
 
 static uint16_t zone_number(const struct node *n, uint16_t id)
 {
-    for (uint16_t i = 1; i < id; i++) /* a zone is numbered after its lowest node id */
-        if (n->ring_node[i].id && strcmp(n->ring_node[i].zone, n->ring_node[id].zone) == 0)
+    NODE_FOR_EACH (n, i) /* a zone is numbered after its lowest node id */
+        if (node_row(n, i)->id && strcmp(node_row(n, i)->zone, node_row(n, id)->zone) == 0)
             return i;
     return id;
 }
@@ -294,7 +294,7 @@ static bool plan_make(struct plan *p, struct node *n)
     p->group = mem_zalloc((n->group_count + 1) * sizeof *p->group);
     p->target = mem_zalloc((n->group_count + 1) * sizeof *p->target);
     p->running = mem_zalloc((n->group_count + 1) * sizeof *p->running);
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) plan_node(p, n, &n->ring_node[i]);
+    NODE_FOR_EACH (n, i) plan_node(p, n, node_row(n, i));
     struct group **sorted = groups_sorted_by_id(n);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (sorted[i]->row.state == RING_GROUP_SERVING) plan_group(p, n, &sorted[i]->row);
@@ -344,7 +344,7 @@ static void request_move(struct placement_driver *d, const struct plan *p,
  * dead. */
 static bool may_be_target(const struct node *n, const struct ring_group *r, uint16_t node)
 {
-    uint8_t state = n->ring_node[node].state;
+    uint8_t state = node_row(n, node)->state;
     if (paxos_config_member(&r->config, node) < 0 && !ring_can_add_replica(&r->config))
         return false;
     return has_voter_on(r, node) ? state < RING_NODE_DEAD : state == RING_NODE_SERVING;
@@ -460,7 +460,7 @@ static bool may_move(const struct placement_driver *d, const struct plan *p,
  * node. */
 static bool is_optional(const struct node *n, const struct placement_move *m)
 {
-    return m->add && m->drop && n->ring_node[m->drop].state == RING_NODE_SERVING;
+    return m->add && m->drop && node_row(n, m->drop)->state == RING_NODE_SERVING;
 }
 
 #define MOVE_CANDIDATES_MAX 64
@@ -538,7 +538,7 @@ void placement_driver_tick(struct node *n)
         return;
     }
     if (!d->leading) { /* a new leader counts unreachable time from now */
-        for (uint16_t i = 1; i <= RING_NODES_MAX; i++) d->seen_at[i] = n->now;
+        for (uint16_t i = 1; i <= NODE_POSITIONS; i++) d->seen_at[i] = n->now;
         d->leading = true;
         d->master_suspected_at = 0;
         d->layout = (struct layout_state){0};

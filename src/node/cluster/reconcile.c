@@ -142,7 +142,7 @@ static struct paxos_config next_config(const struct group *g, bool *ready)
             *ready = false;
             continue;
         }
-        m.role = g->node->ring_node[m.node].witness ? PAXOS_WITNESS : PAXOS_VOTER;
+        m.role = node_row(g->node, m.node)->witness ? PAXOS_WITNESS : PAXOS_VOTER;
         c.member[c.count++] = m;
     }
     for (int i = 0; i < g->row.target_count; i++)

@@ -291,7 +291,7 @@ static bool has_open_probe(const struct seeds *s)
  * is removed while it runs stays out, because the operator is about to stop it. */
 static void rejoin_if_removed(struct node *n)
 {
-    const struct ring_node *row = &n->ring_node[n->identity.node];
+    const struct ring_node *row = node_row(n, n->identity.node);
     if (row->state != RING_NODE_REMOVED || row->disk != n->identity.disk ||
         row->since_ms >= n->lifecycle.started_ms)
         return;

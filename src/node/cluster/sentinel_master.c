@@ -15,7 +15,7 @@ enum fitness {
 /* Returns the parts of a node's status that the choice depends on. The node must be reachable. */
 static struct wire_report report_of(const struct node *n, uint16_t id)
 {
-    if (id != n->identity.node) return n->peers[id]->report;
+    if (id != n->identity.node) return node_peer(n, id)->report;
     return (struct wire_report){.leads = n->transport.reported_leads,
                                 .partitioned = n->cluster.health.partitioned.unhealthy,
                                 .stopping = n->frontend.shutdown.stopping,
@@ -24,7 +24,7 @@ static struct wire_report report_of(const struct node *n, uint16_t id)
 
 static enum fitness fitness_of(struct node *n, uint16_t id)
 {
-    const struct ring_node *row = &n->ring_node[id];
+    const struct ring_node *row = node_row(n, id);
     if (!node_is_member(n, id) || row->witness || !node_is_reachable(n, id)) return UNFIT;
     struct wire_report report = report_of(n, id);
     if (report.stopping) return UNFIT;
@@ -38,7 +38,7 @@ static uint16_t best_node(struct node *n, enum fitness above)
 {
     uint16_t best = 0;
     uint64_t best_rank = 0;
-    for (uint16_t id = 1; id <= n->node_id_max; id++) {
+    NODE_FOR_EACH (n, id) {
         enum fitness fitness = fitness_of(n, id);
         if (fitness <= above || id == sentinel_master(n)) continue;
         struct wire_report report = report_of(n, id);
@@ -66,7 +66,7 @@ uint16_t sentinel_replacement(struct node *n, uint64_t *suspected_at)
     /* The time counts only while this node reaches a majority. Otherwise this node, and not the
      * master, may be the one that is cut off or was paused. */
     if (!group_has_majority(n->group[0])) return *suspected_at = 0, 0;
-    if (node_is_reachable(n, master) || !ring_node_is_live(&n->ring_node[master])) {
+    if (node_is_reachable(n, master) || !ring_node_is_live(node_row(n, master))) {
         *suspected_at = 0;
     } else {
         if (!*suspected_at) *suspected_at = n->now;

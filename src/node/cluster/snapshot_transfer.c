@@ -196,7 +196,7 @@ static void send_start(struct group *g, struct group_peer *gp)
         if (n->now >= g->retention.flush_retry_at) (void)group_flush(g);
         return;
     }
-    if (n->ring_node[gp->node].witness && !witness_may_begin(g)) return;
+    if (node_row(n, gp->node)->witness && !witness_may_begin(g)) return;
     struct snapshot_out *out = snapshot_out_new(g->shard);
     if (!out) return; /* a flush is in progress; retry at the next tick */
     if (n->config.snapshot_chunk) snapshot_out_set_chunk(out, n->config.snapshot_chunk);
@@ -222,7 +222,7 @@ static void sender_tick(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     struct sending *s = gp->sending;
-    const struct peer *p = n->peers[gp->node];
+    const struct peer *p = node_peer(n, gp->node);
     if (!s) {
         if (gp->needs_snapshot) send_start(g, gp);
         return;

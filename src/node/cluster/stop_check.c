@@ -29,7 +29,7 @@ static bool pass(struct stop_verdict *v, const char *reason)
  * echoes, because frames may have waited in the socket while this node was paused. */
 static bool has_recent_report(struct node *n, uint16_t id)
 {
-    const struct peer *p = n->peers[id];
+    const struct peer *p = node_peer(n, id);
     return node_is_reachable(n, id) && p->in && p->report_at >= p->up_since &&
            n->now <= p->state_valid_at + REPORT_AGE_MAX + n->config.timing.heartbeat_ms * MS;
 }
@@ -48,9 +48,9 @@ static bool check_membership(struct node *n, struct stop_verdict *v)
     uint16_t self = n->identity.node;
     if (!n->lifecycle.active || !n->ring.epoch) return fail(v, "this node is not in a cluster yet");
     if (n->frontend.shutdown.stopping) return fail(v, "node %u is shutting down", self);
-    if (!ring_node_is_live(&n->ring_node[self]))
+    if (!ring_node_is_live(node_row(n, self)))
         return fail(v, "node %u is %s in the cluster map", self,
-                    ring_node_state_name(n->ring_node[self].state));
+                    ring_node_state_name(node_row(n, self)->state));
     if (n->now < n->leases.no_promise_until && !MUTANT(MUTANT_STOP_IGNORES_LEASE_WAIT))
         return fail(v, "node %u has just restarted and does not vote yet", self);
     return true;
@@ -103,7 +103,7 @@ static bool check_own_part(struct group *g, struct stop_verdict *v)
         return fail(v, "node %u replaces node %u, whose replica of group %u is not rebuilt yet",
                     self, lost, g->id);
     if (paxos_config_member(&g->row.config, self) >= 0) return check_replica(g, v);
-    if (is_needed_by(g, &g->node->ring_node[self]))
+    if (is_needed_by(g, node_row(g->node, self)))
         return fail(v, "node %u has not received its replica of group %u yet", self, g->id);
     return true;
 }
@@ -112,9 +112,9 @@ bool stop_check_caught_up(struct node *n, struct stop_verdict *v)
 {
     bool in_contact = false;
     if (!check_membership(n, v)) return false;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        if (!n->peers[i] || !has_recent_report(n, i)) continue;
-        if (n->peers[i]->report.epoch > n->ring.epoch)
+    NODE_FOR_EACH (n, i) {
+        if (!node_peer(n, i) || !has_recent_report(n, i)) continue;
+        if (node_peer(n, i)->report.epoch > n->ring.epoch)
             return fail(v, "node %u has an outdated cluster map", n->identity.node);
         in_contact = true;
     }
@@ -132,7 +132,7 @@ bool stop_check_caught_up(struct node *n, struct stop_verdict *v)
 static bool check_peer(struct node *n, uint16_t id, struct stop_verdict *v)
 {
     if (!has_recent_report(n, id)) return fail(v, "node %u is unreachable", id);
-    const struct wire_report *r = &n->peers[id]->report;
+    const struct wire_report *r = &node_peer(n, id)->report;
     if (r->stopping) return fail(v, "node %u is shutting down", id);
     if (r->disk_full) return fail(v, "the disk of node %u is full", id);
     if (r->reachable_nodes < n->cluster.health.reachable_nodes &&

@@ -20,9 +20,8 @@
 /* Returns the data directory id that is recorded for node `id`, or 0 if there is none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
 {
-    if (id > NODE_NODES_MAX) return 0;
-    bool mapped = n->ring_node[id].disk && !MUTANT(MUTANT_LOST_DISK_REJOIN);
-    if (mapped) return n->ring_node[id].disk;
+    bool mapped = node_row(n, id)->disk && !MUTANT(MUTANT_LOST_DISK_REJOIN);
+    if (mapped) return node_row(n, id)->disk;
     return id <= n->identity.node_count ? n->identity.disks[id] : 0;
 }
 
@@ -38,12 +37,13 @@ static int64_t boot_ms(const struct node *n)
 static void record_peer_clock(struct peer *p, int64_t wall_ms)
 {
     struct node *n = p->node;
-    int64_t offset[NODE_NODES_MAX + 1];
+    int64_t offset[NODE_POSITIONS + 1];
     uint32_t count = 0;
     p->clock_ms = wall_ms - boot_ms(n);
     p->clock_known = true;
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
-        if (n->peers[i] && n->peers[i]->clock_known) offset[count++] = n->peers[i]->clock_ms;
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && node_peer(n, i)->clock_known)
+            offset[count++] = node_peer(n, i)->clock_ms;
     clock_update_median(&n->clock, offset, count);
 }
 
@@ -93,8 +93,8 @@ static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 static bool majority_recorded_disk(const struct node *n)
 {
     int others = n->identity.node_count - 1, know = 0;
-    for (int i = 1; i <= n->identity.node_count; i++)
-        know += n->peers[i] && n->peers[i]->knows_my_disk;
+    for (uint16_t i = 1; i <= n->identity.node_count; i++)
+        know += node_peer(n, i) && node_peer(n, i)->knows_my_disk;
     return know > others / 2;
 }
 
@@ -110,9 +110,10 @@ static void bootstrap_if_ready(struct node *n)
  * was removed, or was replaced by another disk that joined at its address. */
 static bool is_removed(struct node *n, const struct wire_hello *h, char *text, size_t size)
 {
-    const struct ring_node *row = &n->ring_node[h->node];
+    const struct ring_node *row = node_row(n, h->node);
     uint16_t replacement = node_replacement(n, h->node);
-    if (row->disk != h->disk || (row->state != RING_NODE_REMOVED && !replacement)) return false;
+    bool retired = row->disk == h->disk && (row->state == RING_NODE_REMOVED || replacement);
+    if (!retired && !node_successor(n, h->node)) return false;
     if (replacement)
         snprintf(text, size,
                  PREFIX_REMOVED
@@ -132,22 +133,31 @@ static bool is_removed(struct node *n, const struct wire_hello *h, char *text, s
 static void send_removed(struct node *n, struct io_conn *c, uint16_t id, const char *text)
 {
     struct buf *out = io_conn_out(c);
-    send_hello(n, c, id);
-    size_t begun = wire_begin(out, WIRE_RING);
-    ring_put_rows(n, 0, out);
-    wire_end(out, begun);
+    if (!node_successor(n, id)) { /* otherwise the map has no row for it */
+        send_hello(n, c, id);
+        size_t begun = wire_begin(out, WIRE_RING);
+        ring_put_rows(n, 0, out);
+        wire_end(out, begun);
+    }
     wire_put_text(out, WIRE_REFUSE, text);
 }
 
 static struct peer *peer_new(struct node *n, uint16_t id);
+static void peer_free(struct peer *p);
 
 /* Creates a peer for a node that the local map lacks. That node joined while this one was offline,
  * and may be the only live node that can supply the current map. An incoming connection is trusted
- * that far. The map's rows then give the node's address or show that it was removed. */
-static struct peer *add_unmapped_peer(struct node *n, uint16_t id)
+ * that far. The map's rows then give the node's address or show that it was removed.
+ *
+ * If an earlier node has the position, that node was removed. Only a node that knows this node's
+ * disk is believed in that, because a former cluster at these addresses had the same cluster id. */
+static struct peer *add_unmapped_peer(struct node *n, const struct wire_hello *h)
 {
-    if (n->ring_node[id].id) return NULL;
-    return peer_new(n, id);
+    uint16_t position = node_position(h->node);
+    if (node_row(n, h->node)->id || position == node_position(n->identity.node)) return NULL;
+    if (h->node > NODE_POSITIONS && h->receiver_disk != n->identity.disk) return NULL;
+    if (n->nodes.peer[position]) peer_free(n->nodes.peer[position]);
+    return peer_new(n, h->node);
 }
 
 /* The id may have been removed from the cluster since its disk was lost; then it has no peer. */
@@ -160,8 +170,8 @@ static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
              "--initial-cluster, --groups and --replicas to rebuild it as a new node",
              id, n->advertised.peer);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
-    if (n->peers[id])
-        peer_warn(n->peers[id],
+    if (node_peer(n, id))
+        peer_warn(node_peer(n, id),
                   "connection rejected because that node has a new data directory under its old "
                   "id; restart it with --join to rebuild it as a new node",
                   c->peer);
@@ -198,17 +208,17 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
                       "taken over the address");
         return NULL;
     }
-    if (h->node == 0 || h->node > NODE_NODES_MAX) {
+    if (h->node == 0 || h->node > NODE_ID_MAX) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
                       "connection rejected: the connecting node's id is outside the valid range");
         return NULL;
     }
-    struct peer *p = n->peers[h->node];
+    struct peer *p = node_peer(n, h->node);
     if (is_removed(n, h, text, sizeof text)) {
         send_removed(n, c, h->node, text);
         return NULL;
     }
-    if (!p && !c->user) p = add_unmapped_peer(n, h->node);
+    if (!p && !c->user) p = add_unmapped_peer(n, h);
     if (!disk_is_known(n, h)) {
         reject_new_disk(n, c, h->node);
         return NULL;
@@ -487,9 +497,10 @@ static void finish_handshake(struct peer *p)
 
 void peers_on_records_durable(struct node *n)
 {
-    for (int i = 1; i <= n->node_id_max && !n->lifecycle.dead; i++)
-        if (n->peers[i] && (n->peers[i]->in_hello_pending || n->peers[i]->out_hello_pending))
-            finish_handshake(n->peers[i]);
+    NODE_FOR_EACH (n, i)
+        if (!n->lifecycle.dead && node_peer(n, i) &&
+            (node_peer(n, i)->in_hello_pending || node_peer(n, i)->out_hello_pending))
+            finish_handshake(node_peer(n, i));
 }
 
 /* ---- incoming connections ---- */
@@ -668,8 +679,9 @@ static void dial(struct peer *p)
     struct node *n = p->node;
     char address[sizeof p->address];
     bool isolated = true;
-    for (int i = 1; i <= n->node_id_max; i++)
-        if (n->peers[i] && (n->peers[i]->out_ready || n->peers[i]->in)) isolated = false;
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && (node_peer(n, i)->out_ready || node_peer(n, i)->in))
+            isolated = false;
     if (!isolated || io_random(n->io) % 2 || !pick_seed_address(n, address, sizeof address))
         copy_text(address, sizeof address, bytes_str(p->address));
     p->out = io_connect(n->io, address, &peer_out_handler, p);
@@ -747,12 +759,12 @@ static void send_states(struct node *n)
     struct buf all = {0}, changed = {0};
     n->hooks.cluster->fill_report(n, &report);
     bool fresh = false;
-    for (int i = 1; i <= n->node_id_max; i++) fresh |= n->peers[i] && needs_full_state(n->peers[i]);
+    NODE_FOR_EACH (n, i) fresh |= node_peer(n, i) && needs_full_state(node_peer(n, i));
     bool full = collect_states(n, fresh ? &all : NULL, &changed);
     report.keys = n->transport.reported_keys;
     report.leads = n->transport.reported_leads;
-    for (int i = 1; i <= n->node_id_max; i++) {
-        struct peer *p = n->peers[i];
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
         struct buf *out = p ? peer_out(n, p->id) : NULL;
         /* the peer misses this update, so it gets every row next time */
         if (p && !out) p->state_sent_at = 0;
@@ -784,26 +796,36 @@ static void peer_disconnect(struct peer *p)
     out_down(p);
 }
 
-static void peer_free(struct peer *p);
-
 /* Returns true if another node now has this peer's address. Each HELLO sent there would close that
  * node's connection (seed 700442). */
 static bool is_address_reused(const struct node *n, const struct peer *p)
 {
-    for (int i = 1; i <= n->node_id_max; i++)
-        if (n->peers[i] && n->peers[i]->out_ready && !strcmp(n->peers[i]->address, p->address))
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && node_peer(n, i)->out_ready &&
+            !strcmp(node_peer(n, i)->address, p->address))
             return true;
     return node_replacement(n, p->id);
 }
 
+/* Frees the removed peers, and creates the peers that were waiting for their positions. */
+static void peers_reap(struct node *n)
+{
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+        struct peer *p = n->nodes.peer[position];
+        if (!p || !p->removed) continue;
+        peer_free(p);
+        peer_update(n, n->nodes.row[position].id);
+    }
+}
+
 void peers_tick(struct node *n)
 {
+    peers_reap(n);
     bool heartbeat =
         n->lifecycle.active && n->now >= n->transport.heartbeat_at && may_send_heartbeat(n);
     bool state = n->now >= n->transport.state_at;
-    for (int i = 1; i <= n->node_id_max; i++) {
-        struct peer *p = n->peers[i];
-        if (p && p->removed) peer_free(p), p = NULL;
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
         if (!p) continue;
         if (p->out && !p->out_ready && node_due(n, p->dial_at)) {
             io_conn_close(p->out, false);
@@ -827,23 +849,26 @@ void peers_tick(struct node *n)
     if (n->now >= n->transport.state_at) n->transport.state_at = n->now + 500 * MS;
 }
 
-/* Iterates over node ids instead of peers, because a removed node has no peer but becomes
+/* Iterates over positions instead of peers, because a removed node has no peer but becomes
  * unreachable too. */
 bool peers_changed(struct node *n)
 {
     bool changed = false;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        if (i == n->identity.node) continue;
-        const struct lease_peer *l = &n->leases.peer[i];
-        struct peer_liveness *seen = &n->transport.liveness[i],
-                             now = {.silent = lease_suspects(&n->leases, i,
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+        uint16_t i = node_at_position(n, position);
+        if (!i || i == n->identity.node) continue;
+        const struct lease_peer *l = lease_peer_of(&n->leases, i);
+        struct peer_liveness *seen = &n->transport.liveness[position],
+                             now = {.node = i,
+                                    .silent = lease_suspects(&n->leases, i,
                                                              n->config.timing.election_ms * MS,
                                                              n->lifecycle.started_at, n->now),
-                                    .connected = n->peers[i] && n->peers[i]->out_ready,
+                                    .connected = node_peer(n, i) && node_peer(n, i)->out_ready,
                                     .supports = l->supported_until > n->now,
                                     .mark = l->supported_mark};
-        changed |= now.silent != seen->silent || now.connected != seen->connected ||
-                   now.supports != seen->supports || now.mark != seen->mark;
+        changed |= now.node != seen->node || now.silent != seen->silent ||
+                   now.connected != seen->connected || now.supports != seen->supports ||
+                   now.mark != seen->mark;
         *seen = now;
         if (!now.silent)
             node_schedule_tick(n, (l->heartbeat_at ? l->heartbeat_at : n->lifecycle.started_at) +
@@ -858,7 +883,8 @@ bool peers_changed(struct node *n)
 static void peer_release(struct peer *p)
 {
     map_deinit(&p->watch.leads);
-    p->node->peers[p->id] = NULL;
+    p->node->nodes.peer[node_position(p->id)] = NULL;
+    node_table_link(p->node);
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < sizeof of / sizeof *of; i++) buf_deinit(of[i]);
     chunker_reset(&p->out_chunker), chunker_reset(&p->in_chunker);
@@ -870,6 +896,8 @@ static void peer_free(struct peer *p)
     in_disconnect(p);
     if (p->out) io_conn_close(p->out, false);
     request_peer_lost(p);
+    p->removed = true;
+    p->node->hooks.cluster->peer_lost(p);
     peer_release(p);
 }
 
@@ -880,8 +908,10 @@ static struct peer *peer_new(struct node *n, uint16_t id)
     p->id = id;
     list_init(&p->forwarded);
     chunker_init(&p->out_chunker), chunker_init(&p->in_chunker);
-    n->peers[id] = p;
-    if (id > n->node_id_max) n->node_id_max = id;
+    ASSERT(!n->nodes.peer[node_position(id)]);
+    n->nodes.peer[node_position(id)] = p;
+    node_table_link(n);
+    (void)lease_assign(&n->leases, id);
     return p;
 }
 
@@ -889,17 +919,19 @@ static struct peer *peer_new(struct node *n, uint16_t id)
  * that peer's frames is being processed. */
 void peer_update(struct node *n, uint16_t id)
 {
-    const struct ring_node *row = &n->ring_node[id];
-    struct peer *p = n->peers[id];
-    if (id > n->node_id_max) n->node_id_max = id;
+    const struct ring_node *row = node_row(n, id);
+    struct peer *p = n->nodes.peer[node_position(id)];
+    node_table_link(n);
     if (!n->identity.node) return; /* node_on_id_assigned calls this function again */
-    if (id == n->identity.node) {
-        if (row->disk != n->identity.disk) return;
-        if (row->state == RING_NODE_REMOVED && n->config.seeds.list)
+    if (node_position(id) == node_position(n->identity.node)) {
+        bool succeeded = id > n->identity.node;
+        if (!succeeded && row->disk != n->identity.disk) return;
+        bool removed = succeeded || row->state == RING_NODE_REMOVED;
+        if (removed && n->config.seeds.list)
             node_log(n, LOG_LEVEL_WARN,
                      "this node was removed from the cluster; at its first start after the "
                      "removal, it joins as a new node");
-        else if (row->state == RING_NODE_REMOVED)
+        else if (removed)
             node_fatal(
                 n,
                 "this node was removed from the cluster; its data directory is no longer needed");
@@ -908,7 +940,8 @@ void peer_update(struct node *n, uint16_t id)
                           "nodes run a version without witness support; upgrade them first");
         return;
     }
-    if (row->state == RING_NODE_REMOVED) {
+    if (node_successor(n, id)) return;
+    if (row->state == RING_NODE_REMOVED || (p && p->id != id)) {
         if (p) p->removed = true;
         return;
     }
@@ -927,20 +960,20 @@ void peer_update(struct node *n, uint16_t id)
 
 void peers_start(struct node *n)
 {
-    n->node_id_max = n->identity.node > n->node_id_max ? n->identity.node : n->node_id_max;
+    node_table_link(n);
     for (uint16_t i = 1; i <= n->identity.node_count; i++) {
-        if (i == n->identity.node || n->peers[i]) continue;
+        if (i == n->identity.node || node_peer(n, i) || node_successor(n, i)) continue;
         struct peer *p = peer_new(n, i);
         snprintf(p->address, sizeof p->address, "%s", n->identity.address[i]);
     }
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++)
-        if (n->ring_node[i].id) peer_update(n, i);
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
+        if (n->nodes.row[i].id) peer_update(n, n->nodes.row[i].id);
 }
 
 void peers_free(struct node *n)
 {
-    for (int i = 1; i <= NODE_NODES_MAX; i++) {
-        struct peer *p = n->peers[i];
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
+        struct peer *p = n->nodes.peer[i];
         if (!p) continue;
         if (p->out) io_conn_close(p->out, false);
         if (p->in) io_conn_close(p->in, false);

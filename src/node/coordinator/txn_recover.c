@@ -18,7 +18,7 @@ bool txn_coordinator_is_lost(struct node *n, struct txn_id id)
     uint16_t node = txn_node(id);
     uint64_t incarnation = id.coordinator & ((1ull << 48) - 1);
     if (node == n->identity.node) return incarnation != n->identity.incarnation;
-    const struct peer *p = node <= NODE_NODES_MAX ? n->peers[node] : NULL;
+    const struct peer *p = node_peer(n, node);
     return !p || p->incarnation > incarnation || !node_is_reachable(n, node);
 }
 

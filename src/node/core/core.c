@@ -53,7 +53,7 @@ void node_begin_event(struct node *n)
 bool node_is_reachable(struct node *n, uint16_t id)
 {
     if (id == n->identity.node) return true;
-    const struct peer *p = id <= NODE_NODES_MAX ? n->peers[id] : NULL;
+    const struct peer *p = node_peer(n, id);
     return p && p->out_ready &&
            !lease_suspects(&n->leases, id, n->config.timing.election_ms * MS,
                            n->lifecycle.started_at, n->now);
@@ -63,10 +63,11 @@ bool node_is_reachable(struct node *n, uint16_t id)
  * node, so the old node is no longer dialled, and is rejected if its disk reappears. */
 uint16_t node_replacement(const struct node *n, uint16_t id)
 {
-    const struct ring_node *old = &n->ring_node[id];
+    const struct ring_node *old = node_row(n, id);
     bool dead = old->state == RING_NODE_DEAD && old->peer[0];
-    for (uint16_t i = 1; dead && i <= RING_NODES_MAX; i++) {
-        const struct ring_node *r = &n->ring_node[i];
+    if (!dead) return 0;
+    NODE_FOR_EACH (n, i) {
+        const struct ring_node *r = node_row(n, i);
         bool later = r->state != RING_NODE_DEAD || r->epoch > old->epoch;
         if (i != id && node_is_member(n, i) && later && strcmp(r->peer, old->peer) == 0) return i;
     }
@@ -76,13 +77,13 @@ uint16_t node_replacement(const struct node *n, uint16_t id)
 bool node_has_peers(const struct node *n)
 {
     uint32_t nodes = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) nodes += node_is_member(n, i);
+    NODE_FOR_EACH (n, i) nodes += node_is_member(n, i);
     return nodes > 1;
 }
 
 bool peer_accepts_leadership(const struct node *n, uint16_t other)
 {
-    const struct peer *p = n->peers[other];
+    const struct peer *p = node_peer(n, other);
     return p && !p->report.slow_wal && !p->report.partitioned && !p->report.disk_full &&
            !p->report.stopping;
 }
@@ -95,15 +96,15 @@ int64_t txn_age_ms(const struct node *n, uint64_t start)
 
 const char *node_client_address(const struct node *n, uint16_t id)
 {
-    const struct peer *p = n->peers[id];
-    return p && p->client[0] ? p->client : p ? n->ring_node[id].client : n->advertised.client;
+    const struct peer *p = node_peer(n, id);
+    return p && p->client[0] ? p->client : p ? node_row(n, id)->client : n->advertised.client;
 }
 
 uint8_t node_cluster_version_common(const struct node *n, bool strict)
 {
     uint8_t version = node_cluster_version_max(n);
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        const struct peer *p = n->peers[i];
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
         if (!p || p->removed || node_replacement(n, i)) continue;
         if (strict && !p->out_ready) return 0;
         if (p->incarnation && p->cluster_version < version) version = p->cluster_version;

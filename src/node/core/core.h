@@ -35,6 +35,15 @@ struct group_table {
     struct group *unused; /* structs that can be reused */
 };
 
+/* The nodes of the cluster, by position (base/node_id.h). Use node_row, node_peer and
+ * NODE_FOR_EACH. A row and a peer at one position have different ids while the local cluster map is
+ * out of date, and until a removed peer has been freed. */
+struct node_table {
+    struct ring_node row[NODE_POSITIONS + 1];
+    struct peer *peer[NODE_POSITIONS + 1];
+    uint16_t next[NODE_POSITIONS + 1]; /* the next higher id in use, or 0; [0] is the lowest */
+};
+
 struct node {
     struct io *io;
     struct node_hooks hooks;
@@ -77,10 +86,8 @@ struct node {
 
     /* The fields below hold this node's knowledge of the cluster: its settings, the other nodes and
      * the connections to them. */
-    struct ring_settings ring;                      /* settings row of the local cluster map */
-    struct ring_node ring_node[RING_NODES_MAX + 1]; /* node rows, by id */
-    struct peer *peers[NODE_NODES_MAX + 1]; /* by id; NULL for this node and for unknown ids */
-    uint16_t node_id_max;                   /* highest known node id */
+    struct ring_settings ring; /* settings row of the local cluster map */
+    struct node_table nodes;
     struct lease_table leases;
     struct transport_state transport;
     struct cluster_state cluster;
@@ -100,6 +107,33 @@ struct node {
     struct command_stats command_stats;
     struct frontend_state frontend;
 };
+
+/* ---- node_table.c ---- */
+/* Iterates `id` in ascending order over this node, its peers, and the members in its cluster map.
+ */
+#define NODE_FOR_EACH(n, id)                                                                       \
+    for (uint16_t id = (n)->nodes.next[0]; id; id = (n)->nodes.next[node_position(id)])
+/* Returns the peer with this id, or NULL for this node and for an unknown or removed one. */
+static inline struct peer *node_peer(const struct node *n, uint16_t id)
+{
+    struct peer *p = n->nodes.peer[node_position(id)];
+    return p && p->id == id ? p : NULL;
+}
+/* Returns the node's row in the local cluster map. If there is none, returns a row with id 0 whose
+ * state is RING_NODE_REMOVED if a later node has the position, and otherwise RING_NODE_FREE. */
+const struct ring_node *node_row(const struct node *n, uint16_t id);
+/* Returns the id of the node that uses or last used this position, or 0. */
+uint16_t node_at_position(const struct node *n, uint16_t position);
+/* Returns the id of a later node at the position of node `id`, or 0 if none is known. Such a node
+ * proves that node `id` was removed. */
+uint16_t node_successor(const struct node *n, uint16_t id);
+/* Updates the order of NODE_FOR_EACH. Call it after a change of a row, a peer or the own id. */
+void node_table_link(struct node *n);
+/* Returns true if this node knows of no other node. */
+static inline bool node_is_alone(const struct node *n)
+{
+    return !n->nodes.next[node_position(n->nodes.next[0])];
+}
 
 /* ---- time (monotonic, in ns) ---- */
 /* Rounds a deadline up to the next future multiple of the timer resolution (10 ms), so that timers
@@ -236,7 +270,7 @@ bool node_has_peers(const struct node *n); /* the cluster map lists more than on
 /* Returns true if the node is in the cluster map and was not removed. */
 static inline bool node_is_member(const struct node *n, uint16_t id)
 {
-    return n->ring_node[id].id && n->ring_node[id].state != RING_NODE_REMOVED;
+    return node_row(n, id)->id && node_row(n, id)->state != RING_NODE_REMOVED;
 }
 /* Returns true if another node is fit to become a group's leader. It is unfit while it reports slow
  * WAL writes, a network partition, a full disk or a shutdown. */

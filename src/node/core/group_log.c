@@ -54,8 +54,9 @@ static void summarize(struct node *n, enum group_event event)
     struct buf text = {0};
     buf_printf(&text, "%u more %s in the last second", log->events[event] - GROUP_LOG_LINES_MAX,
                kinds[event].summary);
-    for (uint16_t id = 1; event == GROUP_EVENT_NEW_LEADER && id <= NODE_NODES_MAX; id++)
-        if (log->led_by[id]) buf_printf(&text, "; node %u took over %u", id, log->led_by[id]);
+    for (uint16_t i = 1; event == GROUP_EVENT_NEW_LEADER && i <= NODE_POSITIONS; i++)
+        if (log->led_by[i])
+            buf_printf(&text, "; node %u took over %u", node_at_position(n, i), log->led_by[i]);
     node_log(n, kinds[event].level, "%.*s (--log-level debug lists each)", (int)text.size,
              (const char *)text.data);
     if (public_kinds[event])

@@ -27,7 +27,7 @@ enum group_event {
 struct group_log {
     uint64_t window_end; /* node time in ns; 0: no window is open */
     uint32_t events[GROUP_EVENTS];
-    uint32_t led_by[NODE_NODES_MAX + 1]; /* by node id: summarized GROUP_EVENT_NEW_LEADER events */
+    uint32_t led_by[NODE_POSITIONS + 1]; /* by position: summarized GROUP_EVENT_NEW_LEADER events */
 };
 
 /* Writes a line about one replication group to the server log: "group ID: " and the formatted text.

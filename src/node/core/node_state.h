@@ -177,6 +177,7 @@ struct node_stats {
 /* The last observed connection and heartbeat status of another node. Idle replication groups run no
  * timers, so a change of this status wakes them, for example to elect a new leader. */
 struct peer_liveness {
+    uint16_t node;
     bool silent, connected, supports;
     uint64_t mark;
 };

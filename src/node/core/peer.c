@@ -7,7 +7,7 @@
 
 struct buf *peer_out(struct node *n, uint16_t to)
 {
-    struct peer *p = to <= NODE_NODES_MAX ? n->peers[to] : NULL;
+    struct peer *p = node_peer(n, to);
     if (!p || !p->out || !p->out_ready || io_conn_backlog(p->out) > PEER_BACKLOG_MAX) return NULL;
     return &p->out_frames;
 }
@@ -15,7 +15,7 @@ struct buf *peer_out(struct node *n, uint16_t to)
 struct buf *peer_out_large(struct node *n, uint16_t to)
 {
     struct buf *out = peer_out(n, to);
-    return out && n->peers[to]->out_chunker.queued_bytes <= PEER_BACKLOG_MAX ? out : NULL;
+    return out && node_peer(n, to)->out_chunker.queued_bytes <= PEER_BACKLOG_MAX ? out : NULL;
 }
 
 void peer_send(struct node *n, uint16_t to, struct bytes frame)
@@ -65,7 +65,7 @@ void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group, const stru
 {
     struct buf *out = peer_out(n, to);
     if (!out) return;
-    struct peer *p = n->peers[to];
+    struct peer *p = node_peer(n, to);
     bool alone = p->lazy_bytes == out->size;
     if (!out->size) p->lazy_deadline = node_round_to_tick(n, 0);
     wire_put_paxos(out, group, m, shared_buf_bytes, true);
@@ -85,7 +85,7 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
     if (size <= WIRE_CHUNK_BYTES) {
         if (out) wire_put_paxos(out, group, m, shared_buf_bytes, true);
     } else if (peer_out_large(n, to)) {
-        struct peer *p = n->peers[to];
+        struct peer *p = node_peer(n, to);
         out_send(p);
         wire_put_paxos(&head, group, m, shared_buf_bytes, false);
         chunker_send(&p->out_chunker, wire_frame_order(buf_bytes(&head)), &head, values,
@@ -95,7 +95,7 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
 
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group)
 {
-    const struct peer *p = n->peers[to];
+    const struct peer *p = node_peer(n, to);
     return p && chunker_has_queued(&p->out_chunker, wire_group_order(group));
 }
 
@@ -153,8 +153,8 @@ void peer_put_reply(struct peer *p, const struct wire_reply *r)
 
 void peers_flush(struct node *n)
 {
-    for (int i = 1; i <= n->node_id_max; i++) {
-        struct peer *p = n->peers[i];
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
         if (!p) continue;
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);

@@ -427,7 +427,7 @@ void clients_tick(struct node *n)
     struct list *next;
     clients_unpause(n);
     if (!node_every(n, &n->clients.tick_at, CLIENTS_TICK_NS)) return;
-    if (n->ring_node[n->identity.node].state == RING_NODE_DRAINING)
+    if (node_row(n, n->identity.node)->state == RING_NODE_DRAINING)
         (void)shutdown_notify_clients(n);
     for (struct list *l = n->clients.all.next; l != &n->clients.all; l = next) {
         next = l->next;

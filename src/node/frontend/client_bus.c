@@ -24,7 +24,7 @@ struct call {
     const struct client_call_type *type;
     struct request *request;
     struct buf message;                   /* the id and the arguments */
-    uint8_t progress[NODE_NODES_MAX + 1]; /* enum node_progress, by node id */
+    uint8_t progress[NODE_POSITIONS + 1]; /* enum node_progress, by position */
     struct client_result sum;
 };
 
@@ -49,7 +49,7 @@ static bool is_backlogged(const struct io_conn *conn, const struct chunker *chun
  * out of a result. */
 bool client_bus_reaches(const struct node *n, uint16_t to)
 {
-    const struct peer *p = n->peers[to];
+    const struct peer *p = node_peer(n, to);
     return p && p->out_ready && p->cluster_version >= CLIENT_BUS_CLUSTER_VERSION &&
            n->now < p->last_received_at + CALL_TIMEOUT_NS;
 }
@@ -57,7 +57,7 @@ bool client_bus_reaches(const struct node *n, uint16_t to)
 bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, struct bytes head,
                        struct bytes body)
 {
-    struct peer *p = n->peers[to];
+    struct peer *p = node_peer(n, to);
     if (!client_bus_reaches(n, to) || is_backlogged(p->out, &p->out_chunker, &p->out_frames))
         return false;
     put_frame(&p->out_frames, (uint8_t)type, head, body);
@@ -70,12 +70,12 @@ bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, st
 static bool call_advance(struct node *n, struct call *call)
 {
     bool starting = n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS, waits = false;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        uint8_t *progress = &call->progress[i];
+    NODE_FOR_EACH (n, i) {
+        uint8_t *progress = &call->progress[node_position(i)];
         if (*progress == NODE_UNSENT &&
             client_bus_notify(n, i, call->type->message, buf_bytes(&call->message), BYTES("")))
             *progress = NODE_SENT;
-        if (!client_bus_reaches(n, i) && !(starting && n->peers[i])) *progress = NODE_DONE;
+        if (!client_bus_reaches(n, i) && !(starting && node_peer(n, i))) *progress = NODE_DONE;
         waits |= *progress != NODE_DONE;
     }
     return waits;
@@ -180,8 +180,8 @@ void client_bus_on_answer(struct peer *p, struct reader *r)
     uint8_t failure = reader_u8(r);
     struct bytes text = reader_take(r, reader_remaining(r));
     r->bad |= failure > CLIENT_CALL_TOO_LARGE;
-    if (r->bad || !call || call->progress[p->id] != NODE_SENT) return;
-    call->progress[p->id] = NODE_DONE;
+    if (r->bad || !call || call->progress[node_position(p->id)] != NODE_SENT) return;
+    call->progress[node_position(p->id)] = NODE_DONE;
     call->sum.count += count;
     if (count) call->sum.node = p->id;
     if (failure > call->sum.failure) call->sum.failure = failure;

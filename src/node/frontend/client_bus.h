@@ -85,7 +85,7 @@ struct client_bus {
     struct map listeners;
     uint64_t listeners_flush_at;
     /* By node id: the time until which that node is sent the lines of MONITOR. */
-    uint64_t monitored_until[NODE_NODES_MAX + 1];
+    uint64_t monitored_until[NODE_POSITIONS + 1];
     uint64_t monitoring_at;  /* when to tell the other nodes again that this one has monitors */
     struct buf script_lines; /* MONITOR lines of the scripts that ended in this loop iteration */
 };

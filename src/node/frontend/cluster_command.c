@@ -45,7 +45,7 @@ static struct node_info node_info_of(const struct client *c, uint16_t id)
     char peer_host[RING_ADDRESS_BYTES];
     struct address at = client_address_of(c, id);
     memcpy(p.id, cluster_node_name(n, id).text, sizeof p.id);
-    split_address(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
+    split_address(node_row(n, id)->peer, peer_host, sizeof peer_host, &p.bus);
     split_address(at.text, p.host, sizeof p.host, &p.port);
     if (!at.text[0]) { /* never connected: assume the usual offset between the two ports */
         memcpy(p.host, peer_host, sizeof p.host);
@@ -59,8 +59,8 @@ static struct node_info node_info_of(const struct client *c, uint16_t id)
 static bool is_shown(const struct node *n, uint16_t id)
 {
     /* a witness holds no data */
-    bool witness = n->ring_node[id].witness && id != n->identity.node;
-    return node_is_member(n, id) && n->ring_node[id].state != RING_NODE_DEAD && !witness;
+    bool witness = node_row(n, id)->witness && id != n->identity.node;
+    return node_is_member(n, id) && node_row(n, id)->state != RING_NODE_DEAD && !witness;
 }
 
 /* A callback for a range of slots; `lo` and `hi` are inclusive. */
@@ -116,8 +116,10 @@ static void cluster_info(struct local_context *l)
     struct buf text = {0};
     uint32_t leaderless[2] = {0}, nodes = 0, masters = 0; /* leaderless groups, and their slots */
     size_t groups = ranges_of(l->n, false, 0, count_leaderless, leaderless);
+    uint64_t epoch = l->n->ring.epoch; /* at least every config epoch, which is the node id */
     int assigned = groups ? SLOT_COUNT : 0;
-    for (uint16_t i = 1; i <= l->n->node_id_max; i++) {
+    NODE_FOR_EACH (l->n, i) {
+        if (i > epoch) epoch = i;
         nodes += is_shown(l->n, i);
         masters += is_shown(l->n, i) && ranges_of(l->n, true, i, NULL, NULL);
     }
@@ -130,10 +132,8 @@ static void cluster_info(struct local_context *l)
         &text,
         "cluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_"
         "epoch:%llu\r\ncluster_groups:%zu\r\ncluster_groups_without_leader:%u\r\n",
-        nodes, masters,
-        (unsigned long long)(l->n->ring.epoch > l->n->node_id_max ? l->n->ring.epoch
-                                                                  : l->n->node_id_max),
-        (unsigned long long)l->n->identity.node, groups, leaderless[0]);
+        nodes, masters, (unsigned long long)epoch, (unsigned long long)l->n->identity.node, groups,
+        leaderless[0]);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
@@ -189,8 +189,8 @@ struct slots {
 static void slots_range(void *ctx, struct group *g, int lo, int hi)
 {
     struct slots *s = ctx;
-    bool first = s->seen && s->seen[group_master(g)] != s->leaders;
-    if (first) s->seen[group_master(g)] = s->leaders;
+    bool first = s->seen && s->seen[node_position(group_master(g))] != s->leaders;
+    if (first) s->seen[node_position(group_master(g))] = s->leaders;
     if (s->leaders && !first) return;
     if (s->leaders)
         hi = lo;
@@ -205,7 +205,7 @@ static void cluster_slots(struct local_context *l)
 {
     struct slots s = {l->c, .out = {&s.text, l->out->version}};
     if (l->n->config.redirect) {
-        s.seen = mem_zalloc(l->n->node_id_max + 1U);
+        s.seen = mem_zalloc(NODE_POSITIONS + 1);
         s.leaders = true;
         ranges_of(l->n, false, 0, slots_range, &s);
         s.leaders = false;
@@ -240,7 +240,7 @@ static void cluster_node_line(const struct client *c, uint16_t id, struct buf *t
 static void cluster_nodes(struct local_context *l)
 {
     struct buf text = {0};
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
+    NODE_FOR_EACH (l->n, id)
         if (is_shown(l->n, id)) cluster_node_line(l->c, id, &text);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
@@ -269,9 +269,9 @@ static void shard_node(const struct client *c, uint16_t id, bool master, struct 
 static void cluster_shards(struct local_context *l)
 {
     size_t count = 0;
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++) count += is_shown(l->n, id);
+    NODE_FOR_EACH (l->n, id) count += is_shown(l->n, id);
     reply_array(l->out, count);
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++) {
+    NODE_FOR_EACH (l->n, id) {
         if (!is_shown(l->n, id)) continue;
         reply_map(l->out, 2);
         reply_bulk_str(l->out, "slots");
@@ -286,13 +286,13 @@ static void cluster_shards(struct local_context *l)
 static void cluster_links(struct local_context *l)
 {
     size_t count = 0;
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
-        if (l->n->peers[id])
-            count += (l->n->peers[id]->out != NULL) + (l->n->peers[id]->in != NULL);
+    NODE_FOR_EACH (l->n, id)
+        if (node_peer(l->n, id))
+            count += (node_peer(l->n, id)->out != NULL) + (node_peer(l->n, id)->in != NULL);
     reply_array(l->out, count);
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++) {
-        for (int to = 0; l->n->peers[id] && to < 2; to++) {
-            struct io_conn *c = to ? l->n->peers[id]->out : l->n->peers[id]->in;
+    NODE_FOR_EACH (l->n, id) {
+        for (int to = 0; node_peer(l->n, id) && to < 2; to++) {
+            struct io_conn *c = to ? node_peer(l->n, id)->out : node_peer(l->n, id)->in;
             if (!c) continue;
             struct node_info p = node_info_of(l->c, id);
             reply_map(l->out, 6);
@@ -311,7 +311,7 @@ static void cluster_links(struct local_context *l)
 static uint16_t node_named(const struct client *c, struct bytes name, struct reply *out)
 {
     struct node *n = c->node;
-    for (uint16_t id = 1; id <= n->node_id_max; id++)
+    NODE_FOR_EACH (n, id)
         if (is_shown(n, id) && bytes_equal(name, bytes_str(node_info_of(c, id).id))) return id;
     reply_errorf(out, "ERR Unknown node %.*s", (int)(name.size < 64 ? name.size : 64),
                  (const char *)name.data);
@@ -324,7 +324,7 @@ static bool follows(struct node *n, uint16_t id, uint16_t master)
     for (uint32_t i = 0; i < n->group_count && id != master; i++) {
         const struct group *g = n->group[i];
         if (g->row.state == RING_GROUP_SERVING && group_master(g) == master &&
-            group_replica_on(g, id) && !n->ring_node[id].witness)
+            group_replica_on(g, id) && !node_row(n, id)->witness)
             return true;
     }
     return false;
@@ -336,10 +336,9 @@ static void cluster_replicas(struct local_context *l)
     size_t count = 0;
     uint16_t master = node_named(l->c, l->a->v[2], l->out);
     if (!master) return;
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
-        count += is_shown(l->n, id) && follows(l->n, id, master);
+    NODE_FOR_EACH (l->n, id) count += is_shown(l->n, id) && follows(l->n, id, master);
     reply_array(l->out, count);
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++) {
+    NODE_FOR_EACH (l->n, id) {
         if (!is_shown(l->n, id) || !follows(l->n, id, master)) continue;
         buf_clear(&text);
         cluster_node_line(l->c, id, &text);

@@ -47,8 +47,10 @@ void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t
 
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 {
-    for (uint16_t i = 1; i <= n->node_id_max && !MUTANT(MUTANT_CLUSTER_SETTING_EARLY_REPLY); i++)
-        if (n->peers[i] && n->peers[i]->epoch < epoch && node_is_reachable(n, i)) return false;
+    if (MUTANT(MUTANT_CLUSTER_SETTING_EARLY_REPLY)) return true;
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && node_peer(n, i)->epoch < epoch && node_is_reachable(n, i))
+            return false;
     return n->ring.epoch >= epoch;
 }
 

@@ -99,7 +99,7 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
 {
     struct node *n = c->node;
     uint16_t leader = group_leader_node(g);
-    struct peer *p = n->peers[leader];
+    struct peer *p = node_peer(n, leader);
     size_t before = c->replies.buf.size;
     if (!n->config.redirect || !p || !p->client[0] || route_has_colocated_key(n, cmd, a))
         return false;

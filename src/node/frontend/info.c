@@ -278,9 +278,9 @@ static void info_replication(struct node *n, struct buf *out)
         offset += g->leading ? paxos_chosen(g->px) : 0;
         for (int m = 0; m < g->config.count && g->leading; m++)
             if (node_is_reachable(n, g->config.member[m].node))
-                follower_bits |= 1ull << g->config.member[m].node;
+                follower_bits |= node_bit(g->config.member[m].node);
     }
-    follower_bits &= ~(1ull << n->identity.node);
+    follower_bits &= ~node_bit(n->identity.node);
     followers = (uint32_t)__builtin_popcountll(follower_bits);
     info_role(n, out);
     buf_printf(out,
@@ -312,7 +312,7 @@ static void info_cpu(struct node *n, struct buf *out)
 static void info_cluster(struct node *n, struct buf *out)
 {
     uint32_t nodes = 0, groups = 0, unreachable = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
+    NODE_FOR_EACH (n, i)
         if (node_is_member(n, i)) nodes++, unreachable += !node_is_reachable(n, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         groups += n->group[i]->row.state == RING_GROUP_SERVING;

@@ -41,8 +41,9 @@ static void show_line(struct node *n, const struct client *source, struct bytes 
 static void publish_line(struct node *n, const struct client *source, struct bytes line)
 {
     show_line(n, source, line);
-    for (uint16_t i = 1; n->access.monitored && i <= n->node_id_max; i++)
-        if (n->now < n->frontend.client_bus->monitored_until[i])
+    if (!n->access.monitored) return;
+    NODE_FOR_EACH (n, i)
+        if (n->now < n->frontend.client_bus->monitored_until[node_position(i)])
             (void)client_bus_notify(n, i, CLIENT_NOTICE_MONITOR_LINE, BYTES(""), line);
 }
 
@@ -100,7 +101,7 @@ void monitor_on_line(struct node *n, struct bytes line)
 
 void monitor_on_monitoring(struct node *n, uint16_t from)
 {
-    n->frontend.client_bus->monitored_until[from] = n->now + MONITORING_VALID_NS;
+    n->frontend.client_bus->monitored_until[node_position(from)] = n->now + MONITORING_VALID_NS;
     n->access.monitored = true;
 }
 
@@ -112,10 +113,10 @@ void monitor_tick(struct node *n)
                      node_every(n, &bus->monitoring_at, MONITORING_INTERVAL_NS);
     if (!announces && !n->access.monitored) return;
     n->access.monitored = false;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+    NODE_FOR_EACH (n, i) {
         if (announces)
             (void)client_bus_notify(n, i, CLIENT_NOTICE_MONITORING, BYTES(""), BYTES(""));
-        n->access.monitored |= n->now < bus->monitored_until[i];
+        n->access.monitored |= n->now < bus->monitored_until[node_position(i)];
     }
 }
 

@@ -43,13 +43,13 @@
 /* Returns the peer, or NULL if it is not connected or is too old to support pub/sub. */
 static struct peer *connected_peer(const struct node *n, uint16_t id)
 {
-    struct peer *p = n->peers[id];
+    struct peer *p = node_peer(n, id);
     return p && p->out_ready && p->cluster_version >= 1 ? p : NULL;
 }
 
 static void records_send(struct peer *p)
 {
-    struct buf *rows = &p->node->pubsub.bus->peer[p->id].records;
+    struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
     if (!rows->size) return;
     size_t begun = wire_begin(&p->out_frames, WIRE_PUBSUB);
     buf_append_bytes(&p->out_frames, buf_bytes(rows));
@@ -59,7 +59,7 @@ static void records_send(struct peer *p)
 
 static struct buf *record_begin(struct peer *p, uint8_t type)
 {
-    struct buf *rows = &p->node->pubsub.bus->peer[p->id].records;
+    struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
     if (rows->size >= FRAME_BYTES) records_send(p);
     buf_u8(rows, type);
     return rows;
@@ -94,7 +94,7 @@ static void update_echo(struct node *n, struct pubsub_peer *pp)
 
 static void send_changes(struct pubsub_bus *bus, struct peer *p)
 {
-    struct pubsub_peer *pp = &bus->peer[p->id];
+    struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
     for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(MUTANT_SUBSCRIPTIONS_NOT_RESENT);
@@ -155,7 +155,7 @@ static void add_recipients(void *ctx, struct topic *t)
 /* Turns the messages that were collected for the peer into a record. */
 static void send_stamped(struct peer *p, struct bytes stamps)
 {
-    struct buf *messages = &p->node->pubsub.bus->peer[p->id].messages;
+    struct buf *messages = &p->node->pubsub.bus->peer[node_position(p->id)].messages;
     if (!messages->size) return;
     struct buf *row = record_begin(p, 'o');
     buf_blob(row, stamps);
@@ -165,7 +165,7 @@ static void send_stamped(struct peer *p, struct bytes stamps)
 
 static void send_message(struct peer *p, const struct message *message, struct bytes stamps)
 {
-    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[p->id];
+    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
     message_put(stamps.size ? &pp->messages : record_begin(p, 'n'), message);
     if (pp->messages.size > RECORD_BYTES) send_stamped(p, stamps);
     pp->ack_due = true; /* sends the round, which the peer acknowledges */
@@ -177,15 +177,16 @@ static uint64_t send_to_nodes(struct node *n, const struct message *message, str
                               uint64_t nodes)
 {
     uint64_t sent = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+    NODE_FOR_EACH (n, i) {
         struct peer *p = connected_peer(n, i);
-        if (!p || (n->pubsub.bus->peer[i].received_round && !(nodes >> i & 1))) continue;
+        if (!p || (n->pubsub.bus->peer[node_position(i)].received_round && !(nodes & node_bit(i))))
+            continue;
         if (backlog_bytes(p) > QUEUE_MAX / 2) {
             n->pubsub.bus->dropped++; /* leave the rest of the buffer for replication */
             continue;
         }
         send_message(p, message, stamps);
-        sent |= 1ull << i;
+        sent |= node_bit(i);
     }
     return sent;
 }
@@ -200,8 +201,10 @@ static uint64_t nodes_with_leavers(const struct node *n, struct bytes stamps)
     for (struct reader r = reader_of(stamps); message_stamp_next(&r, &s);)
         is_write |= s.group != MESSAGE_STAMP_PUBLISHER;
     uint64_t nodes = !list_empty(&bus->awaiting_round);
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
-        nodes |= (uint64_t)(bus->peer[i].delay.needed || bus->peer[i].delay.since) << i;
+    NODE_FOR_EACH (n, i)
+        nodes |= (uint64_t)(bus->peer[node_position(i)].delay.needed ||
+                            bus->peer[node_position(i)].delay.since)
+                 << node_position(i);
     return is_write ? nodes : 0;
 }
 
@@ -228,7 +231,7 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
     enqueue_in_order(bus, stamps, buf_bytes(&bus->peer[0].messages));
     buf_deinit(&bus->peer[0].messages);
     for (uint64_t left = sent; left; left &= left - 1)
-        send_stamped(n->peers[__builtin_ctzll(left)], stamps);
+        send_stamped(n->nodes.peer[__builtin_ctzll(left)], stamps);
     if (sent && !MUTANT(MUTANT_MESSAGES_UNCONFIRMED))
         *receipt = (struct message_receipt){receipt->nodes | sent, ++n->pubsub.round,
                                             n->now + CONFIRM_TIMEOUT_NS};
@@ -238,8 +241,8 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
 bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt)
 {
     for (; receipt->nodes; receipt->nodes &= receipt->nodes - 1) {
-        uint16_t id = (uint16_t)__builtin_ctzll(receipt->nodes);
-        if (n->pubsub.bus->peer[id].acked_round >= receipt->round) continue;
+        uint16_t id = node_at_position(n, (uint16_t)__builtin_ctzll(receipt->nodes));
+        if (n->pubsub.bus->peer[node_position(id)].acked_round >= receipt->round) continue;
         if (n->now >= receipt->until || !node_is_reachable(n, id)) continue;
         node_schedule_tick(n, 0);
         return false;
@@ -250,9 +253,10 @@ bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt)
 bool pubsub_is_lagging(const struct node *n)
 {
     bool just_started = n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        const struct peer *p = n->peers[i];
-        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES || n->pubsub.bus->peer[i].lagging
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES ||
+                                     n->pubsub.bus->peer[node_position(i)].lagging
                                : just_started))
             return true;
     }
@@ -270,14 +274,16 @@ static void receive_count(struct peer *p, struct reader *r)
     if (r->bad) return;
     struct pubsub_bus *bus = p->node->pubsub.bus;
     const struct topic *t = topic_find(bus, kind, name);
+    uint16_t position = node_position(p->id);
     /* An equal count may hide one subscriber that has left and another that has come. */
-    bus->peer[p->id].delay.needed |= t && p->id < t->nodes && count <= t->count_by_node[p->id];
-    topic_set_remote_count(bus, kind, name, p->id, count);
+    bus->peer[node_position(p->id)].delay.needed |=
+        t && position < t->nodes && count <= t->count_by_node[position];
+    topic_set_remote_count(bus, kind, name, position, count);
 }
 
 static void receive_round(struct peer *p, struct reader *r)
 {
-    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[p->id];
+    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
     uint64_t round = reader_u64(r);
     pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
@@ -361,7 +367,11 @@ static void forget_node(struct pubsub_bus *bus, uint16_t node)
 
 void pubsub_peer_lost(struct peer *p)
 {
-    forget_node(p->node->pubsub.bus, p->id);
+    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
+    forget_node(p->node->pubsub.bus, node_position(p->id));
+    if (!p->removed) return;
+    buf_deinit(&pp->records);
+    *pp = (struct pubsub_peer){0};
 }
 
 /* ---- delivery to subscribers ---- */
@@ -429,19 +439,21 @@ struct request *pubsub_reply_after_sync(struct client *c, const struct command *
 void pubsub_kill_scripts(struct node *n, const struct request *r)
 {
     if (node_cluster_version(n) < KILL_CLUSTER_VERSION || MUTANT(MUTANT_SCRIPT_KILL_LOCAL)) return;
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
-        if (connected_peer(n, i)) buf_u64(record_begin(n->peers[i], 'k'), r ? r->fanout.cursor : 0);
+    NODE_FOR_EACH (n, i)
+        if (connected_peer(n, i))
+            buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->fanout.cursor : 0);
 }
 
 /* Returns true if all reachable peers have acknowledged the round. An unreachable peer receives all
  * counts when it reconnects. */
 static bool all_acked(struct node *n, uint64_t round)
 {
-    for (uint16_t i = 1; i <= n->node_id_max && !MUTANT(MUTANT_SUBSCRIBED_EARLY); i++) {
-        bool counts = connected_peer(n, i)
-                          ? node_is_reachable(n, i)
-                          : n->peers[i] && n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS;
-        if (counts && n->pubsub.bus->peer[i].synced_round < round) return false;
+    if (MUTANT(MUTANT_SUBSCRIBED_EARLY)) return true;
+    NODE_FOR_EACH (n, i) {
+        bool counts = connected_peer(n, i) ? node_is_reachable(n, i)
+                                           : node_peer(n, i) && n->now < n->lifecycle.started_at +
+                                                                             STARTUP_CONNECT_NS;
+        if (counts && n->pubsub.bus->peer[node_position(i)].synced_round < round) return false;
     }
     return true;
 }
@@ -488,20 +500,21 @@ static bool receives_all_invalidations(struct node *n)
 {
     struct pubsub_bus *bus = n->pubsub.bus;
     bool all = true;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+    NODE_FOR_EACH (n, i) {
         const struct peer *p = connected_peer(n, i);
-        uint8_t state = n->ring_node[i].state;
-        if (!n->peers[i] || n->ring_node[i].witness ||
+        uint8_t state = node_row(n, i)->state;
+        if (!node_peer(n, i) || node_row(n, i)->witness ||
             (!p && (state == RING_NODE_DEAD || state == RING_NODE_REMOVED)))
             continue;
-        bus->tracking_resync |= p && bus->peer[i].up_since != p->up_since;
-        all &= node_is_reachable(n, i) && bus->peer[i].acked_round >= bus->tracking_since_round;
+        bus->tracking_resync |= p && bus->peer[node_position(i)].up_since != p->up_since;
+        all &= node_is_reachable(n, i) &&
+               bus->peer[node_position(i)].acked_round >= bus->tracking_since_round;
     }
     if (!bus->tracking_resync) return all;
     bus->tracking_resync = false;
     bus->tracking_since_round = n->pubsub.round += !bus->round_due;
     bus->round_due = true;
-    return n->node_id_max == 1;
+    return node_is_alone(n);
 }
 
 /* Sends written keys to a peer that has tracking clients. Returns the round up to which writers
@@ -509,7 +522,7 @@ static bool receives_all_invalidations(struct node *n)
 static uint64_t send_invalidations(struct node *n, uint16_t id, struct bytes keys)
 {
     static const uint64_t all = INVALIDATE_ALL;
-    struct pubsub_peer *pp = &n->pubsub.bus->peer[id];
+    struct pubsub_peer *pp = &n->pubsub.bus->peer[node_position(id)];
     struct peer *p = connected_peer(n, id);
     bool fits = p && backlog_bytes(p) + keys.size < QUEUE_MAX / 2;
     if (fits && (pp->missed_invalidations || keys.size))
@@ -531,8 +544,8 @@ static void flush_invalidations(struct node *n)
     tracking_end_iteration(n, !tracks || receives_all_invalidations(n));
     n->invalidation.enabled = tracks || n->frontend.tracking->keys.count;
     uint64_t all_acked_round = n->pubsub.round;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        if (!bus->peer[i].tracking || !n->peers[i]) continue;
+    NODE_FOR_EACH (n, i) {
+        if (!bus->peer[node_position(i)].tracking || !node_peer(n, i)) continue;
         uint64_t acked_round = send_invalidations(n, i, keys);
         if (acked_round < all_acked_round) all_acked_round = acked_round;
         n->invalidation.enabled = true;
@@ -559,8 +572,8 @@ bool pubsub_end_iteration(struct node *n)
         bus->lagging = lags;
     }
     if (n->invalidation.enabled) flush_invalidations(n);
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
-        if (connected_peer(n, i)) send_changes(bus, n->peers[i]), records_send(n->peers[i]);
+    NODE_FOR_EACH (n, i)
+        if (connected_peer(n, i)) send_changes(bus, node_peer(n, i)), records_send(node_peer(n, i));
     for (struct list *l; (l = list_pop(&bus->changed));)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     bus->round_due = false;
@@ -603,7 +616,7 @@ void pubsub_free(struct node *n)
     if (!bus) return;
     for (struct list *l; (l = list_pop(&bus->changed));)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
-    for (uint16_t i = 1; i <= n->node_id_max; i++) forget_node(bus, i);
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) forget_node(bus, i);
     map_deinit(&bus->by_name);
     mem_free(bus->key_stamps);
     tracking_end_iteration(n, true);

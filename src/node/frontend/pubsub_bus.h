@@ -120,7 +120,7 @@ struct pubsub_bus {
     /* UNSUBSCRIBE requests whose round is acknowledged. Each waits until `delivered_bytes` has
      * reached its `cursor`. */
     struct list awaiting_delivery;
-    struct pubsub_peer peer[NODE_NODES_MAX + 1]; /* by node id; 0 collects this node's messages */
+    struct pubsub_peer peer[NODE_POSITIONS + 1]; /* by position; 0 collects this node's messages */
     /* Published messages for this node's subscribers. The undelivered ones start at byte offset
      * `queue_at`. */
     struct buf queue;

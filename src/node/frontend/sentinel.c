@@ -19,21 +19,21 @@ const char *sentinel_role_name(enum sentinel_role role)
 
 static bool is_counted(const struct node *n, uint16_t id)
 {
-    return node_is_member(n, id) && n->ring_node[id].state != RING_NODE_DEAD;
+    return node_is_member(n, id) && node_row(n, id)->state != RING_NODE_DEAD;
 }
 
 bool sentinel_lists(const struct node *n, uint16_t id, enum sentinel_role role)
 {
     bool self = id == n->identity.node;
-    if (!self && !(n->peers[id] && node_client_address(n, id)[0])) return false;
+    if (!self && !(node_peer(n, id) && node_client_address(n, id)[0])) return false;
     if (role == SENTINEL_MASTER) return id == sentinel_master(n);
     if (role == SENTINEL_PEER) return is_counted(n, id) && !self;
-    return is_counted(n, id) && id != sentinel_master(n) && !n->ring_node[id].witness;
+    return is_counted(n, id) && id != sentinel_master(n) && !node_row(n, id)->witness;
 }
 
 bool sentinel_is_down(struct node *n, uint16_t id)
 {
-    const struct peer *p = n->peers[id];
+    const struct peer *p = node_peer(n, id);
     if (node_is_reachable(n, id)) return false;
     if (p && p->watch.reachable) return false; /* it was reachable at the last tick */
     return !p || !p->watch.lost_at || n->now - p->watch.lost_at >= SENTINEL_DOWN_AFTER_MS * MS;
@@ -100,7 +100,7 @@ struct tally {
 static struct tally tally_of(struct node *n)
 {
     struct tally s = {0};
-    for (uint16_t id = 1; id <= n->node_id_max; id++)
+    NODE_FOR_EACH (n, id)
         if (is_counted(n, id)) s.nodes++, s.up += !sentinel_is_down(n, id);
     s.quorum = s.nodes / 2 + 1;
     return s;
@@ -126,7 +126,7 @@ bool sentinel_is_cut_off(struct node *n)
 static uint32_t count_listed(const struct node *n, enum sentinel_role role)
 {
     uint32_t count = 0;
-    for (uint16_t id = 1; id <= n->node_id_max; id++) count += sentinel_lists(n, id, role);
+    NODE_FOR_EACH (n, id) count += sentinel_lists(n, id, role);
     return count;
 }
 
@@ -246,7 +246,7 @@ static void sentinel_others(struct local_context *l)
     enum sentinel_role role = (enum sentinel_role)l->handler->variant;
     if (!check_name(l)) return;
     reply_array(l->out, count_listed(l->n, role));
-    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
+    NODE_FOR_EACH (l->n, id)
         if (sentinel_lists(l->n, id, role)) reply_other(l, id, role);
 }
 

@@ -94,8 +94,10 @@ static void publish_nodes(struct event *e, const char *channel, uint64_t nodes,
                           enum sentinel_role role)
 {
     e->role = role;
-    for (e->id = 1; e->id <= e->n->node_id_max; e->id++)
-        if (nodes >> e->id & 1 && sentinel_lists(e->n, e->id, role)) publish(e, channel, put_node);
+    NODE_FOR_EACH (e->n, id) {
+        e->id = id;
+        if (nodes & node_bit(id) && sentinel_lists(e->n, id, role)) publish(e, channel, put_node);
+    }
 }
 
 /* ioredis listens only for +switch-master. node-redis misses that event, and reacts to the +slave
@@ -144,10 +146,10 @@ void sentinel_tick(struct node *n)
         !sentinel_lists(n, master, SENTINEL_MASTER))
         return;
     snprintf(now.master_address, sizeof now.master_address, "%s", node_client_address(n, master));
-    for (uint16_t id = 1; id <= n->node_id_max; id++) {
+    NODE_FOR_EACH (n, id) {
         if (id != n->identity.node && !sentinel_lists(n, id, SENTINEL_PEER)) continue;
-        now.listed |= 1ull << id;
-        now.down |= (uint64_t)sentinel_is_down(n, id) << id;
+        now.listed |= node_bit(id);
+        now.down |= (uint64_t)sentinel_is_down(n, id) << node_position(id);
     }
     now.serving = master == n->identity.node && !(now.down && sentinel_is_cut_off(n));
     if (now.serving == old->serving && now.epoch == old->epoch && now.listed == old->listed &&

@@ -36,14 +36,14 @@ const struct local_handler shutdown_handlers[] = {
  * all nodes that can take them. */
 static uint16_t pick_target_node(struct node *n, const struct client *c)
 {
-    for (uint16_t i = 0; i < n->node_id_max; i++) {
-        uint16_t id = (uint16_t)((c->id + i) % n->node_id_max + 1);
-        const struct ring_node *row = &n->ring_node[id];
+    uint16_t fit[NODE_POSITIONS], count = 0;
+    NODE_FOR_EACH (n, id) {
+        const struct ring_node *row = node_row(n, id);
         if (row->state == RING_NODE_SERVING && !row->witness && node_is_reachable(n, id) &&
             peer_accepts_leadership(n, id))
-            return id;
+            fit[count++] = id;
     }
-    return 0;
+    return count ? fit[c->id % count] : 0;
 }
 
 /* Returns true if the connection has no state that the client could lose by moving. Other
@@ -121,8 +121,8 @@ static bool has_commands_awaiting_election(const struct node *n)
  * and their outcome would be unknown to it if this node had exited. */
 static bool has_lagging_peer(const struct node *n)
 {
-    for (uint16_t id = 1; id <= n->node_id_max; id++) {
-        const struct peer *p = n->peers[id];
+    NODE_FOR_EACH (n, id) {
+        const struct peer *p = node_peer(n, id);
         if (p && p->in && p->out_ready && p->state_valid_at < n->frontend.shutdown.since)
             return true;
     }

@@ -54,15 +54,16 @@ static bool node_is_up(struct node *n, uint16_t id)
  * Otherwise the state reflects this node's own view of reachability and health. */
 static const char *node_state(struct node *n, uint16_t id)
 {
-    uint8_t state = n->ring_node[id].state;
+    uint8_t state = node_row(n, id)->state;
     bool plain = state == RING_NODE_SERVING || state == RING_NODE_DOWN;
     if (!plain) return ring_node_state_name(state);
     if (!node_is_up(n, id)) return "down";
     bool here = id == n->identity.node;
-    if (here ? n->cluster.health.slow_wal.unhealthy : n->peers[id]->report.slow_wal) return "slow";
-    if (here ? n->cluster.health.disk_full.unhealthy : n->peers[id]->report.disk_full)
+    if (here ? n->cluster.health.slow_wal.unhealthy : node_peer(n, id)->report.slow_wal)
+        return "slow";
+    if (here ? n->cluster.health.disk_full.unhealthy : node_peer(n, id)->report.disk_full)
         return "full";
-    return (here ? n->cluster.health.partitioned.unhealthy : n->peers[id]->report.partitioned)
+    return (here ? n->cluster.health.partitioned.unhealthy : node_peer(n, id)->report.partitioned)
                ? "partitioned"
                : "up";
 }
@@ -70,8 +71,8 @@ static const char *node_state(struct node *n, uint16_t id)
 static json_t *node_json(struct node *n, uint16_t id)
 {
     struct wire_report own;
-    const struct ring_node *row = &n->ring_node[id];
-    struct peer *p = n->peers[id];
+    const struct ring_node *row = node_row(n, id);
+    struct peer *p = node_peer(n, id);
     const struct wire_report *r = p ? &p->report : &own;
     uint32_t follows = 0;
     if (!p) status_report(n, &own), count_groups(n, &own);
@@ -236,7 +237,7 @@ static json_t *summary_json(struct node *n)
 {
     const char *state = cluster_state(n);
     uint32_t nodes = 0, up = 0;
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
+    NODE_FOR_EACH (n, i)
         if (node_is_member(n, i)) nodes++, up += node_is_up(n, i);
     if (!strcmp(state, "refused"))
         return json_string("This node does not serve, because its disk was rolled back.");
@@ -277,7 +278,7 @@ void status_json(struct node *n, struct buf *out)
     char id[17];
     json_t *nodes = json_array(), *groups = json_array();
     snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
-    for (uint16_t i = 1; i <= n->node_id_max; i++)
+    NODE_FOR_EACH (n, i)
         if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
     struct group **sorted = groups_sorted_by_id(n);
     for (uint32_t i = 0; i < n->group_count; i++)

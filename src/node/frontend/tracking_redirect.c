@@ -24,7 +24,7 @@ static void put_ids(struct buf *head, uint64_t tracker, uint64_t listener)
 /* Returns true if the cluster has given up on the node, and therefore on its clients. */
 static bool is_written_off(const struct node *n, uint16_t id)
 {
-    return n->ring_node[id].state == RING_NODE_DEAD || n->ring_node[id].state == RING_NODE_REMOVED;
+    return node_row(n, id)->state == RING_NODE_DEAD || node_row(n, id)->state == RING_NODE_REMOVED;
 }
 
 bool redirect_send(struct tracker *t)
@@ -75,9 +75,9 @@ void redirect_on_gone(struct peer *p, struct reader *r)
 /* Returns true if every node that may have tracking clients can send to this one. */
 static bool hears_all_nodes(const struct node *n)
 {
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        const struct peer *p = n->peers[i];
-        if (!p || n->ring_node[i].witness || is_written_off(n, i)) continue;
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        if (!p || node_row(n, i)->witness || is_written_off(n, i)) continue;
         if (!p->in || n->now > p->report_at + SILENCE_NS) return false;
     }
     return true;

@@ -192,8 +192,9 @@ static void send_report(struct node *n, struct data_limits *l)
         struct usage u = local_usage(n->group[i], bytes);
         if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u);
     }
-    for (uint16_t i = 1; i <= n->node_id_max && (rows.size || l->access.hints.size); i++) {
-        struct buf *out = n->peers[i] ? peer_out(n, i) : NULL;
+    NODE_FOR_EACH (n, i) {
+        if (!rows.size && !l->access.hints.size) break;
+        struct buf *out = node_peer(n, i) ? peer_out(n, i) : NULL;
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_USAGE);
         buf_blob(out, buf_bytes(&rows));
@@ -254,14 +255,14 @@ static void add_saturating(int64_t *sum, int64_t bytes)
 static void add_up(struct node *n, struct data_limits *l, struct totals *t)
 {
     int64_t scratch[KEYS_DATABASES];
-    bool leads[NODE_NODES_MAX + 1] = {0};
+    bool leads[NODE_POSITIONS + 1] = {0};
     *t = (struct totals){0};
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct usage u = known_usage(l, n->group[i], scratch);
         uint16_t leader = group_leader_node(n->group[i]);
         bool exists = n->group[i]->slot_lo < n->group[i]->slot_hi;
-        t->leaders += exists && !leads[leader];
-        leads[leader] |= exists;
+        t->leaders += exists && !leads[node_position(leader)];
+        leads[node_position(leader)] |= exists;
         for (uint8_t db = 0; db < u.dbs; db++) {
             add_saturating(&t->used[l->pool_of[db]], u.bytes[db]);
             if ((l->evicting_dbs & ~u.exhausted) >> db & 1)

@@ -104,7 +104,7 @@ uint16_t node_id(const struct node *n)
 
 bool node_knows_incarnation(const struct node *n, const struct node *of)
 {
-    return n->identity.known[of->identity.node].id == of->identity.history.id[0];
+    return n->identity.known[node_position(of->identity.node)].id == of->identity.history.id[0];
 }
 
 bool node_is_active(const struct node *n)
@@ -118,8 +118,8 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
     switch (type) {
     case RING_ROW_SETTINGS: out->settings = n->ring; return n->cluster.map.known;
     case RING_ROW_NODE:
-        if (id > RING_NODES_MAX) return false;
-        out->node = n->ring_node[id];
+        if (id > NODE_ID_MAX) return false;
+        out->node = *node_row(n, (uint16_t)id);
         return out->node.id != 0;
     default:
         if (group_find(n, id))

@@ -69,8 +69,8 @@ static void kill_run(struct owned_job *o, const struct job_effect *fx)
 static void broadcast(struct owned_job *o, enum job_msg_type type)
 {
     struct job_msg m = {.type = (uint8_t)type, .job = o->id, .epoch = o->state.epoch};
-    for (uint16_t id = 1; id <= o->node->node_id_max; id++)
-        if (id == o->node->identity.node || o->node->peers[id]) (void)job_send(o->node, id, &m);
+    NODE_FOR_EACH (o->node, id)
+        if (id == o->node->identity.node || node_peer(o->node, id)) (void)job_send(o->node, id, &m);
 }
 
 void owned_fence(struct owned_job *o)

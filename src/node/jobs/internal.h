@@ -12,6 +12,7 @@
 /* The availability of one node (possibly this one) for running tasks, as reported to the jobs'
  * state machines. */
 struct job_node_status {
+    uint16_t node;
     bool up;
     uint16_t slots;
     uint64_t incarnation, silent_since;
@@ -32,7 +33,7 @@ struct jobs { /* The node's state for scheduling jobs, stored in node->jobs. */
      * the jobs that it now schedules. */
     uint32_t term;
     uint64_t poll_at, fence_at, orphans_at;
-    struct job_node_status node_status[NODE_NODES_MAX + 1]; /* Indexed by node id. */
+    struct job_node_status node_status[NODE_POSITIONS + 1]; /* Indexed by position. */
 };
 
 /* ---- requests to the replication group that stores all jobs (group 0) ---- */
@@ -107,7 +108,7 @@ struct owned_job {
     struct job_spec spec; /* Points into `spec_bytes`. */
     struct job state;
     struct job_task *task;
-    struct job_node nodes[NODE_NODES_MAX + 1];
+    struct job_node nodes[NODE_POSITIONS + 1];
     /* The range of hash slots that each map task reads. NULL if the tasks read no keys or the
      * ranges are not loaded yet. */
     struct job_range *range;

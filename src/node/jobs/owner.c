@@ -211,10 +211,11 @@ void owned_step(struct owned_job *o, struct job_event ev)
 static void update_node_status(struct node *n, uint16_t id, struct job_node_status *s)
 {
     bool self = id == n->identity.node;
-    const struct peer *p = n->peers[id];
+    const struct peer *p = node_peer(n, id);
     bool there = node_is_member(n, id) && node_is_reachable(n, id);
     uint64_t incarnation = self ? n->identity.incarnation : p ? p->incarnation : 0;
     s->slots = (uint16_t)(self ? tasks_slots(n) : p ? p->report.workers : 0);
+    if (s->node != id) *s = (struct job_node_status){.node = id, .slots = s->slots};
     if (there && s->up && s->incarnation != incarnation) {
         /* The node has restarted and lost its task state. Report it as down for one tick. */
         s->up = false;
@@ -228,10 +229,22 @@ static void update_node_status(struct node *n, uint16_t id, struct job_node_stat
     }
 }
 
+static void lose_if_succeeded(struct owned_job *o, uint32_t node)
+{
+    if (node && o->node->jobs->node_status[node_position((uint16_t)node)].node != node)
+        owned_step(o, (struct job_event){.type = JOB_EV_NODE_LOST, .node = node});
+}
+
 static void owned_sync_nodes(struct owned_job *o)
 {
-    for (uint16_t id = 1; id <= NODE_NODES_MAX; id++) {
-        const struct job_node_status *s = &o->node->jobs->node_status[id];
+    for (uint32_t i = 0; i < o->state.nodes; i++)
+        if (o->nodes[i].up) lose_if_succeeded(o, o->nodes[i].id);
+    for (uint32_t i = 0; i < o->state.maps && !o->begun; i++)
+        lose_if_succeeded(o, o->task[i].winner_node);
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+        const struct job_node_status *s = &o->node->jobs->node_status[position];
+        uint16_t id = s->node;
+        if (!id) continue;
         struct job_event ev = {.node = id, .slots = s->slots};
         const struct job_node *known = NULL;
         for (uint32_t i = 0; i < o->state.nodes; i++)
@@ -295,7 +308,7 @@ static bool owned_load(struct owned_job *o, const struct job_owned *row)
                  .reduces = reduces_of(&o->spec),
                  .task_count = o->spec.kind == JOB_KIND_TASKS ? o->spec.tasks : 0,
              },
-             o->task, JOB_TASKS_MAX, o->nodes, NODE_NODES_MAX + 1);
+             o->task, JOB_TASKS_MAX, o->nodes, NODE_POSITIONS + 1);
     return !row->record.size || job_record_decode(&o->state, row->record);
 }
 
@@ -478,8 +491,8 @@ void jobs_tick(struct node *n)
         j->term = n->group_count ? n->group[0]->term : 0;
         if (!is_owner(n)) return;
     }
-    for (uint16_t id = 1; id <= NODE_NODES_MAX; id++)
-        update_node_status(n, id, &j->node_status[id]);
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++)
+        update_node_status(n, node_at_position(n, position), &j->node_status[position]);
     jobs_poll(n);
     poll_orphans(n);
     /* Request the next tick too, because the jobs' state machines need regular ticks. */

@@ -54,8 +54,8 @@ void ranges_load(struct owned_job *o, uint64_t snapshot,
 static uint32_t all_nodes(const struct node *n, uint16_t *node)
 {
     uint32_t count = 0;
-    for (uint16_t id = 1; id <= n->node_id_max && count < JOB_HOLDERS_MAX; id++)
-        if (node_is_member(n, id)) node[count++] = id;
+    NODE_FOR_EACH (n, id)
+        if (count < JOB_HOLDERS_MAX && node_is_member(n, id)) node[count++] = id;
     return count;
 }
 

@@ -26,7 +26,7 @@ void group_release_dead_ballot(struct group *g)
     paxos_ballot ballot = paxos_promised(g->px);
     uint16_t replica = paxos_ballot_replica(ballot), node = group_node_of(g, replica);
     struct group_peer *gp = replica == g->replica ? NULL : group_peer(g, node);
-    const struct peer *p = gp ? n->peers[node] : NULL;
+    const struct peer *p = gp ? node_peer(n, node) : NULL;
     if (ballot != g->election.last_promise) {
         g->election.last_promise = ballot;
         g->election.last_promise_at = n->now;

@@ -127,7 +127,7 @@ void group_hand_over_to_best(struct group *g)
     uint16_t best = 0;
     for (int i = 0; i < g->config.count; i++) {
         uint16_t replica = g->config.member[i].replica;
-        const struct peer *p = g->node->peers[g->config.member[i].node];
+        const struct peer *p = node_peer(g->node, g->config.member[i].node);
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
         if (!peer_accepts_leadership(g->node, g->config.member[i].node)) continue;
         if (gp && gp->suspect) continue;

@@ -171,10 +171,10 @@ void replica_wrote_key(struct group *g, struct bytes key);
 uint64_t replica_invalidate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             struct bytes touched, uint64_t writer);
 void replica_invalidate_key(struct node *n, struct bytes key, uint64_t writer);
-/* Returns a cluster-wide id for a client, made of its node id and its client id. */
+/* Returns a cluster-wide id for a client, made of its node's position and its client id. */
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 {
-    return (uint64_t)node << 56 | client;
+    return (uint64_t)node_position(node) << 56 | client;
 }
 
 /* Gives the messages of a command that has just run on n->view to the group's outbox, unless they

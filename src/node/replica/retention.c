@@ -58,7 +58,7 @@ static bool has_witness(const struct group *g)
  * needed shortly (seed 50000014). */
 static bool is_dead_or_removed(struct node *n, uint16_t node)
 {
-    uint8_t state = n->ring_node[node].state;
+    uint8_t state = node_row(n, node)->state;
     return state == RING_NODE_REMOVED || (state == RING_NODE_DEAD && !node_is_reachable(n, node));
 }
 
@@ -68,7 +68,7 @@ uint64_t group_all_durable(struct group *g, bool all)
     bool counted = false;
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        bool data = m->role != PAXOS_WITNESS && !g->node->ring_node[m->node].witness;
+        bool data = m->role != PAXOS_WITNESS && !node_row(g->node, m->node)->witness;
         if (is_dead_or_removed(g->node, m->node) || !(data || all)) continue;
         uint64_t durable = member_durable(g, m);
         if (durable < all_durable) all_durable = durable;
@@ -119,7 +119,7 @@ uint64_t group_staleness(struct group *g)
     if (g->leading) return 0;
     if (!gp || !gp->has_lease || !g->shard || g->shard->witness || g->shard->applied < gp->applied)
         return UINT64_MAX;
-    uint64_t valid_at = n->peers[leader]->state_valid_at;
+    uint64_t valid_at = node_peer(n, leader)->state_valid_at;
     return valid_at && valid_at <= n->now ? n->now - valid_at : UINT64_MAX;
 }
 

@@ -22,7 +22,7 @@ struct timeline {
     uint64_t position; /* 0: the command wrote nothing */
     uint64_t lsn;
     uint64_t began, evaluated, appended, chosen;
-    uint64_t sent[NODE_NODES_MAX + 1], disk[NODE_NODES_MAX + 1];
+    uint64_t sent[NODE_POSITIONS + 1], disk[NODE_POSITIONS + 1];
 };
 
 struct timeline *trace_begin(const struct group *g, const struct command *cmd)
@@ -69,7 +69,7 @@ void trace_sent(struct group *g, uint64_t last, uint16_t node)
 {
     TRACES_OF(g->node, g, last, t)
     {
-        if (!t->sent[node]) t->sent[node] = io_now(g->node->io);
+        if (!t->sent[node_position(node)]) t->sent[node_position(node)] = io_now(g->node->io);
     }
 }
 
@@ -77,7 +77,7 @@ void trace_synced(struct group *g, uint64_t lsn)
 {
     TRACES_OF(g->node, g, UINT64_MAX, t)
     {
-        uint64_t *at = &t->disk[g->node->identity.node];
+        uint64_t *at = &t->disk[node_position(g->node->identity.node)];
         if (t->lsn && t->lsn <= lsn && !*at) *at = io_now(g->node->io);
     }
 }
@@ -86,7 +86,7 @@ void trace_accepted(struct group *g, uint64_t position, uint16_t node)
 {
     TRACES_OF(g->node, g, position, t)
     {
-        if (!t->disk[node]) t->disk[node] = io_now(g->node->io);
+        if (!t->disk[node_position(node)]) t->disk[node_position(node)] = io_now(g->node->io);
     }
 }
 
@@ -110,10 +110,10 @@ static void report_line(struct node *n, const struct timeline *t, struct buf *ou
     if (!t->position) return;
     const char *sign = ": ";
     buf_printf(out, "entry %llu", (unsigned long long)t->position);
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        if (!t->disk[i]) continue;
+    NODE_FOR_EACH (n, i) {
+        if (!t->disk[node_position(i)]) continue;
         buf_printf(out, "%son disk at node %u +%.1f us", sign, i,
-                   (double)(t->disk[i] - t->evaluated) / 1000.0);
+                   (double)(t->disk[node_position(i)] - t->evaluated) / 1000.0);
         sign = ", ";
     }
     if (t->chosen)
@@ -144,16 +144,16 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
              (unsigned long long)paxos_ballot_round(g->leadership.ballot),
              paxos_ballot_replica(g->leadership.ballot));
     put_step(out, t->began, t->appended, text);
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+    NODE_FOR_EACH (n, i) {
         snprintf(text, sizeof text, "Accept sent to node %u", i);
-        put_step(out, t->began, t->sent[i], text);
+        put_step(out, t->began, t->sent[node_position(i)], text);
     }
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+    NODE_FOR_EACH (n, i) {
         snprintf(text, sizeof text,
                  i == n->identity.node ? "on disk at node %u (the leader itself)"
                                        : "Accepted by node %u: it has it on disk",
                  i);
-        put_step(out, t->began, t->disk[i], text);
+        put_step(out, t->began, t->disk[node_position(i)], text);
     }
     put_step(out, t->began, t->chosen, "chosen (on disk at a majority) and applied at the leader");
     put_step(out, t->began, io_now(n->io), "reply released");

@@ -21,7 +21,7 @@
 
 static void send_credit(const struct request *r, uint64_t id, size_t credit)
 {
-    struct peer *p = r->node->peers[r->forward.to];
+    struct peer *p = node_peer(r->node, r->forward.to);
     if (!r->forward.mapped || !p || !p->out_ready) return;
     peer_put_command(p, &(struct wire_command){.id = id,
                                                .client = request_order_id(r),
@@ -32,7 +32,7 @@ static void send_credit(const struct request *r, uint64_t id, size_t credit)
 
 void credit_release(struct request *r)
 {
-    struct peer *p = r->node->peers[r->forward.to];
+    struct peer *p = node_peer(r->node, r->forward.to);
     list_remove(&r->credit.link);
     if (r->credit.granted) {
         ASSERT(p && p->credit_bytes >= r->credit.granted);
@@ -55,7 +55,7 @@ void credit_on_request(struct request *r, struct bytes size)
 static bool may_grant(const struct request *r)
 {
     const struct request *root = r->parent ? r->parent : r;
-    const struct peer *p = r->node->peers[r->forward.to];
+    const struct peer *p = node_peer(r->node, r->forward.to);
     if (p->credit_bytes && p->credit_bytes + r->credit.needed > PEER_CREDIT_MAX) return false;
     return !root->client || client_is_next_reply(root->client, root);
 }
@@ -70,7 +70,7 @@ void credit_grant_waiting(struct node *n)
         if (!budget_has(n, n->router.credit_bytes)) return;
         list_remove(&r->credit.link);
         r->credit.granted = r->credit.needed;
-        n->peers[r->forward.to]->credit_bytes += r->credit.granted;
+        node_peer(n, r->forward.to)->credit_bytes += r->credit.granted;
         n->router.credit_bytes += r->credit.granted;
         client_reserve_reply(r, r->credit.granted);
         send_credit(r, r->id, r->credit.granted);
@@ -111,9 +111,9 @@ void credit_request(struct request *r)
         return;
     }
     buf_u64(&size, r->credit.needed);
-    peer_put_reply(n->peers[r->origin.node], &(struct wire_reply){.id = r->origin.id,
-                                                                  .status = WIRE_NEEDS_CREDIT,
-                                                                  .reply = buf_bytes(&size)});
+    peer_put_reply(node_peer(n, r->origin.node), &(struct wire_reply){.id = r->origin.id,
+                                                                      .status = WIRE_NEEDS_CREDIT,
+                                                                      .reply = buf_bytes(&size)});
     buf_deinit(&size);
 }
 

@@ -325,7 +325,7 @@ void request_done(struct request *r)
         request_free(r);
     } else if (r->origin.node) {
         if (r->origin.conn)
-            peer_put_reply(n->peers[r->origin.node],
+            peer_put_reply(node_peer(n, r->origin.node),
                            &(struct wire_reply){.id = r->origin.id,
                                                 .status = WIRE_DONE,
                                                 .visible_position = r->barrier.visible_position,
@@ -391,7 +391,7 @@ static void end_with_status(struct request *r, enum wire_status status, const ch
     buf_clear(&r->messages);
     if (r->origin.node) {
         if (r->origin.conn)
-            peer_put_reply(r->node->peers[r->origin.node],
+            peer_put_reply(node_peer(r->node, r->origin.node),
                            &(struct wire_reply){.id = r->origin.id, .status = (uint8_t)status});
         request_wake(r);
         request_free(r);
@@ -820,11 +820,11 @@ bool request_forward(struct request *r, struct group *g)
         wait_arguments(r, v, text);
         w.args = (struct cmd_args){v, 3};
     }
-    peer_put_command(n->peers[leader], &w);
+    peer_put_command(node_peer(n, leader), &w);
     offload_free(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
-    list_push(&n->peers[leader]->forwarded, &r->link);
+    list_push(&node_peer(n, leader)->forwarded, &r->link);
     map_put(&n->router.by_id, r->id, r);
     r->forward.mapped = true;
     r->forward.to = leader;
@@ -978,7 +978,7 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     (void)waits_for(r, g, WAIT_LEADER);
-    const struct peer *leader = g->node->peers[group_leader_node(g)];
+    const struct peer *leader = node_peer(g->node, group_leader_node(g));
     /* the connection's backlog is full; retry at the next tick */
     if (leader && leader->out_ready) group_mark_active(g);
 }

@@ -22,12 +22,12 @@ static void history_encode(const struct identity *id, struct buf *out)
 {
     uint16_t known = 0;
     for (int i = 0; i < IDENTITY_INCARNATIONS; i++) buf_u64(out, id->history.id[i]);
-    for (int i = 1; i <= NODE_NODES_MAX; i++)
+    for (int i = 1; i <= NODE_POSITIONS; i++)
         if (id->known[i].id) known++;
     buf_u16(out, known);
-    for (uint16_t i = 1; i <= NODE_NODES_MAX; i++) {
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         if (!id->known[i].id) continue;
-        buf_u16(out, i);
+        buf_u16(out, id->known[i].node);
         buf_u64(out, id->known[i].number);
         buf_u64(out, id->known[i].id);
     }
@@ -38,9 +38,10 @@ static bool history_decode(struct reader *r, struct identity *id)
     for (int i = 0; i < IDENTITY_INCARNATIONS; i++) id->history.id[i] = reader_u64(r);
     for (uint16_t known = reader_u16(r); known && !r->bad; known--) {
         uint16_t node = reader_u16(r);
-        if (node == 0 || node > NODE_NODES_MAX) return false;
-        id->known[node].number = reader_u64(r);
-        id->known[node].id = reader_u64(r);
+        if (node == 0 || node > NODE_ID_MAX) return false;
+        id->known[node_position(node)].node = node;
+        id->known[node_position(node)].number = reader_u64(r);
+        id->known[node_position(node)].id = reader_u64(r);
     }
     return !r->bad;
 }
@@ -92,7 +93,7 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     id->witness = flags & FLAG_WITNESS;
     id->rolled_back = flags & FLAG_ROLLED_BACK;
     id->node_count = reader_u16(&r);
-    if (r.bad || id->node_count > NODE_INITIAL_NODES_MAX || id->node > NODE_NODES_MAX) return false;
+    if (r.bad || id->node_count > NODE_INITIAL_NODES_MAX || id->node > NODE_ID_MAX) return false;
     bool initial_member = id->node_count > 0;
     if (flags > FLAGS || (initial_member && id->witness)) return false;
     if (initial_member && (id->node == 0 || id->node > id->node_count)) return false;

@@ -22,6 +22,7 @@
 
 struct incarnation {
     uint64_t number, id; /* id 0: unknown */
+    uint16_t node;
 };
 
 /* The random ids of this node's recent process runs: [0] is the current run, and [i] is the run i
@@ -40,8 +41,7 @@ struct identity {
      * (frontend/connection.c). */
     uint64_t client_id_blocks;
     struct incarnation_history history;
-    struct incarnation
-        known[NODE_NODES_MAX + 1]; /* by node id: that peer's last recorded incarnation */
+    struct incarnation known[NODE_POSITIONS + 1]; /* by position: a peer's last incarnation */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */
     uint32_t groups, replicas;
     /* True once this node is a confirmed member of the cluster: it has joined, or a majority of the

@@ -145,11 +145,11 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
         reply_errorf(
             out, "INUSE node %u is still running at %s; give the new node a different peer address",
             j.same_address.id, n.peer);
-    else if (!j.same_disk.id && c.settings.next_node > RING_NODES_MAX)
+    else if (!j.same_disk.id && c.settings.next_node > NODE_POSITIONS)
         reply_errorf(out,
                      "FULL cannot join: this cluster has used all of its %d node ids, and ids are "
                      "never reused",
-                     RING_NODES_MAX);
+                     NODE_POSITIONS);
     else {
         join_rows(&c, &j, &n);
         map_change_end(&c);
@@ -276,8 +276,7 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &node) ||
         !map_get_group(&c, id, &g))
         return;
-    int at =
-        node > 0 && node <= RING_NODES_MAX ? paxos_config_member(&g.config, (uint16_t)node) : -1;
+    int at = node > 0 && node <= NODE_ID_MAX ? paxos_config_member(&g.config, (uint16_t)node) : -1;
     if (at < 0 || g.config.member[at].role != PAXOS_VOTER) {
         reply_errorf(out,
                      "ERR node %lld has no voting replica of group %lld, so it cannot lead it; run "
@@ -391,7 +390,7 @@ static void leaving_node(void *ctx, const struct ring_node *n)
     if (n->id == l->node) return;
     l->serving += n->state == RING_NODE_SERVING && !n->witness;
     l->witness |= n->state == RING_NODE_SERVING && n->witness;
-    if (ring_node_is_live(n)) l->alive |= 1ull << n->id;
+    if (ring_node_is_live(n)) l->alive |= node_bit(n->id);
 }
 
 static void leaving_group(void *ctx, const struct ring_group *g)
@@ -404,7 +403,7 @@ static void leaving_group(void *ctx, const struct ring_group *g)
     for (int i = 0; i < g->config.count; i++) {
         if (g->config.member[i].role == PAXOS_LEARNER) continue;
         voters++;
-        alive += (uint32_t)(l->alive >> g->config.member[i].node & 1);
+        alive += (l->alive & node_bit(g->config.member[i].node)) != 0;
     }
     /* A group of one or two voters needs the node, but that does not endanger a drain. */
     if (alive > voters / 2 || (l->drains && alive + 1 >= voters) || l->danger) return;
@@ -559,8 +558,7 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
     int64_t from, to;
     if (!arg_i64(c, a, 4, &from) || !arg_i64(c, a, 5, &to) || !map_get_node(c, to, &n)) return;
     if (!map_check_group_idle(c, g)) return;
-    int at =
-        from > 0 && from <= RING_NODES_MAX ? paxos_config_member(&g->config, (uint16_t)from) : -1;
+    int at = from > 0 && from <= NODE_ID_MAX ? paxos_config_member(&g->config, (uint16_t)from) : -1;
     if (at < 0 || paxos_config_member(&g->config, n.id) >= 0 || n.state != RING_NODE_SERVING) {
         reply_errorf(c->out,
                      at < 0 ? "ERR node %lld has no replica of group %u to move; run `synod group "

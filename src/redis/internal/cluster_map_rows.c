@@ -78,11 +78,11 @@ void map_change_end_with_epoch(struct map_change *c)
 bool map_get_node(struct map_change *c, int64_t id, struct ring_node *n)
 {
     struct ring_row row;
-    enum row_found found = id > 0 && id <= RING_NODES_MAX
+    enum row_found found = id > 0 && id <= NODE_ID_MAX
                                ? map_get_row(c->v, RING_ROW_NODE, (uint32_t)id, &row)
                                : ROW_ABSENT;
     if (found == ROW_MISS) return false;
-    if (found == ROW_ABSENT) {
+    if (found == ROW_ABSENT || row.node.id != id) {
         reply_errorf(c->out, "ERR there is no node %lld; run `synod node list` to see the node ids",
                      (long long)id);
         return false;

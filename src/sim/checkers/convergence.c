@@ -184,7 +184,7 @@ static bool is_witness(const struct convergence *t, uint16_t node)
 static void count_serving(struct convergence *t)
 {
     bool witness = false;
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         if (state_of(t, i) != RING_NODE_SERVING) continue;
         t->serving += !is_witness(t, i);
         witness |= is_witness(t, i);
@@ -283,7 +283,7 @@ static bool has_newest_row(struct convergence *t, const struct member *m, uint8_
 
 static bool has_newest_map(struct convergence *t, const struct member *m)
 {
-    for (uint32_t i = 1; i <= RING_NODES_MAX; i++)
+    for (uint32_t i = 1; i <= NODE_POSITIONS; i++)
         if (!has_newest_row(t, m, RING_ROW_NODE, i)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++)
         if (!has_newest_row(t, m, RING_ROW_GROUP, t->s->group_id[g])) return false;

@@ -51,7 +51,7 @@ static uint64_t draw(struct operator* o, uint64_t min, uint64_t max)
 
 /* ---- choosing commands ---- */
 
-static bool node_row(const struct sim *s, uint16_t id, struct ring_node *out)
+static bool map_node_row(const struct sim *s, uint16_t id, struct ring_node *out)
 {
     struct node *map = members_newest_map(s);
     struct ring_row row;
@@ -65,11 +65,11 @@ static bool node_row(const struct sim *s, uint16_t id, struct ring_node *out)
 static uint16_t pick_node(struct operator* o, uint8_t state)
 {
     struct ring_node n;
-    uint16_t found[RING_NODES_MAX + 1];
+    uint16_t found[NODE_POSITIONS + 1];
     uint32_t count = 0;
     bool any = draw(o, 0, 4) == 0;
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++)
-        if (node_row(o->s, i, &n) && (any || n.state == state)) found[count++] = i;
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
+        if (map_node_row(o->s, i, &n) && (any || n.state == state)) found[count++] = i;
     return count ? found[draw(o, 0, count - 1)] : 0;
 }
 
@@ -87,9 +87,9 @@ static bool has_replicas(const struct sim *s, uint16_t node)
 static uint16_t pick_node_to_remove(struct operator* o)
 {
     struct ring_node n;
-    for (uint16_t i = 1; i <= RING_NODES_MAX; i++)
-        if (node_row(o->s, i, &n) && (n.state == RING_NODE_DRAINING || n.state == RING_NODE_DEAD) &&
-            !has_replicas(o->s, i))
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
+        if (map_node_row(o->s, i, &n) &&
+            (n.state == RING_NODE_DRAINING || n.state == RING_NODE_DEAD) && !has_replicas(o->s, i))
             return i;
     if (o->s->faults_ended) return 0;
     return pick_node(o, draw(o, 0, 1) ? RING_NODE_DRAINING : RING_NODE_DOWN);

@@ -1,0 +1,26 @@
+/* Node ids and their positions in tables and bit sets (docs/internals/membership.md).
+ *
+ * A node id is never reused. Its position is, once the node has been removed. Of two ids with the
+ * same position, the lower one therefore belongs to a removed node. A table by position must record
+ * whose entry it holds, or be reset when the position changes hands. These functions are pure. */
+#ifndef SYNOD_BASE_NODE_ID_H
+#define SYNOD_BASE_NODE_ID_H
+
+#include <stdint.h>
+
+#define NODE_POSITIONS 63 /* positions are 1 to this, so that a set of nodes fits in 64 bits */
+#define NODE_ID_MAX    (UINT16_MAX - 1)
+
+/* Returns the node's position. The id 0, which means "no node", has position 0. */
+static inline uint16_t node_position(uint16_t id)
+{
+    return id <= NODE_POSITIONS ? id : (uint16_t)((id - 1) % NODE_POSITIONS + 1);
+}
+
+/* Returns the node's bit in a set of nodes. */
+static inline uint64_t node_bit(uint16_t id)
+{
+    return 1ull << node_position(id);
+}
+
+#endif

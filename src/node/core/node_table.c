@@ -1,0 +1,38 @@
+/* Looks up what this node knows about another node by its id (struct node_table). */
+#include "node/core/core.h"
+
+const struct ring_node *node_row(const struct node *n, uint16_t id)
+{
+    static const struct ring_node unknown = {0}, removed = {.state = RING_NODE_REMOVED};
+    const struct ring_node *row = &n->nodes.row[node_position(id)];
+    return row->id == id ? row : row->id > id ? &removed : &unknown;
+}
+
+uint16_t node_at_position(const struct node *n, uint16_t position)
+{
+    const struct peer *p = n->nodes.peer[position];
+    if (p) return p->id;
+    return position == node_position(n->identity.node) ? n->identity.node
+                                                       : n->nodes.row[position].id;
+}
+
+uint16_t node_successor(const struct node *n, uint16_t id)
+{
+    uint16_t position = node_position(id), newest = node_at_position(n, position);
+    if (n->nodes.row[position].id > newest) newest = n->nodes.row[position].id;
+    if (n->identity.known[position].node > newest) newest = n->identity.known[position].node;
+    return newest > id ? newest : 0;
+}
+
+void node_table_link(struct node *n)
+{
+    uint16_t *next = n->nodes.next;
+    next[0] = 0;
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+        uint16_t id = node_at_position(n, position), *link = &next[0];
+        if (!id || !(id == n->identity.node || node_peer(n, id) || node_is_member(n, id))) continue;
+        while (*link && *link < id) link = &next[node_position(*link)];
+        next[position] = *link;
+        *link = id;
+    }
+}
