@@ -784,6 +784,15 @@ enum mutant {
     MUTANT_SEEDS_IGNORE_SURVIVORS = 382,
     /* Planted test bug: --bootstrap no has no effect. */
     MUTANT_SEEDS_ALWAYS_BOOTSTRAP = 383,
+    /* Planted test bug: a joining node gets the id of a removed node. */
+    MUTANT_NODE_ID_REUSED = 390,
+    /* Planted test bug: a joining node takes the position of a node that was not removed. */
+    MUTANT_NODE_POSITION_STOLEN = 391,
+    /* Planted test bug: a node is compared with the incarnations of its position's last holder. */
+    MUTANT_NODE_INHERITS_HISTORY = 392,
+    /* Planted test bug: a node does not conclude from a later id that an earlier one was removed.
+     */
+    MUTANT_NODE_SUCCESSOR_IGNORED = 393,
     /* Planted test bug: a group's successor in the map does not mark it as merged away. */
     MUTANT_GROUP_OUTLIVES_SUCCESSOR = 400,
     /* Planted test bug: a node never releases the state of groups that were merged away. */

@@ -1,6 +1,7 @@
 /* The demo's consistency checks: all replicas of each group must have the same digest, and
  * `redis-cli --cluster check` must accept the slot map. */
 #include "cli/client.h"
+#include "base/node_id.h"
 #include "cli/clock.h"
 #include "demo/demo.h"
 #include "cli/admin/status_parse.h"
@@ -25,8 +26,8 @@ struct digest {
 
 struct comparison {
     struct cluster_status o;
-    struct client *client[STATUS_NODES_MAX + 1]; /* indexed by node id */
-    bool *equal;                                 /* indexed like o.group */
+    struct client *client[NODE_POSITIONS + 1]; /* by position */
+    bool *equal;                               /* indexed like o.group */
     size_t equal_count;
     /* ids of a group whose replicas are at different positions, and of one whose data differs (or
      * -1) */
@@ -52,7 +53,7 @@ static void group_compare(struct comparison *c, size_t index)
     bool same = g->replica_count > 0;
     for (size_t i = 0; i < g->replica_count && same; i++) {
         int64_t node = g->replica[i].node;
-        struct client *to = node > 0 && node <= STATUS_NODES_MAX ? c->client[node] : NULL;
+        struct client *to = c->client[node_position((uint16_t)node)];
         if (!digest_fetch(to, g->id, i ? &other : &first))
             same = false;
         else if (i && other.position != first.position)
@@ -75,8 +76,9 @@ static bool comparison_open(struct comparison *c, const char *address)
     client_free(client);
     for (size_t i = 0; i < c->o.node_count && fetched; i++) {
         const struct status_node *n = &c->o.node[i];
-        if (n->up && n->id > 0 && n->id <= STATUS_NODES_MAX)
-            c->client[n->id] = client_connect(n->address, DEMO_CALL_MS, error, sizeof error);
+        if (n->up && n->id > 0 && n->id <= NODE_ID_MAX)
+            c->client[node_position((uint16_t)n->id)] =
+                client_connect(n->address, DEMO_CALL_MS, error, sizeof error);
     }
     c->equal = mem_zalloc((c->o.group_count + 1) * sizeof *c->equal);
     return fetched;
@@ -84,7 +86,7 @@ static bool comparison_open(struct comparison *c, const char *address)
 
 static void comparison_close(struct comparison *c)
 {
-    for (size_t i = 0; i <= STATUS_NODES_MAX; i++) client_free(c->client[i]);
+    for (size_t i = 0; i <= NODE_POSITIONS; i++) client_free(c->client[i]);
     mem_free(c->equal);
     status_free(&c->o);
 }

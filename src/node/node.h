@@ -356,6 +356,10 @@ bool node_knows_incarnation(const struct node *n, const struct node *of);
  * settings); ring/ring.h defines the record types. Returns false if there is no such record. */
 struct ring_row;
 bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_row *out);
+/* Returns the id in the local cluster map at this position (base/node_id.h), or 0. */
+uint16_t node_ring_id_at(const struct node *n, uint16_t position);
+/* Makes the nodes that join through this one get ids from `id` on, as in an older cluster. */
+void node_skip_ids(struct node *n, uint16_t id);
 /* Asserts all invariants of the node. */
 void node_check(struct node *n);
 /* Sets the rate limit for each outgoing snapshot transfer; 0 removes the limit. */

@@ -210,6 +210,8 @@ uint64_t ring_row_epoch(const struct ring_row *row);
  * all lower ids at its position were merged away. */
 #define RING_GROUP_ID_MAX                INT32_MAX
 #define RING_GROUP_REUSE_CLUSTER_VERSION 4
+/* From this cluster version on, a joining node may take a removed node's position. */
+#define RING_NODE_REUSE_CLUSTER_VERSION 4
 static inline uint32_t ring_group_position(uint32_t id)
 {
     return id % RING_GROUPS_MAX;

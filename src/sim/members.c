@@ -119,7 +119,7 @@ static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
     if (exit_message_has(m, "was removed from the cluster") && m->id &&
-        (s->removed_ids >> m->id & 1)) {
+        s->id[m->id].removal_requested) {
         SIM_COUNT(s, removed);
         m->state = MEMBER_IDLE;
         return true;
@@ -149,8 +149,9 @@ void member_format(struct member *m)
 {
     struct sim *s = m->s;
     ASSERT(m->state != MEMBER_UP);
-    if (m->id) s->lost_ids |= 1ull << m->id;
+    if (m->id) s->id[m->id].lost = true;
     world_format(s->w, m->host);
+    m->disk_number = ++s->disks_made;
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_new();
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].dropped_id_max = 0;
@@ -208,7 +209,7 @@ bool member_may_roll_back(struct member *m)
         return false;
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *o = &s->member[i];
-        bool present = o != m && o->id && !(s->lost_ids >> o->id & 1) && o->state != MEMBER_IDLE;
+        bool present = o != m && o->id && !s->id[o->id].lost && o->state != MEMBER_IDLE;
         if (present && (o->state != MEMBER_UP || !node_knows_incarnation(o->node, m->node)))
             return false;
     }
@@ -218,7 +219,7 @@ bool member_may_roll_back(struct member *m)
 void member_roll_back_disk(struct member *m)
 {
     ASSERT(m->state == MEMBER_DOWN && m->copy);
-    m->s->lost_ids |= 1ull << m->id;
+    m->s->id[m->id].lost = true;
     m->damaged = true;
     world_restore_disk(m->s->w, m->host, m->copy->files);
     engine_mem_disk_free(m->disk);
@@ -478,7 +479,7 @@ static void observe_behind(struct sim *s)
 {
     for (uint32_t i = 0; i < s->nodes && s->witness; i++) {
         struct member *m = &s->member[i];
-        if (m->id && s->node_state[m->id] == RING_NODE_DEAD)
+        if (m->id && s->id[m->id].state == RING_NODE_DEAD)
             m->behind = true;
         else if (m->behind && m->state == MEMBER_UP && has_caught_up(s, m))
             m->behind = false;
@@ -490,19 +491,50 @@ static void observe_node_states(struct sim *s)
 {
     struct node *map = members_newest_map(s);
     struct ring_row row;
-    for (uint16_t i = 1; map && i <= NODE_POSITIONS; i++) {
+    for (uint16_t position = 1; map && position <= NODE_POSITIONS; position++) {
+        uint16_t i = node_ring_id_at(map, position);
         if (!node_ring_row(map, RING_ROW_NODE, i, &row)) continue;
-        uint8_t was = s->node_state[i], is = row.node.state;
-        s->node_state[i] = is;
+        uint8_t was = s->id[i].state, is = row.node.state;
+        s->id[i].state = is;
         if (was == is) continue;
+        for (int former = i - NODE_POSITIONS; !was && former > 0; former -= NODE_POSITIONS)
+            if (s->id[former].state) {
+                SIM_COUNT(s, node_positions_reused);
+                break;
+            }
         s->result->cover.nodes_declared_dead += is == RING_NODE_DEAD;
         s->result->cover.dead_nodes_returned += was == RING_NODE_DEAD && is != RING_NODE_REMOVED;
     }
 }
 
+/* Steers the next join to the position of a removed node, which would otherwise take 60 joins. If
+ * there is none, steers it to the position of node 1, which it must skip. */
+static void skip_ids(struct sim *s)
+{
+    struct node *map = members_newest_map(s);
+    struct ring_row row;
+    if (!s->skips_ids || !map || !node_ring_row(map, RING_ROW_SETTINGS, 0, &row)) return;
+    uint16_t next = row.settings.next_node, floor = NODE_POSITIONS + 1;
+    for (uint16_t id = next + NODE_POSITIONS - 1; id >= next; id--)
+        if (s->id[node_ring_id_at(map, node_position(id))].state == RING_NODE_REMOVED) floor = id;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->member[i].state == MEMBER_UP) node_skip_ids(s->member[i].node, floor);
+}
+
+static void check_id_is_unique(struct sim *s, const struct member *m)
+{
+    struct id_observation *id = &s->id[m->id];
+    if (m->id <= s->initial_nodes && !m->config.join) return;
+    if (m->id && id->disk && id->disk != m->disk_number)
+        sim_fail(s, SIM_AGREEMENT, "node %u got the id %u, which another disk had before",
+                 m->host + 1, m->id);
+    id->disk = m->disk_number;
+}
+
 void members_check_invariants(struct sim *s)
 {
     observe_node_states(s);
+    skip_ids(s);
     observe_behind(s);
     sim_observe_groups(s);
     members_observe_layout(s);
@@ -514,6 +546,7 @@ void members_check_invariants(struct sim *s)
         if (!m->id && m->config.join && node_id(m->node)) SIM_COUNT(s, joined);
         if (node_wants_restart(m->node)) nemesis_graceful_restart(s->nemesis, m);
         m->id = node_id(m->node);
+        check_id_is_unique(s, m);
         m->has_participated |= node_is_active(m->node);
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
         check_ranges_disjoint(s, m);

@@ -93,6 +93,7 @@ struct member {
     struct node_config config;
     char listen[32], peer[32], join[32];
     uint32_t start_count;
+    uint32_t disk_number;  /* unique for each empty disk that replaced another */
     bool has_participated; /* the node has participated in consensus, now or before a restart */
     /* True if this node stays partitioned from all other hosts during the final phase of the
      * simulation, which checks that the rest of the cluster makes progress. */
@@ -165,6 +166,13 @@ struct layout_observation {
     uint16_t driver; /* the last node that led group 0 */
 };
 
+struct id_observation {
+    uint8_t state; /* in the newest cluster map */
+    bool lost;     /* the node's disk was lost or damaged */
+    bool removal_requested;
+    uint32_t disk; /* member.disk_number of the node that joined with this id; 0: none */
+};
+
 struct sim {
     struct sim_options options;
     struct sim_result *result;
@@ -184,9 +192,9 @@ struct sim {
      * (checkers/group_index.c). */
     uint32_t group_id[SIM_GROUPS_MAX];
     struct layout_observation layout;
-    uint8_t node_state[64]; /* state of each node id in the newest cluster map */
-    uint64_t lost_ids;      /* one bit per node id whose disk was lost or damaged */
-    uint64_t removed_ids;   /* one bit per node id whose removal was requested */
+    struct id_observation id[NODE_ID_MAX + 1]; /* by node id */
+    bool skips_ids; /* joining nodes get the positions of removed nodes as soon as possible */
+    uint32_t disks_made;
     char initial_cluster[SIM_NODES_MAX * 32];
     struct node_config knobs;
     int32_t drift_ppm;

@@ -33,8 +33,8 @@
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000
 
-const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
-                                      "clocks", "elastic", "batches", "reshape", NULL};
+const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network", "disks", "clocks",
+                                      "elastic", "batches", "reshape", "replace", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -93,11 +93,13 @@ static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
     bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES;
-    bool wanted =
-        s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE || (may && draw(s, 0, 1));
-    uint64_t spares = draw(s, 0, 3);
+    bool replaces = s->options.mode == SIM_REPLACE;
+    bool wanted = replaces || s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE ||
+                  (may && draw(s, 0, 1));
+    uint64_t spares = draw(s, replaces ? 2 : 0, 3);
     if (!wanted) return;
     s->elastic = true;
+    s->skips_ids = replaces || hash_mix(s->options.seed ^ 0x696473) % 2;
     s->nodes += (uint32_t)spares;
     if (s->nodes > SIM_NODES_MAX) s->nodes = SIM_NODES_MAX;
     draw_witness(s, spares);

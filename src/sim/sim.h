@@ -53,6 +53,8 @@ enum sim_mode {
     SIM_BATCHES,
     /* like SIM_ELASTIC, but the operator splits and merges groups as fast as it can */
     SIM_RESHAPE,
+    /* like SIM_ELASTIC, but nodes are removed and replaced as fast as possible */
+    SIM_REPLACE,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -93,8 +95,8 @@ struct sim_options {
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \
     X(colocation)                                                                                  \
-    /* groups that took the position of a group that was merged away */                            \
-    X(group_positions_reused)                                                                      \
+    /* groups and nodes that took the position of one that was merged away or removed */           \
+    X(group_positions_reused) X(node_positions_reused)                                             \
     /* counters of membership changes and administrative commands */                               \
     X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(joins) X(joined)             \
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \

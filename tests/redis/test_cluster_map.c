@@ -136,6 +136,61 @@ TEST(a_joining_node_gets_the_next_id_and_keeps_it_on_retries)
     world_deinit(&w);
 }
 
+/* Joins the node with this disk id at an address of its own. Returns the reply. */
+static const char *join_disk(struct world *w, int disk, const char *options)
+{
+    char line[120];
+    snprintf(line, sizeof line, "synod map join %d 100 h%d:1 h%d:2 \"\" z %s", disk, disk, disk,
+             options);
+    return world_run(w, line);
+}
+
+TEST(the_limit_of_63_applies_to_live_nodes_from_cluster_version_4)
+{
+    struct world w;
+    boot(&w);
+    for (int id = 4; id <= NODE_POSITIONS; id++)
+        assert_int_equal(atoi(join_disk(&w, 100 + id, "")), id);
+    EXPECT_RUN(&w, "synod node remove 9", "OK");
+    assert_non_null(strstr(join_disk(&w, 500, ""), "upgrade all nodes"));
+    EXPECT_RUN(&w, "synod map level 4", "OK");
+    assert_string_equal(join_disk(&w, 500, ""), "72");
+    assert_non_null(strstr(join_disk(&w, 501, ""), "has 63 nodes"));
+    EXPECT_BEGINS(&w, "synod node drain 9", "ERR there is no node 9");
+    EXPECT_RUN(&w, "synod node remove 72", "OK");
+    assert_string_equal(join_disk(&w, 501, ""), "135");
+    assert_non_null(strstr(join_disk(&w, 109, "ids 9 0"), "REMOVED node 9 "));
+    world_deinit(&w);
+}
+
+TEST(a_new_id_is_above_the_ids_that_the_sender_knows_and_ids_end_cleanly)
+{
+    struct world w;
+    boot(&w);
+    EXPECT_RUN(&w, "synod map level 4", "OK");
+    assert_string_equal(join_disk(&w, 500, "ids 0 64 witness"), "67");
+    assert_true(node_of(&w, 67).witness);
+    assert_string_equal(join_disk(&w, 501, "ids 0 5"), "68");
+    assert_string_equal(join_disk(&w, 502, "ids 0 65534"), "65534");
+    assert_non_null(strstr(join_disk(&w, 503, ""), "all of its 65534 node ids"));
+    assert_string_equal(join_disk(&w, 502, "ids 65534 65535"), "65534");
+    world_deinit(&w);
+}
+
+TEST(a_position_is_not_reused_while_a_group_lists_its_removed_node)
+{
+    struct world w;
+    struct ring_group g = group_row(1);
+    boot(&w);
+    EXPECT_RUN(&w, "synod map level 4", "OK");
+    EXPECT_RUN(&w, JOIN_4, "4");
+    EXPECT_RUN(&w, "synod node remove 4", "OK");
+    g.config.member[2].node = 4, g.config_position = 9;
+    report(&w, &g);
+    assert_string_equal(join_disk(&w, 500, "ids 0 67"), "68");
+    world_deinit(&w);
+}
+
 TEST(a_repeated_join_keeps_the_capacity_that_the_operator_set)
 {
     struct world w;

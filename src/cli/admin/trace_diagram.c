@@ -1,4 +1,5 @@
 #include "cli/admin/trace_diagram.h"
+#include "base/node_id.h"
 
 #include "cli/admin/diagram.h"
 
@@ -7,8 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LINE_MAX  512
-#define NODES_MAX 64
+#define LINE_MAX 512
 
 struct trace_parser {
     struct diagram diagram;
@@ -16,7 +16,7 @@ struct trace_parser {
     int client, entry_node;
 
     /* For a single-group command: */
-    int leader, lane_of_node[NODES_MAX];
+    int leader, lane_of_node[NODE_POSITIONS + 1];
     /* Microseconds: the estimated latency to the leader, the leader's last step, and the whole
      * request. */
     double one_way_us, last, total;
@@ -71,9 +71,10 @@ static const char *reply_label(const struct client_reply *r)
 
 static int replica_lane(struct trace_parser *g, unsigned node)
 {
-    if (node >= NODES_MAX) return -1;
-    if (!g->lane_of_node[node]) g->lane_of_node[node] = node_lane(&g->diagram, node, "replica") + 1;
-    return g->lane_of_node[node] - 1;
+    if (node > NODE_ID_MAX) return -1;
+    int *lane = &g->lane_of_node[node_position((uint16_t)node)];
+    if (!*lane) *lane = node_lane(&g->diagram, node, "replica") + 1;
+    return *lane - 1;
 }
 
 static bool read_route(struct trace_parser *g, const char *line, unsigned group)
@@ -82,14 +83,15 @@ static bool read_route(struct trace_parser *g, const char *line, unsigned group)
     char subtitle[24];
     if (sscanf(line, "route: asked node %u, leader node %u", &entry_node, &leader) != 2)
         return false;
-    if (entry_node >= NODES_MAX || leader >= NODES_MAX || leader == 0) return false;
+    if (entry_node > NODE_ID_MAX || leader > NODE_ID_MAX || leader == 0) return false;
     snprintf(subtitle, sizeof subtitle, "leads group %u", group);
     g->client = diagram_add_lane(&g->diagram, "client", "");
     g->entry_node = g->leader =
         node_lane(&g->diagram, entry_node, entry_node == leader ? subtitle : "forwards");
     if (entry_node != leader) g->leader = node_lane(&g->diagram, leader, subtitle);
-    g->lane_of_node[leader] = g->leader + 1;
-    if (!g->lane_of_node[entry_node]) g->lane_of_node[entry_node] = g->entry_node + 1;
+    g->lane_of_node[node_position((uint16_t)leader)] = g->leader + 1;
+    if (!g->lane_of_node[node_position((uint16_t)entry_node)])
+        g->lane_of_node[node_position((uint16_t)entry_node)] = g->entry_node + 1;
     diagram_add_event(&g->diagram, 0, g->client, g->entry_node, g->name);
     return true;
 }

@@ -146,6 +146,8 @@ void bootstrap_finish(struct node *n);
 /* Starts probing the seeds. Returns false with a message in `error` if the options are invalid. */
 bool seeds_start(struct node *n, char *error, size_t error_size);
 /* Probes the seeds until this node is a member, and makes a removed node rejoin. */
+/* Called when a peer reports that this node was removed. */
+void seeds_on_removal(struct node *n);
 void seeds_tick(struct node *n);
 void seeds_free(struct node *n);
 /* Answers another node's PROBE frame on connection `c`. */
@@ -176,6 +178,9 @@ void join_free(struct node *n);
  * nodes and groups), or with an error. */
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload);
 /* Must be called when an incoming connection closes, so that no join reply is written to it. */
+struct wire_join join_describe_self(const struct node *n);
+/* Asks group 0 to add the described node to the cluster map, or to update its row. */
+void join_send_command(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx);
 void join_conn_lost(struct node *n, struct io_conn *c);
 void join_free_requests(struct node *n);
 

@@ -99,19 +99,25 @@ static const char *on_joined(struct node *n, struct bytes payload)
     return NULL;
 }
 
+struct wire_join join_describe_self(const struct node *n)
+{
+    return (struct wire_join){.disk = n->identity.disk,
+                              .capacity = n->config.capacity,
+                              .witness = n->identity.witness,
+                              .cluster_version = node_cluster_version_max(n),
+                              .node = n->identity.node,
+                              .peer = bytes_str(n->advertised.peer),
+                              .client = bytes_str(n->advertised.client),
+                              .http = bytes_str(n->advertised.http),
+                              .zone = bytes_str(n->advertised.zone)};
+}
+
 static void send_join_if_authenticated(struct joining *j)
 {
     struct node *n = j->node;
     if (j->auth.state != PEER_AUTH_DONE) return;
-    wire_put_join(io_conn_out(j->conn),
-                  &(struct wire_join){.disk = n->identity.disk,
-                                      .capacity = n->config.capacity,
-                                      .witness = n->identity.witness,
-                                      .cluster_version = node_cluster_version_max(n),
-                                      .peer = bytes_str(n->advertised.peer),
-                                      .client = bytes_str(n->advertised.client),
-                                      .http = bytes_str(n->advertised.http),
-                                      .zone = bytes_str(n->advertised.zone)});
+    struct wire_join w = join_describe_self(n);
+    wire_put_join(io_conn_out(j->conn), &w);
 }
 
 static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
@@ -254,10 +260,34 @@ static void on_join_result(void *ctx, struct parsed_reply result)
     mem_free(a);
 }
 
+static struct bytes number_text(char text[static 24], int64_t number)
+{
+    return bytes_of(text, (size_t)snprintf(text, 24, "%lld", (long long)number));
+}
+
+void join_send_command(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx)
+{
+    char text[4][24];
+    struct bytes arg[11] = {BYTES("JOIN"),
+                            number_text(text[0], (int64_t)w->disk),
+                            number_text(text[1], w->capacity),
+                            w->peer,
+                            w->client,
+                            w->http,
+                            w->zone};
+    uint32_t count = 7;
+    if (node_cluster_version(n) >= RING_NODE_REUSE_CLUSTER_VERSION) {
+        arg[count++] = BYTES("ids");
+        arg[count++] = number_text(text[2], w->node);
+        arg[count++] = number_text(text[3], node_id_floor(n));
+    }
+    if (w->witness) arg[count++] = BYTES("witness");
+    ring_send_command(n, arg, count, done, ctx);
+}
+
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 {
     struct wire_join w;
-    char disk[24], capacity[24];
     if (!wire_get_join(payload, &w) || !n->lifecycle.active || !n->cluster.map.known) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
                       "TRYAGAIN the contacted node is not a member of a cluster yet");
@@ -267,20 +297,11 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
         wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_VERSION_TOO_OLD);
         return;
     }
-    struct bytes arg[] = {
-        BYTES("JOIN"),
-        bytes_of(disk, (size_t)snprintf(disk, sizeof disk, "%lld", (long long)w.disk)),
-        bytes_of(capacity, (size_t)snprintf(capacity, sizeof capacity, "%u", w.capacity)),
-        w.peer,
-        w.client,
-        w.http,
-        w.zone,
-        BYTES("witness")};
     struct join_request *a = mem_zalloc(sizeof *a);
     a->node = n;
     a->conn = c;
     list_push(&n->cluster.join_requests, &a->link);
-    ring_send_command(n, arg, sizeof arg / sizeof *arg - !w.witness, on_join_result, a);
+    join_send_command(n, &w, on_join_result, a);
 }
 
 void join_conn_lost(struct node *n, struct io_conn *c)

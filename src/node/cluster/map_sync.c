@@ -372,16 +372,8 @@ static bool own_row_is_current(const struct node *n, const struct ring_node *row
 /* Updates this node's row with the addresses, zone and capacity that it was started with. */
 static void register_self(struct node *n)
 {
-    char disk[24], capacity[24];
-    struct bytes arg[] = {
-        BYTES("JOIN"),
-        bytes_of(disk, (size_t)snprintf(disk, sizeof disk, "%lld", (long long)n->identity.disk)),
-        bytes_of(capacity, (size_t)snprintf(capacity, sizeof capacity, "%u", n->config.capacity)),
-        bytes_str(n->advertised.peer),
-        bytes_str(n->advertised.client),
-        bytes_str(n->advertised.http),
-        bytes_str(n->advertised.zone)};
-    ring_send_command(n, arg, sizeof arg / sizeof *arg, on_command_reply, n);
+    struct wire_join w = join_describe_self(n);
+    join_send_command(n, &w, on_command_reply, n);
 }
 
 void ring_tick(struct node *n)

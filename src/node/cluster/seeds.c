@@ -287,15 +287,26 @@ static bool has_open_probe(const struct seeds *s)
     return false;
 }
 
+static void rejoin(struct node *n)
+{
+    rollback_set_aside(n, n->config.seeds.list, "it was removed from the cluster");
+}
+
 /* Group 0 removes only a node that holds no replica, so its data is no longer needed. A node that
  * is removed while it runs stays out, because the operator is about to stop it. */
 static void rejoin_if_removed(struct node *n)
 {
-    const struct ring_node *row = node_row(n, n->identity.node);
-    if (row->state != RING_NODE_REMOVED || row->disk != n->identity.disk ||
-        row->since_ms >= n->lifecycle.started_ms)
-        return;
-    rollback_set_aside(n, n->config.seeds.list, "it was removed from the cluster");
+    const struct ring_node *row = &n->nodes.row[node_position(n->identity.node)];
+    bool removed = row->id > n->identity.node ||
+                   (row->state == RING_NODE_REMOVED && row->disk == n->identity.disk);
+    if (removed && row->since_ms < n->lifecycle.started_ms) rejoin(n);
+}
+
+/* A rejection may come without the map, and so without the time of the removal. The removal then
+ * counts as older than this start if no peer has accepted this node since. */
+void seeds_on_removal(struct node *n)
+{
+    if (node_is_member(n, n->identity.node) && !n->transport.was_accepted) rejoin(n);
 }
 
 void seeds_tick(struct node *n)

@@ -16,6 +16,7 @@
 #define PEER_TIMEOUT     (1600 * MS)
 #define STATE_FULL_EVERY 8
 #define PREFIX_REMOVED   "REMOVED " /* prefix of a permanent rejection */
+#define TEXT_REMOVED     "was removed from the cluster"
 
 /* Returns the data directory id that is recorded for node `id`, or 0 if there is none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
@@ -122,19 +123,21 @@ static bool is_removed(struct node *n, const struct wire_hello *h, char *text, s
                  h->node, replacement);
     else
         snprintf(text, size,
-                 PREFIX_REMOVED
-                 "node %u was removed from the cluster; its data directory is no longer needed",
+                 PREFIX_REMOVED "node %u " TEXT_REMOVED "; its data directory is no longer needed",
                  h->node);
     return true;
 }
 
 /* The removed node may not know of its removal and may still hold replicas. It trusts a map from a
- * peer that it knows, so HELLO and the map precede the rejection. */
-static void send_removed(struct node *n, struct io_conn *c, uint16_t id, const char *text)
+ * peer that it knows, so HELLO and the map precede the rejection. It would close the connection
+ * after a HELLO from another node than it expects, and learn nothing from a map that lacks its row.
+ */
+static void send_removed(struct node *n, struct io_conn *c, const struct wire_hello *h,
+                         const char *text)
 {
     struct buf *out = io_conn_out(c);
-    if (!node_successor(n, id)) { /* otherwise the map has no row for it */
-        send_hello(n, c, id);
+    if (h->receiver_disk == n->identity.disk && !node_successor(n, h->node)) {
+        send_hello(n, c, h->node);
         size_t begun = wire_begin(out, WIRE_RING);
         ring_put_rows(n, 0, out);
         wire_end(out, begun);
@@ -215,7 +218,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     }
     struct peer *p = node_peer(n, h->node);
     if (is_removed(n, h, text, sizeof text)) {
-        send_removed(n, c, h->node, text);
+        send_removed(n, c, h, text);
         return NULL;
     }
     if (!p && !c->user) p = add_unmapped_peer(n, h);
@@ -262,6 +265,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     struct wire_state s;
     wire_get_report(&r, &p->report);
     p->report_at = n->now;
+    n->transport.was_accepted = true;
     if (p->report.complete) p->full_state_at = n->now;
     record_peer_clock(p, p->report.wall_ms);
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
@@ -318,9 +322,10 @@ static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
     char text[300];
     copy_text(text, sizeof text, payload);
     bool removed = strncmp(text, PREFIX_REMOVED, strlen(PREFIX_REMOVED)) == 0;
-    if (removed && n->config.seeds.list)
+    if (removed && n->config.seeds.list) {
         peer_warn(p, text + strlen(PREFIX_REMOVED), p->address);
-    else if (removed)
+        if (strstr(text, TEXT_REMOVED)) seeds_on_removal(n);
+    } else if (removed)
         node_fatal(n, "%s", text + strlen(PREFIX_REMOVED));
     else if (rollback_on_rejected(n, p, text))
         return;

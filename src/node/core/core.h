@@ -42,6 +42,7 @@ struct node_table {
     struct ring_node row[NODE_POSITIONS + 1];
     struct peer *peer[NODE_POSITIONS + 1];
     uint16_t next[NODE_POSITIONS + 1]; /* the next higher id in use, or 0; [0] is the lowest */
+    uint16_t id_floor;                 /* see node_skip_ids */
 };
 
 struct node {
@@ -127,6 +128,8 @@ uint16_t node_at_position(const struct node *n, uint16_t position);
 /* Returns the id of a later node at the position of node `id`, or 0 if none is known. Such a node
  * proves that node `id` was removed. */
 uint16_t node_successor(const struct node *n, uint16_t id);
+/* Returns an id above every id that this node has heard of. */
+uint32_t node_id_floor(const struct node *n);
 /* Updates the order of NODE_FOR_EACH. Call it after a change of a row, a peer or the own id. */
 void node_table_link(struct node *n);
 /* Returns true if this node knows of no other node. */

@@ -1,5 +1,6 @@
 /* Looks up what this node knows about another node by its id (struct node_table). */
 #include "node/core/core.h"
+#include "base/mutant.h"
 
 const struct ring_node *node_row(const struct node *n, uint16_t id)
 {
@@ -16,12 +17,31 @@ uint16_t node_at_position(const struct node *n, uint16_t position)
                                                        : n->nodes.row[position].id;
 }
 
-uint16_t node_successor(const struct node *n, uint16_t id)
+static uint16_t newest_at(const struct node *n, uint16_t position)
 {
-    uint16_t position = node_position(id), newest = node_at_position(n, position);
+    uint16_t newest = node_at_position(n, position);
     if (n->nodes.row[position].id > newest) newest = n->nodes.row[position].id;
     if (n->identity.known[position].node > newest) newest = n->identity.known[position].node;
-    return newest > id ? newest : 0;
+    return newest;
+}
+
+uint16_t node_successor(const struct node *n, uint16_t id)
+{
+    uint16_t newest = newest_at(n, node_position(id));
+    return newest > id && !MUTANT(MUTANT_NODE_SUCCESSOR_IGNORED) ? newest : 0;
+}
+
+uint32_t node_id_floor(const struct node *n)
+{
+    uint32_t floor = n->ring.next_node > n->nodes.id_floor ? n->ring.next_node : n->nodes.id_floor;
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++)
+        if (newest_at(n, position) >= floor) floor = newest_at(n, position) + 1u;
+    return floor;
+}
+
+void node_skip_ids(struct node *n, uint16_t id)
+{
+    n->nodes.id_floor = id;
 }
 
 void node_table_link(struct node *n)

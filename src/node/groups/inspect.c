@@ -120,7 +120,8 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
     case RING_ROW_NODE:
         if (id > NODE_ID_MAX) return false;
         out->node = *node_row(n, (uint16_t)id);
-        return out->node.id != 0;
+        out->node.id = (uint16_t)id;
+        return out->node.state != RING_NODE_FREE;
     default:
         if (group_find(n, id))
             out->group = group_of(n, id)->row;
@@ -128,6 +129,11 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
             out->group = group_superseded_row(id, 1);
         return out->group.state != RING_GROUP_FREE || ring_is_merged_away(&out->group);
     }
+}
+
+uint16_t node_ring_id_at(const struct node *n, uint16_t position)
+{
+    return n->nodes.row[position].id;
 }
 
 void groups_check(struct node *n)

@@ -355,6 +355,7 @@ void wire_put_join(struct buf *out, const struct wire_join *j)
     buf_blob(out, j->zone);
     buf_u8(out, j->witness);
     if (j->cluster_version) buf_u8(out, j->cluster_version);
+    if (j->cluster_version >= RING_NODE_REUSE_CLUSTER_VERSION && j->node) buf_u16(out, j->node);
     wire_end(out, begun);
 }
 
@@ -369,6 +370,7 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     j->zone = reader_blob(&r);
     j->witness = reader_remaining(&r) && reader_u8(&r) != 0; /* older nodes omit it */
     j->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
+    j->node = reader_remaining(&r) ? reader_u16(&r) : 0;
     return !r.bad;
 }
 

@@ -172,6 +172,7 @@ struct wire_join { /* a new node's disk id, properties and addresses */
     uint32_t capacity;
     bool witness;
     uint8_t cluster_version;
+    uint16_t node; /* the id of a member that only needs the cluster map again; otherwise 0 */
     struct bytes peer, client, http, zone;
 };
 

@@ -53,16 +53,60 @@ struct join_search {
     const struct ring_node *joining;
     /* existing nodes with the same disk id, and with the same address but another disk */
     struct ring_node same_disk, same_address;
+    int64_t own_id, id_floor;            /* see map_join */
+    uint16_t holder[NODE_POSITIONS + 1]; /* by position: the id in the map, or 0 */
+    uint64_t occupied; /* the positions of the nodes that are not removed, or that a group lists */
 };
+
+static void join_visit_group(void *ctx, const struct ring_group *g)
+{
+    struct join_search *j = ctx;
+    if (g->state == RING_GROUP_FREE) return;
+    for (int i = 0; i < g->config.count; i++) j->occupied |= node_bit(g->config.member[i].node);
+    for (int i = 0; i < g->target_count; i++) j->occupied |= node_bit(g->target[i]);
+}
 
 static void join_visit(void *ctx, const struct ring_node *n)
 {
     struct join_search *j = ctx;
+    j->holder[node_position(n->id)] = n->id;
+    if (n->state != RING_NODE_REMOVED) j->occupied |= node_bit(n->id);
     bool claimed = n->disk || strcmp(n->peer, j->joining->peer) != 0;
     if ((n->disk == j->joining->disk && !MUTANT(MUTANT_DISK_TWO_IDS)) || !claimed)
         j->same_disk = *n;
     else if (n->state != RING_NODE_REMOVED && strcmp(n->peer, j->joining->peer) == 0)
         j->same_address = *n;
+}
+
+/* Gives `n` the lowest unused id whose position is free. Returns false after an error reply. */
+static bool join_choose_id(struct map_change *c, const struct join_search *j, struct ring_node *n)
+{
+    bool reuses = c->settings.cluster_version >= RING_NODE_REUSE_CLUSTER_VERSION;
+    int64_t first = j->id_floor > c->settings.next_node ? j->id_floor : c->settings.next_node;
+    int64_t last = reuses ? NODE_ID_MAX : NODE_POSITIONS;
+    for (int64_t id = first; id <= last && id < first + NODE_POSITIONS; id++) {
+        n->id = (uint16_t)id;
+        uint16_t former = j->holder[node_position(n->id)];
+        if (j->occupied & node_bit(n->id) && !MUTANT(MUTANT_NODE_POSITION_STOLEN)) continue;
+        if (MUTANT(MUTANT_NODE_ID_REUSED) && former) n->id = former;
+        return true;
+    }
+    if (!reuses)
+        reply_errorf(c->out,
+                     "FULL cannot join: this cluster has used all of its %d node ids; upgrade all "
+                     "nodes, which lifts this limit",
+                     NODE_POSITIONS);
+    else if (first + NODE_POSITIONS - 1 <= last)
+        reply_errorf(c->out,
+                     "FULL cannot join: this cluster has %d nodes, which is the limit; remove one "
+                     "with `synod node remove` first",
+                     NODE_POSITIONS);
+    else
+        reply_errorf(c->out,
+                     "FULL cannot join: this cluster has used all of its %d node ids; export the "
+                     "data and restore it into a new cluster",
+                     NODE_ID_MAX);
+    return false;
 }
 
 static void join_rows(struct map_change *c, struct join_search *j, struct ring_node *n)
@@ -77,7 +121,7 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
          * it. */
         if (j->same_disk.client[0]) n->capacity = j->same_disk.capacity;
     } else {
-        n->id = c->settings.next_node++;
+        c->settings.next_node = n->id + 1;
         n->state = RING_NODE_JOINING;
         n->since_ms = c->v->now_ms;
     }
@@ -105,23 +149,39 @@ static bool has_long_address(const struct ring_node *n)
            strlen(n->http) >= RING_SHORT_ADDRESS_BYTES;
 }
 
-/* MAP JOIN disk capacity peer client http zone [witness]: replies with the node id for this data
- * directory, which may be new or already known. A new directory at the address of a node that is
- * down replaces that node. The old node is declared dead, because its disk can never return at that
- * address. */
+static bool join_parse(const struct cmd_args *a, struct ring_node *n, struct join_search *j)
+{
+    int64_t disk, capacity;
+    uint32_t end = arg_is(a, 9, "ids") ? 12 : 9;
+    n->witness = arg_is(a, end, "witness");
+    if (a->count != end + n->witness || !bytes_to_i64(a->v[3], &disk) ||
+        !bytes_to_i64(a->v[4], &capacity) || capacity < 1 || capacity > 1000000)
+        return false;
+    n->disk = (uint64_t)disk;
+    n->capacity = (uint32_t)capacity;
+    if (end > 9 && (!bytes_to_i64(a->v[10], &j->own_id) || !bytes_to_i64(a->v[11], &j->id_floor) ||
+                    j->own_id < 0 || j->own_id > NODE_ID_MAX || j->id_floor > NODE_ID_MAX + 1))
+        return false;
+    return text_arg(a->v[5], n->peer, sizeof n->peer) && n->peer[0] &&
+           text_arg(a->v[6], n->client, sizeof n->client) &&
+           text_arg(a->v[7], n->http, sizeof n->http) && text_arg(a->v[8], n->zone, sizeof n->zone);
+}
+
+/* MAP JOIN disk capacity peer client http zone [ids own floor] [witness]: replies with the node id
+ * for this data directory, which may be new or already known. A new directory at the address of a
+ * node that is down replaces that node. The old node is declared dead, because its disk can never
+ * return at that address.
+ *
+ * `own` is the id that the directory already has, or 0. It identifies a removed node whose row a
+ * later node has overwritten. A new id is at least `floor`, because the sender may know of ids that
+ * this map has lost in an unsafe recovery. */
 static void map_join(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     struct ring_node n = {0};
-    int64_t disk, capacity;
+    struct join_search j = {.joining = &n};
     if (!map_change_begin(&c, v, out)) return;
-    n.witness = a->count == 10 && arg_is(a, 9, "witness");
-    if (a->count != 9u + n.witness || !bytes_to_i64(a->v[3], &disk) ||
-        !bytes_to_i64(a->v[4], &capacity) || capacity < 1 || capacity > 1000000 ||
-        !text_arg(a->v[5], n.peer, sizeof n.peer) ||
-        !text_arg(a->v[6], n.client, sizeof n.client) ||
-        !text_arg(a->v[7], n.http, sizeof n.http) || !text_arg(a->v[8], n.zone, sizeof n.zone) ||
-        !n.peer[0]) {
+    if (!join_parse(a, &n, &j)) {
         reply_error(out, ERR_SYNTAX);
         return;
     }
@@ -132,25 +192,19 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
                      RING_SHORT_ADDRESS_BYTES - 1, RING_LONG_ADDRESS_CLUSTER_VERSION);
         return;
     }
-    n.disk = (uint64_t)disk;
-    n.capacity = (uint32_t)capacity;
-    struct join_search j = {.joining = &n};
-    if (!map_visit(v, &(struct map_visitor){.node = join_visit, .ctx = &j})) return;
-    if (j.same_disk.state == RING_NODE_REMOVED)
+    struct map_visitor visitor = {.node = join_visit, .group = join_visit_group, .ctx = &j};
+    if (!map_visit(v, &visitor)) return;
+    bool succeeded = j.holder[node_position((uint16_t)j.own_id)] > j.own_id;
+    if (succeeded || j.same_disk.state == RING_NODE_REMOVED)
         reply_errorf(out,
                      "REMOVED node %u was removed from this cluster; to join as a new node, start "
                      "with an empty data directory",
-                     j.same_disk.id);
+                     succeeded ? (unsigned)j.own_id : j.same_disk.id);
     else if (!j.same_disk.id && j.same_address.id && ring_node_is_live(&j.same_address))
         reply_errorf(
             out, "INUSE node %u is still running at %s; give the new node a different peer address",
             j.same_address.id, n.peer);
-    else if (!j.same_disk.id && c.settings.next_node > NODE_POSITIONS)
-        reply_errorf(out,
-                     "FULL cannot join: this cluster has used all of its %d node ids, and ids are "
-                     "never reused",
-                     NODE_POSITIONS);
-    else {
+    else if (j.same_disk.id || join_choose_id(&c, &j, &n)) {
         join_rows(&c, &j, &n);
         map_change_end(&c);
         reply_i64(out, n.id);

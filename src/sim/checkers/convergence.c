@@ -86,7 +86,7 @@ static bool config_tolerates_loss(const struct sim *s, uint32_t group, const str
     for (int i = 0; i < c->count; i++) {
         uint16_t node = c->member[i].node;
         in |= node == id;
-        lost += node != id && (s->lost_ids >> node & 1);
+        lost += node != id && s->id[node].lost;
         voters += c->member[i].role != PAXOS_LEARNER;
     }
     return !in || (voters >= 3 && !lost && witness_suffices(s, group, c, id));
@@ -184,7 +184,8 @@ static bool is_witness(const struct convergence *t, uint16_t node)
 static void count_serving(struct convergence *t)
 {
     bool witness = false;
-    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
+        uint16_t i = node_ring_id_at(t->map, position);
         if (state_of(t, i) != RING_NODE_SERVING) continue;
         t->serving += !is_witness(t, i);
         witness |= is_witness(t, i);
@@ -283,8 +284,8 @@ static bool has_newest_row(struct convergence *t, const struct member *m, uint8_
 
 static bool has_newest_map(struct convergence *t, const struct member *m)
 {
-    for (uint32_t i = 1; i <= NODE_POSITIONS; i++)
-        if (!has_newest_row(t, m, RING_ROW_NODE, i)) return false;
+    for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
+        if (!has_newest_row(t, m, RING_ROW_NODE, node_ring_id_at(t->map, i))) return false;
     for (uint32_t g = 0; g < t->s->groups; g++)
         if (!has_newest_row(t, m, RING_ROW_GROUP, t->s->group_id[g])) return false;
     return has_newest_row(t, m, RING_ROW_SETTINGS, 0);

@@ -632,7 +632,7 @@ static void inject_damage(struct nemesis *n)
     if (world_damage(n->s->w, m->host, (enum world_damage)draw(n, 0, WORLD_DAMAGES - 1),
                      description, sizeof description)) {
         SIM_COUNT(n->s, damage);
-        n->s->lost_ids |= 1ull << m->id;
+        n->s->id[m->id].lost = true;
         m->damaged = true;
         world_log(n->s->w, m->host, "disk damaged: %s", description);
     }
@@ -810,6 +810,11 @@ struct nemesis *nemesis_new(struct sim *s)
          * cluster is often healthy enough to form batches. */
         if (s->options.mode == SIM_BATCHES) has = f == FAULT_BATCH || (has && draw(n, 0, 1));
         uint64_t mean = draw_ms(n, kinds[f].interval_ms / 3, 3 * kinds[f].interval_ms);
+        if (s->options.mode == SIM_REPLACE) {
+            bool replaces = f == FAULT_JOIN || f == FAULT_WIPE || f == FAULT_REPLACE_LOST_NODE;
+            has = replaces || (has && draw(n, 0, 1));
+            if (replaces) mean /= 6;
+        }
         if (!mode_allows(s->options.mode, kinds[f].family) || s->nodes < kinds[f].nodes_min)
             has = false;
         if (kinds[f].family == FAMILY_MEMBERSHIP && !s->elastic) has = false;

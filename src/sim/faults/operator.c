@@ -51,11 +51,12 @@ static uint64_t draw(struct operator* o, uint64_t min, uint64_t max)
 
 /* ---- choosing commands ---- */
 
-static bool map_node_row(const struct sim *s, uint16_t id, struct ring_node *out)
+static bool map_node_row(const struct sim *s, uint16_t position, struct ring_node *out)
 {
     struct node *map = members_newest_map(s);
     struct ring_row row;
-    if (!map || !node_ring_row(map, RING_ROW_NODE, id, &row)) return false;
+    if (!map || !node_ring_row(map, RING_ROW_NODE, node_ring_id_at(map, position), &row))
+        return false;
     *out = row.node;
     return true;
 }
@@ -69,7 +70,7 @@ static uint16_t pick_node(struct operator* o, uint8_t state)
     uint32_t count = 0;
     bool any = draw(o, 0, 4) == 0;
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
-        if (map_node_row(o->s, i, &n) && (any || n.state == state)) found[count++] = i;
+        if (map_node_row(o->s, i, &n) && (any || n.state == state)) found[count++] = n.id;
     return count ? found[draw(o, 0, count - 1)] : 0;
 }
 
@@ -89,8 +90,9 @@ static uint16_t pick_node_to_remove(struct operator* o)
     struct ring_node n;
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
         if (map_node_row(o->s, i, &n) &&
-            (n.state == RING_NODE_DRAINING || n.state == RING_NODE_DEAD) && !has_replicas(o->s, i))
-            return i;
+            (n.state == RING_NODE_DRAINING || n.state == RING_NODE_DEAD) &&
+            !has_replicas(o->s, n.id))
+            return n.id;
     if (o->s->faults_ended) return 0;
     return pick_node(o, draw(o, 0, 1) ? RING_NODE_DRAINING : RING_NODE_DOWN);
 }
@@ -135,7 +137,7 @@ static void send_node_command(struct operator* o, enum verb verb)
         break;
     case VERB_REMOVE:
         id = pick_node_to_remove(o);
-        o->s->removed_ids |= 1ull << id;
+        o->s->id[id].removal_requested = true;
         SIM_COUNT(o->s, removes);
         send_command(o, "SYNOD NODE REMOVE %u", id);
         break;
@@ -242,8 +244,8 @@ static void send_cleanup_command(struct operator* o)
     o->enabling_moves = !o->moves_enabled;
     if (!o->moves_enabled) {
         send_command(o, "SYNOD SET moves-max 4");
-    } else if (leaver && !(o->s->removed_ids >> leaver & 1)) {
-        o->s->removed_ids |= 1ull << leaver;
+    } else if (leaver && !o->s->id[leaver].removal_requested) {
+        o->s->id[leaver].removal_requested = true;
         SIM_COUNT(o->s, removes);
         send_command(o, "SYNOD NODE REMOVE %u", leaver);
     }
@@ -256,6 +258,8 @@ static void send_next_command(struct operator* o)
         send_cleanup_command(o);
         return;
     }
+    if (o->s->options.mode == SIM_REPLACE && draw(o, 0, 7))
+        return send_node_command(o, draw(o, 0, 3) ? VERB_REMOVE : VERB_DRAIN);
     if (o->reshapes && draw(o, 0, 31)) return send_reshape(o);
     if (!o->s->initial_groups && draw(o, 0, 3) == 0) return send_layout(o);
     for (int v = 0; v < VERBS; v++) all += o->chance[v];
@@ -400,6 +404,7 @@ struct operator* operator_new(struct sim *s)
     o->mean_ns = draw(o, 100, 2000) * MILLISECOND;
     o->reshapes = s->options.mode == SIM_RESHAPE || (s->initial_groups && draw(o, 0, 3) == 0);
     if (o->reshapes) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
+    if (s->options.mode == SIM_REPLACE) o->mean_ns = draw(o, 50, 300) * MILLISECOND;
     o->next_at = 0;
     return o;
 }
