@@ -130,7 +130,7 @@ TEST(the_largest_identity_fits)
     id.node_count = NODE_INITIAL_NODES_MAX;
     id.replicas = 7;
     for (int i = 1; i <= NODE_INITIAL_NODES_MAX; i++)
-        memset(id.address[i], 'h', sizeof id.address[i] - 1);
+        memset(id.address[i], 'h', IDENTITY_ADDRESSES_BYTES_MAX / NODE_INITIAL_NODES_MAX);
     for (int i = 1; i <= NODE_POSITIONS; i++) id.known[i] = (struct incarnation){1, 2, (uint16_t)i};
     memset(id.join, 'j', sizeof id.join - 1);
     assert_int_equal(identity_save(r.io, &id), 0);
