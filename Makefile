@@ -32,7 +32,8 @@ DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
 .PHONY: console-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
-    canary fuzz bench bench-small check format deb deb-test dist dist-test install clean deps help
+    canary fuzz bench bench-small check format deb deb-test dist dist-test container-test \
+    install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
 
@@ -148,6 +149,10 @@ dist: deb ## Build the release tarball, the Debian package and their checksums i
 dist-test: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (needs root)
 	@tools/deps --dist-test
 	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
+
+container-test: dist $(BUILD)/debian/bookworm ## Build the image and run the Compose file (needs root)
+	@tools/deps --container-test
+	tests/real/container.py $(BUILD)/dist $(BUILD)/debian/bookworm
 
 $(DEBIAN_ROOTS):
 	@tools/deps --dist-test

@@ -43,6 +43,12 @@ synod cluster up >/dev/null
 synod status --at 127.0.0.1:7001 | grep '3 of 3 nodes up' >/dev/null
 ok "one command starts three nodes"
 
+exec 3<>/dev/tcp/127.0.0.1/8001
+printf 'GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3
+grep -ai '<!doctype html' <&3 >/dev/null
+exec 3<&-
+ok "the program serves the console"
+
 seq -f 'HSET pkg:%g Depends libc6,zlib' 300 | redis-cli -p 7001 >/dev/null
 expect libc6,zlib "$(redis-cli -p 7002 EVAL "return redis.call('HGET', KEYS[1], 'Depends')" 1 pkg:7)"
 synod job run examples/jobs/top_dependencies.lua --at 127.0.0.1:7003 | grep 'libc6.*300' >/dev/null
