@@ -93,6 +93,12 @@ int64_t client_parse(struct bytes in, struct client_reply *out, struct client_ar
 
 /* ---- the connection ---- */
 
+const char *client_variable(const char *name)
+{
+    const char *value = getenv(name);
+    return value && *value ? value : NULL;
+}
+
 /* Waits for `events` on fd. Returns 1 if it is ready, 0 at the deadline, and -1 on error. */
 static int wait_for(int fd, short events, uint64_t deadline_ms)
 {
@@ -133,9 +139,9 @@ static int socket_connect(const struct addrinfo *to, uint64_t deadline_ms)
 /* Performs the TLS handshake. Returns NULL on success, or the reason for the failure. */
 static const char *tls_begin(struct client *c, const char *host, uint64_t deadline)
 {
-    const char *own = getenv("SYNOD_CERT");
+    const char *own = client_variable("SYNOD_CERT");
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
-    if (ctx && SSL_CTX_load_verify_file(ctx, getenv("SYNOD_CACERT")) &&
+    if (ctx && SSL_CTX_load_verify_file(ctx, client_variable("SYNOD_CACERT")) &&
         (!own || (SSL_CTX_use_certificate_chain_file(ctx, own) &&
                   SSL_CTX_use_PrivateKey_file(ctx, own, SSL_FILETYPE_PEM))))
         c->tls = SSL_new(ctx);
@@ -179,18 +185,12 @@ static ssize_t receive_some(struct client *c, uint8_t *data)
     return tls_result(c, SSL_read(c->tls, data, RECEIVE_BYTES));
 }
 
-static const char *client_password(void)
-{
-    const char *password = getenv("SYNOD_PASSWORD");
-    return password && *password ? password : NULL;
-}
-
 static bool authenticate(struct client *c, const char *address, char *error, size_t error_size)
 {
-    const char *user = getenv("SYNOD_USER");
+    const char *user = client_variable("SYNOD_USER");
     client_append(c, 3,
                   (struct bytes[]){BYTES("AUTH"), bytes_str(user ? user : "default"),
-                                   bytes_str(client_password())});
+                                   bytes_str(client_variable("SYNOD_PASSWORD"))});
     const struct client_reply *r = client_wait(c);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
     if (r)
@@ -244,10 +244,10 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
     snprintf(c->address, sizeof c->address, "%s", address);
     c->fd = fd;
     c->timeout_ms = timeout_ms;
-    const char *why = getenv("SYNOD_CACERT") ? tls_begin(c, host, deadline) : NULL;
+    const char *why = client_variable("SYNOD_CACERT") ? tls_begin(c, host, deadline) : NULL;
     if (why)
         snprintf(error, error_size, "cannot connect to %s with TLS: %s", address, why);
-    else if (!client_password() || authenticate(c, address, error, error_size))
+    else if (!client_variable("SYNOD_PASSWORD") || authenticate(c, address, error, error_size))
         return c;
     client_free(c);
     return NULL;

@@ -49,6 +49,9 @@ void client_free(struct client *c); /* Accepts NULL. */
  * Returns the socket, or -1 with a message in `error`. */
 int client_open_socket(const char *address, uint64_t deadline, char *error, size_t error_size);
 
+/* Returns the value of an environment variable, or NULL if it is unset or empty. */
+const char *client_variable(const char *name);
+
 /* Appends one request of `argc` binary-safe arguments to the send buffer. Sends nothing. */
 void client_append(struct client *c, size_t argc, const struct bytes *argv);
 /* Appends complete requests that are already encoded as RESP. */

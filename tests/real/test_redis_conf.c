@@ -228,13 +228,18 @@ TEST(the_environment_overrides_files_and_flags_override_the_environment)
 
 TEST(variables_of_clients_and_of_kubernetes_are_not_options)
 {
-    char *variables[] = {"SYNOD_USER=ann", "SYNOD_PASSWORD=secret",
-                         "SYNOD_PORT=tcp://10.0.0.1:6379", "SYNOD_SERVICE_HOST=10.0.0.1", NULL};
+    char *variables[] = {"SYNOD_USER=ann",
+                         "SYNOD_FATAL_ASSERTIONS=1",
+                         "SYNOD_PASSWORD=secret",
+                         "SYNOD_PORT=tcp://10.0.0.1:6379",
+                         "SYNOD_SERVICE_HOST=10.0.0.1",
+                         NULL};
     const struct parsed *p = parse_in(variables, "", "--data d");
     assert_int_equal(p->status, EXIT_DONE);
     assert_true(!p->o.user && !p->o.password);
     assert_string_equal(p->o.bind_listen, "127.0.0.1:6379");
     assert_non_null(strstr(p->o.redis.warning, "SYNOD_SERVICE_HOST"));
+    assert_null(strstr(p->o.redis.warning, "SYNOD_FATAL_ASSERTIONS"));
 }
 
 TEST(a_misspelled_or_invalid_variable_is_an_error_that_names_it)
@@ -245,6 +250,18 @@ TEST(a_misspelled_or_invalid_variable_is_an_error_that_names_it)
         strstr(p->error, "SYNOD_REQUIRE_PASS matches no option (did you mean '--requirepass'"));
     p = parse_in((char *[]){"SYNOD_MEMORY=much", NULL}, "", "--data d");
     assert_non_null(strstr(p->error, "SYNOD_MEMORY cannot be 'much'"));
+    p = parse_in((char *[]){"SYNOD_SEEDS=a, b", NULL}, "", "--data d");
+    assert_non_null(strstr(p->error, "invalid address ' b:16379'"));
+}
+
+TEST(a_password_file_in_the_style_of_other_images_is_not_ignored)
+{
+    char *variables[] = {"SYNOD_REQUIREPASS_FILE=secret", "SYNOD_PASSWORD_FILE=secret", NULL};
+    for (int i = 0; variables[i]; i++) {
+        const struct parsed *p = parse_in((char *[]){variables[i], NULL}, "", "--data d");
+        assert_int_equal(p->status, EXIT_USAGE);
+        assert_non_null(strstr(p->error, "set SYNOD_CONFIG"));
+    }
 }
 
 TEST_MAIN

@@ -6,7 +6,9 @@
 #include "cli/options.h"
 
 #include <fcntl.h>
+#include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -21,7 +23,8 @@
 static const char usage[] =
     "usage: synod health [--live | --ready | --caught-up | --safe-to-stop] [options]\n\n"
     "Requests a health check from a node's HTTP port and prints the result. The exit status is\n"
-    "0 if the check passes, and 1 if it fails or the node does not reply within 3 s.\n";
+    "0 if the check passes, and 1 if it fails or the node does not reply within 3 s. The\n"
+    "command reads the variables that are named below, but no config file.\n";
 
 enum check { CHECK_LIVE, CHECK_READY, CHECK_CAUGHT_UP, CHECK_SAFE_TO_STOP, CHECK_COUNT };
 
@@ -34,35 +37,43 @@ static const struct {
     [CHECK_SAFE_TO_STOP] = {"/safe-to-stop", "safe to stop a node"},
 };
 
-/* Returns the value of an environment variable, or NULL if it is unset or empty. */
-static const char *variable(const char *name)
+/* Gives the context a client certificate, in case the node requires one: SYNOD_CERT, or else the
+ * node's own. The latter is used only if it allows client authentication, because a node with
+ * --tls-auth-clients optional accepts a missing certificate but rejects an unsuitable one. */
+static bool certificate_load(SSL_CTX *ctx)
 {
-    const char *value = getenv(name);
-    return value && *value ? value : NULL;
+    const char *cert = client_variable("SYNOD_CERT");
+    if (cert)
+        return SSL_CTX_use_certificate_chain_file(ctx, cert) &&
+               SSL_CTX_use_PrivateKey_file(ctx, cert, SSL_FILETYPE_PEM);
+    const char *key = client_variable("SYNOD_TLS_KEY_FILE");
+    const char *password = client_variable("SYNOD_TLS_KEY_FILE_PASS");
+    cert = client_variable("SYNOD_TLS_CERT_FILE");
+    if (!cert || !key) return true;
+    SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(password ? password : ""));
+    if (!SSL_CTX_use_certificate_chain_file(ctx, cert)) return false;
+    /* OpenSSL does not present a certificate whose key is missing. */
+    return X509_check_purpose(SSL_CTX_get0_certificate(ctx), X509_PURPOSE_SSL_CLIENT, 0) != 1 ||
+           SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM);
 }
 
 /* Returns a TLS context, or NULL after printing an error. The context does not verify the node's
- * certificate, which rarely names the loopback address; the request contains no secret. It presents
- * SYNOD_CERT or else the node's own certificate, in case the node requires one. */
+ * certificate, which rarely names the loopback address; the request contains no secret. */
 static SSL_CTX *tls_context_new(void)
 {
-    const char *cert = variable("SYNOD_CERT"), *key = cert;
-    if (!cert) cert = variable("SYNOD_TLS_CERT_FILE"), key = variable("SYNOD_TLS_KEY_FILE");
-    const char *password = variable("SYNOD_TLS_KEY_FILE_PASS");
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
-    if (ctx) SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(password ? password : ""));
-    if (ctx && (!cert || !key ||
-                (SSL_CTX_use_certificate_chain_file(ctx, cert) &&
-                 SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM))))
-        return ctx;
+    if (ctx && certificate_load(ctx)) return ctx;
     SSL_CTX_free(ctx);
-    cli_fail("cannot load the certificate and key in SYNOD_CERT, or in SYNOD_TLS_CERT_FILE and "
-             "SYNOD_TLS_KEY_FILE; check these files");
+    cli_fail("cannot load the certificate and key in %s; check the path, the permissions and the "
+             "PEM format",
+             client_variable("SYNOD_CERT") ? "SYNOD_CERT"
+                                           : "SYNOD_TLS_CERT_FILE and SYNOD_TLS_KEY_FILE");
     return NULL;
 }
 
-/* Sends a GET over the socket, which it closes, and stores the reply as a string. */
-static void exchange(int fd, SSL_CTX *tls, const char *path, char reply[REPLY_BYTES_MAX])
+/* Sends a GET over the socket, which it closes, and stores the reply as a string. Returns false if
+ * the node timed out. */
+static bool exchange(int fd, SSL_CTX *tls, const char *path, char reply[REPLY_BYTES_MAX])
 {
     const struct timeval timeout = {.tv_sec = ATTEMPT_TIMEOUT_S};
     (void)fcntl(fd, F_SETFL, 0);
@@ -74,7 +85,9 @@ static void exchange(int fd, SSL_CTX *tls, const char *path, char reply[REPLY_BY
     while (more > 0 && (more = BIO_read(bio, reply + size, REPLY_BYTES_MAX - 1 - size)) > 0)
         size += more;
     reply[size] = 0;
+    bool timed_out = BIO_should_retry(bio);
     BIO_free_all(bio);
+    return !timed_out;
 }
 
 /* Requests the check once. Returns true if it passed, and otherwise the reason in `why`. */
@@ -83,16 +96,31 @@ static bool attempt(const char *address, SSL_CTX *tls, enum check check, char wh
     char reply[REPLY_BYTES_MAX];
     int fd = client_open_socket(address, clock_ms() + ATTEMPT_TIMEOUT_S * 1000, why, VERDICT_SIZE);
     if (fd < 0) return false;
-    exchange(fd, tls, checks[check].path, reply);
+    ERR_clear_error();
+    bool in_time = exchange(fd, tls, checks[check].path, reply);
     const char *body = strstr(reply, "\r\n\r\n");
     if (body && strncmp(reply, "HTTP/1.1 ", 9) == 0) {
         snprintf(why, VERDICT_SIZE, "%.*s", (int)strcspn(body + 4, "\r\n"), body + 4);
         return strncmp(reply + 9, "200", 3) == 0;
     }
-    snprintf(why, VERDICT_SIZE,
-             "%s sent no HTTP reply; check that it is the node's --http address, and that the port "
-             "%s",
-             address, tls ? "uses TLS and accepts the certificate" : "needs no --tls");
+    /* OpenSSL reports the other side's TLS alerts as reasons above this offset. */
+    int alert = ERR_GET_REASON(ERR_peek_last_error()) - SSL_AD_REASON_OFFSET;
+    const char *reason = ERR_reason_error_string(ERR_peek_last_error());
+    if (!in_time)
+        snprintf(why, VERDICT_SIZE,
+                 "%s did not reply within %d s; check whether the node is stalled, and that this "
+                 "is its --http address%s",
+                 address, ATTEMPT_TIMEOUT_S, tls ? " and uses TLS" : "");
+    else if (reason && alert > 0 && alert <= UINT8_MAX)
+        snprintf(why, VERDICT_SIZE,
+                 "%s rejected the TLS handshake (%s); if the node has --tls-auth-clients, set "
+                 "SYNOD_CERT to a file with a client certificate and its key",
+                 address, reason);
+    else
+        snprintf(why, VERDICT_SIZE,
+                 "%s sent no HTTP reply; check that it is the node's --http address, and that the "
+                 "port %s",
+                 address, tls ? "uses TLS" : "needs no --tls");
     return false;
 }
 
@@ -116,7 +144,7 @@ static int run_check(const char *address, bool use_tls, enum check check, uint64
 int cmd_health(int argc, char **argv)
 {
     char address[OPTION_ADDRESS_MAX] = "";
-    const char *tls_only = variable("SYNOD_TLS_ONLY");
+    const char *tls_only = client_variable("SYNOD_TLS_ONLY");
     bool chosen[CHECK_COUNT] = {0}, tls = tls_only && strcasecmp(tls_only, "yes") == 0;
     uint64_t wait_s = 0;
     const struct option table[] = {
@@ -132,14 +160,15 @@ int cmd_health(int argc, char **argv)
         {"wait", OPTION_NUMBER, &wait_s, 0, 86400, .value = "DURATION", .unit = QUANTITY_SECONDS,
          .help = "Repeat the check until it passes, for at most this long. Default: check once."},
         {"tls", OPTION_FLAG, &tls,
-         .help = "Use TLS, without verifying the node's certificate. This is the default if "
-                 "SYNOD_TLS_ONLY is yes. The client certificate comes from SYNOD_CERT, or from "
-                 "SYNOD_TLS_CERT_FILE and SYNOD_TLS_KEY_FILE."},
+         .help =
+             "Use TLS, without verifying the node's certificate. This is the default if "
+             "SYNOD_TLS_ONLY is yes. The client certificate comes from SYNOD_CERT, or from "
+             "SYNOD_TLS_CERT_FILE and SYNOD_TLS_KEY_FILE if that certificate allows clientAuth."},
         {0},
     };
     int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
-    if (status == EXIT_DONE && !*address && variable("SYNOD_HTTP"))
-        status = option_set(argv[0], "SYNOD_HTTP", &table[0], variable("SYNOD_HTTP"));
+    if (status == EXIT_DONE && !*address && client_variable("SYNOD_HTTP"))
+        status = option_set(argv[0], "SYNOD_HTTP", &table[0], client_variable("SYNOD_HTTP"));
     if (status != EXIT_DONE) return status;
     if (!*address)
         return cli_usage(argv[0], "give the node's HTTP address with --http or SYNOD_HTTP");

@@ -48,10 +48,11 @@ static int peer_list_parse(struct server_options *o, const char *command, const 
         if (snprintf(to, OPTION_ADDRESS_MAX, "%.*s%s", (int)size, at,
                      bare ? strrchr(o->peer, ':') : "") >= OPTION_ADDRESS_MAX)
             return cli_usage(command, "%s contains an address that is too long", option);
-        if (!address_split(to, host, sizeof host, &port))
-            return cli_usage(command,
-                             "invalid address '%s' in %s: expected HOST:PORT,HOST:PORT,...", to,
-                             option);
+        if (strpbrk(to, " \t\r\n") || !address_split(to, host, sizeof host, &port))
+            return cli_usage(
+                command,
+                "invalid address '%s' in %s: expected HOST:PORT,HOST:PORT,... without blanks", to,
+                option);
         for (unsigned i = 0; i < o->initial_count; i++)
             if (strcmp(o->initial_cluster[i], to) == 0)
                 return cli_usage(command, "%s lists %s twice", option, to);

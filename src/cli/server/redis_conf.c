@@ -158,6 +158,17 @@ static int add_user(struct redis_conf *r, const struct directive *d)
 static int unknown_variable(struct redis_conf *r, const struct directive *d,
                             struct suggestion *nearest)
 {
+    /* Many images read a secret from the file in NAME_FILE. Ignoring such a variable would start
+     * the node without its password. */
+    const char *suffix = strrchr(d->name, '-');
+    if (suffix && strcmp(suffix, "-file") == 0) {
+        struct bytes stem = bytes_of(d->name, (size_t)(suffix - d->name));
+        if (option_find(r->table, stem) || bytes_equal(stem, BYTES("password")))
+            return cli_usage(r->command,
+                             "the variable %s matches no option; to keep a value out of the "
+                             "environment, put it in a config file and set SYNOD_CONFIG",
+                             d->label);
+    }
     if (nearest->best && nearest->distance <= 2)
         return cli_usage(r->command, "the variable %s matches no option%s", d->label,
                          suggest_hint(nearest, "--"));
