@@ -254,6 +254,13 @@ TEST(a_misspelled_or_invalid_variable_is_an_error_that_names_it)
     assert_non_null(strstr(p->error, "invalid address ' b:16379'"));
 }
 
+TEST(a_variable_that_differs_from_an_option_by_two_letters_is_only_a_warning)
+{
+    const struct parsed *p = parse_in((char *[]){"SYNOD_TEST_PORT=1", NULL}, "", "--data d");
+    assert_int_equal(p->status, EXIT_DONE);
+    assert_non_null(strstr(p->o.redis.warning, "SYNOD_TEST_PORT"));
+}
+
 TEST(a_password_file_in_the_style_of_other_images_is_not_ignored)
 {
     char *variables[] = {"SYNOD_REQUIREPASS_FILE=secret", "SYNOD_PASSWORD_FILE=secret", NULL};

@@ -169,7 +169,7 @@ static int unknown_variable(struct redis_conf *r, const struct directive *d,
                              "environment, put it in a config file and set SYNOD_CONFIG",
                              d->label);
     }
-    if (nearest->best && nearest->distance <= 2)
+    if (nearest->best && nearest->distance <= 1)
         return cli_usage(r->command, "the variable %s matches no option%s", d->label,
                          suggest_hint(nearest, "--"));
     put(&r->ignored, d->label, "");
