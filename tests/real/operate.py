@@ -129,10 +129,10 @@ def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
         c.cluster("kill", 2)
         shutil.rmtree(f"{c.dir}/node2")
         c.cluster("start", 2)
-        until(30, "the node that lost its disk is dead and replaced",
-              lambda: {n["id"]: n["status"] for n in c.json()["nodes"]} == {1: "up", 2: "dead", 3: "up", 4: "up"} and not holders(c, 2))
-        expect("is dead and its replicas were rebuilt" in c.execute("status"), c.execute("status"))
-        c.execute("node", "remove", 2)
+        until(30, "the node that lost its disk is replaced and removed",
+              lambda: {n["id"]: n["status"] for n in c.json()["nodes"]} == {1: "up", 3: "up", 4: "up"} and not holders(c, 2))
+        output = c.execute("node", "remove", 2)
+        expect("was already removed" in output and "can delete" not in output, "the new node uses the old one's directory:", output)
         c.cluster("add")
         c.settled()
         c.cluster("kill", 3)

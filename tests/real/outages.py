@@ -301,7 +301,7 @@ def the_advice_after_a_lost_disk_works(env):
     until(60, "the node joins with a new id", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
     expect("id is outside the valid range" not in n.log_text(), n.log_text())
     removed = run([env.synod, "node", "remove", "3", "--wait", "--at", f"{n.host}:{n.port}"], check=True).stdout
-    expect("node 4 has replaced it" in removed and "can delete" not in removed, "the new node uses the old one's directory:", removed)
+    expect("keep the process and the data directory" in removed and "can delete" not in removed, "the new node uses the old one's directory:", removed)
 
 
 @long_scenario

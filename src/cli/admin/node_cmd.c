@@ -100,6 +100,7 @@ static int node_remove(struct client **c, const struct node_request *request)
     struct cluster_status o;
     if (!connect_to_other_node(c, q) || !admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     int64_t successor = successor_of(&o, q->id);
+    bool listed = status_find_node(&o, q->id);
     status_free(&o);
     int status = q->wait ? admin_remove_node(c, q->at, q->id)
                          : admin_call_ok(*c, "SYNOD NODE REMOVE %lld", (long long)q->id);
@@ -107,6 +108,10 @@ static int node_remove(struct client **c, const struct node_request *request)
         printf("node %lld is removed; node %lld has replaced it at the same address, so keep the "
                "process and the data directory there\n",
                (long long)q->id, (long long)successor);
+    else if (status == EXIT_DONE && !listed)
+        printf("node %lld was already removed; if another node has replaced it at the same "
+               "address, keep the process and the data directory there\n",
+               (long long)q->id);
     else if (status == EXIT_DONE)
         printf("node %lld is removed; its process exits by itself, and you can delete its data "
                "directory\n",

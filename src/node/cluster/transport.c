@@ -937,9 +937,10 @@ void peer_update(struct node *n, uint16_t id)
                      "this node was removed from the cluster; at its first start after the "
                      "removal, it joins as a new node");
         else if (removed)
-            node_fatal(
-                n,
-                "this node was removed from the cluster; its data directory is no longer needed");
+            node_fatal(n,
+                       "this node was removed from the cluster; the data directory of node %u is "
+                       "no longer needed",
+                       n->identity.node);
         else if (row->witness != n->identity.witness)
             node_fatal(n, "the cluster map lists this witness as a data node, because the other "
                           "nodes run a version without witness support; upgrade them first");
