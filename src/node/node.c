@@ -250,7 +250,6 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
-    n->lifecycle.started_ms = n->wall_ms;
     data_limit_init(n);
     return n;
 }

@@ -1,5 +1,6 @@
 /* Nodes that all start with the same --seeds, in the simulated world. A supervisor restarts every
- * node that exits, as Kubernetes would. SEEDS_RUNS sets the number of random schedules. */
+ * node that exits, as Kubernetes would. SEEDS_RUNS sets the number of random schedules, and an
+ * argument selects tests by a pattern. */
 #include "cluster.h"
 
 #include "base/prng.h"
@@ -9,58 +10,58 @@
 
 #define SEEDS "10.0.0.1:17000,10.0.0.2:17000,10.0.0.3:17000"
 
-struct fleet {
+struct deployment {
     struct cluster c;
     bool wanted[CLUSTER_MAX]; /* the supervisor keeps this node running */
     uint64_t cluster;         /* the only cluster in which a group has had a leader; 0: none yet */
 };
 
-static void fleet_init(struct fleet *f, uint32_t running)
+static void deployment_init(struct deployment *d, uint32_t running)
 {
-    *f = (struct fleet){0};
-    cluster_prepare(&f->c, CLUSTER_MAX, 0, 0);
+    *d = (struct deployment){0};
+    cluster_prepare(&d->c, CLUSTER_MAX, 0, 0);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) {
-        f->c.member[i].config.initial_cluster = NULL;
-        f->c.member[i].config.seeds.list = SEEDS;
-        f->c.member[i].config.wal_segment_bytes = 128u << 10;
-        f->c.member[i].may_exit = true;
-        f->wanted[i] = i < running;
+        d->c.member[i].config.initial_cluster = NULL;
+        d->c.member[i].config.seeds.list = SEEDS;
+        d->c.member[i].config.wal_segment_bytes = 128u << 10;
+        d->c.member[i].may_exit = true;
+        d->wanted[i] = i < running;
     }
 }
 
 /* Returns the id of the cluster that the node belongs to, or 0. */
-static uint64_t cluster_of(const struct fleet *f, uint32_t i)
+static uint64_t cluster_of(const struct deployment *d, uint32_t i)
 {
     struct ring_row row;
-    const struct node *n = f->c.member[i].node;
+    const struct node *n = d->c.member[i].node;
     return n && node_ring_row(n, RING_ROW_SETTINGS, 0, &row) ? row.settings.cluster : 0;
 }
 
 /* Runs for `ms`, and fails if any node belongs to another cluster than the one that has served. */
-static void run(struct fleet *f, uint64_t ms)
+static void run(struct deployment *d, uint64_t ms)
 {
     for (uint64_t at = 0; at < ms; at += 50) {
         for (uint32_t i = 0; i < CLUSTER_MAX; i++)
-            if (f->wanted[i] && !f->c.member[i].node) cluster_start(&f->c, i);
-        cluster_run(&f->c, 50);
-        uint32_t leader = cluster_leader(&f->c, 0);
-        if (!f->cluster && leader != UINT32_MAX) f->cluster = cluster_of(f, leader);
-        for (uint32_t i = 0; i < CLUSTER_MAX && f->cluster; i++)
-            if (cluster_of(f, i) && cluster_of(f, i) != f->cluster)
+            if (d->wanted[i] && !d->c.member[i].node) cluster_start(&d->c, i);
+        cluster_run(&d->c, 50);
+        uint32_t leader = cluster_leader(&d->c, 0);
+        if (!d->cluster && leader != UINT32_MAX) d->cluster = cluster_of(d, leader);
+        for (uint32_t i = 0; i < CLUSTER_MAX && d->cluster; i++)
+            if (cluster_of(d, i) && cluster_of(d, i) != d->cluster)
                 fail_msg("host %u belongs to a second cluster", i + 1);
     }
 }
 
 /* Returns true if the map has exactly the wanted nodes, and only they are members of group 0. */
-static bool is_whole(struct fleet *f)
+static bool is_whole(struct deployment *d)
 {
     struct ring_row row, group;
-    uint32_t leader = cluster_leader(&f->c, 0), wanted = 0, listed = 0;
+    uint32_t leader = cluster_leader(&d->c, 0), wanted = 0, listed = 0;
     if (leader == UINT32_MAX) return false;
-    const struct node *n = f->c.member[leader].node;
+    const struct node *n = d->c.member[leader].node;
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) {
-        const struct node *m = f->c.member[i].node;
-        if (!f->wanted[i]) continue;
+        const struct node *m = d->c.member[i].node;
+        if (!d->wanted[i]) continue;
         wanted++;
         if (!m || !node_is_active(m) || !node_ring_row(n, RING_ROW_NODE, node_id(m), &row) ||
             row.node.state != RING_NODE_SERVING || !row.node.client[0])
@@ -73,58 +74,58 @@ static bool is_whole(struct fleet *f)
 }
 
 /* The limit of one minute is far below the dead-node timeout. */
-static void await_whole(struct fleet *f)
+static void await_whole(struct deployment *d)
 {
-    for (int i = 0; i < 600 && !is_whole(f); i++) run(f, 100);
-    assert_true(is_whole(f));
+    for (int i = 0; i < 600 && !is_whole(d); i++) run(d, 100);
+    assert_true(is_whole(d));
 }
 
-static void crash(struct fleet *f, uint32_t i)
+static void crash(struct deployment *d, uint32_t i)
 {
-    if (f->c.member[i].node) cluster_kill(&f->c, i);
+    if (d->c.member[i].node) cluster_kill(&d->c, i);
 }
 
-static void lose_disk(struct fleet *f, uint32_t i)
+static void lose_disk(struct deployment *d, uint32_t i)
 {
-    crash(f, i);
-    world_format(f->c.w, i);
-    engine_mem_disk_free(f->c.member[i].disk);
-    f->c.member[i].disk = engine_mem_disk_new();
+    crash(d, i);
+    world_format(d->c.w, i);
+    engine_mem_disk_free(d->c.member[i].disk);
+    d->c.member[i].disk = engine_mem_disk_new();
 }
 
-static void check(struct fleet *f, uint32_t i, const char *line, const char *reply)
+static void check(struct deployment *d, uint32_t i, const char *line, const char *reply)
 {
-    client_check(client_open(&f->c, i), line, reply);
+    client_check(client_open(&d->c, i), line, reply);
 }
 
 static void no_cluster_forms_until_every_initial_seed_answers(void **state)
 {
-    struct fleet f;
+    struct deployment d;
     (void)state;
-    fleet_init(&f, 2);
-    run(&f, 8000);
-    assert_int_equal(cluster_of(&f, 0), 0);
-    f.wanted[2] = f.wanted[3] = true;
-    await_whole(&f);
-    cluster_deinit(&f.c);
+    deployment_init(&d, 2);
+    run(&d, 8000);
+    assert_int_equal(cluster_of(&d, 0), 0);
+    d.wanted[2] = d.wanted[3] = true;
+    await_whole(&d);
+    cluster_deinit(&d.c);
 }
 
 static void each_lost_disk_is_replaced_and_the_old_node_removed(void **state)
 {
     (void)state;
     for (int witness = 0; witness < 2; witness++) {
-        struct fleet f;
-        fleet_init(&f, 3);
-        f.c.member[2].config.witness = witness;
-        await_whole(&f);
-        check(&f, 0, "SET k v", "+OK\r\n");
+        struct deployment d;
+        deployment_init(&d, 3);
+        d.c.member[2].config.witness = witness;
+        await_whole(&d);
+        check(&d, 0, "SET k v", "+OK\r\n");
         for (uint32_t i = 0; i < 3; i++) {
-            lose_disk(&f, i);
-            await_whole(&f);
-            assert_int_equal(node_id(f.c.member[i].node), 4 + i);
+            lose_disk(&d, i);
+            await_whole(&d);
+            assert_int_equal(node_id(d.c.member[i].node), 4 + i);
         }
-        check(&f, 0, "GET k", "$1\r\nv\r\n");
-        cluster_deinit(&f.c);
+        check(&d, 0, "GET k", "$1\r\nv\r\n");
+        cluster_deinit(&d.c);
     }
 }
 
@@ -132,108 +133,237 @@ static void a_disk_that_is_lost_before_the_first_map_is_replaced(void **state)
 {
     (void)state;
     for (uint32_t lost = 0; lost < 3; lost++) {
-        struct fleet f;
-        fleet_init(&f, 3);
-        while (!cluster_of(&f, 0)) run(&f, 50);
-        lose_disk(&f, lost);
-        await_whole(&f);
-        cluster_deinit(&f.c);
+        struct deployment d;
+        deployment_init(&d, 3);
+        while (!cluster_of(&d, 0)) run(&d, 50);
+        lose_disk(&d, lost);
+        await_whole(&d);
+        cluster_deinit(&d.c);
     }
+}
+
+static void an_empty_first_seed_that_reaches_nobody_waits(void **state)
+{
+    struct deployment d;
+    (void)state;
+    deployment_init(&d, 3);
+    await_whole(&d);
+    cluster_isolate(&d.c, 0, true);
+    lose_disk(&d, 0);
+    run(&d, 15000);
+    cluster_isolate(&d.c, 0, false);
+    await_whole(&d);
+    cluster_deinit(&d.c);
 }
 
 static void a_lost_majority_is_not_recovered(void **state)
 {
-    struct fleet f;
+    struct deployment d;
     (void)state;
-    fleet_init(&f, 3);
-    await_whole(&f);
-    lose_disk(&f, 0), lose_disk(&f, 1);
-    run(&f, 20000);
-    assert_int_equal(node_id(f.c.member[0].node), 0);
-    assert_int_equal(cluster_leader(&f.c, 0), UINT32_MAX);
-    cluster_deinit(&f.c);
+    deployment_init(&d, 3);
+    await_whole(&d);
+    lose_disk(&d, 0), lose_disk(&d, 1);
+    run(&d, 20000);
+    assert_int_equal(node_id(d.c.member[0].node), 0);
+    assert_int_equal(cluster_leader(&d.c, 0), UINT32_MAX);
+    cluster_deinit(&d.c);
 }
 
 static void survivors_or_the_setting_keep_empty_seeds_from_bootstrapping(void **state)
 {
-    struct fleet f;
+    struct deployment d;
     (void)state;
-    fleet_init(&f, 5);
-    await_whole(&f);
-    for (uint32_t i = 0; i < 3; i++) lose_disk(&f, i);
-    run(&f, 15000);
+    deployment_init(&d, 5);
+    await_whole(&d);
+    for (uint32_t i = 0; i < 3; i++) lose_disk(&d, i);
+    run(&d, 15000);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) {
-        f.c.member[i].config.seeds.never_bootstrap = true;
-        f.wanted[i] = i < 3;
-        lose_disk(&f, i);
+        d.c.member[i].config.seeds.never_bootstrap = true;
+        d.wanted[i] = i < 3;
+        lose_disk(&d, i);
     }
-    run(&f, 15000);
-    cluster_deinit(&f.c);
+    run(&d, 15000);
+    cluster_deinit(&d.c);
 }
 
-static void a_removed_node_stays_out_until_its_next_start(void **state)
+/* Runs `SYNOD NODE verb` for the node on host i, through the next host. */
+static void operate(struct deployment *d, const char *verb, uint32_t i, uint32_t id)
 {
-    struct fleet f;
+    char line[64];
+    snprintf(line, sizeof line, "SYNOD NODE %s %u", verb, id);
+    check(d, (i + 1) % 4, line, "+OK\r\n");
+    run(d, 8000);
+}
+
+static void a_removed_node_stays_out_until_its_next_start_whatever_its_clock_shows(void **state)
+{
     (void)state;
-    fleet_init(&f, 4);
-    await_whole(&f);
-    check(&f, 0, "SYNOD NODE DRAIN 4", "+OK\r\n");
-    run(&f, 8000);
-    check(&f, 0, "SYNOD NODE REMOVE 4", "+OK\r\n");
-    run(&f, 5000);
-    assert_int_equal(node_id(f.c.member[3].node), 4);
-    crash(&f, 3);
-    await_whole(&f);
-    assert_int_equal(node_id(f.c.member[3].node), 5);
-    cluster_deinit(&f.c);
-}
-
-/* Crashes and partitions are unlimited. One disk is lost between two repairs, at any moment. */
-static void run_faults(struct fleet *f, struct prng *random)
-{
-    uint64_t loss_at = prng_below(random, 12);
-    for (uint64_t step = 0; step < 12; step++) {
-        uint32_t a = (uint32_t)prng_below(random, 4), b = (uint32_t)prng_below(random, 4);
-        if (step == loss_at) lose_disk(f, a);
-        switch (prng_below(random, 6)) {
-        case 0: crash(f, a); break;
-        case 1: cluster_isolate(&f->c, a, true); break;
-        case 2: world_block(f->c.w, a, (a + 1 + b % 3) % 4, true); break;
-        default: cluster_isolate(&f->c, a, false); break;
-        }
-        run(f, 50 + prng_below(random, 1500));
+    for (int64_t skew_ms = -3600000; skew_ms <= 3600000; skew_ms += 7200000) {
+        struct deployment d;
+        deployment_init(&d, 4);
+        world_wall_jump(d.c.w, 3, skew_ms);
+        await_whole(&d);
+        operate(&d, "DRAIN", 3, 4);
+        operate(&d, "REMOVE", 3, 4);
+        assert_int_equal(node_id(d.c.member[3].node), 4);
+        crash(&d, 3);
+        await_whole(&d);
+        assert_int_equal(node_id(d.c.member[3].node), 5);
+        cluster_deinit(&d.c);
     }
-    for (uint32_t i = 0; i < CLUSTER_MAX; i++) cluster_isolate(&f->c, i, false);
 }
 
-static void random_faults_leave_one_cluster_with_every_node(void **state)
+/* No member dials a removed node, so only the answers to its probes reveal the cluster. */
+static void a_first_seed_that_was_removed_while_it_was_down_joins_again(void **state)
+{
+    (void)state;
+    for (int keeps_disk = 0; keeps_disk < 2; keeps_disk++) {
+        struct deployment d;
+        deployment_init(&d, 4);
+        await_whole(&d);
+        operate(&d, "DRAIN", 0, 1);
+        d.wanted[0] = false;
+        (keeps_disk ? crash : lose_disk)(&d, 0);
+        operate(&d, "REMOVE", 0, 1);
+        d.wanted[0] = true;
+        await_whole(&d);
+        assert_int_equal(node_id(d.c.member[0].node), 5);
+        cluster_deinit(&d.c);
+    }
+}
+
+static void a_node_that_was_removed_before_it_finished_joining_joins_again(void **state)
+{
+    struct deployment d;
+    (void)state;
+    deployment_init(&d, 4);
+    d.wanted[3] = false;
+    cluster_start(&d.c, 3);
+    crash(&d, 3);
+    cluster_copy_disk(&d.c, 3); /* it has a data directory id, but no node id */
+    d.wanted[3] = true;
+    await_whole(&d);
+    operate(&d, "DRAIN", 3, 4);
+    operate(&d, "REMOVE", 3, 4);
+    crash(&d, 3);
+    cluster_restore_disk(&d.c, 3);
+    await_whole(&d);
+    cluster_deinit(&d.c);
+}
+
+/* ---- random schedules, which begin before the cluster exists ---- */
+
+static int schedule_count(void)
 {
     const char *runs = getenv("SEEDS_RUNS");
-    (void)state;
-    for (int seed = 1; seed <= (runs ? atoi(runs) : 5); seed++) {
-        struct fleet f;
-        struct prng random;
-        if (runs) print_message("schedule %d\n", seed);
-        prng_init(&random, (uint64_t)seed);
-        fleet_init(&f, 4);
-        for (int round = 0; round < 2; round++) {
-            run_faults(&f, &random);
-            await_whole(&f);
-        }
-        cluster_deinit(&f.c);
+    return runs ? atoi(runs) : 4;
+}
+
+static void schedule_begin(struct deployment *d, struct prng *random, int number)
+{
+    if (getenv("SEEDS_RUNS")) print_message("schedule %d\n", number);
+    prng_init(random, (uint64_t)number);
+    deployment_init(d, 4);
+}
+
+/* Crashes a node, or cuts, slows down or restores links, and then lets time pass. */
+static void run_fault(struct deployment *d, struct prng *random)
+{
+    uint32_t a = (uint32_t)prng_below(random, 4), b = (a + 1 + (uint32_t)prng_below(random, 3)) % 4;
+    switch (prng_below(random, 7)) {
+    case 0: crash(d, a); break;
+    case 1: cluster_isolate(&d->c, a, true); break;
+    case 2: world_block(d->c.w, a, b, true); break;
+    case 3: world_link(d->c.w, a, b)->jitter_ns = prng_below(random, 200) * 1000000; break;
+    default: cluster_isolate(&d->c, a, false); break;
+    }
+    run(d, 50 + prng_below(random, prng_below(random, 4) ? 1500 : 6000));
+}
+
+static void repair_network(struct deployment *d)
+{
+    for (uint32_t a = 0; a < CLUSTER_MAX; a++) {
+        cluster_isolate(&d->c, a, false);
+        for (uint32_t b = 0; b < CLUSTER_MAX; b++) world_link(d->c.w, a, b)->jitter_ns = 0;
     }
 }
 
-int main(void)
+/* One disk is lost between two repairs, at any moment. */
+static void random_faults_leave_one_cluster_with_every_node(void **state)
+{
+    (void)state;
+    for (int number = 1; number <= schedule_count(); number++) {
+        struct deployment d;
+        struct prng random;
+        schedule_begin(&d, &random, number);
+        for (int round = 0; round < 2; round++) {
+            uint64_t loss_at = prng_below(&random, 12);
+            for (uint64_t step = 0; step < 12; step++) {
+                if (step == loss_at) lose_disk(&d, (uint32_t)prng_below(&random, 4));
+                run_fault(&d, &random);
+            }
+            repair_network(&d);
+            await_whole(&d);
+        }
+        cluster_deinit(&d.c);
+    }
+}
+
+static bool another_seed_is_a_member(const struct deployment *d, uint32_t host)
+{
+    for (uint32_t i = 0; i < 3; i++)
+        if (i != host && cluster_of(d, i) == d->cluster && node_id(d->c.member[i].node))
+            return true;
+    return false;
+}
+
+/* Any number of disks is lost, so the cluster may never serve again. Once it has served, one seed
+ * keeps its disk, or else every node has --bootstrap no. */
+static void random_losses_of_many_disks_never_start_a_second_cluster(void **state)
+{
+    (void)state;
+    for (int number = 1; number <= schedule_count(); number++) {
+        struct deployment d;
+        struct prng random;
+        bool forbidden = false;
+        schedule_begin(&d, &random, number);
+        for (int step = 0; step < 40; step++) {
+            uint32_t host = prng_below(&random, 3) ? (uint32_t)prng_below(&random, 4) : 0;
+            if (step % 10 == 0) repair_network(&d);
+            if (d.cluster && number % 2 && !forbidden) {
+                forbidden = true;
+                for (uint32_t i = 0; i < 4; i++) {
+                    d.c.member[i].config.seeds.never_bootstrap = true;
+                    crash(&d, i);
+                }
+            }
+            if (prng_below(&random, d.cluster ? 2 : 5) == 0 &&
+                (!d.cluster || forbidden || another_seed_is_a_member(&d, host)))
+                lose_disk(&d, host);
+            run_fault(&d, &random);
+        }
+        repair_network(&d);
+        run(&d, 15000);
+        assert_int_not_equal(d.cluster, 0);
+        cluster_deinit(&d.c);
+    }
+}
+
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_cluster_forms_until_every_initial_seed_answers),
         cmocka_unit_test(each_lost_disk_is_replaced_and_the_old_node_removed),
         cmocka_unit_test(a_disk_that_is_lost_before_the_first_map_is_replaced),
+        cmocka_unit_test(an_empty_first_seed_that_reaches_nobody_waits),
         cmocka_unit_test(a_lost_majority_is_not_recovered),
         cmocka_unit_test(survivors_or_the_setting_keep_empty_seeds_from_bootstrapping),
-        cmocka_unit_test(a_removed_node_stays_out_until_its_next_start),
+        cmocka_unit_test(a_removed_node_stays_out_until_its_next_start_whatever_its_clock_shows),
+        cmocka_unit_test(a_first_seed_that_was_removed_while_it_was_down_joins_again),
+        cmocka_unit_test(a_node_that_was_removed_before_it_finished_joining_joins_again),
         cmocka_unit_test(random_faults_leave_one_cluster_with_every_node),
+        cmocka_unit_test(random_losses_of_many_disks_never_start_a_second_cluster),
     };
+    if (argc > 1) cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -145,9 +145,9 @@ void bootstrap_finish(struct node *n);
 /* ---- finding or creating a cluster through --seeds (seeds.c) ---- */
 /* Starts probing the seeds. Returns false with a message in `error` if the options are invalid. */
 bool seeds_start(struct node *n, char *error, size_t error_size);
-/* Probes the seeds until this node is a member, and makes a removed node rejoin. */
-/* Called when a peer reports that this node was removed. */
+/* Makes this node rejoin as a new one, unless it was removed while it was running. */
 void seeds_on_removal(struct node *n);
+/* Probes the seeds until this node is a member, and makes a removed node rejoin. */
 void seeds_tick(struct node *n);
 void seeds_free(struct node *n);
 /* Answers another node's PROBE frame on connection `c`. */

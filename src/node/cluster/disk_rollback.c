@@ -201,9 +201,9 @@ void rollback_set_aside(struct node *n, const char *join, const char *reason)
     snprintf(id->join, sizeof id->join, "%s", join);
     if (identity_save_or_stop(n))
         node_restart(n,
-                     "the data directory of node %u is set aside, because %s; this node restarts "
-                     "to join through %s",
-                     id->node, reason, id->join);
+                     "this node's data directory is set aside, because %s; the node restarts to "
+                     "join through %s",
+                     reason, id->join);
 }
 
 bool rollback_on_rejected(struct node *n, struct peer *p, const char *text)

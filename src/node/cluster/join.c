@@ -150,7 +150,10 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     if (failed) text = bytes_str(failed);
     snprintf(why, sizeof why, "%.*s", (int)(text.size < 280 ? text.size : 280),
              (const char *)text.data);
-    if (good && type == WIRE_REFUSE && is_permanent_error(j, payload))
+    bool refused = good && type == WIRE_REFUSE;
+    if (refused && n->config.seeds.list && bytes_starts_with(payload, "REMOVED"))
+        seeds_on_removal(n);
+    else if (refused && is_permanent_error(j, payload))
         node_fatal(n, "the cluster does not let this node join: %s", why);
     else
         retry_later(j, why);

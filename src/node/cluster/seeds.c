@@ -287,32 +287,30 @@ static bool has_open_probe(const struct seeds *s)
     return false;
 }
 
-static void rejoin(struct node *n)
-{
-    rollback_set_aside(n, n->config.seeds.list, "it was removed from the cluster");
-}
-
 /* Group 0 removes only a node that holds no replica, so its data is no longer needed. A node that
  * is removed while it runs stays out, because the operator is about to stop it. */
-static void rejoin_if_removed(struct node *n)
-{
-    const struct ring_node *row = &n->nodes.row[node_position(n->identity.node)];
-    bool removed = row->id > n->identity.node ||
-                   (row->state == RING_NODE_REMOVED && row->disk == n->identity.disk);
-    if (removed && row->since_ms < n->lifecycle.started_ms) rejoin(n);
-}
-
-/* A rejection may come without the map, and so without the time of the removal. The removal then
- * counts as older than this start if no peer has accepted this node since. */
 void seeds_on_removal(struct node *n)
 {
-    if (node_is_member(n, n->identity.node) && !n->transport.was_accepted) rejoin(n);
+    if (!n->lifecycle.confirmed)
+        rollback_set_aside(n, n->config.seeds.list, "it was removed from the cluster");
+}
+
+/* The leader of group 0 rejects a removed node, so contact with it proves that any removal comes
+ * after this start. A later id at this node's position means that the position was reused. */
+static void check_membership(struct node *n)
+{
+    const struct ring_node *row = &n->nodes.row[node_position(n->identity.node)];
+    if (row->id > n->identity.node ||
+        (row->state == RING_NODE_REMOVED && row->disk == n->identity.disk))
+        seeds_on_removal(n);
+    else if (n->lifecycle.active && !n->lifecycle.confirmed)
+        n->lifecycle.confirmed = availability_serving_node(n->group[0]) != 0;
 }
 
 void seeds_tick(struct node *n)
 {
     struct seeds *s = n->cluster.seeds;
-    if (n->config.seeds.list && n->identity.node) rejoin_if_removed(n);
+    if (n->config.seeds.list && n->identity.node) check_membership(n);
     if (!s || n->lifecycle.dead) return;
     if (n->lifecycle.active) {
         seeds_free(n);

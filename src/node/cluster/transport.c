@@ -265,7 +265,6 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     struct wire_state s;
     wire_get_report(&r, &p->report);
     p->report_at = n->now;
-    n->transport.was_accepted = true;
     if (p->report.complete) p->full_state_at = n->now;
     record_peer_clock(p, p->report.wall_ms);
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
