@@ -87,6 +87,12 @@ def a_new_node_does_not_hide_the_data_of_redis(env):
     for name in ("old.rdb", "appendonly.aof"):
         refused([env.synod, "server", conf], write(f"{env.dir}/{name}", "data"), "synod import")
     expect(not os.path.exists(f"{env.dir}/synod-data"))
+    seeds = [env.synod, "server", conf, "--seeds", "127.0.0.1", "--log-segment", "8"]
+    refused(seeds, "synod import")  # it could create an empty cluster
+    with open(f"{env.dir}/log", "wb") as log:
+        process = subprocess.Popen([*seeds, "--bootstrap", "no"], stdout=log, stderr=log)
+    env.cleanup(lambda: (process.kill(), process.wait()))
+    until(30, "a node that can only join starts", lambda: "waiting for a cluster" in read(f"{env.dir}/log"))
 
 
 if __name__ == "__main__":

@@ -1,11 +1,19 @@
 #include "cli/server/addresses.h"
+#include "cli/server/logger.h"
 
+#include <arpa/inet.h>
 #include <netdb.h>
 #include <netinet/in.h>
+#include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
+
+#define LOOKUP_PAUSE_NS 500000000
+#define LOOKUPS_PER_LOG 10
 
 /* Resolves HOST:PORT, preferring IPv4. Returns false if the host has no address. */
 static bool resolve(const char *address, struct sockaddr_storage *out, socklen_t *size)
@@ -50,6 +58,22 @@ static int to_number(const char *command, const char *address, char *out)
     return EXIT_DONE;
 }
 
+static bool is_numeric(const char *address)
+{
+    char host[256];
+    uint16_t port;
+    struct in_addr ignored;
+    return address_split(address, host, sizeof host, &port) &&
+           (strchr(host, ':') || inet_pton(AF_INET, host, &ignored) == 1);
+}
+
+static bool all_numeric(const struct server_options *o)
+{
+    for (unsigned i = 0; i < o->initial_count; i++)
+        if (!is_numeric(o->initial_cluster[i])) return false;
+    return true;
+}
+
 static bool is_wildcard(const char *address)
 {
     return strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
@@ -66,6 +90,49 @@ static bool is_on_this_machine(struct sockaddr_storage a, socklen_t size)
     bool here = fd >= 0 && bind(fd, (struct sockaddr *)&a, size) == 0;
     if (fd >= 0) close(fd);
     return here;
+}
+
+static void log_waiting(const struct server_options *o, const char *host, bool resolved)
+{
+    char text[400];
+    struct buf line = {0};
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    snprintf(text, sizeof text,
+             "waiting for this node's host name %s, which %s; if this lasts, check DNS, or listen "
+             "on 0.0.0.0 and give the name in --announce",
+             host, resolved ? "resolves to another machine" : "does not resolve");
+    logger_format(&line, o->log_format, (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000,
+                  LOG_LEVEL_WARN, text);
+    fwrite(line.data, 1, line.size, stdout);
+    fflush(stdout);
+    buf_deinit(&line);
+}
+
+/* Blocks until the host name in `address` resolves to this machine. A new pod's name is at first
+ * unknown, or still has the previous pod's address. Exits on SIGTERM or SIGINT, which have no
+ * default action in a container's first process. */
+static void await_own_name(const struct server_options *o, const char *address)
+{
+    char host[256];
+    uint16_t port;
+    struct sockaddr_storage a;
+    socklen_t size;
+    sigset_t stop, before;
+    if (is_numeric(address) || !address_split(address, host, sizeof host, &port)) return;
+    sigemptyset(&stop);
+    sigaddset(&stop, SIGTERM);
+    sigaddset(&stop, SIGINT);
+    sigprocmask(SIG_BLOCK, &stop, &before);
+    for (uint64_t lookups = 0;; lookups++) {
+        bool resolved = resolve(address, &a, &size);
+        bool here = resolved && is_on_this_machine(a, size);
+        if (!here && lookups % LOOKUPS_PER_LOG == 0) log_waiting(o, host, resolved);
+        struct timespec pause = {.tv_nsec = here ? 0 : LOOKUP_PAUSE_NS};
+        if (sigtimedwait(&stop, NULL, &pause) > 0) exit(EXIT_DONE);
+        if (here) break;
+    }
+    sigprocmask(SIG_SETMASK, &before, NULL);
 }
 
 /* Returns true if `address`, an entry of --initial-cluster, reaches the socket bound to `bound`. */
@@ -123,6 +190,7 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
 {
     char host[256], *const advertised[] = {o->listen, o->peer, o->http};
     uint16_t port;
+    for (size_t i = 0; i < 3 && o->has_seeds; i++) await_own_name(o, advertised[i]);
     int status = to_number(command, o->listen, o->bind_listen);
     if (status == EXIT_DONE) status = to_number(command, o->peer, o->bind_peer);
     if (status == EXIT_DONE && *o->bind_http) status = to_number(command, o->http, o->bind_http);
@@ -138,6 +206,10 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
         if (strcmp(o->initial_cluster[o->initial_self], o->peer) == 0 ||
             (!*announce && is_own_address(o->initial_cluster[o->initial_self], o->bind_peer)))
             break;
+    /* A guess would depend on which names happen to resolve at this start. */
+    if (o->has_seeds && is_wildcard(o->peer) && !all_numeric(o))
+        return cli_usage(command, "--seeds lists host names and this node listens on all "
+                                  "addresses; add --announce HOST:PORT with this node's name");
     if (!*announce) own_host(o, host, sizeof host);
     for (size_t i = 0; i < 3; i++)
         if (is_wildcard(advertised[i])) put_host(advertised[i], host);

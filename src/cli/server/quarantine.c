@@ -4,6 +4,9 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
+#include <ftw.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -11,10 +14,13 @@
 
 #define IDENTITY          "identity"
 #define QUARANTINE_PREFIX "aside-"
+#define QUARANTINES_MAX   2
 
+/* On a volume of its own, the data directory contains lost+found, which only root may move. */
 static bool stays_in_place(const char *name)
 {
     return name[0] == '.' || strcmp(name, IDENTITY) == 0 || strcmp(name, "LOCK") == 0 ||
+           strcmp(name, "lost+found") == 0 ||
            strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0;
 }
 
@@ -62,6 +68,68 @@ static int move_to_quarantine(const char *dir, const char *name)
     return failed;
 }
 
+/* Returns true for a quarantine that still has the name that this file gave it. */
+static bool is_quarantine(const char *name)
+{
+    size_t prefix = strlen(QUARANTINE_PREFIX);
+    return strncmp(name, QUARANTINE_PREFIX, prefix) == 0 && strlen(name) == prefix + 16 &&
+           strspn(name + prefix, "0123456789abcdef") == 16;
+}
+
+/* Counts the quarantines other than `newest`, and writes the path of the oldest to `oldest`. The
+ * copy of the identity file dates a quarantine, and is absent once its data was deleted. */
+static unsigned find_oldest(const char *dir, const char *newest, char oldest[PATH_MAX])
+{
+    DIR *d = opendir(dir);
+    unsigned count = 0;
+    time_t oldest_time = 0;
+    for (const struct dirent *e; d && (e = readdir(d));) {
+        char path[PATH_MAX];
+        struct stat st;
+        snprintf(path, sizeof path, "%s/" IDENTITY, e->d_name);
+        if (!is_quarantine(e->d_name) || strcmp(e->d_name, newest) == 0 ||
+            fstatat(dirfd(d), path, &st, 0) != 0)
+            continue;
+        if (count++ && st.st_mtime >= oldest_time) continue;
+        oldest_time = st.st_mtime;
+        snprintf(oldest, PATH_MAX, "%s/%s", dir, e->d_name);
+    }
+    if (d) closedir(d);
+    return count;
+}
+
+/* An nftw callback that deletes the node's own files. Anything else that was in the data directory
+ * belongs to the operator and stays. */
+static int delete_own_file(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+    const char *name = path + walk->base, *top = name;
+    (void)st, (void)type;
+    for (int level = walk->level; level > 1; level--)
+        for (top--; top[-1] != '/';) top--;
+    bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
+               fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
+    return own ? remove(path) : 0;
+}
+
+/* Deletes the oldest quarantines, so that repeated removals cannot fill the disk. */
+static void delete_oldest(const char *dir, const char *newest, log_line_fn *log)
+{
+    char path[PATH_MAX], text[PATH_MAX + 200];
+    while (find_oldest(dir, newest, path) >= QUARANTINES_MAX) {
+        snprintf(text, sizeof text, "%s/" IDENTITY, path);
+        if (nftw(path, delete_own_file, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) || unlink(text)) {
+            snprintf(text, sizeof text, "cannot delete the old data in %s: %s; delete it by hand",
+                     path, strerror(errno));
+            log(NULL, LOG_LEVEL_WARN, text);
+            return;
+        }
+        (void)rmdir(path);
+        snprintf(text, sizeof text, "deleted the old data in %s, because only the last %d are kept",
+                 path, QUARANTINES_MAX);
+        log(NULL, LOG_LEVEL_INFO, text);
+    }
+}
+
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size)
 {
@@ -80,9 +148,10 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
     }
     snprintf(line, sizeof line,
              "this node's disk was rolled back or its node was removed, so it rejoins the cluster "
-             "empty; its old data was "
-             "moved to %s/%s, which you can delete once `synod status` reports state ok",
+             "empty; its old data was moved to %s/%s, which you can delete once `synod status` "
+             "reports state ok",
              dir, name);
     log(NULL, LOG_LEVEL_WARN, line);
+    delete_oldest(dir, name, log);
     return true;
 }

@@ -1,7 +1,8 @@
 /* Quarantines the data of a node whose disk was rolled back, for example by restoring a VM
  * snapshot. Such a node has forgotten its votes and must not resume under its old identity. Its
  * files are not deleted but moved to the subdirectory "aside-ID", and an empty node joins the
- * cluster in its place. */
+ * cluster in its place. The same happens to a removed node that starts with --seeds. Only the last
+ * two such subdirectories are kept. */
 #ifndef SYNOD_CLI_SERVER_QUARANTINE_H
 #define SYNOD_CLI_SERVER_QUARANTINE_H
 

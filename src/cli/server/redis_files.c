@@ -55,7 +55,8 @@ static int check_redis_data(const struct server_options *o, log_line_fn *log)
     char path[PATH_MAX], identity[PATH_MAX], line[LINE_SIZE];
     bool is_dump;
     if (!find_redis_data(o, path, &is_dump)) return EXIT_DONE;
-    if (o->redis.replaces_redis && !*o->join && !exists(o->data_dir, "identity", identity))
+    bool only_joins = *o->join || o->never_bootstrap;
+    if (o->redis.replaces_redis && !only_joins && !exists(o->data_dir, "identity", identity))
         return cli_fail("%s holds Redis data, which synod does not load at startup, so this node "
                         "would serve an empty database; %smove Redis's files out of that "
                         "directory, start the node, and run `synod import` with the dump",
