@@ -1,7 +1,7 @@
 # The web console's files, embedded as a table (assets.h). static/vendor holds the unmodified
 # dist/uPlot.iife.min.js, dist/uPlot.min.css and LICENSE of uPlot 1.6.32, from npm.
 console_files = files(
-  'static/actions.js', 'static/api.js', 'static/changes.js',
+  'static/actions.js', 'static/api.js',
   'static/charts.js', 'static/cluster.js',
   'static/console.css', 'static/dom.js', 'static/format.js', 'static/icon.svg', 'static/index.html',
   'static/load.js', 'static/main.js', 'static/pages/activity.js', 'static/pages/command.js',

@@ -1,4 +1,4 @@
-// Feeds the charts of throughput and latency.
+// Derives throughput and latency from the nodes' cumulative counters, and feeds the charts.
 import { Chart } from "./charts.js";
 import { sum } from "./cluster.js";
 import { compact, micros } from "./format.js";
@@ -10,49 +10,41 @@ const NODE_LINES_MAX = 5;
 export const throughputChart = new Chart("throughput", compact);
 export const latencyChart = new Chart("latency", micros);
 
-// The console's own polling would dominate the latency of an idle node.
-const POLLED = /^(synod|job|txn|slowlog|latency)\|/;
-
-export const totalRate = (nodes) => sum(nodes.filter((node) => node.up), (node) => node.ops_per_s);
-
-export function sampleThroughput({ nodes }) {
-  const lines = nodes.length > 1 && nodes.length <= NODE_LINES_MAX ? nodes : [];
-  throughputChart.add([{ label: "Total", colour: "--text", fill: true, value: totalRate(nodes) },
-    ...lines.map(({ id, up, ops_per_s }) => ({ label: `Node ${id}`, colour: `--${colourOf(id)}`, value: up ? ops_per_s : null }))]);
-}
-
-// Converts the reply of LATENCY HISTOGRAM, whose counts include all lower buckets, to a map from each
-// bucket's upper bound to the calls in that bucket alone.
-function bucketsOf(histograms) {
-  const buckets = new Map();
-  for (const [command, { histogram_usec }] of Object.entries(histograms)) {
-    if (POLLED.test(command)) continue;
-    let below = 0;
-    for (const [bound, calls] of Object.entries(histogram_usec)) {
-      buckets.set(Number(bound), (buckets.get(Number(bound)) ?? 0) + calls - below);
-      below = calls;
-    }
-  }
-  return buckets;
+// Returns the rate and the latency buckets between two samples of a node, or null after a restart.
+function difference(before, after) {
+  const elapsedMs = after["uptime-ms"] - before?.["uptime-ms"];
+  if (!(elapsedMs > 0) || after.commands < before.commands) return null;
+  const earlier = new Map(before["latency-us"]);
+  return {
+    rate: (1000 * (after.commands - before.commands)) / elapsedMs,
+    buckets: after["latency-us"].map(([bound, calls]) => [bound, Math.max(0, calls - (earlier.get(bound) ?? 0))]),
+  };
 }
 
 // Each bucket spans from half of its upper bound to that bound; this interpolates within it.
-function percentile(buckets, fraction) {
+export function percentile(buckets, fraction) {
+  const merged = new Map();
+  for (const [bound, calls] of buckets) merged.set(bound, (merged.get(bound) ?? 0) + calls);
   let rank = fraction * sum(buckets, ([, calls]) => calls);
-  for (const [bound, calls] of [...buckets].sort(([a], [b]) => a - b)) {
+  for (const [bound, calls] of [...merged].sort(([a], [b]) => a - b)) {
     if (calls && rank <= calls) return (bound / 2) * (1 + rank / calls);
     rank -= calls;
   }
   return null;
 }
 
-// The value is {buckets, p99}. There is no percentile without commands, or after a gap or a reset.
+// The value is {counters, rate, p50, p99}. The last three are null until there are two samples.
 export const load = new Source(async (previous) => {
-  const buckets = bucketsOf(await ask("LATENCY", "HISTOGRAM"));
-  const added = [...buckets].map(([bound, calls]) => [bound, calls - (previous?.buckets.get(bound) ?? 0)]);
-  const valid = Date.now() - load.updatedMs < 10_000 && added.every(([, calls]) => calls >= 0);
-  const [p50, p99] = [0.5, 0.99].map((fraction) => (valid ? percentile(added, fraction) : null));
+  const counters = await ask("SYNOD", "GATHER", "LOAD");
+  const recent = Date.now() - load.updatedMs < 10_000 ? previous?.counters : null;
+  const nodes = Object.keys(counters).map((id) => ({ id, ...difference(recent?.[id], counters[id]) }));
+  const measured = nodes.filter((node) => node.buckets), buckets = measured.flatMap((node) => node.buckets);
+  const rate = measured.length ? sum(measured, (node) => node.rate) : null;
+  const [p50, p99] = [0.5, 0.99].map((fraction) => percentile(buckets, fraction));
+  const lines = nodes.length > 1 && nodes.length <= NODE_LINES_MAX ? nodes : [];
+  throughputChart.add([{ label: "Total", colour: "--text", fill: true, value: rate },
+    ...lines.map(({ id, rate: value }) => ({ label: `Node ${id}`, colour: `--${colourOf(id)}`, value }))]);
   latencyChart.add([{ label: "Median", colour: "--c0", fill: true, value: p50 },
     { label: "99th percentile", colour: "--c4", dash: [5, 3], value: p99 }]);
-  return { buckets, p99 };
+  return { counters, rate, p50, p99 };
 });

@@ -6,7 +6,7 @@ import { Refused, currentUser, login, logout } from "./api.js";
 import { health } from "./cluster.js";
 import { byId, h, patch } from "./dom.js";
 import { clock, visible } from "./format.js";
-import { load, sampleThroughput } from "./load.js";
+import { load } from "./load.js";
 import activity from "./pages/activity.js";
 import command from "./pages/command.js";
 import events from "./pages/events.js";
@@ -68,7 +68,6 @@ function poll() {
   const statusDue = Date.now() - status.updatedMs >= (status.value?.groups.length ?? 0) * POLL_MS_PER_GROUP;
   for (const source of [...(statusDue ? [status] : []), load, ...(currentPage().sources?.() ?? [])])
     source.poll().then((polled) => {
-      if (polled && source === status && !status.error) sampleThroughput(status.value);
       if (source.unauthenticated) leave("Your session has ended. Log in again.");
       else if (polled && !paused) render();
     });

@@ -1,7 +1,6 @@
 // The data that the pages show. Each source is polled separately, so that a command that waits for
 // a majority does not delay the others.
 import { Refused, ReplyError, call } from "./api.js";
-import { recordChanges } from "./changes.js";
 
 const TIMEOUT_MS = 4000;
 
@@ -46,11 +45,17 @@ export class Source {
 
 export const ask = (...command) => call(command, TIMEOUT_MS);
 
-export const status = new Source(async (previous) => {
-  const current = JSON.parse(await ask("SYNOD", "STATUS"));
-  if (previous) recordChanges(previous, current);
-  return current;
-});
-export const hotKeys = new Source(() => ask("SYNOD", "HOT"));
-export const slowLog = new Source(() => ask("SLOWLOG", "GET", 128));
-export const transactions = new Source(() => ask("TXN", "LIST"));
+// Returns {nodes: the ids that answered, rows: [{node, row}]} for a list that each node keeps.
+async function gather(subject) {
+  const lists = Object.entries(await ask("SYNOD", "GATHER", subject)).filter(([, rows]) => Array.isArray(rows));
+  return {
+    nodes: lists.map(([node]) => Number(node)),
+    rows: lists.flatMap(([node, rows]) => rows.map((row) => ({ node: Number(node), row }))),
+  };
+}
+
+export const status = new Source(async () => JSON.parse(await ask("SYNOD", "STATUS")));
+export const events = new Source(async () => (await ask("SYNOD", "EVENTS")).reverse());
+export const hotKeys = new Source(() => gather("HOT"));
+export const slowLog = new Source(() => gather("SLOWLOG"));
+export const transactions = new Source(() => gather("TXNS"));

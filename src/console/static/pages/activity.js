@@ -1,54 +1,49 @@
 import { h } from "../dom.js";
 import { compact, duration, micros, moment, visible } from "../format.js";
-import { hotKeys, slowLog, transactions } from "../poll.js";
-import { card, code, empty, meter, muted, show, table } from "../widgets.js";
+import { hotKeys, slowLog, status, transactions } from "../poll.js";
+import { card, code, empty, meter, muted, nodeName, show, table } from "../widgets.js";
 
 const ROWS_MAX = 25;
 
-// Shows the rows with the highest `rank`. Each list covers only the node that serves the page.
+// Shows the rows with the highest `rank`, and says how many nodes and rows they cover.
 function section(title, source, rank, none, render) {
-  const total = source.value?.length;
-  const note = `${total > ROWS_MAX ? `${ROWS_MAX} of ${total}, on` : "On"} this node only`;
-  return card(title, note, show(source, (rows) => rows.length === 0 ? empty(none)
-    : render([...rows].sort((a, b) => rank(b) - rank(a)).slice(0, ROWS_MAX))));
+  const { nodes, rows } = source.value ?? {};
+  const note = nodes && `${rows.length > ROWS_MAX ? `${ROWS_MAX} of ${rows.length}, from` : "From"} ` +
+    `${nodes.length} of ${status.value?.nodes.length ?? "the"} nodes`;
+  return card(title, note, show(source, () => rows.length === 0 ? empty(none)
+    : render([...rows].sort((a, b) => rank(b.row) - rank(a.row)).slice(0, ROWS_MAX))));
 }
 
-// What a transaction waits for follows from its state (src/node/coordinator/txn_list.c).
-const WAITS = {
-  locking: "Locks on its keys", queued: "Earlier transactions on its keys", batched: "The rest of its batch",
-  validating: "Its groups to confirm the locks", voting: "Its groups to prepare", deciding: "The decision to be chosen",
-  applying: "Its writes to be applied", finishing: "Its groups to apply the decision", prepared: "The coordinator's decision",
-  decided: "The other groups to finish", open: "Its next command",
-};
-
 function hotKeyTable(rows) {
-  const busiest = rows[0][2];
-  return table("Hot keys", rows, ([key, database]) => `${database} ${key}`, {
-    Key: ([key]) => code(key),
-    ">Database": ([, database]) => database,
-    ">Recent commands (estimate)": ([, , commands]) => compact(commands),
-    "Relative load": ([, , commands]) => meter(commands / busiest, "Load relative to the busiest key"),
+  const busiest = rows[0].row[2];
+  return table("Hot keys", rows, ({ node, row: [key, database] }) => `${node} ${database} ${key}`, {
+    Key: ({ row: [key] }) => code(key),
+    ">Database": ({ row: [, database] }) => database,
+    Leader: ({ node }) => nodeName(node),
+    ">Recent commands (estimate)": ({ row: [, , commands] }) => compact(commands),
+    "Relative load": ({ row: [, , commands] }) => meter(commands / busiest, "Load relative to the busiest key"),
   });
 }
 
 function transactionTable(rows) {
-  return table("Open transactions", rows, (row) => `${row.id} ${row.role} ${row.groups[0]}`, {
-    Transaction: (row) => code(row.id),
-    Role: (row) => row.role,
-    State: (row) => row.state,
-    "Waits for": (row) => WAITS[row.state] ?? muted("–"),
-    Groups: (row) => visible(row.groups.join(", "), 40),
-    Client: (row) => visible(row.client, 80),
-    ">Age": (row) => duration(row["age-ms"]),
+  return table("Open transactions", rows, ({ node, row }) => `${node} ${row.id} ${row.role} ${row.groups[0]}`, {
+    Transaction: ({ row }) => code(row.id),
+    Node: ({ node, row }) => [nodeName(node), muted(` ${row.role}`)],
+    State: ({ row }) => row.state,
+    "Waits for": ({ row }) => (row["waits-for"] ? visible(row["waits-for"]) : muted("–")),
+    Groups: ({ row }) => visible(row.groups.join(", "), 40),
+    Client: ({ row }) => visible(row.client, 80),
+    ">Age": ({ row }) => duration(row["age-ms"]),
   });
 }
 
 function slowLogTable(rows) {
-  return table("Slow log", rows, ([id]) => `${id}`, {
-    Time: ([, seconds]) => h("time", null, moment(seconds * 1000)),
-    Command: ([, , , command]) => code(command.join(" "), 160),
-    Client: ([, , , , address, name]) => visible(`${address} ${name}`, 80),
-    ">Duration": ([, , us]) => micros(us),
+  return table("Slow log", rows, ({ node, row: [id] }) => `${node} ${id}`, {
+    Time: ({ row: [, seconds] }) => h("time", null, moment(seconds * 1000)),
+    Command: ({ row: [, , , command] }) => code(command.join(" "), 160),
+    Node: ({ node }) => nodeName(node),
+    Client: ({ row: [, , , , address, name] }) => visible(`${address} ${name}`, 80),
+    ">Duration": ({ row: [, , us] }) => micros(us),
   });
 }
 

@@ -1,13 +1,12 @@
-import { events } from "../changes.js";
 import { h } from "../dom.js";
 import { capitalize, moment, visible } from "../format.js";
-import { status } from "../poll.js";
+import { events } from "../poll.js";
 import { card, empty, show } from "../widgets.js";
 
 export function eventList(rowsMax) {
-  return show(status, () => events.length === 0 ? empty("Nothing has changed since this page was opened.")
-    : h("ol.events", null, events.slice(0, rowsMax).map((event) => h("li", { "data-key": event.id },
-      h("time", null, moment(event.timeMs)),
+  return show(events, (rows) => rows.length === 0 ? empty("Nothing has happened since this node started.")
+    : h("ol.events", null, rows.slice(0, rowsMax).map((event) => h("li", { "data-key": event.id },
+      h("time", null, moment(event["time-ms"])),
       h("span", null, capitalize(visible(event.text, 300))),
       h("span.origin", null, event.kind)))));
 }
@@ -15,5 +14,6 @@ export function eventList(rowsMax) {
 export default {
   title: "Events",
   icon: "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18M12 7v5l3 2",
-  render: () => card("Recent events", "Since this page was opened, newest first", eventList(500)),
+  sources: () => [events],
+  render: () => card("Recent events", "As this node saw them, newest first", eventList(500)),
 };

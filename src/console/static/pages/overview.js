@@ -1,8 +1,8 @@
 import { changeOf, sum } from "../cluster.js";
 import { h } from "../dom.js";
 import { compact, count, micros } from "../format.js";
-import { latencyChart, load, throughputChart, totalRate } from "../load.js";
-import { status } from "../poll.js";
+import { latencyChart, load, throughputChart } from "../load.js";
+import { events, status } from "../poll.js";
 import { ring } from "../ring.js";
 import { card, muted, show } from "../widgets.js";
 import { eventList } from "./events.js";
@@ -23,8 +23,8 @@ function stats({ nodes, groups }) {
     stat("Groups with a leader", share(groups, (group) => group.leader)),
     stat("Moves and splits", count(groups.filter(changeOf).length)),
     stat("Keys", compact(sum(groups, (group) => group.keys))),
-    stat("Commands/s", compact(totalRate(nodes))),
-    stat("p99 latency here", measured("p99", micros)));
+    stat("Commands/s", measured("rate", compact)),
+    stat("p99 latency", measured("p99", micros)));
 }
 
 // Nodes with a problem come first if not all nodes fit.
@@ -38,11 +38,12 @@ const link = (page, text) => h("a", { href: `#${page}` }, text);
 export default {
   title: "Overview",
   icon: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
+  sources: () => [events],
   render: () => [
     status.value && stats(status.value),
     h("div.columns", null,
-      card("Throughput", "Commands per second", show(status, () => throughputChart.placeholder())),
-      card("Latency", "From arrival to reply, for this node's clients", show(load, () => latencyChart.placeholder()))),
+      card("Throughput", "Commands per second", show(load, () => throughputChart.placeholder())),
+      card("Latency", "From arrival to reply, all nodes", show(load, () => latencyChart.placeholder()))),
     h("div.columns.uneven", null,
       card("Slot ring", link("groups", "All groups"), show(status, ring)),
       card("Recent events", link("events", "All events"), eventList(EVENTS_MAX))),
