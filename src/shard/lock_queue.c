@@ -129,6 +129,27 @@ struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
     return s.found;
 }
 
+/* A claim is in the list of each of its keys, so only its first entry counts. */
+static size_t list_claims(const struct list *head, const struct lock_claim **claims, size_t max)
+{
+    size_t count = 0;
+    for (const struct list *l = head->next; l != head && count < max; l = l->next)
+        if (&claim_at(l)->entries->link == l) claims[count++] = claim_at(l);
+    return count;
+}
+
+size_t lock_queue_list(const struct lock_queue *q, const struct lock_claim **claims, size_t max)
+{
+    size_t count = 0, at = 0;
+    uint64_t hash;
+    for (void *value; count < max && map_next(&q->keys, &at, &hash, &value);) {
+        const struct key_queue *key_queue = value;
+        count += list_claims(&key_queue->exclusive, claims + count, max - count);
+        count += list_claims(&key_queue->shared, claims + count, max - count);
+    }
+    return count;
+}
+
 void lock_queue_pops(const struct lock_queue *q, struct bytes key,
                      void (*each)(void *ctx, struct lock_claim *claim), void *ctx)
 {

@@ -62,6 +62,9 @@ struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
                                            const struct lock_table *locks,
                                            const struct lock_request *request, uint64_t now);
 
+/* Stores up to `max` of the claims on keys in `claims`, and returns their number. */
+size_t lock_queue_list(const struct lock_queue *q, const struct lock_claim **claims, size_t max);
+
 /* Calls `each` for every blocking pop (such as BLPOP) that is queued for a lock on the key. `each`
  * must not change the queue. */
 void lock_queue_pops(const struct lock_queue *q, struct bytes key,

@@ -310,6 +310,25 @@ bool locks_blocked(const struct lock_table *l, const struct lock_request *reques
     return *began != UINT64_MAX;
 }
 
+const struct lock_owner *locks_find_blocker(const struct lock_table *l,
+                                            const struct lock_request *request,
+                                            struct lock_item *item)
+{
+    const struct lock_owner *self = locks_find(l, request->id);
+    struct reader r = reader_of(request->items);
+    struct group_use use = {0};
+    for (struct item i; item_next(&r, &i);) {
+        group_use_add(&use, &i);
+        *item = (struct lock_item){i.mode, i.key};
+        for (const struct lock *k = NULL; (k = conflict(l, &i, self, k));)
+            if (lock_blocks(k, &i, request)) return k->owner;
+    }
+    *item = (struct lock_item){LOCK_GROUP};
+    for (const struct lock_owner *o = l->first; o && (use.scans || l->scanners); o = o->next)
+        if (group_conflict(o, use, request->id) && has_priority(o, request)) return o;
+    return NULL;
+}
+
 uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
 {
     const struct lock_owner *self = locks_find(l, request->id);

@@ -147,6 +147,16 @@ bool locks_any_conflict(const struct lock_table *l, const struct lock_request *r
  * *began is then the earliest time at which one of those transactions took its first lock in this
  * group. */
 bool locks_blocked(const struct lock_table *l, const struct lock_request *request, uint64_t *began);
+/* Returns one of the transactions for which the request must wait, or NULL. *item is then the lock
+ * that the request needs, and borrows from the request. Its mode is LOCK_GROUP if either side locks
+ * the whole group. */
+struct lock_item {
+    enum lock_mode mode;
+    struct bytes key;
+};
+const struct lock_owner *locks_find_blocker(const struct lock_table *l,
+                                            const struct lock_request *request,
+                                            struct lock_item *item);
 /* Aborts the transactions whose locks conflict with the request, so that they can no longer commit.
  * The request must not have to wait for any of them (locks_blocked). Returns how many of them were
  * older, idle transactions that had only read the key. */

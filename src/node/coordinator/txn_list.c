@@ -1,6 +1,10 @@
 /* TXN LIST shows the cross-group transactions that this node knows: those that it coordinates, and
- * those that hold locks, are prepared or are decided in a group that it leads. */
+ * those that hold locks, are prepared or are decided in a group that it leads. It also shows the
+ * requests that wait for locks in those groups. */
 #include "node/coordinator/txn_coordinator.h"
+
+#define WAITERS_MAX   32 /* listed per group */
+#define KEY_BYTES_MAX 128
 
 static const char *const phases[] = {[TXN_LOCKING] = "locking",
                                      [TXN_EVALUATING] = "evaluating",
@@ -39,10 +43,11 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
                      uint64_t age_ms, const struct client *client, size_t groups)
 {
     struct buf name = {0};
+    bool named = txn_node(id) != 0; /* a command of one group has no transaction */
     txn_put_name(&name, id);
     reply_map(out, 9);
-    reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
-    reply_bulk_str(out, "coordinator"), reply_i64(out, txn_node(id));
+    reply_bulk_str(out, "id"), named ? reply_bulk(out, buf_bytes(&name)) : reply_nil(out);
+    reply_bulk_str(out, "coordinator"), named ? reply_i64(out, txn_node(id)) : reply_nil(out);
     reply_bulk_str(out, "role"), reply_bulk_str(out, role);
     reply_bulk_str(out, "state"), reply_bulk_str(out, state);
     reply_bulk_str(out, "age-ms"), reply_i64(out, (int64_t)age_ms);
@@ -51,13 +56,19 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
     buf_deinit(&name);
 }
 
+static void put_queued_behind(const struct transaction *t, struct buf *text)
+{
+    buf_printf(text, "its turn after transaction ");
+    txn_put_name(text, txn_queue_ahead(t)->id);
+}
+
 static void put_waits_for(const struct transaction *t, struct reply *out)
 {
     struct buf text = {0};
     if (transaction_idle(t))
         buf_printf(&text, "its client");
     else if (txn_queue_is_waiting(t))
-        buf_printf(&text, "earlier transactions on the same keys");
+        put_queued_behind(t, &text);
     else if (t->batching.head)
         buf_printf(&text, "its batch");
     bool groups = !text.size && t->begun;
@@ -82,26 +93,58 @@ static void put_coordinated(const struct transaction *t, struct reply *out)
     put_waits_for(t, out);
 }
 
-static size_t count_all(const struct node *n)
+static void put_participant(const struct group *g, const struct lock_owner *o, struct reply *out)
 {
-    size_t count = 0;
-    for (const struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = l->next)
-        count++;
-    for (uint32_t g = 0; g < n->group_count; g++) count += n->group[g]->locks.owners;
-    return count;
+    put_head(out, o->id, "participant", states[o->state], (g->node->now - o->at) / MS, NULL, 1);
+    reply_i64(out, g->id);
+    reply_bulk_str(out, "members"), reply_nil(out); /* only the coordinator knows */
+    reply_bulk_str(out, "waits-for"), reply_nil(out);
+}
+
+static void put_blocker(const struct group *g, const struct lock_claim *claim, struct buf *text)
+{
+    struct lock_item item;
+    const struct lock_owner *o = locks_find_blocker(&g->locks, &claim->request, &item);
+    if (!o) return buf_printf(text, "earlier requests for the same keys");
+    buf_printf(text, "transaction ");
+    txn_put_name(text, o->id);
+    if (item.mode == LOCK_GROUP) return buf_printf(text, ", because of a lock on the whole group");
+    if (item.mode == LOCK_RECORD) return buf_printf(text, ", which has locked an internal record");
+    buf_printf(text, ", which has locked the key ");
+    buf_append(text, item.key.data, item.key.size < KEY_BYTES_MAX ? item.key.size : KEY_BYTES_MAX);
+    if (item.key.size > KEY_BYTES_MAX) buf_printf(text, "...");
+}
+
+static void put_waiter(const struct group *g, const struct lock_claim *claim, struct reply *out)
+{
+    struct buf text = {0};
+    put_head(out, claim->request.id, "waiter", "blocked", (g->node->now - claim->since) / MS, NULL,
+             1);
+    reply_i64(out, g->id);
+    put_blocker(g, claim, &text);
+    reply_bulk_str(out, "members"), reply_nil(out);
+    reply_bulk_str(out, "waits-for"), reply_bulk(out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+/* Returns the number of entries written. */
+static size_t put_group(const struct group *g, struct reply *out)
+{
+    const struct lock_claim *claims[WAITERS_MAX];
+    size_t waiters = lock_queue_list(&g->lock_queue, claims, WAITERS_MAX);
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next) put_participant(g, o, out);
+    for (size_t i = 0; i < waiters; i++) put_waiter(g, claims[i], out);
+    return g->locks.owners + waiters;
 }
 
 void txn_list(struct node *n, struct reply *out)
 {
-    reply_array(out, count_all(n));
-    for (const struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = l->next)
+    const struct list *all = &n->coordinator.txns;
+    size_t count = 0, before = out->out->size;
+    for (const struct list *l = all->next; l != all; l = l->next, count++)
         put_coordinated(LIST_OF(l, const struct transaction, link), out);
-    for (uint32_t g = 0; g < n->group_count; g++) {
-        for (const struct lock_owner *o = n->group[g]->locks.first; o; o = o->next) {
-            put_head(out, o->id, "participant", states[o->state], (n->now - o->at) / MS, NULL, 1);
-            reply_i64(out, n->group[g]->id);
-            reply_bulk_str(out, "members"), reply_nil(out); /* only the coordinator knows */
-            reply_bulk_str(out, "waits-for"), reply_nil(out);
-        }
-    }
+    for (uint32_t i = 0; i < n->group_count; i++) count += put_group(n->group[i], out);
+    size_t end = out->out->size;
+    reply_array(out, count);
+    reply_move_header(out, end, before);
 }

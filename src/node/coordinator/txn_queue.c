@@ -553,3 +553,8 @@ bool txn_queue_is_waiting(const struct transaction *t)
 {
     return t->queued && t->queued->state == ENTRY_WAITING;
 }
+
+const struct transaction *txn_queue_ahead(const struct transaction *t)
+{
+    return t->queued->queue->owner->t;
+}

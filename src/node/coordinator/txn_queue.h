@@ -82,6 +82,9 @@ void txn_queue_suspend(struct transaction *t);
  * an owner other than `except`. */
 bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *except);
 
+/* Returns the owner of the key for which `t` waits. Requires txn_queue_is_waiting(t). */
+const struct transaction *txn_queue_ahead(const struct transaction *t);
+
 /* Returns true if an admitted transaction has a key that is known to be locked for long, or whose
  * group has no reachable leader. */
 bool txn_queue_is_blocked(const struct transaction *t);
