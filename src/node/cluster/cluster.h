@@ -189,6 +189,8 @@ void join_free_requests(struct node *n);
  * Writes a log message for each change: a replica moved to another node, or the group was split or
  * merged. */
 void map_log_group(struct node *n, const struct ring_group *old, const struct ring_group *row);
+/* Records an event for SYNOD EVENTS if a node's state in the cluster map has changed. */
+void map_log_node(struct node *n, const struct ring_node *old, const struct ring_node *row);
 /* Logs the placement driver's decision `l` about the number of groups, with its reason. `in` is the
  * input from which it was made. */
 void map_log_layout(struct node *n, const struct layout_input *in, const struct layout_decision *l);

@@ -2,6 +2,7 @@
  * the log of every node. A node that was offline receives only the newest row and logs the net
  * change. The leader of group 0 also logs why it changes the number of groups. */
 #include "node/cluster/cluster.h"
+#include "node/core/event_log.h"
 
 #include <stdio.h>
 
@@ -72,6 +73,22 @@ void map_log_group(struct node *n, const struct ring_group *old, const struct ri
         return;
     log_move(n, old, row);
     log_resize(n, old, row);
+}
+
+void map_log_node(struct node *n, const struct ring_node *old, const struct ring_node *row)
+{
+    /* DOWN has no text, because availability.c reports an unreachable node sooner. */
+    static const char *const texts[RING_NODE_REMOVED + 1] = {
+        [RING_NODE_JOINING] = "is joining the cluster",
+        [RING_NODE_SERVING] = "is serving",
+        [RING_NODE_DRAINING] = "is draining",
+        [RING_NODE_DEAD] = "is dead; its replicas are rebuilt on other nodes where possible",
+        [RING_NODE_REMOVED] = "was removed from the cluster"};
+    bool same_node = old->id == row->id;
+    /* The first map that a node receives describes the past. */
+    if (!n->lifecycle.started || !n->ring.epoch || (same_node && old->state == row->state)) return;
+    if (row->state <= RING_NODE_REMOVED && texts[row->state])
+        event_log_add(n, "node", -1, row->id, "node %u %s", row->id, texts[row->state]);
 }
 
 /* ---- decisions about the number of groups ---- */

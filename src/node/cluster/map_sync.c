@@ -74,6 +74,7 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
     case RING_ROW_NODE: {
         struct ring_node *at = &n->nodes.row[node_position(row->node.id)];
         if (at->id && row->node.epoch <= at->epoch) return;
+        map_log_node(n, at, &row->node);
         *at = row->node;
         peer_update(n, row->node.id);
         break;
