@@ -4,6 +4,7 @@
 #include "node/cluster/stop_check.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/frontend/status_aliases.h"
+#include "node/frontend/status_summary.h"
 
 #include <jansson.h>
 
@@ -232,25 +233,6 @@ static const char *cluster_state(struct node *n)
     return state;
 }
 
-/* Returns the cluster's state as a sentence. */
-static json_t *summary_json(struct node *n)
-{
-    const char *state = cluster_state(n);
-    uint32_t nodes = 0, up = 0;
-    NODE_FOR_EACH (n, i)
-        if (node_is_member(n, i)) nodes++, up += node_is_up(n, i);
-    if (!strcmp(state, "refused"))
-        return json_string("This node does not serve, because its disk was rolled back.");
-    if (!strcmp(state, "joining")) return json_string("This node has not joined a cluster yet.");
-    if (!strcmp(state, "failing"))
-        return json_sprintf("Some keys are unavailable, because their groups have no leader; this "
-                            "node reaches %u of %u nodes.",
-                            up, nodes);
-    return json_sprintf("All keys are available%s; nodes up: %u of %u.",
-                        strcmp(state, "ok") ? ", but some replicas are down or being rebuilt" : "",
-                        up, nodes);
-}
-
 static json_t *layout_json(struct node *n)
 {
     struct layout_input in;
@@ -295,7 +277,7 @@ void status_json(struct node *n, struct buf *out)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
-    json_object_set_new(json_object_get(whole, "cluster"), "summary", summary_json(n));
+    json_object_set_new(json_object_get(whole, "cluster"), "summary", status_summary(whole));
     json_object_set_new(json_object_get(whole, "cluster"), "safe_to_stop", safe_to_stop_json(n));
     if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",

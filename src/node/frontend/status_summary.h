@@ -1,0 +1,10 @@
+/* The health of the cluster in one sentence, for the field cluster.summary of SYNOD STATUS. */
+#ifndef SYNOD_NODE_FRONTEND_STATUS_SUMMARY_H
+#define SYNOD_NODE_FRONTEND_STATUS_SUMMARY_H
+
+#include <jansson.h>
+
+/* Returns a new JSON string that summarizes `status`, whose format is in cli/admin/status.h. */
+json_t *status_summary(const json_t *status);
+
+#endif
