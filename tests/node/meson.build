@@ -106,3 +106,5 @@ config_reference = executable('config_reference', 'config_reference.c', dependen
 
 test('node_status_aliases', executable('test_status_aliases', 'test_status_aliases.c', include_directories: test_inc,
   dependencies: [node_dep, cmocka]), suite: 'unit')
+test('node_console_session', executable('test_console_session', 'test_console_session.c', include_directories: test_inc,
+  dependencies: [node_dep, cmocka]), suite: 'unit')

@@ -75,8 +75,12 @@ def remote_hosts_are_rejected_without_a_password_or_secret(env):
     n.prefix = net.prefix(1)
     refused(n.command(), "--secret-file")
     n.start_args = []
-    n.start()
+    n.start("--http", f"{n.host}:8001")
     until(20, "clients receive DENIED", lambda: n.conn().reply().startswith("DENIED"))
+    for request, response in ((b"POST /api/login", b"DENIED"), (b"GET /metrics", b"401")):
+        web = until(20, "the HTTP port is open", lambda: Conn((n.host, 8001)))
+        web.raw(request + b" HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}")
+        expect(response in web.rest(), request)
     expect("loopback only" in n.log_text(), n.log_text())
     try:
         Conn((n.host, 17001))

@@ -6,23 +6,27 @@ Usage: console_api.py SYNOD
 import base64
 import http.client
 import json
+import pathlib
+import ssl
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from authority import Authority
 from harness import Conn, expect, main, scenario, until
 
 ONCE = ("epoll",)
 
 
 class Browser:
-    def __init__(self, node):
-        self.port, self.token = node.port + 1000, None
+    def __init__(self, node, tls=None):
+        self.port, self.token, self.tls = node.port + 1000, None, tls
 
     def request(self, method, path, body=None, **fields):
         """Returns the status, the header fields and the body. A field set to None is left out."""
         fields = {"Content-Type": "application/json", "Authorization": self.token and f"Bearer {self.token}",
                   **{name.replace("_", "-"): value for name, value in fields.items()}}
-        conn = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+        conn = (http.client.HTTPSConnection("127.0.0.1", self.port, timeout=30, context=self.tls) if self.tls
+                else http.client.HTTPConnection("127.0.0.1", self.port, timeout=30))
         conn.request(method, path, None if body is None else json.dumps(body), {k: v for k, v in fields.items() if v})
         response = conn.getresponse()
         return response.status, response.headers, response.read()
@@ -44,7 +48,8 @@ class Browser:
 def start(env, nodes=1):
     c = env.cluster(nodes=nodes, groups=2)
     for n in c.nodes:
-        n.extra = ["--http", f"127.0.0.1:{n.port + 1000}", "--http-hosts", "db.example,proxy.example"]
+        n.extra = ["--http", f"127.0.0.1:{n.port + 1000}", "--http-hosts", "db.example,proxy.example",
+                   "--audit-log", f"{env.dir}/audit-{n.port}"]
     browser = Browser(c.up().nodes[0])
     expect(browser.login() == 200)
     return c, browser
@@ -67,6 +72,11 @@ def other_sites_cannot_use_the_console(env):
     expect([b.request("GET", path, Host="other.example")[0] for path in ("/", "/healthz", "/metrics")] == [403, 200, 200])
     status, fields, _ = b.request("GET", "/")
     expect(status == 200 and "default-src 'self'" in fields["Content-Security-Policy"])
+    for request, status in [(b"GET /healthz?a=b HTTP/1.0", b"200"), (b"GET /healthz", b"400"), (b"POST /readyz HTTP/1.1", b"405"),
+                            (b"GET /metrics HTTP/1.1\r\nAuthorization:Basic =", b"401"), (b"GET / HTTP/1.1\r\nHost: a\r\nHost: localhost", b"400")]:
+        with Conn(("127.0.0.1", b.port)) as web:
+            web.raw(request + b"\r\n\r\n")
+            expect(web.rest().split()[1] == status, request)
     token = b.token
     expect(b.request("POST", "/api/logout", {})[0] == 200 and b.status_of(write, Authorization=f"Bearer {token}") == 401)
 
@@ -85,6 +95,30 @@ def the_console_has_the_rights_of_its_user_until_the_user_changes(env):
     expect(admin.do("CONFIG", "SET", "requirepass", "sesame") == b"OK")
     expect(anonymous.status_of(["PING"]) == 401 and anonymous.login() == 401)
     expect(anonymous.login(password="sesame") == 200 and anonymous.run(["ACL", "WHOAMI"]) == ["default"])
+
+    anonymous.run(["ACL", "SETUSER", "last"])
+    audit = pathlib.Path(f"{env.dir}/audit-{c.nodes[0].port}")
+    until(10, "the audit log is written", lambda: audit.read_text().endswith('"last"]}\n'))
+    lines = [json.loads(line) for line in audit.read_text().splitlines()]
+    expect([line["what"][0] for line in lines if line["event"] == "console-login"] == ["default", *["app"] * 3, "default"])
+    expect([line["what"][0].split(":")[0] for line in lines if line["event"] == "console-denied"] == ["127.0.0.1"] * 3)
+    first_change = next(i for i, line in enumerate(lines) if line["event"] == "admin")
+    expect("connect" not in [line["event"] for line in lines[first_change:]] and "sesame" not in str(lines))
+    expect(lines[-1]["user"] == "default" and lines[-1]["from"].startswith("127.0.0.1:"))
+
+
+@scenario(backends=ONCE)
+def the_token_of_a_certificate_is_useless_without_the_certificate(env):
+    ca, n = Authority(env), env.cluster(nodes=1, groups=1).nodes[0]
+    n.start(*ca.server_args(), "--tls-only", "yes", "--http", f"127.0.0.1:{n.port + 1000}", "--requirepass", "sesame",
+            "--tls-auth-clients", "optional", "--tls-auth-clients-user", "CN")
+    admin, ann = (Browser(n, ssl.create_default_context(cafile=ca.dir / "ca.crt")) for _ in range(2))
+    ann.tls.load_cert_chain(*ca.issue("ann"))
+    until(20, "the node is ready", lambda: admin.request("GET", "/readyz")[0] == 200)
+    expect(admin.login() == 401 and ann.login() == 401 and admin.login(password="sesame") == 200)
+    until(20, "the user is created", lambda: admin.run(["ACL", "SETUSER", "ann", "on", "+acl|whoami"]) == [{"status": "OK"}])
+    expect(ann.login() == 200 and ann.run(["ACL", "WHOAMI"]) == ["ann"])
+    expect(admin.status_of(["ACL", "WHOAMI"], Authorization=f"Bearer {ann.token}") == 401)
 
 
 @scenario()
@@ -132,6 +166,12 @@ def reports_cover_all_nodes_and_obey_the_rights_of_the_user(env):
     other.pipeline([("ECHO", "slow"), ("BEGIN",), ("SET", "k", "v")])
     expect(["ECHO", "slow"] in [entry[3] for entry in gather(b, "SLOWLOG")[3]])
     expect("its client" in [dict(t["map"])["waits-for"] for t in gather(b, "TXNS")[3]])
+    holder = next(dict(t["map"])["id"] for t in gather(b, "TXNS")[3])
+    c.nodes[1].conn().send("SET", "k", "w")
+    until(20, "the blocked command names its cause", lambda: f"transaction {holder}, which has locked the key k" in
+          [dict(t["map"])["waits-for"] for entries in gather(b, "TXNS").values() for t in entries])
+    expect(b.run(["SYNOD", "SET", "replicas", "2"], ["SYNOD", "NODE", "DRAIN", "2"]) == [{"status": "OK"}] * 2)
+    until(20, "another node shows the drain", lambda: "node 2 is draining" in str(c.nodes[2].do("SYNOD", "EVENTS")))
 
 
 @scenario(backends=ONCE)
@@ -142,7 +182,7 @@ def the_console_works_without_a_majority_and_after_a_restart(env):
     until(20, "the outage is shown", lambda: json.loads(b.run(["SYNOD", "STATUS"])[0])["cluster"]["state"] == "failing")
     until(20, "the events show it", lambda: {"leader", "node", "outage"} <= {dict(e["map"])["kind"] for e in b.run(["SYNOD", "EVENTS"])[0]})
     expect(list(gather(b, "LOAD")) == [1] and b.run(["SYNOD", "EVENTS", "99999"]) == [[]])
-    expect("reaches 1 of 3" in c.nodes[0].status()["cluster"]["summary"])
+    until(20, "the summary names the nodes", lambda: "nodes 2 and 3 are unreachable" in c.nodes[0].status()["cluster"]["summary"])
     c.nodes[0].kill()
     c.nodes[0].start()
     until(20, "the old token is rejected", lambda: b.status_of(["PING"]) == 401)

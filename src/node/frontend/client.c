@@ -171,6 +171,26 @@ static void evict_unauthenticated(struct node *n)
     }
 }
 
+struct client *client_new(struct node *n, struct io_conn *conn)
+{
+    struct client *c = mem_zalloc(sizeof *c);
+    c->node = n;
+    c->conn = conn;
+    c->id = client_new_id(n);
+    c->version = 2;
+    list_init(&c->monitor);
+    auth_begin(c);
+    c->created_at = c->active_at = n->now;
+    c->created_ms = n->wall_ms;
+    list_push(&n->clients.all, &c->link);
+    map_put(&n->clients.by_id, c->id, c);
+    list_init(&c->waiting);
+    n->clients.count++;
+    io_conn_set_user(conn, c);
+    io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
+    return c;
+}
+
 static void client_opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
@@ -184,23 +204,8 @@ static void client_opened(void *ctx, struct io_conn *conn)
         io_conn_close(conn, true);
         return;
     }
-    struct client *c = mem_zalloc(sizeof *c);
-    c->node = n;
-    c->conn = conn;
-    c->id = client_new_id(n);
-    c->version = 2;
-    list_init(&c->monitor);
-    auth_begin(c);
-    audit_event(n, c, "connect", NULL, 0);
-    c->created_at = c->active_at = n->now;
-    c->created_ms = n->wall_ms;
-    list_push(&n->clients.all, &c->link);
-    map_put(&n->clients.by_id, c->id, c);
-    list_init(&c->waiting);
-    n->clients.count++;
     n->stats.connections++;
-    io_conn_set_user(conn, c);
-    io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
+    audit_event(n, client_new(n, conn), "connect", NULL, 0);
 }
 
 static void client_destroy(struct client *c)

@@ -7,7 +7,6 @@
 #include "console/assets.h"
 #include "node/core/settings.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #define COMMANDS_BODY_BYTES_MAX (1u << 20)
@@ -60,24 +59,16 @@ static int64_t reject(struct io_conn *conn, const char *status, const char *text
     return -1;
 }
 
-static bool is_path(const struct http_request *r, const char *path)
-{
-    return bytes_equal(r->path, bytes_str(path));
-}
-
 static struct bytes token_of(const struct http_request *r)
 {
-    struct bytes field = r->authorization;
-    size_t skip = strlen("bearer ");
-    bool bearer = field.size > skip && bytes_equal_nocase(bytes_of(field.data, skip), "bearer ");
-    return bearer ? bytes_of(field.data + skip, field.size - skip) : BYTES("");
+    return http_credentials(r, "bearer");
 }
 
 static int64_t check_post(struct node *n, struct io_conn *conn, const struct http_request *r)
 {
     int64_t size;
-    bool commands = is_path(r, "/api/commands");
-    if (!commands && !is_path(r, "/api/login") && !is_path(r, "/api/logout"))
+    bool commands = http_path_is(r, "/api/commands");
+    if (!commands && !http_path_is(r, "/api/login") && !http_path_is(r, "/api/logout"))
         return reject(conn, "404 Not Found", "there is no such endpoint");
     if (!bytes_equal(r->method, BYTES("POST")))
         return reject(conn, "405 Method Not Allowed\r\nAllow: POST", "use POST");
@@ -87,7 +78,7 @@ static int64_t check_post(struct node *n, struct io_conn *conn, const struct htt
         return reject(conn, "415 Unsupported Media Type", "send Content-Type: application/json");
     if (r->transfer_encoding.data || !bytes_to_i64(r->content_length, &size) || size < 0)
         return reject(conn, "411 Length Required", "send Content-Length and no Transfer-Encoding");
-    if (!is_path(r, "/api/login") && !console_session_user(n, conn, token_of(r)))
+    if (!http_path_is(r, "/api/login") && !console_session_user(n, conn, token_of(r)))
         return reject(conn, UNAUTHORIZED, "the token is missing or no longer valid; log in again");
     if (size > (commands ? COMMANDS_BODY_BYTES_MAX : LOGIN_BODY_BYTES_MAX))
         return reject(conn, "413 Content Too Large",
@@ -127,13 +118,14 @@ static void login(struct node *n, struct io_conn *conn, const json_t *body)
     const struct user *u = implicit ? auth_implicit_user(n, conn)
                                     : auth_identify(n, conn, string_field(body, "user", "default"),
                                                     string_field(body, "password", ""), &error);
+    struct bytes peer = bytes_str(conn->peer);
+    if (!u && !implicit) audit_event(n, NULL, "console-denied", &peer, 1);
     if (!u) return console_respond_error(conn, UNAUTHORIZED, error);
     const char *token = console_session_begin(n, u, implicit);
     if (!token)
         return console_respond_error(conn, "500 Internal Server Error",
                                      "cannot create a token, because OpenSSL has no random bytes");
-    audit_event(n, NULL, "console-login",
-                (struct bytes[]){bytes_str(u->name), bytes_str(conn->peer)}, 2);
+    audit_event(n, NULL, "console-login", (struct bytes[]){bytes_str(u->name), peer}, 2);
     if (u == &n->access.rescue_user)
         node_log(n, LOG_LEVEL_WARN, "%s has logged in to the console as the rescue user %s",
                  conn->peer, u->name);
@@ -175,9 +167,9 @@ struct console_batch *console_serve(struct node *n, struct io_conn *conn,
     json_t *json = json_loadb((const char *)body.data, body.size, JSON_ALLOW_NUL, NULL);
     if (!json_is_object(json)) {
         console_respond_error(conn, BAD_REQUEST, "the body must be a JSON object");
-    } else if (is_path(r, "/api/login")) {
+    } else if (http_path_is(r, "/api/login")) {
         login(n, conn, json);
-    } else if (is_path(r, "/api/logout")) {
+    } else if (http_path_is(r, "/api/logout")) {
         console_session_end(n, token_of(r));
         console_respond(conn, "200 OK", BYTES("{}"));
     } else {

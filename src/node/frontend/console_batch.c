@@ -66,8 +66,7 @@ static const char *open_client(struct console_batch *b, struct user *u, uint8_t 
 {
     const char *error = auth_connection_error(b->node, &b->conn);
     if (error) return error;
-    client_handler.opened(b->node, &b->conn);
-    struct client *c = b->conn.user;
+    struct client *c = client_new(b->node, &b->conn);
     b->closed = false;
     c->version = 3;
     c->db = db;

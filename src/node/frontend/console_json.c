@@ -15,25 +15,12 @@ static struct bytes text_of(const json_t *string)
     return bytes_of(json_string_value(string), json_string_length(string));
 }
 
-static bool append_decoded(struct bytes base64, struct buf *out)
-{
-    size_t padding = 0;
-    if (base64.size % 4) return false;
-    while (padding < 2 && base64.size && base64.data[base64.size - 1 - padding] == '=') padding++;
-    uint8_t *plain = mem_alloc(base64.size + 1);
-    int size = EVP_DecodeBlock(plain, base64.data, (int)base64.size);
-    bool valid = size == (int)(base64.size / 4 * 3);
-    if (valid) buf_append(out, plain, (size_t)size - padding);
-    mem_free(plain);
-    return valid;
-}
-
 static bool read_argument(const json_t *argument, struct buf *out)
 {
     const json_t *base64 = json_object_get(argument, "base64");
     buf_clear(out);
     if (json_is_string(argument)) return buf_append_bytes(out, text_of(argument)), true;
-    return json_is_string(base64) && append_decoded(text_of(base64), out);
+    return json_is_string(base64) && http_base64_decode(text_of(base64), out);
 }
 
 /* Returns true if the command would change the user, or break the rule of one reply per command. */

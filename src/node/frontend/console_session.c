@@ -10,13 +10,15 @@
 #define SESSIONS_MAX      128
 #define USER_SESSIONS_MAX 32 /* so that one user cannot end the sessions of all others */
 #define SESSION_IDLE_NS   (3600 * 1000 * MS)
+#define SESSION_LIFE_NS   (12 * SESSION_IDLE_NS) /* because an open console is never idle */
 
 struct session {
     char token[CONSOLE_TOKEN_SIZE + 1];
     uint32_t user_id;
     bool implicit;
     uint8_t passwords[SHA256_DIGEST_LENGTH]; /* a digest of the user's passwords at the login */
-    uint64_t expires_at;                     /* 0 if the entry is free */
+    uint64_t began_at;
+    uint64_t expires_at; /* 0 if the entry is free */
 };
 
 struct console_sessions {
@@ -50,8 +52,10 @@ const char *console_session_begin(struct node *n, const struct user *u, bool imp
     if (RAND_bytes(secret, sizeof secret) != 1) return NULL;
     if (!n->frontend.console) n->frontend.console = mem_zalloc(sizeof *n->frontend.console);
     struct session *s = entry_for(n, u->id);
-    *s = (struct session){
-        .user_id = u->id, .implicit = implicit, .expires_at = n->now + SESSION_IDLE_NS};
+    *s = (struct session){.user_id = u->id,
+                          .implicit = implicit,
+                          .began_at = n->now,
+                          .expires_at = n->now + SESSION_IDLE_NS};
     for (size_t i = 0; i < sizeof secret; i++) snprintf(s->token + 2 * i, 3, "%02x", secret[i]);
     digest_passwords(u, s->passwords);
     return s->token;
@@ -76,7 +80,8 @@ struct user *console_session_user(struct node *n, const struct io_conn *conn, st
     struct user *u =
         s->user_id == rescue->id ? rescue : map_get(&n->access.users->by_id, s->user_id);
     if (u) digest_passwords(u, passwords);
-    if (!u || !u->on || memcmp(passwords, s->passwords, sizeof passwords) != 0) {
+    if (!u || !u->on || n->now >= s->began_at + SESSION_LIFE_NS ||
+        memcmp(passwords, s->passwords, sizeof passwords) != 0) {
         *s = (struct session){0};
         return NULL;
     }

@@ -148,6 +148,9 @@ void client_close_async(struct client *c, const char *why);
  * output. */
 void client_push_or_close(struct client *c, struct bytes push);
 extern const struct io_handler client_handler;
+/* Creates the client of a connection that auth_connection_error accepts. client_handler does this
+ * for a new connection, and also counts and audits it. */
+struct client *client_new(struct node *n, struct io_conn *conn);
 /* Closes the connection and frees the client. With `flush`, buffered output is sent first. */
 void client_disconnect(struct client *c, bool flush);
 /* Periodic work: resumes paused clients, and closes those that are idle, marked to be closed, or

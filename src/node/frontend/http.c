@@ -6,14 +6,13 @@
 #include "console/assets.h"
 #include "node/cluster/stop_check.h"
 
-#include <openssl/evp.h>
-
 #define HEAD_MAX 8192
 /* open connections; above this, the oldest is closed */
-#define SCRAPERS_MAX       64
+#define CONNECTIONS_MAX    64
 #define REQUEST_TIMEOUT_NS (5000 * MS)
 
-struct scraper {
+/* A connection, from its opening until its response is written. */
+struct exchange {
     struct list link;
     struct io_conn *conn;
     uint64_t connected_at;
@@ -22,7 +21,7 @@ struct scraper {
 
 static void closed(void *ctx, struct io_conn *conn, int error)
 {
-    struct scraper *s = conn->user;
+    struct exchange *s = conn->user;
     (void)ctx, (void)error;
     if (s->batch) console_batch_free(s->batch);
     list_remove(&s->link);
@@ -35,11 +34,11 @@ static void close_connection(struct io_conn *conn, bool flush)
     io_conn_close(conn, flush);
 }
 
-static struct scraper *oldest(const struct node *n)
+static struct exchange *oldest(const struct node *n)
 {
     return list_empty(&n->frontend.http_clients)
                ? NULL
-               : LIST_OF(n->frontend.http_clients.next, struct scraper, link);
+               : LIST_OF(n->frontend.http_clients.next, struct exchange, link);
 }
 
 /* Prefers a connection that has sent no request, so that such connections cannot end the commands
@@ -47,45 +46,40 @@ static struct scraper *oldest(const struct node *n)
 static void evict_one(struct node *n)
 {
     struct list *all = &n->frontend.http_clients, *l = all->next;
-    while (l != all && LIST_OF(l, struct scraper, link)->batch) l = l->next;
-    close_connection((l == all ? oldest(n) : LIST_OF(l, struct scraper, link))->conn, false);
+    while (l != all && LIST_OF(l, struct exchange, link)->batch) l = l->next;
+    close_connection((l == all ? oldest(n) : LIST_OF(l, struct exchange, link))->conn, false);
 }
 
 static void opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
-    struct scraper *s = mem_alloc(sizeof *s);
+    struct exchange *s = mem_alloc(sizeof *s);
     int count = 0;
     node_begin_event(n);
     for (struct list *l = n->frontend.http_clients.next; l != &n->frontend.http_clients;
          l = l->next)
         count++;
-    if (count == SCRAPERS_MAX) evict_one(n);
-    *s = (struct scraper){.conn = conn, .connected_at = n->now};
+    if (count == CONNECTIONS_MAX) evict_one(n);
+    *s = (struct exchange){.conn = conn, .connected_at = n->now};
     list_push(&n->frontend.http_clients, &s->link);
     io_conn_set_user(conn, s);
     io_conn_set_limit(conn, HEAD_MAX);
 }
 
 /* Returns the user of a request from its Basic authorization header (RFC 7617), or the connection's
- * implicit user if there is no header. Returns NULL if authentication fails. */
-static const struct user *user_of(struct node *n, const struct io_conn *conn, const char *head)
+ * implicit user if there is no such header. Returns NULL if authentication fails. */
+static const struct user *user_of(struct node *n, const struct io_conn *conn,
+                                  const struct http_request *r)
 {
-    static const char field[] = "\r\nauthorization: basic ";
-    const char *at = strcasestr(head, field), *error;
-    char pair[HEAD_MAX] = "";
-    if (!at) return auth_implicit_user(n, conn);
-    at += strlen(field);
-    int size = EVP_DecodeBlock((uint8_t *)pair, (const uint8_t *)at, (int)strcspn(at, "\r"));
-    const char *colon = size > 0 ? strchr(pair, ':') : NULL;
-    return colon ? auth_identify(n, conn, bytes_of(pair, (size_t)(colon - pair)),
-                                 bytes_str(colon + 1), &error)
-                 : NULL;
-}
-
-static bool is_path(const char *head, const char *path)
-{
-    return bytes_equal(bytes_of(head + 4, strcspn(head + 4, " ?")), bytes_str(path));
+    struct bytes base64 = http_credentials(r, "basic"), name, password;
+    struct buf decoded = {0};
+    const char *error;
+    if (!base64.data) return auth_implicit_user(n, conn);
+    const struct user *u = http_basic_decode(base64, &decoded, &name, &password)
+                               ? auth_identify(n, conn, name, password, &error)
+                               : NULL;
+    buf_deinit(&decoded);
+    return u;
 }
 
 static const char *run_check(struct node *n, bool (*check)(struct node *, struct stop_verdict *),
@@ -99,19 +93,19 @@ static const char *run_check(struct node *n, bool (*check)(struct node *, struct
 
 /* Handles a request and returns the HTTP status. A node is ready if at least one group is served,
  * because one unavailable group must not remove all nodes from a load balancer. */
-static const char *handle_request(struct node *n, const struct io_conn *conn, const char *head,
-                                  struct buf *body)
+static const char *handle_request(struct node *n, const struct io_conn *conn,
+                                  const struct http_request *r, struct buf *body)
 {
-    if (strncmp(head, "GET ", 4) != 0) return "501 Not Implemented";
-    if (is_path(head, "/healthz")) return "200 OK";
-    if (is_path(head, "/readyz"))
+    if (!bytes_equal(r->method, BYTES("GET"))) return "405 Method Not Allowed\r\nAllow: GET";
+    if (http_path_is(r, "/healthz")) return "200 OK";
+    if (http_path_is(r, "/readyz"))
         return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n)
                    ? "200 OK"
                    : "503 Service Unavailable";
-    if (is_path(head, "/caught-up")) return run_check(n, stop_check_caught_up, body);
-    if (is_path(head, "/safe-to-stop")) return run_check(n, stop_check_cluster, body);
-    if (!is_path(head, "/metrics")) return "404 Not Found";
-    const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, head);
+    if (http_path_is(r, "/caught-up")) return run_check(n, stop_check_caught_up, body);
+    if (http_path_is(r, "/safe-to-stop")) return run_check(n, stop_check_cluster, body);
+    if (!http_path_is(r, "/metrics")) return "404 Not Found";
+    const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, r);
     if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";
     if (user_check_command(u, command_named("info"), &(struct cmd_args){0}, 0).kind)
         return "403 Forbidden";
@@ -126,7 +120,7 @@ static bool is_for_console(const struct http_request *r)
 
 /* Returns the number of bytes consumed, which is 0 until the body is complete. The head is checked
  * again whenever more arrives, so the checks still hold when the commands start. */
-static size_t serve_console(struct node *n, struct scraper *s, const struct http_request *r,
+static size_t serve_console(struct node *n, struct exchange *s, const struct http_request *r,
                             struct bytes in, size_t head_size)
 {
     int64_t size = console_check(n, s->conn, r);
@@ -144,7 +138,7 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct node *n = ctx;
     struct buf body = {0};
-    struct scraper *s = conn->user;
+    struct exchange *s = conn->user;
     struct http_request r;
     if (s->batch) return in.size;
     const uint8_t *end = memmem(in.data, in.size, "\r\n\r\n", 4);
@@ -152,18 +146,17 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
     size_t head_size = (size_t)(end - in.data) + 4;
     node_begin_event(n);
     io_set_activity(n->io, "serving an HTTP request", UINT32_MAX);
-    if (http_request_parse(bytes_of(in.data, head_size), &r) && is_for_console(&r))
-        return serve_console(n, s, &r, in, head_size);
-    struct buf head = buf_copy(bytes_of(in.data, in.size < HEAD_MAX ? in.size : HEAD_MAX));
-    buf_u8(&head, 0);
-    const char *status = handle_request(n, conn, (const char *)head.data, &body);
+    bool valid = http_request_parse(bytes_of(in.data, head_size), &r);
+    if (valid && is_for_console(&r)) return serve_console(n, s, &r, in, head_size);
+    const char *status = valid ? handle_request(n, conn, &r, &body) : "400 Bad Request";
     if (!body.size) buf_printf(&body, "%.*s\n", (int)strcspn(status, "\r"), status);
-    buf_printf(io_conn_out(conn),
-               "HTTP/1.1 %s\r\nContent-Type: text/plain; version=0.0.4\r\n"
-               "Content-Length: %zu\r\nConnection: close\r\n\r\n",
-               status, body.size);
+    buf_printf(
+        io_conn_out(conn),
+        "HTTP/1.1 %s\r\nContent-Type: text/plain; version=0.0.4\r\n"
+        "X-Content-Type-Options: nosniff\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n",
+        status, body.size);
     buf_append_bytes(io_conn_out(conn), buf_bytes(&body));
-    buf_deinit(&head), buf_deinit(&body);
+    buf_deinit(&body);
     close_connection(conn, true);
     return in.size;
 }
@@ -174,7 +167,7 @@ void http_tick(struct node *n)
 {
     struct list *all = &n->frontend.http_clients;
     for (struct list *l = all->next, *next; l != all; l = next) {
-        struct scraper *s = LIST_OF(l, struct scraper, link);
+        struct exchange *s = LIST_OF(l, struct exchange, link);
         next = l->next;
         if (s->batch ? console_batch_poll(s->batch)
                      : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))

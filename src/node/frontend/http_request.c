@@ -1,5 +1,7 @@
 #include "node/frontend/http_request.h"
+#include "base/mem.h"
 
+#include <openssl/evp.h>
 #include <strings.h>
 
 /* Removes and returns the bytes of *rest before `separator`, or all of them. Also removes the
@@ -65,6 +67,43 @@ static bool consists_of(struct bytes b, const char *characters)
     for (size_t i = 0; i < b.size; i++)
         if (!b.data[i] || !strchr(characters, b.data[i])) return false;
     return b.size > 0;
+}
+
+bool http_path_is(const struct http_request *r, const char *path)
+{
+    return bytes_equal(r->path, bytes_str(path));
+}
+
+struct bytes http_credentials(const struct http_request *r, const char *scheme)
+{
+    struct bytes rest = r->authorization;
+    return bytes_equal_nocase(take_until(&rest, " "), scheme) ? trimmed(rest) : (struct bytes){0};
+}
+
+/* OpenSSL skips white space, accepts "=" anywhere and counts the padding as data, so the text is
+ * checked first. */
+bool http_base64_decode(struct bytes base64, struct buf *out)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    size_t padding = 0;
+    if (!base64.size) return true;
+    if (base64.size % 4) return false;
+    while (padding < 2 && base64.data[base64.size - 1 - padding] == '=') padding++;
+    if (!consists_of(bytes_of(base64.data, base64.size - padding), digits)) return false;
+    uint8_t *plain = mem_alloc(base64.size);
+    int size = EVP_DecodeBlock(plain, base64.data, (int)base64.size);
+    if (size > 0) buf_append(out, plain, base64.size / 4 * 3 - padding);
+    mem_free(plain);
+    return size > 0;
+}
+
+bool http_basic_decode(struct bytes base64, struct buf *decoded, struct bytes *user,
+                       struct bytes *password)
+{
+    if (!http_base64_decode(base64, decoded)) return false;
+    *password = buf_bytes(decoded);
+    *user = take_until(password, ":");
+    return user->size < decoded->size;
 }
 
 bool http_host_is_known(struct bytes host, const char *names)

@@ -6,7 +6,7 @@
 #ifndef SYNOD_NODE_FRONTEND_HTTP_REQUEST_H
 #define SYNOD_NODE_FRONTEND_HTTP_REQUEST_H
 
-#include "base/bytes.h"
+#include "base/buf.h"
 
 /* A field that the request lacks has a NULL `data`. */
 struct http_request {
@@ -17,6 +17,17 @@ struct http_request {
 /* Parses `head`, which ends with the empty line. Returns false if it is malformed or repeats one of
  * the fields above. */
 bool http_request_parse(struct bytes head, struct http_request *r);
+bool http_path_is(const struct http_request *r, const char *path);
+/* Returns what follows `scheme` in the Authorization field. The result has a NULL `data` if the
+ * field is absent or has another scheme. */
+struct bytes http_credentials(const struct http_request *r, const char *scheme);
+/* Appends the decoded bytes to `out`. Returns false, and appends nothing, if the text is invalid.
+ */
+bool http_base64_decode(struct bytes base64, struct buf *out);
+/* Decodes Basic credentials (RFC 7617) into the empty buffer `decoded`, from which *user and
+ * *password borrow. Returns false if they are malformed. */
+bool http_basic_decode(struct bytes base64, struct buf *decoded, struct bytes *user,
+                       struct bytes *password);
 /* Returns true if the Host field is an IP address, "localhost", or one of the comma-separated
  * `names`. Any other name may belong to a web site that has pointed it at this node in order to
  * read its responses (DNS rebinding). Ports are ignored. `names` may be NULL. */
