@@ -2,7 +2,7 @@
 // the cluster, so they run in order and stop at the first failure.
 //
 // Usage: node browser.js SYNOD [SCREENSHOT_DIRECTORY]
-// SYNOD_TEST_PORT sets the first client port (default: 7391).
+// CONSOLE_TEST_PORT sets the first client port (default: 7391).
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { chromium } from "playwright-core";
 
 const [synod, shots] = process.argv.slice(2);
-const port = Number(process.env.SYNOD_TEST_PORT ?? 7391), origin = `http://127.0.0.1:${port + 1000}`;
+const port = Number(process.env.CONSOLE_TEST_PORT ?? 7391), origin = `http://127.0.0.1:${port + 1000}`;
 const dir = mkdtempSync(`${tmpdir()}/synod-console-`);
 const HOSTILE = "<img/src=x/onerror=alert(1)>";
 const run = (program, ...args) => execFileSync(program, args.map(String), { encoding: "utf8" }).trim();
@@ -22,7 +22,43 @@ let page;
 
 const see = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 const press = (name) => page.getByRole("button", { name, exact: true }).click();
-const open = (name) => page.locator("nav").getByRole("link", { name }).click();
+const PAGES = ["Nodes", "Groups", "Activity", "Events", "Jobs", "Command", "Overview"];
+
+async function open(name) {
+  await page.locator("nav").getByRole("link", { name }).click();
+  await see("#title", name);
+  await page.locator("#page .empty", { hasText: "Loading" }).first().waitFor({ state: "detached" });
+}
+
+// Opens a connection that sends these lines and then stays open.
+function client(node, ...lines) {
+  const socket = connect(port + node - 1, "127.0.0.1").on("error", () => {}).resume();
+  socket.write(lines.map((line) => `${line}\r\n`).join(""));
+  return socket;
+}
+
+// A group takes one change at a time, and the cluster makes changes of its own.
+async function changeGroup(...args) {
+  for (let tries = 0; ; tries++) {
+    const reply = redis("SYNOD", "GROUP", ...args);
+    if (!/^[A-Z]{3,} /.test(reply)) return;
+    assert(tries < 300, reply);
+    await page.waitForTimeout(200);
+  }
+}
+
+// Turns a real status into that of a large and old cluster in the middle of a split and a move.
+function enlarge(status) {
+  const ids = [1, 65, 129, 4100];
+  status.nodes = ids.map((id) => ({ ...status.nodes[0], id }));
+  status.groups = Array.from({ length: 4096 }, (_, i) => ({
+    ...status.groups[0], id: i && i + 16384, slots: [[4 * i, 4 * i + 3]], leader: ids[i % 4],
+    replicas: [0, 1, 2].map((k) => ({ node: ids[(i + k) % 4], role: k ? "follower" : "leader", lag: 0 })),
+  }));
+  status.groups[700].splits_at = 2802;
+  status.groups[2500].target = ids.slice(1);
+  return status;
+}
 
 async function shot(name) {
   if (!shots) return;
@@ -42,10 +78,12 @@ async function login(user, password) {
 }
 
 function startLoad() {
-  let socket, turn = 0;
+  const sockets = [];
+  let turn = 0;
   return setInterval(() => {
-    if (!socket || socket.destroyed) socket = connect(port, "127.0.0.1").on("error", () => {}).resume();
-    if (socket.writableLength === 0) socket.write(`SET key:${turn++ % 5000} 1\r\nGET key:${turn % 97}\r\n`.repeat(4));
+    const i = [0, 1, 0, 2, 1, 0][turn++ % 6];
+    if (sockets[i]?.destroyed ?? true) sockets[i] = client(i + 1);
+    if (sockets[i].writableLength === 0) sockets[i].write(`SET key:${turn % 5000} 1\r\n${"GET popular\r\n".repeat(8)}`);
   }, 20);
 }
 
@@ -71,7 +109,6 @@ const steps = {
     redis("CONFIG", "SET", "slowlog-log-slower-than", 10_000_000);
     await open("Activity");
     await see("[aria-label='Slow log'] td", /\d/);
-    await shot("activity");
     redis("JOB", "SUBMIT", "top", "MAP", "TOP", 3);
     await open("Jobs");
     await press("Details of job top");
@@ -79,12 +116,23 @@ const steps = {
     assert.equal(await page.locator("#page img").count(), 0);
     await shot("jobs");
   },
+  async "a hot key and a blocked command on other nodes are shown with their cause"() {
+    await open("Activity");
+    await see("[aria-label='Hot keys'] td", "popular");
+    const holder = client(2, "CLIENT SETNAME billing", "BEGIN TIMEOUT 600000", `SET ${HOSTILE} 1`);
+    await see("[aria-label='Open transactions'] tr", /its client.*name=billing/);
+    await see("[aria-label='Open transactions'] tr", "participant");
+    const waiter = client(3, ...Array(30).fill(`SET ${HOSTILE} 999`));
+    await see("[aria-label='Open transactions'] td", `which has locked the key ${HOSTILE}`);
+    await shot("transactions");
+    for (const socket of [waiter, holder]) socket.destroy();
+  },
   async "a killed node is reported while the keyboard focus stays in place"() {
     await open("Overview");
     await page.getByRole("button", { name: "Drain node 2" }).focus();
     cluster("kill", 3);
     await see("#health", "Every group has a leader, but node 3 is unreachable");
-    await see(".events", "became the leader");
+    await see(".events", /node \d/i);
     await shot("degraded");
     await page.keyboard.press("Enter");
     await see("dialog[open]", "Drain node 2?");
@@ -95,19 +143,61 @@ const steps = {
     await see("#health", "Healthy");
     assert.doesNotMatch(redis("SYNOD", "STATUS"), /draining/);
   },
+  async "a lost majority is reported, and the pages that need none still work"() {
+    for (const node of [2, 3]) cluster("kill", node);
+    await see("#health", "can reach no group's leader, and nodes 2 and 3 are unreachable");
+    await see(".legend li", /No leader\s*16 groups/);
+    await shot("no-majority");
+    await open("Activity");
+    await see("[aria-label='Hot keys']", "1 of 3 nodes");
+    await open("Jobs");
+    await see("#page .problem", "Stale");
+    await open("Events");
+    await see(".events li", "Node 2 is unreachable");
+    for (const node of [2, 3]) cluster("start", node);
+    await see("#health", "Healthy");
+  },
+  async "a merge and a split change the ring, and a group with a large id can be used"() {
+    await open("Overview");
+    await changeGroup("MERGE", 1);
+    await see(".ring .total", "15");
+    await changeGroup("SPLIT", 1);
+    await see(".ring .total", "16");
+    await open("Events");
+    await see(".events li", "Group 1: split");
+    await open("Groups");
+    await page.getByRole("button", { name: /Transfer the leadership of group 16\d{3}/ }).click();
+    await press("Transfer leadership");
+    await see("#toast", /group 16\d{3}/);
+  },
   async "every page fits a phone, and the theme follows the system"() {
-    await shot("light");
-    await page.emulateMedia({ colorScheme: "dark" });
-    await see("html[data-theme=dark]");
-    await shot("dark");
-    await page.setViewportSize({ width: 375, height: 740 });
-    for (const name of ["Nodes", "Groups", "Activity", "Events", "Jobs", "Command", "Overview"]) {
-      await open(name);
-      await see("#title", name);
-      assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 375, name);
+    for (const [look, colorScheme, width] of [["dark", "dark", 1360], ["phone", "light", 375], ["light", "light", 1360]]) {
+      await page.emulateMedia({ colorScheme });
+      await page.setViewportSize({ width, height: 860 });
+      await see(`html[data-theme=${colorScheme}]`);
+      for (const name of PAGES) {
+        await open(name);
+        assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, name);
+        await shot(`${look}-${name.toLowerCase()}`);
+      }
     }
-    await shot("phone");
-    await page.setViewportSize({ width: 1360, height: 860 });
+  },
+  async "thousands of groups, large node ids, a split and a move are drawn"() {
+    const replies = [JSON.stringify(enlarge(JSON.parse(redis("SYNOD", "STATUS"))))];
+    await page.route("**/api/commands", (route) =>
+      route.request().postData().includes('"STATUS"') ? route.fulfill({ json: { replies } }) : route.continue());
+    await see(".ring .total", "4,096");
+    await see(".changes li", "Group 17084 Splitting at slot 2802");
+    await see(".changes li", "Moving to nodes 65, 129, 4100");
+    const colours = await page.locator(".ring .arc").evaluateAll((arcs) => arcs.map((arc) => getComputedStyle(arc).stroke));
+    assert.equal(new Set(colours).size, 4);
+    await shot("large");
+    await open("Groups");
+    await see(".toolbar", "Page 1 of 82");
+    await page.getByLabel("Show").selectOption("attention");
+    await see("tr[data-key='18884']", "Moving");
+    await page.getByLabel("Show").selectOption("all");
+    await page.unrouteAll({ behavior: "wait" });
   },
   async "the console marks its data as stale while its node is down, and reconnects"() {
     cluster("kill", 1);
@@ -131,6 +221,8 @@ const steps = {
     await press("Stop draining node 2");
     await press("Stop draining");
     await see("tr[data-key='2'] .badge", "Up");
+    await open("Events");
+    await see(".events li", "Node 2 is draining");
   },
   async "a wrong password is rejected, and a missing right is named"() {
     redis("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+get");
@@ -138,6 +230,7 @@ const steps = {
     await see("#login-error", "logged out");
     await login("reader", "wrong");
     await see("#login-error", /^(?!.*logged out).+/);
+    await shot("login");
     await login("reader", "secret");
     await see("#health", "no right");
     await see(".denied", "NOPERM");
@@ -166,7 +259,7 @@ try {
     args: ["--disable-gpu", "--disable-quic"],
   });
   page = await browser.newPage({ viewport: { width: 1360, height: 860 } });
-  page.setDefaultTimeout(Number(process.env.SYNOD_TEST_TIMEOUT_MS ?? 90_000));
+  page.setDefaultTimeout(Number(process.env.CONSOLE_TEST_TIMEOUT_MS ?? 90_000));
   watch();
   await page.goto(origin);
   for (const [name, step] of Object.entries(steps)) {

@@ -31,6 +31,7 @@ function banner() {
   const age = status.value ? ` The data below is from ${clock(status.updatedMs)}.` : "";
   if (paused) return ["plain", "Paused", `The console is not updating.${age}`];
   if (status.denied) return ["plain", "Health unknown", "This user has no right to run SYNOD STATUS."];
+  if (status.rejected) return ["warn", "Health unknown", `${visible(status.error)}${age}`];
   if (status.error) return ["bad", "Disconnected", `${visible(status.error)}${age} Reconnecting…`];
   return status.value ? health(status.value) : ["plain", "Connecting", "Waiting for the node."];
 }

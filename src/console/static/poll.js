@@ -8,6 +8,7 @@ const TIMEOUT_MS = 4000;
 export class Source {
   value;
   error = null;
+  rejected = false; // The node answered, with an error.
   denied = false;
   unauthenticated = false;
   updatedMs = 0;
@@ -24,7 +25,7 @@ export class Source {
     this.#loading = true;
     try {
       this.value = await this.#load(this.value);
-      Object.assign(this, { error: null, denied: false, unauthenticated: false, updatedMs: Date.now() });
+      Object.assign(this, { error: null, rejected: false, denied: false, unauthenticated: false, updatedMs: Date.now() });
     } catch (error) {
       this.#fail(error);
     }
@@ -37,6 +38,7 @@ export class Source {
     const answered = error instanceof ReplyError || error instanceof Refused;
     if (!answered && !unanswered) console.error(error);
     this.error = answered ? error.message : "The node did not answer.";
+    this.rejected = answered;
     this.denied = error instanceof ReplyError && error.message.startsWith("NOPERM");
     this.unauthenticated = error.status === 401;
     if (this.denied) this.value = undefined;

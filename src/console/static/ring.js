@@ -6,7 +6,7 @@ import { badge, colourOf, muted, nodeName } from "./widgets.js";
 
 const RADIUS = 100;
 const MARK_RADIUS = 78;
-const LABEL_SLOTS_MIN = 400;
+const LABEL_SLOTS_PER_DIGIT = 200;
 const LEGEND_ROWS_MAX = 6;
 const CHANGES_MAX = 4;
 
@@ -25,15 +25,13 @@ function arc(group, radius, slotsMin = 0) {
 
 function leaderArcs(groups) {
   const paths = new Map();
-  for (const group of groups) {
-    const name = group.leader ? colourOf(group.leader) : "leaderless";
-    paths.set(name, (paths.get(name) ?? "") + arc(group, RADIUS));
-  }
-  return [...paths].map(([name, d]) => h(`path.arc.${name}`, { d }));
+  for (const group of groups) paths.set(group.leader, (paths.get(group.leader) ?? "") + arc(group, RADIUS));
+  return [...paths].map(([leader, d]) => h(`path.arc.${leader ? colourOf(leader) : "leaderless"}`, { d }));
 }
 
 function label(group) {
-  if (lastSlot(group) - firstSlot(group) < LABEL_SLOTS_MIN) return null;
+  const digits = String(group.leader).length;
+  if (digits > 3 || lastSlot(group) - firstSlot(group) < (digits + 1) * LABEL_SLOTS_PER_DIGIT) return null;
   const [x, y] = point((firstSlot(group) + lastSlot(group)) / 2, RADIUS);
   return h(group.leader ? "text.leader" : "text.no-leader", { x, y }, group.leader || "✕");
 }

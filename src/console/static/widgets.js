@@ -1,12 +1,17 @@
 // The building blocks that the pages share.
 import { byId, h } from "./dom.js";
 import { visible } from "./format.js";
+import { status } from "./poll.js";
 
-export const COLOURS = 8;
+const COLOURS = 8;
 const SYMBOLS = { good: "✓", warn: "!", bad: "✕", busy: "↻", plain: "–" };
 
-// The class that sets --colour for a node. Colours repeat, so the id always accompanies them.
-export const colourOf = (nodeId) => `c${(nodeId - 1) % COLOURS}`;
+// The class that sets --colour for a node. It depends on the node's rank, because ids have gaps.
+// Colours repeat in a large cluster, so the id always accompanies them.
+export function colourOf(nodeId) {
+  const rank = status.value?.nodes.filter(({ id }) => id < nodeId).length ?? 0;
+  return `c${rank % COLOURS}`;
+}
 
 export const symbol = (tone) => h("span.symbol", { "aria-hidden": "true" }, SYMBOLS[tone]);
 export const badge = (tone, text) => h(`span.badge.${tone}`, null, symbol(tone), text);

@@ -25,14 +25,17 @@ function hotKeyTable(rows) {
   });
 }
 
+// Blocked requests come first, so that many participants cannot hide them.
+const transactionRank = (row) => row["age-ms"] + (row.role === "waiter" ? 2 ** 40 : 0);
+
 function transactionTable(rows) {
-  return table("Open transactions", rows, ({ node, row }) => `${node} ${row.id} ${row.role} ${row.groups[0]}`, {
-    Transaction: ({ row }) => code(row.id),
+  return table("Open transactions", rows, (_, index) => index, {
+    Transaction: ({ row }) => (row.id ? code(row.id) : muted("Single command")),
     Node: ({ node, row }) => [nodeName(node), muted(` ${row.role}`)],
     State: ({ row }) => row.state,
-    "Waits for": ({ row }) => (row["waits-for"] ? visible(row["waits-for"]) : muted("–")),
+    "Waits for": ({ row }) => (row["waits-for"] ? h("span.wrap", null, visible(row["waits-for"])) : muted("–")),
     Groups: ({ row }) => visible(row.groups.join(", "), 40),
-    Client: ({ row }) => visible(row.client, 80),
+    Client: ({ row }) => (row.client ? visible(row.client.replace(/ name=$/, ""), 80) : muted("–")),
     ">Age": ({ row }) => duration(row["age-ms"]),
   });
 }
@@ -53,7 +56,7 @@ export default {
   sources: () => [hotKeys, transactions, slowLog],
   render: () => [
     section("Hot keys", hotKeys, ([, , commands]) => commands, "No key stands out.", hotKeyTable),
-    section("Open transactions", transactions, (row) => row["age-ms"], "No transaction is open.", transactionTable),
+    section("Open transactions", transactions, transactionRank, "No transaction is open.", transactionTable),
     section("Slow log", slowLog, ([, seconds]) => seconds, "No command has been slow.", slowLogTable),
   ],
 };

@@ -16,11 +16,13 @@ let selected = null; // {id, log, result}
 
 const selectedJob = () => jobs.value?.find((job) => job.id === selected?.id);
 
-// A result never changes and may be large, so it is fetched only once.
+// The result and the log of a job that has ended never change, so they are fetched only once. The
+// audit log records each of these commands.
 function select({ id, name }, refresh) {
   selected = {
     id,
-    log: new Source(() => ask("JOB", "LOG", name)),
+    log: new Source(async (known) => known?.complete ? known
+      : { complete: selectedJob()?.state in END_TONES, lines: await ask("JOB", "LOG", name) }),
     result: new Source((known) => known ?? ask("JOB", "RESULT", name)),
   };
   refresh();
@@ -59,7 +61,7 @@ function details(job) {
   const unfinished = job.error ? visible(job.error, 1000) : `The job has no result; its phase is "${job.phase}".`;
   return h("div.columns", { id: "job", tabindex: -1 },
     card(`Result of ${visible(job.name, 80)}`, null, job.state === "done" ? show(selected.result, resultTable) : empty(unfinished)),
-    card("Log", null, show(selected.log, (lines) =>
+    card("Log", null, show(selected.log, ({ lines }) =>
       h("div.body", null, h("pre", { tabindex: 0 }, lines.map((line) => visible(line, 500)).join("\n"))))));
 }
 
