@@ -147,6 +147,7 @@ const steps = {
     for (const node of [2, 3]) cluster("kill", node);
     await see("#health", "can reach no group's leader, and nodes 2 and 3 are unreachable");
     await see(".legend li", /No leader\s*16 groups/);
+    await see("#chart-throughput .u-legend", "Node 3");
     await shot("no-majority");
     await open("Activity");
     await see("[aria-label='Hot keys']", "1 of 3 nodes");

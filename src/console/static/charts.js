@@ -8,6 +8,11 @@ const GAP_S = 6;
 const HEIGHT = 176;
 
 const cssValue = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
+const decade = (value, round) => 10 ** round(Math.log10(value));
+
+function decades(plot, axis, min, max) {
+  return Array.from({ length: Math.round(Math.log10(max / min)) + 1 }, (_, i) => min * 10 ** i);
+}
 
 export class Chart {
   #samples = []; // [time in seconds, {series label: value}]
@@ -15,7 +20,9 @@ export class Chart {
   #plot = null;
   #signature = "";
 
-  constructor(name, format) {
+  // A logarithmic scale keeps normal values readable beside a spike.
+  constructor(name, format, { logarithmic = false } = {}) {
+    this.logarithmic = logarithmic;
     this.name = name;
     this.format = format;
   }
@@ -55,11 +62,14 @@ export class Chart {
       cursor: { y: false, drag: { x: false, y: false } },
       scales: {
         x: { range: (_, min, max) => [Math.min(min, max - WINDOW_MIN_S), max] },
-        y: { range: (_, min, max) => [0, Math.max(max * 1.15, 4)] },
+        y: this.logarithmic
+          ? { distr: 3, range: (_, min, max) => [decade(min ?? 100, Math.floor), decade(1.01 * (max ?? 1000), Math.ceil)] }
+          : { range: (_, min, max) => [0, Math.max(max * 1.15, 4)] },
       },
       axes: [
         { ...axis, size: 28, space: 90, grid: { show: false }, values: (_, times) => times.map((s) => clock(s * 1000)) },
         { ...axis, size: 56, space: 36, grid: { stroke: cssValue("--line"), width: 1 },
+          ...(this.logarithmic && { splits: decades, filter: (_, values) => values }),
           values: (_, values) => values.map((value) => (value ? this.format(value) : "0")) },
       ],
       series: [{}, ...this.#series.map((series) => this.#line(series))],

@@ -2,13 +2,13 @@
 import { Chart } from "./charts.js";
 import { sum } from "./cluster.js";
 import { compact, micros } from "./format.js";
-import { Source, ask } from "./poll.js";
+import { Source, ask, status } from "./poll.js";
 import { colourOf } from "./widgets.js";
 
 const NODE_LINES_MAX = 5;
 
 export const throughputChart = new Chart("throughput", compact);
-export const latencyChart = new Chart("latency", micros);
+export const latencyChart = new Chart("latency", micros, { logarithmic: true });
 
 // Returns the rate and the latency buckets between two samples of a node, or null after a restart.
 function difference(before, after) {
@@ -37,7 +37,9 @@ export function percentile(buckets, fraction) {
 export const load = new Source(async (previous) => {
   const counters = await ask("SYNOD", "GATHER", "LOAD");
   const recent = Date.now() - load.updatedMs < 10_000 ? previous?.counters : null;
-  const nodes = Object.keys(counters).map((id) => ({ id, ...difference(recent?.[id], counters[id]) }));
+  // An unreachable member keeps its line, with a gap.
+  const ids = new Set([...(status.value?.nodes.map(({ id }) => id) ?? []), ...Object.keys(counters).map(Number)]);
+  const nodes = [...ids].map((id) => ({ id, ...(counters[id] && difference(recent?.[id], counters[id])) }));
   const measured = nodes.filter((node) => node.buckets), buckets = measured.flatMap((node) => node.buckets);
   const rate = measured.length ? sum(measured, (node) => node.rate) : null;
   const [p50, p99] = [0.5, 0.99].map((fraction) => percentile(buckets, fraction));
@@ -45,6 +47,6 @@ export const load = new Source(async (previous) => {
   throughputChart.add([{ label: "Total", colour: "--text", fill: true, value: rate },
     ...lines.map(({ id, rate: value }) => ({ label: `Node ${id}`, colour: `--${colourOf(id)}`, value }))]);
   latencyChart.add([{ label: "Median", colour: "--c0", fill: true, value: p50 },
-    { label: "99th percentile", colour: "--c4", dash: [5, 3], value: p99 }]);
+    { label: "99th percentile", colour: "--c3", dash: [5, 3], value: p99 }]);
   return { counters, rate, p50, p99 };
 });

@@ -6,6 +6,7 @@ import { badge, colourOf, muted, nodeName } from "./widgets.js";
 
 const RADIUS = 100;
 const MARK_RADIUS = 78;
+const MARK_SLOTS_MIN = 360;
 const LABEL_SLOTS_PER_DIGIT = 200;
 const LEGEND_ROWS_MAX = 6;
 const CHANGES_MAX = 4;
@@ -37,7 +38,7 @@ function label(group) {
 }
 
 function marks(name, groups) {
-  return h(`path.mark.${name}`, { d: groups.map((group) => arc(group, MARK_RADIUS, 60)).join("") });
+  return h(`path.mark.${name}`, { d: groups.map((group) => arc(group, MARK_RADIUS, MARK_SLOTS_MIN)).join("") });
 }
 
 function legend({ nodes, groups }) {

@@ -18,10 +18,10 @@ function hotKeyTable(rows) {
   const busiest = rows[0].row[2];
   return table("Hot keys", rows, ({ node, row: [key, database] }) => `${node} ${database} ${key}`, {
     Key: ({ row: [key] }) => code(key),
-    ">Database": ({ row: [, database] }) => database,
     Leader: ({ node }) => nodeName(node),
-    ">Recent commands (estimate)": ({ row: [, , commands] }) => compact(commands),
+    Database: ({ row: [, database] }) => database,
     "Relative load": ({ row: [, , commands] }) => meter(commands / busiest, "Load relative to the busiest key"),
+    ">Commands": ({ row: [, , commands] }) => `≈ ${compact(commands)}`,
   });
 }
 

@@ -6,6 +6,8 @@ import { status } from "../poll.js";
 import { badge, card, empty, muted, nodeName, show, table } from "../widgets.js";
 
 const PAGE_ROWS = 50;
+// Positions come from periodic reports, so a replica that keeps up still seems a little behind.
+const LAG_SHOWN_MIN = 100;
 
 const view = { filter: "all", order: "slots", page: 0 };
 
@@ -27,7 +29,8 @@ function state(group) {
 }
 
 function replica({ node, role, lag, rebuild }) {
-  const note = role !== "leader" && role !== "follower" ? role : rebuild ? "rebuilding" : lag > 0 && `lag ${compact(lag)}`;
+  const note = role !== "leader" && role !== "follower" ? role : rebuild ? "rebuilding"
+    : role === "follower" && lag >= LAG_SHOWN_MIN && `lag ${compact(lag)}`;
   return h(role === "down" ? "li.down" : "li", null, node, note && ` ${note}`);
 }
 

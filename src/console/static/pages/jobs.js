@@ -50,7 +50,8 @@ function jobTable(rows, refresh) {
 function resultTable({ rows, notes }) {
   const shown = rows.slice(0, RESULT_ROWS_MAX);
   const width = Math.max(0, ...shown.map((row) => row.length));
-  const columns = Array.from({ length: width }, (_, i) => [`Column ${i + 1}`, (row) => code(row[i] ?? "")]);
+  const used = [...Array(width).keys()].filter((i) => shown.some((row) => (row[i] ?? "") !== ""));
+  const columns = used.map((i, place) => [`Column ${place + 1}`, (row) => code(row[i] ?? "")]);
   const facts = [`${rows.length > shown.length ? `The first ${shown.length} of ` : ""}${plural(rows.length, "row")}`,
     ...Object.entries(notes).map(([name, value]) => visible(`${name}: ${value}`))];
   return [h("p.problem", null, facts.join(" · ")),
