@@ -18,7 +18,7 @@ struct console_batch {
     size_t input_at, output_at; /* the ends of the consumed commands and the complete replies */
     size_t commands, replies;
     uint64_t deadline;
-    bool paused, closed;
+    bool paused, closed, too_deep;
 };
 
 /* ---- the backend of the connection ---- */
@@ -110,7 +110,7 @@ static struct bytes rest_of(const struct buf *b, size_t at)
 /* Counts the replies that are complete. */
 static void take_output(struct console_batch *b)
 {
-    int64_t size;
+    int64_t size = 0;
     if (!b->conn.out.size) return;
     buf_move(&b->output, &b->conn.out);
     buf_clear(&b->conn.out);
@@ -118,6 +118,7 @@ static void take_output(struct console_batch *b)
            (size = reply_parse_size(rest_of(&b->output, b->output_at))) > 0 &&
            b->output_at + (size_t)size <= REPLY_BYTES_MAX)
         b->output_at += (size_t)size, b->replies++;
+    b->too_deep |= size < 0; /* the node's own replies are otherwise well-formed */
     if (!b->closed && b->output.size <= REPLY_BYTES_MAX) client_handler.drained(b->node, &b->conn);
 }
 
@@ -149,6 +150,7 @@ bool console_batch_poll(struct console_batch *b)
     if (b->replies == b->commands) return respond(b, "");
     if (b->output.size > REPLY_BYTES_MAX)
         return respond(b, "the replies exceed the console's limit of 4 MiB, so use a Redis client");
+    if (b->too_deep) return respond(b, "a reply is nested too deeply, so use a Redis client");
     if (b->closed && !b->conn.out.size) return respond(b, "the node closed the connection");
     return node_due(b->node, b->deadline) &&
            respond(b, "there was no reply within the console's limit of 15 s");
