@@ -58,7 +58,7 @@ export class Chart {
   #options(width) {
     const axis = { stroke: cssValue("--muted"), font: `11px ${cssValue("--sans")}`, ticks: { show: false } };
     return {
-      width, height: HEIGHT, padding: [8, 8, 0, 0],
+      width, height: HEIGHT, padding: [8, 24, 0, 0],
       cursor: { y: false, drag: { x: false, y: false } },
       scales: {
         x: { range: (_, min, max) => [Math.min(min, max - WINDOW_MIN_S), max] },
