@@ -178,9 +178,6 @@ void join_free(struct node *n);
  * nodes and groups), or with an error. */
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload);
 /* Must be called when an incoming connection closes, so that no join reply is written to it. */
-struct wire_join join_describe_self(const struct node *n);
-/* Asks group 0 to add the described node to the cluster map, or to update its row. */
-void join_send_command(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx);
 void join_conn_lost(struct node *n, struct io_conn *c);
 void join_free_requests(struct node *n);
 
@@ -366,6 +363,9 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out);
  * callback `done` is called exactly once with the result. */
 void ring_send_command(struct node *n, const struct bytes *arg, uint32_t count,
                        router_done_fn *done, void *ctx);
+struct wire_join ring_describe_self(const struct node *n);
+/* Asks group 0 to add the described node to the cluster map, or to update its row. */
+void ring_send_join(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx);
 
 /* ---- sending a snapshot to a new or lagging replica (snapshot_transfer.c) ---- */
 /* Starts, continues and times out the group's snapshot transfers, both outgoing and incoming. */

@@ -99,24 +99,11 @@ static const char *on_joined(struct node *n, struct bytes payload)
     return NULL;
 }
 
-struct wire_join join_describe_self(const struct node *n)
-{
-    return (struct wire_join){.disk = n->identity.disk,
-                              .capacity = n->config.capacity,
-                              .witness = n->identity.witness,
-                              .cluster_version = node_cluster_version_max(n),
-                              .node = n->identity.node,
-                              .peer = bytes_str(n->advertised.peer),
-                              .client = bytes_str(n->advertised.client),
-                              .http = bytes_str(n->advertised.http),
-                              .zone = bytes_str(n->advertised.zone)};
-}
-
 static void send_join_if_authenticated(struct joining *j)
 {
     struct node *n = j->node;
     if (j->auth.state != PEER_AUTH_DONE) return;
-    struct wire_join w = join_describe_self(n);
+    struct wire_join w = ring_describe_self(n);
     wire_put_join(io_conn_out(j->conn), &w);
 }
 
@@ -263,31 +250,6 @@ static void on_join_result(void *ctx, struct parsed_reply result)
     mem_free(a);
 }
 
-static struct bytes number_text(char text[static 24], int64_t number)
-{
-    return bytes_of(text, (size_t)snprintf(text, 24, "%lld", (long long)number));
-}
-
-void join_send_command(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx)
-{
-    char text[4][24];
-    struct bytes arg[11] = {BYTES("JOIN"),
-                            number_text(text[0], (int64_t)w->disk),
-                            number_text(text[1], w->capacity),
-                            w->peer,
-                            w->client,
-                            w->http,
-                            w->zone};
-    uint32_t count = 7;
-    if (node_cluster_version(n) >= RING_NODE_REUSE_CLUSTER_VERSION) {
-        arg[count++] = BYTES("ids");
-        arg[count++] = number_text(text[2], w->node);
-        arg[count++] = number_text(text[3], node_id_floor(n));
-    }
-    if (w->witness) arg[count++] = BYTES("witness");
-    ring_send_command(n, arg, count, done, ctx);
-}
-
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 {
     struct wire_join w;
@@ -304,7 +266,7 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
     a->node = n;
     a->conn = c;
     list_push(&n->cluster.join_requests, &a->link);
-    join_send_command(n, &w, on_join_result, a);
+    ring_send_join(n, &w, on_join_result, a);
 }
 
 void join_conn_lost(struct node *n, struct io_conn *c)

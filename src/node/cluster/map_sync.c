@@ -314,6 +314,44 @@ void ring_send_command(struct node *n, const struct bytes *arg, uint32_t count,
     router_send_args(n, 0, "synod|map", arg, count, done, ctx);
 }
 
+struct wire_join ring_describe_self(const struct node *n)
+{
+    return (struct wire_join){.disk = n->identity.disk,
+                              .capacity = n->config.capacity,
+                              .witness = n->identity.witness,
+                              .cluster_version = node_cluster_version_max(n),
+                              .node = n->identity.node,
+                              .peer = bytes_str(n->advertised.peer),
+                              .client = bytes_str(n->advertised.client),
+                              .http = bytes_str(n->advertised.http),
+                              .zone = bytes_str(n->advertised.zone)};
+}
+
+static struct bytes number_text(char text[static 24], int64_t number)
+{
+    return bytes_of(text, (size_t)snprintf(text, 24, "%lld", (long long)number));
+}
+
+void ring_send_join(struct node *n, const struct wire_join *w, router_done_fn *done, void *ctx)
+{
+    char text[4][24];
+    struct bytes arg[11] = {BYTES("JOIN"),
+                            number_text(text[0], (int64_t)w->disk),
+                            number_text(text[1], w->capacity),
+                            w->peer,
+                            w->client,
+                            w->http,
+                            w->zone};
+    uint32_t count = 7;
+    if (node_cluster_version(n) >= RING_NODE_REUSE_CLUSTER_VERSION) {
+        arg[count++] = BYTES("ids");
+        arg[count++] = number_text(text[2], w->node);
+        arg[count++] = number_text(text[3], node_id_floor(n));
+    }
+    if (w->witness) arg[count++] = BYTES("witness");
+    ring_send_command(n, arg, count, done, ctx);
+}
+
 static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
@@ -373,8 +411,8 @@ static bool own_row_is_current(const struct node *n, const struct ring_node *row
 /* Updates this node's row with the addresses, zone and capacity that it was started with. */
 static void register_self(struct node *n)
 {
-    struct wire_join w = join_describe_self(n);
-    join_send_command(n, &w, on_command_reply, n);
+    struct wire_join w = ring_describe_self(n);
+    ring_send_join(n, &w, on_command_reply, n);
 }
 
 void ring_tick(struct node *n)
