@@ -107,6 +107,8 @@ TEST(unrelated_reads_share_a_batch_and_unrelated_writes_do_not)
     for (uint32_t i = 0; i < CLIENTS; i++) client_expect(k[i], OK);
     expect_batches(&c, 0, 0);
     cluster_run(&c, 100);
+    /* Without jitter, the reads arrive before the first of them has finished. */
+    world_link(c.w, CLIENT_HOST, 0)->jitter_ns = 0;
     for (uint32_t i = 0; i < CLIENTS; i++) client_sendf(k[i], "MGET {a}%u {b}%u", i, i);
     for (uint32_t i = 0; i < CLIENTS; i++) {
         char expected[32];
