@@ -49,13 +49,6 @@ static bool parse_initial_cluster(const char *list, struct identity *id, char *e
     return id->node_count > 0;
 }
 
-static uint64_t cluster_id(const struct identity *id)
-{
-    uint64_t h = 0x73796e6f64u;
-    for (int i = 1; i <= id->node_count; i++) h = hash64(bytes_str(id->address[i]), h);
-    return h;
-}
-
 /* Returns the number of groups of a new cluster without --groups. Cluster versions before 3 cannot
  * change that number by themselves, so they start with enough groups to grow. */
 static uint32_t default_groups(const struct identity *id, uint8_t cluster_version)
@@ -121,25 +114,11 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
         return false;
     }
     if (!choose_shape(n, error, error_size)) return false;
-    id->cluster = cluster_id(id);
+    id->cluster = cluster_id_of_addresses(id);
     id->disk = io_random(n->io) | 1;
     id->disks[id->node] = id->disk;
     id->bootstrapped = id->node_count == 1;
     return colocation_bootstrap(n, error, error_size);
-}
-
-/* Covers everything on which the initial nodes must agree. Because it includes their disks, a
- * second cluster with the same names gets another id, and the two reject each other. */
-static uint64_t seeded_cluster_id(const struct identity *id)
-{
-    uint64_t h = hash64(bytes_str(id->colocation.text), cluster_id(id));
-    for (int i = 1; i <= id->node_count; i++) h = hash_mix(h ^ id->disks[i]);
-    return hash_mix(h ^ ((uint64_t)id->groups << 32 | id->replicas)) | 1;
-}
-
-bool bootstrap_was_seeded(const struct identity *id)
-{
-    return id->node_count && id->cluster == seeded_cluster_id(id);
 }
 
 /* The restart lets the normal startup code create the initial replicas. */
@@ -159,7 +138,7 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan)
         node_fatal(n, "cannot bootstrap: %s", error);
         return;
     }
-    id->cluster = seeded_cluster_id(id);
+    id->cluster = cluster_id_of_seeds(id);
     if (plan->cluster && plan->cluster != id->cluster)
         node_fatal(n,
                    "cannot bootstrap: %s created the cluster with other options; give all nodes "
@@ -207,7 +186,8 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
         if (!c->initial_cluster) return true;
         /* A node that replaced an initial node may be started with that node's options. */
         if (!parse_initial_cluster(c->initial_cluster, &given, error, error_size)) return false;
-        if (id->join[0] && (!id->cluster || cluster_id(&given) == id->cluster)) return true;
+        if (id->join[0] && (!id->cluster || cluster_id_of_addresses(&given) == id->cluster))
+            return true;
         snprintf(error, error_size,
                  "this data directory joined an existing cluster, so --initial-cluster does not "
                  "apply; remove the option or use another directory");
@@ -217,7 +197,7 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
         return false;
     /* After bootstrap, addresses come from the cluster map and from the nodes themselves, and may
      * differ from the initial list. */
-    if (c->initial_cluster && !id->bootstrapped && cluster_id(&given) != id->cluster) {
+    if (c->initial_cluster && !id->bootstrapped && cluster_id_of_addresses(&given) != id->cluster) {
         snprintf(error, error_size,
                  "--initial-cluster differs from the list that this data directory was created "
                  "with; remove the option or use another directory");

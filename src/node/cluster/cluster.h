@@ -136,11 +136,15 @@ void ring_bootstrap(struct node *n);
  * plan->cluster is 0 on the node that creates the cluster. Stops the node if its options would give
  * a different cluster than the plan's. */
 void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan);
+/* Records that this initial node is a confirmed member, and starts to participate. */
+void bootstrap_finish(struct node *n);
+
+/* ---- cluster ids (cluster_id.c) ---- */
+uint64_t cluster_id_of_addresses(const struct identity *id); /* with --initial-cluster */
+uint64_t cluster_id_of_seeds(const struct identity *id);     /* with --seeds */
 /* Returns true for an initial node of a cluster that was created through --seeds. The cluster id
  * then fixes the data directories of all initial nodes. */
 bool bootstrap_was_seeded(const struct identity *id);
-/* Records that this initial node is a confirmed member, and starts to participate. */
-void bootstrap_finish(struct node *n);
 
 /* ---- finding or creating a cluster through --seeds (seeds.c) ---- */
 /* Starts probing the seeds. Returns false with a message in `error` if the options are invalid. */

@@ -120,7 +120,7 @@ static void send_command(struct placement_driver *d, const char *subcommand, con
         arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
     d->command_pending = true;
-    ring_send_command(d->node, arg, 1 + count, on_command_reply, d);
+    router_send_args(d->node, 0, "synod|map", arg, 1 + count, on_command_reply, d);
 }
 
 /* ---- node liveness ---- */
