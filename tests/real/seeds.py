@@ -145,8 +145,20 @@ def a_node_waits_until_its_own_name_resolves_to_this_machine(env):
     await_members(node, 1)
 
 
-@scenario(needs_server=False)
-def named_seeds_and_a_wildcard_address_need_announce(env):
+@scenario(limit=60, backends=ONE_BACKEND)
+def seeds_with_different_secrets_create_no_cluster(env):
+    c = seeded(env, 2, 2)
+    for node in c.nodes:
+        node.start("--secret-file", c.secret_file(f"secret{node.number}"))
+    await_log(c.nodes[0], f"seed {c.nodes[1].peer} rejects this node")
+    expect_alive_but_not_ready(c.nodes[0])
+
+
+@scenario(backends=ONE_BACKEND)
+def unusable_seed_lists_are_rejected(env):
+    node = seeded(env, 1, 1).nodes[0]
+    node.start_args = ["--seeds", ",".join(f"db-{i}{'.subdomain' * 20}" for i in range(6))]
+    expect(node.start().ended() == 1 and "smaller --initial-size" in node.log_text(), node.log_text())
     refused([env.synod, "server", "--data", env.dir, "--listen", "0.0.0.0:6379", "--seeds", "localhost"], "add --announce", status=2)
 
 

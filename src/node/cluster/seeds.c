@@ -321,6 +321,19 @@ void seeds_tick(struct node *n)
     node_schedule_tick(n, s->in_round && !has_open_probe(s) ? n->now : s->round_at);
 }
 
+/* The identity file stores the addresses of the initial nodes. */
+static bool initial_addresses_fit(const struct seeds *s, char *error, size_t error_size)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < s->initial_count; i++) bytes += strlen(s->probe[i].address);
+    if (bytes <= IDENTITY_ADDRESSES_BYTES_MAX) return true;
+    snprintf(error, error_size,
+             "the addresses of the initial seeds exceed %d bytes in total; use shorter host names "
+             "or a smaller --initial-size",
+             IDENTITY_ADDRESSES_BYTES_MAX);
+    return false;
+}
+
 bool seeds_start(struct node *n, char *error, size_t error_size)
 {
     struct seeds *s = n->cluster.seeds = mem_zalloc(sizeof *s);
@@ -336,7 +349,7 @@ bool seeds_start(struct node *n, char *error, size_t error_size)
     s->initial_count = n->config.seeds.initial_size ? n->config.seeds.initial_size : s->count;
     if (!*at && s->count && s->initial_count <= s->count &&
         s->initial_count <= NODE_INITIAL_NODES_MAX)
-        return true;
+        return initial_addresses_fit(s, error, error_size);
     snprintf(error, error_size,
              "--seeds must list 1 to %d addresses, and --initial-size must be at most their number "
              "and at most %d",
