@@ -18,7 +18,7 @@ seeds: 3
 # to false when you install over existing volumes.
 bootstrap: true
 
-# More server options, by their names without the dashes, such as `maxmemory: 4gb`.
+# More server options, by their names without the dashes, such as `maxclients: 20000`.
 config: {}
 
 auth:

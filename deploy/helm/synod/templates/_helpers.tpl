@@ -88,7 +88,8 @@ securityContext:
 {{- end }}
 
 {{/* The server's options as environment variables. Helm reads numbers in a values file as floating
-point, and would print large ones with an exponent. */}}
+point, and would print large ones with an exponent. The data is in a subdirectory, which synod can
+make private, because root owns the volume. */}}
 {{- define "synod.options" -}}
 {{- $name := include "synod.name" . }}
 {{- $seeds := list }}
@@ -97,7 +98,7 @@ point, and would print large ones with an exponent. */}}
 {{- end }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $hosts := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) }}
-{{- $options := dict "data" "/data" "listen" "0.0.0.0:6379" "peer" "0.0.0.0:16379" "http" "0.0.0.0:7379"
+{{- $options := dict "data" "/data/synod" "listen" "0.0.0.0:6379" "peer" "0.0.0.0:16379" "http" "0.0.0.0:7379"
       "seeds" (join "," $seeds) "bootstrap" "no" "secret-file" "/etc/synod/auth/peer-secret"
       "http-hosts" (join "," (concat $hosts .Values.console.hosts)) }}
 {{- if .Values.tls.existingSecret }}
@@ -117,9 +118,9 @@ SYNOD_{{ $key | upper | replace "-" "_" }}: {{ $value | quote }}
 {{- end }}
 {{- end }}
 
-{{/* A hook Job that runs synod commands one after the other. Takes root, name, events, seconds and
-steps; a step is a list of a container name and the arguments. Every step can be repeated. A Job that
-failed is kept for its logs until the next attempt. */}}
+{{/* A hook Job that runs synod commands one after the other. Takes root, name, events, retries,
+seconds and steps; a step is a list of a container name and the arguments. Every step can be repeated.
+A Job that failed is kept for its logs until the next attempt. */}}
 {{- define "synod.job" -}}
 {{- $root := .root -}}
 apiVersion: batch/v1

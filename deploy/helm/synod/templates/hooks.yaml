@@ -37,9 +37,9 @@ data:
   SYNOD_BOOTSTRAP: "no"
 {{- end }}
 
-{{- /* Before an upgrade, drain and remove the nodes whose pods it deletes. A preStop hook cannot do
-this, because it cannot tell a scale-down from a restart. All drains start before the first wait, so
-that no replica moves to another departing node. */}}
+{{- /* Before an upgrade, drain the nodes whose pods it deletes. A preStop hook cannot do this,
+because it cannot tell a scale-down from a restart. All drains start before the first wait, so that
+few replicas move to another departing node. */}}
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $current := int (.Values.hooks.currentReplicas | default (dig "spec" "replicas" 0 $old)) }}
 {{- $departing := untilStep (int .Values.replicas) $current 1 }}
@@ -51,9 +51,6 @@ that no replica moves to another departing node. */}}
 {{- range $departing }}
 {{- $steps = append $steps (list (printf "wait-%d" .) "node" "drain" (printf "%s-%d" $name .) "--if-exists" "--wait" "--at" $at) }}
 {{- end }}
-{{- range $departing }}
-{{- $steps = append $steps (list (printf "remove-%d" .) "node" "remove" (printf "%s-%d" $name .) "--if-exists" "--wait" "--at" $at) }}
-{{- end }}
 {{- if and .Values.hooks.requireSafeToStop (ge (int .Values.seeds) 3) (not $permitted) }}
 {{- $steps = append $steps (list "safe-to-stop" "health" "--safe-to-stop" "--wait" $wait) }}
 {{- end }}
@@ -61,4 +58,15 @@ that no replica moves to another departing node. */}}
 ---
 {{ include "synod.job" (dict "root" . "name" "upgrade" "events" "pre-upgrade" "retries" (ternary 0 3 (empty $departing))
      "seconds" (add .Values.hooks.waitSeconds .Values.hooks.drainTimeoutSeconds) "steps" $steps) }}
+{{- end }}
+
+{{- /* Remove those nodes only after the upgrade, because a removed node cannot serve its clients. */}}
+{{- $steps = list }}
+{{- range $departing }}
+{{- $steps = append $steps (list (printf "remove-%d" .) "node" "remove" (printf "%s-%d" $name .) "--if-exists" "--wait" "--at" $at) }}
+{{- end }}
+{{- if $steps }}
+---
+{{ include "synod.job" (dict "root" . "name" "remove" "events" "post-upgrade" "retries" 3
+     "seconds" (add .Values.hooks.waitSeconds 300) "steps" $steps) }}
 {{- end }}
