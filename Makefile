@@ -30,7 +30,7 @@ PREFIX    ?= /usr/local
 RUN       ?=
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
-.PHONY: console-test
+.PHONY: console-test helm-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
     canary fuzz bench bench-small check format deb deb-test dist dist-test container-test \
     install clean deps help
@@ -83,6 +83,14 @@ console-test: program ## Test the web console in Chromium
 	cp tests/console/* $(BUILD)/tests/console
 	npm ci --prefix $(BUILD)/tests/console --no-audit --no-fund --ignore-scripts
 	node $(BUILD)/tests/console/browser.js $(SYNOD)
+
+helm-test: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs root and micromamba)
+	@tools/deps --helm
+	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" tests/real/helm.py $(SYNOD) --io epoll
+
+$(BUILD)/kubernetes: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
+	    kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
 
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim

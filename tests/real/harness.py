@@ -550,8 +550,9 @@ class Load(ThreadGroup):
     value sent. `check` reads everything back.
     """
 
-    def __init__(self, nodes, threads=4, value=b"x" * 100, tag="w", pause=0.0):
+    def __init__(self, nodes, threads=4, value=b"x" * 100, tag="w", pause=0.0, reconnect_every=None):
         self.nodes, self.value, self.tag, self.pause = nodes, value, tag, pause
+        self.reconnect_every = reconnect_every  # pairs of writes; None: only after an error
         self.stopping = threading.Event()
         self.acknowledged = [[] for _ in range(threads)]
         self.floor, self.sent = [0] * threads, [0] * threads
@@ -594,7 +595,7 @@ class Load(ThreadGroup):
         while not self.stopping.is_set():
             try:
                 if conn is None:
-                    conn = Conn(choose.choice(self.nodes).address, timeout=25)
+                    conn = choose.choice(self.nodes).conn(25)
                 i += 1
                 self.sent[t] = i
                 replies = conn.pipeline([("SET", self.key(t, i), self.value), ("SET", f"{self.tag}:r{t}", i)])
@@ -606,6 +607,9 @@ class Load(ThreadGroup):
                 for r in replies:
                     if r != b"OK":
                         self._note(r)
+                if self.reconnect_every and i % self.reconnect_every == 0:
+                    conn.close()
+                    conn = None
             except socket.timeout:
                 self.fault = f"no reply within 25 s from {conn.sock.getpeername() if conn else '?'}"
                 conn = None
