@@ -327,8 +327,9 @@ static void start_rewrite(struct wal *l, const struct wal_group *g)
 
 static bool over_limit(const struct wal *l)
 {
-    return l->segment_count * l->options.segment_bytes > l->options.quota_bytes ||
-           l->space_state != WAL_SPACE_OK;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < l->segment_count; i++) bytes += l->segment[i]->bytes;
+    return bytes > l->options.quota_bytes || l->space_state != WAL_SPACE_OK;
 }
 
 static void relieve_pressure(struct wal *l)

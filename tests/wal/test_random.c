@@ -347,7 +347,9 @@ static void read_some(struct model *m)
     rig_settle(&m->g);
 }
 
-TEST(the_wal_agrees_with_a_reference_model_under_random_crashes)
+/* Runs the model. With `resize`, each start picks a segment size, and the largest entries do not
+ * fit into the smallest segments. */
+static void run_with_random_crashes(bool resize)
 {
     uint64_t reads = 0, hits = 0, truncations = 0, recycled = 0;
     for (uint64_t seed = 1; seed <= 40; seed++) {
@@ -358,6 +360,7 @@ TEST(the_wal_agrees_with_a_reference_model_under_random_crashes)
             if (prng_chance(&m.random, 5000)) read_some(&m);
             if (!prng_chance(&m.random, 3000)) continue;
             recycled += m.g.l->stats.recycled;
+            if (resize) m.g.options.segment_bytes = (8 + 4 * prng_below(&m.random, 3)) * IO_BLOCK;
             crash(&m);
         }
         m.g.f.free_bytes = INT64_MAX;
@@ -373,6 +376,16 @@ TEST(the_wal_agrees_with_a_reference_model_under_random_crashes)
                   (int)hits, (int)truncations, (int)recycled);
     /* The runs must have exercised every kind of event. */
     assert_true(reads > 1000 && hits > reads / 4 && truncations > 50 && recycled > 300);
+}
+
+TEST(the_wal_agrees_with_a_reference_model_under_random_crashes)
+{
+    run_with_random_crashes(false);
+}
+
+TEST(the_wal_agrees_with_the_model_when_segment_sizes_change_and_entries_exceed_them)
+{
+    run_with_random_crashes(true);
 }
 
 /* Damage to data that is proven durable must be detected, unless it hits padding or stale blocks of
