@@ -9,6 +9,8 @@
     "do not start this node with this data: move the data directory away and join the node again " \
     "under a new id; its replicas are then rebuilt from other nodes"
 
+#define WINDOW_BYTES (1u << 20) /* per read, unless a block is larger */
+
 #define FAIL(s, code, ...) (snprintf((s)->message, sizeof(s)->message, __VA_ARGS__), (code))
 
 /* ---- files ---- */
@@ -65,35 +67,50 @@ static enum wal_open_result read_header(struct scan *s, struct scan_file *f)
     return WAL_OPENED;
 }
 
-static enum wal_open_result load_file(struct scan *s, uint32_t i)
+/* Returns `size` bytes at `offset` of file `i`, which must lie within the file. They are valid
+ * until the next call. Returns NULL after any read has failed; s->read_error is then set. */
+static const uint8_t *read_at(struct scan *s, uint32_t i, uint64_t offset, uint64_t size)
 {
-    struct scan_file *f = &s->file[i];
-    if (s->image_of == i) return WAL_OPENED;
-    s->image_of = UINT32_MAX;
-    if (s->image_capacity < f->bytes) {
-        mem_free(s->image);
-        s->image = mem_alloc(f->bytes);
-        s->image_capacity = f->bytes;
+    struct scan_window *w = &s->window;
+    const struct scan_file *f = &s->file[i];
+    if (s->read_error) return NULL;
+    if (w->file == i && offset >= w->offset && offset + size <= w->offset + w->size)
+        return w->data + (offset - w->offset);
+    if (size < WINDOW_BYTES) size = WINDOW_BYTES;
+    if (size > f->bytes - offset) size = f->bytes - offset;
+    if (w->capacity < size) {
+        mem_free(w->data);
+        w->data = mem_alloc(size);
+        w->capacity = size;
     }
-    int64_t got = io_file_read_blocking(s->io, f->file, s->image, f->bytes, 0);
-    if (got < 0)
-        return FAIL(s, WAL_E_IO, "cannot read write-ahead log segment %s: %s; check the disk",
-                    f->name, strerror((int)-got));
-    if ((uint64_t)got != f->bytes)
-        return FAIL(s, WAL_E_IO,
-                    "cannot read write-ahead log segment %s: the read returned fewer bytes than "
-                    "the file has; check the disk",
-                    f->name);
-    s->image_of = i;
-    return WAL_OPENED;
+    w->file = i, w->offset = offset, w->size = size;
+    int64_t got = io_file_read_blocking(s->io, f->file, w->data, size, offset);
+    if (got == (int64_t)size) return w->data;
+    s->read_error =
+        FAIL(s, WAL_E_IO, "cannot read write-ahead log segment %s: %s; check the disk", f->name,
+             got < 0 ? strerror((int)-got) : "the read returned fewer bytes than the file has");
+    return NULL;
 }
 
-static bool block_at(const struct scan *s, uint32_t i, uint64_t offset, struct wal_block_header *h)
+/* Returns true if a block header of this WAL is at `offset`. Its checksum is not verified. */
+static bool header_at(struct scan *s, uint32_t i, uint64_t offset, struct wal_block_header *h)
 {
-    const struct scan_file *f = &s->file[i];
-    ASSERT(s->image_of == i);
-    if (offset >= f->bytes) return false;
-    return wal_block_decode(bytes_of(s->image + offset, f->bytes - offset), s->wal_id, offset, h);
+    const uint8_t *data =
+        offset + sizeof *h <= s->file[i].bytes ? read_at(s, i, offset, sizeof *h) : NULL;
+    if (!data) return false;
+    memcpy(h, data, sizeof *h);
+    return h->magic == WAL_BLOCK_MAGIC && h->wal_id == s->wal_id;
+}
+
+/* Returns the valid block at `offset`, or NULL. The caller must check s->read_error before it
+ * concludes that there is no block. */
+static const uint8_t *block_at(struct scan *s, uint32_t i, uint64_t offset,
+                               struct wal_block_header *h)
+{
+    if (!header_at(s, i, offset, h)) return NULL;
+    uint64_t size = wal_block_disk_size(h);
+    const uint8_t *data = size <= s->file[i].bytes - offset ? read_at(s, i, offset, size) : NULL;
+    return data && wal_block_decode(bytes_of(data, size), s->wal_id, offset, h) ? data : NULL;
 }
 
 /* Returns the index of the file with this sequence number, or s->count if there is none. If several
@@ -154,29 +171,27 @@ static enum wal_open_result find_oldest(struct scan *s)
                     any_magic ? "no segment of the write-ahead log has a valid header"
                               : "the file is not a segment of a write-ahead log");
     }
-    enum wal_open_result e = load_file(s, newest);
-    if (e) return e;
     const struct scan_file *f = &s->file[newest];
     struct wal_block_header h;
     for (uint64_t at = IO_BLOCK; at < f->bytes; at += IO_BLOCK)
         if (block_at(s, newest, at, &h) && h.sequence == f->h.sequence && h.oldest > s->oldest)
             s->oldest = h.oldest;
-    return WAL_OPENED;
+    return s->read_error;
 }
 
 /* ---- the block chain ---- */
 
 /* Delivers the block's records and their locations to the sink. Returns false if a record is
  * malformed although the block's checksum is valid, which a torn write cannot cause. */
-static bool deliver_records(struct scan *s, const struct scan_file *f,
+static bool deliver_records(struct scan *s, const struct scan_file *f, const uint8_t *block,
                             const struct wal_block_header *h, const struct scan_sink *sink)
 {
-    struct bytes in = bytes_of(s->image + s->offset + sizeof *h, h->payload);
+    struct bytes in = bytes_of(block + sizeof *h, h->payload);
     struct wal_record r;
     if (sink->block) sink->block(sink->ctx, f, h);
     for (uint32_t i = 0; i < h->count; i++) {
         struct wal_location location = {.segment_tag = (uint32_t)h->sequence,
-                                        .offset = (uint32_t)(in.data - s->image)};
+                                        .offset = (uint32_t)(s->offset + (in.data - block))};
         size_t before = in.size;
         if (!wal_record_decode(&in, s->wal_id, &r, &location.check)) return false;
         location.size = (uint32_t)(before - in.size);
@@ -199,24 +214,22 @@ static enum wal_open_result enter_next(struct scan *s, uint32_t i, bool *entered
     if (i == s->count) return WAL_OPENED;
     const struct wal_segment_header *head = &s->file[i].h;
     if (head->lsn != s->end.lsn + 1 || head->epoch < s->end.epoch) return WAL_OPENED;
-    enum wal_open_result e = load_file(s, i);
-    if (e) return e;
     *entered = block_at(s, i, IO_BLOCK, &h) && h.sequence == head->sequence && h.lsn == head->lsn &&
                h.epoch == head->epoch;
-    return WAL_OPENED;
+    return s->read_error;
 }
 
 static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struct scan_sink *sink)
 {
     struct scan_file *f = &s->file[i];
-    enum wal_open_result e = load_file(s, i);
-    if (e) return e;
     f->live = true;
     s->sequence = f->h.sequence;
     s->offset = IO_BLOCK;
     if (sink->segment) sink->segment(sink->ctx, f);
-    for (struct wal_block_header h; block_at(s, i, s->offset, &h) && continues_chain(s, &h);) {
-        if (!deliver_records(s, f, &h, sink))
+    struct wal_block_header h;
+    const uint8_t *block;
+    while ((block = block_at(s, i, s->offset, &h)) && continues_chain(s, &h)) {
+        if (!deliver_records(s, f, block, &h, sink))
             return FAIL(s, WAL_E_CORRUPT,
                         "write-ahead log segment %s is corrupt: the block at offset %llu (lsn "
                         "%llu) has a malformed record; " ADVICE,
@@ -224,7 +237,7 @@ static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struc
         s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
         s->offset += wal_block_disk_size(&h);
     }
-    return WAL_OPENED;
+    return s->read_error;
 }
 
 /* ---- data beyond the end of the chain ---- */
@@ -240,25 +253,19 @@ static void note_beyond_end(struct scan *s, uint64_t epoch, uint64_t lsn, uint64
 static enum wal_open_result scan_beyond_end(struct scan *s)
 {
     uint32_t last = find_sequence(s, s->sequence);
-    for (uint32_t k = 0; k < s->count; k++) {
-        uint32_t i = (last + k) % s->count; /* Start with the file that is already loaded. */
+    for (uint32_t i = 0; i < s->count; i++) {
         const struct scan_file *f = &s->file[i];
         if (f->live && i != last) continue;
         if (!f->live && f->header_state == WAL_DECODE_OK)
             note_beyond_end(s, f->h.epoch, f->h.lsn, f->h.synced);
-        enum wal_open_result e = load_file(s, i);
-        if (e) return e;
         struct wal_block_header h;
         for (uint64_t at = i == last ? s->offset : IO_BLOCK; at < f->bytes; at += IO_BLOCK)
             if (block_at(s, i, at, &h)) note_beyond_end(s, h.epoch, h.lsn, h.synced);
-        if (i != last || s->offset + sizeof h > f->bytes) continue;
         /* A partly written block fails its checksum, but its header may still show that it was
          * meant to continue the chain. */
-        memcpy(&h, s->image + s->offset, sizeof h);
-        if (h.magic == WAL_BLOCK_MAGIC && h.wal_id == s->wal_id && continues_chain(s, &h))
-            s->torn = true;
+        if (i == last && header_at(s, i, s->offset, &h) && continues_chain(s, &h)) s->torn = true;
     }
-    return WAL_OPENED;
+    return s->read_error;
 }
 
 static enum wal_open_result classify_tail(struct scan *s)
@@ -278,7 +285,7 @@ static enum wal_open_result classify_tail(struct scan *s)
 
 enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink)
 {
-    *s = (struct scan){.io = io, .image_of = UINT32_MAX};
+    *s = (struct scan){.io = io};
     int error = io_file_list(io, WAL_FILE_PREFIX, add_file, s);
     if (error)
         return FAIL(
@@ -314,6 +321,6 @@ void scan_deinit(struct scan *s)
     for (uint32_t i = 0; i < s->count; i++)
         if (s->file[i].file) io_file_close(s->io, s->file[i].file);
     mem_free(s->file);
-    mem_free(s->image);
-    s->file = NULL, s->image = NULL, s->count = 0;
+    mem_free(s->window.data);
+    s->file = NULL, s->window.data = NULL, s->count = 0;
 }

@@ -2,8 +2,8 @@
  * the segment files, delivers their records in append order, and distinguishes a torn tail (an
  * incomplete last write) from corruption. Both opening and printing a WAL use it.
  *
- * The scan changes no file. It blocks the calling thread and keeps one segment in memory at a
- * time. */
+ * The scan changes no file. It blocks the calling thread and keeps 1 MiB or one block in memory,
+ * whichever is larger. */
 #ifndef SYNOD_STORE_WAL_SCAN_H
 #define SYNOD_STORE_WAL_SCAN_H
 
@@ -43,6 +43,13 @@ struct scan_sink {
     void *ctx; /* Passed to the callbacks, each of which may be NULL. */
 };
 
+/* The part of a segment file that was read last. */
+struct scan_window {
+    uint8_t *data;
+    uint64_t capacity, offset, size;
+    uint32_t file; /* An index into scan.file. */
+};
+
 struct scan {
     struct io *io;
     struct scan_file *file;
@@ -60,10 +67,9 @@ struct scan {
     /* The highest log sequence number that a header beyond the end of the valid data records as
      * durable. If it is past that end, the WAL is corrupt. */
     uint64_t proven;
-    bool torn;      /* Data of a later write was found beyond the end of the chain. */
-    uint8_t *image; /* The contents of the file with index `image_of`. */
-    uint64_t image_capacity;
-    uint32_t image_of; /* UINT32_MAX if no file is loaded. */
+    bool torn; /* Data of a later write was found beyond the end of the chain. */
+    struct scan_window window;
+    enum wal_open_result read_error; /* WAL_E_IO once a read has failed. */
     char message[512];
 };
 

@@ -120,6 +120,7 @@ static int64_t read_at(const struct fake_file *file, void *data, size_t size, ui
 static int64_t fake_read_now(struct io *io, struct io_file *file, void *data, size_t size,
                              uint64_t offset)
 {
+    if (fake_of(io)->failing_read && !--fake_of(io)->failing_read) return -EIO;
     return read_at(&fake_of(io)->file[file->index], data, size, offset);
 }
 

@@ -26,8 +26,10 @@ struct fake_io {
     uint32_t op_count;
     struct list handles; /* Open file handles. */
     uint64_t now;
-    int64_t free_bytes;  /* Bytes available for new files; INT64_MAX for no limit. */
-    int fail_writes;     /* If nonzero, writes fail with this errno. */
+    int64_t free_bytes; /* Bytes available for new files; INT64_MAX for no limit. */
+    int fail_writes;    /* If nonzero, writes fail with this errno. */
+    uint32_t
+        failing_read; /* If nonzero, the blocking read with this number fails, counting from 1. */
     bool discard_writes; /* Skips copying the data, for benchmarks. */
     uint32_t opened;     /* Number of open handles. */
     uint64_t writes, write_bytes;

@@ -842,4 +842,32 @@ TEST(a_truncated_segment_file_is_corruption_and_not_a_torn_tail)
     }
 }
 
+/* The blocks cross the boundaries of the scan's 1 MiB reads, and one is larger than a read. */
+TEST(a_failed_read_during_recovery_is_never_taken_for_the_end_of_the_wal)
+{
+    enum { ENTRIES = 8, LARGE_BYTES = 1500 << 10, USUAL_BYTES = 300 << 10 };
+    struct rig g;
+    uint8_t *value = mem_zalloc(LARGE_BYTES);
+    rig_init(&g, 1, 3u << 20);
+    rig_start(&g);
+    for (uint64_t i = 1; i <= ENTRIES; i++) {
+        struct wal_record r =
+            rig_entry(1, i, 1, bytes_of(value, i == 5 ? LARGE_BYTES : USUAL_BYTES));
+        wal_append(g.l, &r);
+        rig_settle(&g);
+    }
+    rig_crash(&g, 0);
+    uint32_t failing = 0;
+    enum wal_open_result result;
+    do {
+        g.f.failing_read = ++failing;
+        result = rig_open(&g);
+        assert_int_equal(result, g.f.failing_read ? WAL_OPENED : WAL_E_IO);
+    } while (result);
+    assert_true(failing > 10);
+    for (uint64_t i = 1; i <= ENTRIES; i++) assert_non_null(rig_replayed_entry(&g, 1, i));
+    mem_free(value);
+    rig_deinit(&g);
+}
+
 TEST_MAIN
