@@ -120,9 +120,10 @@ fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
 	tools/deps --test
 	tools/fuzz $(FUZZ_SECONDS)
 
-bench-small: program ## Check the disk and memory of --profile small with 1 GB of data
+bench-small: program ## Check the disk and memory of --profile small with 1 GB of data and under overload
 	bench/small.py $(SYNOD) --value-bytes 1000
 	bench/small.py $(SYNOD) --value-bytes 100
+	bench/small_overload.py $(SYNOD)
 
 bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	tools/deps --test

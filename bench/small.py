@@ -4,10 +4,12 @@
 Usage: bench/small.py SYNOD [--megabytes N] [--value-bytes N] [--port N]
 
 Measures an empty node, writes N megabytes of incompressible values, kills the node, restarts it,
-and verifies a sample of the values. Exits with 1 if a figure exceeds its limit.
+verifies a sample of the values, and copies the data to a second node. Exits with 1 if a figure
+exceeds its limit.
 """
 import argparse
 import hashlib
+import json
 import os
 import socket
 import subprocess
@@ -21,9 +23,9 @@ SAMPLE_BATCHES = 100
 
 
 class Node:
-    def __init__(self, program, directory, port):
+    def __init__(self, program, directory, port, *options):
         self.process = subprocess.Popen(
-            [program, "server", "--profile", "small", "--data", directory, "--listen", f"127.0.0.1:{port}"],
+            [program, "server", "--profile", "small", "--data", directory, "--listen", f"127.0.0.1:{port}", *options],
             stdout=subprocess.DEVNULL)
         while True:
             if self.process.poll() is not None:
@@ -48,6 +50,10 @@ class Node:
             line = self.replies.readline()
             if line.startswith(b"-") or line + self.replies.read(max(0, len(reply) - len(line))) != reply:
                 sys.exit(f"unexpected reply: {line!r}")
+
+    def groups(self):
+        self.socket.sendall(b"SYNOD STATUS\r\n")
+        return json.loads(self.replies.read(int(self.replies.readline()[1:]) + 2))["groups"]
 
     def peak_bytes(self):
         with open(f"/proc/{self.process.pid}/status") as status:
@@ -75,6 +81,20 @@ def within(name, size, limit_mb):
     return size <= limit_mb * MB
 
 
+def measure_transfer(args, sender):
+    """Adds a second node, and waits until it has received a snapshot of every group."""
+    sender.run(b"SYNOD SET replicas 2\r\n", [b"+OK\r\n"])
+    join = ["--join", f"127.0.0.1:{args.port + 10000}"]
+    with tempfile.TemporaryDirectory() as directory, Node(args.synod, directory, args.port + 1, *join) as receiver:
+        while not all({r["role"] for r in g["replicas"]} == {"leader", "follower"} for g in sender.groups()):
+            if receiver.process.poll() is not None:
+                sys.exit("the second node exited")
+            time.sleep(1)
+        print(f"snapshot, receiver's disk: {disk_bytes(directory) / MB:.0f} MB")
+        return (within("snapshot, sender's peak memory", sender.peak_bytes(), 160) &
+                within("snapshot, receiver's peak memory", receiver.peak_bytes(), 160))
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("synod")
@@ -91,14 +111,16 @@ def main():
             ok &= within("empty node, peak memory", node.peak_bytes(), 48)
             for number in range(batches):
                 rows = batch(number, args.value_bytes)
-                node.run(b"".join(b"*3\r\n$3\r\nSET\r\n" + bulk(k) + bulk(v) for k, v in rows),
-                         [b"+OK\r\n"] * len(rows))
+                node.run(b"*%d\r\n$4\r\nMSET\r\n" % (2 * len(rows) + 1) +
+                         b"".join(bulk(k) + bulk(v) for k, v in rows), [b"+OK\r\n"])
             ok &= within("writing, peak memory", node.peak_bytes(), 160)
+            print(f"after writing, disk: {disk_bytes(directory) / MB:.0f} MB", flush=True)
         with Node(args.synod, directory, args.port) as node:
             for number in range(0, batches, max(1, batches // SAMPLE_BATCHES)):
                 rows = batch(number, args.value_bytes)
                 node.run(b"".join(b"GET %s\r\n" % k for k, _ in rows), [bulk(v) for _, v in rows])
             ok &= within("recovery and reading, peak memory", node.peak_bytes(), 160)
+            ok &= measure_transfer(args, node)
     return 0 if ok else 1
 
 

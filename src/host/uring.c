@@ -424,7 +424,9 @@ static void uring_reap(struct host *h)
         count++;
     }
     io_uring_cq_advance(&p->ring, count);
-    if (p->starved) uring_provide_buffers(p, 2 * p->buffers_provided);
+    /* The receive buffers may take a quarter as much memory as the buffered input. */
+    size_t wanted = 2 * p->buffers_provided, most = h->io.input_memory_max / 4 / URING_BUFFER_BYTES;
+    if (p->starved) uring_provide_buffers(p, (unsigned)(most && most < wanted ? most : wanted));
 }
 
 /* ---- waiting ---- */

@@ -237,6 +237,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     view_init(&n->view);
     n->view.colocation = &n->identity.colocation;
     script_init(n);
+    budget_set(n, n->config.budget_bytes);
     settings_init(n);
     local_handlers_init(n);
     client_bus_init(n);
@@ -276,7 +277,6 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     bool fresh;
 
     n->cache = value_cache_new(n->config.cache_bytes);
-    budget_set(n, n->config.budget_bytes);
     slice_begin(n);
     if (!advertised_names_fit(config, error, error_size)) goto fail;
     if (!auth_init(n, error, error_size)) goto fail;

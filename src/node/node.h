@@ -25,6 +25,8 @@
 /* The number of map-reduce tasks that may run on a node beyond its configured limit (jobs.slots).
  * Only a job that has no task running on the node may use one of these extra places. */
 #define NODE_JOB_EXTRA_SLOTS 8
+/* A node with a memory budget below this size cannot afford the usual size limits. */
+#define NODE_SMALL_BUDGET (256u << 20)
 
 enum node_read_mode { NODE_READ_LEASE, NODE_READ_QUORUM };
 

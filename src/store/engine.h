@@ -122,6 +122,7 @@ struct engine {
 struct engine_rocks_options {
     const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
+    bool small_reserve; /* Halves the file that reserves space for opening on a full disk. */
     /* Minimum time between background searches for deleted or overwritten data to compact
      * (rocks_reclaim.h). 0 disables these searches and the merges of rocks_merge.h, and leaves
      * compaction entirely to RocksDB. */

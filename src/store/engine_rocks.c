@@ -68,6 +68,7 @@ struct engine_rocks {
     rocksdb_block_based_table_options_t *table_options;
     rocksdb_cache_t *cache;
     size_t cache_max;
+    uint32_t reserve_bytes;
     rocksdb_readoptions_t *read_cached, *read_blocking; /* Options for point reads. */
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
@@ -431,9 +432,9 @@ static void reserve_create(const struct engine_rocks *r)
     struct stat st;
     reserve_name(r, &name);
     if (stat((const char *)name.data, &st) != 0 &&
-        disk_free_bytes(r->path) >= 4ull * RESERVE_BYTES) {
+        disk_free_bytes(r->path) >= 4ull * r->reserve_bytes) {
         int fd = open((const char *)name.data, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-        if (fd >= 0 && fallocate(fd, 0, 0, RESERVE_BYTES) != 0)
+        if (fd >= 0 && fallocate(fd, 0, 0, r->reserve_bytes) != 0)
             (void)unlink((const char *)name.data);
         if (fd >= 0) (void)close(fd);
     }
@@ -1066,6 +1067,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     pthread_mutex_init(&r->lock, NULL);
     pthread_rwlock_init(&r->ingest_lock, NULL);
     r->fs = rocks_fs_new(r->path, rocks_fatal, r, options->plan);
+    r->reserve_bytes = options->small_reserve ? MANIFEST_RESERVE_BYTES : RESERVE_BYTES;
     rocks_options(r, options->cache_bytes);
     if (options->reclaim_pause_ms)
         rocksdb_options_set_level0_file_num_compaction_trigger(r->options, LEVEL0_FILES_MAX);

@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/socket.h>
@@ -26,10 +27,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#define AUTO_MEMORY_MIN (256u << 20) /* The lowest budget that is chosen without --memory. */
-#define SMALL_MEMORY    (512u << 20)
-#define JOB_SLOTS_MAX   8
-#define FILES_OWN       512u /* Descriptors reserved for RocksDB, the WAL and peers. */
+#define SMALL_MEMORY  (512u << 20)
+#define JOB_SLOTS_MAX 8
+#define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
 
 /* Set by the signal handler. They can be global because a process runs one server. */
 static volatile sig_atomic_t stop_requested, reopen_requested;
@@ -174,7 +174,7 @@ static uint64_t memory_budget(const struct server_options *o)
     uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t limit = cgroup_memory_limit("/proc/self");
     uint64_t usable = limit < machine ? limit : machine;
-    uint64_t budget = usable / 2 > AUTO_MEMORY_MIN ? usable / 2 : AUTO_MEMORY_MIN;
+    uint64_t budget = usable / 2 > NODE_SMALL_BUDGET ? usable / 2 : NODE_SMALL_BUDGET;
     if (o->memory) budget = o->memory;
     snprintf(line, sizeof line, "the memory budget is %llu MiB; the %s has %llu MiB%s",
              (unsigned long long)(budget >> 20), limit < machine ? "control group" : "machine",
@@ -256,8 +256,9 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
 
 /* Returns how many job tasks may run at once. One CPU is left for clients, and the number is capped
  * because each task may use its full memory limit. */
-static uint32_t job_slots(void)
+static uint32_t job_slots(uint64_t memory)
 {
+    if (memory < NODE_SMALL_BUDGET) return 1;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : (uint32_t)cpus - 1;
 }
@@ -287,27 +288,31 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     char path[4096];
 
     if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
-    s->host =
-        host_new(&(struct host_options){.data_dir = o->data_dir,
-                                        .backend = backends[o->io],
-                                        /* For a flush, the expiry prefetch, and clients' reads. */
-                                        .pool_threads = 3,
-                                        /* Two more, for reading task outputs and for the store. */
-                                        .batch_threads = job_slots() + NODE_JOB_EXTRA_SLOTS + 2,
-                                        .log = log_line,
-                                        .fault = o->fault},
-                 error, error_size);
+    uint64_t memory = memory_budget(o);
+    /* With huge pages, a partly filled buffer takes up to 2 MiB more than its contents. */
+    if (memory < NODE_SMALL_BUDGET) (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
+    s->host = host_new(
+        &(struct host_options){.data_dir = o->data_dir,
+                               .backend = backends[o->io],
+                               /* For a flush, the expiry prefetch, and clients' reads. */
+                               .pool_threads = 3,
+                               /* Two more, for reading task outputs and for the store. */
+                               .batch_threads = job_slots(memory) + NODE_JOB_EXTRA_SLOTS + 2,
+                               .log = log_line,
+                               .fault = o->fault},
+        error, error_size);
     if (!s->host) return false;
     if (!o->restored_from_backup &&
         !quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
-    uint64_t memory = memory_budget(o);
     snprintf(path, sizeof path, "%s/engine", o->data_dir);
-    s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
-                                                                 .cache_bytes = cache_of(memory),
-                                                                 .reclaim_pause_ms = 2000,
-                                                                 .fatal = fatal},
-                                  error, error_size);
+    s->engine = engine_rocks_open(
+        &(struct engine_rocks_options){.path = path,
+                                       .cache_bytes = cache_of(memory),
+                                       .small_reserve = memory < NODE_SMALL_BUDGET,
+                                       .reclaim_pause_ms = 2000,
+                                       .fatal = fatal},
+        error, error_size);
     if (!s->engine) return false;
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     const char *peers = o->initial_count ? s->initial_cluster : NULL;
@@ -341,7 +346,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .startup_settings = o->startup_settings,
                                  .engine = s->engine,
                                  .containment = &s->bugs.containment,
-                                 .jobs.slots = job_slots(),
+                                 .jobs.slots = job_slots(memory),
                                  .jobs.dir = o->data_dir,
                                  .jobs.program = "/proc/self/exe",
                                  .backend_name = host_backend_name(s->host),

@@ -387,7 +387,7 @@ static void install_finished(void *ctx, int error)
 /* Acknowledges all chunks received, or only those ingested if the queue is full. */
 static void send_progress(struct installing *i)
 {
-    bool has_space = i->queued_bytes < QUEUE_BYTES;
+    bool has_space = i->queued_bytes < node_size_limit(i->group->node, QUEUE_BYTES);
     send_ack(i->group, i->from, i->id, i->sequence + (has_space ? i->queued + i->busy : 0),
              WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
@@ -541,7 +541,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     i->queued++;
     i->queued_bytes += c->bytes.size;
     install_next(i);
-    if (i->queued_bytes < QUEUE_BYTES) send_progress(i);
+    if (i->queued_bytes < node_size_limit(i->group->node, QUEUE_BYTES)) send_progress(i);
 }
 
 /* ---- both sides ---- */

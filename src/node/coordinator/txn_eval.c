@@ -19,6 +19,8 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
+#include <stdio.h>
+
 #define ROWS_MAX   (128u << 20) /* bytes that a transaction may read */
 #define WRITES_MAX (256u << 20) /* bytes that a transaction may write */
 /* bytes of a Prepared record besides its effects and locks */
@@ -122,7 +124,8 @@ static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
     uint64_t id;
     if (hi->size || !counted_map_row_id(row, &id)) return false;
     uintptr_t doubled = count_collection_miss(t, row) / PREFETCH_AFTER;
-    if (!doubled || remote_rows_bytes(t->rows) > PREFETCH_BYTES_MAX) return false;
+    if (!doubled || remote_rows_bytes(t->rows) > node_size_limit(t->node, PREFETCH_BYTES_MAX))
+        return false;
 
     uint32_t more = 1u << (doubled < PREFETCH_DOUBLINGS_MAX ? doubled : PREFETCH_DOUBLINGS_MAX);
     struct buf below = {0}, none = {0};
@@ -243,11 +246,20 @@ bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
     return any;
 }
 
+static void reject_large_read(struct transaction *t)
+{
+    char error[128];
+    snprintf(error, sizeof error,
+             "ERR the transaction reads more than %zu MiB; nothing was changed; split it into "
+             "smaller transactions",
+             node_size_limit(t->node, ROWS_MAX) >> 20);
+    transaction_reject_with(t, error);
+}
+
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
-    if (remote_rows_bytes(t->rows) > ROWS_MAX)
-        transaction_reject_with(t, "ERR the transaction reads more than 128 MiB; nothing was "
-                                   "changed; split it into smaller transactions");
+    if (remote_rows_bytes(t->rows) > node_size_limit(t->node, ROWS_MAX))
+        reject_large_read(t);
     else if (!t->eval.script && (t->eval.loop_ns > EVAL_TIME_MAX || ++t->fetches > FETCHES_MAX))
         transaction_reject_with(t, "ERR the transaction needed too many round trips for undeclared "
                                    "keys or for parts of large values; nothing was changed; "
@@ -258,7 +270,7 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
         (void)transaction_lock_round(t, 0);
     else if (scan_txn_is_first_page(buf_bytes(&v->miss.lo)) &&
              t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX &&
-             remote_rows_bytes(t->rows) < PREFETCH_BYTES_MAX)
+             remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX))
         fetch_first_pages(t, buf_bytes(&v->miss.lo));
     else if (staged_copy_is_request(buf_bytes(&v->miss.lo)))
         transaction_copy(t, buf_bytes(&v->miss.lo));
@@ -320,7 +332,8 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
 static void reply_refused(struct transaction *t, const struct view *v)
 {
     buf_clear(&t->reply);
-    replica_reply_refused(&(struct reply){&t->reply, t->r->version}, v, WRITES_MAX);
+    replica_reply_refused(t->node, &(struct reply){&t->reply, t->r->version}, v,
+                          node_size_limit(t->node, WRITES_MAX));
 }
 
 static void view_open(struct transaction *t, struct view *v)
@@ -343,12 +356,12 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     t->eval.random = v->random;
     buf_clear(&t->reply);
     v->now_ms = t->now_ms;
-    v->effects_max = WRITES_MAX;
+    v->effects_max = node_size_limit(t->node, WRITES_MAX);
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->work_max = UINT64_MAX;
     v->reply = &t->reply;
-    v->reply_max = REPLY_MAX;
+    v->reply_max = replica_reply_max(t->node, t->r->command);
     v->scripts = script_engine_runner(t->node->scripts.engine);
     node_prepare_view(t->node, t->r->user_id, v);
     v->db = t->r->db;
@@ -367,7 +380,8 @@ void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
     struct reply out = {reply, r->version};
     t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
            : command_run(r->command, v, &r->args, &out);
-    if (reply->size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
+    if (reply->size > replica_reply_max(t->node, r->command) && !v->refused)
+        v->refused = VIEW_REPLY_TOO_LARGE;
 }
 
 /* Undoes the writes of an interactive transaction's current command. */

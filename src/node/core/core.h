@@ -220,13 +220,24 @@ static inline uint8_t node_databases(const struct node *n)
     if (node_cluster_version(n) < DATABASE_CLUSTER_VERSION) return 1;
     return n->config.databases ? n->config.databases : DATABASE_COUNT;
 }
+static inline bool node_is_small(const struct node *n)
+{
+    return n->config.budget_bytes && n->config.budget_bytes < NODE_SMALL_BUDGET;
+}
+/* Returns this node's value of a size limit, which is an eighth of `usual_bytes` on a small node.
+ * Use it only for limits that the node enforces alone. Replicas must never disagree on a result. */
+static inline size_t node_size_limit(const struct node *n, size_t usual_bytes)
+{
+    return node_is_small(n) ? usual_bytes / 8 : usual_bytes;
+}
 /* The working memory that one command may use, in bytes: a quarter of the node's memory limit, but
  * at least this minimum, which is enough to compute the largest reply. */
 #define NODE_WORKING_MEMORY_MIN (128u << 20)
 static inline size_t node_working_memory(const struct node *n)
 {
     uint64_t share = n->config.budget_bytes / 4;
-    return share > NODE_WORKING_MEMORY_MIN ? (size_t)share : NODE_WORKING_MEMORY_MIN;
+    if (share > NODE_WORKING_MEMORY_MIN) return (size_t)share;
+    return node_size_limit(n, NODE_WORKING_MEMORY_MIN);
 }
 /* Returns the hash slot of a Redis key in this cluster. The node must have joined the cluster, as
  * it has if it knows any group. */

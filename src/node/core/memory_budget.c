@@ -1,5 +1,6 @@
 #include "node/core/memory_budget.h"
 #include "base/mem.h"
+#include "script/engine.h"
 
 #define CHECK_INTERVAL        (10 * MS)
 #define REFRESH_DIVISOR       64 /* measure again after 1/64 of the budget was allocated */
@@ -12,6 +13,9 @@ void budget_set(struct node *n, uint64_t bytes)
     n->config.budget_bytes = bytes;
     n->io->input_memory_max = (size_t)(bytes / INPUT_BACKLOG_DIVISOR);
     n->memory.at = 0;
+    struct script_limits *scripts = script_engine_limits(n->scripts.engine);
+    scripts->memory = node_size_limit(n, SCRIPT_MEMORY);
+    scripts->cache_bytes = node_size_limit(n, SCRIPT_CACHE);
 }
 
 void budget_charge(struct node *n, size_t bytes)

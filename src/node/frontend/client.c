@@ -256,6 +256,15 @@ static void reply_error_and_close(struct client *c, const char *kind, const char
     c->closing = true;
 }
 
+static void reject_large_request(struct client *c)
+{
+    char text[128];
+    snprintf(text, sizeof text,
+             "Protocol error: too big request (the limit is %zu MiB); send the data in parts",
+             node_size_limit(c->node, RESP_REQUEST_MAX) >> 20);
+    reply_error_and_close(c, "ERR ", text);
+}
+
 /* If the input is invalid or too large, queues an error, marks the client to be closed and returns
  * true. `size` is the result of resp_parse for the `left` unparsed bytes. */
 static bool reject_bad_input(struct client *c, int64_t size, size_t left)
@@ -269,7 +278,10 @@ static bool reject_bad_input(struct client *c, int64_t size, size_t left)
     else if (c->needs_auth &&
              io_conn_backlog(c->conn) + c->replies.buf.size > UNAUTHENTICATED_BYTES_MAX)
         reply_error_and_close(c, "NOAUTH ", "Authentication required; the connection is closed.");
-    else if (size == 0 && left > REQUEST_LARGE && !budget_available(c->node))
+    else if ((size ? (size_t)size : left) > node_size_limit(c->node, RESP_REQUEST_MAX))
+        reject_large_request(c);
+    else if (size == 0 && left > node_size_limit(c->node, REQUEST_LARGE) &&
+             !budget_available(c->node))
         reply_error_and_close(c, "", ERR_MEMORY_BUDGET);
     return c->closing;
 }

@@ -68,8 +68,8 @@ static void get_scripting(struct node *n, struct buf *out)
 
 static void get_bulk(struct node *n, struct buf *out)
 {
-    (void)n;
-    buf_printf(out, "%u", RESP_BULK_MAX);
+    size_t request = node_size_limit(n, RESP_REQUEST_MAX);
+    buf_printf(out, "%zu", request < RESP_BULK_MAX ? request : RESP_BULK_MAX);
 }
 
 /* Parses a size in bytes, which may have a unit, as in "2gb". */

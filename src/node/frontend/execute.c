@@ -88,7 +88,7 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     struct reply out = {&r->reply, r->version};
     command_run(cmd, v, a, &out);
     slice_spend(c->node, v->work, 0);
-    v->refused ? replica_reply_refused(&out, v, 0)
+    v->refused ? replica_reply_refused(c->node, &out, v, 0)
                : request_set_messages(r, buf_bytes(&v->messages));
     request_done(r);
 }

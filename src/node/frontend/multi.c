@@ -160,8 +160,9 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_of_select(a);
     m->ran_early = false;
     multi_put_command(&item, a);
+    size_t bytes_max = node_size_limit(c->node, ITEMS_MAX);
     bool fits = m->count + m->tail_count < COUNT_MAX &&
-                m->items.size + m->early.size + m->tail_items.size + item.size <= ITEMS_MAX;
+                m->items.size + m->early.size + m->tail_items.size + item.size <= bytes_max;
     if (fits) {
         buf_blob(in_tail ? &m->tail_items : &m->items, buf_bytes(&item));
         ++*(in_tail ? &m->tail_count : &m->count);
@@ -172,9 +173,9 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     } else {
         m->failed = true;
         reply_errorf(out,
-                     "ERR a transaction is limited to %u commands and %u MiB; split it into "
+                     "ERR a transaction is limited to %u commands and %zu MiB; split it into "
                      "smaller transactions",
-                     COUNT_MAX, ITEMS_MAX >> 20);
+                     COUNT_MAX, bytes_max >> 20);
     }
     buf_deinit(&item);
 }

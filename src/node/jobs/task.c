@@ -278,11 +278,11 @@ static void begin(struct task_attempt *a)
     struct node *n = a->node;
     bool reduces = attempt_is_reduce(a), reads = !reduces && a->slot_hi;
     size_t kept = output_memory(n->tasks);
-    a->step.output = job_output_new(
-        &(struct job_output_options){.dir = n->config.jobs.dir,
-                                     .partitions = reduces ? 1 : a->reduces,
-                                     .memory_max = kept < TASK_MEMORY_MAX ? TASK_OUTPUT_MEMORY : 0,
-                                     .bytes_max = a->spec.limits.spill});
+    a->step.output = job_output_new(&(struct job_output_options){
+        .dir = n->config.jobs.dir,
+        .partitions = reduces ? 1 : a->reduces,
+        .memory_max = kept < node_size_limit(n, TASK_MEMORY_MAX) ? TASK_OUTPUT_MEMORY : 0,
+        .bytes_max = a->spec.limits.spill});
     a->began_at = n->now;
     enter(a, reads ? TASK_OPENING : TASK_RUNNING);
     if (reads)
@@ -305,7 +305,8 @@ static struct task_attempt *next_waiting(struct node *n)
 {
     struct tasks *t = n->tasks;
     uint32_t slots = tasks_slots(n);
-    if (!slots || t->running >= slots + NODE_JOB_EXTRA_SLOTS) return NULL;
+    uint32_t extra = node_is_small(n) ? 1 : NODE_JOB_EXTRA_SLOTS;
+    if (!slots || t->running >= slots + extra) return NULL;
     for (struct list *l = t->waiting.next; l != &t->waiting; l = l->next) {
         struct task_attempt *a = LIST_OF(l, struct task_attempt, queue);
         if (!job_runs(a->job)) return a;
@@ -323,7 +324,12 @@ static void fill_slots(struct node *n)
 
 static void step_failed(struct task_attempt *a)
 {
-    attempt_fail(a, JOB_REPORT_FAILED, "%s", a->step.error);
+    if (node_is_small(a->node) && strstr(a->step.error, "LIMITS MEMORY"))
+        attempt_fail(a, JOB_REPORT_FAILED,
+                     "%s (a node with a memory budget below %u MiB gives a task at most %u MiB)",
+                     a->step.error, NODE_SMALL_BUDGET >> 20, SMALL_NODE_TASK_BYTES >> 20);
+    else
+        attempt_fail(a, JOB_REPORT_FAILED, "%s", a->step.error);
 }
 
 static void next_of_map(struct task_attempt *a)
@@ -459,7 +465,8 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
                      "this node is a witness or has no worker slots, so it cannot run job tasks");
     } else if (n->wal_status.full) {
         reject_start(n, from, m, "the disk of this node is nearly full; free space or add nodes");
-    } else if (!j || t->attempt_count >= TASK_ATTEMPTS_MAX || t->held_bytes > TASK_HELD_MAX) {
+    } else if (!j || t->attempt_count >= TASK_ATTEMPTS_MAX ||
+               t->held_bytes > node_size_limit(n, TASK_HELD_MAX)) {
         reject_start(
             n, from, m,
             "this node has reached its limit of job task attempts; wait for other jobs to finish");
@@ -473,6 +480,8 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
         a = attempt_new(n, j, m);
         a->owner = from;
         (void)job_spec_decode(buf_bytes(&a->spec_bytes), &a->spec);
+        if (node_is_small(n) && a->spec.limits.memory > SMALL_NODE_TASK_BYTES)
+            a->spec.limits.memory = SMALL_NODE_TASK_BYTES;
         list_push(&t->waiting, &a->queue);
         fill_slots(n);
         if (a->state < TASK_ENDED) report(a);

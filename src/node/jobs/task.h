@@ -48,6 +48,8 @@
 #define TASK_OUTPUT_MEMORY (1u << 20)
 /* Memory budget for all stored task outputs. Above it, new outputs go directly to files. */
 #define TASK_MEMORY_MAX (64u << 20)
+/* A small node (node_is_small) lowers the memory limit of each task attempt to this size. */
+#define SMALL_NODE_TASK_BYTES (16u << 20)
 
 enum task_state {
     TASK_WAITING,

@@ -88,6 +88,13 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     return !v->refused;
 }
 
+size_t replica_reply_max(const struct node *n, const struct command *cmd)
+{
+    bool for_client =
+        !(cmd->flags & CMD_INTERNAL) || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
+    return for_client ? node_size_limit(n, REPLY_MAX) : REPLY_MAX;
+}
+
 size_t replica_reply_bytes_needed(struct view *v, size_t before)
 {
     size_t size = v->reply->size - before + v->messages.size;
@@ -119,7 +126,8 @@ static void run_command(void *ctx, struct view *v)
     struct evaluation *r = ctx;
     v->reply = r->reply.out;
     size_t before = r->reply.out->size;
-    v->reply_max = before + r->o->reply_credit;
+    size_t limit = replica_reply_max(r->group->node, r->command);
+    v->reply_max = before + (r->o->reply_credit < limit ? r->o->reply_credit : limit);
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     node_prepare_view(r->group->node, r->o->user_id, v);
     v->reports_reads &= r->at_leader;
@@ -148,7 +156,8 @@ static void run_command(void *ctx, struct view *v)
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
 
-void replica_reply_refused(struct reply *out, const struct view *v, size_t effects_max)
+void replica_reply_refused(const struct node *n, struct reply *out, const struct view *v,
+                           size_t effects_max)
 {
     if (v->refused == VIEW_INTERNAL_ERROR)
         reply_error(out, ERR_INTERNAL);
@@ -159,8 +168,8 @@ void replica_reply_refused(struct reply *out, const struct view *v, size_t effec
                      IDEMPOTENCY_REPLY_MAX >> 10);
     else if (v->refused == VIEW_REPLY_TOO_LARGE)
         reply_errorf(
-            out, "ERR the reply is larger than %u MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
-            REPLY_MAX >> 20);
+            out, "ERR the reply is larger than %zu MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
+            node_size_limit(n, REPLY_MAX) >> 20);
     else if (v->refused == VIEW_EFFECTS_TOO_LARGE)
         reply_errorf(out,
                      "ERR the command would write more than %zu KiB at once; nothing was changed, "
@@ -212,7 +221,8 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_LOCKED) return EVAL_LOCKED;
     if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
     if (v->refused == VIEW_LONG_RUNNING) return run->o->offloaded ? EVAL_DONE : EVAL_LONG_RUNNING;
-    if (v->refused == VIEW_REPLY_TOO_LARGE && run->o->reply_credit < REPLY_MAX)
+    if (v->refused == VIEW_REPLY_TOO_LARGE &&
+        run->o->reply_credit < replica_reply_max(run->group->node, cmd))
         return EVAL_NEEDS_CREDIT;
     if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE)
         return EVAL_DONE;
@@ -319,7 +329,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (verdict != EVAL_DONE) return verdict;
     if (result == SHARD_FAILED && rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
     if (result == SHARD_FAILED) replica_reply_io_error(&reply);
-    if (result == SHARD_REFUSED) replica_reply_refused(&reply, &n->view, g->shard->effects_max);
+    if (result == SHARD_REFUSED) replica_reply_refused(n, &reply, &n->view, g->shard->effects_max);
     uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
     *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
     barrier->visible_position = visible_position;

@@ -338,7 +338,11 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
 /* Writes the error reply for a command that was aborted while it ran, for example because it
  * exceeded a size limit; v->refused holds the cause. `effects_max` is the limit on one command's
  * writes, in bytes. */
-void replica_reply_refused(struct reply *out, const struct view *v, size_t effects_max);
+void replica_reply_refused(const struct node *n, struct reply *out, const struct view *v,
+                           size_t effects_max);
+/* Returns the most bytes that this node may reply to `cmd`. Commands between nodes always get
+ * REPLY_MAX, because they size their replies without knowing the budget. */
+size_t replica_reply_max(const struct node *n, const struct command *cmd);
 /* Writes the error reply for a command that failed because the storage engine could not read its
  * data. */
 void replica_reply_io_error(struct reply *out);

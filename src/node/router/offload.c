@@ -317,7 +317,8 @@ static void done(void *ctx)
         group_signal(g, WAIT_ANY_REASON);
         return;
     }
-    if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->view.reply_max < REPLY_MAX) {
+    if (a->view.refused == VIEW_REPLY_TOO_LARGE &&
+        a->view.reply_max < replica_reply_max(n, r->command)) {
         n->replicas.reply_bytes_needed = a->reply_bytes_needed;
         offload_free(r);
         credit_request(r);
@@ -331,7 +332,7 @@ static void done(void *ctx)
         else if (a->failed)
             replica_reply_io_error(&out);
         else
-            replica_reply_refused(&out, &a->view, 0);
+            replica_reply_refused(n, &out, &a->view, 0);
     } else if (!delete_expired(a)) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */
@@ -405,7 +406,8 @@ static void pin_state(struct offload *a, struct group *g)
     v->keys = key_counts_get(&s->key_counts, v->db).keys;
     buf_clear(&a->reply);
     v->reply = &a->reply;
-    v->reply_max = credit_available(a->r);
+    size_t credit = credit_available(a->r), limit = replica_reply_max(g->node, a->r->command);
+    v->reply_max = credit < limit ? credit : limit;
     if (a->id.seq) {
         v->touch = touch, v->touch_ctx = a;
         v->watches_unchanged = a->watches_valid;
