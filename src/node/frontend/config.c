@@ -153,7 +153,7 @@ static const struct node_parameter node_parameters[] = {
      .help = "With yes, the node accepts only local clients while no password is set. Default: the "
              "value of --protected-mode."},
     {"proto-max-bulk-len", get_bulk,
-     .help = "The longest argument of a command, in bytes. Always 33554432."},
+     .help = "The longest argument of a command, in bytes: 33554432, or 8388608 on a small node."},
     {"replica-read-only", .fixed = "no", .help = "Always no, because every node accepts writes."},
     {"replicaof", .fixed = "",
      .help = "Always empty, because synod does not use Redis replication."},
