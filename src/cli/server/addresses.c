@@ -94,7 +94,7 @@ static bool is_on_this_machine(struct sockaddr_storage a, socklen_t size)
 
 static void log_waiting(const struct server_options *o, const char *host, bool resolved)
 {
-    char text[400];
+    char text[OPTION_ADDRESS_MAX + 256];
     struct buf line = {0};
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
