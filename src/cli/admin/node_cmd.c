@@ -113,7 +113,7 @@ static int node_remove(struct client **c, const struct node_request *request)
                "address, keep the process and the data directory there\n",
                (long long)q->id);
     else if (status == EXIT_DONE)
-        printf("node %lld is removed; its process exits by itself, and you can delete its data "
+        printf("node %lld is removed; stop its process if it still runs, and delete its data "
                "directory\n",
                (long long)q->id);
     return status;
