@@ -60,10 +60,11 @@ static const struct kind {
     {"cursor db destination-db index1 index2 min-idle-time split from numlocal numreplicas", NULL,
      "0 0 0 1", INTEGERS},
     {"len length limit size bits entries-added entries-read frequency n number id to node slot "
-     "start-slot end-slot client-id port cluster-bus-port config-epoch version",
+     "start-slot end-slot client-id port cluster-bus-port config-epoch version after-id",
      NULL, "1 #9 #9 #200", INTEGERS},
     {"ratio", NULL, "1 #9", INTEGERS},
     {"protover", NULL, "2 3", INTEGERS},
+    {"report", NULL, "LOAD HOT SLOWLOG TXNS", STRINGS},
     {"seconds", NULL, "1 #200", INTEGERS},
     {"milliseconds ms ttl", NULL, "0 #200 #60000", INTEGERS},
     {"unix-time-seconds", NULL, "+1s +100s 1", INTEGERS},
