@@ -65,7 +65,7 @@ class RunningNode(Node):
 @scenario(backends=("epoll",))
 def every_usage_error_is_reported_in_one_line(env):
     c = Local(env, nodes=1, groups=1)
-    for args in (["node"], ["node", "nonsense"], ["node", "drain"], ["node", "drain", "x"], ["node", "drain", "0"], ["node", "drain", "1", "2"],
+    for args in (["node"], ["node", "nonsense"], ["node", "drain"], ["node", "drain", "0"], ["node", "drain", "1", "2"],
                  ["node", "list", "1"], ["node", "list", "--wait"], ["node", "capacity", "1"], ["node", "capacity", "1", "0"],
                  ["node", "capacity", "1", "x"], ["node", "undrain", "1", "--wait"], ["group"], ["group", "nonsense"], ["group", "move", "1", "2"],
                  ["group", "move", "1", "2", "x"], ["group", "split"], ["group", "split", "1", "2", "3"], ["group", "merge"], ["group", "merge", "1", "2"], ["group", "transfer", "1"],
@@ -73,7 +73,7 @@ def every_usage_error_is_reported_in_one_line(env):
                  ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
                  ["set", "replicas", "6"], ["set", "grace-ms", "1"]):
         c.execute(*args, status=2)
-    for args in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
+    for args in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "drain", "x"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
                  ["group", "move", "0", "1", "9"], ["group", "move", "7", "1", "1"], ["group", "move", "0", "1", "1"],
                  ["group", "split", "99"], ["group", "split", "0", "0"], ["group", "split", "0", "16384"], ["group", "transfer", "0", "9"],
                  ["group", "transfer", "9", "1"]):
