@@ -279,16 +279,15 @@ static size_t cache_of(uint64_t memory)
     return (size_t)(memory < SMALL_MEMORY ? memory / 8 : memory / 4);
 }
 
-static bool server_open(struct server *s, const struct server_options *o, char *error,
-                        size_t error_size)
+/* Opens s->host and s->engine for a memory budget of `memory` bytes. */
+static bool open_host_and_engine(struct server *s, const struct server_options *o, uint64_t memory,
+                                 char *error, size_t error_size)
 {
     static const enum host_backend backends[] = {[SERVER_IO_AUTO] = HOST_AUTO,
                                                  [SERVER_IO_URING] = HOST_URING,
                                                  [SERVER_IO_EPOLL] = HOST_EPOLL};
     char path[4096];
 
-    if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
-    uint64_t memory = memory_budget(o);
     /* With huge pages, a partly filled buffer takes up to 2 MiB more than its contents. */
     if (memory < NODE_SMALL_BUDGET) (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
     s->host = host_new(
@@ -313,7 +312,15 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                        .reclaim_pause_ms = 2000,
                                        .fatal = fatal},
         error, error_size);
-    if (!s->engine) return false;
+    return s->engine != NULL;
+}
+
+static bool server_open(struct server *s, const struct server_options *o, char *error,
+                        size_t error_size)
+{
+    if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
+    uint64_t memory = memory_budget(o);
+    if (!open_host_and_engine(s, o, memory, error, error_size)) return false;
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     const char *peers = o->initial_count ? s->initial_cluster : NULL;
     struct node_config config = {.listen = o->listen,
