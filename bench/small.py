@@ -32,8 +32,11 @@ class Node:
                 sys.exit("the node exited during startup")
             try:
                 self.socket = socket.create_connection(("127.0.0.1", port))
-                break
-            except ConnectionRefusedError:
+                # With io_uring, a killed process's port accepts connections for a moment longer.
+                self.socket.sendall(b"PING\r\n")
+                if self.socket.recv(7, socket.MSG_WAITALL) == b"+PONG\r\n":
+                    break
+            except ConnectionError:
                 time.sleep(0.05)
         self.replies = self.socket.makefile("rb")
 
