@@ -14,7 +14,7 @@
 /* Returns the node's position. The id 0, which means "no node", has position 0. */
 static inline uint16_t node_position(uint16_t id)
 {
-    return id <= NODE_POSITIONS ? id : (uint16_t)((id - 1) % NODE_POSITIONS + 1);
+    return (uint16_t)(id <= NODE_POSITIONS ? id : (id - 1) % NODE_POSITIONS + 1);
 }
 
 /* Returns the node's bit in a set of nodes. */
