@@ -1,8 +1,8 @@
 /* Node ids and their positions in tables and bit sets (docs/internals/membership.md).
  *
- * A node id is never reused. Its position is, once the node has been removed. Of two ids with the
- * same position, the lower one therefore belongs to a removed node. A table by position must record
- * whose entry it holds, or be reset when the position changes hands. These functions are pure. */
+ * A node id is never reused, but a removed node's position is. If two ids have the same position,
+ * the lower id therefore belongs to a removed node. A table indexed by position must store each
+ * entry's node id, or reset the entry when the position is reused. These functions are pure. */
 #ifndef SYNOD_BASE_NODE_ID_H
 #define SYNOD_BASE_NODE_ID_H
 
