@@ -330,8 +330,8 @@ struct shape {
     char announce[OPTION_ADDRESS_MAX];
 };
 
-/* Appends the options for the node's addresses and its place in the cluster. */
-static void add_cluster_options(struct buf *all, struct server_options *o, struct shape *s)
+/* Appends the options for the node's data directory, addresses and zone. */
+static void add_address_options(struct buf *all, struct server_options *o, struct shape *s)
 {
     const struct option table[] = {
         {"data", OPTION_TEXT, &o->data_dir, .value = "DIR",
@@ -355,6 +355,14 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"zone", OPTION_TEXT, &o->zone, .value = "NAME",
          .help = "The node's failure zone, such as a rack or data center. Each group's replicas "
                  "are spread over zones. Default: a zone named \"default\"."},
+    };
+    buf_append(all, table, sizeof table);
+}
+
+/* Appends the options with which the node bootstraps or joins a cluster. */
+static void add_cluster_options(struct buf *all, struct server_options *o, struct shape *s)
+{
+    const struct option table[] = {
         {"seeds", OPTION_TEXT, &s->seeds, .value = "HOST[:PORT],...",
          .help = "Peer addresses through which the node bootstraps, joins or rejoins a cluster as "
                  "needed. Give every node the same list. PORT defaults to this node's peer port. "
@@ -428,6 +436,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     struct redis_conf redis = {argv[0], o, text,
                                .has_file = directives_have_redis_file(argc, argv)};
     struct buf all = {0};
+    add_address_options(&all, o, &shape);
     add_cluster_options(&all, o, &shape);
     add_tuning_options(&all, o, &tuning);
     redis_conf_options(&redis, &all);
