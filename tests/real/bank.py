@@ -92,6 +92,9 @@ class Bank(ThreadGroup):
                 return r
             except redis.ConnectionError:
                 time.sleep(0.02)
+            except redis.ResponseError as error:  # a node that is still joining rejects PING
+                expect(str(error).startswith("CLUSTERDOWN"), error)
+                time.sleep(0.02)
         return None
 
     @staticmethod
