@@ -545,7 +545,7 @@ static void destroy(struct wal *l, bool close)
         while ((link = list_pop(queue[q]))) block_free(LIST_OF(link, struct wal_block, link));
     if (l->open_block) block_free(l->open_block);
     wal_free_reads(l);
-    index_deinit(l);
+    wal_index_deinit(l);
     for (uint32_t i = 0; i < l->segment_count; i++) list_push(&l->retired, &l->segment[i]->link);
     while ((link = list_pop(&l->retired))) {
         struct wal_segment *s = LIST_OF(link, struct wal_segment, link);

@@ -234,7 +234,7 @@ void index_drop(struct wal *l, uint32_t id)
     group_free(g);
 }
 
-void index_deinit(struct wal *l)
+void wal_index_deinit(struct wal *l)
 {
     size_t at = 0;
     uint64_t id;

@@ -222,7 +222,7 @@ uint64_t index_first(const struct wal_group *g);
 uint64_t index_first_in(const struct wal_group *g, uint64_t sequence);
 void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor);
 void index_drop(struct wal *l, uint32_t id);
-void index_deinit(struct wal *l);
+void wal_index_deinit(struct wal *l);
 void index_check(const struct wal *l);
 
 /* ---- appending to the WAL (wal.c) ---- */
