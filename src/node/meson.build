@@ -42,6 +42,6 @@ node_sources = files(
   'frontend/status.c', 'frontend/topics.c', 'frontend/message_order.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
   'frontend/command_stats.c', 'frontend/info_fields.c', 'frontend/status_aliases.c',
   'node.c', 'loop.c')
-node_dependencies = [console_dep, paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, wal_dep, worker_dep, jansson, crypto]
+node_dependencies = [backup_dep, console_dep, paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, wal_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_dependencies)
 node_dep = declare_dependency(link_with: node_lib, dependencies: node_dependencies)

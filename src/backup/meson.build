@@ -1,0 +1,7 @@
+# The backup formats and the object store interface. The simulator runs this library, so it must not
+# use files, the network or the clock (tools/purity).
+backup_sources = files('object_store.c', 'object_memory.c')
+backup_dependencies = [base_dep, zstd, crypto, threads]
+backup_lib = static_library('synod_backup', backup_sources, include_directories: inc,
+  dependencies: backup_dependencies)
+backup_dep = declare_dependency(link_with: backup_lib, dependencies: backup_dependencies)
