@@ -35,6 +35,7 @@ libm = cc.find_library('m')
 # Each module is a static library and may use only the modules listed before it
 # (docs/internals/architecture.md).
 subdir('src/base')
+subdir('src/crypto')
 subdir('src/paxos')
 subdir('src/ring')
 subdir('src/store')

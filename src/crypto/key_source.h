@@ -1,0 +1,23 @@
+/* Obtains master keys and random bytes from the operating system. The simulator does not use this
+ * file. The functions block, and any thread may call them. */
+#ifndef SYNOD_CRYPTO_KEY_SOURCE_H
+#define SYNOD_CRYPTO_KEY_SOURCE_H
+
+#include "crypto/master_keys.h"
+
+/* The values of --encryption-key-file and --encryption-key-command; NULL if not given. */
+struct key_source {
+    const char *file;
+    const char *command; /* run by /bin/sh; prints the keys to standard output */
+};
+
+/* Reads the master keys. Sets *out to NULL if the source has neither a file nor a command. Returns
+ * false with a message if it has both, if other users can access the file, if the command fails or
+ * takes more than 30 s, or if the text is not a list of keys. */
+bool key_source_load(const struct key_source *source, struct master_keys **out, char *error,
+                     size_t error_size);
+
+/* Returns the kernel's cryptographic random source. */
+struct crypto_random crypto_system_random(void);
+
+#endif
