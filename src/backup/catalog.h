@@ -1,0 +1,155 @@
+/* The catalog: a summary of an archive's index objects, and the means to add to them
+ * (docs/internals/backup.md).
+ *
+ * Indexes have consecutive numbers and are created only if absent, so all writers agree on their
+ * order. Every 128 indexes, the summary is stored as a checkpoint. Loading therefore takes a
+ * bounded number of requests, and the summary's size depends only on the numbers of slots and of
+ * full backups.
+ *
+ * INV-CATALOG-1: the summary never claims more than the indexes prove. A log piece that does not
+ * connect to the shipped log is a gap, and a base counts only once all its parts were appended.
+ * INV-CATALOG-2: a successful append is visible to every later load, even if pruning has freed the
+ * index numbers that a stale writer would use.
+ * INV-CATALOG-3: objects are deleted only below a floor that a checkpoint records, and no append
+ * can name an object below that floor.
+ *
+ * Threading: a catalog belongs to one thread at a time. Functions that take an error block on the
+ * store, and the others do no I/O. */
+#ifndef SYNOD_BACKUP_CATALOG_H
+#define SYNOD_BACKUP_CATALOG_H
+
+#include "backup/archive.h"
+
+/* No new full backup can begin while this many are kept. */
+#define CATALOG_FULLS_MAX 16384
+/* The most pieces in one append. */
+#define CATALOG_BATCH_PIECES_MAX 65536
+
+struct catalog;
+
+/* Reads the summary of an archive, which may be empty. `archive` is copied. Skips damaged indexes
+ * and checkpoints, and counts them in catalog_status.damaged. Sets *out to NULL on failure. */
+enum archive_result catalog_load(const struct archive *archive, struct catalog **out,
+                                 struct object_error *error);
+void catalog_free(struct catalog *c); /* accepts NULL */
+const struct archive *catalog_archive(const struct catalog *c);
+
+/* ---- the summary; a returned array is valid until the next call that blocks ---- */
+
+struct catalog_status {
+    uint64_t first_index, last_index; /* last_index is 0 if the archive is empty */
+    uint64_t ticket;                  /* for uploads that begin now */
+    uint64_t pending_full;            /* the full backup that has begun and is incomplete, or 0 */
+    uint32_t pending_slots;           /* the slots for which it has a base */
+    int64_t pending_began_ms;
+    /* True if shipping the log cannot yield new restore points until a full backup completes,
+     * because there is none or because of a gap. */
+    bool needs_full;
+    int64_t restorable_ms; /* the newest restore point, or 0 */
+    uint64_t gaps;         /* the number of appends that ever interrupted a slot's log */
+    uint64_t damaged;      /* objects that were skipped while loading */
+};
+struct catalog_status catalog_status(const struct catalog *c);
+
+/* A full backup that has a base for every slot. */
+struct catalog_full {
+    uint64_t id;                    /* the number of the index that began it */
+    int64_t began_ms, completed_ms; /* by the coordinator's clock */
+    /* The restore points that it provides, inclusive. It provides none while to_ms < from_ms, that
+     * is, until the log of every slot has reached its newest base. */
+    int64_t from_ms, to_ms;
+    uint64_t base_bytes, base_rows;
+    uint64_t log_bytes;               /* appended between its beginning and the next one's */
+    bool encrypted;                   /* all those objects are encrypted */
+    uint64_t base_ts_min, ticket_min; /* for planning and pruning */
+};
+/* Returns the complete full backups, oldest first. */
+const struct catalog_full *catalog_fulls(const struct catalog *c, uint32_t *count);
+
+/* Consecutive restore points, inclusive. The times between two ranges are gaps. */
+struct catalog_range {
+    int64_t from_ms, to_ms;
+};
+/* Returns the ranges in ascending order. The caller frees the array with mem_free. */
+struct catalog_range *catalog_ranges(const struct catalog *c, uint32_t *count);
+
+/* Adjacent slots with the same progress. */
+struct catalog_span {
+    uint16_t slot_lo, slot_hi;
+    /* The log is shipped without a gap for (since_ts, shipped_ts]. Both are 0 at first. The next
+     * piece must have from_ts <= shipped_ts, or it makes a gap. */
+    uint64_t since_ts, shipped_ts;
+    /* The end of the last log piece; group 0 and position 0 after a PIECE_GAP. A piece of the same
+     * group that connects by time must have from_position <= position. */
+    uint32_t group;
+    uint64_t position;
+    /* The pending full backup has a base for these slots. A base that is older than since_ts is
+     * useless, so it is discarded and this becomes false again. */
+    bool has_base;
+};
+/* Returns the span that contains `slot`. To visit all spans, continue at its slot_hi. */
+struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot);
+
+/* ---- appending ---- */
+
+/* Makes the caller the coordinator, so that the appends of earlier ones return ARCHIVE_FENCED.
+ * `owner` is random and not 0. The summary is current afterwards. A coordinator that was fenced
+ * but is still the leader may claim again. */
+enum archive_result catalog_claim(struct catalog *c, uint64_t owner, int64_t now_ms,
+                                  struct object_error *error);
+
+struct catalog_batch {
+    int64_t now_ms;
+    /* Begins a full backup, and abandons the pending one. It completes by itself, in the append
+     * that gives the last slot a base. */
+    bool begin_full;
+    /* Their pieces take effect in this order. A slot's log pieces must be appended in the order of
+     * time, and a base's parts in the order of their numbers; they may be spread over any number of
+     * appends. Duplicates, and parts of other full backups than the pending one, are ignored. To
+     * record a gap, add an object of size 0 with a PIECE_GAP. */
+    const struct data_object *objects;
+    uint32_t object_count;
+};
+
+/* Writes the next index. After ARCHIVE_FAILED it may exist nevertheless; append the same objects
+ * again, or continue from the spans. Returns ARCHIVE_REFUSED, and writes nothing, if a piece is
+ * malformed or skips log positions, or if an object's ticket was pruned. */
+enum archive_result catalog_append(struct catalog *c, const struct catalog_batch *batch,
+                                   struct object_error *error);
+
+/* ---- pruning ---- */
+
+/* A full backup is kept if either rule keeps it. If both are 0, all are kept. Only full backups
+ * that provide a restore point count, and the newest of them is always kept. */
+struct retention {
+    uint32_t fulls; /* the newest n */
+    /* Those needed for all restore points within this time before the newest restore point. The
+     * clock is not used, so neither a wrong clock nor an outage shortens the history. */
+    int64_t duration_ms;
+};
+
+/* Returns how many of the oldest full backups the retention does not keep. */
+uint32_t catalog_expired_fulls(const struct catalog *c, struct retention retention);
+/* Removes those from the catalog and raises the floor. Deletes nothing, and writes nothing if
+ * nothing would change. Needs no claim, and does not fence the coordinator. */
+enum archive_result catalog_prune(struct catalog *c, struct retention retention, int64_t now_ms,
+                                  struct object_error *error);
+
+/* Indexes below `index` and data objects with a ticket below `ticket` are garbage. That includes
+ * the leftovers of interrupted uploads from that period. */
+struct archive_floor {
+    uint64_t index, ticket;
+};
+struct archive_floor catalog_floor(const struct catalog *c);
+
+struct sweep_totals {
+    uint64_t objects, bytes;
+};
+/* Deletes at most `objects_max` objects below the floor, and adds them to *totals. Returns
+ * ARCHIVE_END if none are left, and ARCHIVE_OK if there may be more. It may be interrupted, and may
+ * run on any thread or machine at the same time as anything else. */
+enum archive_result archive_sweep(const struct archive *archive, struct archive_floor floor,
+                                  uint64_t objects_max, struct sweep_totals *totals,
+                                  struct object_error *error);
+
+#endif
