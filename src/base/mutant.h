@@ -799,6 +799,10 @@ enum mutant {
     MUTANT_GROUP_NEVER_FORGOTTEN = 401,
     /* Planted test bug: a node confuses groups that have the same position. */
     MUTANT_GROUP_FOUND_BY_POSITION = 402,
+    /* Planted test bug: a node does not send its commit clock to other nodes. */
+    MUTANT_COMMIT_CLOCK_NOT_SENT = 420,
+    /* Planted test bug: a node's commit clock ignores the timestamps of applied entries. */
+    MUTANT_COMMIT_CLOCK_IGNORES_LOG = 421,
 };
 
 #ifdef SYNOD_MUTANTS

@@ -2,7 +2,7 @@
 # tools/layers checks that.
 node_sources = files(
   'wire/chunking.c', 'wire/identity.c', 'wire/peer_auth.c', 'wire/shared_buf.c', 'wire/wire.c',
-  'core/memory_budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/node_table.c', 'core/peer.c',
+  'core/memory_budget.c', 'core/clock.c', 'core/commit_clock.c', 'core/core.c', 'core/group_log.c', 'core/node_table.c', 'core/peer.c',
   'core/time_slice.c', 'core/settings.c', 'core/setting_table.c', 'core/setting_inert.c',
   'replica/consistency_check.c', 'replica/snapshot_freeze.c', 'replica/term.c', 'replica/expire.c', 'replica/group.c',
   'replica/retention.c', 'replica/key_watchers.c', 'replica/open.c', 'replica/lock_order.c', 'replica/members.c',

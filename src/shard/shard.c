@@ -9,8 +9,6 @@
 
 #include <stdio.h>
 
-#define VALUE_VERSION 1
-#define VALUE_HEAD    9
 /* Compaction of a batch (effects_compact.h) costs time for every effect. It runs only if commands
  * that probably rewrote rows of the batch make up 1/REWRITTEN_DIVISOR of it. Commands with fewer
  * than REWRITE_BYTES_MIN bytes of effects, such as INCR, have too little to save. */
@@ -65,6 +63,7 @@ static void record_encode(const struct shard *s, struct buf *out)
                              .applied = s->applied,
                              .last_valid = s->last_valid,
                              .now_ms = s->now_ms,
+                             .commit_ts = s->commit_ts,
                              .sealed = s->sealed,
                              .objid_base = s->objid_base,
                              .installed = s->installed,
@@ -89,6 +88,7 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->applied = s->flushed = r.applied;
     s->last_valid = r.last_valid;
     s->now_ms = r.now_ms;
+    s->commit_ts = r.commit_ts;
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
     s->installed = r.installed;
@@ -277,16 +277,15 @@ static void report_internal_row(struct shard *s, const struct effect *e)
 
 /* Effects of an entry that are carried out after the applied position has advanced. */
 struct deferred_effects {
-    struct effect structural; /* A split, seal or merge; op is 0 if there is none. */
-    bool has_db_snapshot;
+    struct effect structural;  /* A split, seal or merge; op is 0 if there is none. */
+    struct bytes db_snapshots; /* All effects, if one of them is a DB_SNAPSHOT; otherwise empty. */
 };
 
-static void report_db_snapshots(struct shard *s, struct bytes value)
+static void report_db_snapshots(struct shard *s, struct bytes effects)
 {
     struct shard_owner *o = owner_of(s);
-    struct reader r = reader_of(value);
+    struct reader r = reader_of(effects);
     struct effect e;
-    (void)reader_take(&r, VALUE_HEAD);
     while (o->db_snapshot && effects_next(&r, &e) == 1)
         if (e.op == EFFECT_DB_SNAPSHOT) o->db_snapshot(o->ctx, s, e.snapshot_id, e.ttl_ms);
 }
@@ -294,19 +293,20 @@ static void report_db_snapshots(struct shard *s, struct bytes value)
 static bool apply_value(struct shard *s, uint64_t position, struct bytes value, bool was_pending,
                         struct deferred_effects *after)
 {
-    struct reader r = reader_of(value);
+    struct entry_value entry;
     struct effect e;
-    uint8_t version = reader_u8(&r);
-    int64_t now_ms = (int64_t)reader_u64(&r);
+    if (!entry_value_decode(value, &entry)) return false;
+    struct reader r = reader_of(entry.effects);
 
-    if (r.bad || version != VALUE_VERSION || !effects_valid(s, r, &after->structural)) return false;
-    if (now_ms > s->now_ms) s->now_ms = now_ms;
-    s->entry_ms = now_ms;
+    if (!effects_valid(s, r, &after->structural)) return false;
+    if (entry.now_ms > s->now_ms) s->now_ms = entry.now_ms;
+    s->entry_ms = entry.now_ms;
+    s->commit_ts = entry.commit_ts;
     while (!s->witness && effects_next(&r, &e) == 1) {
         if (!was_pending) write_effect(s, position, &e);
         count_effect(s, position, &e, was_pending);
         report_internal_row(s, &e);
-        after->has_db_snapshot |= e.op == EFFECT_DB_SNAPSHOT;
+        if (e.op == EFFECT_DB_SNAPSHOT) after->db_snapshots = entry.effects;
     }
     return true;
 }
@@ -340,6 +340,7 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .applied = e->position,
                              .last_valid = id,
                              .now_ms = s->now_ms,
+                             .commit_ts = s->commit_ts,
                              /* The child's log continues from this position. */
                              .objid_base = s->objid_base,
                              .checksum = s->checksum,
@@ -374,9 +375,10 @@ static bool neighbour_read(struct shard *s, const struct effect *e, struct buf *
 
 bool shard_value_merges(struct bytes value, uint32_t *group, uint64_t *sealed)
 {
-    struct reader in = reader_of(value);
+    struct entry_value entry;
     struct effect e;
-    (void)reader_take(&in, VALUE_HEAD);
+    if (!entry_value_decode(value, &entry)) return false;
+    struct reader in = reader_of(entry.effects);
     if (effects_next(&in, &e) != 1 || e.op != EFFECT_MERGE) return false;
     *group = e.group;
     *sealed = e.sealed;
@@ -495,7 +497,7 @@ bool shard_apply(struct shard *s, const struct paxos_entry *e, bool valid, struc
     if (s->written_high < s->applied) s->written_high = s->applied;
     if (s->boundary <= s->applied) s->boundary = 0;
     if (s->pending_config <= s->applied) s->pending_config = 0;
-    if (after.has_db_snapshot) report_db_snapshots(s, value);
+    if (after.db_snapshots.size) report_db_snapshots(s, after.db_snapshots);
     if (structural->op == EFFECT_SPLIT) shard_split(s, e, structural);
     if (structural->op == EFFECT_SEAL) s->sealed = structural->sealed ? e->position : 0;
     bool good = structural->op != EFFECT_MERGE || shard_merge(s, structural);
@@ -587,18 +589,22 @@ static uint64_t objid_first(const struct shard *s)
     return (s->objid_base + s->next) << 16;
 }
 
+/* The header's commit timestamp is a placeholder until the batch is proposed. */
+static void batch_open(struct shard *s)
+{
+    if (s->batch.size == 0) entry_value_put_header(&s->batch, s->now_ms, s->commit_ts);
+    s->written_high = s->next;
+}
+
 static void batch_add(struct shard *s, struct view *v)
 {
     view_compact(v);
     struct reader r = reader_of(buf_bytes(&v->effects));
     struct effect e;
 
-    if (s->batch.size == 0) {
-        buf_u8(&s->batch, VALUE_VERSION);
-        buf_u64(&s->batch, 0);
-    }
+    batch_open(s);
     if (v->now_ms > s->now_ms) s->now_ms = v->now_ms;
-    for (int i = 0; i < 8; i++) s->batch.data[1 + i] = (uint8_t)((uint64_t)s->now_ms >> 8 * i);
+    entry_value_set_now(&s->batch, s->now_ms);
     buf_append_bytes(&s->batch, buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) {
         write_effect(s, s->next, &e);
@@ -608,7 +614,6 @@ static void batch_add(struct shard *s, struct view *v)
     }
     s->objects = (uint32_t)(v->objids.next - objid_first(s));
     ASSERT(s->objects <= SHARD_OBJECTS_MAX);
-    s->written_high = s->next;
 }
 
 static void evaluation_begin(struct shard *s, struct view *v, struct source *source,
@@ -691,12 +696,23 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
     return v->missed ? SHARD_MISS : SHARD_DONE;
 }
 
+bool shard_mark(struct shard *s)
+{
+    ASSERT(s->next > 0);
+    if (s->sealed || s->boundary) return false;
+    batch_open(s);
+    return true;
+}
+
 void shard_compact_batch(struct shard *s)
 {
     if (owner_of(s)->rewritten_bytes <= s->batch.size / REWRITTEN_DIVISOR) return;
     struct buf kept = {0};
-    effects_compact(bytes_of(s->batch.data + VALUE_HEAD, s->batch.size - VALUE_HEAD), &kept);
-    s->batch.size = VALUE_HEAD;
+    struct entry_value entry;
+    bool good = entry_value_decode(buf_bytes(&s->batch), &entry);
+    ASSERT(good);
+    effects_compact(entry.effects, &kept);
+    s->batch.size -= entry.effects.size;
     buf_append_bytes(&s->batch, buf_bytes(&kept));
     buf_deinit(&kept);
     owner_of(s)->rewritten_bytes = 0;

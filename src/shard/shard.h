@@ -2,9 +2,8 @@
  * replica applies chosen entries to it. The leader also evaluates commands on it, which produces
  * the effects (puts and deletes, shard/effects.h) to replicate.
  *
- * The value of a DATA entry is version:1 (1), now_ms:8, and the effects. now_ms is the leader's
- * clock at evaluation, and never less than in the previous entry. It is the group's time, by which
- * keys expire.
+ * The value of a DATA entry is a header and the effects (shard/entry.h). Its now_ms is the leader's
+ * clock at evaluation, and never less than in the previous entry.
  *
  * Evaluation. The leader collects the effects of all commands between two proposals in one batch,
  * which becomes the entry at position `next`. It writes them to the memtable immediately as pending
@@ -33,6 +32,7 @@
 #define SYNOD_SHARD_H
 
 #include "ring/slot.h"
+#include "shard/entry.h"
 #include "shard/metadata.h"
 #include "shard/sweep.h"
 #include "shard/key_counts.h"
@@ -89,8 +89,9 @@ struct shard {
     /* The clock by which the group expires keys, in ms: the timestamp of the last applied log
      * entry, or of the entry that the leader is building if that is later. */
     int64_t now_ms;
-    int64_t entry_ms; /* The time in the last applied entry, which is the same on all replicas. */
-    int64_t keys;     /* Number of keys at the applied position. */
+    int64_t entry_ms;   /* The time in the last applied entry, which is the same on all replicas. */
+    uint64_t commit_ts; /* The commit timestamp of the last valid DATA entry; 0 if it had none. */
+    int64_t keys;       /* Number of keys at the applied position. */
     struct key_counts key_counts; /* The key counts per database and slot. */
     /* True if the group is known to store no two-phase commit records. This saves searching for
      * them, which reads a block of every SST file, and blocks with large values are expensive. */
@@ -235,11 +236,16 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
  * clock, so that a key never expires here before it does at the leader. */
 enum shard_result shard_read(struct shard *s, struct view *v, const struct shard_task *task,
                              uint64_t random);
+/* Makes sure that a batch is open, so that the next proposal advances the commit timestamp even if
+ * nothing is written. Returns false while the group is sealed, or a split, seal or merge is not yet
+ * applied. */
+bool shard_mark(struct shard *s);
 /* Removes repeated writes of the same row from s->batch, if there are enough to be worth the time
  * (effects_compact.h). Call it just before proposing the batch. */
 void shard_compact_batch(struct shard *s);
 /* Call after the leader has proposed its batch of writes as a log entry. Starts an empty batch for
- * the following log position. The caller must have copied s->batch or taken its memory. */
+ * the following log position. The caller must have copied s->batch or taken its memory, after
+ * setting its commit timestamp if the cluster uses them (entry_value_set_commit_ts). */
 void shard_proposed(struct shard *s);
 /* Call after the leader has proposed a log entry that has no writes, such as a membership change.
  * Advances the next log position. No writes may be waiting to be proposed, because they would

@@ -48,6 +48,15 @@ static void record_peer_clock(struct peer *p, int64_t wall_ms)
     clock_update_median(&n->clock, offset, count);
 }
 
+static bool on_clock(struct node *n, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    uint64_t commit_ts = reader_u64(&r);
+    if (r.bad || commit_ts > INT64_MAX) return false;
+    commit_clock_observe(&n->commit_clock, commit_ts, n->now);
+    return true;
+}
+
 static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
 {
     struct incarnation_history lives = n->identity.history;
@@ -394,6 +403,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_USAGE:
         if (!data_limit_on_frame(n, payload)) break;
         return true;
+    case WIRE_CLOCK:
+        if (!on_clock(n, payload)) break;
+        return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;
         return true;
@@ -518,6 +530,7 @@ static void in_lost(struct peer *p)
     availability_forget(p);
     buf_clear(&p->replies);
     buf_clear(&p->in_frames);
+    p->in_clock_ms = 0;
     chunker_reset(&p->in_chunker);
 }
 
@@ -604,6 +617,7 @@ static void out_down(struct peer *p)
     buf_clear(&p->commands);
     buf_clear(&p->out_frames);
     p->lazy_bytes = 0;
+    p->out_clock_ms = 0;
     chunker_reset(&p->out_chunker);
     p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
     if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;

@@ -7,11 +7,13 @@
 #define SYNOD_NODE_CORE_CORE_H
 
 #include "base/timer.h"
+#include "shard/entry.h"
 #include "shard/key_layout.h"
 #include "base/map.h"
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "node/core/clock.h"
+#include "node/core/commit_clock.h"
 #include "node/core/group_log.h"
 #include "node/core/node_modules.h"
 #include "redis/command/database.h"
@@ -59,6 +61,7 @@ struct node {
     uint64_t now;    /* monotonic ns at the start of this iteration or handler */
     int64_t wall_ms; /* Unix time in ms according to `clock` */
     struct clock clock;
+    struct commit_clock commit_clock;
     struct timer_heap timers; /* the heap of all timers */
     struct prng random;
     struct loop_state loop;
@@ -214,6 +217,13 @@ uint8_t node_cluster_version_common(const struct node *n, bool strict);
 static inline uint8_t node_cluster_version(const struct node *n)
 {
     return n->ring.epoch ? n->ring.cluster_version : node_cluster_version_common(n, false);
+}
+/* Returns true if new log entries get commit timestamps. A timestamp from elsewhere proves that the
+ * cluster has the version for them, even if the local cluster map does not show it yet. */
+static inline bool node_uses_commit_ts(const struct node *n)
+{
+    return n->commit_clock.latest ||
+           (n->ring.epoch && n->ring.cluster_version >= COMMIT_TS_CLUSTER_VERSION);
 }
 static inline uint8_t node_databases(const struct node *n)
 {

@@ -55,8 +55,22 @@ static void frames_send(struct io_conn *c, struct chunker *b, struct buf *frames
     if (frames->capacity > 2 * WIRE_CHUNK_BYTES) buf_deinit(frames);
 }
 
+/* Sends the commit clock if it has reached a later millisecond than `sent_ms`. The frame goes
+ * straight to the connection, so it precedes all frames that are still buffered or chunked. */
+static void clock_send(const struct node *n, struct io_conn *c, int64_t *sent_ms)
+{
+    uint64_t commit_ts = n->commit_clock.latest;
+    if (commit_ts_ms(commit_ts) <= *sent_ms || MUTANT(MUTANT_COMMIT_CLOCK_NOT_SENT)) return;
+    *sent_ms = commit_ts_ms(commit_ts);
+    struct buf *out = io_conn_out(c);
+    size_t begun = wire_begin(out, WIRE_CLOCK);
+    buf_u64(out, commit_ts);
+    wire_end(out, begun);
+}
+
 static void out_send(struct peer *p)
 {
+    clock_send(p->node, p->out, &p->out_clock_ms);
     frames_send(p->out, &p->out_chunker, &p->out_frames);
     p->lazy_bytes = 0;
 }
@@ -165,6 +179,7 @@ void peers_flush(struct node *n)
             chunker_flush(&p->out_chunker, p->out);
         }
         if (p->in) {
+            if (p->in_frames.size) clock_send(n, p->in, &p->in_clock_ms);
             frames_send(p->in, &p->in_chunker, &p->in_frames);
             chunker_flush(&p->in_chunker, p->in);
         }

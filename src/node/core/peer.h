@@ -66,6 +66,7 @@ struct peer {
     size_t lazy_bytes;
     uint64_t lazy_deadline;                 /* when those frames must be sent */
     struct chunker out_chunker, in_chunker; /* large frames on each connection */
+    int64_t out_clock_ms, in_clock_ms;      /* the last CLOCK frame's time on each connection */
 };
 
 /* ---- peer.c ---- */

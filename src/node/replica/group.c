@@ -175,6 +175,8 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
                    "corrupt memory; the node stops. Restart it, and report a bug if this repeats",
                    g->id, (unsigned long long)e->position);
     }
+    if (!MUTANT(MUTANT_COMMIT_CLOCK_IGNORES_LOG))
+        commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
     if (n->config.callbacks.on_applied)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
@@ -454,11 +456,31 @@ void group_synced(struct group *g, uint64_t lsn)
 
 /* ---- the end of a loop iteration ---- */
 
+/* The timestamp is taken after the batch's last command, so it covers the causes of all of them. */
+static void stamp_batch(struct group *g)
+{
+    struct node *n = g->node;
+    if (!node_uses_commit_ts(n)) return;
+    entry_value_set_commit_ts(&g->shard->batch,
+                              commit_clock_issue(&n->commit_clock, n->wall_ms, n->now));
+}
+
+bool group_propose_mark(struct group *g)
+{
+    if (!g->leading || !node_uses_commit_ts(g->node) || !group_accepts_commands(g) ||
+        !group_can_write(g) || !shard_mark(g->shard))
+        return false;
+    g->leadership.dirty = true;
+    group_wake(g);
+    return true;
+}
+
 static void propose(struct group *g)
 {
     struct buf *batch = &g->shard->batch;
     list_remove(&g->schedule.batching);
-    if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)batch->size))
+    size_t stamped_size_max = batch->size + sizeof(uint64_t);
+    if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)stamped_size_max))
         return; /* the window is full, so the batch keeps growing */
     /* The batch also keeps growing while the WAL is busy. Larger batches mean fewer entries,
      * messages and wake-ups on all nodes. */
@@ -466,6 +488,7 @@ static void propose(struct group *g)
         return list_push(&g->node->replicas.batching_groups, &g->schedule.batching);
 
     shard_compact_batch(g->shard);
+    stamp_batch(g);
     struct shared_buf *v =
         batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);

@@ -35,6 +35,7 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
                                                  .ctx = g},
                          error, error_size);
     if (!g->shard) return false;
+    commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;
     g->rebuild.map_unreadable =

@@ -116,6 +116,10 @@ void group_synced(struct group *g, uint64_t lsn);
  * leader for the iteration's reads, proposes the iteration's writes as one log entry, and starts
  * any requested membership change or leadership transfer. */
 void group_end_iteration(struct group *g);
+/* Makes the leader propose an entry soon, without effects if no command writes, so that the group's
+ * commit timestamp (shard->commit_ts) reaches the present. Returns false if this replica cannot
+ * write now, or the cluster has no commit timestamps yet. */
+bool group_propose_mark(struct group *g);
 /* Passes one event, such as a message or a timeout, to the group's Paxos state machine, and
  * performs the actions that it requests. */
 void group_step(struct group *g, struct paxos_event *ev);

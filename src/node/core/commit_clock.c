@@ -1,0 +1,34 @@
+#include "node/core/commit_clock.h"
+#include "shard/entry.h"
+
+#define HALF_SPEED_MS_NS 2000000 /* real time per ms of a clock that is ahead */
+
+static int64_t extrapolated_ms(const struct commit_clock *c, uint64_t now_ns)
+{
+    if (!c->latest || now_ns < c->base_at_ns) return c->base_ms;
+    return c->base_ms + (int64_t)((now_ns - c->base_at_ns) / HALF_SPEED_MS_NS);
+}
+
+void commit_clock_observe(struct commit_clock *c, uint64_t commit_ts, uint64_t now_ns)
+{
+    if (commit_ts <= c->latest) return;
+    if (!c->latest || commit_ts_ms(commit_ts) > extrapolated_ms(c, now_ns)) {
+        c->base_ms = commit_ts_ms(commit_ts);
+        c->base_at_ns = now_ns;
+    }
+    c->latest = commit_ts;
+}
+
+int64_t commit_clock_now_ms(const struct commit_clock *c, int64_t wall_ms, uint64_t now_ns)
+{
+    int64_t ms = extrapolated_ms(c, now_ns);
+    return ms > wall_ms ? ms : wall_ms;
+}
+
+uint64_t commit_clock_issue(struct commit_clock *c, int64_t wall_ms, uint64_t now_ns)
+{
+    uint64_t commit_ts = commit_ts_first(commit_clock_now_ms(c, wall_ms, now_ns));
+    if (commit_ts <= c->latest) commit_ts = c->latest + 1;
+    commit_clock_observe(c, commit_ts, now_ns);
+    return commit_ts;
+}

@@ -1,0 +1,31 @@
+/* The hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014) from which a leader
+ * takes the commit timestamps of log entries (shard/entry.h, docs/internals/backup.md).
+ *
+ * The clock is at least every timestamp that this node has issued, applied, read from a replica's
+ * record or received from a peer. The wall clock enters it only when a timestamp is issued, so a
+ * node that leads no group cannot spread a wrong time.
+ *
+ * While the clock is ahead of the wall clock, it advances at half the speed of real time. Restore
+ * points, which lie between milliseconds, therefore continue while the wall clock catches up.
+ *
+ * The module does no I/O and has no global state. A zeroed struct is a new clock. */
+#ifndef SYNOD_NODE_CORE_COMMIT_CLOCK_H
+#define SYNOD_NODE_CORE_COMMIT_CLOCK_H
+
+#include <stdint.h>
+
+struct commit_clock {
+    uint64_t latest; /* the highest timestamp so far; 0 if there was none */
+    /* The clock last jumped ahead to base_ms, at the monotonic time base_at_ns. */
+    int64_t base_ms;
+    uint64_t base_at_ns;
+};
+
+/* `now_ns` is the monotonic time, and `wall_ms` is the node's Unix time (clock.h). */
+void commit_clock_observe(struct commit_clock *c, uint64_t commit_ts, uint64_t now_ns);
+/* Returns the Unix time in ms that a timestamp issued now would have at least. */
+int64_t commit_clock_now_ms(const struct commit_clock *c, int64_t wall_ms, uint64_t now_ns);
+/* Returns a timestamp above all that were issued or observed. */
+uint64_t commit_clock_issue(struct commit_clock *c, int64_t wall_ms, uint64_t now_ns);
+
+#endif
