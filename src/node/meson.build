@@ -24,6 +24,7 @@ node_sources = files(
   'cluster/health.c', 'cluster/join.c', 'cluster/seeds.c', 'cluster/map_log.c', 'cluster/merge.c', 'cluster/disk_rollback.c',
   'cluster/transport.c', 'cluster/reconcile.c', 'cluster/unsafe_recovery.c', 'cluster/replica_lifecycle.c',
   'cluster/load_report.c', 'cluster/map_sync.c', 'cluster/snapshot_transfer.c', 'cluster/stop_check.c',
+  'cluster/restored.c',
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',
   'jobs/output.c', 'jobs/owner.c', 'jobs/ranges.c', 'jobs/stage.c',
   'jobs/compute.c', 'jobs/task.c', 'jobs/wire.c',

@@ -345,6 +345,7 @@ static struct shard_write *write_new(struct engine *e, const struct shard_record
         keys_applied(&item->key, updates[i].record.group);
         ASSERT(!updates[i].erase || item->record.state == SHARD_DEAD);
         if (!updates[i].erase) shard_record_encode(&updates[i].record, &item->value);
+        buf_append_bytes(&item->value, updates[i].counts);
         if (!updates[i].wipe_data) continue;
         ASSERT(item->record.slot_lo < item->record.slot_hi);
         keys_slot(&item->lo, item->record.slot_lo);

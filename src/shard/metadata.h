@@ -88,7 +88,8 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
 
 struct shard_record_update {
     struct shard_record record;
-    bool wipe_data; /* Also delete all data in the record's slots. */
+    struct bytes counts; /* From key_counts_encode, if the slots already have keys. */
+    bool wipe_data;      /* Also delete all data in the record's slots. */
     /* Delete the record, which must be a tombstone, instead of writing it. The caller must have
      * other durable proof that the group will never have a replica here again. */
     bool erase;

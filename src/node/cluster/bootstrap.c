@@ -1,6 +1,7 @@
 /* Establishes the node's identity at startup. The node bootstraps a new cluster, prepares to join
  * an existing one, or resumes as the member that its data directory records. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/restored.h"
 #include "base/assert.h"
 #include "base/hash.h"
 
@@ -94,7 +95,6 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
 {
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
-    *id = (struct identity){0};
     if (c->witness) {
         snprintf(
             error, error_size,
@@ -168,13 +168,30 @@ static bool identity_create_joining(struct node *n, char *error, size_t error_si
                  "because the existing cluster defines them; remove those options");
         return false;
     }
-    n->identity = (struct identity){.disk = io_random(n->io) | 1, .witness = n->config.witness};
+    n->identity.disk = io_random(n->io) | 1;
+    n->identity.witness = c->witness;
+    return true;
+}
+
+static bool identity_create(struct node *n, char *error, size_t error_size)
+{
+    const struct node_config *c = &n->config;
+    bool joins = c->join || c->seeds.list;
+    n->identity = (struct identity){.incarnation = c->age.counters};
+    if (!restored_find(n, &n->identity.restored, error, error_size)) return false;
+    if (joins) return identity_create_joining(n, error, error_size);
+    if (!identity_create_bootstrap(n, error, error_size)) return false;
+    if (!c->initial_cluster)
+        node_log(n, LOG_LEVEL_INFO,
+                 "bootstrapping a new cluster of one node, because the data directory is %s and "
+                 "neither --initial-cluster nor --join was given",
+                 n->identity.restored ? "newly restored" : "empty");
     return true;
 }
 
 static bool identity_matches_config(struct node *n, char *error, size_t error_size)
 {
-    struct identity given = {0}, *id = &n->identity;
+    struct identity *id = &n->identity, given = {.restored = id->restored};
     const struct node_config *c = &n->config;
     if (c->witness && !id->witness) {
         snprintf(error, error_size,
@@ -222,6 +239,19 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
     return true;
 }
 
+static bool identity_resume(struct node *n, char *error, size_t error_size)
+{
+    struct identity *id = &n->identity;
+    /* A crash while joining may have followed restored_discard. */
+    if (id->restored && !id->node && !id->join[0] &&
+        !restored_find(n, &id->restored, error, error_size))
+        return false;
+    if (!identity_matches_config(n, error, error_size) || !colocation_resume(n, error, error_size))
+        return false;
+    if (n->config.restored_from_backup) identity_forget_peers(id);
+    return true;
+}
+
 /* Checks that the identity file and the WAL exist together. An identity without a WAL is safe to
  * discard only if the node never took part, because no peer or client depends on it. Once a WAL
  * exists, everything depends on its identity. */
@@ -255,7 +285,6 @@ static void count_file(void *ctx, const char *name)
 bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
 {
     int wal_files = 0;
-    bool joins = n->config.join || n->config.seeds.list;
     enum identity_result result = identity_load(n->io, &n->identity);
     (void)io_file_list(n->io, "log-", count_file, &wal_files);
     if (result != IDENTITY_E_IO && !identity_matches_wal(n, &result, wal_files, error, error_size))
@@ -273,20 +302,10 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
             "with an empty data directory and --join to rebuild the node under a new id");
         return false;
     case IDENTITY_NONE:
-        if (joins ? !identity_create_joining(n, error, error_size)
-                  : !identity_create_bootstrap(n, error, error_size))
-            return false;
-        n->identity.incarnation = n->config.age.counters;
-        if (!joins && !n->config.initial_cluster)
-            node_log(n, LOG_LEVEL_INFO,
-                     "bootstrapping a new cluster of one node, because the data directory is empty "
-                     "and neither --initial-cluster nor --join was given");
+        if (!identity_create(n, error, error_size)) return false;
         break;
     case IDENTITY_FOUND:
-        if (!identity_matches_config(n, error, error_size) ||
-            !colocation_resume(n, error, error_size))
-            return false;
-        if (n->config.restored_from_backup) identity_forget_peers(&n->identity);
+        if (!identity_resume(n, error, error_size)) return false;
         break;
     }
     identity_new_incarnation(&n->identity, io_random(n->io));

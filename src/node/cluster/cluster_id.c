@@ -1,10 +1,11 @@
-/* Derives the id of a new cluster from its initial nodes, so that each computes the same id. */
+/* Derives the id of a new cluster from its initial nodes and any restored rows, so that each node
+ * computes the same id. */
 #include "node/cluster/cluster.h"
 #include "base/hash.h"
 
 uint64_t cluster_id_of_addresses(const struct identity *id)
 {
-    uint64_t h = 0x73796e6f64u;
+    uint64_t h = 0x73796e6f64u ^ id->restored;
     for (int i = 1; i <= id->node_count; i++) h = hash64(bytes_str(id->address[i]), h);
     return h;
 }

@@ -1,30 +1,15 @@
 /* Ensures that all nodes of a cluster map keys to hash slots by the same colocation rules
  * (ring/colocation.h).
  *
- * An initial node takes the rules from its options, and a joining node takes them from the cluster
- * map. Each saves them in its identity file before it knows any group, so it never computes a slot
- * without them. Nodes compare their rules in HELLO and refuse to communicate if they differ. An
- * identity file from a release without rules has none, and so an upgraded cluster has none. */
+ * An initial node takes the rules from its options or from its backup, and a joining node takes
+ * them from the cluster map. Each saves them in its identity file before it knows any group, so it
+ * never computes a slot without them. Nodes compare their rules in HELLO and refuse to communicate
+ * if they differ. An identity file from a release without rules has none, and so an upgraded
+ * cluster has none. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/restored.h"
 
 #include <stdio.h>
-
-bool colocation_bootstrap(struct node *n, char *error, size_t error_size)
-{
-    const struct node_config *c = &n->config;
-    struct colocation *rules = &n->identity.colocation;
-    if (!colocation_init(rules, c->colocate, error, error_size)) return false;
-    if (!c->hold_cluster_version) return true;
-    if (c->colocate && rules->text[0]) {
-        snprintf(error, error_size,
-                 "colocation rules need cluster version %d; remove --colocate or "
-                 "--hold-cluster-version",
-                 COLOCATION_CLUSTER_VERSION);
-        return false;
-    }
-    *rules = (struct colocation){0};
-    return true;
-}
 
 /* The option agrees with the rules if applying it to them changes nothing. This test does not
  * depend on the default rules, which a later release may extend. */
@@ -40,6 +25,26 @@ static bool option_agrees(const struct node *n, const struct colocation *rules, 
              "import the data into a new cluster. This cluster's rules are: %s",
              colocation_name(rules));
     return false;
+}
+
+bool colocation_bootstrap(struct node *n, char *error, size_t error_size)
+{
+    const struct node_config *c = &n->config;
+    struct colocation *rules = &n->identity.colocation;
+    if (n->identity.restored)
+        return restored_colocation(n, rules, error, error_size) &&
+               option_agrees(n, rules, error, error_size);
+    if (!colocation_init(rules, c->colocate, error, error_size)) return false;
+    if (!c->hold_cluster_version) return true;
+    if (c->colocate && rules->text[0]) {
+        snprintf(error, error_size,
+                 "colocation rules need cluster version %d; remove --colocate or "
+                 "--hold-cluster-version",
+                 COLOCATION_CLUSTER_VERSION);
+        return false;
+    }
+    *rules = (struct colocation){0};
+    return true;
 }
 
 bool colocation_resume(struct node *n, char *error, size_t error_size)

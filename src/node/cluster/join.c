@@ -3,6 +3,7 @@
  * replies with the node id, the cluster id and the map. The data directory id identifies the new
  * node, so a repeated request gets the same node id. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/restored.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -77,6 +78,8 @@ static const char *on_joined(struct node *n, struct bytes payload)
         return "the address belongs to another cluster";
     }
     if (!colocation_adopt(n, w.rows)) return "--colocate differs from the cluster's rules";
+    int error = n->identity.node ? 0 : restored_discard(n);
+    if (error) return strerror(-error);
     n->identity.cluster = w.cluster;
     struct reader r = reader_of(w.rows);
     while (reader_remaining(&r)) {
@@ -88,7 +91,7 @@ static const char *on_joined(struct node *n, struct bytes payload)
     struct identity id = n->identity;
     id.node = w.node;
     id.bootstrapped = true;
-    int error = ring_save_now(n);
+    error = ring_save_now(n);
     if (!error) error = identity_save(n->io, &id);
     if (error) return strerror(-error);
     n->identity = id;
@@ -300,6 +303,7 @@ int node_reset_for_rejoin(struct io *io)
     if (identity_load(io, &old) != IDENTITY_FOUND) return -2 /* ENOENT */;
     id.sequence = old.sequence;
     id.witness = old.witness;
+    id.restored = old.restored;
     memcpy(id.join, old.join, sizeof id.join);
     return identity_save(io, &id);
 }

@@ -380,16 +380,17 @@ static bool propose_first_map(struct node *n)
 {
     const struct identity *id = &n->identity;
     struct buf rows = {0};
+    struct ring_layout layout = n->ring.layout;
     bool recovered = n->group[0]->shard->recovered_ms;
     for (int i = 1; i <= id->node_count; i++)
         if (!is_participating(n, i) && !recovered && !bootstrap_was_seeded(id)) return false;
     for (int i = 1; i <= id->node_count; i++) n->nodes.row[i].disk = id->disks[i];
     n->ring.cluster_version = node_cluster_version_common(n, false);
-    n->ring.layout = (struct ring_layout){.automatic = !n->config.groups,
-                                          .period_ms = n->config.layout_period_ms};
+    n->ring.layout.automatic = !n->config.groups;
+    if (!layout.period_ms) n->ring.layout.period_ms = n->config.layout_period_ms;
     ring_put_rows(n, 0, &rows);
     n->ring.cluster_version = 0; /* both until the proposed map is chosen */
-    n->ring.layout = (struct ring_layout){0};
+    n->ring.layout = layout;
     struct reader r = reader_of(buf_bytes(&rows));
     size_t most = 1 + 2 + NODE_POSITIONS + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};

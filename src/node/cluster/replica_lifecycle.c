@@ -9,6 +9,7 @@
  * merged away, and no replica of it is created from then on. Its tombstone is then erased, so a
  * disk keeps one tombstone per position. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/restored.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -80,7 +81,10 @@ static bool create_initial_replicas(struct node *n, char *error, size_t error_si
                                                     .config = buf_bytes(&config[count])}};
         count++;
     }
-    int failed = count ? shard_write_records_now(n->config.engine, b, count) : 0;
+    int failed = 0;
+    if (count)
+        failed = n->identity.restored ? restored_write_records(n, b, count)
+                                      : shard_write_records_now(n->config.engine, b, count);
     for (uint32_t i = 0; i < count; i++) buf_deinit(&config[i]);
     mem_free(config);
     mem_free(b);
@@ -108,7 +112,7 @@ static void count_file(void *ctx, const char *name)
     ++*(int *)ctx;
 }
 
-bool replicas_open(struct node *n, char *error, size_t error_size)
+static bool open_or_create(struct node *n, char *error, size_t error_size)
 {
     uint32_t records;
     int wal_files = 0;
@@ -124,6 +128,13 @@ bool replicas_open(struct node *n, char *error, size_t error_size)
     }
     return create_initial_replicas(n, error, error_size) &&
            open_all(n, &records, error, error_size);
+}
+
+bool replicas_open(struct node *n, char *error, size_t error_size)
+{
+    if (!open_or_create(n, error, error_size)) return false;
+    if (!n->identity.restored || !n->identity.node_count || n->ring.epoch) return true;
+    return restored_apply_map(n, error, error_size) && restored_trim(n, error, error_size);
 }
 
 /* ---- creation ---- */

@@ -85,7 +85,8 @@ void seeds_on_probe(struct node *n, struct io_conn *c, struct bytes payload)
                                .cluster = id->cluster,
                                .witness = id->witness,
                                .knows_of_cluster = knows_of_cluster(n),
-                               .peer = bytes_str(n->advertised.peer)};
+                               .peer = bytes_str(n->advertised.peer),
+                               .restored = id->restored};
     if (n->cluster.seeds && wire_probe_is_from_first_seed(payload))
         n->cluster.seeds->round_outdated = true;
     for (int i = 1; i <= id->node_count && bootstrap_was_seeded(id); i++)
@@ -113,6 +114,7 @@ static bool lists_disk(const struct wire_seed *answer, uint64_t disk)
 static void on_answer(struct probe *p, const struct wire_seed *answer)
 {
     struct node *n = p->seeds->node;
+    bool is_initial = p < p->seeds->probe + p->seeds->initial_count;
     probe_end(p, "");
     if (!n->identity.node && lists_disk(answer, n->identity.disk)) {
         if (!p->seeds->round_outdated) bootstrap_from_seeds(n, answer);
@@ -130,6 +132,10 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
         snprintf(p->obstacle, sizeof p->obstacle,
                  "announces itself as %.*s; use the same name in --seeds and in its --announce",
                  (int)answer->peer.size, (const char *)answer->peer.data);
+    else if (is_initial && !answer->witness && answer->restored != n->identity.restored)
+        snprintf(p->obstacle, sizeof p->obstacle,
+                 "has other data than this node; run `synod restore` with the same --to on all "
+                 "initial nodes, or on none");
 }
 
 static void send_probe_if_authenticated(struct probe *p)

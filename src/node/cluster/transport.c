@@ -189,6 +189,25 @@ static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
                   c->peer);
 }
 
+static void reject_other_cluster(struct node *n, struct io_conn *c, const struct wire_hello *h)
+{
+    char text[256];
+    snprintf(text, sizeof text,
+             "connection rejected: this is cluster %016llx, but the connecting node belongs to "
+             "cluster %016llx; start all nodes with the same --initial-cluster list and, after "
+             "`synod restore`, from the same restore point",
+             (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
+    wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+    if (handshake_may_warn(n))
+        node_log(n, LOG_LEVEL_WARN,
+                 "rejected the peer connection from %s: it belongs to another cluster (%016llx; "
+                 "this is %016llx); check its --initial-cluster list and data directory%s",
+                 c->peer, (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster,
+                 n->identity.restored
+                     ? ", and that `synod restore` printed the same fingerprint on both nodes"
+                     : "");
+}
+
 /* Validates a HELLO and returns its peer. Returns NULL if the connection must be closed; any
  * rejection has been written to it. */
 static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
@@ -200,17 +219,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     if (h->cluster != n->identity.cluster) {
-        snprintf(text, sizeof text,
-                 "connection rejected: this is cluster %016llx, but the connecting node belongs to "
-                 "cluster %016llx; start all nodes with the same --initial-cluster list",
-                 (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
-        if (handshake_may_warn(n))
-            node_log(
-                n, LOG_LEVEL_WARN,
-                "rejected the peer connection from %s: it belongs to another cluster (%016llx; "
-                "this is %016llx); check its --initial-cluster list and data directory",
-                c->peer, (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
+        reject_other_cluster(n, c, h);
         return NULL;
     }
     if (h->node == n->identity.node) {

@@ -66,7 +66,9 @@ static void body_encode(const struct identity *id, struct buf *out)
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
     if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
-    if (id->client_id_blocks) buf_varint(out, id->client_id_blocks); /* older releases ignore it */
+    /* Older releases ignore the remaining fields. */
+    if (id->client_id_blocks || id->restored) buf_varint(out, id->client_id_blocks);
+    if (id->restored) buf_u64(out, id->restored);
 }
 
 static bool text_decode(struct reader *r, char *text, size_t size)
@@ -108,6 +110,7 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     if (!history_decode(&r, id) || !text_decode(&r, id->join, sizeof id->join)) return false;
     if (version > 2 && !colocation_decode(reader_blob(&r), &id->colocation)) return false;
     if (reader_remaining(&r)) id->client_id_blocks = reader_varint(&r);
+    if (reader_remaining(&r)) id->restored = reader_u64(&r);
     return !r.bad;
 }
 

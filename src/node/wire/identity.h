@@ -40,6 +40,9 @@ struct identity {
     /* The blocks of client ids that were reserved in addition to the one of each start
      * (frontend/connection.c). */
     uint64_t client_id_blocks;
+    /* The fingerprint of the restored rows with which the cluster started, or 0
+     * (cluster/restored.h). A node that joined with an empty directory has 0. */
+    uint64_t restored;
     struct incarnation_history history;
     struct incarnation known[NODE_POSITIONS + 1]; /* by position: a peer's last incarnation */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */

@@ -399,6 +399,7 @@ void wire_put_seed(struct buf *out, const struct wire_seed *s)
         buf_blob(out, s->initial[i].peer);
         buf_u64(out, s->initial[i].disk);
     }
+    if (s->restored) buf_u64(out, s->restored);
     wire_end(out, begun);
 }
 
@@ -417,6 +418,7 @@ bool wire_get_seed(struct bytes payload, struct wire_seed *s)
         s->initial[i].peer = reader_blob(&r);
         s->initial[i].disk = reader_u64(&r);
     }
+    s->restored = reader_remaining(&r) ? reader_u64(&r) : 0;
     return !r.bad && s->disk;
 }
 

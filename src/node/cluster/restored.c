@@ -1,0 +1,387 @@
+/* The two records of a restored engine. Numbers are little-endian.
+ *
+ *   0xffff 'o'  the origin: version:1 (1), fingerprint:8, cluster:8, time_ms:8, then the old
+ *               cluster's settings, users, parameters and colocation rows, each as a blob
+ *   0xffff 'p'  the inventory: an applied record (shard/metadata.h) for all slots */
+#include "node/cluster/restored.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "node/cluster/cluster.h"
+#include "node/core/settings.h"
+#include "redis/encoding/object.h"
+#include "shard/key_layout.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#define ORIGIN_VERSION  1
+#define ORIGIN_KEY      BYTES("\xff\xffo")
+#define INVENTORY_KEY   BYTES("\xff\xffp")
+#define FIRST_MAP_EPOCH 1
+#define TEXT_UNREADABLE                                                                            \
+    "cannot read the record of the restore in this data directory; check the disk, and run "       \
+    "`synod restore` again into an empty directory"
+
+/* ---- writing ---- */
+
+struct record_batch {
+    struct bytes key[2], value[2]; /* An empty value deletes. */
+    uint32_t count, at;
+    struct buf bounds; /* The wiped ranges' keys. */
+};
+
+static bool batch_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct record_batch *b = ctx;
+    if (b->at == b->count) return false;
+    *key = b->key[b->at];
+    *value = b->value[b->at++];
+    *deleted = value->size == 0;
+    return true;
+}
+
+/* Adds the range that begins with slot `lo` and type byte `lo_kind`, and ends before `hi`. */
+static void batch_wipe(struct record_batch *b, uint16_t lo, uint8_t lo_kind, uint16_t hi,
+                       uint8_t hi_kind)
+{
+    uint8_t bounds[] = {(uint8_t)(lo >> 8), (uint8_t)lo, lo_kind,
+                        (uint8_t)(hi >> 8), (uint8_t)hi, hi_kind};
+    buf_append(&b->bounds, bounds, sizeof bounds);
+}
+
+/* Ingests the batch atomically, and frees it. */
+static int batch_ingest(struct engine *e, struct record_batch *b)
+{
+    struct engine_range *wipe = mem_zalloc((b->bounds.size / 6 + 1) * sizeof *wipe);
+    struct engine_source source = {.next = batch_next, .ctx = b, .wipe = wipe};
+    for (size_t at = 0; at < b->bounds.size; at += 6)
+        wipe[source.wipe_count++] = (struct engine_range){bytes_of(b->bounds.data + at, 3),
+                                                          bytes_of(b->bounds.data + at + 3, 3)};
+    int error = engine_ingest(e, &source);
+    mem_free(wipe);
+    buf_deinit(&b->bounds);
+    return error;
+}
+
+/* ---- preparing the engine ---- */
+
+struct survey {
+    struct key_counts counts;
+    uint64_t objid_max, fingerprint;
+    struct buf map_rows;
+};
+
+/* The rows of the old nodes and groups are dropped, and so are the records of database snapshots,
+ * because their data was pinned on the old nodes. */
+static void survey_system_row(struct survey *s, struct bytes key, struct bytes value)
+{
+    struct ring_row row;
+    struct buf suffix = {0};
+    if (!ring_row_decode(value, &row) || row.type == RING_ROW_NODE || row.type == RING_ROW_GROUP)
+        return;
+    ring_row_key(&suffix, row.type, 0);
+    if (bytes_equal(buf_bytes(&suffix), keys_suffix(key, KEYS_SYSTEM_HEAD)))
+        buf_blob(&s->map_rows, value);
+    buf_deinit(&suffix);
+}
+
+static void survey_objid(struct survey *s, uint64_t objid)
+{
+    if (objid > s->objid_max) s->objid_max = objid;
+}
+
+/* A collection from before cluster version 4 may lack its size. Its slot is marked as inexact, so
+ * that the new cluster measures it (node/groups/recount.h). */
+static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
+{
+    struct object o;
+    uint8_t db = key.data[2] == KEYS_META ? 0 : key.data[2] - KEYS_DB_META;
+    if (db >= KEYS_DATABASES || !object_decode(key, value, &o)) return false;
+    bool exact = !o.maps || !o.objid || o.element_bytes;
+    key_counts_add(&s->counts,
+                   (struct key_count){be16_get(key.data), db, 1, (int64_t)o.live_bytes, exact},
+                   false);
+    survey_objid(s, o.objid);
+    return true;
+}
+
+/* Returns false if the row is malformed. */
+static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
+{
+    if (key.size < KEYS_SYSTEM_HEAD) return false;
+    uint8_t kind = key.data[2];
+    if (keys_is_system(key)) survey_system_row(s, key, value);
+    if (kind == KEYS_JOB) return true;
+    s->fingerprint = hash64(value, hash64(key, s->fingerprint));
+    if (keys_is_meta(key)) return survey_key(s, key, value);
+    if (kind == KEYS_SUB && key.size >= KEYS_SUB_HEAD) survey_objid(s, be64_get(key.data + 3));
+    if (kind == KEYS_STAGED && key.size >= KEYS_EXPIRY_HEAD + 8)
+        survey_objid(s, be64_get(key.data + KEYS_EXPIRY_HEAD));
+    if (kind == KEYS_IDEMPOTENCY) /* as in view_prevent_wipe, so that FLUSHDB keeps the token */
+        key_counts_add(&s->counts,
+                       (struct key_count){be16_get(key.data), KEYS_DATABASES - 1, .exact = true},
+                       false);
+    return true;
+}
+
+static bool survey_run(struct survey *s, struct engine *e, const struct restored_point *point,
+                       char *error, size_t error_size)
+{
+    struct buf lo = {0}, hi = {0};
+    struct engine_iter *it = NULL;
+    struct bytes key, value;
+    uint16_t slot = 0;
+    bool valid = true;
+    keys_slot(&lo, 0), keys_slot(&hi, SLOT_COUNT);
+    enum engine_result result = engine_scan_new(e, NULL, buf_bytes(&lo), buf_bytes(&hi), &it);
+    while (valid && result == ENGINE_FOUND &&
+           (result = engine_iter_next(e, it, &key, &value)) == ENGINE_FOUND) {
+        valid = survey_row(s, key, value);
+        if (be16_get(key.data) == slot) continue;
+        slot = be16_get(key.data);
+        if (point->progress) point->progress(point->ctx, slot);
+    }
+    if (it) engine_iter_free(e, it);
+    buf_deinit(&lo), buf_deinit(&hi);
+    if (!valid)
+        snprintf(error, error_size,
+                 "the backup has a malformed row in slot %u; restore it with the release of synod "
+                 "that wrote it, or choose another time",
+                 slot);
+    else if (result != ENGINE_ABSENT)
+        snprintf(error, error_size, "cannot read the restored rows back; check the disk");
+    return valid && result == ENGINE_ABSENT;
+}
+
+/* Jobs are dropped, because a job that resumed would read and write the data of another time. */
+static int write_origin(struct engine *e, const struct restored_point *point,
+                        const struct survey *s)
+{
+    struct buf origin = {0}, inventory = {0};
+    buf_u8(&origin, ORIGIN_VERSION);
+    buf_u64(&origin, s->fingerprint);
+    buf_u64(&origin, point->cluster);
+    buf_u64(&origin, (uint64_t)point->time_ms);
+    buf_append_bytes(&origin, buf_bytes(&s->map_rows));
+    shard_record_encode(&(struct shard_record){.state = SHARD_LIVE,
+                                               .replica = 1,
+                                               .slot_hi = SLOT_COUNT,
+                                               .now_ms = point->now_ms,
+                                               .objid_base = s->objid_max >> 16},
+                        &inventory);
+    key_counts_encode(&s->counts, 0, SLOT_COUNT, &inventory);
+    struct record_batch b = {.key = {ORIGIN_KEY, INVENTORY_KEY},
+                             .value = {buf_bytes(&origin), buf_bytes(&inventory)},
+                             .count = 2};
+    batch_wipe(&b, 0, KEYS_SYSTEM, 0, KEYS_SYSTEM + 1);
+    batch_wipe(&b, 0, KEYS_JOB, 0, KEYS_JOB + 1);
+    int error = batch_ingest(e, &b);
+    buf_deinit(&origin), buf_deinit(&inventory);
+    return error;
+}
+
+bool restored_prepare(struct engine *e, const struct restored_point *point,
+                      struct restored_summary *summary, char *error, size_t error_size)
+{
+    struct survey s = {.counts = {.slot_hi = SLOT_COUNT},
+                       .fingerprint = hash_mix(point->cluster) ^ (uint64_t)point->time_ms};
+    bool good = survey_run(&s, e, point, error, error_size);
+    if (good && !s.map_rows.size) {
+        snprintf(error, error_size,
+                 "the cluster had not finished bootstrapping at that time; choose a later time");
+        good = false;
+    }
+    s.fingerprint |= 1;
+    int failed = good ? write_origin(e, point, &s) : 0;
+    if (failed)
+        snprintf(error, error_size, "cannot write to the storage engine: %s; check the disk",
+                 strerror(-failed));
+    *summary = (struct restored_summary){.fingerprint = s.fingerprint};
+    for (uint8_t db = 0; db < s.counts.dbs; db++) {
+        summary->keys += (uint64_t)s.counts.db[db].keys;
+        summary->live_bytes += (uint64_t)s.counts.db[db].bytes;
+    }
+    key_counts_deinit(&s.counts);
+    buf_deinit(&s.map_rows);
+    return good && !failed;
+}
+
+/* ---- reading the origin ---- */
+
+struct origin {
+    struct buf record;
+    uint64_t fingerprint, cluster;
+    int64_t time_ms;
+    struct reader map_rows;
+};
+
+/* The caller frees o->record, whatever the result. */
+static enum engine_result origin_read(struct node *n, struct origin *o)
+{
+    *o = (struct origin){0};
+    enum engine_result result = engine_get(n->config.engine, ORIGIN_KEY, true, &o->record);
+    if (result != ENGINE_FOUND) return result;
+    struct reader r = reader_of(buf_bytes(&o->record));
+    uint8_t version = reader_u8(&r);
+    o->fingerprint = reader_u64(&r);
+    o->cluster = reader_u64(&r);
+    o->time_ms = (int64_t)reader_u64(&r);
+    o->map_rows = r;
+    return r.bad || version != ORIGIN_VERSION ? ENGINE_E_IO : ENGINE_FOUND;
+}
+
+static bool origin_next_row(struct origin *o, struct ring_row *row)
+{
+    return reader_remaining(&o->map_rows) && ring_row_decode(reader_blob(&o->map_rows), row);
+}
+
+static const char *option_conflict(const struct node_config *c)
+{
+    if (c->join)
+        return "cannot start with --join: this data directory was restored from a backup, which "
+               "starts a new cluster; remove --join, or join with an empty directory";
+    if (c->hold_cluster_version)
+        return "cannot start with --hold-cluster-version: this data directory was restored from a "
+               "backup, whose rows need the current cluster version; remove the option";
+    return NULL;
+}
+
+bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t error_size)
+{
+    struct origin o;
+    enum engine_result result = origin_read(n, &o);
+    buf_deinit(&o.record);
+    *fingerprint = o.fingerprint;
+    if (result == ENGINE_ABSENT) return true;
+    const char *problem = result == ENGINE_FOUND ? option_conflict(&n->config) : TEXT_UNREADABLE;
+    if (problem)
+        snprintf(error, error_size, "%s", problem);
+    else
+        node_log(n, LOG_LEVEL_INFO,
+                 "this data directory was restored from cluster %016llx as of Unix time %lld ms; "
+                 "its fingerprint is %016llx",
+                 (unsigned long long)o.cluster, (long long)o.time_ms,
+                 (unsigned long long)o.fingerprint);
+    return !problem;
+}
+
+static bool origin_require(struct node *n, struct origin *o, char *error, size_t error_size)
+{
+    if (origin_read(n, o) == ENGINE_FOUND && o->fingerprint == n->identity.restored) return true;
+    buf_deinit(&o->record);
+    snprintf(error, error_size, TEXT_UNREADABLE);
+    return false;
+}
+
+bool restored_colocation(struct node *n, struct colocation *rules, char *error, size_t error_size)
+{
+    struct origin o;
+    if (!origin_require(n, &o, error, error_size)) return false;
+    *rules = (struct colocation){0};
+    for (struct ring_row row; origin_next_row(&o, &row);)
+        if (row.type == RING_ROW_COLOCATION) *rules = row.colocation;
+    buf_deinit(&o.record);
+    return true;
+}
+
+/* The numbers of replicas and groups come from the new cluster's options instead. */
+static void adopt_settings(struct ring_settings *to, const struct ring_settings *old)
+{
+    to->events = old->events;
+    to->dead_node_timeout_ms = old->dead_node_timeout_ms;
+    to->moves_max = old->moves_max;
+    to->split_keys = old->split_keys;
+    to->split_ops = old->split_ops;
+    to->merge_keys = old->merge_keys;
+    to->layout.busy_percent = old->layout.busy_percent;
+    to->layout.period_ms = old->layout.period_ms;
+    to->layout.split_bytes = old->layout.split_bytes;
+}
+
+bool restored_apply_map(struct node *n, char *error, size_t error_size)
+{
+    struct origin o;
+    if (!origin_require(n, &o, error, error_size)) return false;
+    for (struct ring_row row; origin_next_row(&o, &row);) {
+        if (row.type == RING_ROW_USERS) row.users.epoch = FIRST_MAP_EPOCH;
+        if (row.type == RING_ROW_PARAMETERS) row.parameters.epoch = FIRST_MAP_EPOCH;
+        if (row.type == RING_ROW_SETTINGS)
+            adopt_settings(&n->ring, &row.settings);
+        else
+            ring_apply_row(n, &row);
+    }
+    settings_refresh(n);
+    buf_deinit(&o.record);
+    return true;
+}
+
+/* ---- the first start ---- */
+
+static int write_records(struct engine *e, const struct shard_record *all, struct reader counts,
+                         struct shard_record_update *updates, uint32_t count)
+{
+    struct key_counts table = {.slot_hi = SLOT_COUNT};
+    struct buf *encoded = mem_zalloc(count * sizeof *encoded);
+    for (struct key_count c; shard_record_next_count(all, &counts, &c) == 1;)
+        key_counts_add(&table, c, false);
+    for (uint32_t i = 0; i < count; i++) {
+        struct shard_record *r = &updates[i].record;
+        r->now_ms = all->now_ms;
+        r->objid_base =
+            all->objid_base; /* The first entry has position 1, so its ids are higher. */
+        key_counts_encode(&table, r->slot_lo, r->slot_hi, &encoded[i]);
+        updates[i].counts = buf_bytes(&encoded[i]);
+    }
+    int error = shard_write_records_now(e, updates, count);
+    for (uint32_t i = 0; i < count; i++) buf_deinit(&encoded[i]);
+    mem_free(encoded);
+    key_counts_deinit(&table);
+    return error;
+}
+
+int restored_write_records(struct node *n, struct shard_record_update *updates, uint32_t count)
+{
+    struct buf inventory = {0};
+    struct shard_record all;
+    struct reader counts;
+    int error = -ENODATA;
+    if (engine_get(n->config.engine, INVENTORY_KEY, true, &inventory) == ENGINE_FOUND &&
+        shard_record_decode(0, buf_bytes(&inventory), &all, &counts))
+        error = write_records(n->config.engine, &all, counts, updates, count);
+    buf_deinit(&inventory);
+    return error;
+}
+
+/* The inventory exists only until the node first participates, so the groups still have the slots
+ * and members that ring_bootstrap gave them. */
+bool restored_trim(struct node *n, char *error, size_t error_size)
+{
+    struct buf inventory = {0};
+    struct record_batch b = {.key = {INVENTORY_KEY}, .count = 1};
+    enum engine_result found = engine_get(n->config.engine, INVENTORY_KEY, true, &inventory);
+    buf_deinit(&inventory);
+    if (found == ENGINE_ABSENT) return true;
+    for (uint32_t i = 0; i < n->group_count && found == ENGINE_FOUND; i++)
+        if (!n->group[i]->px) batch_wipe(&b, n->group[i]->slot_lo, 0, n->group[i]->slot_hi, 0);
+    int failed = found == ENGINE_FOUND ? batch_ingest(n->config.engine, &b) : -EIO;
+    if (failed)
+        snprintf(error, error_size,
+                 "cannot delete the restored rows that other nodes hold: %s; check the data "
+                 "directory's disk and free space",
+                 strerror(-failed));
+    return !failed;
+}
+
+int restored_discard(struct node *n)
+{
+    struct origin o;
+    struct record_batch b = {.key = {ORIGIN_KEY, INVENTORY_KEY}, .count = 2};
+    enum engine_result found = origin_read(n, &o);
+    buf_deinit(&o.record);
+    if (found != ENGINE_FOUND) return found == ENGINE_ABSENT ? 0 : -EIO;
+    node_log(n, LOG_LEVEL_WARN,
+             "deleting the rows that `synod restore` put into this data directory, because this "
+             "node joins a cluster that already exists and receives that cluster's data");
+    batch_wipe(&b, 0, 0, SLOT_COUNT, 0);
+    return batch_ingest(n->config.engine, &b);
+}

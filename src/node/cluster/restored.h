@@ -1,0 +1,59 @@
+/* Starts a new cluster from the rows of a backup (docs/internals/backup.md).
+ *
+ * `synod restore` fills the storage engine of each initial node with all rows of a restore point,
+ * and calls restored_prepare. That removes the state which belonged to the old cluster, and stores
+ * two records: the *origin*, which stays, and the *inventory* of key counts. At its first start,
+ * the node creates its initial replicas over the rows, deletes the slots of all other groups, and
+ * deletes the inventory. No rows cross the network.
+ *
+ * The replicas of a group must start with identical rows. The origin therefore has a fingerprint of
+ * all rows, which is part of the new cluster's id. Nodes with different rows reject each other.
+ *
+ * Threading: all functions block on the engine. A node calls them only before it participates. */
+#ifndef SYNOD_NODE_CLUSTER_RESTORED_H
+#define SYNOD_NODE_CLUSTER_RESTORED_H
+
+#include "shard/metadata.h"
+
+struct restored_point {
+    uint64_t cluster; /* The cluster that was backed up. */
+    int64_t time_ms;  /* The restore point, in Unix ms. */
+    int64_t now_ms;   /* The groups' time for expiry at that point. */
+    /* Optional. Is called about once per slot with the number of slots that were scanned. */
+    void (*progress)(void *ctx, uint32_t slots);
+    void *ctx;
+};
+
+struct restored_summary {
+    uint64_t fingerprint; /* Never 0. */
+    uint64_t keys, live_bytes;
+};
+
+/* Prepares an engine that has the rows of a restore point and no applied records. Returns false
+ * with a message in `error` if the engine fails or a row is malformed. */
+bool restored_prepare(struct engine *e, const struct restored_point *point,
+                      struct restored_summary *summary, char *error, size_t error_size);
+
+/* ---- for the other files in src/node/cluster ---- */
+
+struct node;
+struct colocation;
+
+/* Sets *fingerprint to that of the restored rows, or to 0 if the engine was not restored. Returns
+ * false with a message if the engine fails, or if the node's options do not suit such rows. */
+bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t error_size);
+/* Reads the colocation rules by which the restored keys were placed. */
+bool restored_colocation(struct node *n, struct colocation *rules, char *error, size_t error_size);
+/* Adds the backup's users, parameters and settings to the cluster map that ring_bootstrap built,
+ * so that they are in force before the first map is chosen and become part of it. */
+bool restored_apply_map(struct node *n, char *error, size_t error_size);
+/* Writes the records of the initial replicas, completed from the inventory. Returns 0 or a negative
+ * errno. */
+int restored_write_records(struct node *n, struct shard_record_update *updates, uint32_t count);
+/* Deletes the restored rows that belong to no replica of this node, unless that was done before. */
+bool restored_trim(struct node *n, char *error, size_t error_size);
+/* Deletes all restored rows, because the node joins a cluster that already exists. Returns 0 or a
+ * negative errno. */
+int restored_discard(struct node *n);
+
+#endif

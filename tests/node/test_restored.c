@@ -1,0 +1,327 @@
+/* New clusters that start from the rows of an old one (node/cluster/restored.h), in the simulated
+ * world. The rows are copied from the old cluster's engine instead of a backup. */
+#define client node_client /* cluster.h has its own struct client */
+#include "node/groups/groups.h"
+#undef client
+
+#include "cluster.h"
+
+#include "node/cluster/restored.h"
+#include "redis/encoding/object.h"
+#include "shard/key_layout.h"
+
+#include <stdio.h>
+
+#define SEEDS "10.0.0.1:17000,10.0.0.2:17000,10.0.0.3:17000"
+#define KEYS  64
+#define OK    "+OK\r\n"
+
+/* ---- the old cluster ---- */
+
+static void send_ok(struct client *k, const char *line)
+{
+    struct buf storage = {0};
+    client_sendf(k, "%s", line);
+    struct bytes reply = client_reply(k, &storage);
+    if (reply.data[0] == '-') fail_msg("%s: %.*s", line, (int)reply.size, reply.data);
+    buf_deinit(&storage);
+}
+
+/* Creates a hash that is large enough to have an object id. */
+static void create_hash(struct client *k, const char *name, int number)
+{
+    char line[2200];
+    snprintf(line, sizeof line, "HSET %s:%d %s %02000d", name, number, name, number);
+    client_check(k, line, ":1\r\n");
+}
+
+static void fill(struct client *k)
+{
+    for (int i = 0; i < KEYS; i++) create_hash(k, "old", i);
+    send_ok(k, "IDEMPOTENT token INCR counter");
+    send_ok(k, "SET app:a:1 colocated");
+    send_ok(k, "SNAPSHOT CREATE");
+    send_ok(k, "CONFIG SET slowlog-max-len 77");
+    send_ok(k, "SYNOD SET split-keys 123456");
+    send_ok(k, "SELECT 5");
+    send_ok(k, "SET other database");
+    send_ok(k, "ACL SETUSER default resetpass >secret");
+}
+
+static int old_cluster_setup(void **state)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 2, 1);
+    c.member[0].config.colocate = "app:*:";
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    cluster_run(&c, 1000);
+    fill(client_open(&c, 0));
+    world_enter(c.w, 0);
+    for (uint32_t g = 0; g < 2; g++) assert_true(group_flush(c.member[0].node->group[g]));
+    world_leave(c.w, 0);
+    cluster_run(&c, 1000);
+    *state = engine_mem_disk_copy(c.member[0].disk);
+    cluster_deinit(&c);
+    return 0;
+}
+
+static int old_cluster_teardown(void **state)
+{
+    engine_mem_disk_free(*state);
+    return 0;
+}
+
+/* ---- the new cluster ---- */
+
+static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    (void)ctx, (void)key, (void)value, (void)deleted;
+    return false;
+}
+
+static void restore(struct cluster *c, uint32_t node, struct engine_mem_disk *old, int64_t time_ms)
+{
+    struct member *m = &c->member[node];
+    struct engine_range records = {BYTES("\xff\xff"), BYTES("\xff\xff\xff")};
+    struct restored_summary summary;
+    char error[200];
+    engine_mem_disk_free(m->disk);
+    m->disk = engine_mem_disk_copy(old);
+    struct engine *e = engine_mem_open(m->disk);
+    assert_int_equal(
+        engine_ingest(e, &(struct engine_source){no_rows, .wipe = &records, .wipe_count = 1}), 0);
+    assert_true(restored_prepare(e, &(struct restored_point){.cluster = 7, .time_ms = time_ms},
+                                 &summary, error, sizeof error));
+    assert_int_equal(summary.keys, KEYS + 3);
+    engine_close(e);
+}
+
+static void prepare(struct cluster *c, void **state, uint32_t nodes, uint32_t groups,
+                    uint32_t replicas)
+{
+    cluster_prepare(c, nodes, groups, replicas);
+    for (uint32_t i = 0; i < nodes; i++) restore(c, i, *state, 1000);
+}
+
+static void use_seeds(struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        c->member[i].config.initial_cluster = NULL;
+        c->member[i].config.seeds.list = SEEDS;
+        c->member[i].may_exit = true;
+    }
+}
+
+/* Runs the first `nodes` nodes, and restarts those that exit. */
+static void run(struct cluster *c, uint32_t nodes, uint64_t ms)
+{
+    for (uint64_t at = 0; at < ms; at += 100) {
+        for (uint32_t i = 0; i < nodes; i++)
+            if (!c->member[i].node) cluster_start(c, i);
+        cluster_run(c, 100);
+    }
+}
+
+static struct client *log_in(struct cluster *c, uint32_t node)
+{
+    struct client *k = client_open(c, node);
+    client_check(k, "AUTH secret", OK);
+    return k;
+}
+
+/* Fails if the engine has rows in slots for which the node has no replica. */
+static void expect_no_stray_rows(struct member *m)
+{
+    struct engine_iter *it;
+    struct bytes key, value;
+    assert_int_equal(engine_scan_new(m->engine, NULL, BYTES("\0"), BYTES("\xff"), &it),
+                     ENGINE_FOUND);
+    while (engine_iter_next(m->engine, it, &key, &value) == ENGINE_FOUND) {
+        assert_non_null(group_of(m->node, m->node->slot_group[be16_get(key.data)])->px);
+        assert_false(m->config.witness);
+    }
+    engine_iter_free(m->engine, it);
+}
+
+static void expect_complete(struct cluster *c)
+{
+    char why[200];
+    struct client *k = log_in(c, c->nodes - 1);
+    client_check(k, "DBSIZE", ":66\r\n");
+    client_check(k, "HSTRLEN old:63 old", ":2000\r\n");
+    client_check(k, "GET app:a:1", "$9\r\ncolocated\r\n");
+    client_check(k, "IDEMPOTENT token INCR counter", ":1\r\n");
+    client_check(k, "SNAPSHOT LIST", "*0\r\n");
+    client_check(k, "CONFIG GET slowlog-max-len", "*2\r\n$15\r\nslowlog-max-len\r\n$2\r\n77\r\n");
+    client_check(k, "SELECT 5", OK);
+    client_check(k, "DBSIZE", ":1\r\n");
+    for (struct member *m = c->member; m < c->member + c->nodes; m++) {
+        assert_int_not_equal(m->node->ring.epoch, 0);
+        assert_int_equal(m->node->ring.split_keys, 123456);
+        for (uint32_t g = 0; g < m->node->group_count; g++) {
+            const struct shard *s = m->node->group[g]->shard;
+            if (!node_counts_match_data(m->node, g, why, sizeof why)) fail_msg("%s", why);
+            assert_true(!s || !s->key_counts.inexact_slots);
+        }
+        expect_no_stray_rows(m);
+    }
+}
+
+static void any_layout_has_everything_before_and_after_a_restart(void **state)
+{
+    static const uint32_t layouts[][3] = {{1, 0, 0}, {3, 5, 3}, {5, 7, 3}, {4, 1, 3}};
+    for (size_t i = 0; i < sizeof layouts / sizeof *layouts; i++) {
+        struct cluster c;
+        prepare(&c, state, layouts[i][0], layouts[i][1], layouts[i][2]);
+        run(&c, c.nodes, 3000);
+        expect_complete(&c);
+        for (uint32_t node = 0; node < c.nodes; node++) cluster_kill(&c, node);
+        run(&c, c.nodes, 3000);
+        expect_complete(&c);
+        cluster_deinit(&c);
+    }
+}
+
+static void users_are_in_force_before_the_cluster_forms(void **state)
+{
+    struct cluster c;
+    prepare(&c, state, 4, 1, 3);
+    for (int start = 0; start < 2; start++) {
+        cluster_start(&c, 3); /* This node has no replica. */
+        client_check(client_open(&c, 3), "GET counter", "-NOAUTH Authentication required.\r\n");
+        cluster_kill(&c, 3);
+    }
+    cluster_deinit(&c);
+}
+
+static void a_later_change_of_the_users_survives_a_restart(void **state)
+{
+    struct cluster c;
+    prepare(&c, state, 1, 1, 1);
+    run(&c, 1, 2000);
+    client_check(log_in(&c, 0), "ACL SETUSER default resetpass >changed", OK);
+    cluster_kill(&c, 0);
+    run(&c, 1, 2000);
+    client_check(client_open(&c, 0), "AUTH changed", OK);
+    cluster_deinit(&c);
+}
+
+static uint64_t objid_of(struct cluster *c, const char *name, int number)
+{
+    struct buf key = {0}, value = {0};
+    struct object o;
+    char text[32];
+    struct bytes user_key =
+        bytes_of(text, (size_t)snprintf(text, sizeof text, "%s:%d", name, number));
+    keys_meta(&key, node_slot(c->member[0].node, user_key), 0, user_key);
+    assert_int_equal(engine_get(c->member[0].engine, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_true(object_decode_value(buf_bytes(&value), &o));
+    buf_deinit(&key), buf_deinit(&value);
+    return o.objid;
+}
+
+static void new_object_ids_exceed_the_restored_ones(void **state)
+{
+    struct cluster c;
+    prepare(&c, state, 1, 1, 1);
+    run(&c, 1, 2000);
+    create_hash(log_in(&c, 0), "new", 0);
+    world_enter(c.w, 0);
+    assert_true(group_flush(c.member[0].node->group[0]));
+    world_leave(c.w, 0);
+    cluster_run(&c, 1000);
+    for (int i = 0; i < KEYS; i++)
+        assert_in_range(objid_of(&c, "old", i), 1, objid_of(&c, "new", 0) - 1);
+    cluster_deinit(&c);
+}
+
+static void flushdb_keeps_restored_tokens(void **state)
+{
+    struct cluster c;
+    prepare(&c, state, 1, 16, 1);
+    run(&c, 1, 2000);
+    struct client *k = log_in(&c, 0);
+    client_check(k, "FLUSHDB", OK);
+    client_check(k, "IDEMPOTENT token INCR counter", ":1\r\n");
+    client_check(k, "DBSIZE", ":0\r\n");
+    cluster_deinit(&c);
+}
+
+static void nodes_with_different_rows_form_no_cluster(void **state)
+{
+    enum { EMPTY, OTHER_TIME, OTHER_ROWS, CASES };
+    for (int i = 0; i < 2 * CASES; i++) {
+        struct cluster c;
+        struct engine_mem_disk *other = engine_mem_disk_copy(*state);
+        cluster_prepare(&c, 3, 1, 3);
+        if (i >= CASES) use_seeds(&c);
+        if (i % CASES == OTHER_ROWS) {
+            struct engine_mem_disk *own = c.member[0].disk;
+            c.member[0].disk = other;
+            cluster_put_row(&c, 0, BYTES("\0\1otoken"), BYTES("reply"));
+            c.member[0].disk = own;
+        }
+        if (i % CASES != EMPTY) restore(&c, 0, other, i % CASES == OTHER_TIME ? 1001 : 1000);
+        restore(&c, 1, *state, 1000), restore(&c, 2, *state, 1000);
+        for (uint32_t node = 0; node < 3; node++) c.member[node].may_exit = true;
+        for (int step = 0; step < 50; step++) {
+            run(&c, 3, 100);
+            assert_false(c.member[0].node && node_is_active(c.member[0].node));
+        }
+        engine_mem_disk_free(other);
+        cluster_deinit(&c);
+    }
+}
+
+static void seeds_form_the_cluster_and_other_nodes_discard_their_rows(void **state)
+{
+    struct cluster c;
+    prepare(&c, state, 5, 0, 0);
+    use_seeds(&c);
+    c.member[2].config.witness = true;
+    restore(&c, 4, *state, 2000);
+    run(&c, 5, 20000);
+    expect_complete(&c);
+    cluster_deinit(&c);
+}
+
+static void options_that_contradict_the_backup_are_refused(void **state)
+{
+    static const char *const messages[] = {"--join", "--colocate", "--hold-cluster-version"};
+    for (int i = 0; i < 3; i++) {
+        struct cluster c;
+        char error[400] = "";
+        prepare(&c, state, 1, 0, 0);
+        struct node_config config = c.member[0].config;
+        config.initial_cluster = NULL;
+        config.join = i == 0 ? "10.0.0.2:17000" : NULL;
+        config.colocate = i == 1 ? "more:*:" : NULL;
+        config.hold_cluster_version = i == 2;
+        config.engine = engine_mem_open(c.member[0].disk);
+        world_boot(c.w, 0), world_enter(c.w, 0);
+        assert_null(node_new(world_io(c.w, 0), &config, error, sizeof error));
+        world_leave(c.w, 0), world_die(c.w, 0);
+        engine_close(config.engine);
+        world_reap(c.w, 0, WORLD_EXIT);
+        assert_non_null(strstr(error, messages[i]));
+        run(&c, 1, 2000);
+        expect_complete(&c);
+        cluster_deinit(&c);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(any_layout_has_everything_before_and_after_a_restart),
+        cmocka_unit_test(users_are_in_force_before_the_cluster_forms),
+        cmocka_unit_test(a_later_change_of_the_users_survives_a_restart),
+        cmocka_unit_test(new_object_ids_exceed_the_restored_ones),
+        cmocka_unit_test(flushdb_keeps_restored_tokens),
+        cmocka_unit_test(nodes_with_different_rows_form_no_cluster),
+        cmocka_unit_test(seeds_form_the_cluster_and_other_nodes_discard_their_rows),
+        cmocka_unit_test(options_that_contradict_the_backup_are_refused),
+    };
+    return cmocka_run_group_tests(tests, old_cluster_setup, old_cluster_teardown);
+}
