@@ -7,6 +7,7 @@
 #include "node/coordinator/read_ahead.h"
 #include "node/coordinator/coordinator.h"
 #include "redis/command/scan.h"
+#include "shard/row_copies.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -242,18 +242,6 @@ void staged_fill_options(struct request *r, struct eval_options *o);
 void staged_free(struct request *r);
 
 /* ---- offload.c ---- */
-/* Copies of the key-value records that a long-running command has read from a point-in-time state
- * of the store; all are freed together. Each record is copied only once, because a command that
- * iterates over a collection reads the same record repeatedly. {0} is an empty set. */
-struct row_copies {
-    struct map rows; /* by hash64(key, 0) */
-    size_t bytes;    /* allocated for all rows */
-};
-bool row_copies_find(const struct row_copies *l, struct bytes key, struct bytes *value);
-/* Adds a copy of a key-value record to the set of copied records, which must not have the key yet.
- * Returns the copy of the value. */
-struct bytes row_copies_add(struct row_copies *l, struct bytes key, struct bytes value);
-void row_copies_free(struct row_copies *l);
 /* Takes the next step toward running a slow command on a worker thread instead of the event loop.
  * The request must be in its group's queue, be ready to execute and own its arguments. Returns
  * false if it must first wait for more key locks. */
