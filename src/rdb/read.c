@@ -146,7 +146,7 @@ static struct bytes get_string(struct rdb_parse *p, int which)
 /* Reads the items of a list or set that are stored as individual strings. */
 static bool read_plain(struct rdb_parse *p)
 {
-    for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
+    for (uint64_t n = rdb_get_length(&p->in); n && rdb_next_item(p); n--) {
         struct bytes item = get_string(p, 0);
         if (p->in.bad) break;
         rdb_arg(p, item);
@@ -228,7 +228,7 @@ static bool read_hash(struct rdb_parse *p, uint8_t type)
 {
     bool valkey = type == RDB_HASH_VALKEY && rdb_is_valkey(p);
     int64_t least = type == RDB_HASH_TTL ? (int64_t)reader_u64(&p->in) : 0;
-    for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
+    for (uint64_t n = rdb_get_length(&p->in); n && rdb_next_item(p); n--) {
         int64_t time = get_time(p, type, least);
         struct bytes name = get_string(p, 0), value = get_string(p, 1);
         /* -1 means that the field never expires. */
@@ -295,7 +295,7 @@ static struct bytes get_score_text(struct reader *r)
 static bool read_zset(struct rdb_parse *p, uint8_t type)
 {
     char text[BYTES_DOUBLE_MAX];
-    for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
+    for (uint64_t n = rdb_get_length(&p->in); n && rdb_next_item(p); n--) {
         struct bytes member = get_string(p, 0), score;
         if (type == RDB_ZSET) {
             uint64_t bits = reader_u64(&p->in);
@@ -492,11 +492,9 @@ static bool skip_unsupported(struct rdb_parse *p, uint8_t type)
     return true;
 }
 
-static bool read_key(struct rdb_parse *p, uint8_t type)
+static bool read_key_value(struct rdb_parse *p, struct bytes key, uint8_t type)
 {
-    struct bytes key = rdb_get_string(&p->in, &p->name);
     bool good;
-    if (!rdb_check_reader(p, &p->in, "a key")) return false;
     p->key = key.size ? key : BYTES("");
     if (type == RDB_MODULE || (type == RDB_ARRAY && !rdb_is_valkey(p))) {
         good = skip_unsupported(p, type);
@@ -515,6 +513,12 @@ static bool read_key(struct rdb_parse *p, uint8_t type)
     p->key = (struct bytes){0};
     p->expire_ms = -1;
     return good;
+}
+
+static bool read_key(struct rdb_parse *p, uint8_t type)
+{
+    struct bytes key = rdb_get_string(&p->in, &p->name);
+    return rdb_check_reader(p, &p->in, "a key") && read_key_value(p, key, type);
 }
 
 static bool read_function(struct rdb_parse *p)
@@ -672,6 +676,20 @@ bool rdb_read(struct bytes file, struct rdb_reading *to)
     }
     if (good && reader_remaining(&p.in) != (p.version < CHECKED_FROM ? 0 : 8))
         good = rdb_fail(&p, "unexpected data follows the end of the dump");
+    parse_end(&p);
+    return good;
+}
+
+bool rdb_parts_read(const struct rdb_parts *parts, struct rdb_reading *to)
+{
+    struct rdb_parse p;
+    parse_begin(&p, parts->next(parts->ctx), to);
+    p.parts = parts;
+    p.version = NEWEST_REDIS;
+    p.database = parts->database;
+    p.expire_ms = parts->expire_ms;
+    uint8_t type = reader_u8(&p.in);
+    bool good = rdb_check_reader(&p, &p.in, "a value") && read_key_value(&p, parts->key, type);
     parse_end(&p);
     return good;
 }

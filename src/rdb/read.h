@@ -86,6 +86,20 @@ bool rdb_check(struct bytes *file, char error[RDB_ERROR_MAX]);
  * `r->error`) or the callback stopped the reader. */
 bool rdb_read(struct bytes file, struct rdb_reading *r);
 
+/* A key whose value arrives in parts, so that it need not fit in memory. */
+struct rdb_parts {
+    uint64_t database;
+    struct bytes key;
+    int64_t expire_ms; /* -1 if the key does not expire. */
+    /* Returns the next part, which is valid until the next call, or empty bytes if there is none.
+     * The first part starts with the type. Parts end between two items or stream nodes, as those of
+     * redis/types/dump.h do. */
+    struct bytes (*next)(void *ctx);
+    void *ctx;
+};
+/* Converts one key into commands and an end marker, as rdb_read() does for each key of a file. */
+bool rdb_parts_read(const struct rdb_parts *parts, struct rdb_reading *r);
+
 /* Verifies only the version and checksum of a DUMP payload. This check is separate from parsing
  * because RESTORE has a distinct error for it, "DUMP payload version or checksum are wrong". */
 bool rdb_payload_check(struct bytes payload);

@@ -11,6 +11,7 @@ struct rdb_parse {
     struct reader in;
     const uint8_t *begin;
     struct rdb_reading *to;
+    const struct rdb_parts *parts; /* NULL if `in` is the whole input. */
     uint32_t version;
     bool stopped;
 
@@ -39,6 +40,17 @@ struct rdb_parse {
 static inline bool rdb_is_valkey(const struct rdb_parse *p)
 {
     return p->version >= RDB_VALKEY;
+}
+
+/* Call before each item. Continues with the next part of the input if the current one has ended.
+ * Returns false if the input is malformed. */
+static inline bool rdb_next_item(struct rdb_parse *p)
+{
+    if (p->parts && !p->in.bad && !reader_remaining(&p->in)) {
+        p->in = reader_of(p->parts->next(p->parts->ctx));
+        p->begin = p->in.at;
+    }
+    return !p->in.bad;
 }
 
 /* Records a parse error, prefixed with the current byte offset and key. Keeps only the first error.

@@ -334,7 +334,7 @@ static bool read_producers(struct rdb_parse *p)
 
 bool rdb_read_stream(struct rdb_parse *p, uint8_t type)
 {
-    for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--)
+    for (uint64_t n = rdb_get_length(&p->in); n && rdb_next_item(p); n--)
         if (!read_node(p)) return false;
     if (!rdb_check_reader(p, &p->in, "a stream") || !read_head(p, type)) return false;
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--)
