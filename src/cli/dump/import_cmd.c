@@ -5,7 +5,6 @@
 #include "cli/commands.h"
 #include "cli/dump/dump_reader.h"
 #include "cli/dump/importer.h"
-#include "cli/retry_client.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -26,7 +25,7 @@ struct import {
     const char *path;
     bool only; /* Import only the dump's database `database`, into database 0. */
     uint64_t database;
-    uint64_t databases; /* The number of databases in the cluster. */
+    struct importer_target target;
     struct dump_reader dump;
     struct importer *importer;
     struct progress_bar bar;
@@ -34,22 +33,10 @@ struct import {
     uint64_t refused_keys;       /* Keys skipped because of their type or size. */
     uint64_t other_db_keys;      /* Keys skipped because of their database. */
     uint64_t dropped_field_ttls; /* Hash field expiry times that this cluster cannot store. */
-    bool has_field_ttls, done;
+    bool done;
 };
 
-static const char *const kind_name[RDB_KINDS][2] = {
-    {"string", "strings"},         {"list", "lists"},  {"set", "sets"},
-    {"sorted set", "sorted sets"}, {"hash", "hashes"}, {"stream", "streams"},
-    {"library", "libraries"}};
-
 /* ---- output ---- */
-
-static uint64_t total_written(const struct importer_counts *c)
-{
-    uint64_t sum = 0;
-    for (int k = 0; k < RDB_KIND_FUNCTION; k++) sum += c->written[k];
-    return sum;
-}
 
 static void show(struct import *m)
 {
@@ -59,8 +46,9 @@ static void show(struct import *m)
     if (now - m->shown_ms < 100 && !m->done) return;
     m->shown_ms = now;
     progress_update(&m->bar, (size_t)m->dump.command.at, (size_t)m->dump.size,
-                    "%llu keys, %.0f keys/s, %.1f MB/s", (unsigned long long)total_written(c),
-                    (double)total_written(c) / seconds, (double)c->bytes / 1e6 / seconds);
+                    "%llu keys, %.0f keys/s, %.1f MB/s",
+                    (unsigned long long)importer_keys_written(c),
+                    (double)importer_keys_written(c) / seconds, (double)c->bytes / 1e6 / seconds);
 }
 
 static void print_count(uint64_t count, const char *text)
@@ -70,20 +58,8 @@ static void print_count(uint64_t count, const char *text)
 
 static void print_result(const struct import *m)
 {
-    const struct importer_counts *c = importer_counts(m->importer);
     const struct rdb_skipped *skipped = &m->dump.skipped;
-    const char *before = ": ";
-    printf("imported %llu keys in %.1f s", (unsigned long long)total_written(c),
-           (double)(clock_ms() - m->began_ms) / 1000);
-    for (int k = 0; k < RDB_KINDS; k++) {
-        if (!c->written[k]) continue;
-        printf("%s%llu %s", before, (unsigned long long)c->written[k],
-               kind_name[k][c->written[k] != 1]);
-        before = ", ";
-    }
-    putchar('\n');
-    print_count(c->existing,
-                "keys already existed and were not changed (use --replace to overwrite them)");
+    importer_print(m->importer, "imported", clock_ms() - m->began_ms);
     print_count(skipped->expired, "keys had expired and were skipped");
     print_count(skipped->empty, "keys were empty and were skipped");
     print_count(m->other_db_keys, "keys belong to other databases and were skipped");
@@ -98,7 +74,7 @@ static void print_result(const struct import *m)
 static bool is_wanted(const struct import *m, const struct rdb_command *c)
 {
     return c->kind == RDB_KIND_FUNCTION ||
-           (m->only ? c->database == m->database : c->database < m->databases);
+           (m->only ? c->database == m->database : c->database < m->target.databases);
 }
 
 static void refuse(struct import *m)
@@ -123,7 +99,8 @@ static void take(struct import *m)
     if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
     if (!is_wanted(m, c)) {
         m->other_db_keys += c->count == 0;
-    } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) && !m->has_field_ttls) {
+    } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) &&
+               !m->target.has_field_ttls) {
         m->dropped_field_ttls++;
     } else {
         importer_take(m->importer, &placed);
@@ -175,7 +152,7 @@ static int run(struct import *m)
     if (m->other_db_keys && !m->only)
         return cli_fail("the dump has more databases than the cluster's %llu; restart the nodes "
                         "with a higher --databases, or import one with --database",
-                        (unsigned long long)m->databases);
+                        (unsigned long long)m->target.databases);
     if (m->refused_keys)
         return cli_fail("%llu keys were skipped because synod cannot store them; all other keys "
                         "were imported",
@@ -183,35 +160,12 @@ static int run(struct import *m)
     return EXIT_DONE;
 }
 
-/* Returns true if the server has the command. COMMAND INFO returns nil for an unknown one. */
-static bool has_command(struct retry_client *l, const char *command)
-{
-    const struct bytes args[] = {BYTES("COMMAND"), BYTES("INFO"), bytes_str(command)};
-    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
-    return r && r->type == CLIENT_ARRAY && r->count == 1 && r->items[0].type == CLIENT_ARRAY;
-}
-
-static uint64_t count_databases(struct retry_client *l)
-{
-    const struct bytes args[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
-    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
-    int64_t count;
-    bool valid =
-        r && r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
-    return valid ? (uint64_t)count : 1;
-}
-
 static int import(struct import *m, const char *address, bool replace)
 {
-    struct retry_client client;
-    if (!retry_client_open(&client, address)) return EXIT_FAILED;
-    m->has_field_ttls = has_command(&client, "hpexpireat");
-    m->databases = count_databases(&client);
-    int version = retry_client_cluster_version(&client, RDB_EXACT_CLUSTER_VERSION);
-    retry_client_close(&client);
-    if (version < 0 || !dump_reader_open(&m->dump, m->path, version >= RDB_EXACT_CLUSTER_VERSION))
-        return EXIT_FAILED;
-    m->importer = importer_new(client.address, client.addresses, replace);
+    m->importer = importer_open(address, replace, &m->target);
+    if (!m->importer) return EXIT_FAILED;
+    if (!dump_reader_open(&m->dump, m->path, m->target.exact_streams))
+        return importer_free(m->importer), EXIT_FAILED;
     m->began_ms = clock_ms();
     progress_begin(&m->bar, stderr, "importing");
     int status = run(m);

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cli/client.h"
 #include "cli/clock.h"
+#include "cli/retry_client.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -412,8 +413,26 @@ bool importer_run(struct importer *i, int fd)
 
 /* ---- creation and destruction ---- */
 
-struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
-                              bool replace)
+/* Returns true if the server has the command. COMMAND INFO returns nil for an unknown one. */
+static bool has_command(struct retry_client *l, const char *command)
+{
+    const struct bytes args[] = {BYTES("COMMAND"), BYTES("INFO"), bytes_str(command)};
+    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
+    return r && r->type == CLIENT_ARRAY && r->count == 1 && r->items[0].type == CLIENT_ARRAY;
+}
+
+static uint64_t count_databases(struct retry_client *l)
+{
+    const struct bytes args[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
+    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
+    int64_t count;
+    bool valid =
+        r && r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
+    return valid ? (uint64_t)count : 1;
+}
+
+static struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
+                                     bool replace)
 {
     struct importer *i = mem_zalloc(sizeof *i);
     ASSERT(addresses > 0);
@@ -426,6 +445,18 @@ struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigne
     i->progress_ms = clock_ms();
     if (getrandom(&i->run, sizeof i->run, 0) != sizeof i->run) i->run = clock_ns();
     return i;
+}
+
+struct importer *importer_open(const char *address, bool replace, struct importer_target *target)
+{
+    struct retry_client client;
+    if (!retry_client_open(&client, address)) return NULL;
+    target->has_field_ttls = has_command(&client, "hpexpireat");
+    target->databases = count_databases(&client);
+    int version = retry_client_cluster_version(&client, RDB_EXACT_CLUSTER_VERSION);
+    target->exact_streams = version >= RDB_EXACT_CLUSTER_VERSION;
+    retry_client_close(&client);
+    return version < 0 ? NULL : importer_new(client.address, client.addresses, replace);
 }
 
 static void free_all(struct importer *i, struct key *k)
@@ -463,4 +494,33 @@ bool importer_is_idle(const struct importer *i)
 const struct importer_counts *importer_counts(const struct importer *i)
 {
     return &i->counts;
+}
+
+uint64_t importer_keys_written(const struct importer_counts *c)
+{
+    uint64_t sum = 0;
+    for (int k = 0; k < RDB_KIND_FUNCTION; k++) sum += c->written[k];
+    return sum;
+}
+
+void importer_print(const struct importer *i, const char *verb, uint64_t elapsed_ms)
+{
+    static const char *const kind_name[RDB_KINDS][2] = {
+        {"string", "strings"},         {"list", "lists"},  {"set", "sets"},
+        {"sorted set", "sorted sets"}, {"hash", "hashes"}, {"stream", "streams"},
+        {"library", "libraries"}};
+    const struct importer_counts *c = &i->counts;
+    const char *before = ": ";
+    printf("%s %llu keys in %.1f s", verb, (unsigned long long)importer_keys_written(c),
+           (double)elapsed_ms / 1000);
+    for (int k = 0; k < RDB_KINDS; k++) {
+        if (!c->written[k]) continue;
+        printf("%s%llu %s", before, (unsigned long long)c->written[k],
+               kind_name[k][c->written[k] != 1]);
+        before = ", ";
+    }
+    putchar('\n');
+    if (c->existing)
+        printf("%llu keys already existed and were not changed (use --replace to overwrite them)\n",
+               (unsigned long long)c->existing);
 }

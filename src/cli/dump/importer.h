@@ -25,10 +25,16 @@ struct importer_counts {
     char error[512];
 };
 
-/* Creates an importer, which writes the keys of a dump file into the cluster through the given node
- * addresses. The addresses are copied. With `replace`, existing keys are overwritten. */
-struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
-                              bool replace);
+/* The capabilities of the cluster that receives the keys. */
+struct importer_target {
+    uint64_t databases;
+    bool has_field_ttls;
+    bool exact_streams; /* As in struct rdb_options. */
+};
+
+/* Creates an importer for the cluster of the node at `address`, and fills in *target. With
+ * `replace`, existing keys are overwritten. Returns NULL after printing an error. */
+struct importer *importer_open(const char *address, bool replace, struct importer_target *target);
 void importer_free(struct importer *i);
 
 /* Queues the next item read from the dump file for sending to the cluster. An item is a command
@@ -49,5 +55,9 @@ bool importer_is_idle(const struct importer *i);
  * reply for a minute. */
 bool importer_run(struct importer *i, int fd);
 const struct importer_counts *importer_counts(const struct importer *i);
+/* Returns the number of keys that were written, without function libraries. */
+uint64_t importer_keys_written(const struct importer_counts *c);
+/* Prints a summary such as "imported 3 keys in 0.1 s: 3 strings" on standard output. */
+void importer_print(const struct importer *i, const char *verb, uint64_t elapsed_ms);
 
 #endif
