@@ -2,6 +2,8 @@
 # use files, the network or the clock (tools/purity).
 backup_sources = files('object_store.c', 'object_memory.c')
 backup_dependencies = [base_dep, zstd, crypto, threads]
+backup_sources += files('replay.c', 'replay_batch.c', 'replay_txns.c')
+backup_dependencies += [shard_dep, redis_dep]
 backup_lib = static_library('synod_backup', backup_sources, include_directories: inc,
   dependencies: backup_dependencies)
 backup_dep = declare_dependency(link_with: backup_lib, dependencies: backup_dependencies)

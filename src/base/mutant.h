@@ -803,6 +803,12 @@ enum mutant {
     MUTANT_COMMIT_CLOCK_NOT_SENT = 420,
     /* Planted test bug: a node's commit clock ignores the timestamps of applied entries. */
     MUTANT_COMMIT_CLOCK_IGNORES_LOG = 421,
+    /* Planted test bug: a restore commits a transaction that is not prepared in all its groups. */
+    MUTANT_REPLAY_HALF_TRANSACTION = 450,
+    /* Planted test bug: a restore commits a transaction only if its decision is in the backup. */
+    MUTANT_REPLAY_ONLY_DECIDED = 451,
+    /* Planted test bug: a restore drops the prepared writes of a decided transaction. */
+    MUTANT_REPLAY_DROPS_UNFINISHED = 452,
 };
 
 #ifdef SYNOD_MUTANTS

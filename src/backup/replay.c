@@ -1,0 +1,350 @@
+#include "backup/replay.h"
+
+#include "backup/data_object.h"
+#include "backup/plan.h"
+#include "backup/replay_batch.h"
+#include "backup/replay_txns.h"
+#include "redis/internal/write_set.h"
+#include "shard/effects.h"
+#include "shard/entry.h"
+#include "shard/key_layout.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+struct replay {
+    const struct replay_options *options;
+    struct replay_result *result;
+    struct replay_batch *batch; /* NULL in a dry run. */
+    struct replay_txns txns;
+
+    /* The object that is being read. */
+    struct plan_step step;
+    struct data_reader *reader;
+    char name[OBJECT_NAME_MAX];
+
+    /* The cuts that apply to the current record. They are ordered by slot. */
+    const struct plan_cut *cut, *cut_end;
+    uint64_t ts;
+};
+
+/* ---- errors ---- */
+
+static bool has_failed(const struct replay *r)
+{
+    return r->result->error[0] != 0;
+}
+
+/* Keeps the first error. Always returns false. */
+__attribute__((format(printf, 2, 3))) static bool fail(struct replay *r, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    if (!has_failed(r)) (void)vsnprintf(r->result->error, REPLAY_ERROR_MAX, format, args);
+    va_end(args);
+    return false;
+}
+
+static bool fail_malformed(struct replay *r, const char *subject)
+{
+    return fail(r,
+                "%s has %s that this release cannot decode; use the release that wrote the backup, "
+                "or choose an earlier restore point",
+                r->name, subject);
+}
+
+static bool check_ingest(struct replay *r, int error)
+{
+    return !error || fail(r, "cannot store the restored rows: %s; %s", strerror(-error),
+                          error == -ENOSPC ? "use a disk with more space" : "check the disk");
+}
+
+/* ---- rows ---- */
+
+static bool key_is_valid(struct bytes key)
+{
+    return key.size >= 3 && be16_get(key.data) < SLOT_COUNT;
+}
+
+static bool is_kept(const struct replay *r, struct bytes key)
+{
+    const struct replay_options *o = r->options;
+    return o->engine && (!o->keep || o->keep(o->ctx, key));
+}
+
+/* Checks a row that is written, and returns true if the engine must store it. */
+static bool take_row(struct replay *r, struct bytes key, struct bytes value)
+{
+    if (key.data[2] == KEYS_TXN) {
+        if (!replay_txns_put(&r->txns, key, value)) (void)fail_malformed(r, "a transaction record");
+        return false;
+    }
+    if (!replay_note_objid(key, value, &r->result->objid_max)) return fail_malformed(r, "a key");
+    return is_kept(r, key);
+}
+
+/* Applies a PUT, DEL or TRASH whose key is valid. */
+static void write_row(struct replay *r, const struct effect *e)
+{
+    if (e->op == EFFECT_PUT) {
+        if (take_row(r, e->key, e->value)) replay_batch_put(r->batch, e->key, e->value);
+    } else if (e->key.data[2] == KEYS_TXN) {
+        replay_txns_del(&r->txns, e->key);
+    } else if (e->op == EFFECT_DEL && is_kept(r, e->key)) {
+        replay_batch_del(r->batch, e->key);
+    } else if (e->op == EFFECT_TRASH && r->batch) {
+        replay_batch_trash(r->batch, e->key);
+    }
+}
+
+static bool flush(struct replay *r)
+{
+    return !r->batch || check_ingest(r, replay_batch_flush(r->batch));
+}
+
+static bool flush_if_full(struct replay *r)
+{
+    size_t limit = r->options->batch_bytes ? r->options->batch_bytes : REPLAY_BATCH_BYTES;
+    return !r->batch || replay_batch_bytes(r->batch) < limit || flush(r);
+}
+
+static void note_time(struct replay *r, int64_t now_ms)
+{
+    if (now_ms > r->result->now_ms) r->result->now_ms = now_ms;
+}
+
+/* ---- the records of one object ---- */
+
+/* Reads the next record and selects its cuts. Returns false at the end or after an error. */
+static bool next_record(struct replay *r, struct data_record *record)
+{
+    struct object_error error;
+    const struct plan_cut *end = r->step.cuts + r->step.cut_count;
+    if (has_failed(r) || !r->reader) return false;
+    enum archive_result result = data_reader_next(r->reader, record, &error);
+    if (result != ARCHIVE_OK) return result != ARCHIVE_END && fail(r, "%s", error.text);
+    while (r->cut < end && r->cut->piece < record->piece) r->cut++;
+    r->cut_end = r->cut;
+    while (r->cut_end < end && r->cut_end->piece == record->piece) r->cut_end++;
+    r->ts = record->ts;
+    return true;
+}
+
+static bool cut_has_entry(const struct replay *r, const struct plan_cut *c)
+{
+    return c->from_ts < r->ts && r->ts <= c->to_ts;
+}
+
+/* Returns the current record's cut that has the slot, or NULL. */
+static const struct plan_cut *cut_of(const struct replay *r, uint16_t slot)
+{
+    const struct plan_cut *c = r->cut;
+    while (c < r->cut_end && c->slot_hi <= slot) c++;
+    return c < r->cut_end && c->slot_lo <= slot ? c : NULL;
+}
+
+static bool entry_applies_to(void *ctx, uint16_t slot)
+{
+    const struct plan_cut *c = cut_of(ctx, slot);
+    return c && cut_has_entry(ctx, c);
+}
+
+/* ---- bases ---- */
+
+static bool next_base_row(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct replay *r = ctx;
+    struct data_record row;
+    while (next_record(r, &row)) {
+        if (!key_is_valid(row.key)) return fail_malformed(r, "a row");
+        if (!cut_of(r, be16_get(row.key.data))) continue;
+        r->result->base_rows++;
+        if (!take_row(r, row.key, row.value)) continue;
+        *key = row.key, *value = row.value, *deleted = false;
+        return true;
+    }
+    return false;
+}
+
+/* The rows are sorted already, so they go straight into the engine. */
+static void replay_base(struct replay *r)
+{
+    struct engine_source source = {.next = next_base_row, .ctx = r};
+    struct bytes key, value;
+    bool deleted;
+    note_time(r, r->step.object.pieces[0].now_ms);
+    if (r->options->engine)
+        (void)check_ingest(r, engine_ingest(r->options->engine, &source));
+    else
+        (void)next_base_row(r, &key, &value, &deleted); /* Reads all rows, since none is kept. */
+}
+
+/* ---- the log ---- */
+
+/* A WIPE deletes every row of the group. The entry writes the cluster map and the scripts again
+ * afterwards (view_wipe). */
+static void wipe(struct replay *r)
+{
+    replay_txns_wipe(&r->txns, entry_applies_to, r);
+    for (const struct plan_cut *c = r->cut; c < r->cut_end && r->batch; c++)
+        for (uint16_t slot = c->slot_lo; slot < c->slot_hi && cut_has_entry(r, c); slot++)
+            replay_batch_wipe(r->batch, slot);
+}
+
+/* The other effects change no rows: key counts, splits, merges and database snapshots. */
+static bool apply_entry(struct replay *r, struct bytes value)
+{
+    struct entry_value entry;
+    struct effect e;
+    int more;
+    if (!entry_value_decode(value, &entry)) return fail_malformed(r, "a log entry");
+    note_time(r, entry.now_ms);
+    r->result->entries++;
+    struct reader effects = reader_of(entry.effects);
+    while ((more = effects_next(&effects, &e)) == 1) {
+        if (e.op == EFFECT_WIPE) wipe(r);
+        if (e.op > EFFECT_TRASH) continue;
+        if (!key_is_valid(e.key)) break;
+        if (entry_applies_to(r, be16_get(e.key.data))) write_row(r, &e);
+    }
+    return more ? fail_malformed(r, "a log entry") : flush_if_full(r);
+}
+
+static void replay_log(struct replay *r)
+{
+    struct data_record entry;
+    while (next_record(r, &entry)) {
+        const struct plan_cut *c = r->cut;
+        while (c < r->cut_end && !cut_has_entry(r, c)) c++;
+        if (c < r->cut_end && !apply_entry(r, entry.value)) return;
+    }
+}
+
+/* ---- the plan ---- */
+
+static void replay_step(struct replay *r)
+{
+    const struct archive *archive = catalog_archive(r->options->catalog);
+    const struct data_object *object = &r->step.object;
+    struct object_error error;
+    data_object_name(archive->cluster, object, r->name);
+    r->cut = r->step.cuts;
+    if (object->size && data_reader_open(archive, object, &r->reader, &error) != ARCHIVE_OK)
+        (void)fail(r, "%s", error.text);
+    else if (object->pieces[0].kind == PIECE_BASE)
+        replay_base(r);
+    else
+        replay_log(r);
+    data_reader_free(r->reader);
+    r->reader = NULL;
+}
+
+static bool report_progress(struct replay *r, uint64_t done, uint64_t total)
+{
+    const struct replay_options *o = r->options;
+    return !o->progress || o->progress(o->ctx, done, total > done ? total : done) ||
+           fail(r, "the restore was cancelled");
+}
+
+static bool replay_plan(struct replay *r)
+{
+    struct plan *plan;
+    struct object_error error;
+    uint64_t done = 0;
+    enum archive_result result =
+        plan_open(r->options->catalog, r->options->to_ms, r->options->full, &plan, &error);
+    while (result == ARCHIVE_OK && !has_failed(r) &&
+           (result = plan_next(plan, &r->step, &error)) == ARCHIVE_OK) {
+        replay_step(r);
+        done += r->step.object.size;
+        plan_step_deinit(&r->step);
+        (void)report_progress(r, done, plan_bytes_estimate(plan));
+    }
+    plan_free(plan);
+    if (result != ARCHIVE_OK && result != ARCHIVE_END) return fail(r, "%s", error.text);
+    return !has_failed(r) && report_progress(r, done, done);
+}
+
+/* ---- transactions in doubt ---- */
+
+static bool scan_objids(struct replay *r, uint16_t slot, uint64_t *objid_max)
+{
+    struct engine *engine = r->options->engine;
+    struct engine_iter *it;
+    struct bytes key, value;
+    uint8_t lo[2], hi[2];
+    be16_put(lo, slot), be16_put(hi, slot + 1);
+    enum engine_result result =
+        engine_scan_new(engine, NULL, bytes_of(lo, 2), bytes_of(hi, 2), &it);
+    if (result != ENGINE_FOUND) return check_ingest(r, -EIO);
+    while ((result = engine_iter_next(engine, it, &key, &value)) == ENGINE_FOUND)
+        (void)replay_note_objid(key, value, objid_max);
+    engine_iter_free(engine, it);
+    return result == ENGINE_ABSENT || check_ingest(r, -EIO);
+}
+
+/* Checks the keys of the write sets, and finds the highest object id in the slots in which they may
+ * create objects. Ids need only be unique within a slot. The highest id that the replay has seen
+ * would depend on the base, and the nodes of a new cluster must restore identical rows. */
+static bool survey(struct replay *r, const struct bytes *write_set, size_t count,
+                   uint64_t *objid_max)
+{
+    bool scanned[SLOT_COUNT] = {0};
+    struct effect e;
+    for (size_t i = 0; i < count; i++) {
+        bool creates = r->options->engine && write_set_needs_objids(write_set[i]);
+        for (struct reader in = reader_of(write_set[i]); effects_next(&in, &e) == 1;) {
+            if (e.op > EFFECT_TRASH) continue;
+            if (!key_is_valid(e.key) || e.key.data[2] == KEYS_TXN)
+                return fail_malformed(r, "a transaction record");
+            uint16_t slot = be16_get(e.key.data);
+            if (creates && !scanned[slot] && !scan_objids(r, slot, objid_max)) return false;
+            scanned[slot] |= creates;
+        }
+    }
+    return true;
+}
+
+/* Applies a write set as a leader would, with new object ids above *objid_max. It reads no rows. */
+static bool commit(struct replay *r, struct bytes write_set, uint64_t *objid_max)
+{
+    struct view view;
+    struct effect e;
+    view_init(&view);
+    view_begin(&view, &(struct view_source){0}, 0, 0, *objid_max + 1, 0, SLOT_COUNT);
+    if (!write_set_apply(&view, write_set)) (void)fail_malformed(r, "a transaction record");
+    *objid_max = view.objids.next - 1;
+    for (struct reader in = reader_of(buf_bytes(&view.effects)); effects_next(&in, &e) == 1;)
+        if (e.op <= EFFECT_TRASH) write_row(r, &e);
+    view_deinit(&view);
+    return !has_failed(r) && flush_if_full(r);
+}
+
+/* The order of the write sets does not affect the keys, because each holds exclusive locks. */
+static bool resolve_txns(struct replay *r)
+{
+    struct replay_decisions decisions;
+    uint64_t objid_max = 0;
+    replay_txns_resolve(&r->txns, &decisions);
+    r->result->txns_committed = decisions.committed;
+    r->result->txns_aborted = decisions.aborted;
+    const struct bytes *write_set = (const struct bytes *)(void *)decisions.write_sets.data;
+    size_t count = decisions.write_sets.size / sizeof *write_set;
+    (void)snprintf(r->name, sizeof r->name, "the backup");
+    bool good = survey(r, write_set, count, &objid_max);
+    for (size_t i = 0; good && i < count; i++) good = commit(r, write_set[i], &objid_max);
+    buf_deinit(&decisions.write_sets);
+    return good;
+}
+
+bool replay_run(const struct replay_options *options, struct replay_result *result)
+{
+    struct replay r = {.options = options, .result = result};
+    *result = (struct replay_result){0};
+    if (options->engine) r.batch = replay_batch_new(options->engine);
+    bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && flush(&r);
+    replay_batch_free(r.batch);
+    replay_txns_deinit(&r.txns);
+    return good;
+}

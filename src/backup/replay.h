@@ -1,0 +1,57 @@
+/* Reconstructs the rows of the database at a restore point (docs/internals/backup.md).
+ *
+ * Replay ingests the base pieces into an empty storage engine, and then the effects of the log up
+ * to the restore point, in sorted batches. Finally it commits the cross-group transactions that are
+ * in doubt at that point by the rule of docs/internals/snapshots.md, and discards the others.
+ *
+ * The engine then has every row of shard/key_layout.h, including the cluster map, scripts, jobs,
+ * idempotency tokens and keys that have expired but were not deleted yet. It has no transaction
+ * rows and no applied records. Replay does not compute key counts or live bytes; they follow from
+ * the meta rows.
+ *
+ * The rows depend only on the restore point, not on the full backup from which replay starts.
+ *
+ * Memory: one data object, one batch, and the records of the transactions that were running at one
+ * time. It does not depend on the size of the bases or of the log.
+ *
+ * Threading: replay_run blocks on the store and the engine. It uses no clock and no randomness. */
+#ifndef SYNOD_BACKUP_REPLAY_H
+#define SYNOD_BACKUP_REPLAY_H
+
+#include "store/engine.h"
+
+#define REPLAY_BATCH_BYTES (64u << 20)
+#define REPLAY_ERROR_MAX   512
+
+struct catalog;
+
+struct replay_options {
+    const struct catalog *catalog;
+    int64_t to_ms; /* The restore point is the end of this millisecond. */
+    uint64_t full; /* The full backup to start from; 0 for the newest that provides the point. */
+    /* Must have no rows in any slot. NULL makes a dry run, which reads, checks and resolves
+     * everything, but stores nothing. */
+    struct engine *engine;
+    size_t batch_bytes; /* The memory for sorting the log. 0 means REPLAY_BATCH_BYTES. */
+    /* Optional. Rows for which it returns false are not stored. */
+    bool (*keep)(void *ctx, struct bytes key);
+    /* Optional. Is called after each data object with the stored bytes that were and will be read.
+     * Returning false cancels the replay. */
+    bool (*progress)(void *ctx, uint64_t done_bytes, uint64_t total_bytes);
+    void *ctx;
+};
+
+struct replay_result {
+    uint64_t objid_max; /* An upper bound on the object ids in the rows. */
+    int64_t now_ms;     /* The latest time of any group, as used for expiry. */
+    uint64_t base_rows, entries;
+    uint64_t txns_committed, txns_aborted; /* The transactions that were in doubt. */
+    char error[REPLAY_ERROR_MAX];
+};
+
+/* Returns false with a message in result->error if the point is not restorable, an object is
+ * missing or damaged, the engine fails, or `progress` cancels. The engine's contents must then be
+ * discarded. */
+bool replay_run(const struct replay_options *options, struct replay_result *result);
+
+#endif

@@ -1,0 +1,39 @@
+/* The transaction rows (redis/internal/participant.h) during a replay, and the decision on the
+ * transactions that are in doubt at the restore point. The rows stay in memory, as they do in the
+ * lock tables of a cluster. {0} is an empty set. One thread uses a set at a time. */
+#ifndef SYNOD_BACKUP_REPLAY_TXNS_H
+#define SYNOD_BACKUP_REPLAY_TXNS_H
+
+#include "base/buf.h"
+#include "base/map.h"
+
+#define REPLAY_TXNS_BYTES_MAX (4ull << 30)
+
+struct replay_txns {
+    struct map rows; /* Lists of rows, by the hash of the key. */
+    uint64_t bytes;
+};
+
+/* Adds or replaces a row. Returns false if it is malformed, or if the rows would exceed
+ * REPLAY_TXNS_BYTES_MAX. */
+bool replay_txns_put(struct replay_txns *t, struct bytes key, struct bytes value);
+void replay_txns_del(struct replay_txns *t, struct bytes key);
+/* Deletes the rows of the slots for which `is_wiped` returns true. */
+void replay_txns_wipe(struct replay_txns *t, bool (*is_wiped)(void *ctx, uint16_t slot), void *ctx);
+void replay_txns_deinit(struct replay_txns *t);
+
+struct replay_decisions {
+    /* The write sets (redis/internal/write_set.h) of the prepared rows that commit, as an array of
+     * struct bytes that point into the rows. Their order depends only on the rows. */
+    struct buf write_sets;
+    uint64_t committed, aborted; /* Transactions that have a prepared row. */
+};
+
+/* Decides all transactions. The caller frees out->write_sets. */
+void replay_txns_resolve(const struct replay_txns *t, struct replay_decisions *out);
+
+/* Raises *objid_max to the id of the object that a row belongs to or refers to. The write sets need
+ * higher ids. Returns false for a malformed meta row. */
+bool replay_note_objid(struct bytes key, struct bytes value, uint64_t *objid_max);
+
+#endif
