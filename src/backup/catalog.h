@@ -46,7 +46,7 @@ struct catalog_status {
      * because there is none or because of a gap. */
     bool needs_full;
     int64_t restorable_ms; /* the newest restore point, or 0 */
-    uint64_t gaps;         /* the number of appends that ever interrupted a slot's log */
+    uint64_t gaps;         /* how often a gap has ended the restore points */
     uint64_t damaged;      /* objects that were skipped while loading */
 };
 struct catalog_status catalog_status(const struct catalog *c);
@@ -59,9 +59,11 @@ struct catalog_full {
      * is, until the log of every slot has reached its newest base. */
     int64_t from_ms, to_ms;
     uint64_t base_bytes, base_rows;
-    uint64_t log_bytes;               /* appended between its beginning and the next one's */
-    bool encrypted;                   /* all those objects are encrypted */
-    uint64_t base_ts_min, ticket_min; /* for planning and pruning */
+    uint64_t log_bytes; /* appended between its beginning and the next one's */
+    bool encrypted;     /* all those objects are encrypted */
+    /* For planning and pruning: the index that completed it, its oldest base, and the lowest ticket
+     * of any object that was appended since it began. */
+    uint64_t completed_index, base_ts_min, ticket_min;
 };
 /* Returns the complete full backups, oldest first. */
 const struct catalog_full *catalog_fulls(const struct catalog *c, uint32_t *count);

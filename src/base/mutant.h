@@ -803,6 +803,12 @@ enum mutant {
     MUTANT_COMMIT_CLOCK_NOT_SENT = 420,
     /* Planted test bug: a node's commit clock ignores the timestamps of applied entries. */
     MUTANT_COMMIT_CLOCK_IGNORES_LOG = 421,
+    /* Planted test bug: pruning deletes the bases of the oldest full backup that is kept. */
+    MUTANT_BACKUP_PRUNES_NEEDED_BASE = 430,
+    /* Planted test bug: pruning deletes all log that was shipped before a full backup began. */
+    MUTANT_BACKUP_PRUNES_NEEDED_LOG = 431,
+    /* Planted test bug: a stale coordinator trusts an index that it wrote under a pruned number. */
+    MUTANT_BACKUP_REUSES_PRUNED_INDEX = 432,
     /* Planted test bug: a restore commits a transaction that is not prepared in all its groups. */
     MUTANT_REPLAY_HALF_TRANSACTION = 450,
     /* Planted test bug: a restore commits a transaction only if its decision is in the backup. */

@@ -1,0 +1,232 @@
+#include "backup/verify.h"
+
+#include "backup/data_object.h"
+#include "backup/plan.h"
+#include "backup/summary.h"
+#include "base/mem.h"
+#include "shard/effects.h"
+#include "shard/entry.h"
+
+#include <inttypes.h>
+
+/* The last key so far of the base that began last at one slot. */
+struct base_cursor {
+    uint64_t base_id;
+    uint32_t part;
+    struct buf key;
+};
+
+struct verifier {
+    const struct archive *archive;
+    const struct verify_hooks *hooks;
+    struct verify_totals *totals;
+    struct object_error *error;
+    struct summary summary; /* rebuilt from the indexes that were kept */
+    uint64_t checkpoint;    /* the newest one that has been checked */
+    struct base_cursor bases[ARCHIVE_SLOTS];
+};
+
+/* Reports damage and returns ARCHIVE_OK, so that the check goes on. Returns other results as they
+ * are. */
+static enum archive_result report(struct verifier *v, enum archive_result result)
+{
+    if (result != ARCHIVE_DAMAGED) return result;
+    v->totals->problems++;
+    v->hooks->problem(v->hooks->ctx, v->error->text);
+    return ARCHIVE_OK;
+}
+
+static enum archive_result report_progress(struct verifier *v)
+{
+    if (!v->hooks->progress || v->hooks->progress(v->hooks->ctx, v->totals)) return ARCHIVE_OK;
+    return archive_error(v->error, ARCHIVE_FAILED, "the verification was cancelled");
+}
+
+/* ---- data objects ---- */
+
+static bool entry_is_valid(const struct piece *p, const struct data_record *record)
+{
+    struct entry_value entry;
+    if (!entry_value_decode(record->value, &entry) || entry.commit_ts != record->ts) return false;
+    struct reader effects = reader_of(entry.effects);
+    struct effect e;
+    int more;
+    while ((more = effects_next(&effects, &e)) > 0) {
+        if (e.op != EFFECT_PUT && e.op != EFFECT_DEL && e.op != EFFECT_TRASH) continue;
+        if (e.key.size < 2 || be16_get(e.key.data) < p->slot_lo ||
+            be16_get(e.key.data) >= p->slot_hi)
+            return false;
+    }
+    return more == 0;
+}
+
+/* The reader checks the order of keys within a part, and this function checks it between parts. */
+static bool row_is_in_order(struct verifier *v, const struct piece *p, struct bytes key)
+{
+    struct base_cursor *base = &v->bases[p->slot_lo];
+    bool in_order = base->base_id != p->base_id || base->part >= p->part ||
+                    bytes_compare(buf_bytes(&base->key), key) < 0;
+    base->base_id = p->base_id;
+    base->part = p->part;
+    buf_clear(&base->key);
+    buf_append_bytes(&base->key, key);
+    return in_order;
+}
+
+static enum archive_result check_object(struct verifier *v, const struct data_object *o)
+{
+    char name[OBJECT_NAME_MAX];
+    data_object_name(v->archive->cluster, o, name);
+    struct data_reader *reader;
+    struct data_record record;
+    enum archive_result result = data_reader_open(v->archive, o, &reader, v->error);
+    while (result == ARCHIVE_OK &&
+           (result = data_reader_next(reader, &record, v->error)) == ARCHIVE_OK) {
+        const struct piece *p = &o->pieces[record.piece];
+        if (p->kind == PIECE_LOG) {
+            v->totals->entries++;
+            if (!entry_is_valid(p, &record))
+                result = archive_damaged(v->error, name, "has an invalid log entry");
+        } else {
+            v->totals->rows++;
+            if (!row_is_in_order(v, p, record.key))
+                result = archive_damaged(v->error, name, "overlaps the previous part of its base");
+        }
+    }
+    data_reader_free(reader);
+    if (o->pieces[0].last) {
+        struct base_cursor *base = &v->bases[o->pieces[0].slot_lo];
+        buf_deinit(&base->key);
+    }
+    v->totals->objects++;
+    v->totals->bytes += o->size;
+    result = report(v, result == ARCHIVE_END ? ARCHIVE_OK : result);
+    return result == ARCHIVE_OK ? report_progress(v) : result;
+}
+
+/* ---- indexes and checkpoints ---- */
+
+static enum archive_result check_checkpoint(struct verifier *v, uint64_t number)
+{
+    if (number <= v->checkpoint) return ARCHIVE_OK;
+    v->checkpoint = number;
+    struct summary s;
+    summary_init(&s);
+    enum archive_result result = summary_read(v->archive, number, &s, v->error);
+    summary_deinit(&s);
+    return report(v, result == ARCHIVE_END ? ARCHIVE_DAMAGED : result);
+}
+
+static bool is_known(const uint8_t sha256[ARCHIVE_SHA256_BYTES])
+{
+    static const uint8_t unknown[ARCHIVE_SHA256_BYTES];
+    return memcmp(sha256, unknown, sizeof unknown) != 0;
+}
+
+/* Checks that the index continues the previous one. */
+static void check_continuity(struct verifier *v, const struct index *x)
+{
+    char name[OBJECT_NAME_MAX];
+    const uint8_t *previous = v->summary.last_sha256;
+    if (is_known(previous) && is_known(x->previous) &&
+        memcmp(previous, x->previous, sizeof x->previous) != 0) {
+        archive_name(v->archive->cluster, FOLDER_INDEX, x->number - 1, name);
+        report(v,
+               archive_damaged(v->error, name, "differs from the one that the next index follows"));
+    }
+    const char *broken_rule = summary_apply(&v->summary, x);
+    /* A prune can be judged only with the indexes that it removed. */
+    if (broken_rule && !x->prune.full) {
+        archive_name(v->archive->cluster, FOLDER_INDEX, x->number, name);
+        report(v, archive_error(v->error, ARCHIVE_DAMAGED, "backup object %s is invalid: %s", name,
+                                broken_rule));
+    }
+}
+
+static enum archive_result check_index(struct verifier *v, uint64_t number)
+{
+    struct index x;
+    enum archive_result result = index_read(v->archive, number, &x, v->error);
+    v->totals->indexes++;
+    if (result != ARCHIVE_OK) {
+        summary_skip_to(&v->summary, number);
+        return report(v, result == ARCHIVE_END ? ARCHIVE_DAMAGED : result);
+    }
+    check_continuity(v, &x);
+    result = check_checkpoint(v, x.checkpoint);
+    for (uint32_t i = 0; i < x.object_count && result == ARCHIVE_OK; i++)
+        if (x.objects[i].size) result = check_object(v, &x.objects[i]);
+    index_deinit(&x);
+    return result;
+}
+
+struct checkpoint_search {
+    struct verifier *verifier;
+    enum archive_result result;
+};
+
+static bool visit_checkpoint(void *ctx, uint64_t number, const struct object_entry *entry)
+{
+    (void)entry;
+    struct checkpoint_search *search = ctx;
+    search->result = check_checkpoint(search->verifier, number);
+    return search->result == ARCHIVE_OK;
+}
+
+/* Checks the checkpoints that are too new for an index to refer to them. */
+static enum archive_result check_newest_checkpoints(struct verifier *v)
+{
+    struct checkpoint_search search = {v, ARCHIVE_OK};
+    enum archive_result result = archive_list(v->archive, FOLDER_CHECKPOINT, v->checkpoint + 1,
+                                              visit_checkpoint, &search, v->error);
+    return result == ARCHIVE_OK ? search.result : result;
+}
+
+/* ---- restore points ---- */
+
+/* The plan for the newest restore point contains the plans for the earlier ones. */
+static enum archive_result check_full(struct verifier *v, const struct catalog *c,
+                                      const struct catalog_full *f)
+{
+    struct plan *plan;
+    struct plan_step step;
+    enum archive_result result = plan_open(c, f->to_ms, f->id, &plan, v->error);
+    while (result == ARCHIVE_OK && (result = plan_next(plan, &step, v->error)) == ARCHIVE_OK) {
+        plan_step_deinit(&step);
+        result = report_progress(v);
+    }
+    plan_free(plan);
+    return report(v, result == ARCHIVE_END ? ARCHIVE_OK : result);
+}
+
+enum archive_result archive_verify(const struct catalog *c, const struct verify_hooks *hooks,
+                                   struct verify_totals *totals, struct object_error *error)
+{
+    struct catalog_status status = catalog_status(c);
+    uint32_t full_count;
+    const struct catalog_full *fulls = catalog_fulls(c, &full_count);
+    *totals = (struct verify_totals){0};
+    for (uint32_t i = 0; i < full_count; i++)
+        totals->bytes_estimate += fulls[i].base_bytes + fulls[i].log_bytes;
+    struct verifier *v = mem_zalloc(sizeof *v);
+    v->archive = catalog_archive(c);
+    v->hooks = hooks;
+    v->totals = totals;
+    v->error = error;
+    v->checkpoint = status.first_index - 1;
+    summary_init(&v->summary);
+
+    enum archive_result result = ARCHIVE_OK;
+    for (uint64_t n = status.first_index; n <= status.last_index && result == ARCHIVE_OK; n++)
+        result = check_index(v, n);
+    if (result == ARCHIVE_OK) result = check_newest_checkpoints(v);
+    for (uint32_t i = 0; i < full_count && result == ARCHIVE_OK; i++)
+        if (full_is_restorable(&fulls[i])) result = check_full(v, c, &fulls[i]);
+
+    for (uint32_t slot = 0; slot < ARCHIVE_SLOTS; slot++) buf_deinit(&v->bases[slot].key);
+    summary_deinit(&v->summary);
+    mem_free(v);
+    if (result != ARCHIVE_OK || totals->problems == 0) return result;
+    return archive_error(error, ARCHIVE_DAMAGED, "the backup has %" PRIu64 " problem%s",
+                         totals->problems, totals->problems == 1 ? "" : "s");
+}
