@@ -1,5 +1,6 @@
 /* The vocabulary of a backup archive: everything that one cluster has stored under
- * TARGET/CLUSTER-ID/ (docs/internals/backup.md; the bytes are in docs/internals/formats.md).
+ * TARGET/CLUSTER-ID/ (docs/internals/backup-archive.md; the bytes are in
+ * docs/internals/formats.md).
  *
  * Data objects hold pieces, and each piece covers a range of slots and of commit timestamps. Index
  * objects name the data objects. Only what an index names is part of the backup.

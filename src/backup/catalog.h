@@ -1,5 +1,5 @@
 /* The catalog: a summary of an archive's index objects, and the means to add to them
- * (docs/internals/backup.md).
+ * (docs/internals/backup-archive.md).
  *
  * Indexes have consecutive numbers and are created only if absent, so all writers agree on their
  * order. Every 128 indexes, the summary is stored as a checkpoint. Loading therefore takes a
