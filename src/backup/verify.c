@@ -217,8 +217,10 @@ enum archive_result archive_verify(const struct catalog *c, const struct verify_
     summary_init(&v->summary);
 
     enum archive_result result = ARCHIVE_OK;
-    for (uint64_t n = status.first_index; n <= status.last_index && result == ARCHIVE_OK; n++)
+    for (uint64_t n = status.first_index; n <= status.last_index && result == ARCHIVE_OK; n++) {
         result = check_index(v, n);
+        if (result == ARCHIVE_OK) result = report_progress(v);
+    }
     if (result == ARCHIVE_OK) result = check_newest_checkpoints(v);
     for (uint32_t i = 0; i < full_count && result == ARCHIVE_OK; i++)
         if (full_is_restorable(&fulls[i])) result = check_full(v, c, &fulls[i]);

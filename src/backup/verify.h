@@ -5,7 +5,7 @@
  * that each damaged object is named. Its memory is that of one object and one plan.
  *
  * Threading: blocks on the store. A backup may be running; only the indexes that the catalog has
- * seen are checked. */
+ * seen are checked. Objects that a prune deletes meanwhile are reported as missing. */
 #ifndef SYNOD_BACKUP_VERIFY_H
 #define SYNOD_BACKUP_VERIFY_H
 
@@ -20,7 +20,8 @@ struct verify_totals {
 struct verify_hooks {
     /* Is called once for each problem. The text names the object or the full backup. */
     void (*problem)(void *ctx, const char *text);
-    /* Optional. Is called after each object. Returning false cancels with ARCHIVE_FAILED. */
+    /* Optional. Is called after each index and data object. Returning false cancels with
+     * ARCHIVE_FAILED. */
     bool (*progress)(void *ctx, const struct verify_totals *totals);
     void *ctx;
 };
