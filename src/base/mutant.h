@@ -815,6 +815,10 @@ enum mutant {
     MUTANT_REPLAY_ONLY_DECIDED = 451,
     /* Planted test bug: a restore drops the prepared writes of a decided transaction. */
     MUTANT_REPLAY_DROPS_UNFINISHED = 452,
+    /* Planted test bug: the blocks of an encrypted WAL have no random salt, so nonces repeat. */
+    MUTANT_WAL_NONCE_REUSED = 460,
+    /* Planted test bug: a WAL segment with plaintext is recycled without being overwritten. */
+    MUTANT_WAL_PLAINTEXT_KEPT = 461,
 };
 
 #ifdef SYNOD_MUTANTS

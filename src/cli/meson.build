@@ -16,9 +16,9 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(
   'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
-  'admin/node_cmd.c', 'admin/recover_cmd.c',
+  'admin/key_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
   'admin/set_cmd.c', 'admin/wal_cmd.c', 'dump/dump_file.c', 'dump/dump_reader.c',
   'dump/export_cmd.c',
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
-  'server/redis_files.c', 'server/server_cmd.c')
+  'server/encryption.c', 'server/redis_files.c', 'server/server_cmd.c')

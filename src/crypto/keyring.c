@@ -152,6 +152,11 @@ bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **o
     return good;
 }
 
+bool keyring_is_new(const struct keyring *k)
+{
+    return k->data.count == 0;
+}
+
 void keyring_free(struct keyring *k)
 {
     if (!k) return;
@@ -230,7 +235,8 @@ static bool save_with(struct keyring *k, struct master_keys *masters, char *erro
 
 bool keyring_save(struct keyring *k, char *error, size_t error_size)
 {
-    return save_with(k, k->masters, error, error_size);
+    bool only_repairs = k->data.count && k->saved_master_id == master_keys_current_id(k->masters);
+    return save_with(k, k->masters, error, error_size) || only_repairs;
 }
 
 bool keyring_open(struct io *io, struct master_keys *masters, struct keyring **out, char *error,

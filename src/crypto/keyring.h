@@ -31,8 +31,11 @@ struct file_key_id {
  * Call keyring_save before creating the key of any file. */
 bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
                   size_t error_size);
+/* Returns true if the data directory has no file of keys yet. */
+bool keyring_is_new(const struct keyring *k);
 /* Writes the file if it is missing, partly damaged or not wrapped by the current master key.
- * Blocks. Returns false with a message on failure. */
+ * Blocks. Returns false with a message on failure. A failed repair does not count, so that a node
+ * can start on a full disk. */
 bool keyring_save(struct keyring *k, char *error, size_t error_size);
 /* keyring_load followed by keyring_save. */
 bool keyring_open(struct io *io, struct master_keys *masters, struct keyring **out, char *error,

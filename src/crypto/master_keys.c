@@ -142,11 +142,19 @@ static bool copy_key(struct master_keys *m, const uint64_t *id, struct master_ke
     return found;
 }
 
-uint64_t master_keys_current_id(struct master_keys *m)
+bool master_keys_id_at(struct master_keys *m, uint32_t index, uint64_t *id)
 {
     pthread_mutex_lock(&m->mutex);
-    uint64_t id = m->list->item[0].id;
+    bool found = index < m->list->count;
+    if (found) *id = m->list->item[index].id;
     pthread_mutex_unlock(&m->mutex);
+    return found;
+}
+
+uint64_t master_keys_current_id(struct master_keys *m)
+{
+    uint64_t id = 0;
+    (void)master_keys_id_at(m, 0, &id);
     return id;
 }
 

@@ -30,6 +30,8 @@ void master_keys_swap(struct master_keys *m, struct master_keys *other);
 /* Returns the id of the current key. An id is derived from its key and is not secret. Print it as
  * 16 hexadecimal digits. */
 uint64_t master_keys_current_id(struct master_keys *m);
+/* Sets *id to the id of the key at `index`. Returns false if there are not that many keys. */
+bool master_keys_id_at(struct master_keys *m, uint32_t index, uint64_t *id);
 bool master_keys_contain(struct master_keys *m, uint64_t id);
 /* Fills `out` from the random source that was given to master_keys_parse. */
 void master_keys_random(struct master_keys *m, void *out, size_t size);

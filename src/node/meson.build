@@ -40,7 +40,7 @@ node_sources = files(
   'frontend/command_log.c', 'frontend/hotkeys_command.c', 'frontend/migrate.c', 'replica/hot_session.c',
   'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
   'frontend/sentinel.c', 'frontend/sentinel_events.c', 'cluster/sentinel_master.c',
-  'frontend/status.c', 'frontend/topics.c', 'frontend/message_order.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
+  'frontend/encryption_status.c', 'frontend/status.c', 'frontend/topics.c', 'frontend/message_order.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
   'frontend/command_stats.c', 'frontend/info_fields.c', 'frontend/status_aliases.c',
   'node.c', 'loop.c')
 node_dependencies = [backup_dep, console_dep, paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, wal_dep, worker_dep, jansson, crypto]

@@ -132,6 +132,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
                                   .quota_bytes = wal_quota(n),
                                   .spare_segments = 1,
                                   .counter_start = n->config.age.counters,
+                                  .keyring = n->config.keyring,
                                   .synced = on_wal_synced,
                                   .fatal = on_wal_failed,
                                   .ctx = n};

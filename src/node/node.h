@@ -155,6 +155,8 @@ struct node_seeds {
     bool never_bootstrap;
 };
 
+struct keyring;
+
 struct node_config {
     const char *listen; /* advertised client address, "host:port" */
     const char *peer;   /* advertised address for other nodes */
@@ -206,6 +208,7 @@ struct node_config {
     const char *http_hosts;     /* further host names of the console, separated by commas */
     bool protected_mode;        /* without a password, serve only local clients */
     struct engine *engine;      /* the caller opens it, and closes it after node_free */
+    struct keyring *keyring;    /* for encryption at rest, or NULL; must outlive the node */
     uint64_t wal_segment_bytes; /* 0: 64 MiB */
     uint64_t wal_quota_bytes;   /* 0: 1 GiB */
     /* Memory limit of the process in bytes. The node rejects client commands when it nears the
@@ -274,8 +277,9 @@ struct node_surviving_replica {
 };
 /* Lists all replicas in the data directory, by ascending group id. The caller frees *out with
  * mem_free. On failure returns false and writes the cause to `error`. */
-bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviving_replica **out,
-                             uint32_t *count, char *error, size_t error_size);
+bool node_surviving_replicas(struct io *io, struct keyring *keyring, struct engine *e,
+                             struct node_surviving_replica **out, uint32_t *count, char *error,
+                             size_t error_size);
 /* Recovers a replication group that has lost its majority, by making this surviving replica its
  * only member. After the next start the group continues with this replica's data, and new replicas
  * are copied from it. Writes that only the other replicas had are lost. Returns 0 or a negative
@@ -287,6 +291,7 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
 struct node_host_info {
     int64_t certificate_expiry_s; /* Unix time; 0: no TLS certificate */
     uint64_t audit_lost_bytes;    /* audit log output that could not be written */
+    bool key_reload_failed;       /* the last attempt to read the master keys again failed */
 };
 struct node_host_info *node_host_info(struct node *n);
 

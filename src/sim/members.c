@@ -48,6 +48,7 @@ static void member_reap(struct member *m, enum world_death how)
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].serving = false;
     if (m->node) node_free(m->node);
     m->node = NULL;
+    member_encryption_close(m);
     faulty_engine_close(m);
     world_reap(s->w, m->host, how);
     m->state = MEMBER_DOWN;
@@ -92,7 +93,8 @@ bool member_start(struct member *m)
     world_enter(s->w, m->host);
     world_log(s->w, m->host, "starting (start number %u)", m->start_count);
     SIM_COUNT(s, starts);
-    m->node = node_new(world_io(s->w, m->host), &m->config, error, sizeof error);
+    if (member_encryption_open(m, error, sizeof error))
+        m->node = node_new(world_io(s->w, m->host), &m->config, error, sizeof error);
     bool dead = world_dead(s->w, m->host);
     world_leave(s->w, m->host);
     world_hash_event(s->w, 'S', m->host, m->node != NULL);
@@ -247,6 +249,7 @@ void members_init(struct sim *s)
         struct member *m = &s->member[i];
         *m = (struct member){.s = s, .host = i, .config = s->knobs};
         m->disk = engine_mem_disk_new();
+        member_encryption_init(m);
         snprintf(m->listen, sizeof m->listen, "10.0.0.%u:7000", i + 1);
         snprintf(m->peer, sizeof m->peer, "10.0.0.%u:17000", i + 1);
         m->config.listen = m->listen;

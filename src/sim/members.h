@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "node/node.h"
+#include "sim/encryption.h"
 #include "sim/checkers/batch_cases.h"
 #include "sim/checkers/history.h"
 #include "sim/sim.h"
@@ -90,6 +91,7 @@ struct member {
      * if there is none. */
     struct disk_copy *copy;
     struct faulty_engine engine;
+    struct member_encryption encryption;
     struct node_config config;
     char listen[32], peer[32], join[32];
     uint32_t start_count;

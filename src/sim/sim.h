@@ -95,6 +95,8 @@ struct sim_options {
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \
     X(colocation)                                                                                  \
+    /* starts of nodes with encryption; restarts that turned it on, or changed the master key */   \
+    X(encrypted_starts) X(encryption_turned_on) X(key_rotations)                                   \
     /* groups and nodes that took the position of one that was merged away or removed */           \
     X(group_positions_reused) X(node_positions_reused)                                             \
     /* counters of membership changes and administrative commands */                               \

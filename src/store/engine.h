@@ -25,6 +25,7 @@ enum engine_result {
 struct engine;
 struct engine_iter;
 struct engine_snapshot;
+struct keyring;
 
 /* A batch of puts and deletes for the storage engine to apply atomically. Its next() callback must
  * yield the keys in strictly ascending order. */
@@ -90,6 +91,10 @@ struct engine_ops {
      * failure, they include the last error message (engine_last_error). */
     void (*stats)(struct engine *e, struct buf *text);
     uint64_t (*disk_bytes)(struct engine *e);
+    /* Returns how many bytes of the engine's files are not encrypted. With a keyring, the engine
+     * rewrites these files in the background. Any thread may call it. NULL in an engine that has no
+     * files. */
+    uint64_t (*plain_bytes)(struct engine *e);
     /* Estimates the bytes that the keys in [lo, hi) occupy on disk. Blocks; any thread may call
      * it. */
     uint64_t (*range_bytes)(struct engine *e, struct bytes lo, struct bytes hi);
@@ -122,10 +127,13 @@ struct engine {
 struct engine_rocks_options {
     const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
+    /* Encrypts all new files, unless it is NULL (rocks_crypt.h). Borrowed. A store that was once
+     * opened with a keyring cannot be opened without it. */
+    struct keyring *keyring;
     bool small_reserve; /* Halves the file that reserves space for opening on a full disk. */
     /* Minimum time between background searches for deleted or overwritten data to compact
-     * (rocks_reclaim.h). 0 disables these searches and the merges of rocks_merge.h, and leaves
-     * compaction entirely to RocksDB. */
+     * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h and the rewriting
+     * of unencrypted files, and leaves compaction entirely to RocksDB. */
     uint32_t reclaim_pause_ms;
     /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
      * essential file, such as its manifest. The engine then stops changing its files and must be

@@ -1053,6 +1053,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .ingest = rocks_ingest,
         .stats = rocks_stats,
         .disk_bytes = rocks_disk_bytes,
+        .plain_bytes = rocks_disk_bytes,
         .range_bytes = rocks_bytes_between,
         .scrub = rocks_scrub,
         .repair = rocks_repair,

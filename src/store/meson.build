@@ -1,9 +1,9 @@
 # Two libraries: the write-ahead log, and a group's storage layers (memtables on top of the storage
 # engine).
 wal_lib = static_library('synod_wal',
-  files('wal.c', 'wal_gc.c', 'wal_index.c', 'wal_print.c', 'wal_read.c', 'wal_scan.c', 'wal_record.c'),
-  include_directories: inc, dependencies: [base_dep])
-wal_dep = declare_dependency(link_with: wal_lib, dependencies: [base_dep])
+  files('wal.c', 'wal_cipher.c', 'wal_gc.c', 'wal_index.c', 'wal_print.c', 'wal_read.c', 'wal_scan.c', 'wal_record.c'),
+  include_directories: inc, dependencies: crypto_dep)
+wal_dep = declare_dependency(link_with: wal_lib, dependencies: crypto_dep)
 
 layers_lib = static_library('synod_layers',
   files('layers.c', 'merge_iter.c', 'ranges.c', 'memtable.c', 'btree.c', 'slab.c', 'cache.c', 'engine_mem.c', 'engine_rocks.c', 'rocks_repair.c', 'rocks_reclaim.c', 'rocks_merge.c', 'rocks_fs.cc'),

@@ -41,7 +41,27 @@ static struct wal_segment *segment_push(struct wal *l, uint64_t sequence)
     return s;
 }
 
+/* Starts a new segment after the tail. It gets its file with its first write. */
+static struct wal_segment *segment_begin(struct wal *l)
+{
+    struct wal_segment *s = segment_push(l, tail_segment(l)->sequence + 1);
+    if (l->options.keyring) s->cipher = wal_cipher_new(l->options.keyring, &s->key_id);
+    return s;
+}
+
+void wal_segment_free(struct wal_segment *s)
+{
+    aead_free(s->cipher);
+    mem_free(s);
+}
+
 /* ---- blocks ---- */
+
+/* Returns the bytes before the first record of a block. */
+static size_t block_prefix_size(bool encrypted)
+{
+    return sizeof(struct wal_block_header) + (encrypted ? sizeof(struct wal_block_seal) : 0);
+}
 
 uint8_t *wal_align_buffer(uint8_t *raw)
 {
@@ -80,8 +100,10 @@ static struct wal_block *block_begin(struct wal *l, struct wal_segment *s, uint6
     b->count = 0;
     b->complete = false;
     b->size = 0;
-    block_grow(b, b->header_offset + sizeof(struct wal_block_header));
-    b->size = b->header_offset + sizeof(struct wal_block_header);
+    block_grow(b, b->header_offset + block_prefix_size(s->cipher));
+    b->size = b->header_offset + block_prefix_size(s->cipher);
+    if (s->cipher && !MUTANT(MUTANT_WAL_NONCE_REUSED))
+        keyring_random(l->options.keyring, &b->salt, sizeof b->salt);
     return b;
 }
 
@@ -129,9 +151,9 @@ static struct wal_block *open_block_for(struct wal *l, size_t bytes)
     }
     if (!b) {
         struct wal_segment *s = tail_segment(l);
-        size_t need = sizeof(struct wal_block_header) + bytes;
-        if (!block_fits(s, s->end, need)) {
-            s = segment_push(l, s->sequence + 1);
+        size_t need = block_prefix_size(l->options.keyring) + bytes;
+        if (s->needs_erasing || !block_fits(s, s->end, need)) {
+            s = segment_begin(l);
             /* A leader with larger segments may send a record that needs an oversized segment. */
             if (!block_fits(s, s->end, need)) s->bytes += wal_align_size(need);
         }
@@ -144,10 +166,15 @@ static struct wal_block *open_block_for(struct wal *l, size_t bytes)
 
 uint64_t wal_put(struct wal *l, const struct wal_record *r)
 {
-    struct wal_block *b = open_block_for(l, wal_record_size_max(r));
+    struct wal_block *b =
+        open_block_for(l, wal_record_size_max(r) + (l->options.keyring ? AEAD_TAG_BYTES : 0));
+    struct aead *cipher = b->segment->cipher;
+    uint8_t *out = b->data + b->size;
     struct wal_location location = {.segment_tag = (uint32_t)b->segment->sequence,
                                     .offset = (uint32_t)(b->offset + b->size - b->header_offset)};
-    location.size = (uint32_t)wal_record_encode(r, l->wal_id, b->data + b->size, &location.check);
+    location.size = (uint32_t)(cipher ? wal_cipher_encode_record(cipher, b->salt, location.offset,
+                                                                 r, out, &location.check)
+                                      : wal_record_encode(r, l->wal_id, out, &location.check));
     b->size += location.size;
     b->count++;
     l->appended++;
@@ -264,9 +291,14 @@ static void put_headers(struct wal *l, struct wal_block *b)
         .payload = (uint32_t)(b->size - b->header_offset - sizeof h),
     };
     block_grow(b, (size_t)wal_align_size(b->size));
+    if (b->segment->cipher)
+        wal_cipher_seal_block(b->segment->cipher, &h, b->salt,
+                              b->data + b->header_offset + sizeof h);
     wal_block_encode(&h, b->data + b->header_offset);
     if (!b->header_offset) return;
     struct wal_segment_header head = {
+        .version = b->segment->cipher ? WAL_FORMAT_ENCRYPTED : WAL_FORMAT_VERSION,
+        .key_id = b->segment->key_id,
         .pages = (uint32_t)(b->segment->bytes / IO_BLOCK),
         .wal_id = l->wal_id,
         .sequence = b->segment->sequence,
@@ -339,11 +371,21 @@ static bool nothing_queued(const struct wal *l)
            (!l->open_block || !l->open_block->count);
 }
 
+/* Returns true if a segment with plaintext cannot be erased until a block records its retirement
+ * (L4). */
+static bool erasing_awaits_block(const struct wal *l)
+{
+    if (list_empty(&l->retired)) return false;
+    const struct wal_segment *s = LIST_OF(l->retired.prev, struct wal_segment, link);
+    return s->needs_erasing && s->sequence >= l->oldest_durable;
+}
+
 /* Returns when to write a marker record, whose block header proves that the earlier records were
  * synced (docs/internals/formats.md). Returns UINT64_MAX if no marker is needed now. */
 static uint64_t idle_marker_at(const struct wal *l)
 {
-    if (!nothing_queued(l) || l->proven_lsn >= l->last_data_lsn) return UINT64_MAX;
+    if (!nothing_queued(l)) return UINT64_MAX;
+    if (l->proven_lsn >= l->last_data_lsn && !erasing_awaits_block(l)) return UINT64_MAX;
     return l->last_completion + WAL_IDLE_NS;
 }
 
@@ -360,6 +402,7 @@ void wal_end_iteration(struct wal *l)
 uint64_t wal_deadline(const struct wal *l)
 {
     uint64_t at = idle_marker_at(l);
+    if (l->erase_retry_at && l->erase_retry_at < at) at = l->erase_retry_at;
     return l->create_failed && l->retry_at < at ? l->retry_at : at;
 }
 
@@ -390,6 +433,8 @@ static void replay_segment(void *ctx, const struct scan_file *f)
     snprintf(s->name, sizeof s->name, "%s", f->name);
     s->bytes = f->bytes;
     s->written = true;
+    s->key_id = f->h.key_id;
+    s->needs_erasing = p->wal->options.keyring && !f->cipher;
 }
 
 static void replay_record(void *ctx, const struct wal_location *location, uint64_t lsn,
@@ -413,6 +458,10 @@ static int create_first_segment(struct io *io, const struct wal_options *options
                                    .epoch = first,
                                    .lsn = first,
                                    .oldest = first};
+    if (options->keyring) {
+        h.version = WAL_FORMAT_ENCRYPTED;
+        aead_free(wal_cipher_new(options->keyring, &h.key_id));
+    }
     struct io_file *f;
     io_file_remove(io, "newlog");
     int error = io_file_open(io, "newlog", options->segment_bytes, &f);
@@ -427,10 +476,13 @@ static int create_first_segment(struct io *io, const struct wal_options *options
 }
 
 /* Turns a file outside the block chain into a spare segment, or deletes it. A header beyond the
- * discarded tail is zeroed first, because its sequence number will be used again. */
+ * discarded tail is zeroed first, because its sequence number will be used again. With
+ * encryption, a file that may hold plaintext is erased in either case (L7). */
 static int adopt_spare(struct wal *l, struct scan *s, struct scan_file *f)
 {
-    int error = 0;
+    bool may_hold_plaintext = l->options.keyring && !scan_file_is_encrypted(f);
+    int error = may_hold_plaintext ? wal_erase_file(l->io, f->file, f->bytes) : 0;
+    if (error) return error;
     if (f->bytes != l->options.segment_bytes || l->spare_count > l->options.spare_segments) {
         io_file_close(l->io, f->file);
         f->file = NULL;
@@ -455,7 +507,8 @@ static int adopt_scan(struct wal *l, struct scan *s)
         if (number >= l->next_name) l->next_name = number + 1;
         if (f->live) {
             wal_segment_of(l, f->h.sequence)->file = f->file;
-            f->file = NULL;
+            wal_segment_of(l, f->h.sequence)->cipher = f->cipher;
+            f->file = NULL, f->cipher = NULL;
         } else {
             int error = adopt_spare(l, s, f);
             if (error) return error;
@@ -497,7 +550,7 @@ enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
     struct wal *l = wal_alloc(io, options);
     struct replay replay = {l, each, each_ctx};
     struct scan_sink sink = {.segment = replay_segment, .record = replay_record, .ctx = &replay};
-    enum wal_open_result e = scan_run(&s, io, &sink);
+    enum wal_open_result e = scan_run(&s, io, options->keyring, &sink);
     if (!e && s.count == 0) {
         int failed = create_first_segment(io, options);
         if (failed)
@@ -506,7 +559,7 @@ enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
                      "space and permissions of the data directory",
                      strerror(-failed));
         scan_deinit(&s);
-        e = failed ? WAL_E_IO : scan_run(&s, io, &sink);
+        e = failed ? WAL_E_IO : scan_run(&s, io, options->keyring, &sink);
     }
     if (!e) {
         int failed = adopt_scan(l, &s);
@@ -550,7 +603,7 @@ static void destroy(struct wal *l, bool close)
     while ((link = list_pop(&l->retired))) {
         struct wal_segment *s = LIST_OF(link, struct wal_segment, link);
         if (s->file && close) io_file_close(l->io, s->file);
-        mem_free(s);
+        wal_segment_free(s);
     }
     for (uint32_t i = 0; i < l->spare_count && close; i++) io_file_close(l->io, l->spare[i].file);
     mem_free(l->segment);
@@ -648,4 +701,10 @@ void wal_stats(const struct wal *l, struct wal_stats *out)
     out->segments = l->segment_count;
     out->segment_bytes = l->options.segment_bytes;
     out->reserve_bytes = l->reserve;
+    for (uint32_t i = 0; i < l->segment_count && !l->segment[i]->cipher; i++)
+        out->plaintext_bytes += l->segment[i]->bytes;
+    for (const struct list *i = l->retired.next; i != &l->retired; i = i->next) {
+        const struct wal_segment *s = LIST_OF(i, struct wal_segment, link);
+        if (s->needs_erasing) out->plaintext_bytes += s->bytes;
+    }
 }

@@ -22,6 +22,9 @@
 #include "base/histogram.h"
 #include "paxos/paxos.h"
 
+struct keyring;
+struct master_keys;
+
 enum wal_record_type {
     WAL_PROMISE = 1, /* A Paxos promise; uses `promised` and `chosen`. */
     WAL_ENTRY,       /* An accepted entry; uses `entry`, `value` and `chosen`. */
@@ -59,6 +62,9 @@ struct wal_options {
     /* For tests of large numbers: a new WAL starts its counters (of segment files, reopenings and
      * records) above this value. */
     uint64_t counter_start;
+    /* If not NULL, new segments are encrypted. Segments with plaintext are then freed as if the WAL
+     * were over its quota, and are overwritten with zeros. Must outlive the WAL. */
+    struct keyring *keyring;
     void (*synced)(void *ctx, uint64_t lsn);
     void (*fatal)(void *ctx, const char *why); /* Must not return. */
     void *ctx;
@@ -76,6 +82,11 @@ enum wal_open_result {
      * node must not start with this data. */
     WAL_E_CORRUPT,
 };
+
+/* Like keyring_load, but also fails if the file of keys is missing although the WAL is encrypted.
+ * Reads only the headers of the segments. */
+bool wal_load_keyring(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
+                      size_t error_size);
 
 /* Opens the WAL in the data directory of `io`, or creates it. Replays the records of all live
  * segments through `each` in append order, except WAL_MARKER records. A record is borrowed for the
@@ -207,6 +218,8 @@ struct wal_stats {
      * returned. */
     uint64_t read_errors;
     uint64_t reserve_bytes; /* Disk space left free for flushes; see wal_set_reserve. */
+    /* The size of the segment files that hold unencrypted records, obsolete ones included. */
+    uint64_t plaintext_bytes;
     struct latency_histogram write_latency; /* Histogram of write durations in microseconds. */
 };
 void wal_stats(const struct wal *l, struct wal_stats *out);
@@ -217,7 +230,9 @@ void wal_check(const struct wal *l);
 
 /* Prints a report on the WAL in a data directory without changing it. With `dump`, prints one line
  * per record; otherwise prints only a summary and any damage. Returns 0 if the WAL is intact, 1 if
- * only its last write is incomplete, and 2 if it is corrupt or unreadable. */
-int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx);
+ * only its last write is incomplete, and 2 if it is corrupt or unreadable. `keyring` is NULL for an
+ * unencrypted WAL. */
+int wal_print(struct io *io, struct keyring *keyring, bool dump,
+              void (*line)(void *ctx, const char *text), void *ctx);
 
 #endif

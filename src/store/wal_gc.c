@@ -5,13 +5,15 @@
  * 2. Live: first as the tail that receives appends, then full.
  * 3. Obsolete: no record in it is needed, and the records that replaced them are synced.
  * 4. Retired: waiting until a durable block records the retirement and no read is in flight (L4).
- *    It then becomes a spare again. */
+ *    It then becomes a spare again, after its plaintext was erased if encryption is on (L7). */
 #include <errno.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/wal_internal.h"
+
+#define ERASE_BYTES (1u << 20) /* per write */
 
 /* ---- spares ---- */
 
@@ -46,9 +48,30 @@ bool wal_take_spare(struct wal *l, struct wal_segment *s)
     return true;
 }
 
+/* Parts that are zero already are not written, which saves the work for a file that was never
+ * used. */
+int wal_erase_file(struct io *io, struct io_file *file, uint64_t bytes)
+{
+    uint8_t *raw = mem_alloc(ERASE_BYTES + IO_BLOCK), *data = wal_align_buffer(raw);
+    int error = 0;
+    for (uint64_t at = 0; at < bytes && !error; at += ERASE_BYTES) {
+        size_t size = bytes - at < ERASE_BYTES ? (size_t)(bytes - at) : ERASE_BYTES;
+        bool readable = io_file_read_blocking(io, file, data, size, at) == (int64_t)size;
+        if (readable && !data[0] && memcmp(data, data + 1, size - 1) == 0) continue;
+        memset(data, 0, size);
+        error = io_file_write_blocking(io, file, data, size, at);
+    }
+    mem_free(raw);
+    return error;
+}
+
 static void job_run(void *ctx) /* Runs on a pool thread and may access only the job. */
 {
     struct wal_job *j = ctx;
+    if (j->erases) {
+        j->error = wal_erase_file(j->io, j->file, io_file_size(j->io, j->file));
+        return;
+    }
     if (!j->create_bytes) {
         j->error = io_file_remove(j->io, j->name);
         return;
@@ -68,6 +91,10 @@ static void job_done(void *ctx)
     j->busy = false;
     if (l->freed) {
         if (created) io_file_close(l->io, j->file);
+    } else if (j->erases) {
+        j->erases->needs_erasing = j->error != 0;
+        j->erases = NULL;
+        if (j->error) l->erase_retry_at = io_now(l->io) + WAL_RETRY_NS;
     } else if (created) {
         wal_add_spare(l, j->file, j->name);
         l->next_name++;
@@ -262,15 +289,28 @@ static void retire_obsolete_segments(struct wal *l)
     }
 }
 
-static void recycle_retired_segments(struct wal *l)
+static void start_erasing(struct wal *l, struct wal_segment *s)
 {
+    if (l->job.busy || l->erase_retry_at) return;
+    l->job.erases = s;
+    l->job.file = s->file;
+    job_start(l, 0);
+}
+
+static void recycle_retired_segments(struct wal *l, uint64_t now)
+{
+    if (now >= l->erase_retry_at) l->erase_retry_at = 0;
     for (struct list *i = l->retired.next, *next; i != &l->retired; i = next) {
         struct wal_segment *s = LIST_OF(i, struct wal_segment, link);
         next = i->next;
         if (s->sequence >= l->oldest_durable || s->pins) continue;
+        if (s->needs_erasing && !MUTANT(MUTANT_WAL_PLAINTEXT_KEPT)) {
+            start_erasing(l, s);
+            continue;
+        }
         list_remove(i);
         wal_add_spare(l, s->file, s->name);
-        mem_free(s);
+        wal_segment_free(s);
     }
 }
 
@@ -329,7 +369,8 @@ static bool over_limit(const struct wal *l)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < l->segment_count; i++) bytes += l->segment[i]->bytes;
-    return bytes > l->options.quota_bytes || l->space_state != WAL_SPACE_OK;
+    return bytes > l->options.quota_bytes || l->space_state != WAL_SPACE_OK ||
+           l->segment[0]->needs_erasing;
 }
 
 static void relieve_pressure(struct wal *l)
@@ -370,7 +411,7 @@ bool wal_pressure(const struct wal *l, uint32_t *group)
 void wal_gc(struct wal *l, uint64_t now)
 {
     retire_obsolete_segments(l);
-    recycle_retired_segments(l);
+    recycle_retired_segments(l, now);
     adjust_spares(l, now);
     l->space_state = current_space_state(l);
     relieve_pressure(l);

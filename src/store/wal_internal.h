@@ -16,6 +16,8 @@
  *     created and no entry is accepted that would use this space or its margin. Flushes therefore
  *     never stop for lack of space, and old segments are eventually recycled. This invariant is not
  *     checked, because other files also use the disk.
+ * L7. With a keyring, records are appended only to encrypted segments, and a spare file contains no
+ *     plaintext. A file with an encrypted header therefore has none either.
  *
  * Threading: event loop only, except for struct wal_job. */
 #ifndef SYNOD_STORE_WAL_INTERNAL_H
@@ -68,7 +70,10 @@ struct wal_segment {
      * file can be recycled once that record is on disk and the file holds no other needed
      * records. */
     uint64_t superseded_lsn;
-    bool written; /* The segment's first block is on disk. */
+    bool written;        /* The segment's first block is on disk. */
+    struct aead *cipher; /* NULL if the segment is not encrypted. */
+    struct file_key_id key_id;
+    bool needs_erasing; /* The file holds plaintext, although the WAL has a keyring (L7). */
 };
 
 /* The buffer of one disk write of the WAL: a segment file header (only in a file's first write), a
@@ -85,6 +90,7 @@ struct wal_block {
     size_t size;     /* Bytes used at `data`, including the headers. */
     uint64_t offset; /* File offset of the block in its segment. */
     uint64_t lsn;    /* LSN of the first record. */
+    uint64_t salt;   /* The random part of the nonces, if the segment is encrypted. */
     uint32_t count;
     bool complete;
     uint64_t oldest, synced; /* The values written in the block header. */
@@ -124,14 +130,15 @@ struct wal_group {
     uint32_t run_count, run_capacity;
 };
 
-/* A background task that creates or deletes a WAL segment file on a pool thread. One such task runs
- * at a time. */
+/* A background task that creates, erases or deletes a WAL segment file on a pool thread. One such
+ * task runs at a time. */
 struct wal_job {
     struct io_work work;
     struct io *io;
     struct wal *wal;
     char name[WAL_NAME_MAX];
-    uint64_t create_bytes; /* Size of the file to create; 0 deletes the file. */
+    uint64_t create_bytes;      /* Size of the file to create; 0 deletes the file. */
+    struct wal_segment *erases; /* If not NULL, the task erases this retired segment's `file`. */
     struct io_file *file;
     int error;
     bool busy;
@@ -164,7 +171,8 @@ struct wal {
     struct wal_job job;
     bool create_failed; /* The last attempt to create a segment failed. */
     uint64_t retry_at;
-    uint64_t reserve; /* Bytes that the engine has yet to flush (wal_set_reserve). */
+    uint64_t erase_retry_at; /* 0 unless erasing a segment has failed recently. */
+    uint64_t reserve;        /* Bytes that the engine has yet to flush (wal_set_reserve). */
     /* True if the free disk space is less than memtable flushes and compactions need, plus a
      * margin. */
     bool space_low;
@@ -228,6 +236,7 @@ void index_check(const struct wal *l);
 /* ---- appending to the WAL (wal.c) ---- */
 /* Returns the WAL segment file with this sequence number, which must still be in use. */
 struct wal_segment *wal_segment_of(const struct wal *l, uint64_t sequence);
+void wal_segment_free(struct wal_segment *s); /* Does not close the file. */
 uint64_t wal_put(struct wal *l, const struct wal_record *r);
 /* Finishes one I/O operation of the WAL. Must be the last call in every I/O completion callback,
  * because it may free a WAL that was closed in the meantime. */
@@ -242,6 +251,8 @@ void wal_gc(struct wal *l, uint64_t now);
 /* Assigns a preallocated spare file to a new WAL segment that has no file yet. Returns false if
  * there is no spare of the segment's size. */
 bool wal_take_spare(struct wal *l, struct wal_segment *s);
+/* Overwrites a segment file with zeros. Returns 0 or a negative errno. Blocks; any thread. */
+int wal_erase_file(struct io *io, struct io_file *file, uint64_t bytes);
 void wal_add_spare(struct wal *l, struct io_file *file, const char *name);
 
 /* ---- reading log entries back from the WAL (wal_read.c) ---- */

@@ -30,9 +30,9 @@ static void print_segment(void *ctx, const struct scan_file *f)
     struct print *p = ctx;
     p->segments++;
     if (p->dump)
-        print_line(p,
-                   "%s segment=%" PRIu64 " epoch=%" PRIu64 " first_lsn=%" PRIu64 " bytes=%" PRIu64,
-                   f->name, f->h.sequence, f->h.epoch, f->h.lsn, f->bytes);
+        print_line(
+            p, "%s segment=%" PRIu64 " epoch=%" PRIu64 " first_lsn=%" PRIu64 " bytes=%" PRIu64 "%s",
+            f->name, f->h.sequence, f->h.epoch, f->h.lsn, f->bytes, f->cipher ? " encrypted" : "");
 }
 
 static void print_block(void *ctx, const struct scan_file *f, const struct wal_block_header *h)
@@ -96,13 +96,14 @@ static void print_summary(struct print *p, const struct scan *s)
             print_line(p, "%s is a spare segment and is not in use", s->file[i].name);
 }
 
-int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx)
+int wal_print(struct io *io, struct keyring *keyring, bool dump,
+              void (*line)(void *ctx, const char *text), void *ctx)
 {
     struct print p = {.dump = dump, .line = line, .ctx = ctx};
     struct scan s;
     struct scan_sink sink = {
         .segment = print_segment, .block = print_block, .record = print_record, .ctx = &p};
-    enum wal_open_result e = scan_run(&s, io, &sink);
+    enum wal_open_result e = scan_run(&s, io, keyring, &sink);
     int status = 2;
     if (e) {
         print_line(&p, "%s", s.message);

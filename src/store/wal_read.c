@@ -38,6 +38,20 @@ static void op_free(struct read_op *op)
     mem_free(op);
 }
 
+/* Decodes the i-th record that was read, which the index points to. Decrypts it in place. */
+static bool decode_record(struct read_op *op, uint32_t i, struct wal_record *r)
+{
+    const struct wal *l = op->wal;
+    const struct wal_location *p = &op->location[i];
+    struct aead *cipher = wal_segment_of(l, wal_location_sequence(l, p))->cipher;
+    uint8_t *data = op->data + op->at[i];
+    struct bytes in = bytes_of(data, p->size);
+    uint32_t check;
+    bool valid = cipher ? wal_cipher_decode_record(cipher, NULL, p->offset, &in, data, r, &check)
+                        : wal_record_decode(&in, l->wal_id, r, &check);
+    return valid && check == p->check;
+}
+
 /* Decodes the records that were read. Stops at the first one that is damaged or that the index no
  * longer points to. Returns the number decoded. */
 static uint32_t op_decode(struct read_op *op, struct wal_record *out)
@@ -45,12 +59,9 @@ static uint32_t op_decode(struct read_op *op, struct wal_record *out)
     const struct wal_read *r = op->user;
     const struct wal_group *g = index_group(op->wal, r->group);
     for (uint32_t i = 0; i < op->count; i++) {
-        struct bytes in = bytes_of(op->data + op->at[i], op->location[i].size);
         const struct wal_location *p = g ? index_find(g, r->position + i) : NULL;
-        uint32_t check;
         if (!p || memcmp(p, &op->location[i], sizeof *p)) return i;
-        bool valid = wal_record_decode(&in, op->wal->wal_id, &out[i], &check) && check == p->check;
-        if (valid && out[i].type == WAL_ENTRY && out[i].group == r->group &&
+        if (decode_record(op, i, &out[i]) && out[i].type == WAL_ENTRY && out[i].group == r->group &&
             out[i].entry.position == r->position + i)
             continue;
         op->wal->stats.read_errors++;

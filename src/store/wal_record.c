@@ -16,7 +16,7 @@ void wal_segment_header_encode(const struct wal_segment_header *h, uint8_t *out)
 {
     struct wal_segment_header copy = *h;
     memcpy(copy.magic, WAL_SEGMENT_MAGIC, sizeof copy.magic);
-    copy.version = WAL_FORMAT_VERSION;
+    if (copy.version != WAL_FORMAT_ENCRYPTED) copy.version = WAL_FORMAT_VERSION;
     memset(out, 0, IO_BLOCK);
     memcpy(out, &copy, sizeof copy);
     copy.checksum = segment_checksum(out);
@@ -41,7 +41,8 @@ enum wal_decode_result wal_segment_header_decode(struct bytes in, struct wal_seg
      * flipped bit in `version` is not mistaken for a newer format. */
     if (copy.checksum != segment_checksum(in.data)) return WAL_DECODE_INVALID;
     *h = copy;
-    return copy.version == WAL_FORMAT_VERSION ? WAL_DECODE_OK : WAL_DECODE_OTHER_VERSION;
+    bool known = copy.version == WAL_FORMAT_VERSION || copy.version == WAL_FORMAT_ENCRYPTED;
+    return known ? WAL_DECODE_OK : WAL_DECODE_OTHER_VERSION;
 }
 
 /* ---- blocks ---- */
@@ -104,9 +105,9 @@ static uint8_t *put_entry(const struct wal_record *r, uint8_t *p)
     return p + r->value.size;
 }
 
-size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *out, uint32_t *check)
+uint32_t wal_body_encode(const struct wal_record *r, uint8_t *body)
 {
-    uint8_t *body = out + WAL_RECORD_HEADER_SIZE, *p = body;
+    uint8_t *p = body;
     *p++ = r->type;
     p = put_varint(p, r->group);
     p = put_varint(p, r->replica);
@@ -120,7 +121,12 @@ size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *o
     default: break;
     }
     ASSERT((size_t)(p - body) <= WAL_RECORD_BODY_MAX + r->value.size);
-    uint32_t size = (uint32_t)(p - body);
+    return (uint32_t)(p - body);
+}
+
+size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *out, uint32_t *check)
+{
+    uint32_t size = wal_body_encode(r, out + WAL_RECORD_HEADER_SIZE);
     memcpy(out + 8, &size, sizeof size);
     uint64_t sum = hash64(bytes_of(out + 8, sizeof size + size), wal_id);
     memcpy(out, &sum, sizeof sum);
@@ -147,7 +153,7 @@ static void get_entry(struct reader *in, struct wal_record *r)
     e->size = (uint32_t)r->value.size;
 }
 
-static bool get_body(struct bytes body, struct wal_record *r)
+bool wal_body_decode(struct bytes body, struct wal_record *r)
 {
     struct reader in = reader_of(body);
     *r = (struct wal_record){.type = reader_u8(&in)};
@@ -178,7 +184,7 @@ bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, 
     memcpy(&size, in->data + 8, sizeof size);
     if (size > in->size - WAL_RECORD_HEADER_SIZE) return false;
     if (sum != hash64(bytes_of(in->data + 8, sizeof size + size), wal_id)) return false;
-    if (!get_body(bytes_of(in->data + WAL_RECORD_HEADER_SIZE, size), r)) return false;
+    if (!wal_body_decode(bytes_of(in->data + WAL_RECORD_HEADER_SIZE, size), r)) return false;
     *check = (uint32_t)sum;
     *in = bytes_of(in->data + WAL_RECORD_HEADER_SIZE + size,
                    in->size - WAL_RECORD_HEADER_SIZE - size);

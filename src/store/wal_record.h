@@ -6,11 +6,15 @@
 #define SYNOD_STORE_WAL_RECORD_H
 
 #include "base/bytes.h"
+#include "crypto/keyring.h"
 #include "store/wal.h"
 
 #define WAL_FORMAT_VERSION 1u
-#define WAL_SEGMENT_MAGIC  "SYNODLOG"
-#define WAL_BLOCK_MAGIC    0x4b4c4253u /* "SBLK" */
+/* The version in the header of an encrypted segment (wal_cipher.h). Releases without encryption
+ * refuse it. */
+#define WAL_FORMAT_ENCRYPTED 2u
+#define WAL_SEGMENT_MAGIC    "SYNODLOG"
+#define WAL_BLOCK_MAGIC      0x4b4c4253u /* "SBLK" */
 
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
 #error "the WAL copies little-endian structs to disk; add byte swapping for this machine"
@@ -33,8 +37,9 @@ struct wal_segment_header {
     uint64_t lsn;    /* Log sequence number (LSN) of the segment's first record. */
     uint64_t synced; /* All records up to this LSN were on disk when the header was written. */
     uint64_t oldest; /* Segments with a lower sequence number are obsolete. */
+    struct file_key_id key_id; /* All zeros unless the segment is encrypted. */
 };
-_Static_assert(sizeof(struct wal_segment_header) == 72, "the on-disk layout must not change");
+_Static_assert(sizeof(struct wal_segment_header) == 104, "the on-disk layout must not change");
 _Static_assert(offsetof(struct wal_segment_header, version) == 16,
                "the on-disk layout must not change");
 
@@ -86,7 +91,7 @@ static inline uint64_t wal_block_disk_size(const struct wal_block_header *b)
 }
 
 /* Encodes the header of a WAL segment file into one disk block (IO_BLOCK bytes) at `out`. Fills in
- * the magic number, version and checksum. */
+ * the magic number and checksum, and the version unless it is WAL_FORMAT_ENCRYPTED. */
 void wal_segment_header_encode(const struct wal_segment_header *h, uint8_t *out);
 /* Decodes the header of a WAL segment file from `in`, the file's first disk block. Sets *h only if
  * the header is valid or has another format version. */
@@ -114,6 +119,10 @@ size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *o
 /* Decodes the record at the start of *in and advances *in past it. r->value points into the input.
  * Returns false, leaving *in unchanged, if the record is malformed or has a wrong checksum. */
 bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, uint32_t *check);
+
+/* These two functions encode and decode a record without its header. The first returns the size. */
+uint32_t wal_body_encode(const struct wal_record *r, uint8_t *body);
+bool wal_body_decode(struct bytes body, struct wal_record *r);
 
 const char *wal_record_type_name(uint8_t type);
 

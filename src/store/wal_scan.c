@@ -55,8 +55,8 @@ static enum wal_open_result read_header(struct scan *s, struct scan_file *f)
     if (f->header_state == WAL_DECODE_OTHER_VERSION)
         return FAIL(s, WAL_E_FORMAT,
                     "write-ahead log segment %s has format version %u, but this program reads "
-                    "version %u; run the release of synod that wrote it",
-                    f->name, f->h.version, WAL_FORMAT_VERSION);
+                    "versions up to %u; run the release of synod that wrote it",
+                    f->name, f->h.version, WAL_FORMAT_ENCRYPTED);
     if (f->header_state == WAL_DECODE_OK && s->wal_id && f->h.wal_id != s->wal_id)
         return FAIL(
             s, WAL_E_FORMAT,
@@ -181,19 +181,30 @@ static enum wal_open_result find_oldest(struct scan *s)
 
 /* ---- the block chain ---- */
 
-/* Delivers the block's records and their locations to the sink. Returns false if a record is
- * malformed although the block's checksum is valid, which a torn write cannot cause. */
+static bool decode_record(struct scan *s, const struct scan_file *f, uint64_t salt,
+                          struct bytes *in, struct wal_record *r, struct wal_location *location)
+{
+    if (!f->cipher) return wal_record_decode(in, s->wal_id, r, &location->check);
+    return wal_cipher_decode_record(f->cipher, &salt, location->offset, in,
+                                    buf_reserve(&s->plain, in->size + 1), r, &location->check);
+}
+
+/* Delivers the block's records and their locations to the sink. Returns false if the block is
+ * malformed or not authentic although the block's checksum is valid, which a torn write cannot
+ * cause. */
 static bool deliver_records(struct scan *s, const struct scan_file *f, const uint8_t *block,
                             const struct wal_block_header *h, const struct scan_sink *sink)
 {
     struct bytes in = bytes_of(block + sizeof *h, h->payload);
     struct wal_record r;
+    uint64_t salt = 0;
+    if (f->cipher && !wal_cipher_verify_block(f->cipher, h, &in, &salt)) return false;
     if (sink->block) sink->block(sink->ctx, f, h);
     for (uint32_t i = 0; i < h->count; i++) {
         struct wal_location location = {.segment_tag = (uint32_t)h->sequence,
                                         .offset = (uint32_t)(s->offset + (in.data - block))};
         size_t before = in.size;
-        if (!wal_record_decode(&in, s->wal_id, &r, &location.check)) return false;
+        if (!decode_record(s, f, salt, &in, &r, &location)) return false;
         location.size = (uint32_t)(before - in.size);
         if (sink->record) sink->record(sink->ctx, &location, h->lsn + i, &r);
     }
@@ -219,9 +230,31 @@ static enum wal_open_result enter_next(struct scan *s, uint32_t i, bool *entered
     return s->read_error;
 }
 
+/* Sets the cipher of segment `f`. A node never writes plaintext after an encrypted segment. */
+static enum wal_open_result open_cipher(struct scan *s, struct scan_file *f)
+{
+    if (!scan_file_is_encrypted(f)) {
+        for (uint32_t i = 0; i < s->count; i++)
+            if (s->file[i].cipher)
+                return FAIL(s, WAL_E_CORRUPT,
+                            "write-ahead log segment %s is not encrypted, but follows an encrypted "
+                            "segment, so it was altered; " ADVICE,
+                            f->name);
+        return WAL_OPENED;
+    }
+    if (s->keyring) f->cipher = wal_cipher_open(s->keyring, &f->h.key_id);
+    if (f->cipher) return WAL_OPENED;
+    return FAIL(s, WAL_E_FORMAT,
+                "write-ahead log segment %s is encrypted with a key that is not in the file '%s'; "
+                "put back the node's latest copy of that file, and pass the master key",
+                f->name, KEYRING_FILE);
+}
+
 static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struct scan_sink *sink)
 {
     struct scan_file *f = &s->file[i];
+    enum wal_open_result e = open_cipher(s, f);
+    if (e) return e;
     f->live = true;
     s->sequence = f->h.sequence;
     s->offset = IO_BLOCK;
@@ -232,8 +265,12 @@ static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struc
         if (!deliver_records(s, f, block, &h, sink))
             return FAIL(s, WAL_E_CORRUPT,
                         "write-ahead log segment %s is corrupt: the block at offset %llu (lsn "
-                        "%llu) has a malformed record; " ADVICE,
-                        f->name, (unsigned long long)s->offset, (unsigned long long)h.lsn);
+                        "%llu) %s; " ADVICE,
+                        f->name, (unsigned long long)s->offset, (unsigned long long)h.lsn,
+                        f->cipher
+                            ? "fails authentication, so it was altered or the file '" KEYRING_FILE
+                              "' is from another node"
+                            : "has a malformed record");
         s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
         s->offset += wal_block_disk_size(&h);
     }
@@ -283,19 +320,45 @@ static enum wal_open_result classify_tail(struct scan *s)
                 (unsigned long long)s->proven);
 }
 
-enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink)
+static enum wal_open_result read_headers(struct scan *s)
 {
-    *s = (struct scan){.io = io};
-    int error = io_file_list(io, WAL_FILE_PREFIX, add_file, s);
+    int error = io_file_list(s->io, WAL_FILE_PREFIX, add_file, s);
     if (error)
         return FAIL(
             s, WAL_E_IO,
             "cannot list the data directory to find the write-ahead log: %s; check its permissions",
             strerror(-error));
-    if (s->count == 0) return WAL_OPENED;
     enum wal_open_result e = WAL_OPENED;
     for (uint32_t i = 0; i < s->count && !e; i++) e = read_header(s, &s->file[i]);
-    if (!e) e = check_file_sizes(s);
+    return e;
+}
+
+bool wal_load_keyring(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
+                      size_t error_size)
+{
+    if (!keyring_load(io, masters, out, error, error_size)) return false;
+    if (*out && !keyring_is_new(*out)) return true;
+    struct scan s = {.io = io};
+    bool encrypted = false;
+    (void)read_headers(&s); /* The scan will report any error. */
+    for (uint32_t i = 0; i < s.count; i++) encrypted |= scan_file_is_encrypted(&s.file[i]);
+    scan_deinit(&s);
+    if (!encrypted) return true;
+    keyring_free(*out);
+    *out = NULL;
+    snprintf(error, error_size,
+             "the data directory is encrypted, but its file '" KEYRING_FILE "' is missing; put the "
+             "file back, or move the data directory away and join the node again");
+    return false;
+}
+
+enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *keyring,
+                              const struct scan_sink *sink)
+{
+    *s = (struct scan){.io = io, .keyring = keyring};
+    enum wal_open_result e = read_headers(s);
+    if (e || s->count == 0) return e;
+    e = check_file_sizes(s);
     if (!e) e = find_oldest(s);
     if (e) return e;
 
@@ -318,8 +381,11 @@ enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_s
 
 void scan_deinit(struct scan *s)
 {
-    for (uint32_t i = 0; i < s->count; i++)
+    for (uint32_t i = 0; i < s->count; i++) {
         if (s->file[i].file) io_file_close(s->io, s->file[i].file);
+        aead_free(s->file[i].cipher);
+    }
+    buf_deinit(&s->plain);
     mem_free(s->file);
     mem_free(s->window.data);
     s->file = NULL, s->window.data = NULL, s->count = 0;

@@ -8,7 +8,7 @@
 #define SYNOD_STORE_WAL_SCAN_H
 
 #include "base/mutant.h"
-#include "store/wal_record.h"
+#include "store/wal_cipher.h"
 
 #define WAL_FILE_PREFIX "log-"
 #define WAL_NAME_MAX    32
@@ -20,8 +20,14 @@ struct scan_file {
     enum wal_decode_result header_state;
     struct wal_segment_header h; /* Valid only if header_state is WAL_DECODE_OK. */
     bool has_magic; /* The file begins with the segment magic, even if its header is damaged. */
-    bool live;      /* The file is part of the block chain. */
+    struct aead *cipher; /* The key of an encrypted segment, once the chain has reached it. */
+    bool live;           /* The file is part of the block chain. */
 };
+
+static inline bool scan_file_is_encrypted(const struct scan_file *f)
+{
+    return f->header_state == WAL_DECODE_OK && f->h.version == WAL_FORMAT_ENCRYPTED;
+}
 
 /* The location of a record in the WAL's segment files. */
 struct wal_location {
@@ -29,7 +35,7 @@ struct wal_location {
     uint32_t segment_tag;
     uint32_t offset; /* File offset of the record. */
     uint32_t size;   /* Size of the record in bytes; 0 marks an unused location. */
-    uint32_t check;  /* Low 32 bits of the record's checksum. */
+    uint32_t check;  /* Low 32 bits of the record's checksum or tag. */
 };
 
 /* Callbacks that receive the WAL's segment files, blocks (disk writes) and records in append order
@@ -52,6 +58,7 @@ struct scan_window {
 
 struct scan {
     struct io *io;
+    struct keyring *keyring;
     struct scan_file *file;
     uint32_t count, capacity;
     uint64_t wal_id;
@@ -69,15 +76,18 @@ struct scan {
     uint64_t proven;
     bool torn; /* Data of a later write was found beyond the end of the chain. */
     struct scan_window window;
+    struct buf plain;                /* The decrypted record. */
     enum wal_open_result read_error; /* WAL_E_IO once a read has failed. */
     char message[512];
 };
 
 /* Scans the WAL in the data directory of `io`. Returns WAL_OPENED on success; s->count is then 0 if
  * the directory has no WAL. On failure, s->message gives the cause and location, and `sink` may
- * already have received the records before the damage. Call scan_deinit in either case. */
-enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink);
-/* Frees a WAL scan and closes its segment files. To keep a file open, take its handle and set the
+ * already have received the records before the damage. Call scan_deinit in either case. `keyring`
+ * is NULL if the node does not encrypt. */
+enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *keyring,
+                              const struct scan_sink *sink);
+/* Frees a WAL scan and closes its segment files. To keep a file or its cipher, take it and set the
  * scan's pointer to it to NULL first. */
 void scan_deinit(struct scan *s);
 

@@ -189,7 +189,7 @@ TEST(a_single_survivor_serves_after_unsafe_recovery)
     world_boot(c.w, 1);
     world_enter(c.w, 1);
     struct io *io = world_io(c.w, 1);
-    assert_true(node_surviving_replicas(io, e, &list, &count, error, sizeof error));
+    assert_true(node_surviving_replicas(io, NULL, e, &list, &count, error, sizeof error));
     assert_int_equal(count, 4);
     for (uint32_t i = 0; i < count; i++) {
         assert_true(list[i].last > 0 && list[i].config.count == 3);

@@ -49,6 +49,7 @@ if is_variable('synod')
     'dump_round_trips': [],
     'elastic': [],
     'elastic_clients': ['--node-modules', meson.current_build_dir() / 'npm'],
+    'encryption': [],
     'engines': [],
     'events': [],
     'basic_usage': [],

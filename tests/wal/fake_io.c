@@ -134,10 +134,13 @@ static int fake_write_now(struct io *io, struct io_file *file, const void *data,
     return 0;
 }
 
+static int fake_remove(struct io *io, const char *name);
+
 static int fake_rename(struct io *io, const char *from, const char *to)
 {
     struct fake_file *f = fake_find(fake_of(io), from);
     if (!f) return -ENOENT;
+    (void)fake_remove(io, to);
     snprintf(f->name, sizeof f->name, "%s", to);
     return 0;
 }

@@ -43,6 +43,7 @@ static void forget_replay(struct rig *g)
 void rig_deinit(struct rig *g)
 {
     wal_abandon(g->l);
+    keyring_free(g->options.keyring);
     fake_deinit(&g->f);
     forget_replay(g);
 }

@@ -16,7 +16,7 @@ struct rig_record {
 struct rig {
     struct fake_io f;
     struct wal *l;
-    struct wal_options options;
+    struct wal_options options; /* The fixture owns the keyring. */
     struct rig_record *replayed;
     uint32_t replayed_count;
     uint64_t synced; /* The last LSN reported as durable. */

@@ -225,7 +225,7 @@ TEST(each_kind_of_corruption_is_distinguished_from_a_torn_write)
         struct rig g;
         rig_init(&g, i, PAGES * IO_BLOCK);
         put_disk(&g.f, row->disk);
-        int print = wal_print(&g.f.io, false, ignore_line, NULL);
+        int print = wal_print(&g.f.io, NULL, false, ignore_line, NULL);
         enum wal_open_result e = rig_open(&g);
         uint64_t last = g.replayed_count ? g.replayed[g.replayed_count - 1].r.chosen : 0;
         if (e != row->result || (!e && (last != row->last || wal_synced(g.l) != last)) ||
@@ -281,12 +281,12 @@ TEST(a_file_of_another_format_version_or_another_wal_is_reported)
 
     struct wal_segment_header h;
     memcpy(&h, file->data, sizeof h);
-    h.version = 2;
+    h.version = 3;
     memcpy(file->data, &h, sizeof h);
     h.checksum = hash64(bytes_of(file->data + 16, IO_BLOCK - 16), 0);
     memcpy(file->data, &h, sizeof h);
     assert_int_equal(rig_open(&g), WAL_E_FORMAT);
-    assert_non_null(strstr(g.error, "version 2"));
+    assert_non_null(strstr(g.error, "version 3"));
 
     memcpy(file->data, saved, IO_BLOCK);
     put_disk(&g.f, "H3:1");

@@ -5,7 +5,7 @@
  *
  * Every record except a drop carries a serial number as its ballot's round or its watermark. The
  * serial identifies the appended record that a replayed one corresponds to. */
-#include "test.h"
+#include "crypto/keys.h"
 
 #include "base/mem.h"
 #include "rig.h"
@@ -22,6 +22,7 @@ struct appended { /* A record that the test has appended. */
 };
 
 struct model {
+    uint32_t encrypts_after; /* The number of crashes after which encryption is turned on. */
     struct rig g;
     struct prng random;
     struct appended *appended;
@@ -277,6 +278,13 @@ static void restart(struct model *m)
     for (uint32_t i = 0; i < m->count; i++) m->appended[i].lsn = 0;
 }
 
+/* Turns encryption on, on a disk that has space for the keys. */
+static void encrypt(struct model *m)
+{
+    if (m->g.options.keyring || !m->g.f.free_bytes) return;
+    m->g.options.keyring = keys_open(&m->g.f.io, KEY_A, &m->g.f.random);
+}
+
 static void crash(struct model *m)
 {
     static const uint32_t land[] = {0, 300000, 900000, 1000000};
@@ -284,6 +292,7 @@ static void crash(struct model *m)
     fake_crash(&m->g.f, land[prng_below(&m->random, 4)]);
     wal_abandon(m->g.l);
     m->g.l = NULL;
+    if (m->crashes >= m->encrypts_after) encrypt(m);
     restart(m);
 }
 
@@ -328,6 +337,8 @@ static void model_init(struct model *m, uint64_t seed)
     m->g.options.quota_bytes = 5 * SEGMENT;
     prng_init(&m->random, seed * 77 + 1);
     for (uint32_t i = 0; i < GROUPS; i++) m->next[i] = 1;
+    m->encrypts_after = seed % 2 ? UINT32_MAX : (uint32_t)seed % 3 * 3;
+    if (!m->encrypts_after) encrypt(m);
     rig_start(&m->g);
 }
 

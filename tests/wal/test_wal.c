@@ -810,8 +810,8 @@ TEST(printing_the_wal_does_not_change_it)
     rig_crash(&g, 0);
     uint8_t *before = mem_dup(fake_find(&g.f, "log-000001")->data, SEGMENT);
     struct lines dump = {0}, check = {0};
-    assert_int_equal(wal_print(&g.f.io, true, take_line, &dump), 0);
-    assert_int_equal(wal_print(&g.f.io, false, take_line, &check), 0);
+    assert_int_equal(wal_print(&g.f.io, NULL, true, take_line, &dump), 0);
+    assert_int_equal(wal_print(&g.f.io, NULL, false, take_line, &check), 0);
     assert_int_equal(dump.entries, 30);
     assert_int_equal(check.entries, 0);
     assert_string_equal(check.last, "no damage found");

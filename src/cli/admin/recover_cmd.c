@@ -2,10 +2,12 @@
  * in one data directory (node/cluster/unsafe_recovery.c). The directory's node must be stopped. */
 #include "base/mem.h"
 #include "cli/commands.h"
-#include "cli/options.h"
+#include "cli/key_options.h"
+#include "crypto/keyring.h"
 #include "host/host.h"
 #include "node/node.h"
 #include "store/engine.h"
+#include "store/wal.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -25,7 +27,9 @@ static const char usage[] =
     "again. Add them back with an empty directory and --join.\n";
 
 struct data_directory {
+    struct key_source key_source;
     struct host *host;
+    struct keyring *keyring;
     struct engine *engine;
     struct node_surviving_replica *list;
     uint32_t count;
@@ -42,18 +46,28 @@ static bool open_all(struct data_directory *p, const char *dir, char *error, siz
         return false;
     }
     p->host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL}, error, size);
-    if (!p->host) return false;
+    struct master_keys *masters;
+    if (!p->host || !key_source_load(&p->key_source, &masters, error, size) ||
+        !wal_load_keyring(host_io(p->host), masters, &p->keyring, error, size))
+        return false;
+    if (p->keyring && keyring_is_new(p->keyring)) { /* Only the server turns encryption on. */
+        keyring_free(p->keyring);
+        p->keyring = NULL;
+    }
     snprintf(path, sizeof path, "%s/engine", dir);
-    p->engine = engine_rocks_open(
-        &(struct engine_rocks_options){.path = path, .cache_bytes = 32u << 20}, error, size);
-    return p->engine &&
-           node_surviving_replicas(host_io(p->host), p->engine, &p->list, &p->count, error, size);
+    p->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
+                                                                 .cache_bytes = 32u << 20,
+                                                                 .keyring = p->keyring},
+                                  error, size);
+    return p->engine && node_surviving_replicas(host_io(p->host), p->keyring, p->engine, &p->list,
+                                                &p->count, error, size);
 }
 
 static void close_all(struct data_directory *p)
 {
     mem_free(p->list);
     if (p->engine) engine_close(p->engine);
+    keyring_free(p->keyring);
     if (p->host) host_free(p->host);
 }
 
@@ -131,9 +145,11 @@ static int recover(struct data_directory *p, int count, char **names, bool yes)
 int group_recover(int argc, char **argv)
 {
     bool yes = false;
-    const struct option table[] = {
-        {"yes", OPTION_FLAG, &yes, .help = "Do not prompt for confirmation."}, {0}};
     struct data_directory p = {0};
+    const struct option table[] = {
+        {"yes", OPTION_FLAG, &yes, .help = "Do not prompt for confirmation."},
+        KEY_OPTIONS(p.key_source),
+        {0}};
     char error[512];
     int arg_count;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);

@@ -309,6 +309,33 @@ static void print_summary(FILE *out, const struct cluster_status *o)
     fputc('\n', out);
 }
 
+/* Prints one line if all nodes are fully encrypted with one master key, and otherwise one line per
+ * node. Prints nothing if no node encrypts. */
+static void print_encryption(FILE *out, const struct cluster_status *o)
+{
+    size_t encrypting = 0, complete = 0;
+    for (size_t i = 0; i < o->node_count; i++) {
+        const struct status_node *n = &o->node[i];
+        encrypting += n->master_key_id[0] != 0;
+        complete +=
+            n->encrypted_percent == 100 && strcmp(n->master_key_id, o->node[0].master_key_id) == 0;
+    }
+    if (!encrypting) return;
+    if (complete == o->node_count) {
+        fprintf(out, "encryption: 100 %% on all nodes, master key %s\n", o->node[0].master_key_id);
+        return;
+    }
+    for (size_t i = 0; i < o->node_count; i++) {
+        const struct status_node *n = &o->node[i];
+        fprintf(out, "encryption of node %lld: ", (long long)n->id);
+        if (n->master_key_id[0])
+            fprintf(out, "%lld %%, master key %s\n", (long long)n->encrypted_percent,
+                    n->master_key_id);
+        else
+            fputs(n->up ? "off\n" : "unknown\n", out);
+    }
+}
+
 void status_print(FILE *out, const struct cluster_status *o)
 {
     fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n\n",
@@ -320,6 +347,7 @@ void status_print(FILE *out, const struct cluster_status *o)
     status_print_moves(out, o);
     for (size_t i = 0; i < o->group_count; i++) print_rebuilds(out, &o->group[i]);
     status_print_transactions(out, o);
+    print_encryption(out, o);
     if (o->safe_to_stop)
         fprintf(out, "safe to stop a node: yes\n");
     else if (o->safe_to_stop_reason[0])

@@ -84,6 +84,10 @@ static bool read_node(struct status_node *n, json_t *j, json_error_t *error)
     text_copy(n->zone, sizeof n->zone, zone);
     text_copy(n->state, sizeof n->state, state);
     text_copy(n->io, sizeof n->io, io);
+    json_t *encryption = json_object_get(j, "encryption");
+    text_copy(n->master_key_id, sizeof n->master_key_id,
+              json_string_value(json_object_get(encryption, "key_id")));
+    n->encrypted_percent = json_integer_value(json_object_get(encryption, "percent"));
     n->up = up >= 0 ? up : strcmp(state, "up") == 0 || strcmp(state, "draining") == 0;
     return true;
 }

@@ -23,6 +23,8 @@ struct status_node {
     int64_t age_ms, capacity, leads, follows, keys /* -1 if unknown */, disk_bytes, wal_bytes,
         disk_free_bytes, memory_bytes, ops_per_s /* -1 if unknown */, uptime_s,
         tasks /* running job tasks */, pins /* replica states pinned for snapshots */;
+    char master_key_id[17]; /* Empty if the node does not encrypt. */
+    int64_t encrypted_percent;
 };
 
 struct status_replica {

@@ -1,6 +1,7 @@
 /* synod log: prints or checks the write-ahead log of a stopped node, without changing it. */
 #include "cli/commands.h"
-#include "cli/options.h"
+#include "cli/key_options.h"
+#include "crypto/keyring.h"
 #include "host/host.h"
 #include "store/wal.h"
 
@@ -20,12 +21,33 @@ static void print_line(void *ctx, const char *text)
     puts(text);
 }
 
-int cmd_log(int argc, char **argv)
+static int print_log(const char *dir, const struct key_source *source, bool dump)
 {
     char error[512];
+    struct master_keys *masters;
+    struct keyring *keyring;
+    if (access(dir, R_OK | X_OK) != 0)
+        return cli_fail("cannot read the data directory '%s': %s", dir, strerror(errno));
+    struct host *host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL},
+                                 error, sizeof error);
+    if (!host) return cli_fail("%s", error);
+    if (!key_source_load(source, &masters, error, sizeof error) ||
+        !wal_load_keyring(host_io(host), masters, &keyring, error, sizeof error)) {
+        host_free(host);
+        return cli_fail("%s", error);
+    }
+    int damage = wal_print(host_io(host), keyring, dump, print_line, NULL);
+    keyring_free(keyring);
+    host_free(host);
+    return damage == 2 ? EXIT_FAILED : EXIT_DONE;
+}
+
+int cmd_log(int argc, char **argv)
+{
+    struct key_source source = {0};
+    const struct option table[] = {KEY_OPTIONS(source), {0}};
     int arg_count;
-    int status =
-        options_parse(&(struct options){usage, &(struct option){0}}, argc, argv, &arg_count);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0) return cli_usage(argv[0], "missing subcommand: dump or check");
     bool dump = strcmp(argv[1], "dump") == 0;
@@ -36,13 +58,5 @@ int cmd_log(int argc, char **argv)
         return cli_unknown(argv[0], "subcommand", &nearest);
     }
     if (arg_count != 2) return cli_usage(argv[0], "%s takes one data directory", argv[1]);
-
-    if (access(argv[2], R_OK | X_OK) != 0)
-        return cli_fail("cannot read the data directory '%s': %s", argv[2], strerror(errno));
-    struct host *host = host_new(&(struct host_options){.data_dir = argv[2], .backend = HOST_EPOLL},
-                                 error, sizeof error);
-    if (!host) return cli_fail("%s", error);
-    int damage = wal_print(host_io(host), dump, print_line, NULL);
-    host_free(host);
-    return damage == 2 ? EXIT_FAILED : EXIT_DONE;
+    return print_log(argv[2], &source, dump);
 }

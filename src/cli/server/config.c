@@ -3,6 +3,7 @@
 #include "base/buf.h"
 
 #include "base/bytes.h"
+#include "cli/key_options.h"
 #include "cli/server/addresses.h"
 #include "cli/server/redis_conf.h"
 #include "node/core/memory_budget.h"
@@ -26,9 +27,9 @@ static const char usage[] =
     "Runs one node. With an empty DIR, the node bootstraps a new cluster together with the\n"
     "nodes in --initial-cluster, or joins an existing cluster through --join. With neither\n"
     "option it becomes a single-node cluster. SIGTERM stops the node; SIGHUP reopens its logs\n"
-    "and reloads its TLS files. A cluster-wide CONFIG parameter, such as --maxclients or\n"
-    "--timeout, is also an option, which counts until CONFIG SET overrides it. Every option\n"
-    "is also an environment variable, such as SYNOD_LOG_LEVEL for --log-level.\n";
+    "and reloads its TLS files and encryption keys. A cluster-wide CONFIG parameter, such as\n"
+    "--maxclients or --timeout, is also an option, which counts until CONFIG SET overrides it.\n"
+    "Every option is also an environment variable, such as SYNOD_LOG_LEVEL for --log-level.\n";
 
 /* Parses the list of --initial-cluster or --seeds into o->initial_cluster. A seed without a port
  * gets that of this node's peer address. */
@@ -190,6 +191,7 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
         {"other-secret-file", OPTION_TEXT, &o->other_secret_file, .value = "FILE",
          .help = "A file with a second secret that is also accepted, for changing the secret "
                  "without downtime. Default: none."},
+        KEY_OPTIONS(o->keys),
         {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
          .help = "A file of ACL users. It initializes a cluster that has no users yet, and ACL "
                  "LOAD and ACL SAVE use it. Default: none."},

@@ -9,6 +9,7 @@
 
 #include "cli/server/logger.h"
 #include "cli/server/directives.h"
+#include "crypto/key_source.h"
 #include "host/host.h"
 
 #define SERVER_INITIAL_NODES_MAX 32 /* The most addresses in --initial-cluster. */
@@ -76,6 +77,7 @@ struct server_options {
     struct host_tls tls;                /* TLS is off if cert_file is NULL. */
     uint64_t tls_port;                  /* 0 if not given. */
     bool tls_only;
+    struct key_source keys; /* Encryption at rest is off if this is empty. */
     bool scripting_disabled;
     const char *http_hosts;
     bool protected_mode, hold_cluster_version, no_client_handoff;

@@ -1,4 +1,5 @@
 #include "cli/server/quarantine.h"
+#include "crypto/keyring.h"
 #include "node/node.h"
 
 #include <dirent.h>
@@ -20,7 +21,7 @@
 static bool stays_in_place(const char *name)
 {
     return name[0] == '.' || strcmp(name, IDENTITY) == 0 || strcmp(name, "LOCK") == 0 ||
-           strcmp(name, "lost+found") == 0 ||
+           strcmp(name, "lost+found") == 0 || strcmp(name, KEYRING_FILE) == 0 ||
            strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0;
 }
 
@@ -53,6 +54,14 @@ static int copy_identity(int from, int to)
     return failed;
 }
 
+/* The node keeps its data keys, and the quarantine gets a link to them. The node only ever replaces
+ * that file, so the quarantine's copy does not change. */
+static int link_keys(int from, int to)
+{
+    bool linked = linkat(from, KEYRING_FILE, to, KEYRING_FILE, 0) == 0;
+    return linked || errno == ENOENT || errno == EEXIST ? 0 : -errno;
+}
+
 static int move_to_quarantine(const char *dir, const char *name)
 {
     int from = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), to = -1, failed = 0;
@@ -61,6 +70,7 @@ static int move_to_quarantine(const char *dir, const char *name)
     if (!failed) to = openat(from, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (!failed && to < 0) failed = -errno;
     if (!failed) failed = copy_identity(from, to);
+    if (!failed) failed = link_keys(from, to);
     if (!failed) failed = move_all(from, to);
     if (!failed && (fsync(to) != 0 || fsync(from) != 0)) failed = -errno;
     if (to >= 0) close(to);
@@ -107,6 +117,7 @@ static int delete_own_file(const char *path, const struct stat *st, int type, st
     for (int level = walk->level; level > 1; level--)
         for (top--; top[-1] != '/';) top--;
     bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
+               fnmatch(KEYRING_FILE, top, 0) == 0 ||
                fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
     return own ? remove(path) : 0;
 }

@@ -4,6 +4,7 @@
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
+#include "cli/server/encryption.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "host/host.h"
@@ -48,6 +49,7 @@ struct server {
     struct node *node;
     struct io_client inner; /* The node's end-of-iteration callback, which the server wraps. */
     struct security security;
+    struct encryption encryption;
     char initial_cluster[SERVER_INITIAL_NODES_MAX *
                          OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
     struct bugs bugs;
@@ -245,10 +247,15 @@ static uint32_t clients_limit(const struct server_options *o)
 static uint64_t server_end_iteration(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
-    if (reopen_requested) log_reopen(s), security_reload(&s->security);
+    if (reopen_requested) {
+        log_reopen(s);
+        security_reload(&s->security);
+        encryption_reload(&s->encryption);
+    }
     if ((stop_requested || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
     uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
     security_end_iteration(&s->security, s->node);
+    node_host_info(s->node)->key_reload_failed = s->encryption.reload_failed;
     enum log_level level = node_log_level(s->node);
     if (level != log_level_least) log_level_least = level;
     return deadline;
@@ -300,7 +307,8 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                .log = log_line,
                                .fault = o->fault},
         error, error_size);
-    if (!s->host) return false;
+    if (!s->host || !encryption_open(&s->encryption, host_io(s->host), error, error_size))
+        return false;
     if (!o->restored_from_backup &&
         !quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
@@ -308,6 +316,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     s->engine = engine_rocks_open(
         &(struct engine_rocks_options){.path = path,
                                        .cache_bytes = cache_of(memory),
+                                       .keyring = s->encryption.keyring,
                                        .small_reserve = memory < NODE_SMALL_BUDGET,
                                        .reclaim_pause_ms = 2000,
                                        .fatal = fatal},
@@ -352,6 +361,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .clients_limit = clients_limit(o),
                                  .startup_settings = o->startup_settings,
                                  .engine = s->engine,
+                                 .keyring = s->encryption.keyring,
                                  .containment = &s->bugs.containment,
                                  .jobs.slots = job_slots(memory),
                                  .jobs.dir = o->data_dir,
@@ -387,7 +397,7 @@ static void notify_systemd(void)
 
 int server_run(const struct server_options *options)
 {
-    struct server s = {.security = {options, log_line}};
+    struct server s = {.security = {options, log_line}, .encryption = {&options->keys, log_line}};
     char error[512];
     struct sigaction act = {.sa_handler = on_signal};
 

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "crypto/keyring.h"
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 
@@ -18,6 +19,7 @@
 #define RING_FILE      "ring"
 #define RING_NEWFILE   "newring"
 #define RING_MAGIC     0x676e6972646f6e79u /* "ynodring" */
+#define RING_ENCRYPTED 0x636e65676e697279u /* "yringenc": the magic of an encrypted file */
 #define RING_HEAD      24 /* bytes: magic, size of the rows and their checksum, 8 each */
 #define REGISTER_EVERY (500 * MS)
 
@@ -227,42 +229,86 @@ void ring_free(struct node *n)
     n->cluster.map.saving = NULL;
 }
 
-static struct ring_save *save_new(struct node *n)
+/* Encrypts the contents of the file, because they include password hashes. Each save has its own
+ * key. */
+static void encrypt_file(struct keyring *keyring, struct buf *file)
 {
-    struct ring_save *s = mem_zalloc(sizeof *s);
-    struct buf rows = {0};
-    ring_put_rows(n, 0, &rows);
-    buf_u64(&s->bytes, RING_MAGIC);
-    buf_u64(&s->bytes, rows.size);
-    buf_u64(&s->bytes, hash64(buf_bytes(&rows), n->identity.cluster));
-    buf_append_bytes(&s->bytes, buf_bytes(&rows));
-    size_t whole = (s->bytes.size + IO_BLOCK - 1) / IO_BLOCK * IO_BLOCK,
-           pad = whole - s->bytes.size;
-    if (pad) memset(buf_reserve(&s->bytes, pad), 0, pad);
-    s->bytes.size = whole;
-    buf_deinit(&rows);
-    s->node = n;
-    s->io = n->io;
+    struct buf sealed = {0};
+    struct file_key_id id;
+    struct crypto_key key;
+    size_t size = file->size + AEAD_TAG_BYTES;
+    keyring_new_file_key(keyring, RING_FILE, &id, &key);
+    buf_u64(&sealed, RING_ENCRYPTED);
+    buf_u64(&sealed, size);
+    buf_append(&sealed, &id, sizeof id);
+    aead_seal_single(&key, (struct bytes){0}, buf_bytes(file), buf_reserve(&sealed, size));
+    sealed.size += size;
+    crypto_erase(&key, sizeof key);
+    buf_deinit(file);
+    *file = sealed;
+}
+
+/* Reverses encrypt_file in place. Returns empty bytes if the file is damaged. */
+static struct bytes decrypt_file(struct keyring *keyring, uint8_t *file, size_t file_size)
+{
+    struct reader r = reader_of(bytes_of(file, file_size));
+    struct file_key_id id;
+    struct crypto_key key;
+    uint64_t magic = reader_u64(&r), size = reader_u64(&r);
+    struct bytes id_bytes = reader_take(&r, sizeof id), sealed = reader_take(&r, (size_t)size);
+    if (r.bad || magic != RING_ENCRYPTED) return (struct bytes){0};
+    memcpy(&id, id_bytes.data, sizeof id);
+    uint8_t *plain = file + (sealed.data - file);
+    bool authentic = keyring_file_key(keyring, RING_FILE, &id, &key) &&
+                     aead_open_single(&key, (struct bytes){0}, sealed, plain);
+    crypto_erase(&key, sizeof key);
+    return bytes_of(plain, authentic ? sealed.size - AEAD_TAG_BYTES : 0);
+}
+
+/* Takes ownership of `contents`. */
+static struct ring_save *save_new(struct node *n, struct buf contents)
+{
+    struct ring_save *s = mem_alloc(sizeof *s);
+    *s = (struct ring_save){.node = n, .io = n->io, .bytes = contents};
+    if (n->config.keyring) encrypt_file(n->config.keyring, &s->bytes);
+    while (s->bytes.size % IO_BLOCK) buf_u8(&s->bytes, 0);
     return s;
+}
+
+static struct buf file_contents(struct node *n)
+{
+    struct buf file = {0}, rows = {0};
+    ring_put_rows(n, 0, &rows);
+    buf_u64(&file, RING_MAGIC);
+    buf_u64(&file, rows.size);
+    buf_u64(&file, hash64(buf_bytes(&rows), n->identity.cluster));
+    buf_append_bytes(&file, buf_bytes(&rows));
+    buf_deinit(&rows);
+    return file;
 }
 
 static void ring_save(struct node *n)
 {
-    struct ring_save *s = save_new(n);
+    struct ring_save *s = save_new(n, file_contents(n));
     s->work = (struct io_work){.run = save_run, .done = save_done, .ctx = s};
     n->cluster.map.dirty = false;
     n->cluster.map.saving = s;
     io_work(n->io, &s->work);
 }
 
-int ring_save_now(struct node *n)
+static int save_now(struct node *n, struct buf contents)
 {
-    struct ring_save *s = save_new(n);
+    struct ring_save *s = save_new(n, contents);
     save_run(s);
     int error = s->error;
     buf_deinit(&s->bytes);
     mem_free(s);
     return error;
+}
+
+int ring_save_now(struct node *n)
+{
+    return save_now(n, file_contents(n));
 }
 
 static void load_rows(struct node *n, struct bytes file)
@@ -281,6 +327,19 @@ static void load_rows(struct node *n, struct bytes file)
     }
 }
 
+/* Loads the file, and encrypts it if it is from before encryption was turned on. Returns 0 or a
+ * negative errno. */
+static int load_file(struct node *n, uint8_t *file, size_t size)
+{
+    struct reader r = reader_of(bytes_of(file, size));
+    if (n->config.keyring && reader_u64(&r) == RING_ENCRYPTED) {
+        load_rows(n, decrypt_file(n->config.keyring, file, size));
+        return 0;
+    }
+    load_rows(n, bytes_of(file, size));
+    return n->config.keyring ? save_now(n, buf_copy(bytes_of(file, size))) : 0;
+}
+
 bool ring_load(struct node *n, char *error, size_t error_size)
 {
     struct io_file *f;
@@ -297,12 +356,17 @@ bool ring_load(struct node *n, char *error, size_t error_size)
     if (size >= RING_HEAD && size <= 64u << 20) {
         uint8_t *bytes = mem_alloc(size);
         if (io_file_read_blocking(n->io, f, bytes, size, 0) == (int64_t)size)
-            load_rows(n, bytes_of(bytes, size));
+            result = load_file(n, bytes, size);
         mem_free(bytes);
     }
     io_file_close(n->io, f);
     n->cluster.map.dirty = false;
-    return true;
+    if (result)
+        snprintf(error, error_size,
+                 "cannot encrypt the cluster map file '%s': %s; check the data directory's free "
+                 "space and disk",
+                 RING_FILE, strerror(-result));
+    return !result;
 }
 
 /* ---- commands to group 0 ---- */

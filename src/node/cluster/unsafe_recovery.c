@@ -71,15 +71,16 @@ static void add_wal_record(void *ctx, const struct wal_location *place, uint64_t
     if (time_of(r) > one->at_ms) one->at_ms = time_of(r);
 }
 
-bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviving_replica **out,
-                             uint32_t *count, char *error, size_t error_size)
+bool node_surviving_replicas(struct io *io, struct keyring *keyring, struct engine *e,
+                             struct node_surviving_replica **out, uint32_t *count, char *error,
+                             size_t error_size)
 {
     struct survivors s = {0};
     struct scan_sink sink = {.record = add_wal_record, .ctx = &s};
     struct scan scan;
     bool good = shard_list(e, add_record, &s, error, error_size);
     if (good) {
-        good = scan_run(&scan, io, &sink) == WAL_OPENED;
+        good = scan_run(&scan, io, keyring, &sink) == WAL_OPENED;
         if (!good) snprintf(error, error_size, "%s", scan.message);
         scan_deinit(&scan);
     }

@@ -1,5 +1,6 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
+#include "node/frontend/encryption_status.h"
 #include "node/frontend/frontend.h"
 #include "node/groups/data_limit.h"
 #include "node/core/settings.h"
@@ -137,6 +138,7 @@ static void info_persistence(struct node *n, struct buf *out)
                (unsigned long long)s.reserve_bytes);
     buf_printf(out, "wal_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
                (unsigned long long)s.write_ns_total / 1000, (long long)io_disk_free_bytes(n->io));
+    encryption_put_info(n, out);
     if (n->config.engine) n->config.engine->ops->stats(n->config.engine, out);
 }
 

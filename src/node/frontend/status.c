@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "node/cluster/stop_check.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "node/frontend/encryption_status.h"
 #include "node/frontend/status_aliases.h"
 #include "node/frontend/status_summary.h"
 
@@ -36,6 +37,10 @@ void status_report(struct node *n, struct wire_report *r)
     r->tasks = load.running + load.waiting;
     r->pins = n->replicas.pin_count;
     r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
+    if (node_cluster_version(n) < ENCRYPTION_REPORT_CLUSTER_VERSION) return;
+    struct encryption_status encryption = encryption_status(n);
+    r->master_key_id = encryption.master_key_id;
+    r->encrypted_ppm = encryption.encrypted_ppm;
 }
 
 static void count_groups(const struct node *n, struct wire_report *r)
@@ -69,6 +74,13 @@ static const char *node_state(struct node *n, uint16_t id)
                : "up";
 }
 
+static json_t *encryption_json(const struct wire_report *r)
+{
+    char id[17];
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)r->master_key_id);
+    return json_pack("{s:s, s:i}", "key_id", id, "percent", (int)(r->encrypted_ppm / 10000));
+}
+
 static json_t *node_json(struct node *n, uint16_t id)
 {
     struct wire_report own;
@@ -84,18 +96,20 @@ static json_t *node_json(struct node *n, uint16_t id)
     uint64_t age = p ? (p->report_at ? (n->now - p->report_at) / MS : 0) : 0;
     const char *zone = row->zone[0] ? row->zone : p ? p->zone : n->advertised.zone;
     const char *client = p && p->client[0] ? p->client : p ? row->client : n->advertised.client;
-    return json_pack("{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
-                     "s:I, s:I, s:I, s:I, s:I, s:s}",
-                     "id", (int)id, "address", client, "peer", row->peer, "zone",
-                     zone[0] ? zone : "default", "status", node_state(n, id), "up",
-                     (int)node_is_up(n, id), "witness", (int)row->witness, "capacity",
-                     (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
-                     "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
-                     (json_int_t)r->disk_bytes, "wal_bytes", (json_int_t)r->wal_bytes,
-                     "disk_free_bytes", (json_int_t)r->disk_free_bytes, "memory_bytes",
-                     (json_int_t)r->memory_bytes, "ops_per_s", (json_int_t)r->ops_per_s, "uptime_s",
-                     (json_int_t)r->uptime_s, "tasks", (json_int_t)r->tasks, "snapshot_pins",
-                     (json_int_t)r->pins, "io", r->uring ? "io_uring" : "epoll");
+    json_t *j = json_pack(
+        "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
+        "s:I, s:I, s:I, s:I, s:I, s:s}",
+        "id", (int)id, "address", client, "peer", row->peer, "zone", zone[0] ? zone : "default",
+        "status", node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness,
+        "capacity", (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
+        "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
+        (json_int_t)r->disk_bytes, "wal_bytes", (json_int_t)r->wal_bytes, "disk_free_bytes",
+        (json_int_t)r->disk_free_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
+        (json_int_t)r->ops_per_s, "uptime_s", (json_int_t)r->uptime_s, "tasks",
+        (json_int_t)r->tasks, "snapshot_pins", (json_int_t)r->pins, "io",
+        r->uring ? "io_uring" : "epoll");
+    if (r->master_key_id) json_object_set_new(j, "encryption", encryption_json(r));
+    return j;
 }
 
 static const char *role_name(struct group *g, const struct paxos_member *m)

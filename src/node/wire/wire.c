@@ -257,10 +257,13 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
     return !r.bad;
 }
 
+#define REPORT_HAS_ENCRYPTION 8u /* a flag: two more fields follow */
+
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up;
+    if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
     const uint64_t v[] = {r->leads,
                           r->keys,
                           r->disk_bytes,
@@ -283,6 +286,9 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
                           unfit,
                           (uint64_t)r->wall_ms};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
+    if (!r->master_key_id) return;
+    buf_u64(out, r->master_key_id);
+    buf_varint(out, r->encrypted_ppm);
 }
 
 void wire_get_report(struct reader *in, struct wire_report *r)
@@ -306,6 +312,8 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->stopping = unfit & 2;
     r->catching_up = unfit & 4;
     r->wall_ms = (int64_t)reader_varint(in);
+    r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
+    r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
 }
 
 void wire_put_state(struct buf *out, const struct wire_state *s)

@@ -99,6 +99,9 @@ struct wire_report {
     uint64_t workers; /* task attempts of jobs that it can run concurrently */
     uint64_t tasks;   /* task attempts that are running or queued */
     uint64_t pins;    /* states that it has pinned for database snapshots */
+    /* Encryption at rest, since cluster version 5: the id of its master key, or 0 if it does not
+     * encrypt, and the encrypted share of its files. */
+    uint64_t master_key_id, encrypted_ppm;
 };
 
 struct wire_state {

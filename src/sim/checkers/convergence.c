@@ -318,6 +318,8 @@ static bool member_converged(struct convergence *t, struct member *m)
                              m->host + 1, ring_node_state_name(state_of(t, m->id)));
     if (!member_store_is_intact(m))
         return NOT_CONVERGED(t, "node %u has not repaired its corrupt store", m->host + 1);
+    if (!t->degraded && !member_encryption_is_complete(m))
+        return NOT_CONVERGED(t, "node %u still has plaintext in its WAL", m->host + 1);
     if (!has_newest_map(t, m) || !has_forgotten_old_groups(t, m)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++) {
         const struct paxos_config *c = members_newest_config(t->s, g, NULL);

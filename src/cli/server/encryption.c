@@ -1,0 +1,70 @@
+#include "cli/server/encryption.h"
+#include "store/wal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+bool encryption_open(struct encryption *e, struct io *io, char *error, size_t error_size)
+{
+    struct master_keys *masters;
+    char line[80];
+    e->io = io;
+    if (!key_source_load(e->source, &masters, error, error_size) ||
+        !wal_load_keyring(io, masters, &e->keyring, error, error_size))
+        return false;
+    if (!e->keyring) return true;
+    if (!keyring_save(e->keyring, error, error_size)) return false;
+    snprintf(line, sizeof line, "encryption at rest is on, with master key %016" PRIx64,
+             master_keys_current_id(masters));
+    e->log(NULL, LOG_LEVEL_INFO, line);
+    return true;
+}
+
+static void reload_run(void *ctx) /* on a pool thread */
+{
+    struct encryption *e = ctx;
+    struct master_keys *masters = keyring_master_keys(e->keyring), *fresh;
+    uint64_t previous = master_keys_current_id(masters);
+    char why[512];
+    if (!key_source_load(e->source, &fresh, why, sizeof why) ||
+        !keyring_rotate(e->keyring, fresh, why, sizeof why)) {
+        e->result_level = LOG_LEVEL_ERROR;
+        snprintf(e->result, sizeof e->result,
+                 "SIGHUP: cannot reload the encryption keys, so the previous keys stay in use: %s",
+                 why);
+        return;
+    }
+    uint64_t current = master_keys_current_id(masters);
+    bool kept = master_keys_contain(masters, previous);
+    e->result_level = kept ? LOG_LEVEL_INFO : LOG_LEVEL_WARN;
+    if (current == previous)
+        snprintf(e->result, sizeof e->result,
+                 "SIGHUP: reloaded the encryption keys; the master key is still %016" PRIx64,
+                 current);
+    else
+        snprintf(e->result, sizeof e->result,
+                 "SIGHUP: rotated the master key from %016" PRIx64 " to %016" PRIx64 "%s", previous,
+                 current,
+                 kept ? ""
+                      : "; the previous key is no longer listed, so keep a copy of it for the "
+                        "backups that it encrypts");
+}
+
+static void reload_done(void *ctx)
+{
+    struct encryption *e = ctx;
+    e->reloading = false;
+    e->reload_failed = e->result_level == LOG_LEVEL_ERROR;
+    e->log(NULL, e->result_level, e->result);
+    if (e->reload_again) encryption_reload(e);
+}
+
+void encryption_reload(struct encryption *e)
+{
+    /* A reload in progress may have read the keys before the operator changed them. */
+    e->reload_again = e->reloading;
+    if (!e->keyring || e->reloading) return;
+    e->reloading = true;
+    e->work = (struct io_work){.run = reload_run, .done = reload_done, .ctx = e};
+    io_work(e->io, &e->work);
+}

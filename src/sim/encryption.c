@@ -1,0 +1,64 @@
+#include "crypto/keyring.h"
+#include "node/frontend/encryption_status.h"
+#include "sim/members.h"
+#include "store/wal.h"
+
+#define ROTATIONS_MAX 8
+
+enum plan { PLAN_ALWAYS, PLAN_AT_RESTART, PLANS_AND_OFF = 4 };
+
+/* The choices do not use the shared generator, so that they do not change the other runs. */
+static enum plan plan_of(const struct sim *s)
+{
+    return (enum plan)(hash_mix(s->options.seed ^ 0x6372797074) % PLANS_AND_OFF);
+}
+
+static void fill_random(void *ctx, void *out, size_t size)
+{
+    for (size_t i = 0; i < size; i++) ((uint8_t *)out)[i] = (uint8_t)prng_u64(ctx);
+}
+
+void member_encryption_init(struct member *m)
+{
+    prng_init(&m->encryption.random, hash_mix(m->s->options.seed) + m->host);
+    m->encryption.master_key_count = plan_of(m->s) == PLAN_ALWAYS;
+}
+
+/* Adding the first master key turns encryption on, and adding a further one rotates it. */
+static void maybe_add_master_key(struct member *m)
+{
+    struct member_encryption *e = &m->encryption;
+    if (plan_of(m->s) > PLAN_AT_RESTART || m->start_count == 1) return;
+    if (e->master_key_count > ROTATIONS_MAX || prng_below(&e->random, 2)) return;
+    if (e->master_key_count++)
+        SIM_COUNT(m->s, key_rotations);
+    else
+        SIM_COUNT(m->s, encryption_turned_on);
+}
+
+bool member_encryption_open(struct member *m, char *error, size_t error_size)
+{
+    struct member_encryption *e = &m->encryption;
+    struct buf text = {0};
+    maybe_add_master_key(m);
+    if (!e->master_key_count) return true;
+    SIM_COUNT(m->s, encrypted_starts);
+    for (uint32_t i = e->master_key_count; i > 0; i--) buf_printf(&text, "%064x\n", i);
+    struct master_keys *masters = master_keys_parse(
+        buf_bytes(&text), (struct crypto_random){fill_random, &e->random}, error, error_size);
+    buf_deinit(&text);
+    return wal_load_keyring(world_io(m->s->w, m->host), masters, &m->config.keyring, error,
+                            error_size) &&
+           keyring_save(m->config.keyring, error, error_size);
+}
+
+void member_encryption_close(struct member *m)
+{
+    keyring_free(m->config.keyring);
+    m->config.keyring = NULL;
+}
+
+bool member_encryption_is_complete(const struct member *m)
+{
+    return !m->config.keyring || encryption_status(m->node).encrypted_ppm == 1000000;
+}

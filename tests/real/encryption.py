@@ -1,0 +1,130 @@
+#!/usr/bin/env python3
+"""Encryption at rest: no plaintext on disk, wrong keys, turning it on, and key rotation.
+
+Usage: encryption.py SYNOD
+"""
+import hashlib
+import os
+import pathlib
+import signal
+import sys
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Load, expect, main, refused, run, scenario, until
+
+KEYS = 200
+PASSWORD = b"planted-password"
+DIGEST = hashlib.sha256(PASSWORD)
+PLANTED = [b"planted-key", b"planted-value", b"planted-user", DIGEST.digest(), DIGEST.hexdigest().encode()]
+
+
+def new_key(env, name):
+    """Returns the path and the id of a new master key."""
+    path = os.path.join(env.dir, name)
+    run([env.synod, "key", "generate", path], check=True)
+    return path, run([env.synod, "key", "list", "--encryption-key-file", path], check=True).stdout.split()[0]
+
+
+def plant(c):
+    c.execute("ACL", "SETUSER", "planted-user", "on", b">" + PASSWORD, "~*", "+@all")
+    for i in range(KEYS):
+        expect(c.execute("SET", f"planted-key{i}", f"planted-value{i}") == b"OK", "SET failed")
+
+
+def expect_planted_data(c, node):
+    for i in range(KEYS):
+        expect(c.execute("GET", f"planted-key{i}", node=node) == f"planted-value{i}".encode(), f"key {i} is wrong")
+    expect(node.do("AUTH", "planted-user", PASSWORD) == b"OK", "the user is lost")
+
+
+def contents(node):
+    """Returns {name: bytes} for the files of a node, which may be running."""
+    found = {}
+    for path in pathlib.Path(node.dir).rglob("*"):
+        try:
+            found[str(path.relative_to(node.dir))] = path.read_bytes()
+        except (IsADirectoryError, FileNotFoundError):
+            pass
+    return found
+
+
+def leaks(node):
+    return sorted(name for name, data in contents(node).items() if any(text in data for text in PLANTED))
+
+
+def info(node):
+    return dict(line.split(":", 1) for line in node.do("INFO", "persistence").decode().split() if ":" in line)
+
+
+def status_text(env, node):
+    return run([env.synod, "status", "--at", f"{node.host}:{node.port}"]).stdout
+
+
+@scenario(backends=("epoll",))
+def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(env):
+    (key, key_id), (wrong, _) = new_key(env, "key"), new_key(env, "wrong")
+    c = env.cluster(nodes=1, groups=2, log_mib=8).up()
+    node = c.nodes[0]
+    plant(c)
+    until(20, "the search finds the plaintext", lambda: {"ring", "log-000001"} <= set(leaks(node)))
+    node.kill()
+    node.start("--encryption-key-file", key)
+    until(40, "the node is fully encrypted", lambda: info(node)["encrypted_ppm"] == "1000000")
+    expect(not leaks(node), "plaintext remains in", leaks(node))
+    until(20, "the status shows it", lambda: f"100 % on all nodes, master key {key_id}" in status_text(env, node))
+    plant(c)
+    node.kill()
+
+    before = contents(node)
+    expect(not leaks(node), "plaintext was written to", leaks(node))
+    for command in (node.command(["--log-level", "error"]), [env.synod, "log", "check", node.dir], [env.synod, "group", "recover", node.dir]):
+        refused(command, "no key was given", key_id)
+        refused([*command, "--encryption-key-file", wrong], "wrong encryption key", key_id)
+    os.chmod(wrong, 0o644)
+    refused(node.command(["--encryption-key-file", wrong]), "chmod 600")
+    refused([env.synod, "key", "generate", key], "File exists")
+    expect(contents(node) == before, "a refused start changed the data directory")
+    run([env.synod, "log", "check", node.dir, "--encryption-key-file", key], check=True)
+    run([env.synod, "group", "recover", node.dir, "--encryption-key-file", key], check=True)
+    node.start("--encryption-key-command", f"cat {key}")
+    c.wait_ready()
+    expect_planted_data(c, node)
+
+
+@scenario(limit=120, backends=("uring",))
+def a_cluster_turns_encryption_on_node_by_node_and_rotates_its_key_under_load(env):
+    (key, key_id), (new, new_id) = new_key(env, "key"), new_key(env, "new")
+    key_file, new_text = pathlib.Path(key), pathlib.Path(new).read_text(encoding="ascii")
+    old_text = key_file.read_text(encoding="ascii")
+    c = env.cluster(groups=2, log_mib=8).up()
+    first = c.nodes[0]
+    plant(c)
+    with Load(c.nodes, threads=1, value=b"planted-value", pause=0.02) as load:
+        for node in c.nodes:
+            until(20, "the status shows the node as off", lambda n=node: n is first or f"node {n.id}: off" in status_text(env, n))
+            node.kill()
+            node.start("--encryption-key-file", key)
+            c.wait_ready()
+        until(60, "all nodes are encrypted", lambda: f"100 % on all nodes, master key {key_id}" in status_text(env, first))
+
+        key_file.write_text("not a key\n", encoding="ascii")
+        first.signal(signal.SIGHUP)
+        until(20, "the reload fails", lambda: info(first)["encryption_reload_failed"] == "1")
+        expect(info(first)["encryption_key_id"] == key_id, "a failed reload changed the key")
+        key_file.write_text(new_text + old_text, encoding="ascii")
+        for node in c.nodes:
+            node.signal(signal.SIGHUP)
+        until(20, "all nodes use the new key", lambda: f"all nodes, master key {new_id}" in status_text(env, first))
+        until(20, "the failure is cleared", lambda: info(first)["encryption_reload_failed"] == "0")
+        load.wait_progress(5)
+    c.kill_all()
+    for node in c.nodes:
+        expect(not leaks(node), f"node {node.number} has plaintext in", leaks(node))
+        node.start("--encryption-key-file", new)
+    c.wait_ready()
+    load.check(first)
+    expect_planted_data(c, first)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
