@@ -53,7 +53,8 @@ subdir('src/sim')
 subdir('src/cli')
 subdir('src/demo')
 
-synod = executable('synod', cli_main, dependencies: [cli_dep, node_dep, layers_dep, host_dep, jemalloc],
+synod = executable('synod', cli_main,
+  dependencies: [cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
   install: true)
 synod_sim = executable('synod-sim', 'src/sim/main.c', dependencies: [sim_dep, cli_dep, jemalloc])
 synod_demo = executable('synod-demo', 'src/demo/demo.c', dependencies: demo_dep)

@@ -9,3 +9,13 @@ backup_dependencies += [crypto_dep]
 backup_lib = static_library('synod_backup', backup_sources, include_directories: inc,
   dependencies: backup_dependencies)
 backup_dep = declare_dependency(link_with: backup_lib, dependencies: backup_dependencies)
+
+# The stores that do real I/O. libcurl is loaded at run time (http_client.h), so only its headers
+# are needed here.
+curl_headers = dependency('libcurl', version: '>= 7.66').partial_dependency(compile_args: true)
+backup_target_dependencies = [backup_dep, crypto, dependency('dl')]
+backup_target_lib = static_library('synod_backup_target',
+  files('target.c', 'object_directory.c', 'object_s3.c', 's3_protocol.c', 'http_client.c'),
+  include_directories: inc, dependencies: [backup_target_dependencies, curl_headers])
+backup_target_dep = declare_dependency(link_with: backup_target_lib,
+  dependencies: backup_target_dependencies)

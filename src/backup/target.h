@@ -1,0 +1,32 @@
+/* Opens the object store that a backup target names: a directory, or s3://BUCKET[/PREFIX].
+ *
+ * These stores use files, the network and the clock, so they are a library of their own
+ * (backup_target_dep) that neither the node nor the simulator links. */
+#ifndef SYNOD_BACKUP_TARGET_H
+#define SYNOD_BACKUP_TARGET_H
+
+#include "backup/object_store.h"
+
+struct target_options {
+    const char *target;
+    /* The URL of an S3-compatible server. NULL: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS. */
+    const char *s3_endpoint;
+    /* Create the directory at the first call if it is missing. Otherwise, and if it disappears
+     * later, a missing directory is an error, so that it is not mistaken for an empty one. */
+    bool create_directory;
+    /* S3: how long a call retries once the server has been reached; 0: 5 s. */
+    uint32_t retry_ms;
+    /* S3: a request is abandoned after this long below 1 KiB/s; 0: 15 s. */
+    uint32_t stall_timeout_s;
+};
+
+/* Returns the store, or NULL with *error set if the options or the AWS variables are invalid or
+ * libcurl is not installed. Does not access the target, so a node can start while it is down. The
+ * strings are copied. Reads the environment, so call it before other threads may change that. */
+struct object_store *target_open(const struct target_options *options, struct object_error *error);
+
+/* The two implementations, which target_open chooses between. */
+struct object_store *object_directory_open(const struct target_options *, struct object_error *);
+struct object_store *object_s3_open(const struct target_options *, struct object_error *);
+
+#endif
