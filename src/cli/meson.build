@@ -22,3 +22,4 @@ cli_main = files(
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/redis_files.c', 'server/server_cmd.c')
+cli_main += files('backup/backup_args.c')
