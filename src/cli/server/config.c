@@ -177,6 +177,21 @@ static int tls_apply_options(struct server_options *o, const struct redis_conf *
     return EXIT_DONE;
 }
 
+static void add_backup_options(struct buf *all, struct server_options *o)
+{
+    const struct option table[] = {
+        {"backup-target", OPTION_TEXT, &o->backup_target, .value = "TARGET", .may_be_empty = true,
+         .help = "Back the cluster up continuously to a directory that all nodes share, or to "
+                 "s3://BUCKET/PREFIX with the credentials in AWS_ACCESS_KEY_ID and "
+                 "AWS_SECRET_ACCESS_KEY. Give every node the same target. Default: no backups."},
+        {"backup-s3-endpoint", OPTION_TEXT, &o->backup_s3_endpoint, .value = "URL",
+         .may_be_empty = true,
+         .help = "The S3-compatible server for --backup-target. Default: AWS_ENDPOINT_URL_S3, "
+                 "AWS_ENDPOINT_URL, or Amazon S3."},
+    };
+    buf_append(all, table, sizeof table);
+}
+
 /* Appends the authentication and TLS options, and the entry that ends the table. */
 static void add_security_options(struct buf *all, struct server_options *o, struct tls_choices *tls,
                                  int *protected_mode)
@@ -441,6 +456,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     add_address_options(&all, o, &shape);
     add_cluster_options(&all, o, &shape);
     add_tuning_options(&all, o, &tuning);
+    add_backup_options(&all, o);
     redis_conf_options(&redis, &all);
     add_security_options(&all, o, &tls, &protected_mode);
     redis.table = (void *)all.data;

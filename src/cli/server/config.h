@@ -78,6 +78,7 @@ struct server_options {
     uint64_t tls_port;                  /* 0 if not given. */
     bool tls_only;
     struct key_source keys; /* Encryption at rest is off if this is empty. */
+    const char *backup_target, *backup_s3_endpoint; /* NULL if not given. */
     bool scripting_disabled;
     const char *http_hosts;
     bool protected_mode, hold_cluster_version, no_client_handoff;

@@ -1,5 +1,6 @@
 /* Runs a node as a real process: sets up the I/O backend, the storage engine, logging and
  * signals. */
+#include "backup/target.h"
 #include "base/crash.h"
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
@@ -50,6 +51,7 @@ struct server {
     struct io_client inner; /* The node's end-of-iteration callback, which the server wraps. */
     struct security security;
     struct encryption encryption;
+    struct object_store *backup_store; /* NULL if backup is off. */
     char initial_cluster[SERVER_INITIAL_NODES_MAX *
                          OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
     struct bugs bugs;
@@ -324,6 +326,22 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     return s->engine != NULL;
 }
 
+/* Does not access the target, because a node must start while its backup storage is down. */
+static int open_backup_store(struct server *s, const struct server_options *o)
+{
+    struct object_error error;
+    if (!o->backup_target && o->backup_s3_endpoint)
+        return cli_usage("synod server", "--backup-s3-endpoint has no effect without "
+                                         "--backup-target s3://BUCKET/PREFIX");
+    if (!o->backup_target) return EXIT_DONE;
+    s->backup_store = target_open(&(struct target_options){.target = o->backup_target,
+                                                           .s3_endpoint = o->backup_s3_endpoint,
+                                                           .create_directory = true},
+                                  &error);
+    return s->backup_store ? EXIT_DONE
+                           : cli_usage("synod server", "--backup-target: %s", error.text);
+}
+
 static bool server_open(struct server *s, const struct server_options *o, char *error,
                         size_t error_size)
 {
@@ -410,6 +428,7 @@ int server_run(const struct server_options *options)
     allocator_tune();
     signal(SIGPIPE, SIG_IGN);
     int status = security_init(&s.security);
+    if (status == EXIT_DONE) status = open_backup_store(&s, options);
     if (status == EXIT_DONE) status = redis_files_open(options, log_line);
     if (status != EXIT_DONE) return status;
     log_find(&s);
@@ -426,6 +445,7 @@ int server_run(const struct server_options *options)
     log_line(NULL, LOG_LEVEL_INFO, line);
     notify_systemd();
     host_run(s.host);
+    if (s.backup_store) object_store_cancel(s.backup_store);
     if (!stop_requested && node_wants_restart(s.node)) {
         reexec();
         log_line(NULL, LOG_LEVEL_ERROR,
