@@ -108,6 +108,9 @@ struct io_work {
     /* Set if a client is waiting for the result of this background work and it may take long. Such
      * work has its own thread pool, so it delays no other work. */
     bool client_waiting;
+    /* Set if the work calls a remote service, which may not answer for a long time. Such work has
+     * its own thread pool too. */
+    bool remote;
     void *backend[4];
 };
 

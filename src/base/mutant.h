@@ -809,6 +809,8 @@ enum mutant {
     MUTANT_BACKUP_PRUNES_NEEDED_LOG = 431,
     /* Planted test bug: a stale coordinator trusts an index that it wrote under a pruned number. */
     MUTANT_BACKUP_REUSES_PRUNED_INDEX = 432,
+    /* Planted test bug: a replica sometimes leaves an entry out of the log that it uploads. */
+    MUTANT_BACKUP_SKIPS_ENTRY = 440,
     /* Planted test bug: a restore commits a transaction that is not prepared in all its groups. */
     MUTANT_REPLAY_HALF_TRANSACTION = 450,
     /* Planted test bug: a restore commits a transaction only if its decision is in the backup. */

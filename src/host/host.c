@@ -63,6 +63,9 @@ static void host_pool_wake(void *ctx)
     host_wake(ctx);
 }
 
+/* A backup's index, pruning, log and base each get a thread, so that none waits for another. */
+#define REMOTE_THREADS_MAX 4
+
 struct host_work {
     struct pool_job job; /* must be first */
     struct io_work *work;
@@ -86,6 +89,13 @@ static void host_work_drop(struct pool_job *job)
     mem_free(job);
 }
 
+static struct pool *pool_for(const struct host *h, const struct io_work *w)
+{
+    if (w->batch) return h->batch_pool;
+    if (w->remote) return h->remote_pool;
+    return w->client_waiting ? h->client_pool : h->pool;
+}
+
 static void host_io_work(struct io *io, struct io_work *w)
 {
     struct host *h = host_of(io);
@@ -93,7 +103,7 @@ static void host_io_work(struct io *io, struct io_work *w)
     *job = (struct host_work){
         {.run = host_work_run, .finish = host_work_finish, .drop = host_work_drop}, w};
     if (w->batch) h->batch_started_at = host_now();
-    pool_push(w->batch ? h->batch_pool : w->client_waiting ? h->client_pool : h->pool, &job->job);
+    pool_push(pool_for(h, w), &job->job);
 }
 
 static const struct io_ops host_io_ops = {
@@ -198,6 +208,7 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     pthread_mutex_init(&h->files_mutex, NULL);
     h->pool = pool_new(options->pool_threads ? options->pool_threads : 2, false, host_pool_wake, h);
     h->client_pool = pool_new(2, false, host_pool_wake, h);
+    h->remote_pool = pool_new(REMOTE_THREADS_MAX, false, host_pool_wake, h);
     h->file_pool = pool_new(2, false, host_pool_wake, h);
     h->tls_pool = pool_new(1, false, host_pool_wake, h);
     h->dns_pool = pool_new(DNS_THREADS_MAX, false, host_pool_wake, h);
@@ -243,6 +254,7 @@ void host_free(struct host *h)
     pool_free(h->pool);
     pool_free(h->batch_pool);
     pool_free(h->client_pool);
+    pool_free(h->remote_pool);
     pool_free(h->file_pool);
     files_stop(h);
     tls_context_free(h->tls);
@@ -285,6 +297,7 @@ static void host_collect(struct host *h)
     pool_collect(h->pool);
     pool_collect(h->batch_pool);
     pool_collect(h->client_pool);
+    pool_collect(h->remote_pool);
     pool_collect(h->file_pool);
     pool_collect(h->dns_pool);
     pool_collect(h->tls_pool);

@@ -213,6 +213,7 @@ struct host {
     uint64_t conns_max;
     struct pool *pool;        /* ordinary io_work */
     struct pool *batch_pool;  /* io_work with `batch` set */
+    struct pool *remote_pool; /* io_work with `remote` set */
     struct pool *client_pool; /* io_work with `client_waiting` set */
     struct pool *dns_pool;    /* DNS lookups */
     struct list dns_entries;  /* recently dialled host names (dns.c) */

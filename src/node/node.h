@@ -56,8 +56,9 @@ struct node_settings {
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
-struct batch_event; /* node/coordinator/txn_inspect.h */
-struct containment; /* redis/command/contain.h */
+struct batch_event;  /* node/coordinator/txn_inspect.h */
+struct containment;  /* redis/command/contain.h */
+struct object_store; /* backup/object_store.h */
 
 /* The timing settings for leader leases, heartbeats and elections. */
 struct node_timing {
@@ -232,6 +233,9 @@ struct node_config {
      * list that setting_append built. node_new copies it. */
     struct bytes startup_settings;
     struct node_job_config jobs;
+    /* The target of continuous backup; borrowed until node_free; NULL: none. Cancel its calls
+     * (object_store_cancel) before stopping the I/O backend. */
+    struct object_store *backup_store;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
     size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
     /* Initial counter values with which tests make a new cluster look as if it had run for a long

@@ -60,7 +60,9 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->merge_keys);
     if (s->cluster_version) buf_u8(out, s->cluster_version), buf_u16(out, s->events);
     if (s->cluster_version >= 3) layout_put(&s->layout, out);
-    if (s->sentinel.epoch) buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
+    if (s->sentinel.epoch || s->backup_id)
+        buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
+    if (s->backup_id) buf_u64(out, s->backup_id);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -156,7 +158,11 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     if (s->cluster_version >= RING_SENTINEL_CLUSTER_VERSION && reader_remaining(r)) {
         s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
         s->sentinel.epoch = reader_bounded(r, INT64_MAX);
-        r->bad |= !s->sentinel.epoch;
+        if (s->cluster_version >= RING_BACKUP_CLUSTER_VERSION && reader_remaining(r)) {
+            s->backup_id = reader_u64(r);
+            r->bad |= !s->backup_id;
+        }
+        r->bad |= !s->sentinel.epoch && !s->backup_id;
     }
 }
 

@@ -131,6 +131,8 @@ struct ring_sentinel {
     uint64_t epoch;  /* the number of changes */
 };
 
+#define RING_BACKUP_CLUSTER_VERSION 5
+
 /* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
  * also the version of the whole map. */
 struct ring_settings {
@@ -150,6 +152,9 @@ struct ring_settings {
     uint64_t merge_keys;
     struct ring_layout layout;
     struct ring_sentinel sentinel;
+    /* The random name of the cluster's backup archive; 0 until the first backup. `cluster` does not
+     * serve, because clusters that are created at the same addresses share it. */
+    uint64_t backup_id;
 };
 
 /* The record in the cluster map that holds the ACL users. */

@@ -666,6 +666,17 @@ void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor)
     if (g) index_set_floor(l, g, floor);
 }
 
+uint64_t wal_bytes_since(const struct wal *l, uint32_t group, uint64_t position)
+{
+    const struct wal_group *g = index_group(l, group);
+    const struct wal_location *at = g ? index_find(g, position) : NULL;
+    if (!at) return 0;
+    uint64_t sequence = wal_location_sequence(l, at), bytes = 0;
+    for (uint32_t i = l->segment_count; i-- > 0 && l->segment[i]->sequence >= sequence;)
+        bytes += l->segment[i]->end;
+    return bytes > at->offset ? bytes - at->offset : 0;
+}
+
 void wal_drop_group(struct wal *l, uint32_t group)
 {
     wal_put(l, &(struct wal_record){.type = WAL_DROP, .group = group});

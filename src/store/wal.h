@@ -160,6 +160,8 @@ void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor);
 /* Returns the lowest log position of the group that can still be read from the WAL, or 0 if there
  * is none. */
 uint64_t wal_first(const struct wal *l, uint32_t group);
+/* Returns how many bytes of the WAL follow the start of this entry, or 0 if it is not stored. */
+uint64_t wal_bytes_since(const struct wal *l, uint32_t group, uint64_t position);
 /* Returns true if the WAL is over its size limit or the disk is full, and sets *group to a group
  * whose log entries prevent recycling of the oldest segment file. The caller should flush that
  * group's memtable and then release its entries (wal_set_floor). Groups with few entries in the WAL

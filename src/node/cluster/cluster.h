@@ -28,6 +28,11 @@ struct cluster_hooks {
     bool (*pubsub_frame)(struct peer *p, struct bytes payload);
     /* Handles a frame about client connections. Returns false if the frame is malformed. */
     bool (*clients_frame)(struct peer *p, struct bytes payload);
+    /* These functions are described in node/backup/backup.h. */
+    bool (*backup_frame)(struct peer *p, struct bytes payload);
+    void (*keep_log)(struct group *g);
+    bool (*keeps_log)(const struct group *g);
+    bool (*drop_log)(struct group *g);
     /* Called when the incoming connection from another node, which carried that node's job and
      * Pub/Sub messages, has closed. */
     void (*peer_lost)(struct peer *p);

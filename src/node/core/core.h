@@ -95,6 +95,7 @@ struct node {
     struct lease_table leases;
     struct transport_state transport;
     struct cluster_state cluster;
+    struct backup *backup; /* NULL if the cluster makes no backups (node/backup) */
 
     /* The fields below hold the state of client connections and of commands, transactions and jobs
      * in progress. */

@@ -18,6 +18,21 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
                                  .local_before_upgrade = true,
                                  .help = "The most entries in each node's ACL LOG."},
+    [SETTING_BACKUP_FULL_INTERVAL_S] =
+        {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
+         .help = "The time between the starts of two full backups; 0 means only on request and "
+                 "after a gap."},
+    [SETTING_BACKUP_LOG_LIMIT] =
+        {"backup-log-limit", SETTING_SIZE, "4294967296", 1,
+         .help = "The most bytes of WAL that a node keeps for entries that are not in the backup "
+                 "yet. Beyond it, the backup has a gap and a new full backup starts."},
+    [SETTING_BACKUP_POINT_INTERVAL_MS] =
+        {"backup-point-interval-ms", SETTING_INTEGER, "1000", 10, 3600000,
+         .help = "The time between two uploads of the log to the backup target."},
+    [SETTING_BACKUP_RETENTION_S] =
+        {"backup-retention-seconds", SETTING_INTEGER, "604800", 0, INT32_MAX,
+         .help = "The time before the newest restore point for which restore points are kept; 0 "
+                 "keeps all."},
     [SETTING_BEGIN_TIMEOUT_MS_MAX] =
         {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000, .local_before_upgrade = true,
          .help = "The longest timeout that BEGIN may request, in milliseconds."},

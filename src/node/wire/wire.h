@@ -50,7 +50,8 @@ enum wire_type {
     WIRE_USAGE,    /* live bytes and used keys (groups/data_limit.c); since cluster version 4 */
     WIRE_PROBE,    /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
     WIRE_SEED,     /* reply to PROBE */
-    WIRE_CLOCK, /* commit_ts:8, the sender's commit clock (core/peer.c); since cluster version 5 */
+    WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c); since cluster version 5 */
+    WIRE_BACKUP, /* a message of node/backup/message.h; since cluster version 5 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

@@ -1,0 +1,71 @@
+/* Continuous backup (docs/internals/backup.md). The leader of group 0 is the coordinator. It tells
+ * replicas to upload their log and their rows, and names the uploads in the archive's index. That
+ * index is the only durable state, so any new leader resumes from it.
+ *
+ * INV-BACKUP-1: a log piece holds every valid entry between its positions. If no node has an entry
+ * any more, the archive records a gap, and a new full backup begins.
+ * INV-BACKUP-2: no client command, split, merge or move waits for the store.
+ *
+ * A node without node_config.backup_store allocates nothing unless another node coordinates.
+ *
+ * Threading: event loop only. Compression, encryption and store calls run on pool threads. */
+#ifndef SYNOD_NODE_BACKUP_BACKUP_H
+#define SYNOD_NODE_BACKUP_BACKUP_H
+
+#include "node/replica/group.h"
+
+#define BACKUP_ERROR_BYTES 400
+
+enum backup_state {
+    BACKUP_OFF,
+    BACKUP_STARTING, /* there is no restore point yet, or none since the last gap */
+    BACKUP_RUNNING,
+    BACKUP_FAILING, /* `error` is set; restore points may advance nevertheless */
+};
+
+/* The coordinator's view, which every node receives once per backup-point-interval-ms. Times are
+ * Unix ms, and 0 means none. */
+struct backup_status {
+    uint8_t state; /* enum backup_state */
+    uint16_t coordinator;
+    uint64_t cluster; /* the archive's folder (ring_settings.backup_id); 0 until it is chosen */
+    int64_t point_ms; /* the newest restore point */
+    /* The start of the newest full backup that can be restored to that time or later. */
+    int64_t last_full_ms;
+    uint64_t fulls, gaps; /* the full backups that are kept, and all gaps so far */
+    bool full_in_progress;
+    uint8_t full_percent;
+    uint64_t full_bytes; /* stored by the running full backup, or else by the newest one */
+    uint64_t uploaded_bytes, errors; /* since the coordinator took over */
+    char error[BACKUP_ERROR_BYTES];  /* one line; empty while all is well */
+};
+
+/* Never returns NULL. The result is valid until the node's next event. */
+const struct backup_status *backup_status(const struct node *n);
+const char *backup_state_name(uint8_t state);
+/* Returns the age of the newest restore point, the node's uptime if it knows of none, or 0 if
+ * backup is off. */
+int64_t backup_point_age_ms(const struct node *n);
+/* Requests a full backup, and returns a time T. The backup is complete once last_full_ms >= T. The
+ * request survives a change of the coordinator, but not a restart of this node. Backup must not be
+ * off. */
+int64_t backup_request_full(struct node *n);
+
+/* ---- for node.c and loop.c ---- */
+
+void backup_init(struct node *n);
+void backup_free(struct node *n);
+void backup_tick(struct node *n);
+/* Handles a WIRE_BACKUP frame. Returns false if it is malformed. */
+bool backup_on_frame(struct peer *p, struct bytes payload);
+
+/* Returns the lowest position that the WAL must keep for the backup, or UINT64_MAX. */
+uint64_t backup_log_needed(const struct group *g);
+/* Call when the local replica is about to stop for good. Its log may then outlive it. */
+void backup_keep_log(struct group *g);
+/* Returns true if the log of the group's former replica must stay in the WAL. */
+bool backup_keeps_log(const struct group *g);
+/* Drops such a log, to make way for a new replica. Returns false if there was none. */
+bool backup_drop_log(struct group *g);
+
+#endif
