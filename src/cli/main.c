@@ -28,6 +28,7 @@ static const struct command commands[] = {
     {"rebalance", cmd_rebalance, "Show the replica moves that are in progress or planned"},
     {"set", cmd_set, "Change a cluster-wide setting"},
     {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster"},
+    {"restore", cmd_restore, "Restore a backup to a point in time"},
     {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},
     {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file"},
     {"bench", cmd_bench, "Generate load and measure throughput and latency"},

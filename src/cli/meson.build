@@ -23,3 +23,4 @@ cli_main = files(
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/redis_files.c', 'server/server_cmd.c')
 cli_main += files('backup/backup_args.c')
+cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c')

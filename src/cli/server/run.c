@@ -2,6 +2,7 @@
  * signals. */
 #include "backup/target.h"
 #include "base/crash.h"
+#include "cli/backup/restore_dir.h"
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
@@ -309,7 +310,8 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                .log = log_line,
                                .fault = o->fault},
         error, error_size);
-    if (!s->host || !encryption_open(&s->encryption, host_io(s->host), error, error_size))
+    if (!s->host || !restore_dir_check_complete(host_io(s->host), o->data_dir, error, error_size) ||
+        !encryption_open(&s->encryption, host_io(s->host), error, error_size))
         return false;
     if (!o->restored_from_backup &&
         !quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))

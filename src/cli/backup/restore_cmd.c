@@ -1,0 +1,170 @@
+/* synod restore: writes a restore point into the data directory of a node of a new cluster
+ * (docs/how-to/disaster-recovery.md). It needs no running node. */
+#include "backup/replay.h"
+#include "cli/backup/backup_args.h"
+#include "cli/backup/restore_dir.h"
+#include "cli/clock.h"
+#include "cli/commands.h"
+#include "cli/progress.h"
+#include "crypto/keyring.h"
+#include "host/host.h"
+#include "node/cluster/restored.h"
+#include "node/core/memory_budget.h"
+
+#include <inttypes.h>
+#include <limits.h>
+
+#define MEMORY_DEFAULT_MIB 256
+
+static const char usage[] =
+    "usage: synod restore --from TARGET [--to TIME] --dir DIR [options]\n\n"
+    "Writes the database as it was at TIME into an empty data directory. Run it with the same\n"
+    "TIME for each initial node of a new cluster, and then start the nodes as for any new\n"
+    "cluster. The cluster may have any number of nodes and groups. If master keys are given,\n"
+    "the first one encrypts the directory.\n";
+
+struct restore_args {
+    struct backup_args backup;
+    const char *to, *dir;
+    uint64_t memory_mib;
+};
+
+/* ---- restoring into a data directory ---- */
+
+struct restore {
+    const struct restore_args *args;
+    struct backup_source *source;
+    int64_t to_ms;
+    struct host *host;
+    struct keyring *keyring;
+    struct engine *engine;
+    struct progress_bar bar;
+    struct restored_summary summary;
+    char error[REPLAY_ERROR_MAX];
+};
+
+static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
+{
+    struct restore *r = ctx;
+    progress_update(&r->bar, done_bytes, total_bytes, "%.1f of %.1f MB", (double)done_bytes / 1e6,
+                    (double)total_bytes / 1e6);
+    return true;
+}
+
+static void show_survey(void *ctx, uint32_t slots)
+{
+    struct restore *r = ctx;
+    progress_update(&r->bar, slots, ARCHIVE_SLOTS, "%u of %u slots", slots, ARCHIVE_SLOTS);
+}
+
+/* Locks the directory, marks it as incomplete, and creates an empty engine in it. */
+static bool open_directory(struct restore *r)
+{
+    const char *dir = r->args->dir;
+    char path[PATH_MAX];
+    r->host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL}, r->error,
+                       sizeof r->error);
+    if (!r->host || !restore_dir_begin(host_io(r->host), dir, r->error, sizeof r->error))
+        return false;
+    /* The keyring owns the master keys from here on. The catalog keeps borrowing them. */
+    struct master_keys *masters = r->source->archive.keys;
+    r->source->archive.keys = NULL;
+    if (!keyring_open(host_io(r->host), masters, &r->keyring, r->error, sizeof r->error))
+        return false;
+    snprintf(path, sizeof path, "%s/engine", dir);
+    struct engine_rocks_options options = {.path = path,
+                                           .cache_bytes = (r->args->memory_mib << 20) / 16,
+                                           .keyring = r->keyring,
+                                           .small_reserve = true};
+    r->engine = engine_rocks_open(&options, r->error, sizeof r->error);
+    return r->engine != NULL;
+}
+
+/* A quarter of the memory budget sorts the log. The rest is for the data object that is being read,
+ * the engine's cache and its compactions. */
+static bool write_rows(struct restore *r)
+{
+    struct replay_options replay = {.catalog = r->source->catalog,
+                                    .to_ms = r->to_ms,
+                                    .engine = r->engine,
+                                    .batch_bytes = (r->args->memory_mib << 20) / 4,
+                                    .progress = show_replay,
+                                    .ctx = r};
+    struct replay_result result;
+    progress_begin(&r->bar, stderr, "restoring");
+    bool good = replay_run(&replay, &result);
+    progress_end(&r->bar, true);
+    if (!good) {
+        memcpy(r->error, result.error, sizeof r->error);
+        return false;
+    }
+    struct restored_point point = {.cluster = r->source->archive.cluster,
+                                   .time_ms = r->to_ms,
+                                   .now_ms = result.now_ms,
+                                   .progress = show_survey,
+                                   .ctx = r};
+    progress_begin(&r->bar, stderr, "counting");
+    good = restored_prepare(r->engine, &point, &r->summary, r->error, sizeof r->error);
+    if (good) show_survey(r, ARCHIVE_SLOTS);
+    progress_end(&r->bar, true);
+    return good;
+}
+
+static int restore_directory(const struct restore_args *args, struct backup_source *source,
+                             int64_t to_ms)
+{
+    struct restore r = {.args = args, .source = source, .to_ms = to_ms};
+    char time[BACKUP_TIME_SIZE];
+    uint64_t began_ms = clock_ms();
+    bool good = restore_dir_check_free(args->dir, r.error, sizeof r.error) && open_directory(&r) &&
+                write_rows(&r);
+    if (r.engine) engine_close(r.engine);
+    good = good && restore_dir_finish(host_io(r.host), args->dir, r.error, sizeof r.error);
+    keyring_free(r.keyring);
+    if (r.host) host_free(r.host);
+    if (!good) return cli_fail("%s", r.error);
+    printf("restored %" PRIu64 " keys, %.1f MB, of cluster %016" PRIx64 " to %s in %.1f s\n"
+           "fingerprint %016" PRIx64 "; it must be the same on all initial nodes\n",
+           r.summary.keys, (double)r.summary.live_bytes / 1e6, source->archive.cluster,
+           backup_time_format(to_ms, time), (double)(clock_ms() - began_ms) / 1000,
+           r.summary.fingerprint);
+    return EXIT_DONE;
+}
+
+/* ---- the command ---- */
+
+static int parse_arguments(struct restore_args *a, int argc, char **argv)
+{
+    const struct option table[] = {
+        BACKUP_OPTIONS(a->backup),
+        {"to", OPTION_TEXT, &a->to, .value = "TIME",
+         .help = "The time to restore. " BACKUP_TIME_HELP " Default: the newest restore point."},
+        {"dir", OPTION_TEXT, &a->dir, .value = "DIR",
+         .help = "The data directory to create. It must be missing or empty, or be left by a "
+                 "restore that did not finish."},
+        {"memory", OPTION_NUMBER, &a->memory_mib, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
+         .unit = QUANTITY_MIB,
+         .help = "The memory budget of a restore into a directory. More memory speeds up a long "
+                 "log. Default: 256mb."},
+        KEY_OPTIONS(a->backup.keys),
+        {0}};
+    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
+    if (status != EXIT_DONE) return status;
+    if (!a->dir || !*a->dir)
+        return cli_usage(argv[0], "missing --dir, the data directory to create");
+    return EXIT_DONE;
+}
+
+int cmd_restore(int argc, char **argv)
+{
+    struct restore_args args = {.memory_mib = MEMORY_DEFAULT_MIB};
+    struct backup_source source = {0};
+    int64_t to_ms;
+    int status = parse_arguments(&args, argc, argv);
+    if (status == EXIT_DONE) status = backup_source_open(argv[0], &args.backup, &source);
+    if (status == EXIT_DONE)
+        status = backup_restore_point(argv[0], source.catalog, args.to, &to_ms);
+    if (status == EXIT_DONE) status = restore_directory(&args, &source, to_ms);
+    backup_source_close(&source);
+    return status;
+}
