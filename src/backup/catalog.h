@@ -65,6 +65,12 @@ struct catalog_full {
      * of any object that was appended since it began. */
     uint64_t completed_index, base_ts_min, ticket_min;
 };
+
+static inline bool full_is_restorable(const struct catalog_full *f)
+{
+    return f->from_ms <= f->to_ms;
+}
+
 /* Returns the complete full backups, oldest first. */
 const struct catalog_full *catalog_fulls(const struct catalog *c, uint32_t *count);
 

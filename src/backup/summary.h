@@ -74,9 +74,4 @@ bool summary_decode(struct reader *body, uint64_t number, struct summary *s);
 enum archive_result summary_read(const struct archive *a, uint64_t number, struct summary *s,
                                  struct object_error *error);
 
-static inline bool full_is_restorable(const struct catalog_full *f)
-{
-    return f->from_ms <= f->to_ms;
-}
-
 #endif

@@ -27,6 +27,7 @@ static const struct command commands[] = {
      "List, move, split, merge and recover groups, or transfer their leadership"},
     {"rebalance", cmd_rebalance, "Show the replica moves that are in progress or planned"},
     {"set", cmd_set, "Change a cluster-wide setting"},
+    {"backup", cmd_backup, "Create, list, verify and prune backups"},
     {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster"},
     {"restore", cmd_restore, "Restore a backup to a point in time"},
     {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},

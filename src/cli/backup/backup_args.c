@@ -2,6 +2,7 @@
 
 #include "backup/target.h"
 #include "base/mem.h"
+#include "cli/clock.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -230,11 +231,8 @@ static int check_restorable(const struct catalog_range *ranges, uint32_t count, 
 int backup_restore_point(const char *command, const struct catalog *catalog, const char *to,
                          int64_t *ms)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
     *ms = catalog_status(catalog).restorable_ms;
-    if (to && strcmp(to, "latest") != 0 &&
-        !backup_time_parse(to, (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000, ms))
+    if (to && strcmp(to, "latest") != 0 && !backup_time_parse(to, clock_wall_ms(), ms))
         return cli_usage(command,
                          "--to must be a time with a zone such as 2026-03-01T14:30:00Z, a Unix "
                          "time, or a duration such as '10m ago', not '%s'",

@@ -1,0 +1,139 @@
+/* `synod backup create`: requests a full backup from a running cluster, and waits for it. */
+#include "cli/backup/backup_cmd.h"
+#include "cli/clock.h"
+#include "cli/progress.h"
+#include "cli/request.h"
+#include "cli/retry_client.h"
+
+#define POLL_MS 100
+
+/* The fields of SYNOD BACKUP STATUS that the command uses. */
+struct cluster_backup {
+    int64_t last_full_ms, last_point_ms, in_progress, percent, bytes;
+    char cluster_id[24], error[512];
+};
+
+struct creation {
+    struct retry_client client;
+    struct progress_bar bar;
+    int64_t requested_ms; /* a full backup that began at or after this time fulfils the request */
+    bool node_lost;       /* only the node that received the request remembers it */
+    struct cluster_backup status;
+};
+
+/* Returns the value of the line "name:value", which is empty if there is no such line. */
+static struct bytes field_of(struct bytes text, const char *name)
+{
+    size_t size = strlen(name);
+    while (text.size) {
+        const uint8_t *end = memchr(text.data, '\n', text.size);
+        struct bytes line = bytes_of(text.data, end ? (size_t)(end - text.data) + 1 : text.size);
+        text = bytes_of(text.data + line.size, text.size - line.size);
+        while (line.size && line.data[line.size - 1] < ' ') line.size--;
+        if (line.size > size && bytes_starts_with(line, name) && line.data[size] == ':')
+            return bytes_of(line.data + size + 1, line.size - size - 1);
+    }
+    return BYTES("");
+}
+
+static int64_t number_of(struct bytes text, const char *name)
+{
+    int64_t number;
+    return bytes_to_i64(field_of(text, name), &number) ? number : 0;
+}
+
+/* Sends SYNOD BACKUP `verb`. Returns NULL after printing an error. */
+static const struct client_reply *call(struct creation *c, const char *verb, enum client_type type)
+{
+    const struct bytes argv[] = {BYTES("SYNOD"), BYTES("BACKUP"), bytes_str(verb)};
+    const struct client_reply *r = retry_client_call(&c->client, RETRY_CLIENT_TIMEOUT_MS, 3, argv);
+    if (!r || r->type == type) return r;
+    progress_end(&c->bar, true);
+    if (r->type == CLIENT_ERROR)
+        admin_report_error(r);
+    else
+        cli_fail("unexpected reply to SYNOD BACKUP %s; check that --at names a synod node", verb);
+    return NULL;
+}
+
+static bool request_backup(struct creation *c)
+{
+    const struct client_reply *r = call(c, "CREATE", CLIENT_INTEGER);
+    if (r && !c->requested_ms) c->requested_ms = r->integer;
+    c->node_lost = false;
+    return r != NULL;
+}
+
+static bool fetch_status(struct creation *c)
+{
+    const struct client_reply *r = call(c, "STATUS", CLIENT_BULK);
+    if (!r) return false;
+    struct cluster_backup *s = &c->status;
+    *s = (struct cluster_backup){.last_full_ms = number_of(r->text, "backup_last_full_ms"),
+                                 .last_point_ms = number_of(r->text, "backup_last_point_ms"),
+                                 .in_progress = number_of(r->text, "backup_full_in_progress"),
+                                 .percent = number_of(r->text, "backup_full_percent"),
+                                 .bytes = number_of(r->text, "backup_full_bytes")};
+    struct bytes id = field_of(r->text, "backup_cluster_id");
+    struct bytes error = field_of(r->text, "backup_last_error");
+    snprintf(s->cluster_id, sizeof s->cluster_id, "%.*s", (int)id.size, (const char *)id.data);
+    snprintf(s->error, sizeof s->error, "%.*s", (int)error.size, (const char *)error.data);
+    return true;
+}
+
+static void report(void *ctx, const char *line)
+{
+    struct creation *c = ctx;
+    c->node_lost = true;
+    progress_end(&c->bar, true);
+    fprintf(stderr, "%s\n", line);
+}
+
+static int wait_for_backup(struct creation *c, uint64_t timeout_s)
+{
+    const struct cluster_backup *now = &c->status;
+    char size[BACKUP_BYTES_SIZE], shown_error[sizeof now->error] = "";
+    for (uint64_t progress_at = clock_ms();; sleep_ms(POLL_MS)) {
+        int64_t percent = now->percent, bytes = now->bytes;
+        if (!fetch_status(c)) return EXIT_FAILED;
+        if (now->last_full_ms >= c->requested_ms) return EXIT_DONE;
+        if (now->percent > percent || now->bytes > bytes) progress_at = clock_ms();
+        if (*now->error && strcmp(now->error, shown_error) != 0) {
+            progress_end(&c->bar, true);
+            fprintf(stderr, "the cluster is retrying after an error: %s\n", now->error);
+            strcpy(shown_error, now->error);
+        }
+        if (now->in_progress)
+            progress_update(&c->bar, (size_t)(now->percent < 99 ? now->percent : 99), 100, "%s",
+                            backup_bytes_format((uint64_t)now->bytes, size));
+        if (c->node_lost && !request_backup(c)) return EXIT_FAILED;
+        if (clock_ms() - progress_at < timeout_s * 1000) continue;
+        progress_end(&c->bar, true);
+        return cli_fail("the backup has made no progress for %llu s: %s",
+                        (unsigned long long)timeout_s,
+                        *now->error ? now->error : "check `synod status` and the nodes' logs");
+    }
+}
+
+int backup_create(const struct backup_request *q)
+{
+    struct creation c = {0};
+    char time[BACKUP_TIME_SIZE];
+    if (!retry_client_open(&c.client, q->at)) return EXIT_FAILED;
+    c.client.report = report;
+    c.client.ctx = &c;
+    progress_begin(&c.bar, stderr, "backing up");
+    int status = request_backup(&c) ? EXIT_DONE : EXIT_FAILED;
+    if (status == EXIT_DONE && !q->no_wait) status = wait_for_backup(&c, q->timeout_s);
+    retry_client_close(&c.client);
+    if (status != EXIT_DONE) return status;
+    if (q->no_wait) {
+        puts("Requested a full backup. INFO backup shows its progress.");
+        return EXIT_DONE;
+    }
+    progress_update(&c.bar, 1, 1, "%s", "done");
+    progress_end(&c.bar, true);
+    printf("The full backup of cluster %s is complete. The newest restore point is %s.\n",
+           c.status.cluster_id, backup_time_format(c.status.last_point_ms, time));
+    return EXIT_DONE;
+}
