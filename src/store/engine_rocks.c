@@ -73,6 +73,7 @@ struct engine_rocks {
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
     struct rocks_fs *fs;
+    bool encrypts;
     struct rocks_reclaim *reclaim; /* NULL if disabled. */
     char *path;
     void (*fatal)(void *ctx, const char *why);
@@ -588,8 +589,8 @@ static void ingest_verify(struct ingest *g)
 {
     char why[300];
     for (size_t i = 0; i < g->count && !g->error; i++)
-        if (!rocks_fs_verify(g->engine->fs, g->file[i], g->bytes / g->keys >= ROW_LARGE, 0, why,
-                             sizeof why))
+        if (!rocks_fs_verify(g->engine->fs, NULL, g->file[i], g->bytes / g->keys >= ROW_LARGE, 0,
+                             why, sizeof why))
             g->error = strdup(why);
 }
 
@@ -711,7 +712,7 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         size = rocksdb_livefiles_size(files, i);
         buf_printf(&name, "%s/%06llu.sst", r->path, (unsigned long long)number);
         buf_u8(&name, 0);
-        if (!rocks_fs_verify(r->fs, (char *)name.data, true, rate, why, sizeof why) &&
+        if (!rocks_fs_verify(r->fs, r->db, (char *)name.data, true, rate, why, sizeof why) &&
             file_is_live(r, number)) /* Otherwise a compaction deleted it meanwhile. */
             damage_note(r, files, i, number, why, damage);
         buf_deinit(&name);
@@ -729,8 +730,8 @@ static int rocks_repair(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
     pthread_rwlock_wrlock(&r->ingest_lock);
-    int error =
-        rocks_repair_write(r->path, r->db, r->read_blocking, r->damaged, r->damaged_count, source);
+    int error = rocks_repair_write(r->fs, r->path, r->db, r->read_blocking, r->damaged,
+                                   r->damaged_count, source);
     r->needs_reopen |= !error;
     pthread_rwlock_unlock(&r->ingest_lock);
     return error ? error : 1;
@@ -747,6 +748,12 @@ static uint64_t rocks_property(struct engine_rocks *r, const char *name)
 static uint64_t rocks_disk_bytes(struct engine *e)
 {
     return rocks_property(rocks_of(e), "rocksdb.total-sst-files-size");
+}
+
+static uint64_t rocks_plain_bytes(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    return r->encrypts ? rocks_fs_plain_bytes(r->fs) : rocks_disk_bytes(e);
 }
 
 static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct bytes hi)
@@ -958,7 +965,7 @@ static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char
 {
     int failed;
     uint32_t count = 0;
-    *out = rocks_repair_read(r->path, &failed);
+    *out = rocks_repair_read(r->fs, r->path, &failed);
     if (failed)
         (void)snprintf(
             error, error_size,
@@ -966,7 +973,7 @@ static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char
             "the data directory away and join this node again as a new node",
             r->path, strerror(-failed));
     const uint64_t *file = *out ? rocks_repair_files(*out, &count) : NULL;
-    for (uint32_t i = 0; i < count; i++) rocks_fs_remove_sst(r->path, file[i]);
+    for (uint32_t i = 0; i < count; i++) rocks_fs_remove_sst(r->fs, file[i]);
     return !failed;
 }
 
@@ -987,9 +994,24 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     return !failed;
 }
 
+/* Runs before anything is written, so that a wrong key changes nothing. */
+static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
+{
+    if (rocks_fs_can_decrypt(r->fs)) return true;
+    (void)snprintf(
+        error, error_size,
+        r->encrypts ? "cannot decrypt the storage engine in %s: its manifest is damaged, or the "
+                      "file `keys` is not this node's; move the data directory away and join this "
+                      "node again as a new node"
+                    : "the storage engine in %s is encrypted, but the node has no key; restore the "
+                      "file `keys` and pass --encryption-key-file or --encryption-key-command",
+        r->path);
+    return false;
+}
+
 static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size)
 {
-    char *text = NULL;
+    char *text = NULL, why[300];
     struct buf ingest = {0};
     struct rocks_repair *repair = NULL;
     buf_printf(&ingest, "%s/" INGEST_DIR, r->path);
@@ -1007,6 +1029,9 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
     } else if ((failed = dir_clear((const char *)ingest.data))) {
         open_error(r->path, strerror(-failed), error, error_size);
     } else if (repair && !repair_finish(r, repair, error, error_size)) {
+        failed = -EIO;
+    } else if (!rocks_fs_find_plain_files(r->fs, why, sizeof why)) {
+        open_error(r->path, why, error, error_size);
         failed = -EIO;
     }
     rocksdb_free(text);
@@ -1032,7 +1057,7 @@ static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error
 {
     if (!pause_ms) return true;
     r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){
-        .db = r->db, .pause_ms = pause_ms, .budget = compaction_budget, .ctx = r});
+        .db = r->db, .fs = r->fs, .pause_ms = pause_ms, .budget = compaction_budget, .ctx = r});
     if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);
     return r->reclaim;
 }
@@ -1053,7 +1078,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .ingest = rocks_ingest,
         .stats = rocks_stats,
         .disk_bytes = rocks_disk_bytes,
-        .plain_bytes = rocks_disk_bytes,
+        .plain_bytes = rocks_plain_bytes,
         .range_bytes = rocks_bytes_between,
         .scrub = rocks_scrub,
         .repair = rocks_repair,
@@ -1067,7 +1092,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->path = mem_strdup(options->path);
     pthread_mutex_init(&r->lock, NULL);
     pthread_rwlock_init(&r->ingest_lock, NULL);
-    r->fs = rocks_fs_new(r->path, rocks_fatal, r, options->plan);
+    r->encrypts = options->keyring != NULL;
+    r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
     r->reserve_bytes = options->small_reserve ? MANIFEST_RESERVE_BYTES : RESERVE_BYTES;
     rocks_options(r, options->cache_bytes);
     if (options->reclaim_pause_ms)
@@ -1077,7 +1103,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->read_cached = read_options_new(false);
     r->ingest_options = rocksdb_ingestexternalfileoptions_create();
     rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
-    if (rocks_open_db(r, error, error_size) &&
+    if (check_key(r, error, error_size) && rocks_open_db(r, error, error_size) &&
         reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
         /* Set only now, because a failure while opening is returned in `error`. */
         r->fatal = options->fatal;

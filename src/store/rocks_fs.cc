@@ -1,4 +1,5 @@
 #include "store/rocks_fs.h"
+#include "store/rocks_crypt.h"
 
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
@@ -345,18 +346,32 @@ IOStatus Guard::NewDirectory(const std::string &f, const IOOptions &o,
 
 struct rocks_fs {
     std::string path;
+    struct keyring *keyring;
     struct rocks_fs_plan *plan;
+    std::shared_ptr<EncryptedFileSystem> encrypted; /* Null without a keyring. */
     std::unique_ptr<rocksdb::Env> env;
     rocksdb_env_t c;
+
+    /* Returns an environment for work outside the open store. */
+    std::unique_ptr<rocksdb::Env> env_over(std::shared_ptr<rocksdb::FileSystem> below) const
+    {
+        if (keyring) below = std::make_shared<EncryptedFileSystem>(below, keyring);
+        return rocksdb::NewCompositeEnv(below);
+    }
 };
 
-struct rocks_fs *rocks_fs_new(const char *path, void (*fatal)(void *ctx, const char *why),
-                              void *ctx, struct rocks_fs_plan *plan)
+/* Encryption lies above the guard, so that INV-FS-1 also covers the pages that it buffers. */
+struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
+                              void (*fatal)(void *ctx, const char *why), void *ctx,
+                              struct rocks_fs_plan *plan)
 {
     auto *fs = new rocks_fs;
     fs->path = path;
+    fs->keyring = keyring;
     fs->plan = plan;
-    fs->env = rocksdb::NewCompositeEnv(std::make_shared<Guard>(path, fatal, ctx, plan));
+    std::shared_ptr<rocksdb::FileSystem> top = std::make_shared<Guard>(path, fatal, ctx, plan);
+    if (keyring) top = fs->encrypted = std::make_shared<EncryptedFileSystem>(top, keyring);
+    fs->env = rocksdb::NewCompositeEnv(top);
     fs->c = {fs->env.get(), false};
     return fs;
 }
@@ -371,11 +386,25 @@ rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs)
     return &fs->c;
 }
 
-bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool direct, uint64_t rate, char *why,
-                     size_t why_size)
+/* Detects an SST that was replaced by another valid one, which RocksDB notices only when it opens
+ * the store. The store keeps the properties of the original in memory. */
+static rocksdb::Status check_identity(rocksdb_t *db, const std::string &file,
+                                      const rocksdb::TableProperties &found)
+{
+    rocksdb::TablePropertiesCollection all;
+    if (!db->rep->GetPropertiesOfAllTables(&all).ok()) return rocksdb::Status::OK();
+    auto known = all.find(file);
+    if (known == all.end() || (known->second->db_session_id == found.db_session_id &&
+                               known->second->orig_file_number == found.orig_file_number))
+        return rocksdb::Status::OK();
+    return rocksdb::Status::Corruption(file, "the file was replaced by another SST");
+}
+
+bool rocks_fs_verify(struct rocks_fs *fs, rocksdb_t *db, const char *file, bool direct,
+                     uint64_t rate, char *why, size_t why_size)
 {
     auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, fs->plan);
-    std::unique_ptr<rocksdb::Env> env = rocksdb::NewCompositeEnv(guard);
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(guard);
     rocksdb::Options options;
     rocksdb::Status s;
     guard->rate = rate;
@@ -384,6 +413,7 @@ bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool direct, uint64_
         rocksdb::SstFileReader reader(options);
         s = reader.Open(file);
         if (s.ok()) s = reader.VerifyChecksum();
+        if (s.ok() && db) s = check_identity(db, file, *reader.GetTableProperties());
         /* Otherwise retry without direct I/O, which some file systems lack. */
         if (s.ok() || !options.use_direct_reads) break;
     }
@@ -391,12 +421,59 @@ bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool direct, uint64_
     return s.ok();
 }
 
-void rocks_fs_remove_sst(const char *path, uint64_t file)
+void rocks_fs_remove_sst(struct rocks_fs *fs, uint64_t file)
 {
-    std::string db = std::string("--db=") + path, number = std::to_string(file);
+    std::string db = "--db=" + fs->path, number = std::to_string(file);
     const char *arguments[] = {"ldb", db.c_str(), "unsafe_remove_sst_file", number.c_str()};
-    (void)rocksdb::LDBCommandRunner::RunCommand(4, arguments, rocksdb::Options(),
-                                                rocksdb::LDBOptions(), nullptr);
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(rocksdb::FileSystem::Default());
+    rocksdb::Options options;
+    options.env = env.get();
+    (void)rocksdb::LDBCommandRunner::RunCommand(4, arguments, options, rocksdb::LDBOptions(),
+                                                nullptr);
+}
+
+static int errno_of(const rocksdb::Status &s)
+{
+    if (s.ok()) return 0;
+    return s.IsNoSpace() ? -ENOSPC : s.IsCorruption() ? -EBADMSG : -EIO;
+}
+
+int rocks_fs_write_file(struct rocks_fs *fs, const char *file, const void *data, size_t size)
+{
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(rocksdb::FileSystem::Default());
+    Slice contents(static_cast<const char *>(data), size);
+    return errno_of(rocksdb::WriteStringToFile(env.get(), contents, file, true));
+}
+
+int rocks_fs_read_file(struct rocks_fs *fs, const char *file, void *out, size_t *size)
+{
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(rocksdb::FileSystem::Default());
+    std::string contents;
+    int error = errno_of(rocksdb::ReadFileToString(env.get(), file, &contents));
+    *size = contents.copy(static_cast<char *>(out), *size);
+    return error;
+}
+
+bool rocks_fs_can_decrypt(struct rocks_fs *fs)
+{
+    return EncryptedFileSystem(rocksdb::FileSystem::Default(), fs->keyring).can_decrypt(fs->path);
+}
+
+bool rocks_fs_find_plain_files(struct rocks_fs *fs, char *why, size_t why_size)
+{
+    IOStatus s = fs->encrypted ? fs->encrypted->find_plain_files(fs->path) : IOStatus::OK();
+    if (!s.ok()) snprintf(why, why_size, "%s", s.ToString().c_str());
+    return s.ok();
+}
+
+uint64_t rocks_fs_plain_bytes(struct rocks_fs *fs)
+{
+    return fs->encrypted ? fs->encrypted->plain_bytes() : 0;
+}
+
+bool rocks_fs_is_plain(struct rocks_fs *fs, const char *file)
+{
+    return fs->encrypted && fs->encrypted->is_plain(file);
 }
 
 bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,

@@ -1,5 +1,5 @@
 /* A file system wrapper between RocksDB and the disk that stops the store safely after an I/O error
- * (rocks_fs.cc).
+ * (rocks_fs.cc). With a keyring, it also encrypts the files (rocks_crypt.h).
  *
  * INV-FS-1: after the first failed write of an essential file, the store writes, renames and
  * deletes nothing more. The essential files are the manifest, CURRENT, the store's sorted files
@@ -52,26 +52,48 @@ struct rocks_fs_plan {
     uint64_t count; /* Matching calls so far; accessed atomically. */
 };
 
+struct keyring;
 struct rocks_fs;
 
 /* Creates the file system wrapper for the RocksDB store in the directory `path`, which is copied.
  * The callback `fatal` is called once, with a one-line reason, when an I/O error stops the store
  * (INV-FS-1). It runs on the failing thread before RocksDB sees the error, and may end the process.
- * The fault injection `plan` is borrowed and may be NULL. */
-struct rocks_fs *rocks_fs_new(const char *path, void (*fatal)(void *ctx, const char *why),
-                              void *ctx, struct rocks_fs_plan *plan);
+ * The keyring and the fault injection `plan` are borrowed and may be NULL. */
+struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
+                              void (*fatal)(void *ctx, const char *why), void *ctx,
+                              struct rocks_fs_plan *plan);
 void rocks_fs_free(struct rocks_fs *fs); /* Call only after the store is closed. */
 /* Returns the RocksDB environment that routes file access through this wrapper, for
  * rocksdb_options_set_env. It is valid as long as the wrapper. */
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs);
 /* Verifies all checksums of an SST file. With `direct`, reads with direct I/O to bypass the page
  * cache. Reads at most `rate` bytes per second (0 for no limit). Returns false, with a one-line
- * reason in `why`, if the file is damaged or unreadable. */
-bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool direct, uint64_t rate, char *why,
-                     size_t why_size);
+ * reason in `why`, if the file is damaged or unreadable. `db` is the open store that the file
+ * belongs to, or NULL. A file that differs from the one that `db` opened counts as damaged. */
+bool rocks_fs_verify(struct rocks_fs *fs, rocksdb_t *db, const char *file, bool direct,
+                     uint64_t rate, char *why, size_t why_size);
 /* Removes the SST with the number `file` from a closed store, regardless of its contents. Does
  * nothing if the store has no such file. */
-void rocks_fs_remove_sst(const char *path, uint64_t file);
+void rocks_fs_remove_sst(struct rocks_fs *fs, uint64_t file);
+
+/* Creates or replaces a file of synod's own in the store's directory, and syncs it. The file is
+ * encrypted like the store's other files, but a failure does not stop the store. Returns 0 or a
+ * negative errno. */
+int rocks_fs_write_file(struct rocks_fs *fs, const char *file, const void *data, size_t size);
+/* Reads at most *size bytes of such a file, and sets *size to their number. The contents are never
+ * larger than the file on disk. Returns 0 or a negative errno. */
+int rocks_fs_read_file(struct rocks_fs *fs, const char *file, void *out, size_t *size);
+
+/* Returns false if the closed store is encrypted, and the keyring is missing or does not decrypt
+ * its manifest. Changes nothing. */
+bool rocks_fs_can_decrypt(struct rocks_fs *fs);
+/* With a keyring, finds the store's unencrypted files. Call it once, after the store is opened.
+ * Returns false with a one-line reason if a file is unreadable. */
+bool rocks_fs_find_plain_files(struct rocks_fs *fs, char *why, size_t why_size);
+/* These two functions describe the files that rocks_fs_find_plain_files found and that still exist.
+ * Without a keyring there are none. `file` may include a directory. */
+uint64_t rocks_fs_plain_bytes(struct rocks_fs *fs);
+bool rocks_fs_is_plain(struct rocks_fs *fs, const char *file);
 
 /* The sizes of all versions that RocksDB stores of a sample of keys, used to estimate how much a
  * compaction would free. Sizes are uncompressed bytes of keys and values. */

@@ -1,7 +1,6 @@
 #include "store/rocks_merge.h"
 #include "base/bytes.h"
 #include "base/mem.h"
-#include "store/rocks_fs.h"
 
 /* A level joins a merge if it is at most this many times as large as the levels above it. */
 #define SIZE_RATIO        1
@@ -100,6 +99,32 @@ bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes)
     bool merged = output && runs >= IDLE_RUNS_MIN && merge_into(db, files, 0, output);
     rocksdb_livefiles_destroy(files);
     return merged;
+}
+
+/* ---- encrypting ---- */
+
+static bool rewrite(rocksdb_t *db, const rocksdb_livefiles_t *files, int file, uint64_t bytes_max)
+{
+    const char *name = rocksdb_livefiles_name(files, file);
+    int level = rocksdb_livefiles_level(files, file);
+    if (level > 0)
+        return rocksdb_livefiles_size(files, file) <= bytes_max &&
+               rocks_fs_compact_files(db, &name, 1, level, ROCKS_FILE_BYTES);
+    struct rocks_levels levels = levels_of(files);
+    return levels.bytes[0] + levels.bytes[1] <= bytes_max && merge_into(db, files, 0, 1);
+}
+
+/* Starts with the deepest level, because compactions are least likely to rewrite it anyway. */
+enum rocks_merge_result rocks_merge_encrypt_file(rocksdb_t *db, struct rocks_fs *fs,
+                                                 uint64_t budget_bytes)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    int i = rocksdb_livefiles_count(files) - 1;
+    while (i >= 0 && !rocks_fs_is_plain(fs, rocksdb_livefiles_name(files, i))) i--;
+    bool rewritten = i >= 0 && rewrite(db, files, i, 2 * budget_bytes);
+    rocksdb_livefiles_destroy(files);
+    if (rewritten) return ROCKS_MERGE_DONE;
+    return i < 0 ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;
 }
 
 /* ---- splitting wide files ---- */

@@ -14,6 +14,8 @@
 #ifndef SYNOD_STORE_ROCKS_MERGE_H
 #define SYNOD_STORE_ROCKS_MERGE_H
 
+#include "store/rocks_fs.h"
+
 #include <rocksdb/c.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -50,6 +52,11 @@ enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
 /* Speeds up the reads of a store that no longer receives flushes. Merges the upper levels before
  * level 0 is full, if that combines at least four sorted runs. Returns true if it did. */
 bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes);
+
+/* Rewrites one of the unencrypted files of `fs`, which encrypts it. A file of level 0 is merged
+ * into level 1 with the rest of both levels. Uses at most twice `budget_bytes` of disk space. */
+enum rocks_merge_result rocks_merge_encrypt_file(rocksdb_t *db, struct rocks_fs *fs,
+                                                 uint64_t budget_bytes);
 
 /* Prepares the compactions on a nearly full disk. A compaction rewrites one file and all files that
  * it overlaps in the next level, so a small file above a large level can need as much space as that

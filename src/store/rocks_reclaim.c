@@ -2,7 +2,6 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "base/prng.h"
-#include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
 
 #include <errno.h>
@@ -30,11 +29,13 @@ struct rocks_reclaim {
     pthread_mutex_t lock; /* Protects the fields below. */
     pthread_cond_t wake;
     bool stopping;
-    bool merge_requested;  /* Level 0 may have enough files for a merge. */
-    bool merge_postponed;  /* The last merge could not run, and must be tried again. */
-    bool survey_requested; /* Another survey may find garbage to compact. */
-    bool await_snapshot;   /* Releasing a snapshot should request a survey. */
-    bool released;         /* A snapshot was released since the survey began. */
+    bool merge_requested;   /* Level 0 may have enough files for a merge. */
+    bool merge_postponed;   /* The last merge could not run, and must be tried again. */
+    bool encrypt_requested; /* The store may have unencrypted files to rewrite. */
+    bool encrypt_postponed; /* The last rewrite could not run, and must be tried again. */
+    bool survey_requested;  /* Another survey may find garbage to compact. */
+    bool await_snapshot;    /* Releasing a snapshot should request a survey. */
+    bool released;          /* A snapshot was released since the survey began. */
     uint64_t ingested_ms;
     struct rocks_reclaim_stats stats;
 };
@@ -221,6 +222,17 @@ static void merge_step(struct rocks_reclaim *r)
     r->merge_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 
+/* Rewrites one unencrypted file. Called with the lock held, and releases it meanwhile. */
+static void encrypt_step(struct rocks_reclaim *r)
+{
+    pthread_mutex_unlock(&r->lock);
+    enum rocks_merge_result result =
+        rocks_merge_encrypt_file(r->options.db, r->options.fs, r->options.budget(r->options.ctx));
+    pthread_mutex_lock(&r->lock);
+    r->encrypt_requested = result == ROCKS_MERGE_DONE;
+    r->encrypt_postponed = result == ROCKS_MERGE_POSTPONED;
+}
+
 /* Runs one survey, and returns the pause before the next. Called with the lock held, and releases
  * it meanwhile. */
 static uint64_t survey_step(struct rocks_reclaim *r)
@@ -242,7 +254,8 @@ static uint64_t survey_step(struct rocks_reclaim *r)
 }
 
 /* Merges and surveys share this thread, so that they never count on the same free disk space. A
- * merge starts right after a flush. Surveys and postponed merges wait for the end of a pause. */
+ * merge starts right after a flush. Surveys and postponed merges wait for the end of a pause.
+ * Encryption uses the remaining time. */
 static void *thread_run(void *ctx)
 {
     struct rocks_reclaim *r = ctx;
@@ -250,13 +263,16 @@ static void *thread_run(void *ctx)
     pthread_mutex_lock(&r->lock);
     while (!r->stopping) {
         bool pausing = clock_ms(CLOCK_MONOTONIC) < at_ms;
-        if (!pausing && (r->survey_requested || r->merge_postponed)) {
+        if (!pausing && (r->survey_requested || r->merge_postponed || r->encrypt_postponed)) {
+            r->encrypt_requested |= r->encrypt_postponed;
             r->merge_requested |= r->merge_postponed;
             uint64_t pause_ms = r->survey_requested ? survey_step(r) : r->options.pause_ms;
             at_ms = clock_ms(CLOCK_MONOTONIC) + pause_ms;
             if (r->merge_requested) merge_step(r);
         } else if (r->merge_requested) {
             merge_step(r);
+        } else if (r->encrypt_requested) {
+            encrypt_step(r);
         } else if (pausing) {
             struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
             (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
@@ -280,6 +296,8 @@ struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *op
     struct rocks_reclaim *r = mem_alloc(sizeof *r);
     *r = (struct rocks_reclaim){.options = *options,
                                 .merge_requested = true,
+                                .encrypt_requested =
+                                    options->fs && rocks_fs_plain_bytes(options->fs),
                                 .survey_requested = true,
                                 .ingested_ms = clock_ms(CLOCK_MONOTONIC),
                                 .stats.live_bytes = UINT64_MAX};

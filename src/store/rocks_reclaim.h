@@ -14,20 +14,23 @@
  * oldest snapshot may need does not count until that snapshot is released. A compaction starts only
  * if the disk has space for the live data of its region.
  *
- * The same thread merges the upper levels after flushes (rocks_merge.h).
+ * The same thread merges the upper levels after flushes (rocks_merge.h), and rewrites the
+ * unencrypted files of an encrypted store.
  *
  * Threading: any thread. */
 #ifndef SYNOD_STORE_ROCKS_RECLAIM_H
 #define SYNOD_STORE_ROCKS_RECLAIM_H
 
 #include "base/bytes.h"
+#include "store/rocks_fs.h"
 
 #include <rocksdb/c.h>
 
 struct rocks_reclaim;
 
 struct rocks_reclaim_options {
-    rocksdb_t *db; /* Borrowed. */
+    rocksdb_t *db;       /* Borrowed. */
+    struct rocks_fs *fs; /* Borrowed. If NULL, no files are rewritten to encrypt them. */
     /* Minimum time between surveys, which sample RocksDB for deleted or overwritten data to
      * compact. The store counts as idle, and is compacted more eagerly, after five such pauses
      * without a memtable flush. */

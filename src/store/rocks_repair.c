@@ -79,28 +79,21 @@ static int put_rows(struct buf *out, rocksdb_t *db, const rocksdb_readoptions_t 
     return failed ? -EIO : 0;
 }
 
-static int file_write(const char *path, struct bytes bytes)
+static int file_write(struct rocks_fs *fs, const char *path, struct bytes bytes)
 {
     struct buf new = {0}, name = {0};
     path_in(&new, path, "mend.new");
     path_in(&name, path, "mend");
-    int error = 0, fd = open((char *)new.data, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0) error = -errno;
-    for (size_t at = 0; !error && at < bytes.size;) {
-        ssize_t n = write(fd, bytes.data + at, bytes.size - at);
-        if (n < 0 && errno != EINTR) error = -errno;
-        if (n > 0) at += (size_t)n;
-    }
-    if (!error && fsync(fd) != 0) error = -errno;
-    if (fd >= 0) (void)close(fd);
+    int error = rocks_fs_write_file(fs, (char *)new.data, bytes.data, bytes.size);
     if (!error && rename((char *)new.data, (char *)name.data) != 0) error = -errno;
     if (!error) error = dir_sync(path);
     buf_deinit(&new), buf_deinit(&name);
     return error;
 }
 
-int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
-                       const uint64_t *file, uint32_t count, struct engine_source *source)
+int rocks_repair_write(struct rocks_fs *fs, const char *path, rocksdb_t *db,
+                       const rocksdb_readoptions_t *read, const uint64_t *file, uint32_t count,
+                       struct engine_source *source)
 {
     struct buf body = {0}, rows = {0}, whole = {0};
     uint32_t row_count = 0;
@@ -117,30 +110,25 @@ int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoption
     buf_u64(&whole, MAGIC);
     buf_u64(&whole, hash64(buf_bytes(&body), 0));
     buf_append_bytes(&whole, buf_bytes(&body));
-    if (!error) error = file_write(path, buf_bytes(&whole));
+    if (!error) error = file_write(fs, path, buf_bytes(&whole));
     buf_deinit(&body), buf_deinit(&rows), buf_deinit(&whole);
     return error;
 }
 
 /* ---- reading ---- */
 
-static int file_read(const char *path, struct buf *out)
+static int file_read(struct rocks_fs *fs, const char *path, struct buf *out)
 {
     struct buf name = {0};
     struct stat st;
     path_in(&name, path, "mend");
-    int error = 0, fd = open((char *)name.data, O_RDONLY | O_CLOEXEC);
+    int error = stat((char *)name.data, &st) == 0 ? 0 : -errno;
+    if (!error && st.st_size > FILE_BYTES_MAX) error = -EBADMSG;
+    size_t size = error ? 0 : (size_t)st.st_size;
+    if (!error) error = rocks_fs_read_file(fs, (char *)name.data, buf_reserve(out, size), &size);
+    if (!error) out->size = size;
+    if (!error && out->size < HEADER_SIZE) error = -EBADMSG;
     buf_deinit(&name);
-    if (fd < 0) return -errno;
-    if (fstat(fd, &st) != 0 || st.st_size < HEADER_SIZE || st.st_size > FILE_BYTES_MAX)
-        error = -EBADMSG;
-    while (!error && out->size < (size_t)st.st_size) {
-        ssize_t n = read(fd, buf_reserve(out, (size_t)st.st_size - out->size),
-                         (size_t)st.st_size - out->size);
-        if (n <= 0) error = n < 0 ? -errno : -EBADMSG;
-        if (n > 0) out->size += (size_t)n;
-    }
-    (void)close(fd);
     return error;
 }
 
@@ -178,10 +166,10 @@ static bool repair_parse(struct rocks_repair *m)
     return !r.bad;
 }
 
-struct rocks_repair *rocks_repair_read(const char *path, int *error)
+struct rocks_repair *rocks_repair_read(struct rocks_fs *fs, const char *path, int *error)
 {
     struct rocks_repair *m = mem_zalloc(sizeof *m);
-    *error = file_read(path, &m->bytes);
+    *error = file_read(fs, path, &m->bytes);
     if (!*error && !repair_parse(m)) *error = -EBADMSG;
     if (!*error) return m;
     rocks_repair_free(m);

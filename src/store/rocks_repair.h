@@ -9,11 +9,12 @@
  *   count:4 of rows (blobs key, value)
  *
  * The rows are all system keys (prefix 0xffff), because the damaged files may have held some of
- * them. The functions that access the disk block. */
+ * them. The plan is encrypted if the store is. The functions that access the disk block. */
 #ifndef SYNOD_STORE_ROCKS_REPAIR_H
 #define SYNOD_STORE_ROCKS_REPAIR_H
 
 #include "store/engine.h"
+#include "store/rocks_fs.h"
 
 #include <rocksdb/c.h>
 
@@ -21,14 +22,15 @@
  * numbers of `count` damaged SST files, the key ranges that the batch `source` deletes, and all
  * replica metadata records as updated by that batch. `read` holds the options for reading those
  * records. Returns 0 or a negative errno. */
-int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
-                       const uint64_t *file, uint32_t count, struct engine_source *source);
+int rocks_repair_write(struct rocks_fs *fs, const char *path, rocksdb_t *db,
+                       const rocksdb_readoptions_t *read, const uint64_t *file, uint32_t count,
+                       struct engine_source *source);
 
 struct rocks_repair;
 /* Reads the saved plan for removing damaged files from the RocksDB store in `path`; free it with
  * rocks_repair_free. Returns NULL with *error set to 0 if there is no plan, or to a negative errno
  * if it is unreadable. */
-struct rocks_repair *rocks_repair_read(const char *path, int *error);
+struct rocks_repair *rocks_repair_read(struct rocks_fs *fs, const char *path, int *error);
 /* Returns the file numbers of the damaged SST files that the repair plan removes. The array is
  * borrowed from the plan. */
 const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count);
