@@ -1,5 +1,6 @@
 #include "job/fork_server.h"
 #include "base/mem.h"
+#include "job/spill_file.h"
 #include "job/worker.h"
 
 #include <errno.h>
@@ -215,6 +216,7 @@ int fork_server_main(void)
     volatile int32_t *pid =
         mmap(NULL, sizeof *pid, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (pid == MAP_FAILED) return 1;
+    spill_file_prepare();
     while (receive(&b)) {
         int32_t result = double_fork(&b, pid);
         for (int i = 0; i < 2; i++)

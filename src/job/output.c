@@ -1,4 +1,5 @@
 #include "job/output.h"
+#include "job/spill_file.h"
 #include "job/worker.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -11,6 +12,7 @@ struct job_output {
     struct job_output_options o;
     uint32_t refs, last; /* `last` is the partition being written. */
     int fd;              /* The temporary file, or -1 if all output is in memory. */
+    struct spill_file *file;
     uint64_t file_bytes; /* Bytes written to the file. Later bytes are in `memory`. */
     struct buf memory;
     /* The start offset of each partition, followed by the total size. */
@@ -35,6 +37,7 @@ struct job_output *job_output_retain(struct job_output *o)
 void job_output_release(struct job_output *o)
 {
     if (!o || --o->refs) return;
+    spill_file_free(o->file);
     if (o->fd >= 0) (void)close(o->fd);
     buf_deinit(&o->memory);
     mem_free(o->partition_start);
@@ -69,14 +72,8 @@ static bool to_file(struct job_output *o, char *error)
 {
     if (o->fd < 0) o->fd = worker_spill_open(o->o.dir);
     if (o->fd < 0) return fail_errno(error, "stored in a temporary file");
-    for (size_t at = 0; at < o->memory.size;) {
-        ssize_t n =
-            pwrite(o->fd, o->memory.data + at, o->memory.size - at, (off_t)(o->file_bytes + at));
-        if (n < 0 && errno == EINTR) continue;
-        if (n == 0) errno = ENOSPC;
-        if (n <= 0) return fail_errno(error, "written");
-        at += (size_t)n;
-    }
+    if (!o->file) o->file = spill_file_new(o->fd);
+    if (!spill_file_append(o->file, buf_bytes(&o->memory))) return fail_errno(error, "written");
     o->file_bytes += o->memory.size;
     buf_clear(&o->memory);
     return true;
@@ -117,19 +114,6 @@ bool job_output_end(struct job_output *o, char *error)
     return true;
 }
 
-static bool read_file(const struct job_output *o, uint64_t at, size_t size, struct buf *out)
-{
-    while (size) {
-        ssize_t n = pread(o->fd, buf_reserve(out, size), size, (off_t)at);
-        if (n < 0 && errno == EINTR) continue;
-        if (n <= 0) return false;
-        out->size += (size_t)n;
-        at += (uint64_t)n;
-        size -= (size_t)n;
-    }
-    return true;
-}
-
 bool job_output_read(const struct job_output *o, uint32_t partition, uint64_t offset, size_t max,
                      struct buf *out, bool *end)
 {
@@ -138,7 +122,7 @@ bool job_output_read(const struct job_output *o, uint32_t partition, uint64_t of
     if (offset > size) offset = size;
     size_t n = size - offset < max ? (size_t)(size - offset) : max;
     *end = offset + n == size;
-    if (o->fd >= 0) return read_file(o, from + offset, n, out);
+    if (o->fd >= 0) return spill_file_read(o->file, from + offset, n, out);
     buf_append(out, o->memory.data + from + offset, n);
     return true;
 }

@@ -1,6 +1,6 @@
 /* Stores the output of one task attempt: encoded key-value pairs, grouped by reduce partition. The
- * output stays in memory up to a limit and then moves to an unnamed temporary file, which
- * disappears when the output is freed.
+ * output stays in memory up to a limit and then moves to an unnamed temporary file (spill_file.h),
+ * which disappears when the output is freed.
  *
  * One thread writes the output once, in ascending partition order. Afterwards any thread may read
  * it at any offset. The output is reference-counted, so that a read on another thread can finish

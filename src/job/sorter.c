@@ -1,10 +1,10 @@
 #include "job/sorter.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "job/spill_file.h"
 
 #include <errno.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum { FAN_IN = 64, READ_BYTES = 64 << 10, WRITE_BYTES = 256 << 10, MEMORY_MIN = 1 << 20 };
 
@@ -24,7 +24,6 @@ struct run {
 };
 
 struct run_reader {
-    int fd;
     uint64_t at, left; /* File offset and size of the part of the run that is not buffered yet. */
     struct buf data;
     size_t used;
@@ -60,6 +59,7 @@ struct sorter {
     size_t count, capacity;
     struct run *run;
     size_t runs, run_capacity;
+    struct spill_file *file; /* NULL until the first spill. */
     uint64_t spilled;
     struct groups all;
     struct run_reader reader[FAN_IN];
@@ -92,6 +92,7 @@ void sorter_free(struct sorter *s)
     mem_free(s->slot);
     mem_free(s->scratch);
     mem_free(s->run);
+    spill_file_free(s->file);
     mem_free(s);
 }
 
@@ -175,7 +176,6 @@ static int compare_pairs(const struct pair *a, const struct pair *b)
 static void flush(struct sorter_run *out)
 {
     struct sorter *s = out->s;
-    size_t at = 0;
     if (out->failed) return;
     if (s->spilled + out->data.size > s->o.spill_max) {
         (void)snprintf(
@@ -183,24 +183,16 @@ static void flush(struct sorter_run *out)
             "more than %llu bytes would be spilled to disk; raise LIMITS SPILL or emit less",
             (unsigned long long)s->o.spill_max);
         out->failed = true;
-    }
-    unsigned long long from = s->spilled;
-    while (!out->failed && at < out->data.size) {
-        ssize_t n = pwrite(s->o.spill_fd, out->data.data + at, out->data.size - at,
-                           (off_t)(s->spilled + at));
-        if (n < 0 && errno == EINTR) continue;
-        if (n > 0) {
-            at += (size_t)n;
-            continue;
-        }
+    } else if (!spill_file_append(s->file, buf_bytes(&out->data))) {
         (void)snprintf(
             s->error, sizeof s->error,
             "the spill file cannot be written after %llu bytes (%s); free disk space or emit less",
-            from + at, n ? strerror(errno) : "no space left");
+            (unsigned long long)s->spilled, strerror(errno));
         out->failed = true;
+    } else {
+        s->spilled += out->data.size;
+        out->run.size += out->data.size;
     }
-    s->spilled += at;
-    out->run.size += at;
     buf_clear(&out->data);
 }
 
@@ -214,6 +206,12 @@ void sorter_write(struct sorter_run *out, uint32_t partition, struct bytes key, 
     if (out->data.size >= WRITE_BYTES) flush(out);
 }
 
+static bool damaged(struct sorter *s)
+{
+    (void)snprintf(s->error, sizeof s->error, "the spill file is corrupt; check the node's disk");
+    return false;
+}
+
 /* Discards the consumed bytes, and reads until `size` bytes are buffered or the run ends. */
 static bool refill(struct sorter *s, struct run_reader *r, size_t size)
 {
@@ -222,25 +220,17 @@ static bool refill(struct sorter *s, struct run_reader *r, size_t size)
     while (r->data.size < size && r->left) {
         size_t want = size - r->data.size > READ_BYTES ? size - r->data.size : READ_BYTES;
         if (want > r->left) want = r->left;
-        ssize_t n = pread(r->fd, buf_reserve(&r->data, want), want, (off_t)r->at);
-        if (n < 0 && errno == EINTR) continue;
-        if (n <= 0) {
+        if (!spill_file_read(s->file, r->at, want, &r->data)) {
+            if (errno == EBADMSG) return damaged(s);
             (void)snprintf(s->error, sizeof s->error,
                            "the spill file cannot be read (%s); check the node's disk",
-                           n ? strerror(errno) : "unexpected end of file");
+                           strerror(errno));
             return false;
         }
-        r->data.size += (size_t)n;
-        r->at += (uint64_t)n;
-        r->left -= (uint64_t)n;
+        r->at += want;
+        r->left -= want;
     }
     return true;
-}
-
-static bool damaged(struct sorter *s)
-{
-    (void)snprintf(s->error, sizeof s->error, "the spill file is corrupt; check the node's disk");
-    return false;
 }
 
 /* Advances a reader to its next pair, or marks the end of its run. */
@@ -292,8 +282,7 @@ static bool open_runs(struct groups *g, struct sorter *s, const struct run *run,
     ASSERT(count <= FAN_IN);
     *g = (struct groups){.s = s, .reader = s->reader};
     for (uint32_t i = 0; i < count; i++) {
-        s->reader[i] =
-            (struct run_reader){.fd = s->o.spill_fd, .at = run[i].at, .left = run[i].size};
+        s->reader[i] = (struct run_reader){.at = run[i].at, .left = run[i].size};
         if (!advance(s, &s->reader[i])) return false;
         if (!s->reader[i].at_end) g->heap[g->readers++] = i;
     }
@@ -403,6 +392,7 @@ static bool spill(struct sorter *s)
                        "LIMITS MEMORY or emit less");
         return false;
     }
+    if (!s->file) s->file = spill_file_new(s->o.spill_fd);
     sort(s);
     bool good = write_groups(s, &g, &out, s->o.combine != NULL);
     groups_deinit(&g);

@@ -3,9 +3,9 @@
  * keys, sorted by partition and key. The values of a key keep their insertion order.
  *
  * When memory is full, the pairs are sorted, passed through the optional combine callback, and
- * written to the spill file as a sorted run. At the end all runs are merged, 64 at a time. A run
- * stores each pair as partition, key size and value size (varints), followed by the key and the
- * value. Only one thread may use a sorter. */
+ * written to the spill file (spill_file.h) as a sorted run. At the end all runs are merged, 64 at a
+ * time. A run stores each pair as partition, key size and value size (varints), followed by the key
+ * and the value. Only one thread may use a sorter. */
 #ifndef SYNOD_JOB_SORTER_H
 #define SYNOD_JOB_SORTER_H
 

@@ -1,6 +1,7 @@
 /* The worker process: runs one task attempt, from the START frame to DONE or ERROR. */
 #include "job/task_run.h"
 #include "job/restore_worker.h"
+#include "job/spill_file.h"
 #include "job/worker.h"
 #include "job/worker_sandbox.h"
 #include "base/mem.h"
@@ -172,7 +173,7 @@ static bool begin(struct work *w, struct bytes payload)
         return fail(w, "the worker received a corrupt task, or one from another synod version; "
                        "restart the node if its program file was replaced");
     const struct job_limits *l = &w->spec.limits;
-    uint64_t file = w->spill_fd < 0 ? 0 : l->spill;
+    uint64_t file = w->spill_fd < 0 ? 0 : spill_file_disk_bytes(l->spill);
     struct worker_limits limits = {
         .memory = l->memory + (64u << 20), .cpu_ms = l->cpu_ms, .file = file};
     if (!worker_sandbox(&limits, &step))
