@@ -204,6 +204,7 @@ struct sim {
     uint64_t latency_ns, write_ns;
     struct member member[SIM_NODES_MAX];
     struct agreement agreement;
+    struct commit_log *commit_log;
     /* For each replication group, the highest ballot (Paxos's term number) in which the simulator
      * has seen a leader serve requests. */
     paxos_ballot serving[SIM_GROUPS_MAX];

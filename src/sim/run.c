@@ -1,5 +1,6 @@
 /* Drives one simulated run: derives the configuration from the seed, runs the fault phase and the
  * liveness phase, and then checks the recorded histories. */
+#include "sim/checkers/commit_log.h"
 #include "sim/members.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
@@ -45,6 +46,7 @@ const char *sim_class_name(enum sim_class class)
         [SIM_ATOMICITY] = "atomicity",
         [SIM_ISOLATION] = "isolation",
         [SIM_DIVERGED] = "diverged",
+        [SIM_BACKUP] = "backup",
         [SIM_LIVENESS] = "liveness",
         [SIM_UNEXPECTED_EXIT] = "unexpected-exit",
         [SIM_PROTOCOL] = "protocol",
@@ -245,6 +247,7 @@ static void join_witness(void *ctx)
 static void after_iteration(void *ctx, uint32_t host)
 {
     struct sim *s = ctx;
+    commit_log_observe_clock(s, host);
     if (s->nemesis) nemesis_after_iteration(s->nemesis, host);
 }
 
@@ -470,6 +473,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->w = world_make(s);
     members_init(s);
     agreement_init(&s->agreement, s->groups, s->knobs.age.counters);
+    s->commit_log = commit_log_new(s);
     s->nemesis = nemesis_new(s);
     s->operator= operator_new(s);
     workloads_new(s);
@@ -518,5 +522,6 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     nemesis_free(s->nemesis);
     history_deinit(&s->history);
     agreement_deinit(&s->agreement);
+    commit_log_free(s->commit_log);
     mem_free(s);
 }

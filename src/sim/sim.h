@@ -27,6 +27,7 @@ enum sim_class {
     SIM_ATOMICITY,
     SIM_ISOLATION,       /* no serial order explains the results of the list transactions */
     SIM_DIVERGED,        /* replicas at the same position hold different data */
+    SIM_BACKUP,          /* a restore point is inconsistent, incomplete or cannot be restored */
     SIM_LIVENESS,        /* no progress although a majority is healthy */
     SIM_UNEXPECTED_EXIT, /* a node exited or failed to start, and no injected fault explains it */
     SIM_PROTOCOL,        /* a client received a malformed or unexpected reply */

@@ -50,6 +50,8 @@ test('node_health', executable('test_health', 'test_health.c', 'cluster.c', incl
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_clock', executable('test_clock', 'test_clock.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_commit_ts', executable('test_commit_ts', 'test_commit_ts.c', 'cluster.c', mutant_env,
+  include_directories: test_inc, dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_rebuild', executable('test_rebuild', 'test_rebuild.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_addresses', executable('test_addresses', 'test_addresses.c', 'cluster.c', mutant_env, include_directories: test_inc,

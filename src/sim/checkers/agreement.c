@@ -4,6 +4,8 @@
  * - A configuration entry takes effect if and only if its base is the current configuration.
  * - A state that a replica loads from its store, a snapshot or a split corresponds to the state
  *   that the other replicas had at that position. */
+#include "node/wire/shared_buf.h"
+#include "sim/checkers/commit_log.h"
 #include "sim/members.h"
 
 #include <inttypes.h>
@@ -70,6 +72,7 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
                                               .size = e->size,
                                               .kind = e->kind,
                                               .valid = valid};
+    if (valid && !config) commit_log_add(s, s->group_id[group], shared_buf_bytes(e->value));
     if (config && valid) {
         c->config = id;
         SIM_COUNT(s, configs);

@@ -148,7 +148,7 @@ static uint64_t io_now_sim(struct io *io)
 static int64_t io_wall_sim(struct io *io)
 {
     struct host *h = host_of(io);
-    return 1700000000000 + (int64_t)((h->w->now + h->skew) / MILLISECOND) + h->wall_offset_ms;
+    return WORLD_EPOCH_MS + (int64_t)((h->w->now + h->skew) / MILLISECOND) + h->wall_offset_ms;
 }
 
 static uint64_t io_random_sim(struct io *io)

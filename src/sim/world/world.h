@@ -23,6 +23,8 @@
 #define WORLD_HOSTS_MAX 8
 #define WORLD_NEVER     UINT64_MAX
 
+#define WORLD_EPOCH_MS 1700000000000 /* the true Unix time at which a world begins */
+
 #define MICROSECOND 1000ull
 #define MILLISECOND 1000000ull
 #define SECOND      1000000000ull

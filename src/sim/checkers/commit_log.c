@@ -1,0 +1,189 @@
+#include "sim/checkers/commit_log.h"
+
+#include "node/core/core.h"
+#include "redis/internal/participant.h"
+#include "shard/effects.h"
+#include "sim/members.h"
+
+#include <inttypes.h>
+
+struct logged_group {
+    uint16_t slot_lo, slot_hi;
+    uint64_t commit_ts;
+};
+
+static void group_add(struct commit_log *l, uint32_t id, struct logged_group g)
+{
+    struct logged_group *copy = mem_alloc(sizeof *copy);
+    *copy = g;
+    mem_free(map_remove(&l->groups, id));
+    map_put(&l->groups, id, copy);
+}
+
+struct commit_log *commit_log_new(const struct sim *s)
+{
+    struct commit_log *l = mem_zalloc(sizeof *l);
+    for (uint32_t i = 0; i < s->groups; i++)
+        group_add(l, i,
+                  (struct logged_group){(uint16_t)(SLOT_COUNT * i / s->groups),
+                                        (uint16_t)(SLOT_COUNT * (i + 1) / s->groups)});
+    return l;
+}
+
+static void free_values(struct map *m)
+{
+    uint64_t key;
+    void *value;
+    for (size_t at = 0; map_next(m, &at, &key, &value);) mem_free(value);
+    map_deinit(m);
+}
+
+void commit_log_free(struct commit_log *l)
+{
+    free_values(&l->groups), free_values(&l->txns);
+    for (size_t i = 0; i < l->count; i++) buf_deinit(&l->entry[i].effects);
+    mem_free(l->entry);
+    mem_free(l);
+}
+
+/* ---- clocks ---- */
+
+int64_t commit_log_true_ms(const struct sim *s)
+{
+    return WORLD_EPOCH_MS + (int64_t)(world_now(s->w) / MILLISECOND);
+}
+
+void commit_log_observe_clock(struct sim *s, uint32_t host)
+{
+    struct commit_log *l = s->commit_log;
+    if (host >= s->nodes || !s->member[host].node) return;
+    const struct node *n = s->member[host].node;
+    if (n->commit_clock.latest == l->clock_seen[host]) return; /* it issued no timestamp */
+    l->clock_seen[host] = n->commit_clock.latest;
+    int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
+    if (ahead_ms > l->ahead_ms) l->ahead_ms = ahead_ms;
+    if (-ahead_ms > l->behind_ms) l->behind_ms = -ahead_ms;
+}
+
+/* ---- transactions ---- */
+
+static uint64_t txn_key(struct bytes row_key)
+{
+    return hash64(keys_suffix(row_key, KEYS_TXN_HEAD), 0);
+}
+
+const struct logged_txn *commit_log_txn(const struct commit_log *l, struct bytes row_key)
+{
+    return map_get(&l->txns, txn_key(row_key));
+}
+
+static void check_step(struct sim *s, uint32_t group, const char *step, uint64_t commit_ts,
+                       uint64_t cause_ts)
+{
+    if (commit_ts_ms(commit_ts) >= commit_ts_ms(cause_ts)) return;
+    sim_fail(s, SIM_BACKUP,
+             "group %u: a transaction's %s has a timestamp %" PRId64
+             " ms before that of the preceding step, so a restore point would split it",
+             group, step, commit_ts_ms(cause_ts) - commit_ts_ms(commit_ts));
+}
+
+static void raise_ts(uint64_t *highest, uint64_t commit_ts)
+{
+    if (*highest < commit_ts) *highest = commit_ts;
+}
+
+static void on_txn_row(struct sim *s, uint32_t group, uint64_t commit_ts, const struct effect *e)
+{
+    struct logged_txn *t = map_get(&s->commit_log->txns, txn_key(e->key));
+    struct txn_record r;
+    if (e->op == EFFECT_DEL) {
+        if (!t || !t->decided) return; /* it was aborted */
+        bool forgets = group == t->primary;
+        check_step(s, group, forgets ? "FORGET" : "FINISH", commit_ts,
+                   forgets ? t->finished_ts : t->decided_ts);
+        raise_ts(&t->finished_ts, commit_ts);
+        return;
+    }
+    bool good = txn_record_get(e->value, &r);
+    ASSERT(good);
+    if (!t) map_put(&s->commit_log->txns, txn_key(e->key), t = mem_zalloc(sizeof *t));
+    t->groups = r.count;
+    t->primary = r.primary;
+    if (r.state == TXN_PREPARED) {
+        t->prepared++;
+        raise_ts(&t->prepared_ts, commit_ts);
+        return;
+    }
+    check_step(s, group, "DECIDE", commit_ts, t->prepared_ts);
+    t->decided = true;
+    t->decided_ts = commit_ts;
+}
+
+/* ---- entries ---- */
+
+static void check_follows(struct sim *s, uint32_t group, uint64_t commit_ts, uint64_t previous_ts)
+{
+    if (commit_ts > previous_ts || !previous_ts) return;
+    sim_fail(s, SIM_BACKUP,
+             "group %u: an entry with timestamp %" PRIx64 " follows one with %" PRIx64
+             " in the same slots",
+             group, commit_ts, previous_ts);
+}
+
+static void on_effect(struct sim *s, uint32_t id, struct logged_group *g, const struct effect *e)
+{
+    struct commit_log *l = s->commit_log;
+    struct txn_id txn;
+    if (e->op == EFFECT_SPLIT) {
+        group_add(l, e->group, (struct logged_group){e->slot, g->slot_hi, g->commit_ts});
+        g->slot_hi = e->slot;
+    } else if (e->op == EFFECT_MERGE) {
+        const struct logged_group *right = map_get(&l->groups, e->group);
+        ASSERT(right);
+        check_follows(s, id, g->commit_ts, right->commit_ts);
+        g->slot_hi = right->slot_hi;
+    } else if ((e->op == EFFECT_PUT || e->op == EFFECT_DEL) && txn_row_id(e->key, &txn)) {
+        on_txn_row(s, id, g->commit_ts, e);
+    }
+}
+
+static enum logged_step step_of(struct bytes effects)
+{
+    struct effect e;
+    struct txn_id txn;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
+        if (effect_needs_own_entry(&e)) return LOGGED_RESHAPE;
+        if (e.op == EFFECT_PUT && txn_row_id(e.key, &txn)) return LOGGED_TXN;
+    }
+    return LOGGED_WRITE;
+}
+
+static void keep(struct commit_log *l, const struct logged_group *g, const struct entry_value *v)
+{
+    if (l->count == l->capacity) {
+        l->capacity = l->capacity ? 2 * l->capacity : 1024;
+        l->entry = mem_realloc(l->entry, l->capacity * sizeof *l->entry);
+    }
+    l->entry[l->count++] = (struct logged_entry){v->commit_ts, g->slot_lo, g->slot_hi,
+                                                 step_of(v->effects), buf_copy(v->effects)};
+}
+
+void commit_log_add(struct sim *s, uint32_t group, struct bytes value)
+{
+    struct commit_log *l = s->commit_log;
+    struct logged_group *g = map_get(&l->groups, group);
+    struct entry_value v;
+    struct effect e;
+    if (s->stop || !g || !entry_value_decode(value, &v)) return; /* other checkers report these */
+    check_follows(s, group, v.commit_ts, g->commit_ts);
+    if (commit_ts_ms(v.commit_ts) > commit_log_true_ms(s) + l->ahead_ms)
+        sim_fail(s, SIM_BACKUP,
+                 "group %u: a timestamp is %" PRId64
+                 " ms in the future, but no clock was more than %" PRId64 " ms ahead",
+                 group, commit_ts_ms(v.commit_ts) - commit_log_true_ms(s), l->ahead_ms);
+    g->commit_ts = v.commit_ts;
+    raise_ts(&l->newest_ts, v.commit_ts);
+    if (l->keeps_entries && v.effects.size) keep(l, g, &v);
+    for (struct reader r = reader_of(v.effects); effects_next(&r, &e) == 1;)
+        on_effect(s, group, g, &e);
+}

@@ -1,0 +1,150 @@
+/* Commit timestamps follow causality, whatever the nodes' wall clocks show. The simulator checks
+ * the steps of transactions, splits and merges (sim/checkers/commit_log.h). */
+#include "cluster.h"
+
+#include "node/groups/groups.h"
+#include "node/replica/replica.h"
+
+#define HOUR_MS 3600000ll
+
+static struct group *group_at(struct cluster *c, uint32_t node, uint32_t group)
+{
+    return group_find(c->member[node].node, group);
+}
+
+static uint64_t leader_ts(struct cluster *c, uint32_t group)
+{
+    return group_at(c, cluster_leader(c, group), group)->shard->commit_ts;
+}
+
+static int64_t true_ms(struct cluster *c)
+{
+    return WORLD_EPOCH_MS + (int64_t)(world_now(c->w) / MILLISECOND);
+}
+
+/* Writes key number `i`, and returns the timestamp of its entry. */
+static uint64_t write_key(struct cluster *c, struct client *k, uint32_t through, int i)
+{
+    char key[16], line[32];
+    const struct node *n = c->member[through].node;
+    snprintf(key, sizeof key, "k%d", i);
+    snprintf(line, sizeof line, "SET %s v", key);
+    client_check(k, line, "+OK\r\n");
+    return leader_ts(c, n->slot_group[node_slot(n, bytes_str(key))]);
+}
+
+static bool mark(struct cluster *c, uint32_t group)
+{
+    uint32_t leader = cluster_leader(c, group);
+    world_enter(c->w, leader);
+    bool proposed = group_propose_mark(group_at(c, leader, group));
+    world_leave(c->w, leader);
+    cluster_run(c, 1000);
+    return proposed;
+}
+
+TEST(a_clock_that_is_ahead_advances_at_half_speed_until_the_wall_clock_catches_up)
+{
+    struct commit_clock c = {0};
+    assert_int_equal(commit_clock_issue(&c, 5000, 0), commit_ts_first(5000));
+    assert_int_equal(commit_clock_issue(&c, 4000, 0), commit_ts_first(5000) + 1);
+    commit_clock_observe(&c, commit_ts_last(6000), 0);
+    assert_int_equal(commit_clock_issue(&c, 5000, 0), commit_ts_first(6001));
+    for (int64_t ms = 1; ms < 2000; ms++)
+        assert_int_equal(commit_ts_ms(commit_clock_issue(&c, 5000 + ms, (uint64_t)ms * MS)),
+                         6001 + ms / 2);
+    assert_int_equal(commit_clock_issue(&c, 8000, 3000 * MS), commit_ts_first(8000));
+}
+
+TEST(stamping_an_entry_keeps_its_time_and_effects)
+{
+    struct buf value = {0};
+    struct entry_value v;
+    entry_value_put_header(&value, 77, 0);
+    buf_append_bytes(&value, BYTES("effects"));
+    for (uint64_t commit_ts = 0; commit_ts < 3; commit_ts++) {
+        if (commit_ts) entry_value_set_commit_ts(&value, commit_ts);
+        assert_true(entry_value_decode(buf_bytes(&value), &v));
+        assert_int_equal(v.now_ms, 77);
+        assert_int_equal(v.commit_ts, commit_ts);
+        assert_true(bytes_equal(v.effects, BYTES("effects")));
+    }
+    assert_false(entry_value_decode(bytes_of(value.data, 16), &v));
+    buf_deinit(&value);
+}
+
+/* Each group has one replica, so only the clock frames connect the leaders. A node's restart
+ * reconnects it, and loses its clock. */
+TEST(successive_writes_of_a_client_never_go_back_in_time)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 6, 1);
+    world_wall_jump(c.w, 0, 900), world_wall_jump(c.w, 1, -900);
+    struct client *k = client_open(&c, 2);
+    int64_t previous_ms = 0;
+    for (int i = 0; i < 80; i++) {
+        if (i == 40) cluster_kill(&c, 1), cluster_start(&c, 1), cluster_settle(&c);
+        int64_t ms = commit_ts_ms(write_key(&c, k, 2, i));
+        assert_true(ms >= previous_ms);
+        previous_ms = ms;
+    }
+    assert_true(previous_ms > true_ms(&c));
+    cluster_deinit(&c);
+}
+
+TEST(timestamps_increase_across_a_restart_with_an_earlier_clock)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    uint64_t before = write_key(&c, client_open(&c, 0), 0, 0);
+    cluster_kill(&c, 0);
+    world_wall_jump(c.w, 0, -HOUR_MS);
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    assert_true(mark(&c, 0));
+    uint64_t marked = leader_ts(&c, 0);
+    assert_true(marked > before);
+    assert_true(mark(&c, 0));
+    assert_true(commit_ts_ms(leader_ts(&c, 0)) >= commit_ts_ms(marked) + 400);
+    cluster_deinit(&c);
+}
+
+TEST(one_wrong_clock_moves_timestamps_by_no_more_than_the_tolerated_skew)
+{
+    for (int sign = -1; sign <= 1; sign += 2) {
+        struct cluster c;
+        cluster_init(&c, 3, 6, 3);
+        cluster_kill(&c, 0);
+        world_wall_jump(c.w, 0, sign * 28 * HOUR_MS);
+        cluster_start(&c, 0);
+        cluster_run(&c, 30000); /* it leads again */
+        struct client *k = client_open(&c, 0);
+        for (int i = 0; i < 40; i++) {
+            int64_t ms = commit_ts_ms(write_key(&c, k, 0, i));
+            assert_true(llabs(ms - true_ms(&c)) < CLOCK_SKEW_MAX_MS + 100);
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(entries_get_timestamps_only_after_the_upgrade)
+{
+    struct cluster c;
+    cluster_init_held(&c, 3, 2, 3);
+    assert_int_equal(write_key(&c, client_open(&c, 0), 0, 0), 0);
+    assert_false(mark(&c, 1));
+    for (uint32_t i = 0; i < 3; i++) {
+        assert_int_equal(c.member[i].node->commit_clock.latest, 0);
+        cluster_kill(&c, i);
+        c.member[i].config.hold_cluster_version = false;
+        cluster_start(&c, i);
+        cluster_run(&c, 3000);
+    }
+    assert_true(mark(&c, 1));
+    assert_true(leader_ts(&c, 1) > 0);
+    for (uint32_t i = 0; i < 3; i++)
+        assert_int_equal(group_at(&c, i, 1)->shard->commit_ts, leader_ts(&c, 1));
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
