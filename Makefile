@@ -111,6 +111,7 @@ upgrade-test: program ## Test a rolling upgrade from earlier versions
 	    test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
 	    $(MAKE) -C $$before program VARIANT=release; \
 	    tests/real/upgrade.py $(SYNOD) --before $$before/build/synod; \
+	    tests/real/encryption.py $(SYNOD) --before $$before/build/synod --only previous; \
 	done
 
 canary: all ## Check that the tests detect each deliberately planted bug

@@ -35,7 +35,7 @@ static const struct command commands[] = {
     {"bench", cmd_bench, "Generate load and measure throughput and latency"},
     {"explain", cmd_explain, "Run one command and show its path through the cluster"},
     {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
-    {"key", cmd_key, "Create a master key for encryption at rest, or list key ids"},
+    {"key", cmd_key, "Create or use a master key for encryption at rest"},
     {"version", cmd_version, "Print the version"},
     {"help", cmd_help, "Print this list"},
 };

@@ -1,6 +1,7 @@
 /* The file "keys" holds two identical copies, each padded to whole disk blocks:
  *
- *   magic:8 checksum:8 version:4 count:4 wrapped key:80 sealed data keys:32*count tag:16
+ *   magic:8 checksum:8 version:4 count:4 forbids plaintext:1 wrapped key:80
+ *   sealed data keys:32*count tag:16
  *
  * The checksum covers the rest of the copy, and distinguishes damage from a wrong master key. The
  * file is replaced by renaming, so a crash leaves the old file or the new one. */
@@ -31,6 +32,7 @@
 struct data_keys {
     struct crypto_key *key; /* by number; new files use the last one */
     uint32_t count;
+    bool forbids_plaintext;
 };
 
 struct keyring {
@@ -38,12 +40,14 @@ struct keyring {
     struct master_keys *masters;
     pthread_mutex_t mutex; /* protects `data` */
     struct data_keys data;
+    pthread_mutex_t saving;   /* held while the file is written; protects the fields below */
     uint64_t saved_master_id; /* the master key that wraps the file */
     bool needs_repair;        /* the file is missing, or one of its copies is damaged */
 };
 
 struct stored_copy {
     uint32_t version, count;
+    bool forbids_plaintext;
     struct wrapped_key wrapped;
     struct bytes sealed;
 };
@@ -52,6 +56,12 @@ static void data_keys_deinit(struct data_keys *d)
 {
     crypto_erase(d->key, d->count * sizeof *d->key);
     mem_free(d->key);
+}
+
+/* The tag of the data keys covers the flag, so that nobody can clear it. */
+static struct bytes associated_data(const struct data_keys *d)
+{
+    return d->forbids_plaintext ? BYTES(MAGIC "\1") : BYTES(MAGIC "\0");
 }
 
 /* ---- reading ---- */
@@ -79,6 +89,7 @@ static bool copy_decode(struct bytes in, struct stored_copy *copy)
     struct stored_copy c = {.version = reader_u32(&r)};
     if (c.version == VERSION) {
         c.count = reader_u32(&r);
+        c.forbids_plaintext = reader_u8(&r);
         struct bytes wrapped = reader_take(&r, sizeof c.wrapped);
         c.sealed = reader_take(&r, (size_t)c.count * CRYPTO_KEY_BYTES + AEAD_TAG_BYTES);
         if (r.bad || !c.count) return false;
@@ -86,6 +97,21 @@ static bool copy_decode(struct bytes in, struct stored_copy *copy)
     }
     *copy = c;
     return true;
+}
+
+/* Sets *copy to a valid copy, if there is one. Returns the number of valid copies. */
+static size_t file_decode(struct bytes file, struct stored_copy *copy)
+{
+    size_t size = file.size / COPIES, valid = 0;
+    for (size_t i = 0; size && i < COPIES; i++)
+        valid += copy_decode(bytes_of(file.data + i * size, size), copy);
+    return valid;
+}
+
+bool keyring_file_forbids_plaintext(struct bytes file)
+{
+    struct stored_copy copy = {0};
+    return file_decode(file, &copy) && copy.forbids_plaintext;
 }
 
 static bool fail_damaged(char *error, size_t error_size)
@@ -111,9 +137,7 @@ static bool decrypt_file(struct keyring *k, struct bytes file, char *error, size
 {
     struct stored_copy copy = {0};
     struct crypto_key key;
-    size_t size = file.size / COPIES, valid = 0;
-    for (size_t i = 0; size && i < COPIES; i++)
-        valid += copy_decode(bytes_of(file.data + i * size, size), &copy);
+    size_t valid = file_decode(file, &copy);
     if (!valid) return fail_damaged(error, error_size);
     if (copy.version != VERSION)
         return FAIL("the file '" KEYRING_FILE "' has format version %u, but this program reads "
@@ -124,9 +148,10 @@ static bool decrypt_file(struct keyring *k, struct bytes file, char *error, size
     enum unwrap_result result = master_keys_unwrap(k->masters, PURPOSE, &copy.wrapped, &key);
     if (result == UNWRAP_UNKNOWN_MASTER_KEY)
         return fail_master_key(k, k->saved_master_id, error, error_size);
-    k->data = (struct data_keys){mem_alloc(copy.count * sizeof key), copy.count};
-    bool authentic = result == UNWRAP_OK &&
-                     aead_open_single(&key, BYTES(MAGIC), copy.sealed, (uint8_t *)k->data.key);
+    k->data =
+        (struct data_keys){mem_alloc(copy.count * sizeof key), copy.count, copy.forbids_plaintext};
+    bool authentic = result == UNWRAP_OK && aead_open_single(&key, associated_data(&k->data),
+                                                             copy.sealed, (uint8_t *)k->data.key);
     crypto_erase(&key, sizeof key);
     return authentic || fail_damaged(error, error_size);
 }
@@ -138,6 +163,7 @@ bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **o
     struct keyring *k = mem_alloc(sizeof *k);
     *k = (struct keyring){.io = io, .masters = masters, .needs_repair = true};
     pthread_mutex_init(&k->mutex, NULL);
+    pthread_mutex_init(&k->saving, NULL);
     int result = read_file(io, &file);
     bool good = result == -ENOENT;
     if (!result)
@@ -163,6 +189,7 @@ void keyring_free(struct keyring *k)
     data_keys_deinit(&k->data);
     master_keys_free(k->masters);
     pthread_mutex_destroy(&k->mutex);
+    pthread_mutex_destroy(&k->saving);
     mem_free(k);
 }
 
@@ -178,8 +205,10 @@ static void copy_encode(struct master_keys *masters, const struct data_keys *d, 
     buf_u64(out, 0);
     buf_u32(out, VERSION);
     buf_u32(out, d->count);
+    buf_u8(out, d->forbids_plaintext);
     buf_append(out, &wrapped, sizeof wrapped);
-    aead_seal_single(&key, BYTES(MAGIC), plain, buf_reserve(out, plain.size + AEAD_TAG_BYTES));
+    aead_seal_single(&key, associated_data(d), plain,
+                     buf_reserve(out, plain.size + AEAD_TAG_BYTES));
     out->size += plain.size + AEAD_TAG_BYTES;
     crypto_erase(&key, sizeof key);
     while (out->size % IO_BLOCK) buf_u8(out, 0);
@@ -201,16 +230,17 @@ static int replace_file(struct io *io, struct bytes copy)
 }
 
 /* Brings the file up to date with `masters`. A new master key gets a new data key, so that the old
- * master key and an old copy of the file cannot decrypt later files. */
-static bool save_with(struct keyring *k, struct master_keys *masters, char *error,
-                      size_t error_size)
+ * master key and an old copy of the file cannot decrypt later files. The caller holds k->saving. */
+static bool save_with(struct keyring *k, struct master_keys *masters, bool forbid_plaintext,
+                      char *error, size_t error_size)
 {
     uint64_t master_id = master_keys_current_id(masters);
     bool adds_key = !k->data.count || master_id != k->saved_master_id;
-    if (!adds_key && !k->needs_repair) return true;
+    if (!adds_key && !k->needs_repair && !forbid_plaintext) return true;
     if (k->data.count == DATA_KEYS_MAX) adds_key = false;
 
-    struct data_keys d = {.count = k->data.count + adds_key};
+    struct data_keys d = {.count = k->data.count + adds_key,
+                          .forbids_plaintext = k->data.forbids_plaintext || forbid_plaintext};
     d.key = mem_alloc(d.count * sizeof *d.key);
     if (k->data.count) memcpy(d.key, k->data.key, k->data.count * sizeof *d.key);
     if (adds_key) master_keys_random(masters, &d.key[d.count - 1], sizeof *d.key);
@@ -235,8 +265,11 @@ static bool save_with(struct keyring *k, struct master_keys *masters, char *erro
 
 bool keyring_save(struct keyring *k, char *error, size_t error_size)
 {
+    pthread_mutex_lock(&k->saving);
     bool only_repairs = k->data.count && k->saved_master_id == master_keys_current_id(k->masters);
-    return save_with(k, k->masters, error, error_size) || only_repairs;
+    bool saved = save_with(k, k->masters, false, error, error_size);
+    pthread_mutex_unlock(&k->saving);
+    return saved || only_repairs;
 }
 
 bool keyring_open(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
@@ -251,10 +284,29 @@ bool keyring_open(struct io *io, struct master_keys *masters, struct keyring **o
 
 bool keyring_rotate(struct keyring *k, struct master_keys *fresh, char *error, size_t error_size)
 {
-    bool saved = save_with(k, fresh, error, error_size);
+    pthread_mutex_lock(&k->saving);
+    bool saved = save_with(k, fresh, false, error, error_size);
     if (saved) master_keys_swap(k->masters, fresh);
+    pthread_mutex_unlock(&k->saving);
     master_keys_free(fresh);
     return saved;
+}
+
+bool keyring_forbid_plaintext(struct keyring *k, char *error, size_t error_size)
+{
+    pthread_mutex_lock(&k->saving);
+    bool saved = save_with(k, k->masters, true, error, error_size);
+    pthread_mutex_unlock(&k->saving);
+    return saved;
+}
+
+bool keyring_forbids_plaintext(struct keyring *k)
+{
+    if (!k) return false;
+    pthread_mutex_lock(&k->mutex);
+    bool forbids = k->data.forbids_plaintext;
+    pthread_mutex_unlock(&k->mutex);
+    return forbids;
 }
 
 /* ---- the keys of files ---- */

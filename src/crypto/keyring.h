@@ -5,8 +5,7 @@
  * A rotation of the master key adds a data key for new files. Older data keys are kept, so no file
  * is rewritten. A data key is durable before any file uses it.
  *
- * Threading: any thread may call any function except keyring_free, also during a rotation. Only one
- * thread at a time may call keyring_rotate. */
+ * Threading: any thread may call any function except keyring_free, also during a rotation. */
 #ifndef SYNOD_CRYPTO_KEYRING_H
 #define SYNOD_CRYPTO_KEYRING_H
 
@@ -48,6 +47,15 @@ void keyring_free(struct keyring *k); /* accepts NULL */
 bool keyring_rotate(struct keyring *k, struct master_keys *fresh, char *error, size_t error_size);
 /* Returns the master keys, or NULL if `k` is NULL. The pointer stays valid across rotations. */
 struct master_keys *keyring_master_keys(struct keyring *k);
+
+/* Records durably that the data directory has no unencrypted data left. Blocks. On failure, returns
+ * false with a message. */
+bool keyring_forbid_plaintext(struct keyring *k, char *error, size_t error_size);
+/* Returns true after keyring_forbid_plaintext, also in later processes. Readers must then reject
+ * unencrypted files, because only a forger can have put them there. `k` may be NULL. */
+bool keyring_forbids_plaintext(struct keyring *k);
+/* Returns the same for the contents of a file of keys, without authenticating them. */
+bool keyring_file_forbids_plaintext(struct bytes file);
 
 /* Creates the key of a new file. `purpose` names the kind of file. Store *id in the file, and erase
  * *key after use. */

@@ -1,6 +1,7 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
 #include "node/frontend/client_bus.h"
+#include "node/frontend/encryption_status.h"
 #include "node/frontend/sentinel.h"
 #include "node/loop.h"
 #include "node/groups/data_limit.h"
@@ -118,6 +119,7 @@ void node_on_timer(struct timer *a)
     if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
         if (n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)
             (void)wal_append(n->wal, &(struct wal_record){.type = WAL_MARKER});
+        encryption_check_complete(n);
     }
 }
 

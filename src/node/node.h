@@ -293,9 +293,10 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
 
 /* Values that the embedding program fills in for INFO, status and metrics. */
 struct node_host_info {
-    int64_t certificate_expiry_s; /* Unix time; 0: no TLS certificate */
-    uint64_t audit_lost_bytes;    /* audit log output that could not be written */
-    bool key_reload_failed;       /* the last attempt to read the master keys again failed */
+    int64_t certificate_expiry_s;   /* Unix time; 0: no TLS certificate */
+    uint64_t audit_lost_bytes;      /* audit log output that could not be written */
+    bool key_reload_failed;         /* the last attempt to read the master keys again failed */
+    uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */
 };
 struct node_host_info *node_host_info(struct node *n);
 

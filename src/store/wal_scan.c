@@ -234,13 +234,13 @@ static enum wal_open_result enter_next(struct scan *s, uint32_t i, bool *entered
 static enum wal_open_result open_cipher(struct scan *s, struct scan_file *f)
 {
     if (!scan_file_is_encrypted(f)) {
-        for (uint32_t i = 0; i < s->count; i++)
-            if (s->file[i].cipher)
-                return FAIL(s, WAL_E_CORRUPT,
-                            "write-ahead log segment %s is not encrypted, but follows an encrypted "
-                            "segment, so it was altered; " ADVICE,
-                            f->name);
-        return WAL_OPENED;
+        bool forbidden = keyring_forbids_plaintext(s->keyring);
+        for (uint32_t i = 0; i < s->count; i++) forbidden |= s->file[i].cipher != NULL;
+        if (!forbidden) return WAL_OPENED;
+        return FAIL(s, WAL_E_CORRUPT,
+                    "write-ahead log segment %s is not encrypted, although this node had encrypted "
+                    "it, so the file was replaced; " ADVICE,
+                    f->name);
     }
     if (s->keyring) f->cipher = wal_cipher_open(s->keyring, &f->h.key_id);
     if (f->cipher) return WAL_OPENED;

@@ -1,5 +1,6 @@
 #include "crypto/keys.h"
 
+#include "base/hash.h"
 #include "crypto/key_source.h"
 #include "wal/fake_io.h"
 
@@ -195,6 +196,28 @@ TEST(after_a_rotation_the_new_key_opens_all_files_and_the_old_key_opens_no_new_f
     memcpy(fake_find(&t.f, KEYRING_FILE)->data, stolen, sizeof stolen);
     assert_true(reopen(&t, KEY_A));
     assert_false(keyring_file_key(t.k, "file", &later, &later_key));
+    tear_down(&t);
+}
+
+TEST(the_ban_on_plaintext_survives_a_rotation_and_cannot_be_cleared_without_the_key)
+{
+    struct fixture t;
+    set_up(&t);
+    assert_false(keyring_forbids_plaintext(t.k));
+    assert_true(keyring_forbid_plaintext(t.k, t.error, sizeof t.error));
+    assert_true(keyring_rotate(t.k, keys_parse(KEY_B, &t.random), t.error, sizeof t.error));
+    assert_true(reopen(&t, KEY_B) && keyring_forbids_plaintext(t.k));
+    expect_same_key(&t, &t.id, &t.key);
+
+    struct fake_file *f = fake_find(&t.f, KEYRING_FILE);
+    assert_true(keyring_file_forbids_plaintext(bytes_of(f->data, f->size)));
+    for (uint8_t *copy = f->data; copy < f->data + f->size; copy += IO_BLOCK) {
+        copy[24] = 0;
+        uint64_t checksum = hash64(bytes_of(copy + 16, IO_BLOCK - 16), 0);
+        memcpy(copy + 8, &checksum, sizeof checksum);
+    }
+    assert_false(keyring_file_forbids_plaintext(bytes_of(f->data, f->size)));
+    assert_false(reopen(&t, KEY_B));
     tear_down(&t);
 }
 

@@ -1,16 +1,17 @@
 #!/usr/bin/env python3
 """Encryption at rest: no plaintext on disk, wrong keys, turning it on, and key rotation.
 
-Usage: encryption.py SYNOD
+Usage: encryption.py SYNOD [--before OLDER]
 """
 import hashlib
 import os
 import pathlib
+import shutil
 import signal
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Load, expect, main, refused, run, scenario, until
+from harness import Load, Skip, expect, main, refused, run, scenario, until
 
 KEYS = 200
 PASSWORD = b"planted-password"
@@ -60,6 +61,16 @@ def status_text(env, node):
     return run([env.synod, "status", "--at", f"{node.host}:{node.port}"]).stdout
 
 
+def wait_encrypted(node):
+    until(40, "the node is fully encrypted", lambda: info(node)["encrypted_ppm"] == "1000000")
+
+
+def expect_rescue_login(env, node, key):
+    password = run([env.synod, "key", "rescue", node.dir, "--encryption-key-file", key], check=True).stdout.strip()
+    expect(node.do("AUTH", "synod-rescue", password) == b"OK", "the rescue password is rejected")
+    expect(password.encode() not in pathlib.Path(node.dir, "rescue").read_bytes(), "the rescue password is on disk")
+
+
 @scenario(backends=("epoll",))
 def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(env):
     (key, key_id), (wrong, _) = new_key(env, "key"), new_key(env, "wrong")
@@ -68,8 +79,19 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
     plant(c)
     until(20, "the search finds the plaintext", lambda: {"ring", "log-000001"} <= set(leaks(node)))
     node.kill()
+    ring = pathlib.Path(node.dir, "ring")
+    plain_ring = ring.read_bytes()
+    # Quarantines are copies of the data directory; disk_rollback.py tests how they come about.
+    plain_aside, encrypted_aside = (os.path.join(node.dir, "aside-" + digit * 16) for digit in "01")
+    shutil.copytree(node.dir, plain_aside)
     node.start("--encryption-key-file", key)
-    until(40, "the node is fully encrypted", lambda: info(node)["encrypted_ppm"] == "1000000")
+    until(40, "the live files are encrypted", lambda: "completely encrypted" in node.log_text())
+    expect(info(node)["encryption_plaintext_dirs"] == "1" and "holds unencrypted data" in node.log_text(), "the quarantine is not reported")
+    expect(info(node)["encrypted_ppm"] != "1000000", "the share ignores the quarantine")
+    shutil.rmtree(plain_aside)
+    wait_encrypted(node)
+    expect_rescue_login(env, node, key)
+    refused([env.synod, "key", "rescue", node.dir, "--encryption-key-file", wrong], key_id)
     expect(not leaks(node), "plaintext remains in", leaks(node))
     until(20, "the status shows it", lambda: f"100 % on all nodes, master key {key_id}" in status_text(env, node))
     plant(c)
@@ -86,7 +108,40 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
     expect(contents(node) == before, "a refused start changed the data directory")
     run([env.synod, "log", "check", node.dir, "--encryption-key-file", key], check=True)
     run([env.synod, "group", "recover", node.dir, "--encryption-key-file", key], check=True)
+
+    ring.write_bytes(plain_ring)
+    refused(node.command(["--log-level", "error", "--encryption-key-file", key]), "'ring' is not encrypted")
+    ring.write_bytes(before["ring"])
+    shutil.copytree(node.dir, encrypted_aside)
     node.start("--encryption-key-command", f"cat {key}")
+    c.wait_ready()
+    expect_planted_data(c, node)
+    expect(info(node)["encrypted_ppm"] == "1000000", "an encrypted quarantine counts as plaintext")
+
+
+@scenario(backends=("epoll",))
+def the_previous_version_refuses_an_encrypted_directory_and_damages_nothing(env):
+    if not env.options.before:
+        raise Skip("make upgrade-test builds the previous version")
+    key, _ = new_key(env, "key")
+    c = env.cluster(nodes=1, groups=2, log_mib=8)
+    c.synod = os.path.abspath(env.options.before)
+    node = c.up().any()
+    older = node.command()
+    plant(c)
+    node.kill()
+    c.synod = env.synod
+    # The held cluster version alone would let the older program start.
+    node.start("--hold-cluster-version", "--encryption-key-file", key)
+    wait_encrypted(node)
+    node.kill()
+    before = contents(node)
+    done = run(older, timeout=15)
+    expect(done.returncode == 1, "the older program exited with", done.returncode, done.stderr)
+    after = contents(node)
+    changed = [name for name, data in before.items() if after.get(name) != data]
+    expect(not changed, "the older program changed", changed)
+    node.start("--encryption-key-file", key)
     c.wait_ready()
     expect_planted_data(c, node)
 
@@ -117,6 +172,7 @@ def a_cluster_turns_encryption_on_node_by_node_and_rotates_its_key_under_load(en
         until(20, "all nodes use the new key", lambda: f"all nodes, master key {new_id}" in status_text(env, first))
         until(20, "the failure is cleared", lambda: info(first)["encryption_reload_failed"] == "0")
         load.wait_progress(5)
+    expect_rescue_login(env, first, new)
     c.kill_all()
     for node in c.nodes:
         expect(not leaks(node), f"node {node.number} has plaintext in", leaks(node))

@@ -176,6 +176,38 @@ TEST(a_missing_file_of_keys_is_not_replaced_by_a_new_one)
     rig_deinit(&g);
 }
 
+TEST(an_unencrypted_wal_is_rejected_once_the_node_was_completely_encrypted)
+{
+    struct rig g;
+    rig_init(&g, 1, SEGMENT);
+    rig_start(&g);
+    rig_append_entry(&g, 1, 1, 1, "forged");
+    idle(&g);
+    rig_crash(&g, 0);
+    turn_on(&g);
+    assert_true(keyring_forbid_plaintext(g.options.keyring, g.error, sizeof g.error));
+    assert_int_equal(rig_open(&g), WAL_E_CORRUPT);
+    assert_non_null(strstr(g.error, "is not encrypted"));
+    rig_deinit(&g);
+}
+
+/* The salt is the only difference between the two writes, which have the same key and offset. */
+TEST(a_record_that_replaces_a_torn_tail_has_another_nonce)
+{
+    struct rig g;
+    struct wal_block_seal torn, next;
+    uint8_t *block = write_block(&g, false);
+    memcpy(&torn, block + sizeof(struct wal_block_header), sizeof torn);
+    block[150] ^= 1;
+    assert_int_equal(rig_open(&g), WAL_OPENED);
+    rig_append_entry(&g, 1, 1, 1, SECRET);
+    rig_settle(&g);
+    assert_in_range(stored(&g, 1) - block, 0, IO_BLOCK);
+    memcpy(&next, block + sizeof(struct wal_block_header), sizeof next);
+    assert_int_not_equal(torn.salt, next.salt);
+    rig_deinit(&g);
+}
+
 /* Leaves plaintext in a spare file and in live segments, and restarts with encryption. Entries from
  * the returned position on are still needed. */
 static uint64_t turn_on_after_plaintext(struct rig *g)

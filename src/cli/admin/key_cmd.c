@@ -1,6 +1,8 @@
-/* synod key: creates master keys for encryption at rest, and shows their ids. */
+/* synod key: creates master keys for encryption at rest, shows their ids, and decrypts a
+ * node's rescue password. */
 #include "cli/commands.h"
 #include "cli/key_options.h"
+#include "cli/server/rescue_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -12,7 +14,8 @@
 
 static const char usage[] =
     "usage: synod key generate [FILE]       Write a new master key to FILE, or print it\n"
-    "       synod key list [options]        Print the id of each given master key\n\n"
+    "       synod key list [options]        Print the id of each given master key\n"
+    "       synod key rescue DIR [options]  Print the rescue password of the node in DIR\n\n"
     "A master key encrypts a node's data and its backups. Without the key, nobody can read\n"
     "them, so keep a copy in a safe place. FILE must not exist.\n";
 
@@ -70,6 +73,28 @@ static int list(const char *command, const struct key_source *source)
     return EXIT_DONE;
 }
 
+static int rescue(const char *dir, const struct key_source *source)
+{
+    char path[PATH_MAX], file[512], password[RESCUE_PASSWORD_CHARS + 1], error[512];
+    struct master_keys *m;
+    snprintf(path, sizeof path, "%s/" RESCUE_FILE, dir);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t size = fd < 0 ? -1 : read(fd, file, sizeof file);
+    int cause = errno;
+    if (fd >= 0) close(fd);
+    if (size < 0)
+        return cli_fail("cannot read %s: %s; name the data directory of a running node, as the "
+                        "user that runs it",
+                        path, strerror(cause));
+    if (!key_source_load(source, &m, error, sizeof error)) return cli_fail("%s", error);
+    bool decoded =
+        rescue_file_decode(m, bytes_of(file, (size_t)size), password, error, sizeof error);
+    master_keys_free(m);
+    if (!decoded) return cli_fail("%s", error);
+    puts(password);
+    return EXIT_DONE;
+}
+
 int cmd_key(int argc, char **argv)
 {
     struct key_source source = {0};
@@ -77,7 +102,7 @@ int cmd_key(int argc, char **argv)
     int count;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &count);
     if (status != EXIT_DONE) return status;
-    if (count == 0) return cli_usage(argv[0], "missing subcommand: generate or list");
+    if (count == 0) return cli_usage(argv[0], "missing subcommand: generate, list or rescue");
     if (strcmp(argv[1], "generate") == 0)
         return count > 2 || source.file || source.command
                    ? cli_usage(argv[0], "generate takes one file name at most, and no options")
@@ -85,8 +110,12 @@ int cmd_key(int argc, char **argv)
     if (strcmp(argv[1], "list") == 0)
         return count > 1 ? cli_usage(argv[0], "list takes no arguments, only options")
                          : list(argv[0], &source);
+    if (strcmp(argv[1], "rescue") == 0)
+        return count != 2 ? cli_usage(argv[0], "rescue takes one data directory")
+                          : rescue(argv[2], &source);
     struct suggestion nearest = {.typed = bytes_str(argv[1])};
     suggest_offer(&nearest, "generate");
     suggest_offer(&nearest, "list");
+    suggest_offer(&nearest, "rescue");
     return cli_unknown(argv[0], "subcommand", &nearest);
 }

@@ -1,15 +1,18 @@
 #include "cli/server/encryption.h"
+#include "cli/server/quarantine.h"
 #include "store/wal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+
+#define COUNT_INTERVAL_NS 1000000000u
 
 bool encryption_open(struct encryption *e, struct io *io, char *error, size_t error_size)
 {
     struct master_keys *masters;
     char line[80];
     e->io = io;
-    if (!key_source_load(e->source, &masters, error, error_size) ||
+    if (!key_source_load(&e->options->keys, &masters, error, error_size) ||
         !wal_load_keyring(io, masters, &e->keyring, error, error_size))
         return false;
     if (!e->keyring) return true;
@@ -26,7 +29,7 @@ static void reload_run(void *ctx) /* on a pool thread */
     struct master_keys *masters = keyring_master_keys(e->keyring), *fresh;
     uint64_t previous = master_keys_current_id(masters);
     char why[512];
-    if (!key_source_load(e->source, &fresh, why, sizeof why) ||
+    if (!key_source_load(&e->options->keys, &fresh, why, sizeof why) ||
         !keyring_rotate(e->keyring, fresh, why, sizeof why)) {
         e->result_level = LOG_LEVEL_ERROR;
         snprintf(e->result, sizeof e->result,
@@ -56,6 +59,10 @@ static void reload_done(void *ctx)
     e->reloading = false;
     e->reload_failed = e->result_level == LOG_LEVEL_ERROR;
     e->log(NULL, e->result_level, e->result);
+    if (!e->reload_failed && !security_save_rescue_password(e->security))
+        e->log(NULL, LOG_LEVEL_WARN,
+               "SIGHUP: cannot write the file 'rescue', so reading it needs the previous master "
+               "key; check the free space and send SIGHUP again");
     if (e->reload_again) encryption_reload(e);
 }
 
@@ -67,4 +74,25 @@ void encryption_reload(struct encryption *e)
     e->reloading = true;
     e->work = (struct io_work){.run = reload_run, .done = reload_done, .ctx = e};
     io_work(e->io, &e->work);
+}
+
+void encryption_count_quarantines(struct encryption *e)
+{
+    if (e->keyring) e->plaintext_quarantines = quarantine_count_plaintext(e->options->data_dir);
+    if (e->plaintext_quarantines)
+        e->log(
+            NULL, LOG_LEVEL_WARN,
+            "an aside-* directory in this node's data directory holds unencrypted data; delete it "
+            "once `synod status` reports state ok");
+}
+
+void encryption_report(struct encryption *e, struct node *n, uint64_t now)
+{
+    /* Quarantines appear only at startup, but the operator may delete them at any time. */
+    if (e->plaintext_quarantines && now >= e->recount_at) {
+        e->plaintext_quarantines = quarantine_count_plaintext(e->options->data_dir);
+        e->recount_at = now + COUNT_INTERVAL_NS;
+    }
+    node_host_info(n)->plaintext_quarantines = e->plaintext_quarantines;
+    node_host_info(n)->key_reload_failed = e->reload_failed;
 }

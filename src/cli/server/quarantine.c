@@ -1,4 +1,5 @@
 #include "cli/server/quarantine.h"
+#include "base/buf.h"
 #include "crypto/keyring.h"
 #include "node/node.h"
 
@@ -13,9 +14,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define IDENTITY          "identity"
-#define QUARANTINE_PREFIX "aside-"
-#define QUARANTINES_MAX   2
+#define IDENTITY            "identity"
+#define QUARANTINE_PREFIX   "aside-"
+#define QUARANTINES_MAX     2
+#define KEYS_FILE_BYTES_MAX (8 << 20)
 
 /* On a volume of its own, the data directory contains lost+found, which only root may move. */
 static bool stays_in_place(const char *name)
@@ -103,6 +105,38 @@ static unsigned find_oldest(const char *dir, const char *newest, char oldest[PAT
         if (count++ && st.st_mtime >= oldest_time) continue;
         oldest_time = st.st_mtime;
         snprintf(oldest, PATH_MAX, "%s/%s", dir, e->d_name);
+    }
+    if (d) closedir(d);
+    return count;
+}
+
+static bool has_only_encrypted_data(int dir, const char *name)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    struct buf file = {0};
+    snprintf(path, sizeof path, "%s/" KEYRING_FILE, name);
+    int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return false;
+    if (fstat(fd, &st) == 0 && st.st_size > 0 && st.st_size <= KEYS_FILE_BYTES_MAX &&
+        read(fd, buf_reserve(&file, (size_t)st.st_size), (size_t)st.st_size) == st.st_size)
+        file.size = (size_t)st.st_size;
+    close(fd);
+    bool encrypted = keyring_file_forbids_plaintext(buf_bytes(&file));
+    buf_deinit(&file);
+    return encrypted;
+}
+
+uint32_t quarantine_count_plaintext(const char *dir)
+{
+    DIR *d = opendir(dir);
+    uint32_t count = 0;
+    for (const struct dirent *e; d && (e = readdir(d));) {
+        char path[PATH_MAX];
+        snprintf(path, sizeof path, "%s/" IDENTITY, e->d_name);
+        count += strncmp(e->d_name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0 &&
+                 faccessat(dirfd(d), path, F_OK, 0) == 0 &&
+                 !has_only_encrypted_data(dirfd(d), e->d_name);
     }
     if (d) closedir(d);
     return count;

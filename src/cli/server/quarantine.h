@@ -15,5 +15,8 @@
  * move. Returns false, with a message in `error`, if the move fails. */
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size);
+/* Counts the quarantines in the data directory `dir` whose data was not completely encrypted when
+ * it was set aside. */
+uint32_t quarantine_count_plaintext(const char *dir);
 
 #endif

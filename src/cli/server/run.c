@@ -258,7 +258,7 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
     if ((stop_requested || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
     uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
     security_end_iteration(&s->security, s->node);
-    node_host_info(s->node)->key_reload_failed = s->encryption.reload_failed;
+    encryption_report(&s->encryption, s->node, now);
     enum log_level level = node_log_level(s->node);
     if (level != log_level_least) log_level_least = level;
     return deadline;
@@ -316,6 +316,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     if (!o->restored_from_backup &&
         !quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
+    encryption_count_quarantines(&s->encryption);
     snprintf(path, sizeof path, "%s/engine", o->data_dir);
     s->engine = engine_rocks_open(
         &(struct engine_rocks_options){.path = path,
@@ -397,6 +398,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .callbacks.resident_bytes = resident};
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);
+    if (s->node) encryption_report(&s->encryption, s->node, 0);
     return s->node != NULL;
 }
 
@@ -417,7 +419,8 @@ static void notify_systemd(void)
 
 int server_run(const struct server_options *options)
 {
-    struct server s = {.security = {options, log_line}, .encryption = {&options->keys, log_line}};
+    struct server s = {.security = {options, log_line},
+                       .encryption = {options, log_line, &s.security}};
     char error[512];
     struct sigaction act = {.sa_handler = on_signal};
 

@@ -1,4 +1,5 @@
 #include "cli/server/security.h"
+#include "crypto/keyring.h"
 #include "base/mem.h"
 
 #include <errno.h>
@@ -245,16 +246,25 @@ int security_init(struct security *g)
     return status == EXIT_DONE ? protect_peer_port(g, o) : status;
 }
 
+bool security_save_rescue_password(struct security *g)
+{
+    char path[PATH_MAX];
+    struct buf file = {0};
+    snprintf(path, sizeof path, "%s/" RESCUE_FILE, g->options->data_dir);
+    rescue_file_encode(g->master_keys, g->rescue, &file);
+    int failed = file_replace(path, buf_bytes(&file), false);
+    buf_deinit(&file);
+    return !failed;
+}
+
 /* Generates the password for emergency access, new at each start, and writes it to DATA/rescue.
  * Returns NULL on failure, for example if the disk is full. */
 static const char *rescue_password_create(struct security *g)
 {
     uint8_t random[sizeof g->rescue / 2];
-    char path[PATH_MAX];
     if (getrandom(random, sizeof random, 0) != sizeof random) return NULL;
     for (size_t i = 0; i < sizeof random; i++) snprintf(g->rescue + 2 * i, 3, "%02x", random[i]);
-    snprintf(path, sizeof path, "%s/rescue", g->options->data_dir);
-    return file_replace(path, bytes_str(g->rescue), false) ? NULL : g->rescue;
+    return security_save_rescue_password(g) ? g->rescue : NULL;
 }
 
 /* Writes the TLS listener's address on the host of `plain` to `out`, and returns `out`. */
@@ -286,6 +296,7 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     const struct server_options *o = g->options;
     const char *port = strrchr(o->bind_listen, ':');
     g->host = h;
+    g->master_keys = keyring_master_keys(c->keyring);
     c->callbacks.ctx = g;
     c->settings = &tls_settings;
     c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);

@@ -5,6 +5,7 @@
 #define SYNOD_CLI_SERVER_SECURITY_H
 
 #include "cli/server/config.h"
+#include "cli/server/rescue_file.h"
 #include "node/node.h"
 
 #define SECURITY_ADDRESS_MAX (OPTION_ADDRESS_MAX + 16)
@@ -13,7 +14,8 @@ struct security {
     const struct server_options *options;
     log_line_fn *log;
     struct buf secret, other_secret, audit_lines;
-    char rescue[65];
+    char rescue[RESCUE_PASSWORD_CHARS + 1];
+    struct master_keys *master_keys; /* NULL if the node does not encrypt */
     char bind_client[SECURITY_ADDRESS_MAX], bind_tls[SECURITY_ADDRESS_MAX],
         bind_peer[SECURITY_ADDRESS_MAX], bind_http[SECURITY_ADDRESS_MAX];
     char bind_more[NODE_MORE_LISTENERS_MAX][SECURITY_ADDRESS_MAX];
@@ -38,6 +40,9 @@ int security_init(struct security *g);
  * the data directory. On failure, returns false with a message in `error`. */
 bool security_configure(struct security *g, struct host *h, struct node_config *config, char *error,
                         size_t error_size);
+/* Writes the rescue password to its file again, under the current master key. Returns false on
+ * failure. */
+bool security_save_rescue_password(struct security *g);
 /* Writes buffered audit records and warns if the certificate expires soon. Call it at the end of
  * each event loop iteration, before replies are sent. */
 void security_end_iteration(struct security *g, struct node *n);

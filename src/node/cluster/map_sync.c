@@ -10,8 +10,8 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "crypto/keyring.h"
 #include "base/mutant.h"
+#include "crypto/keyring.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -327,17 +327,36 @@ static void load_rows(struct node *n, struct bytes file)
     }
 }
 
-/* Loads the file, and encrypts it if it is from before encryption was turned on. Returns 0 or a
- * negative errno. */
-static int load_file(struct node *n, uint8_t *file, size_t size)
+static bool has_magic(struct bytes file, uint64_t magic)
 {
-    struct reader r = reader_of(bytes_of(file, size));
-    if (n->config.keyring && reader_u64(&r) == RING_ENCRYPTED) {
-        load_rows(n, decrypt_file(n->config.keyring, file, size));
-        return 0;
+    struct reader r = reader_of(file);
+    return reader_u64(&r) == magic;
+}
+
+/* Loads the file on a node that encrypts. Replaces a file from before encryption was turned on,
+ * even an unreadable one, because it may hold password hashes. */
+static bool load_with_keyring(struct node *n, struct buf *file, char *error, size_t error_size)
+{
+    if (has_magic(buf_bytes(file), RING_ENCRYPTED)) {
+        load_rows(n, decrypt_file(n->config.keyring, file->data, file->size));
+        return true;
     }
-    load_rows(n, bytes_of(file, size));
-    return n->config.keyring ? save_now(n, buf_copy(bytes_of(file, size))) : 0;
+    if (keyring_forbids_plaintext(n->config.keyring)) {
+        if (!has_magic(buf_bytes(file), RING_MAGIC)) return true; /* damaged; fetched again */
+        snprintf(error, error_size,
+                 "the cluster map file '" RING_FILE "' is not encrypted, although this node had "
+                 "encrypted it, so the file was replaced; find out who changed the data directory, "
+                 "then move the directory away and join the node again");
+        return false;
+    }
+    load_rows(n, buf_bytes(file));
+    int result = save_now(n, buf_copy(buf_bytes(file)));
+    if (result)
+        snprintf(error, error_size,
+                 "cannot encrypt the cluster map file '%s': %s; check the data directory's free "
+                 "space and disk",
+                 RING_FILE, strerror(-result));
+    return !result;
 }
 
 bool ring_load(struct node *n, char *error, size_t error_size)
@@ -352,21 +371,20 @@ bool ring_load(struct node *n, char *error, size_t error_size)
                  RING_FILE, strerror(-result));
         return false;
     }
+    struct buf file = {0};
     uint64_t size = io_file_size(n->io, f);
-    if (size >= RING_HEAD && size <= 64u << 20) {
-        uint8_t *bytes = mem_alloc(size);
-        if (io_file_read_blocking(n->io, f, bytes, size, 0) == (int64_t)size)
-            result = load_file(n, bytes, size);
-        mem_free(bytes);
-    }
+    if (size >= RING_HEAD && size <= 64u << 20 &&
+        io_file_read_blocking(n->io, f, buf_reserve(&file, size), size, 0) == (int64_t)size)
+        file.size = size;
     io_file_close(n->io, f);
+    bool loaded = true;
+    if (n->config.keyring)
+        loaded = load_with_keyring(n, &file, error, error_size);
+    else
+        load_rows(n, buf_bytes(&file));
+    buf_deinit(&file);
     n->cluster.map.dirty = false;
-    if (result)
-        snprintf(error, error_size,
-                 "cannot encrypt the cluster map file '%s': %s; check the data directory's free "
-                 "space and disk",
-                 RING_FILE, strerror(-result));
-    return !result;
+    return loaded;
 }
 
 /* ---- commands to group 0 ---- */

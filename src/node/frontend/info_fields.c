@@ -175,6 +175,10 @@ const struct info_field info_fields[] = {
     {"encryption_reload_failed", INFO_GAUGE, INFO_NO_UNIT,
      "1 if the last attempt to reload the master keys after SIGHUP failed, otherwise 0.",
      .metric = "synod_encryption_reload_failed"},
+    {"encryption_plaintext_dirs", INFO_GAUGE, INFO_NO_UNIT,
+     "On a node that encrypts, the number of `aside-ID` directories with unencrypted data. Each "
+     "keeps `encrypted_ppm` below 1000000.",
+     .metric = "synod_encryption_plaintext_dirs"},
     {"engine", INFO_TEXT, INFO_NO_UNIT,
      "Storage engine: `rocksdb`, or `mem` for the in-memory engine."},
     {"engine_disk_bytes", INFO_GAUGE, INFO_BYTES, "Size of RocksDB's SST files."},
