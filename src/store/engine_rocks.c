@@ -1000,7 +1000,8 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
     if (rocks_fs_can_decrypt(r->fs)) return true;
     (void)snprintf(
         error, error_size,
-        r->encrypts ? "cannot decrypt the storage engine in %s: its manifest is damaged, or the "
+        r->encrypts ? "cannot decrypt the storage engine in %s: its manifest is damaged or was "
+                      "replaced, or the "
                       "file `keys` is not this node's; move the data directory away and join this "
                       "node again as a new node"
                     : "the storage engine in %s is encrypted, but the node has no key; restore the "

@@ -539,6 +539,16 @@ class SilentLogger : public rocksdb::Logger
     }
 };
 
+/* Rejects an unencrypted file with data once the node has encrypted all its files. */
+IOStatus check_plain_is_allowed(const Source &source, keyring *keys)
+{
+    Slice name = name_of(source.name);
+    bool holds_no_data = !source.disk_bytes || name == "CURRENT" || name == "IDENTITY" ||
+                         name.starts_with("OPTIONS");
+    if (holds_no_data || !keyring_forbids_plaintext(keys)) return IOStatus::OK();
+    return IOStatus::Corruption(source.name, "not encrypted, although this node had encrypted it");
+}
+
 template <class Reader, class File>
 IOStatus open_as(Source &&source, keyring *keys, std::unique_ptr<File> *out)
 {
@@ -598,7 +608,8 @@ IOStatus EncryptedFileSystem::NewRandomAccessFile(const std::string &f, const Fi
     if (source.header.format == Format::RECORDS) return not_authentic(f, 0);
     if (source.header.format == Format::PAGES)
         return open_as<PageReader>(std::move(source), keyring, r);
-    *r = std::move(source.file);
+    s = check_plain_is_allowed(source, keyring);
+    if (s.ok()) *r = std::move(source.file);
     return s;
 }
 
@@ -613,7 +624,8 @@ IOStatus EncryptedFileSystem::NewSequentialFile(const std::string &f, const File
         return open_as<RecordReader>(std::move(source), keyring, r);
     if (source.header.format == Format::PAGES)
         return open_as<PageScanner>(std::move(source), keyring, r);
-    return target()->NewSequentialFile(f, o, r, d);
+    s = check_plain_is_allowed(source, keyring);
+    return s.ok() ? target()->NewSequentialFile(f, o, r, d) : s;
 }
 
 /* An encrypted store has no LOG, because RocksDB's messages can quote keys. */

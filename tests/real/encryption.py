@@ -39,13 +39,14 @@ def expect_planted_data(c, node):
 
 
 def contents(node):
-    """Returns {name: bytes} for the files of a node, which may be running."""
+    """Returns {name: bytes} for the files of a node, which may be running. Omits the process id in LOCK."""
     found = {}
     for path in pathlib.Path(node.dir).rglob("*"):
         try:
             found[str(path.relative_to(node.dir))] = path.read_bytes()
         except (IsADirectoryError, FileNotFoundError):
             pass
+    found.pop("LOCK", None)
     return found
 
 
@@ -88,6 +89,7 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
     until(40, "the live files are encrypted", lambda: "completely encrypted" in node.log_text())
     expect(info(node)["encryption_plaintext_dirs"] == "1" and "holds unencrypted data" in node.log_text(), "the quarantine is not reported")
     expect(info(node)["encrypted_ppm"] != "1000000", "the share ignores the quarantine")
+    plain_engine = shutil.move(os.path.join(plain_aside, "engine"), env.dir)
     shutil.rmtree(plain_aside)
     wait_encrypted(node)
     expect_rescue_login(env, node, key)
@@ -109,9 +111,16 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
     run([env.synod, "log", "check", node.dir, "--encryption-key-file", key], check=True)
     run([env.synod, "group", "recover", node.dir, "--encryption-key-file", key], check=True)
 
+    start = node.command(["--log-level", "error", "--encryption-key-file", key])
     ring.write_bytes(plain_ring)
-    refused(node.command(["--log-level", "error", "--encryption-key-file", key]), "'ring' is not encrypted")
+    refused(start, "'ring' is not encrypted")
     ring.write_bytes(before["ring"])
+    engine = os.path.join(node.dir, "engine")
+    os.rename(engine, engine + ".real")
+    os.rename(plain_engine, engine)
+    refused(start, "cannot decrypt the storage engine")
+    shutil.rmtree(engine)
+    os.rename(engine + ".real", engine)
     shutil.copytree(node.dir, encrypted_aside)
     node.start("--encryption-key-command", f"cat {key}")
     c.wait_ready()
