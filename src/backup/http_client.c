@@ -15,14 +15,15 @@ enum {
     CANCEL_CHECK_MS = 50,
     CONNECT_TIMEOUT_S = 5,
     STALL_BYTES_PER_S = 1024,
-    OPTION_QUICK_EXIT = 322, /* CURLOPT_QUICK_EXIT, which libcurl has from 7.87 on */
+    LIBCURL_VERSION_MIN = 0x075800, /* 7.88; older versions do not sign all that S3 requires */
 };
 
 /* clang-format off */
 #define LIBCURL_FUNCTIONS(F)                                                                       \
     F(global_init) F(easy_init) F(easy_setopt) F(easy_getinfo) F(easy_reset) F(easy_cleanup)       \
     F(easy_strerror) F(multi_init) F(multi_add_handle) F(multi_perform) F(multi_poll)              \
-    F(multi_info_read) F(multi_remove_handle) F(multi_cleanup) F(slist_append) F(slist_free_all)
+    F(multi_info_read) F(multi_remove_handle) F(multi_cleanup) F(slist_append) F(slist_free_all) \
+    F(version_info)
 /* clang-format on */
 
 struct libcurl {
@@ -39,9 +40,7 @@ struct session {
 
 struct http_client {
     struct libcurl curl;
-    char *ca_file;
-    long stall_timeout_s;
-    const atomic_bool *cancelled;
+    struct http_client_options options;
     pthread_mutex_t mutex; /* protects the idle sessions */
     struct session idle[IDLE_SESSIONS_MAX];
     size_t idle_count;
@@ -63,11 +62,15 @@ static bool libcurl_load(struct libcurl *curl, struct object_error *error)
 #define LOAD(name) found = found && (curl->name = dlsym(library, "curl_" #name));
     LIBCURL_FUNCTIONS(LOAD)
 #undef LOAD
-    if (found && curl->global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK) return true;
+    const char *cause = found ? "its initialization failed" : dlerror();
+    if (found && curl->version_info(CURLVERSION_NOW)->version_num < LIBCURL_VERSION_MIN)
+        cause = "the installed version is older";
+    else if (found && curl->global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK)
+        return true;
     object_fail(error,
-                "an S3 target needs libcurl 7.66 or later, which cannot be loaded (%s); on Debian, "
+                "an S3 target needs libcurl 7.88 or later, which cannot be loaded (%s); on Debian, "
                 "install the packages libcurl4 and ca-certificates",
-                found ? "its initialization failed" : dlerror());
+                cause);
     return false;
 }
 
@@ -78,9 +81,7 @@ struct http_client *http_client_new(const struct http_client_options *options,
     if (!libcurl_load(&curl, error)) return NULL;
     struct http_client *c = mem_zalloc(sizeof *c);
     c->curl = curl;
-    c->ca_file = options->ca_file ? mem_strdup(options->ca_file) : NULL;
-    c->stall_timeout_s = options->stall_timeout_s;
-    c->cancelled = options->cancelled;
+    c->options = *options;
     pthread_mutex_init(&c->mutex, NULL);
     return c;
 }
@@ -96,7 +97,6 @@ void http_client_free(struct http_client *c)
     if (!c) return;
     for (size_t i = 0; i < c->idle_count; i++) session_free(c, c->idle[i]);
     pthread_mutex_destroy(&c->mutex);
-    mem_free(c->ca_file);
     mem_free(c);
 }
 
@@ -159,27 +159,30 @@ static int on_socket(void *ctx, curl_socket_t socket, curlsocktype purpose)
 static void configure(struct http_client *c, struct transfer *t, struct curl_slist *headers)
 {
     const struct http_call *call = t->call;
+    long stall_s = c->options.stall_timeout_s;
 #define SET(option, value) c->curl.easy_setopt(t->easy, option, value)
     SET(CURLOPT_URL, call->url);
     SET(CURLOPT_CUSTOMREQUEST, call->method);
     SET(CURLOPT_HTTPHEADER, headers);
+    SET(CURLOPT_AWS_SIGV4, c->options.signing);
+    SET(CURLOPT_USERNAME, c->options.access_key);
+    SET(CURLOPT_PASSWORD, c->options.secret_key);
     SET(CURLOPT_USERAGENT, "synod/" SYNOD_VERSION);
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(CURLOPT_NOSIGNAL, 1L);
     /* Without this, abandoning a request waits until its DNS lookup has ended. */
-    SET((CURLoption)OPTION_QUICK_EXIT, 1L);
-    SET(CURLOPT_CONNECTTIMEOUT,
-        c->stall_timeout_s < CONNECT_TIMEOUT_S ? c->stall_timeout_s : (long)CONNECT_TIMEOUT_S);
+    SET(CURLOPT_QUICK_EXIT, 1L);
+    SET(CURLOPT_CONNECTTIMEOUT, stall_s < CONNECT_TIMEOUT_S ? stall_s : (long)CONNECT_TIMEOUT_S);
     SET(CURLOPT_LOW_SPEED_LIMIT, (long)STALL_BYTES_PER_S);
-    SET(CURLOPT_LOW_SPEED_TIME, c->stall_timeout_s);
+    SET(CURLOPT_LOW_SPEED_TIME, stall_s);
     SET(CURLOPT_ERRORBUFFER, t->detail);
     SET(CURLOPT_WRITEFUNCTION, on_body);
     SET(CURLOPT_WRITEDATA, t);
     SET(CURLOPT_HEADERFUNCTION, on_header);
     SET(CURLOPT_HEADERDATA, call);
     SET(CURLOPT_SOCKOPTFUNCTION, on_socket);
-    if (c->ca_file) {
-        SET(CURLOPT_CAINFO, c->ca_file);
+    if (c->options.ca_file) {
+        SET(CURLOPT_CAINFO, c->options.ca_file);
         SET(CURLOPT_CAPATH, (char *)NULL); /* The bundle replaces the system's certificates. */
     }
     if (strcmp(call->method, "PUT") == 0) {
@@ -195,7 +198,7 @@ static CURLcode perform(struct http_client *c, struct session s)
 {
     int running = 1, queued;
     CURLMcode code = c->curl.multi_add_handle(s.multi, s.easy);
-    while (code == CURLM_OK && running && !atomic_load(c->cancelled)) {
+    while (code == CURLM_OK && running && !atomic_load(c->options.cancelled)) {
         code = c->curl.multi_perform(s.multi, &running);
         if (code == CURLM_OK && running)
             code = c->curl.multi_poll(s.multi, NULL, 0, CANCEL_CHECK_MS, NULL);
@@ -211,7 +214,7 @@ static enum http_outcome outcome_of(struct http_client *c, const struct transfer
 {
     if (code == CURLE_OK) return HTTP_REPLIED;
     if (t->too_large) return t->call->status == 200 ? HTTP_TOO_LARGE : HTTP_REPLIED;
-    if (atomic_load(c->cancelled)) return HTTP_CANCELLED;
+    if (atomic_load(c->options.cancelled)) return HTTP_CANCELLED;
     bool certificate = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE;
     object_fail(error, "%s; %s", *t->detail ? t->detail : c->curl.easy_strerror(code),
                 certificate ? "check the endpoint's name, and set AWS_CA_BUNDLE to the "

@@ -31,10 +31,17 @@ enum {
     KEY_SIZE = 2 * OBJECT_NAME_MAX + 2,
 };
 
+struct s3_credentials {
+    const char *access_key, *secret_key, *region;
+    const char *session_token; /* may be NULL */
+};
+
 struct s3_store {
     struct object_store store;
     struct http_client *http;
     struct s3_credentials credentials; /* owns its strings */
+    char signing[96];                  /* the value of CURLOPT_AWS_SIGV4 */
+    char *ca_file;
     const char *scheme;
     char host[HOST_SIZE];
     char bucket_path[BUCKET_SIZE + 1]; /* "/BUCKET", or "" if the bucket is part of the host */
@@ -116,18 +123,7 @@ static bool is_transient(const struct exchange *x)
 
 static enum http_outcome attempt(struct s3_store *s, struct exchange *x, struct object_error *error)
 {
-    const struct s3_request *r = &x->request;
-    struct buf url = {0}, headers = {0};
-    buf_printf(&url, "%s%s%s%s%s%c", s->scheme, s->host, r->path, *r->query ? "?" : "", r->query,
-               0);
-    s3_sign(&s->credentials, r, time(NULL), &headers);
-    x->http.method = r->method;
-    x->http.url = (const char *)url.data;
-    x->http.headers = (const char *)headers.data;
-    x->http.body = r->body;
     enum http_outcome outcome = http_client_call(s->http, &x->http, error);
-    buf_deinit(&url);
-    buf_deinit(&headers);
     *x->code = 0;
     if (outcome != HTTP_REPLIED) return outcome;
     atomic_store(&s->has_replied, true);
@@ -143,11 +139,18 @@ static enum http_outcome attempt(struct s3_store *s, struct exchange *x, struct 
 static enum object_status send_request(struct s3_store *s, const char *name, struct exchange *x,
                                        struct object_error *error)
 {
-    char path[BUCKET_SIZE + KEY_SIZE + 2];
-    snprintf(path, sizeof path, "%s%s%s%s", s->bucket_path, name || !*s->bucket_path ? "/" : "",
-             name ? s->prefix : "", name ? name : "");
-    x->request.host = s->host;
-    x->request.path = path;
+    const struct s3_request *r = &x->request;
+    struct buf url = {0}, headers = {0};
+    buf_printf(&url, "%s%s%s", s->scheme, s->host, s->bucket_path);
+    if (name)
+        buf_printf(&url, "/%s%s%c", s->prefix, name, 0);
+    else
+        buf_printf(&url, "%s?%s%c", *s->bucket_path ? "" : "/", r->query, 0);
+    s3_append_headers(&headers, r, s->credentials.session_token);
+    x->http.method = r->method;
+    x->http.url = (const char *)url.data;
+    x->http.headers = (const char *)headers.data;
+    x->http.body = r->body;
     enum http_outcome outcome = attempt(s, x, error);
     /* The time counts from the first failure, so that a timeout is also retried. */
     uint64_t failed_at = monotonic_ns();
@@ -158,7 +161,8 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
         if (pause_ms < BACKOFF_MAX_MS) pause_ms *= 2;
         outcome = attempt(s, x, error);
     }
-    x->request.path = NULL;
+    buf_deinit(&url);
+    buf_deinit(&headers);
     if (outcome == HTTP_TOO_LARGE) return OBJECT_TOO_LARGE;
     if (outcome == HTTP_CANCELLED) return OBJECT_CANCELLED;
     return outcome == HTTP_REPLIED ? OBJECT_DONE : OBJECT_FAILED;
@@ -168,7 +172,7 @@ static enum object_status put_once(struct s3_store *s, const char *name, struct 
                                    bool if_absent, struct object_error *error)
 {
     struct buf reply = {0};
-    struct exchange x = {{.method = "PUT", .query = "", .body = data, .if_absent = if_absent},
+    struct exchange x = {{.method = "PUT", .body = data, .if_absent = if_absent},
                          {.reply_size_max = SMALL_REPLY_BYTES_MAX, .reply = &reply}};
     enum object_status result = send_request(s, name, &x, error);
     if (result == OBJECT_DONE && if_absent && x.http.status == 412)
@@ -209,8 +213,7 @@ static enum object_status s3_get(struct object_store *store, const char *name, s
                                  struct buf *out, struct object_error *error)
 {
     struct s3_store *s = (struct s3_store *)store;
-    struct exchange x = {{.method = "GET", .query = ""},
-                         {.reply_size_max = size_max, .reply = out}};
+    struct exchange x = {{.method = "GET"}, {.reply_size_max = size_max, .reply = out}};
     enum object_status result = send_request(s, name, &x, error);
     if (result != OBJECT_DONE || (x.http.status == 200 && x.http.has_etag)) return result;
     return strcmp(x.code, "NoSuchKey") == 0 ? OBJECT_NOT_FOUND : unexpected_reply(s, &x, error);
@@ -221,7 +224,7 @@ static enum object_status s3_remove(struct object_store *store, const char *name
 {
     struct s3_store *s = (struct s3_store *)store;
     struct buf reply = {0};
-    struct exchange x = {{.method = "DELETE", .query = ""},
+    struct exchange x = {{.method = "DELETE"},
                          {.reply_size_max = SMALL_REPLY_BYTES_MAX, .reply = &reply}};
     enum object_status result = send_request(s, name, &x, error);
     bool deleted = x.http.status == 204 || (x.http.status == 200 && !reply.size) ||
@@ -450,6 +453,7 @@ static void s3_close(struct object_store *store)
     mem_free((char *)s->credentials.secret_key);
     mem_free((char *)s->credentials.session_token);
     mem_free((char *)s->credentials.region);
+    mem_free(s->ca_file);
     mem_free(s);
 }
 
@@ -460,13 +464,21 @@ struct object_store *object_s3_open(const struct target_options *o, struct objec
     s->store.ops = &ops;
     s->store.location = s->location;
     s->retry_ms = o->retry_ms ? o->retry_ms : RETRY_DEFAULT_MS;
-    struct http_client_options http = {
-        .ca_file = variable("AWS_CA_BUNDLE", NULL),
-        .stall_timeout_s = o->stall_timeout_s ? o->stall_timeout_s : STALL_TIMEOUT_DEFAULT_S,
-        .cancelled = &s->store.cancelled};
+    const char *ca_file = variable("AWS_CA_BUNDLE", NULL);
+    s->ca_file = ca_file ? mem_strdup(ca_file) : NULL;
     if (parse_target(s, o->target, error) && read_credentials(&s->credentials, error) &&
-        parse_endpoint(s, o->s3_endpoint, error) && (s->http = http_client_new(&http, error)))
-        return &s->store;
+        parse_endpoint(s, o->s3_endpoint, error)) {
+        snprintf(s->signing, sizeof s->signing, "aws:amz:%s:s3", s->credentials.region);
+        struct http_client_options http = {
+            .signing = s->signing,
+            .access_key = s->credentials.access_key,
+            .secret_key = s->credentials.secret_key,
+            .ca_file = s->ca_file,
+            .stall_timeout_s = o->stall_timeout_s ? o->stall_timeout_s : STALL_TIMEOUT_DEFAULT_S,
+            .cancelled = &s->store.cancelled};
+        s->http = http_client_new(&http, error);
+    }
+    if (s->http) return &s->store;
     s3_close(&s->store);
     return NULL;
 }

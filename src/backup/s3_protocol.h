@@ -1,29 +1,22 @@
-/* The parts of the S3 protocol that need no I/O: request signing, and reading XML replies.
- *
- * Requests are signed here and not by libcurl, because its signing of paths, queries and headers
- * differs between the versions that synod may load. The functions keep no state. */
+/* The parts of the S3 protocol that need no I/O: request headers, queries and XML replies. The
+ * functions keep no state. */
 #ifndef SYNOD_BACKUP_S3_PROTOCOL_H
 #define SYNOD_BACKUP_S3_PROTOCOL_H
 
 #include "base/buf.h"
 
-struct s3_credentials {
-    const char *access_key, *secret_key, *region;
-    const char *session_token; /* may be NULL */
-};
-
 struct s3_request {
-    const char *method, *host;
-    const char *path;  /* percent-encoded; begins with '/' */
-    const char *query; /* percent-encoded and sorted by name; may be "" */
+    const char *method;
+    /* For a listing. Percent-encoded and sorted by name, because libcurl 7 signs it as it is. */
+    const char *query;
     struct bytes body;
     bool if_absent;
 };
 
-/* Appends the request's headers, signed with AWS Signature Version 4 for the Unix time `now_s`, in
- * the form of http_call.headers. */
-void s3_sign(const struct s3_credentials *credentials, const struct s3_request *request,
-             int64_t now_s, struct buf *headers);
+/* Appends the request's headers in the form of http_call.headers. libcurl adds the date and the
+ * signature. `session_token` may be NULL. */
+void s3_append_headers(struct buf *out, const struct s3_request *request,
+                       const char *session_token);
 
 /* Appends `text`, percent-encoded as a value in a query. */
 void s3_append_encoded(struct buf *out, struct bytes text);
