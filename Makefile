@@ -30,7 +30,7 @@ PREFIX    ?= /usr/local
 RUN       ?=
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
-.PHONY: console-test helm-test
+.PHONY: backup-test console-test helm-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
     canary fuzz bench bench-small check format deb deb-test dist dist-test container-test \
     install clean deps help
@@ -91,6 +91,16 @@ helm-test: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (need
 $(BUILD)/kubernetes: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
 	    kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
+
+BACKUP_TEST = PATH="$$PATH:$(CURDIR)/$(BUILD)/s3-servers/bin" /usr/bin/python3
+backup-test: program $(BUILD)/s3-servers ## Test backups against MinIO and SeaweedFS (needs micromamba)
+	@ninja -C $(BUILD) tests/backup/test_object_store tests/backup/object_drive
+	@tools/deps --test
+	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
+
+$(BUILD)/s3-servers: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
+	    minio-server=2025.01.20.14.49.07 seaweedfs=4.18
 
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim

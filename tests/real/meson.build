@@ -29,6 +29,9 @@ if is_variable('synod')
 
   test('cli-jobs', python3, suite: 'real', timeout: 300, args: [files('cli_jobs.py'), synod])
 
+  test('object-stores', python3, suite: 'real', timeout: 600, depends: object_drive,
+    args: [files('object_stores.py'), synod, '--io', 'epoll'])
+
   # Each test runs on both I/O backends. The timeouts detect hangs, not slowness; each scenario also
   # has its own.
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
