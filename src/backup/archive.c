@@ -88,7 +88,8 @@ enum archive_result archive_list(const struct archive *a, const char *folder, ui
     struct numbered_listing numbered = {strlen(prefix), suffix_size, from, each, ctx};
     struct object_listing listing = {
         .prefix = prefix, .after = from ? after : NULL, .each = visit_entry, .ctx = &numbered};
-    return object_store_list(a->store, &listing, error) == OBJECT_DONE ? ARCHIVE_OK : ARCHIVE_FAILED;
+    return object_store_list(a->store, &listing, error) == OBJECT_DONE ? ARCHIVE_OK
+                                                                       : ARCHIVE_FAILED;
 }
 
 /* ---- pieces ---- */
@@ -118,6 +119,7 @@ static void piece_encode(const struct piece *p, struct buf *out)
     if (p->kind == PIECE_LOG) {
         buf_varint(out, p->to_ts - p->from_ts);
         buf_varint(out, p->to_position - p->from_position);
+        buf_varint(out, p->to_origin);
     } else if (p->kind == PIECE_BASE) {
         buf_varint(out, p->full);
         buf_varint(out, p->base_id);
@@ -140,6 +142,7 @@ static void piece_decode(struct reader *r, struct piece *p)
     if (p->kind == PIECE_LOG) {
         p->from_ts = p->to_ts - reader_bounded(r, p->to_ts);
         p->from_position = p->to_position - reader_bounded(r, p->to_position);
+        p->to_origin = reader_varint(r);
     } else if (p->kind == PIECE_BASE) {
         p->full = reader_varint(r);
         p->base_id = reader_varint(r);

@@ -56,6 +56,9 @@ struct piece {
     /* LOG: the piece accounts for the log positions (from_position, to_position]. BASE:
      * to_position is the applied position. */
     uint64_t from_position, to_position;
+    /* LOG: the origin (paxos.h) of the entry at to_position, from which the next upload tells which
+     * entries are valid. */
+    uint64_t to_origin;
     uint64_t records; /* the number of entries or rows; the writer counts them */
 
     /* BASE only. The parts of one base differ only in `part`, `last` and `records`. */

@@ -239,6 +239,7 @@ struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot)
         .shipped_ts = span->state.shipped_ts,
         .group = (uint32_t)span->state.group,
         .position = span->state.position,
+        .origin = span->state.origin,
         .has_base = span->state.base_ts != 0,
     };
 }
@@ -289,7 +290,7 @@ static enum archive_result create_index(const struct catalog *c, struct summary 
     } else {
         enum object_status put =
             object_store_put_if_absent(c->archive.store, name, buf_bytes(&raw), error);
-        result = put == OBJECT_DONE       ? ARCHIVE_OK
+        result = put == OBJECT_DONE     ? ARCHIVE_OK
                  : put == OBJECT_EXISTS ? ARCHIVE_END
                                         : ARCHIVE_FAILED;
     }
@@ -349,6 +350,16 @@ enum archive_result catalog_claim(struct catalog *c, uint64_t owner, int64_t now
     enum archive_result result = append_index(c, &x, WRITER_CLAIMANT, error);
     /* With a checkpoint, later appends notice if the archive has been deleted. */
     return result == ARCHIVE_OK ? write_checkpoint(c, error) : result;
+}
+
+enum archive_result archive_index_owner(const struct archive *archive, uint64_t number,
+                                        uint64_t *owner, struct object_error *error)
+{
+    struct index x;
+    enum archive_result result = index_read(archive, number, &x, error);
+    *owner = result == ARCHIVE_OK ? x.owner : 0;
+    if (result == ARCHIVE_OK) index_deinit(&x);
+    return result == ARCHIVE_END ? ARCHIVE_OK : result;
 }
 
 enum archive_result catalog_append(struct catalog *c, const struct catalog_batch *batch,

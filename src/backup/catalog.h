@@ -90,7 +90,7 @@ struct catalog_span {
     /* The end of the last log piece; group 0 and position 0 after a PIECE_GAP. A piece of the same
      * group that connects by time must have from_position <= position. */
     uint32_t group;
-    uint64_t position;
+    uint64_t position, origin;
     /* The pending full backup has a base for these slots. A base that is older than since_ts is
      * useless, so it is discarded and this becomes false again. */
     bool has_base;
@@ -105,6 +105,10 @@ struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot);
  * but is still the leader may claim again. */
 enum archive_result catalog_claim(struct catalog *c, uint64_t owner, int64_t now_ms,
                                   struct object_error *error);
+
+/* Sets *owner to the coordinator as of index `number`, or to 0 if that index does not exist. */
+enum archive_result archive_index_owner(const struct archive *archive, uint64_t number,
+                                        uint64_t *owner, struct object_error *error);
 
 struct catalog_batch {
     int64_t now_ms;

@@ -119,6 +119,7 @@ static bool add_log(struct span_state *state, const struct piece *p)
     state->shipped_ts = p->to_ts;
     state->group = is_log ? p->group : 0;
     state->position = is_log ? p->to_position : 0;
+    state->origin = is_log ? p->to_origin : 0;
     extend_reach(state);
     return true;
 }

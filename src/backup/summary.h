@@ -11,7 +11,7 @@
 
 /* The state of adjacent slots. It has no padding, so that memcmp can compare two states. */
 struct span_state {
-    uint64_t since_ts, shipped_ts, group, position; /* as in struct catalog_span */
+    uint64_t since_ts, shipped_ts, group, position, origin; /* as in struct catalog_span */
     uint64_t upload_id, upload_parts;      /* the base that began last, and its parts so far */
     uint64_t base_id, base_parts, base_ts; /* the pending full backup's complete base, or 0 */
     /* The timestamp up to which the newest full backup [0] and the one before it [1] can restore

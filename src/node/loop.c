@@ -1,5 +1,6 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
+#include "node/backup/backup.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/encryption_status.h"
 #include "node/frontend/sentinel.h"
@@ -109,6 +110,7 @@ void node_on_timer(struct timer *a)
     ring_tick(n);
     load_report_tick(n);
     placement_driver_tick(n);
+    backup_tick(n);
     seeds_tick(n);
     if (n->lifecycle.dead) return;
     join_tick(n);

@@ -1,6 +1,7 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
+#include "node/backup/backup.h"
 #include "node/core/event_log.h"
 #include "node/groups/data_limit.h"
 #include "node/replica/evict.h"
@@ -152,12 +153,18 @@ static bool open_state(struct node *n, char *error, size_t error_size)
 
 /* ---- startup and teardown ---- */
 
+static uint64_t log_needed(const struct group *g)
+{
+    uint64_t for_transfers = transfer_floor(g), for_backup = backup_log_needed(g);
+    return for_transfers < for_backup ? for_transfers : for_backup;
+}
+
 /* All calls from a lower module to a higher one go through these tables. */
 static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .split_applied = replica_on_split_child,
                                                    .can_apply = merge_before_apply,
                                                    .member_left = transfer_stop,
-                                                   .log_needed = transfer_floor,
+                                                   .log_needed = log_needed,
                                                    .wake = key_wait_wake,
                                                    .publish = pubsub_publish,
                                                    .is_confirmed = pubsub_is_confirmed,
@@ -175,6 +182,10 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
 static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
                                                    .pubsub_frame = pubsub_on_frame,
                                                    .clients_frame = client_frame_receive,
+                                                   .backup_frame = backup_on_frame,
+                                                   .keep_log = backup_keep_log,
+                                                   .keeps_log = backup_keeps_log,
+                                                   .drop_log = backup_drop_log,
                                                    .peer_lost = pubsub_peer_lost,
                                                    .fill_report = status_report,
                                                    .users_changed = auth_apply_users};
@@ -253,6 +264,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
     data_limit_init(n);
+    backup_init(n);
     return n;
 }
 
@@ -362,6 +374,7 @@ void node_free(struct node *n)
     else if (n->wal)
         wal_free(n->wal);
     group_free_learns(n);
+    backup_free(n);
     free_groups(n);
     mem_free(n->group), mem_free(n->group_table.by_position);
     placement_driver_free(n);

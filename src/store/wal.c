@@ -668,7 +668,7 @@ void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor)
 
 uint64_t wal_bytes_since(const struct wal *l, uint32_t group, uint64_t position)
 {
-    const struct wal_group *g = index_group(l, group);
+    const struct wal_group *g = map_get(&l->groups, group);
     const struct wal_location *at = g ? index_find(g, position) : NULL;
     if (!at) return 0;
     uint64_t sequence = wal_location_sequence(l, at), bytes = 0;

@@ -382,6 +382,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .clients_limit = clients_limit(o),
                                  .startup_settings = o->startup_settings,
                                  .engine = s->engine,
+                                 .backup_store = s->backup_store,
                                  .keyring = s->encryption.keyring,
                                  .containment = &s->bugs.containment,
                                  .jobs.slots = job_slots(memory),

@@ -225,7 +225,8 @@ void replica_on_create(struct peer *p, struct bytes payload)
         replica_drop(g);
         return;
     }
-    if (range_is_taken(n, &w)) return;
+    /* The leader sends CREATE again, and the old log is durably gone by then. */
+    if (range_is_taken(n, &w) || n->hooks.cluster->drop_log(g)) return;
     struct replica_creation *b = mem_zalloc(sizeof *b);
     b->group = g;
     buf_append_bytes(&b->config, w.config);
@@ -283,6 +284,7 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
     if (g->px || g->lifecycle.pending || child->replica <= g->lifecycle.tombstone) return;
+    (void)n->hooks.cluster->drop_log(g);
     /* the parent's configuration predates this replica, or the child was merged away long ago */
     if (!has_replica(child->config, child->replica) || group_newest_successor(n, g->id)) {
         g->replica = child->replica;
@@ -313,6 +315,7 @@ void replica_drop(struct group *g)
 {
     if (g->lifecycle.dropping) return;
     group_log(g->node, g->id, GROUP_EVENT_DROPPED, "replica %u leaves this node", g->replica);
+    g->node->hooks.cluster->keep_log(g);
     transfer_end(g);
     group_stop(g);
     pins_drop(g);
@@ -325,6 +328,7 @@ void replica_drop(struct group *g)
 void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
 {
     group_notify_checker(g, NODE_REPLICA_MERGED);
+    g->node->hooks.cluster->keep_log(g);
     transfer_end(g);
     group_stop(g);
     g->lifecycle.dropping = true;
@@ -346,7 +350,7 @@ static void finish_removal(struct group *g)
     g->config_id = (struct paxos_id){0};
     g->slot_lo = g->row.slot_lo;
     g->slot_hi = g->row.slot_hi;
-    wal_drop_group(n->wal, g->id);
+    if (!n->hooks.cluster->keeps_log(g)) wal_drop_group(n->wal, g->id);
     group_mark_active(g);
     wake_predecessors(g);
     node_send_state_now(n);

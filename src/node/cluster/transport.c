@@ -406,6 +406,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_CLIENTS:
         if (!n->hooks.cluster->clients_frame(p, payload)) break;
         return true;
+    case WIRE_BACKUP:
+        if (!n->hooks.cluster->backup_frame(p, payload)) break;
+        return true;
     case WIRE_LOAD:
         if (!load_report_on_frame(p, payload)) break;
         return true;

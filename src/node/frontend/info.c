@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/frontend/info_fields.h"
+#include "node/frontend/server_commands.h"
 #include "node/frontend/sentinel.h"
 #include "redis/command/contain.h"
 #include "shard/key_layout.h"
@@ -432,6 +433,7 @@ static const struct {
     {"Eventloop", info_event_loop},
     {"Cluster", info_cluster},
     {"Snapshots", info_snapshots},
+    {"Backup", backup_put_info},
     {"Jobs", info_jobs},
     {"Limits", info_limits},
     {"Keyspace", info_keyspace},

@@ -53,7 +53,10 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
-    tracking_handlers[], gather_handlers[];
+    tracking_handlers[], gather_handlers[], backup_handlers[];
+
+/* Appends the fields of the Backup section of INFO. */
+void backup_put_info(struct node *n, struct buf *out);
 
 /* Writes the latest `count` entries of a command log, newest first, as SLOWLOG GET does. */
 void command_log_reply(const struct node *n, enum command_log_type type, uint64_t count,

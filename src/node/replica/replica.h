@@ -34,7 +34,7 @@ struct replica_hooks {
     bool (*can_apply)(struct group *g, const struct paxos_entry *e);
     void (*member_left)(struct group *g, struct group_peer *gp);
     /* Returns the oldest log index that must be kept for followers that are now receiving a
-     * snapshot. */
+     * snapshot, and for the backup. */
     uint64_t (*log_needed)(const struct group *g);
     waits_wake *wake; /* a key that a blocked client waits for was written */
     /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub_bus.h) */

@@ -385,6 +385,23 @@ static void map_master(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
+/* MAP BACKUP id: names the cluster's backup archive, unless it has a name already. */
+static void map_backup(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    int64_t id;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id)) return;
+    if (c.settings.cluster_version < RING_BACKUP_CLUSTER_VERSION || id <= 0)
+        return reply_error(out, ERR_SYNTAX);
+    if (!c.settings.backup_id) {
+        c.settings.backup_id = (uint64_t)id;
+        c.settings.epoch++;
+        c.changed = true;
+        map_change_end(&c);
+    }
+    reply_ok(out);
+}
+
 /* MAP LEVEL n: raises the cluster version to n, which all nodes support. */
 static void map_cluster_version(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -413,7 +430,8 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"open", map_open},     {"merged", map_merged},
                 {"goal", map_goal},     {"level", map_cluster_version},
                 {"events", map_events}, {"users", map_users},
-                {"master", map_master}, {"config", map_config}};
+                {"master", map_master}, {"config", map_config},
+                {"backup", map_backup}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

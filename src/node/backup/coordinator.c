@@ -1,0 +1,512 @@
+/* The coordinator's rounds. Once per interval, it:
+ *
+ * 1. polls all nodes, whose leaders then propose marks, and collects the logs that they offer;
+ * 2. orders uploads of the log after the archive's cursors, and waits for the results;
+ * 3. names the uploaded objects in one new index, which advances the restore point.
+ *
+ * Bases are ordered beside the rounds, and enter the next index. A lost message only causes work to
+ * be ordered again, because every decision is made from the catalog. */
+#include "node/backup/coordinator.h"
+
+#include "base/mem.h"
+#include "node/cluster/cluster.h"
+
+#include <stdio.h>
+
+/* Timeouts, in intervals: a round's wait for its uploads, and the time for which a node is avoided
+ * after a failure. */
+#define ORDER_INTERVALS_MAX 5
+#define AVOID_INTERVALS     10
+#define SWEEP_OBJECTS_MAX   1000 /* per job */
+
+static void free_objects(struct buf *objects)
+{
+    for (size_t i = 0; i < ARRAY_COUNT(*objects, struct data_object); i++)
+        data_object_deinit(&ARRAY_AT(*objects, struct data_object)[i]);
+    buf_deinit(objects);
+}
+
+void coordinator_free(struct backup *b)
+{
+    struct backup_coordinator *c = b->coordinator;
+    if (!c) return;
+    for (size_t at = 0; at <= NODE_POSITIONS; at++) buf_deinit(&c->uploader[at].report.offers);
+    free_objects(&c->queue);
+    free_objects(&c->index.objects);
+    catalog_free(c->index.catalog);
+    buf_deinit(&c->view.cursors);
+    mem_free(c);
+    b->coordinator = NULL;
+}
+
+/* ---- the catalog's summary ---- */
+
+static struct retention retention_of(const struct node *n)
+{
+    return (struct retention){.duration_ms = 1000 * setting_number(n, SETTING_BACKUP_RETENTION_S)};
+}
+
+static void view_spans(struct catalog_view *v, const struct catalog *catalog)
+{
+    struct log_cursor *last = NULL;
+    buf_clear(&v->cursors);
+    for (uint16_t slot = 0; slot < SLOT_COUNT;) {
+        struct catalog_span s = catalog_span_at(catalog, slot);
+        struct log_cursor cursor = {
+            s.slot_lo, s.slot_hi, s.group, {s.position, s.origin}, s.shipped_ts};
+        memset(v->has_base + s.slot_lo, s.has_base, (size_t)(s.slot_hi - s.slot_lo));
+        if (last && last->group == cursor.group && last->ts == cursor.ts) {
+            last->slot_hi = cursor.slot_hi;
+        } else {
+            buf_append(&v->cursors, &cursor, sizeof cursor);
+            last = (struct log_cursor *)(void *)(v->cursors.data + v->cursors.size) - 1;
+        }
+        slot = s.slot_hi;
+    }
+}
+
+static void view_fulls(struct catalog_view *v, const struct catalog *catalog)
+{
+    const struct catalog_full *fulls = catalog_fulls(catalog, &v->full_count);
+    v->last_began_ms = v->last_full_ms = 0;
+    v->last_full_bytes = 0;
+    for (uint32_t i = 0; i < v->full_count; i++) {
+        const struct catalog_full *f = &fulls[i];
+        v->last_began_ms = f->began_ms;
+        v->last_full_bytes = f->base_bytes;
+        if (f->to_ms >= f->from_ms && f->to_ms >= f->began_ms) v->last_full_ms = f->began_ms;
+    }
+    if (v->status.pending_full) v->last_began_ms = v->status.pending_began_ms;
+}
+
+static void log_changes(struct backup_coordinator *c, const struct catalog_status *old)
+{
+    struct node *n = c->backup->node;
+    const struct catalog_status *status = &c->view.status;
+    if (status->gaps > old->gaps)
+        node_log(
+            n, LOG_LEVEL_WARN,
+            "backup: there is a gap, because no node has the log that follows the last restore "
+            "point; restore points resume after a full backup; check the backup target and "
+            "backup-log-limit");
+    if (old->pending_full && !status->pending_full)
+        node_log(n, LOG_LEVEL_INFO, "backup: full backup %llu is complete with %llu bytes",
+                 (unsigned long long)old->pending_full,
+                 (unsigned long long)c->view.last_full_bytes);
+    if (status->pending_full && status->pending_full != old->pending_full)
+        node_log(n, LOG_LEVEL_INFO, "backup: full backup %llu started",
+                 (unsigned long long)status->pending_full);
+}
+
+static void refresh_view(struct backup_coordinator *c)
+{
+    struct catalog_view *v = &c->view;
+    const struct catalog *catalog = c->index.catalog;
+    struct catalog_status old = v->status;
+    struct archive_floor floor = catalog_floor(catalog);
+    v->status = catalog_status(catalog);
+    view_spans(v, catalog);
+    view_fulls(v, catalog);
+    v->has_expired = catalog_expired_fulls(catalog, retention_of(c->backup->node));
+    if (floor.index != v->floor.index || floor.ticket != v->floor.ticket) c->sweep.due_at = 0;
+    v->floor = floor;
+    if (v->status.pending_full != old.pending_full) c->full_bytes = 0;
+    if (old.last_index) log_changes(c, &old);
+}
+
+/* ---- polls ---- */
+
+static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_BYTES])
+{
+    struct node *n = c->backup->node;
+    const char *own = c->index_error[0] ? c->index_error : c->prune_error;
+    if (own[0]) return backup_set_error(text, "node %u: %s", n->identity.node, own);
+    for (size_t at = 0; at <= NODE_POSITIONS; at++) {
+        const struct uploader *u = &c->uploader[at];
+        const char *error = u->report.error;
+        if (!error[0] && n->now < u->avoid_until) error = u->upload_error;
+        if (error[0] && assign_is_present(c, u))
+            return backup_set_error(text, "node %u: %s", u->node, error);
+    }
+}
+
+static void describe(struct backup_coordinator *c, struct backup_status *s)
+{
+    const struct catalog_view *v = &c->view;
+    *s = (struct backup_status){
+        .cluster = c->index.archive.cluster,
+        .point_ms = v->status.restorable_ms,
+        .last_full_ms = v->last_full_ms,
+        .fulls = v->full_count,
+        .gaps = v->status.gaps,
+        .full_in_progress = v->status.pending_full,
+        .full_percent = (uint8_t)(100 * v->status.pending_slots / SLOT_COUNT),
+        .full_bytes = v->status.pending_full ? c->full_bytes : v->last_full_bytes,
+        .uploaded_bytes = c->uploaded_bytes,
+        .errors = c->errors};
+    describe_error(c, s->error);
+    s->state = s->error[0]                            ? BACKUP_FAILING
+               : v->status.needs_full || !s->point_ms ? BACKUP_STARTING
+                                                      : BACKUP_RUNNING;
+}
+
+static void send_polls(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    struct backup_message m = {.type = BACKUP_POLL,
+                               .owner = c->owner,
+                               .number = c->round.poll_number = ++c->last_number,
+                               .poll = {.ballot = n->group[0]->leadership.ballot,
+                                        .index = c->claimed ? c->view.status.last_index : 0,
+                                        .cursors = c->view.cursors}};
+    describe(c, &m.poll.status);
+    NODE_FOR_EACH (n, id)
+        if (node_is_member(n, id)) backup_send(c->backup, id, &m);
+    c->round.poll_at = n->now + backup_interval(n);
+    if (!c->round.polled_at) c->round.polled_at = n->now;
+
+    bool is_failing = m.poll.status.state == BACKUP_FAILING;
+    if (is_failing && !c->was_failing)
+        node_log(n, LOG_LEVEL_WARN, "backup: %s", m.poll.status.error);
+    if (!is_failing && c->was_failing) node_log(n, LOG_LEVEL_INFO, "backup: the errors have ended");
+    c->was_failing = is_failing;
+}
+
+/* ---- reports and results ---- */
+
+static void end_base_order(struct backup_coordinator *c, struct uploader *u)
+{
+    if (u->base_order) assign_mark_base(c, u->base_lo, u->base_hi, false);
+    u->base_order = 0;
+}
+
+/* The report also shows which orders were lost, or ended with a result that was lost. */
+static void on_report(struct backup_coordinator *c, struct uploader *u, struct backup_message *m)
+{
+    buf_deinit(&u->report.offers);
+    u->report = m->report;
+    m->report.offers = (struct buf){0};
+    u->report_number = m->number;
+    u->reported_at = c->backup->node->now;
+    if (u->report.requested_ms > c->requested_ms) c->requested_ms = u->report.requested_ms;
+    if (u->log_order < m->number && u->log_order != u->report.log_order) u->log_order = 0;
+    if (u->base_order < m->number && u->base_order != u->report.base_order) end_base_order(c, u);
+}
+
+/* Takes the object. An object that does not fit is uploaded again later. */
+static void enqueue(struct backup_coordinator *c, struct data_object *o)
+{
+    if (!o->piece_count || c->queue_pieces + o->piece_count > CATALOG_BATCH_PIECES_MAX)
+        return data_object_deinit(o);
+    const struct piece *p = &o->pieces[0];
+    if (p->kind == PIECE_BASE) c->full_bytes += o->size;
+    if (p->kind == PIECE_BASE && p->last) assign_mark_base(c, p->slot_lo, p->slot_hi, true);
+    c->uploaded_bytes += o->size;
+    c->queue_pieces += o->piece_count;
+    buf_append(&c->queue, o, sizeof *o);
+    *o = (struct data_object){0};
+}
+
+static void on_result(struct backup_coordinator *c, struct uploader *u, struct backup_message *m)
+{
+    struct node *n = c->backup->node;
+    struct backup_result *r = &m->result;
+    if (r->error[0]) {
+        c->errors++;
+        c->stall = (struct stall){0}; /* the store is the cause */
+        u->avoid_until = n->now + backup_patience(n, AVOID_INTERVALS);
+        memcpy(u->upload_error, r->error, sizeof u->upload_error);
+    } else if (r->object.size) {
+        u->upload_error[0] = 0;
+    }
+    if (r->ended && m->number == u->log_order) u->log_order = 0;
+    if (r->ended && m->number == u->base_order) {
+        end_base_order(c, u);
+        c->may_order_bases |= r->object.piece_count > 0;
+    }
+    c->round.has_more |= r->has_more;
+    enqueue(c, &r->object);
+}
+
+void coordinator_receive(struct backup *b, uint16_t from, struct backup_message *m)
+{
+    struct backup_coordinator *c = b->coordinator;
+    if (!c || m->owner != c->owner || !node_is_member(b->node, from)) return;
+    (m->type == BACKUP_REPORT ? on_report : on_result)(c, assign_uploader(c, from), m);
+    node_schedule_tick(b->node, 0);
+}
+
+/* ---- the index ---- */
+
+static enum archive_result claim(struct index_job *j)
+{
+    catalog_free(j->catalog);
+    enum archive_result result = catalog_load(&j->archive, &j->catalog, &j->error);
+    return result == ARCHIVE_OK ? catalog_claim(j->catalog, j->claim, j->now_ms, &j->error)
+                                : result;
+}
+
+static void run_index_job(void *ctx) /* on a pool thread */
+{
+    struct index_job *j = &((struct backup_coordinator *)ctx)->index;
+    struct catalog_batch batch = {j->now_ms, j->begin_full,
+                                  ARRAY_AT(j->objects, struct data_object),
+                                  (uint32_t)ARRAY_COUNT(j->objects, struct data_object)};
+    j->result = j->claim ? claim(j) : catalog_append(j->catalog, &batch, &j->error);
+    j->prune_result = j->result == ARCHIVE_OK && j->prune
+                          ? catalog_prune(j->catalog, j->retention, j->now_ms, &j->error)
+                          : ARCHIVE_OK;
+}
+
+/* Discards the job's objects. From now on, the catalog tells which slots have a base. */
+static void end_batch(struct backup_coordinator *c)
+{
+    struct index_job *j = &c->index;
+    for (size_t i = 0; i < ARRAY_COUNT(j->objects, struct data_object); i++) {
+        const struct piece *p = ARRAY_AT(j->objects, struct data_object)[i].pieces;
+        if (p->kind == PIECE_BASE && p->last) assign_mark_base(c, p->slot_lo, p->slot_hi, false);
+    }
+    free_objects(&j->objects);
+    j->begin_full = false;
+}
+
+static void on_index_job_done(void *ctx)
+{
+    struct backup_coordinator *c = ctx;
+    struct index_job *j = &c->index;
+    struct node *n = c->backup->node;
+    node_begin_event(n);
+    node_schedule_tick(n, 0);
+    j->running = false;
+    backup_set_error(c->index_error, "%s", j->result == ARCHIVE_OK ? "" : j->error.text);
+    if (j->prune_result != ARCHIVE_OK) backup_set_error(c->prune_error, "%s", j->error.text);
+    if (j->result == ARCHIVE_OK && j->prune && j->prune_result == ARCHIVE_OK) c->prune_error[0] = 0;
+    c->errors += j->result != ARCHIVE_OK || j->prune_result != ARCHIVE_OK;
+    if (j->result != ARCHIVE_FAILED) end_batch(c);
+    if (j->result == ARCHIVE_OK) {
+        if (j->claim) c->round.poll_at = 0;
+        c->claimed = c->may_order_bases = true;
+        refresh_view(c);
+        return;
+    }
+    c->round.has_more = false;
+    c->stall = (struct stall){0};
+    c->claimed &= j->result != ARCHIVE_FENCED;
+    c->claim_at = n->now + backup_interval(n);
+}
+
+static void start_index_job(struct backup_coordinator *c, uint64_t claim_owner)
+{
+    struct index_job *j = &c->index;
+    struct node *n = c->backup->node;
+    j->running = true;
+    j->claim = claim_owner;
+    j->now_ms = backup_now_ms(n);
+    if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
+    j->prune = !claim_owner && c->view.has_expired;
+    j->retention = retention_of(n);
+    j->work =
+        (struct io_work){.run = run_index_job, .done = on_index_job_done, .ctx = c, .remote = true};
+    io_work(n->io, &j->work);
+}
+
+static bool has_all_cursors(const struct catalog_view *v)
+{
+    for (size_t i = 0; i < ARRAY_COUNT(v->cursors, struct log_cursor); i++)
+        if (!ARRAY_AT(v->cursors, struct log_cursor)[i].ts) return false;
+    return true;
+}
+
+static bool full_is_due(const struct backup_coordinator *c)
+{
+    const struct node *n = c->backup->node;
+    const struct catalog_view *v = &c->view;
+    int64_t interval_ms = 1000 * setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    if (v->status.pending_full || !has_all_cursors(v)) return false;
+    if (v->status.needs_full) return true;
+    /* Each full backup gets a restore point before the next one begins. */
+    if (v->last_full_ms != v->last_began_ms) return false;
+    if (c->requested_ms > v->last_began_ms) return true;
+    return interval_ms && backup_now_ms(n) >= v->last_began_ms + interval_ms;
+}
+
+static void append(struct backup_coordinator *c)
+{
+    struct index_job *j = &c->index;
+    if (!j->objects.size) {
+        buf_replace(&j->objects, &c->queue);
+        c->queue_pieces = 0;
+    }
+    j->begin_full = full_is_due(c);
+    /* The catalog's refusal would also discard the log in the same index. */
+    if (j->begin_full && c->view.full_count == CATALOG_FULLS_MAX) {
+        j->begin_full = false;
+        backup_set_error(c->prune_error, "there are too many full backups; lower "
+                                         "backup-retention-seconds or run synod backup prune");
+    }
+    if (j->objects.size || j->begin_full)
+        start_index_job(c, 0);
+    else
+        c->round.has_more = false;
+}
+
+/* ---- sweeping ---- */
+
+static void run_sweep(void *ctx) /* on a pool thread */
+{
+    struct sweep_job *j = &((struct backup_coordinator *)ctx)->sweep;
+    struct sweep_totals totals = {0};
+    j->result = archive_sweep(&j->archive, j->floor, SWEEP_OBJECTS_MAX, &totals, &j->error);
+}
+
+static void on_swept(void *ctx)
+{
+    struct backup_coordinator *c = ctx;
+    struct sweep_job *j = &c->sweep;
+    struct node *n = c->backup->node;
+    node_begin_event(n);
+    node_schedule_tick(n, 0);
+    j->running = false;
+    backup_set_error(c->prune_error, "%s", j->result == ARCHIVE_FAILED ? j->error.text : "");
+    c->errors += j->result == ARCHIVE_FAILED;
+    if (j->result == ARCHIVE_OK) j->due_at = 0;
+    if (j->result == ARCHIVE_FAILED) j->due_at = n->now + backup_patience(n, AVOID_INTERVALS);
+}
+
+static void sweep_tick(struct backup_coordinator *c)
+{
+    struct sweep_job *j = &c->sweep;
+    struct node *n = c->backup->node;
+    if (j->running || n->now < j->due_at || c->view.floor.index <= 1) return;
+    *j = (struct sweep_job){.work = {.run = run_sweep, .done = on_swept, .ctx = c, .remote = true},
+                            .running = true,
+                            .due_at = UINT64_MAX,
+                            .archive = c->index.archive,
+                            .floor = c->view.floor};
+    io_work(n->io, &j->work);
+}
+
+/* ---- rounds ---- */
+
+/* Returns true once the marks have had time to be applied, and the nodes to report. */
+static bool round_is_due(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    const struct round *r = &c->round;
+    if (r->has_more) return true;
+    if (!r->polled_at || !node_due(n, r->polled_at + backup_interval(n) / 10)) return false;
+    NODE_FOR_EACH (n, id)
+        if (node_is_member(n, id) && node_is_reachable(n, id) &&
+            assign_uploader(c, id)->report_number != r->poll_number)
+            return node_due(n, r->polled_at + backup_interval(n) / 2);
+    return true;
+}
+
+static void begin_round(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    struct round *r = &c->round;
+    struct buf starts = {0};
+    if (!r->has_more) r->polled_at = 0;
+    r->has_more = false;
+    r->first_order = c->last_number + 1;
+    r->orders_deadline = n->now + backup_patience(n, ORDER_INTERVALS_MAX);
+    c->may_order_bases = true;
+    if (c->index.objects.size) return; /* the last index failed, and comes first */
+    assign_logs(c, &starts);
+    r->has_more = starts.size; /* a full backup follows */
+    enqueue(c, &(struct data_object){.piece_count = (uint32_t)ARRAY_COUNT(starts, struct piece),
+                                     .pieces = ARRAY_AT(starts, struct piece)});
+}
+
+static bool orders_have_ended(struct backup_coordinator *c)
+{
+    for (size_t at = 0; at <= NODE_POSITIONS; at++) {
+        const struct uploader *u = &c->uploader[at];
+        if (u->log_order >= c->round.first_order && assign_is_present(c, u))
+            return node_due(c->backup->node, c->round.orders_deadline);
+    }
+    return true;
+}
+
+static void order_bases(struct backup_coordinator *c)
+{
+    c->may_order_bases = false;
+    for (size_t at = 0; at <= NODE_POSITIONS; at++) {
+        struct uploader *u = &c->uploader[at];
+        struct node *n = c->backup->node;
+        if (n->now > u->reported_at + backup_patience(n, AVOID_INTERVALS)) end_base_order(c, u);
+    }
+    if (c->view.status.pending_full) assign_bases(c);
+}
+
+static void run_rounds(struct backup_coordinator *c)
+{
+    struct round *r = &c->round;
+    if (!c->index.running && !r->orders_deadline && round_is_due(c)) begin_round(c);
+    if (r->orders_deadline && orders_have_ended(c)) {
+        r->orders_deadline = 0;
+        append(c);
+    }
+    if (c->may_order_bases) order_bases(c);
+    sweep_tick(c);
+}
+
+/* ---- taking over ---- */
+
+static void on_id_reply(void *ctx, struct parsed_reply reply)
+{
+    struct node *n = ctx;
+    (void)reply;
+    if (n->backup) n->backup->id_requested = false;
+}
+
+/* Group 0 keeps the first id that it receives. */
+static void request_id(struct backup *b)
+{
+    struct node *n = b->node;
+    char id[24];
+    if (b->id_requested) return;
+    b->id_requested = true;
+    (void)snprintf(id, sizeof id, "%llu", (unsigned long long)(io_random(n->io) >> 1 | 1));
+    ring_send_command(n, (struct bytes[]){BYTES("BACKUP"), bytes_str(id)}, 2, on_id_reply, n);
+}
+
+static bool may_coordinate(const struct node *n)
+{
+    return n->config.backup_store && n->ring.cluster_version >= RING_BACKUP_CLUSTER_VERSION &&
+           n->group_count && n->group[0]->leading;
+}
+
+static struct backup_coordinator *coordinator_new(struct backup *b)
+{
+    struct node *n = b->node;
+    struct backup_coordinator *c = mem_zalloc(sizeof *c);
+    c->backup = b;
+    c->term = n->group[0]->term;
+    c->owner = io_random(n->io) | 1;
+    c->index.archive = backup_archive(n, n->ring.backup_id);
+    c->round.poll_at = n->now + backup_interval(n); /* or as soon as the claim succeeds */
+    return c;
+}
+
+void coordinator_tick(struct backup *b)
+{
+    struct node *n = b->node;
+    struct backup_coordinator *c = b->coordinator;
+    if (c && (!may_coordinate(n) || c->term != n->group[0]->term)) {
+        if (c->index.running || c->sweep.running) return;
+        coordinator_free(b);
+    }
+    if (!may_coordinate(n)) return;
+    if (!n->ring.backup_id) return request_id(b);
+    if (!b->coordinator) b->coordinator = coordinator_new(b);
+    c = b->coordinator;
+    if (c->round.poll_at > n->now + backup_interval(n)) c->round.poll_at = 0; /* it was shortened */
+    if (n->now >= c->round.poll_at) send_polls(c);
+    node_schedule_tick(n, c->round.poll_at);
+    if (c->claimed)
+        run_rounds(c);
+    else if (!c->index.running && node_due(n, c->claim_at))
+        start_index_job(c, c->owner);
+}

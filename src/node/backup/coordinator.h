@@ -1,0 +1,124 @@
+/* The coordinator of the backup, which runs on the leader of group 0. coordinator.c runs the rounds
+ * and writes the index, and assign.c decides which node uploads what.
+ *
+ * Threading: event loop only. A pool thread has the fields of a job while the job runs. */
+#ifndef SYNOD_NODE_BACKUP_COORDINATOR_H
+#define SYNOD_NODE_BACKUP_COORDINATOR_H
+
+#include "backup/catalog.h"
+#include "node/backup/internal.h"
+
+/* The coordinator's knowledge of one node, which may be its own. */
+struct uploader {
+    uint16_t node;
+    struct backup_report report;
+    uint64_t report_number, reported_at; /* 0: no report yet */
+    uint64_t log_order, base_order;      /* given and not ended, or 0 */
+    uint16_t base_lo, base_hi;           /* the slots of base_order */
+    /* After a failed upload, other nodes are preferred until this time. */
+    uint64_t avoid_until;
+    char upload_error[BACKUP_ERROR_BYTES];
+};
+
+/* A copy of the catalog's summary, which the event loop may read while a job has the catalog. */
+struct catalog_view {
+    struct catalog_status status;
+    struct buf cursors;        /* struct log_cursor, ascending over all slots */
+    bool has_base[SLOT_COUNT]; /* in the pending full backup */
+    uint32_t full_count;
+    int64_t last_began_ms; /* of the newest full backup, even a pending one */
+    int64_t last_full_ms;  /* see struct backup_status */
+    uint64_t last_full_bytes;
+    bool has_expired;
+    struct archive_floor floor;
+};
+
+/* Claims the catalog, or appends one index to it and then prunes it. */
+struct index_job {
+    struct io_work work;
+    bool running;
+    struct archive archive;
+    struct catalog *catalog;
+    uint64_t claim; /* the owner, if the job is to claim; otherwise 0 */
+    int64_t now_ms;
+    struct buf objects; /* struct data_object; kept after a failure, for another attempt */
+    bool begin_full, prune;
+    struct retention retention;
+    enum archive_result result, prune_result;
+    struct object_error error;
+};
+
+struct sweep_job {
+    struct io_work work;
+    bool running;
+    uint64_t due_at; /* UINT64_MAX if everything below `floor` is deleted */
+    struct archive archive;
+    struct archive_floor floor;
+    enum archive_result result;
+    struct object_error error;
+};
+
+/* Measures for how long the archive has made no progress while no node offers a log it needs. */
+struct stall {
+    uint64_t since; /* 0: no log is missing */
+    uint64_t goal_ts,
+        lag_ms; /* the newest timestamp at that time, and the slots' total lag to it */
+};
+
+struct round {
+    uint64_t poll_at;         /* the next poll */
+    uint64_t poll_number;     /* the last poll */
+    uint64_t polled_at;       /* the first poll that no orders have followed yet, or 0 */
+    uint64_t first_order;     /* the lowest number that the round's orders can have */
+    uint64_t orders_deadline; /* set while the round waits for its orders */
+    bool has_more;            /* the next round need not wait for a poll */
+};
+
+struct backup_coordinator {
+    struct backup *backup;
+    uint32_t term; /* of group 0 */
+    uint64_t owner;
+    bool claimed;
+    uint64_t claim_at;
+    uint64_t last_number; /* see struct backup_message */
+
+    struct round round;
+    struct stall stall;
+    struct catalog_view view;
+    struct index_job index;
+    struct sweep_job sweep;
+
+    struct buf queue; /* struct data_object: stored, and waiting for the next index */
+    size_t queue_pieces;
+    bool base_ordered[SLOT_COUNT]; /* a base is being uploaded, or waits for an index */
+    bool may_order_bases;
+    int64_t requested_ms; /* the latest request for a full backup */
+
+    uint64_t full_bytes, uploaded_bytes, errors;
+    char index_error[BACKUP_ERROR_BYTES], prune_error[BACKUP_ERROR_BYTES];
+    bool was_failing;
+    struct uploader uploader[NODE_POSITIONS + 1]; /* by position */
+};
+
+/* ---- coordinator.c ---- */
+
+void coordinator_tick(struct backup *b);
+/* Handles a REPORT or a RESULT, and may take its memory. */
+void coordinator_receive(struct backup *b, uint16_t from, struct backup_message *m);
+void coordinator_free(struct backup *b);
+
+/* ---- assign.c ---- */
+
+/* Returns the record of a member, which is empty at first. */
+struct uploader *assign_uploader(struct backup_coordinator *c, uint16_t node);
+/* Returns true if the node is reachable and has reported recently. */
+bool assign_is_present(struct backup_coordinator *c, const struct uploader *u);
+/* Orders uploads of the log after the cursors. Appends a struct piece to `starts` for slots whose
+ * log must start anew, because they have no cursor or no node has the log after it. */
+void assign_logs(struct backup_coordinator *c, struct buf *starts);
+/* Orders bases for the pending full backup from the nodes that are not uploading one. */
+void assign_bases(struct backup_coordinator *c);
+void assign_mark_base(struct backup_coordinator *c, uint16_t slot_lo, uint16_t slot_hi,
+                      bool ordered);
+
+#endif

@@ -1,0 +1,146 @@
+/* The state that the files of node/backup share. Every node takes orders (backup.c), keeps logs
+ * (logs.c) and uploads (ship_log.c, ship_base.c). The coordinator's part is in coordinator.h.
+ *
+ * Threading: event loop only, except where a function says otherwise. */
+#ifndef SYNOD_NODE_BACKUP_INTERNAL_H
+#define SYNOD_NODE_BACKUP_INTERNAL_H
+
+#include "backup/data_object.h"
+#include "node/backup/message.h"
+#include "node/core/settings.h"
+#include "node/groups/groups.h"
+
+/* The last poll that this node accepted. */
+struct backup_claim {
+    uint16_t coordinator;
+    paxos_ballot ballot;
+    uint64_t owner, number;
+    uint64_t cluster, index; /* see struct backup_poll */
+    uint64_t polled_at;
+};
+
+/* A check that this node's store is the coordinator's. */
+struct store_probe {
+    struct io_work work;
+    bool running;
+    struct archive archive;
+    struct backup_claim claim;
+    bool passed;
+    struct object_error error;
+};
+
+struct backup_logs {
+    struct buf cursors;  /* struct log_cursor, from the last poll that had any */
+    struct map oldest;   /* group id -> its cursor with the lowest position */
+    struct map former;   /* group id -> struct log_offer, for a replica that has stopped */
+    struct map unusable; /* group id -> uint64_t: no position up to this one can be uploaded */
+};
+
+struct backup {
+    struct node *node;
+    struct backup_status status;
+    struct backup_claim claim;
+    int64_t requested_ms;
+    struct buf inbox; /* blobs: the messages from this node to itself */
+
+    struct store_probe probe;
+    bool can_upload; /* the last probe for claim.owner passed, and no upload has failed since */
+    char store_error[BACKUP_ERROR_BYTES];
+
+    struct backup_logs logs;
+    struct log_shipment *log;
+    struct base_shipment *base;
+    bool id_requested;                      /* a request for ring_settings.backup_id is in flight */
+    struct backup_coordinator *coordinator; /* set while this node coordinates */
+};
+
+/* Frees `to`, gives it the memory of `from`, and leaves `from` empty. */
+static inline void buf_replace(struct buf *to, struct buf *from)
+{
+    buf_deinit(to);
+    *to = *from;
+    *from = (struct buf){0};
+}
+
+static inline uint64_t backup_interval(const struct node *n)
+{
+    return (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
+}
+/* Returns a timeout of some intervals, each of which counts as at least 200 ms. */
+static inline uint64_t backup_patience(const struct node *n, uint64_t intervals)
+{
+    return intervals * (backup_interval(n) > 200 * MS ? backup_interval(n) : 200 * MS);
+}
+static inline int64_t backup_now_ms(const struct node *n)
+{
+    return commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now);
+}
+
+/* ---- upload.c ---- */
+
+/* Sends a message, which may be lost. A message to this node is handled in a later tick. */
+void backup_send(struct backup *b, uint16_t to, const struct backup_message *m);
+/* Formats an error text, and truncates it if necessary. */
+void backup_set_error(char text[BACKUP_ERROR_BYTES], const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Returns a log piece that begins and ends at the cursor. */
+struct piece log_piece_at(const struct log_cursor *c);
+/* Returns the archive `cluster` in this node's store. */
+struct archive backup_archive(const struct node *n, uint64_t cluster);
+/* Returns true if the archive has the index that the claim names. Blocks; any thread. */
+bool backup_store_is_shared(const struct archive *archive, const struct backup_claim *claim,
+                            struct object_error *error);
+
+/* An order that is being carried out, and its current object. */
+struct upload {
+    struct backup *backup;
+    struct archive archive;
+    struct backup_claim claim;
+    uint64_t order, ticket;
+
+    struct io_work work;
+    uint64_t object_id;
+    struct data_writer *writer; /* kept after a failure, for another attempt */
+    enum archive_result result;
+    struct data_object object;
+    struct object_error error;
+};
+void upload_init(struct upload *u, struct backup *b, const struct backup_message *order);
+void upload_deinit(struct upload *u);
+/* Returns true if another coordinator has taken over since the order was given. */
+bool upload_is_obsolete(const struct upload *u);
+/* Runs `run` on a pool thread, and then `done`. */
+void upload_start(struct upload *u, void (*run)(void *ctx), void (*done)(void *ctx), void *ctx);
+/* Stores the writer's object and sets `result`. Call it from `run`. */
+void upload_store(struct upload *u);
+/* Sends the stored object, if any, to the coordinator, and the error if `result` is one. */
+void upload_report(struct upload *u, bool ended, bool has_more);
+
+/* ---- logs.c ---- */
+
+void logs_deinit(struct backup_logs *l);
+/* Takes the archive's progress from a poll, and releases the entries that are no longer needed. */
+void logs_set_cursors(struct backup *b, struct buf *take_cursors);
+/* Drops the logs of former replicas that are uploaded or exceed the limit. */
+void logs_release_former(struct backup *b);
+/* Describes the group's log on this node. Returns false if there is none. */
+bool logs_find(const struct backup *b, uint32_t group, struct log_offer *out);
+/* Appends a struct log_offer for each log. */
+void logs_list(const struct backup *b, struct buf *offers);
+/* Stops offering the group's entries up to `position`. */
+void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position);
+
+/* ---- ship_log.c and ship_base.c ---- */
+
+/* These functions start an order, which ends by itself. They take its memory. */
+void ship_log_start(struct backup *b, struct backup_message *order);
+void ship_base_start(struct backup *b, const struct backup_message *order);
+void ship_base_tick(struct backup *b);
+/* These functions return the number of the running order, or 0. */
+uint64_t ship_log_order(const struct backup *b);
+uint64_t ship_base_order(const struct backup *b);
+/* These functions discard the running order, if any. No pool thread may be using it. */
+void ship_log_free(struct backup *b);
+void ship_base_free(struct backup *b);
+
+#endif

@@ -1,0 +1,174 @@
+/* The logs that this node keeps in its WAL for the backup.
+ *
+ * Every replica with data keeps the entries that the archive lacks, so any of them can upload
+ * those. A log outlives a replica that is moved or merged away, which is why neither has to wait
+ * for the store. Such a log does not survive a restart, but the other replicas have it too. */
+#include "node/backup/internal.h"
+
+#include "base/mem.h"
+
+static void free_values(struct map *m)
+{
+    uint64_t key;
+    void *value;
+    for (size_t at = 0; map_next(m, &at, &key, &value);) mem_free(value);
+    map_deinit(m);
+}
+
+void logs_deinit(struct backup_logs *l)
+{
+    buf_deinit(&l->cursors);
+    map_deinit(&l->oldest);
+    free_values(&l->former);
+    free_values(&l->unusable);
+}
+
+/* ---- offers ---- */
+
+static bool describe_replica(const struct group *g, struct log_offer *out)
+{
+    const struct shard *s = g->shard;
+    if (!g->px || !s || s->witness || !s->commit_ts) return false;
+    /* Entries below an installed snapshot may never have been chosen. */
+    *out = (struct log_offer){.end = {s->slot_lo, s->slot_hi, g->id, s->last_valid, s->commit_ts},
+                              .first = g->installed + 1,
+                              .leads = g->leading,
+                              .has_rows = !g->rebuild.suspect && !g->damaged && !g->broken};
+    return true;
+}
+
+bool logs_find(const struct backup *b, uint32_t group, struct log_offer *out)
+{
+    const struct log_offer *former = map_get(&b->logs.former, group);
+    const struct group *g = group_find(b->node, group);
+    if (former)
+        *out = *former;
+    else if (!g || !describe_replica(g, out))
+        return false;
+    uint64_t first = wal_first(b->node->wal, group), after_end = out->end.entry.position + 1;
+    const uint64_t *unusable = map_get(&b->logs.unusable, group);
+    if (!first) first = after_end;
+    if (first > out->first) out->first = first;
+    if (unusable && *unusable >= out->first) out->first = *unusable + 1;
+    return true;
+}
+
+void logs_list(const struct backup *b, struct buf *offers)
+{
+    const struct node *n = b->node;
+    struct log_offer offer;
+    uint64_t group;
+    void *former;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->px && logs_find(b, n->group[i]->id, &offer))
+            buf_append(offers, &offer, sizeof offer);
+    for (size_t at = 0; map_next(&b->logs.former, &at, &group, &former);)
+        if (logs_find(b, (uint32_t)group, &offer)) buf_append(offers, &offer, sizeof offer);
+}
+
+void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position)
+{
+    mem_free(map_remove(&b->logs.unusable, group));
+    map_put(&b->logs.unusable, group, mem_dup(&position, sizeof position));
+}
+
+/* ---- retention ---- */
+
+/* Keeps the cursor's own entry too, so that an upload can check it. A group without a cursor keeps
+ * all its entries, because it may be the child of a split that the archive has not reached. */
+static uint64_t position_needed(const struct backup *b, uint32_t group)
+{
+    const struct node *n = b->node;
+    const struct log_cursor *cursor = map_get(&b->logs.oldest, group);
+    uint64_t needed = wal_first(n->wal, group);
+    if (cursor && cursor->entry.position > needed) needed = cursor->entry.position;
+    uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
+    bool too_long = wal_bytes_since(n->wal, group, needed) > limit;
+    return too_long || n->wal_status.full ? UINT64_MAX : needed;
+}
+
+static bool keeps_logs(const struct node *n)
+{
+    return n->config.backup_store && n->wal && !n->identity.witness && node_uses_commit_ts(n);
+}
+
+uint64_t backup_log_needed(const struct group *g)
+{
+    return keeps_logs(g->node) ? position_needed(g->node->backup, g->id) : UINT64_MAX;
+}
+
+void logs_set_cursors(struct backup *b, struct buf *take_cursors)
+{
+    struct backup_logs *l = &b->logs;
+    struct node *n = b->node;
+    buf_replace(&l->cursors, take_cursors);
+    map_deinit(&l->oldest);
+    l->oldest = (struct map){0};
+    for (size_t i = 0; i < ARRAY_COUNT(l->cursors, struct log_cursor); i++) {
+        struct log_cursor *c = &ARRAY_AT(l->cursors, struct log_cursor)[i];
+        const struct log_cursor *other = map_get(&l->oldest, c->group);
+        if (c->ts && (!other || c->entry.position < other->entry.position))
+            map_put(&l->oldest, c->group, c);
+    }
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->px) group_update_wal_floor(n->group[i]);
+}
+
+/* ---- the logs of former replicas ---- */
+
+void backup_keep_log(struct group *g)
+{
+    struct backup *b = g->node->backup;
+    struct log_offer offer;
+    if (!keeps_logs(g->node) || !g->px || !logs_find(b, g->id, &offer)) return;
+    offer.leads = offer.has_rows = false;
+    map_put(&b->logs.former, g->id, mem_dup(&offer, sizeof offer));
+}
+
+bool backup_keeps_log(const struct group *g)
+{
+    return g->node->backup && map_get(&g->node->backup->logs.former, g->id);
+}
+
+/* If the replica is still being removed, that removal drops the log. */
+static void release_former(struct backup *b, uint32_t group)
+{
+    const struct group *g = group_find(b->node, group);
+    mem_free(map_remove(&b->logs.former, group));
+    mem_free(map_remove(&b->logs.unusable, group));
+    if (!g || !g->replica) wal_drop_group(b->node->wal, group);
+}
+
+bool backup_drop_log(struct group *g)
+{
+    if (!backup_keeps_log(g)) return false;
+    release_former(g->node->backup, g->id);
+    return true;
+}
+
+static bool is_archived(const struct backup_logs *l, const struct log_cursor *end)
+{
+    for (size_t i = 0; i < ARRAY_COUNT(l->cursors, struct log_cursor); i++) {
+        const struct log_cursor *c = &ARRAY_AT(l->cursors, struct log_cursor)[i];
+        if (c->slot_lo < end->slot_hi && end->slot_lo < c->slot_hi && c->ts < end->ts) return false;
+    }
+    return l->cursors.size;
+}
+
+void logs_release_former(struct backup *b)
+{
+    struct buf released = {0};
+    uint64_t group;
+    void *value;
+    for (size_t at = 0; map_next(&b->logs.former, &at, &group, &value);) {
+        const struct log_offer *former = value;
+        uint64_t needed = position_needed(b, (uint32_t)group);
+        if (needed == UINT64_MAX || is_archived(&b->logs, &former->end))
+            buf_u32(&released, (uint32_t)group);
+        else
+            wal_set_floor(b->node->wal, (uint32_t)group, needed);
+    }
+    for (struct reader r = reader_of(buf_bytes(&released)); reader_remaining(&r);)
+        release_former(b, reader_u32(&r));
+    buf_deinit(&released);
+}
