@@ -11,3 +11,5 @@ foreach kind : ['memory', 'directory']
   test('object-store-' + kind, test_object_store, args: kind, suite: 'unit', timeout: 120)
 endforeach
 object_drive = executable('object_drive', 'object_drive.c', dependencies: backup_target_dep)
+test('backup-time', executable('test_backup_time', 'test_backup_time.c', '../../src/cli/backup/backup_args.c',
+  include_directories: test_inc, dependencies: [cli_dep, backup_target_dep, cmocka]), suite: 'unit')
