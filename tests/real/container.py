@@ -8,6 +8,7 @@ No container engine is involved. `docker-compose config` resolves the file, and 
 each service's command, environment, volumes and health check in namespaces, with a read-only root,
 the image's user and no capabilities. Published ports and restart policies are not exercised.
 """
+import ctypes
 import json
 import os
 import shutil
@@ -20,6 +21,7 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[2]
 WORK = Path("/run/test")
 PASSWORD = "a-password-for-the-test"
+CLONE_NEWNET = 0x40000000
 BUILDAH = ["buildah", "--root", WORK / "storage", "--storage-driver", "vfs"]
 
 
@@ -44,6 +46,11 @@ def build_image(dist, base):
         "--build-arg", "BASE=localhost/base", "-t", "synod", "-f", TOP / "deploy/Containerfile", dist)
     container = run(*BUILDAH, "from", "localhost/synod")
     assert run(*BUILDAH, "run", "--isolation", "chroot", container, "id", "-u") == "1000"
+    listing = subprocess.run([*BUILDAH, "run", "--isolation", "chroot", "--env", "AWS_ACCESS_KEY_ID=a",
+                              "--env", "AWS_SECRET_ACCESS_KEY=b", container, "synod", "backup", "list",
+                              "--from", "s3://bucket", "--s3-endpoint", "https://127.0.0.1:1"],
+                             capture_output=True, text=True, check=False)
+    assert "check the S3 endpoint" in listing.stderr, f"libcurl does not work: {listing.stderr}"
     config = json.loads(run(*BUILDAH, "inspect", "--type", "image", "synod"))["Docker"]["config"]
     return Path(run(*BUILDAH, "mount", container)), config
 
@@ -170,7 +177,7 @@ def test_cluster(secret, nodes):
 
 def main():
     if os.getpid() != 1:  # All processes and mounts end with the namespaces.
-        os.execvp("unshare", ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child",
+        os.execvp("unshare", ["unshare", "--mount", "--pid", "--fork", "--kill-child",
                               "--mount-proc", sys.executable, *sys.argv])
     if not shutil.which("docker-compose"):
         sys.exit("container.py needs docker-compose 2 or later on the PATH; conda-forge has it")
@@ -178,6 +185,8 @@ def main():
     WORK.mkdir()
     image = build_image(*(Path(argument).resolve() for argument in sys.argv[1:]))
     print("ok buildah builds the image, and runs it as user 1000")
+    # Only the build needs the outside network, to install libcurl.
+    assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0
     try:
         secret, *nodes = create_containers(image)
         test_cluster(secret, nodes)

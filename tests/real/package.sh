@@ -28,6 +28,7 @@ cp /etc/hosts bare/etc
 chroot bare sh -ec 'apt-get update; apt-get install -y --download-only /root/synod.deb' >/dev/null # the containers have no outside network
 (cd bare/root && lines 1 | sh -e 2>/dev/null)
 
+mkdir shared
 ip netns add switch
 ip -n switch link add name lan up type bridge
 for i in 1 2 3; do
@@ -37,7 +38,7 @@ for i in 1 2 3; do
     cp -a bare "m$i"
     mkdir "$groups/$i"
     (echo 0 >"$groups/$i/cgroup.procs" &&
-        exec systemd-nspawn --boot --directory "m$i" --register=no --keep-unit --network-namespace-path "/run/netns/m$i" --console=read-only) >"log$i" 2>&1 &
+        exec systemd-nspawn --boot --directory "m$i" --bind "$PWD/shared:/var/backups/synod" --register=no --keep-unit --network-namespace-path "/run/netns/m$i" --console=read-only) >"log$i" 2>&1 &
     echo $! >"pid$i" && disown
     soon on $i "systemctl is-active multi-user.target"
     on $i "cd 10.0.0.$i; $(lines 2)" >"log$i.install" 2>&1 || { tail "log$i.install"; on $i "journalctl -n 20 -u synod"; exit 1; }
@@ -51,8 +52,11 @@ echo "ok three machines form a cluster"
 on 1 "$well; seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run top_dependencies.lua --at 10.0.0.1:6379 | grep 3000 >/dev/null"
 echo "ok a Lua job runs under the systemd unit"
 for i in 1 2 3; do
+    on $i "chown synod: /var/backups/synod; echo SYNOD_BACKUP_TARGET=/var/backups/synod >/etc/synod/environment"
     on $i "systemctl restart synod"
     soon on 1 "$well"
 done
 on 2 "logrotate -f /etc/logrotate.d/synod; sleep 1; $cli dbsize | grep -qx 3000; grep -q auth /var/log/synod/audit.log; ! pgrep -u root -x synod"
 echo "ok the service restarts, rotates its audit log, and does not run as root"
+on 1 "$well; synod backup create --at 10.0.0.1:6379 --timeout 1m; synod backup verify --from /var/backups/synod" >log.backup 2>&1 || { cat log.backup; exit 1; }
+echo "ok the sandbox permits backups to /var/backups/synod"

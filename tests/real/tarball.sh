@@ -63,6 +63,10 @@ expect 5000 "$(redis-cli -p 7003 STRLEN copy)"
 synod cluster down >/dev/null
 ok "the data survives a restart"
 
+(credentials="AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b"
+    synod backup list --from s3://bucket 2>&1 || true) | grep 'install the packages libcurl4' >/dev/null
+ok "only an S3 target needs libcurl, and the error names the package"
+
 # `cluster up --secure` needs the openssl command unless it finds these files.
 mkdir -p "$home/tls/secure"
 cd "$home/tls/secure"
