@@ -34,7 +34,7 @@ expect() { [ "$1" = "$2" ] || { echo "expected '$1', got '$2'" >&2; false; }; }
 
 inside 'cd /tmp; tar -xzf synod-*.tar.gz'
 home=$(echo "$root"/tmp/synod-*/)
-for library in rocksdb openssl jemalloc luajit lua5.1 liblzf libseccomp uplot; do
+for library in rocksdb openssl jemalloc luajit lua5.1 liblzf libseccomp libzstd uplot; do
     grep -q "^$library (" "$home/LICENSES"
 done
 ok "the tarball contains the licences"
