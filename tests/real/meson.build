@@ -55,6 +55,7 @@ if is_variable('synod')
     'encryption': [],
     'engines': [],
     'events': [],
+    'backup_cli': ['--io', 'epoll'],
     'basic_usage': [],
     'jobs': [],
     'jobs_faults': [],

@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+"""`synod backup create`, `list`, `verify` and `prune`.
+
+Usage: backup_cli.py SYNOD [--long]
+"""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import die_with_parent, expect, main, refused, run, scenario, until
+
+
+def start(env, target, *options, nodes=1):
+    c = env.cluster(nodes=nodes, groups=2, log_mib=8)
+    for node in c.nodes:
+        node.extra = ["--backup-target", target, "--backup-point-interval-ms", "100", *options]
+    c.up()
+    return c
+
+
+def backup(env, *args):
+    return [env.synod, "backup", *args]
+
+
+def create(env, node, *args):
+    return backup(env, "create", "--at", f"{node.host}:{node.port}", *args)
+
+
+def clusters(env, target, *args):
+    return json.loads(run(backup(env, "list", "--from", target, "--json", *args), check=True).stdout)["clusters"]
+
+
+def files(target):
+    return sorted(path for path in pathlib.Path(target).rglob("*") if path.is_file())
+
+
+def check_damage_is_named(env, target, key):
+    copy = target + "-damaged"
+    shutil.copytree(target, copy)
+    missing, truncated, altered = sorted(pathlib.Path(copy).glob("*/data/*"))[:3]
+    index = sorted(pathlib.Path(copy).glob("*/index/*"))[-2]
+    missing.unlink()
+    truncated.write_bytes(truncated.read_bytes()[:-1])
+    for path in altered, index:
+        data = bytearray(path.read_bytes())
+        data[len(data) // 2] ^= 1
+        path.write_bytes(data)
+    done = run(backup(env, "verify", "--from", copy, *key))
+    expect(done.returncode == 1 and "intact" not in done.stdout, done.stdout, done.stderr)
+    for path in missing, truncated, altered, index:
+        expect(str(path.relative_to(copy)) in done.stdout, path, "is not named in", done.stdout)
+
+
+def check_pruning(env, target, key):
+    fulls, before = clusters(env, target)[0]["fulls"], files(target)
+    prune = backup(env, "prune", "--from", target)
+    refused(prune, "--keep", status=2)
+    output = run([*prune, "--keep", "2", "--dry-run"], check=True).stdout
+    expect(output.count("Would prune") == len(fulls) - 2 and files(target) == before, output)
+    run([*prune, "--keep", "1", "--keep-for", "1h"], check=True)
+    expect(clusters(env, target)[0]["fulls"] == fulls, "a backup within --keep-for was pruned")
+    run([*prune, "--keep", "1"], check=True)
+    expect(clusters(env, target)[0]["fulls"] == fulls[-1:] and len(files(target)) < len(before), "--keep 1 kept more")
+    run(backup(env, "verify", "--from", target, *key), check=True)
+
+
+@scenario(backends=("epoll",))
+def backups_are_listed_verified_and_pruned_without_the_cluster(env):
+    target, key = os.path.join(env.dir, "backups"), ["--encryption-key-file", os.path.join(env.dir, "key")]
+    run([env.synod, "key", "generate", key[1]], check=True)
+    c = start(env, target, *key)
+    for i in range(3):
+        c.execute("SET", f"key{i}", "value")
+        output = run(create(env, c.nodes[0]), check=True).stdout
+        (cluster,) = clusters(env, target)
+        expect(cluster["id"] in output and len(cluster["fulls"]) > i, output, cluster)
+        expect(cluster["fulls"][-1]["restorable"] and cluster["fulls"][-1]["encrypted"], cluster)
+    c.kill_all()
+    text = run(backup(env, "list", "--from", target), check=True).stdout
+    expect(cluster["id"] in text and "Restorable from" in text, text)
+    output = run(backup(env, "verify", "--from", target, *key), check=True).stdout
+    expect(output.count("can be restored") >= 3 and "is intact" in output, output)
+    done = run(backup(env, "verify", "--from", target))
+    expect(done.returncode == 1 and "incomplete" in done.stderr and "key" in done.stderr, done.stderr)
+    check_damage_is_named(env, target, key)
+    check_pruning(env, target, key)
+
+    os.makedirs(os.path.join(target, "0" * 16, "data"))  # a cluster that never completed a backup
+    expect(len(clusters(env, target)) == 2 and len(clusters(env, target, "--cluster-id", cluster["id"])) == 1)
+    refused(backup(env, "verify", "--from", target), "--cluster-id")
+    refused(backup(env, "verify", "--from", target, "--cluster-id", "0" * 16), "no restore point")
+    refused(backup(env, "list", "--from", target, "--cluster-id", "1" * 16), "no backups of cluster")
+    refused(backup(env, "list", "--from", target + "-missing"), "No such file")
+
+
+@scenario(backends=("epoll",))
+def create_fails_if_backup_is_off(env):
+    c = env.cluster(nodes=1, groups=1, log_mib=8)
+    c.up()
+    refused(create(env, c.nodes[0]), "--backup-target")
+
+
+def create_reports_a_failing_target_and_survives_the_loss_of_its_node(env):
+    target = os.path.join(env.dir, "backups")
+    c = start(env, target, nodes=3)
+    run(create(env, c.nodes[0]), check=True)
+    count = len(clusters(env, target)[0]["fulls"])
+    os.rename(target, target + "-away")
+    until(60, "the error is known", lambda: b"No such file" in c.nodes[0].do("INFO", "backup"))
+    done = run(create(env, c.nodes[0], "--timeout", "1s"))
+    expect(done.returncode == 1 and "no progress" in done.stderr and "No such file" in done.stderr, done.stderr)
+
+    with subprocess.Popen(create(env, c.nodes[0]), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                          preexec_fn=die_with_parent) as waiting:
+        env.cleanup(waiting.kill)
+        expect("retrying" in waiting.stderr.readline(), "the error was not shown")
+        c.nodes[0].kill()
+        os.rename(target + "-away", target)
+        output, errors = waiting.communicate()
+    expect(waiting.returncode == 0 and "is complete" in output, output, errors)
+    expect(len(clusters(env, target)[0]["fulls"]) > count, "there is no new backup")
+
+
+if __name__ == "__main__":
+    if "--long" in sys.argv:
+        scenario(limit=120, backends=("epoll",))(create_reports_a_failing_target_and_survives_the_loss_of_its_node)
+    sys.exit(main())
