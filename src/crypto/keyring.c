@@ -183,6 +183,22 @@ bool keyring_is_new(const struct keyring *k)
     return k->data.count == 0;
 }
 
+struct keyring *keyring_new_temporary(struct crypto_random random)
+{
+    char hex[2 * CRYPTO_KEY_BYTES], error[1];
+    random.fill(random.ctx, hex, sizeof hex);
+    for (size_t i = 0; i < sizeof hex; i++) hex[i] = "0123456789abcdef"[hex[i] & 15];
+    struct keyring *k = mem_alloc(sizeof *k);
+    *k = (struct keyring){
+        .masters = master_keys_parse(bytes_of(hex, sizeof hex), random, error, sizeof error),
+        .data = {mem_alloc(sizeof *k->data.key), 1}};
+    ASSERT(k->masters);
+    crypto_erase(hex, sizeof hex);
+    pthread_mutex_init(&k->mutex, NULL);
+    keyring_random(k, k->data.key, sizeof *k->data.key);
+    return k;
+}
+
 void keyring_free(struct keyring *k)
 {
     if (!k) return;

@@ -39,6 +39,9 @@ bool keyring_save(struct keyring *k, char *error, size_t error_size);
 /* keyring_load followed by keyring_save. */
 bool keyring_open(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
                   size_t error_size);
+/* Creates a keyring with random keys that are never stored, for files that no later process needs
+ * to read. It must not be saved or rotated. */
+struct keyring *keyring_new_temporary(struct crypto_random random);
 void keyring_free(struct keyring *k); /* accepts NULL */
 
 /* Replaces the master keys with `fresh`, and takes ownership of it. If the current master key
