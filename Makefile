@@ -98,6 +98,7 @@ backup-test: program $(BUILD)/s3-servers ## Test backups against MinIO and Seawe
 	@tools/deps --test
 	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
 	$(BACKUP_TEST) tests/real/backup_cli.py $(SYNOD) --long --io epoll
+	$(BACKUP_TEST) tests/real/partial_restore.py $(SYNOD) --long
 
 $(BUILD)/s3-servers: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \

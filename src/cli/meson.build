@@ -25,3 +25,4 @@ cli_main = files(
 cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.c', 'backup/list.c',
   'backup/prune.c', 'backup/verify_cmd.c')
 cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c')
+cli_main += files('backup/partial.c', 'backup/scratch_dir.c')

@@ -64,6 +64,7 @@ if is_variable('synod')
     'layout': [],
     'memory': [],
     'outages': ['--clock', clock],
+    'partial_restore': [],
     'partitions': [],
     'queues': [],
     'redis_conf': [],

@@ -1,7 +1,9 @@
 /* synod restore: writes a restore point into the data directory of a node of a new cluster
- * (docs/how-to/disaster-recovery.md). It needs no running node. */
+ * (docs/how-to/disaster-recovery.md). It needs no running node. With --at, it copies
+ * keys into a running cluster instead (partial.h). */
 #include "backup/replay.h"
 #include "cli/backup/backup_args.h"
+#include "cli/backup/partial.h"
 #include "cli/backup/restore_dir.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
@@ -17,17 +19,30 @@
 #define MEMORY_DEFAULT_MIB 256
 
 static const char usage[] =
-    "usage: synod restore --from TARGET [--to TIME] --dir DIR [options]\n\n"
-    "Writes the database as it was at TIME into an empty data directory. Run it with the same\n"
-    "TIME for each initial node of a new cluster, and then start the nodes as for any new\n"
-    "cluster. The cluster may have any number of nodes and groups. If master keys are given,\n"
-    "the first one encrypts the directory.\n";
+    "usage: synod restore --from TARGET [--to TIME] --dir DIR [options]\n"
+    "       synod restore --from TARGET --to TIME --at HOST:PORT [options]\n\n"
+    "With --dir, writes the database as it was at TIME into an empty data directory. Run it\n"
+    "with the same TIME for each initial node of a new cluster, and then start the nodes as for\n"
+    "any new cluster. The cluster may have any number of nodes and groups. If master keys are\n"
+    "given, the first one encrypts the directory.\n\n"
+    "With --at, copies keys as they were at TIME into a running cluster, and deletes no other\n"
+    "keys. This needs scratch space in TMPDIR or /var/tmp, up to the size of the database.\n";
 
 struct restore_args {
     struct backup_args backup;
     const char *to, *dir;
     uint64_t memory_mib;
+    struct partial_options partial;
 };
+
+/* A quarter of the memory budget sorts the log. The rest is for the data object that is being read,
+ * the engine's cache and its compactions. */
+static struct replay_options replay_options_of(const struct restore_args *args,
+                                               const struct backup_source *source, int64_t to_ms)
+{
+    return (struct replay_options){
+        .catalog = source->catalog, .to_ms = to_ms, .batch_bytes = (args->memory_mib << 20) / 4};
+}
 
 /* ---- restoring into a data directory ---- */
 
@@ -80,17 +95,13 @@ static bool open_directory(struct restore *r)
     return r->engine != NULL;
 }
 
-/* A quarter of the memory budget sorts the log. The rest is for the data object that is being read,
- * the engine's cache and its compactions. */
 static bool write_rows(struct restore *r)
 {
-    struct replay_options replay = {.catalog = r->source->catalog,
-                                    .to_ms = r->to_ms,
-                                    .engine = r->engine,
-                                    .batch_bytes = (r->args->memory_mib << 20) / 4,
-                                    .progress = show_replay,
-                                    .ctx = r};
+    struct replay_options replay = replay_options_of(r->args, r->source, r->to_ms);
     struct replay_result result;
+    replay.engine = r->engine;
+    replay.progress = show_replay;
+    replay.ctx = r;
     progress_begin(&r->bar, stderr, "restoring");
     bool good = replay_run(&replay, &result);
     progress_end(&r->bar, true);
@@ -133,6 +144,21 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
 
 /* ---- the command ---- */
 
+static int check_arguments(const char *command, const struct restore_args *a)
+{
+    const struct partial_options *p = &a->partial;
+    if (a->dir && *p->address) return cli_usage(command, "give either --dir or --at, not both");
+    if (*p->address)
+        return a->to ? EXIT_DONE
+                     : cli_usage(command, "--at needs --to, a time at which the keys were intact");
+    if (!a->dir || !*a->dir)
+        return cli_usage(command, "missing --dir, the data directory to create, or --at, a node of "
+                                  "a running cluster");
+    if (p->match || p->has_db || p->replace)
+        return cli_usage(command, "--match, --db and --replace need --at instead of --dir");
+    return EXIT_DONE;
+}
+
 static int parse_arguments(struct restore_args *a, int argc, char **argv)
 {
     const struct option table[] = {
@@ -142,17 +168,24 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
         {"dir", OPTION_TEXT, &a->dir, .value = "DIR",
          .help = "The data directory to create. It must be missing or empty, or be left by a "
                  "restore that did not finish."},
+        {"at", OPTION_ADDRESS, a->partial.address, .value = "HOST:PORT",
+         .help = "The client address of any node of the running cluster that receives the keys."},
+        {"match", OPTION_TEXT, &a->partial.match, .value = "PATTERN",
+         .help = "With --at, restore only the keys that match this pattern, as for KEYS. Default: "
+                 "all keys."},
+        {"db", OPTION_NUMBER, &a->partial.db, 0, UINT8_MAX, .value = "N",
+         .given = &a->partial.has_db,
+         .help = "With --at, restore only this database. Default: all databases."},
+        {"replace", OPTION_FLAG, &a->partial.replace,
+         .help = "With --at, overwrite keys that exist. By default they are left unchanged."},
         {"memory", OPTION_NUMBER, &a->memory_mib, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
-         .help = "The memory budget of a restore into a directory. More memory speeds up a long "
-                 "log. Default: 256mb."},
+         .help =
+             "The memory budget of the restore. More memory speeds up a long log. Default: 256mb."},
         KEY_OPTIONS(a->backup.keys),
         {0}};
     int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
-    if (status != EXIT_DONE) return status;
-    if (!a->dir || !*a->dir)
-        return cli_usage(argv[0], "missing --dir, the data directory to create");
-    return EXIT_DONE;
+    return status == EXIT_DONE ? check_arguments(argv[0], a) : status;
 }
 
 int cmd_restore(int argc, char **argv)
@@ -164,7 +197,10 @@ int cmd_restore(int argc, char **argv)
     if (status == EXIT_DONE) status = backup_source_open(argv[0], &args.backup, &source);
     if (status == EXIT_DONE)
         status = backup_restore_point(argv[0], source.catalog, args.to, &to_ms);
-    if (status == EXIT_DONE) status = restore_directory(&args, &source, to_ms);
+    if (status == EXIT_DONE)
+        status = args.dir
+                     ? restore_directory(&args, &source, to_ms)
+                     : restore_partial(replay_options_of(&args, &source, to_ms), &args.partial);
     backup_source_close(&source);
     return status;
 }

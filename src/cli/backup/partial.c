@@ -1,0 +1,285 @@
+#include "cli/backup/partial.h"
+
+#include "cli/backup/scratch_dir.h"
+#include "cli/clock.h"
+#include "cli/dump/importer.h"
+#include "cli/progress.h"
+#include "crypto/key_source.h"
+#include "crypto/keyring.h"
+#include "redis/encoding/fields.h"
+#include "redis/internal/cluster_map_rows.h"
+#include "redis/types/dump.h"
+#include "shard/key_layout.h"
+#include "shard/row_copies.h"
+
+#include <time.h>
+
+#define CACHE_BYTES      (32u << 20)
+#define PART_BYTES       (1u << 20)
+#define REJECTED_MAX     100
+#define SHOW_INTERVAL_MS 100
+
+struct partial {
+    const struct partial_options *options;
+    struct importer *importer;
+    struct importer_target target;
+    struct progress_bar bar;
+    uint64_t shown_ms;
+    bool stuck; /* The cluster has stopped replying. */
+
+    struct engine *engine;
+    struct colocation rules; /* Those of the backup. */
+    struct view view;
+    struct row_copies lent; /* The rows that the view has read for the current part. */
+    struct buf row;
+
+    struct object key; /* The key that is being copied. */
+    struct dump_part part;
+    struct buf part_bytes;
+    bool has_more_parts;
+
+    uint64_t matched, expired, other_db_keys;
+};
+
+/* ---- choosing the rows ---- */
+
+static uint8_t db_of(struct bytes meta_key)
+{
+    return meta_key.data[2] == KEYS_META ? 0 : meta_key.data[2] - KEYS_DB_META;
+}
+
+/* All rows of objects are kept, because a RENAME may give any object to a matching key. */
+static bool keep_row(void *ctx, struct bytes key)
+{
+    const struct partial_options *o = ((struct partial *)ctx)->options;
+    if (!keys_is_meta(key)) return key.data[2] == KEYS_SUB || keys_is_system(key);
+    return (!o->has_db || o->db == db_of(key)) &&
+           (!o->match || bytes_glob(bytes_str(o->match), keys_suffix(key, KEYS_META_HEAD), false));
+}
+
+static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
+{
+    struct partial *p = ctx;
+    progress_update(&p->bar, done_bytes, total_bytes, "%.1f of %.1f MB", (double)done_bytes / 1e6,
+                    (double)total_bytes / 1e6);
+    return true;
+}
+
+/* ---- reading the scratch engine through a view ---- */
+
+static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
+{
+    struct partial *p = ctx;
+    if (row_copies_find(&p->lent, key, value)) return VIEW_FOUND;
+    enum engine_result result = engine_get(p->engine, key, true, &p->row);
+    if (result != ENGINE_FOUND) return result == ENGINE_ABSENT ? VIEW_ABSENT : VIEW_MISS;
+    *value = row_copies_add(&p->lent, key, buf_bytes(&p->row));
+    return VIEW_FOUND;
+}
+
+static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                     view_each *each, void *each_ctx)
+{
+    struct engine *engine = ((struct partial *)ctx)->engine;
+    struct engine_iter *it;
+    struct bytes key, value;
+    enum engine_result result = engine_iter_new(engine, lo, hi, reverse, true, &it);
+    if (result != ENGINE_FOUND) return VIEW_MISS;
+    while ((result = engine_iter_next(engine, it, &key, &value)) == ENGINE_FOUND)
+        if (!each(each_ctx, key, value)) break;
+    engine_iter_free(engine, it);
+    return result == ENGINE_FOUND ? VIEW_FOUND : result == ENGINE_ABSENT ? VIEW_ABSENT : VIEW_MISS;
+}
+
+/* Keys expire by the present time, but never by an earlier time than that of the backup. */
+static void view_open(struct partial *p, int64_t backup_ms)
+{
+    struct timespec now;
+    struct ring_row row;
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    int64_t now_ms = (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    view_init(&p->view);
+    view_begin(&p->view, &(struct view_source){source_get, source_range, p},
+               now_ms > backup_ms ? now_ms : backup_ms, 0, 0, 0, SLOT_COUNT);
+    if (map_get_row(&p->view, RING_ROW_COLOCATION, 0, &row) == ROW_FOUND) p->rules = row.colocation;
+    p->view.colocation = &p->rules;
+}
+
+/* ---- copying ---- */
+
+static bool may_continue(const struct partial *p)
+{
+    return !p->stuck && !p->view.missed && importer_counts(p->importer)->rejected <= REJECTED_MAX;
+}
+
+static void show_copy(struct partial *p, uint64_t slots)
+{
+    p->shown_ms = clock_ms();
+    progress_update(&p->bar, slots, SLOT_COUNT, "%llu keys",
+                    (unsigned long long)importer_keys_written(importer_counts(p->importer)));
+}
+
+static void send_keys(struct partial *p)
+{
+    p->stuck |= !importer_run(p->importer, -1);
+    if (clock_ms() - p->shown_ms >= SHOW_INTERVAL_MS) show_copy(p, p->key.slot);
+}
+
+static bool take_command(void *ctx, const struct rdb_command *c)
+{
+    struct partial *p = ctx;
+    importer_take(p->importer, c);
+    while (importer_is_full(p->importer) && may_continue(p)) send_keys(p);
+    return may_continue(p);
+}
+
+static struct bytes next_part(void *ctx)
+{
+    struct partial *p = ctx;
+    buf_clear(&p->part_bytes);
+    row_copies_free(&p->lent);
+    if (!p->has_more_parts || !dump_put(&p->view, &p->key, &p->part, &p->part_bytes))
+        return (struct bytes){0};
+    p->part.from = p->part.next;
+    p->has_more_parts = p->part.next != 0;
+    return buf_bytes(&p->part_bytes);
+}
+
+static bool has_expired(struct partial *p)
+{
+    uint64_t fields;
+    if (p->key.expire_ms >= 0 && p->key.expire_ms < p->view.now_ms) return true;
+    return p->key.type == OBJECT_HASH && fields_count(&p->view, &p->key, &fields) && !fields;
+}
+
+/* Returns false if the key cannot be read, or if the copy must stop. */
+static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta_value)
+{
+    struct rdb_reading reading = {.options = {.exact_streams = p->target.exact_streams},
+                                  .on_command = take_command,
+                                  .ctx = p};
+    row_copies_free(&p->lent);
+    if (!object_decode(meta_key, meta_value, &p->key)) return false;
+    p->matched++;
+    p->view.db = db_of(meta_key);
+    if (has_expired(p)) return p->expired++, true;
+    if (p->view.db >= p->target.databases) return p->other_db_keys++, true;
+    p->part = (struct dump_part){.target = RDB_FOR_REDIS, .bytes_max = PART_BYTES};
+    p->has_more_parts = true;
+    return rdb_parts_read(
+        &(struct rdb_parts){p->view.db, p->key.key, p->key.expire_ms, next_part, p}, &reading);
+}
+
+/* Returns true if every key was read and has received a reply. */
+static bool copy_keys(struct partial *p)
+{
+    struct engine_iter *it;
+    struct bytes key, value;
+    enum engine_result result =
+        engine_scan_new(p->engine, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
+    if (result != ENGINE_FOUND) return false;
+    send_keys(p);
+    while (may_continue(p) &&
+           (result = engine_iter_next(p->engine, it, &key, &value)) == ENGINE_FOUND) {
+        if (keys_is_meta(key) && !copy_key(p, key, value)) break;
+        if (clock_ms() - p->shown_ms >= SHOW_INTERVAL_MS) send_keys(p);
+    }
+    engine_iter_free(p->engine, it);
+    if (result != ENGINE_ABSENT) return false;
+    while (!importer_is_idle(p->importer) && may_continue(p)) send_keys(p);
+    return may_continue(p);
+}
+
+/* ---- the outcome ---- */
+
+static int report_failure(const struct partial *p)
+{
+    const struct importer_counts *c = importer_counts(p->importer);
+    if (p->stuck)
+        return cli_fail("the restore made no progress for 60 s; check `synod status`, then restore "
+                        "again with --replace (last error: %s)",
+                        c->error);
+    if (c->rejected > REJECTED_MAX)
+        return cli_fail("the restore stopped after the cluster rejected %llu keys; the last was %s",
+                        (unsigned long long)c->rejected, c->error);
+    return cli_fail("cannot read the scratch copy of the backup; set TMPDIR to a directory on a "
+                    "healthy disk, then restore again with --replace");
+}
+
+static int report_result(const struct partial *p, uint64_t elapsed_ms)
+{
+    const struct importer_counts *c = importer_counts(p->importer);
+    if (!p->matched)
+        return cli_fail("no key matches at this restore point; check --match and --db, or choose "
+                        "a time before the keys were deleted");
+    importer_print(p->importer, "restored", elapsed_ms);
+    if (p->expired)
+        printf("%llu keys have expired since and were skipped\n", (unsigned long long)p->expired);
+    (void)fflush(stdout);
+    if (c->rejected)
+        return cli_fail("the cluster rejected %llu keys; the last was %s",
+                        (unsigned long long)c->rejected, c->error);
+    if (p->other_db_keys)
+        return cli_fail("%llu keys were skipped because the cluster has only %llu databases; "
+                        "restart the nodes with a higher --databases",
+                        (unsigned long long)p->other_db_keys,
+                        (unsigned long long)p->target.databases);
+    return EXIT_DONE;
+}
+
+static int replay_and_copy(struct partial *p, struct replay_options replay)
+{
+    struct replay_result result;
+    uint64_t began_ms = clock_ms();
+    replay.engine = p->engine;
+    replay.keep = keep_row;
+    replay.progress = show_replay;
+    replay.ctx = p;
+    progress_begin(&p->bar, stderr, "reading");
+    bool good = replay_run(&replay, &result);
+    progress_end(&p->bar, good);
+    if (!good) return cli_fail("%s", result.error);
+
+    view_open(p, result.now_ms);
+    progress_begin(&p->bar, stderr, "copying");
+    good = copy_keys(p);
+    if (good) show_copy(p, SLOT_COUNT);
+    progress_end(&p->bar, good);
+    int status = good ? report_result(p, clock_ms() - began_ms) : report_failure(p);
+    view_deinit(&p->view);
+    row_copies_free(&p->lent);
+    buf_deinit(&p->row), buf_deinit(&p->part_bytes);
+    return status;
+}
+
+static int restore_through(struct partial *p, struct replay_options source, const char *dir)
+{
+    char error[512];
+    struct engine_rocks_options options = {.path = dir,
+                                           .cache_bytes = CACHE_BYTES,
+                                           .keyring = keyring_new_temporary(crypto_system_random()),
+                                           .small_reserve = true};
+    p->engine = engine_rocks_open(&options, error, sizeof error);
+    int status = p->engine ? replay_and_copy(p, source) : cli_fail("%s", error);
+    if (p->engine) engine_close(p->engine);
+    keyring_free(options.keyring);
+    return status;
+}
+
+int restore_partial(struct replay_options source, const struct partial_options *options)
+{
+    struct scratch_dir dir;
+    struct partial p = {.options = options};
+    int status = EXIT_FAILED;
+    p.importer = importer_open(options->address, options->replace, &p.target);
+    if (!p.importer) return status;
+    if (!p.target.has_field_ttls) {
+        status = cli_fail("the cluster at %s is too old for this restore; upgrade it first",
+                          options->address);
+    } else if (scratch_dir_create(&dir)) {
+        status = restore_through(&p, source, dir.path);
+        scratch_dir_remove(&dir);
+    }
+    importer_free(p.importer);
+    return status;
+}

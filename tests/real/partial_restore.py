@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Restores some keys of a continuous backup into a running cluster (`synod restore --at`), and
+checks how `synod status` reports the backup.
+
+Usage: partial_restore.py SYNOD
+"""
+import datetime
+import os
+import pathlib
+import random
+import signal
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", folder) for folder in ("rdb", "redis")]
+from harness import expect, main, run, scenario, until
+from random_states import describe_all, random_commands
+
+ONE = ("epoll",)
+
+
+def long_scenario(fn):
+    return scenario(limit=300, backends=ONE)(fn) if "--long" in sys.argv else fn
+
+
+def start(env, *options):
+    c = env.cluster(nodes=1, groups=2, log_mib=8)
+    c.nodes[0].extra += options
+    return c.up().nodes[0]
+
+
+def start_with_backup(env, *options):
+    n = start(env, "--backup-target", f"{env.dir}/backup", *options)
+    until(60, "the first restore point exists", lambda: last_point_ms(n))
+    return n
+
+
+def last_point_ms(n):
+    return n.status()["cluster"]["backup"]["last_point_ms"]
+
+
+def moment():
+    """Returns a millisecond that has ended, and that is not before any acknowledged write."""
+    ms = time.time_ns() // 10**6
+    time.sleep(0.005)
+    return ms
+
+
+def restore_command(env, source, ms, target, *options):
+    until(60, "the backup has reached the restore point", lambda: last_point_ms(source) >= ms)
+    os.makedirs(f"{env.dir}/scratch", exist_ok=True)
+    to = datetime.datetime.fromtimestamp(ms // 1000, datetime.timezone.utc).strftime(f"%Y-%m-%dT%H:%M:%S.{ms % 1000:03}Z")
+    return ["env", f"TMPDIR={env.dir}/scratch", env.synod, "restore", "--from", f"{env.dir}/backup", "--to", to,
+            "--at", f"{target.host}:{target.port}", *options]
+
+
+def restore(env, *args, status=0):
+    done = run(restore_command(env, *args), timeout=240)
+    expect(done.returncode == status, f"the restore exited with {done.returncode}:", done.stdout, done.stderr)
+    expect(not os.listdir(f"{env.dir}/scratch"), "the scratch directory was not deleted")
+    return done.stdout + done.stderr
+
+
+def expect_state(conn, expected):
+    got = describe_all(conn)
+    expect(got == expected, "these keys differ:", [key for key in {*got, *expected} if got.get(key) != expected.get(key)][:10])
+
+
+def fill_large(conn, items, size):
+    """Creates one key of each type that the restore must read in several parts."""
+    padded = [b"%08d" % i + b"x" * size for i in range(items)]
+    for at in range(0, items, 100):
+        batch = padded[at:at + 100]
+        replies = conn.pipeline([("RPUSH", "large:list", *batch), ("SADD", "large:set", *batch),
+                                 ("ZADD", "large:zset", *(x for item in batch for x in (at / 3, item))),
+                                 ("HSET", "large:hash", *(x for item in batch for x in (item[:8], item))),
+                                 *(("XADD", "bull:large:stream", "*", "field", item) for item in batch)])
+        expect(replies[0] == at + len(batch), replies[:5])
+    conn.do("HPEXPIREAT", "large:hash", 2**42, "FIELDS", 2, padded[0][:8], padded[-1][:8])
+    conn.do("XGROUP", "CREATE", "bull:large:stream", "workers", 0)
+    conn.do("XREADGROUP", "GROUP", "workers", "one", "COUNT", 3, "STREAMS", "bull:large:stream", ">")
+    conn.do("PEXPIREAT", "large:set", 2**42)
+    expect(conn.do("SET", "large:string", os.urandom(2 << 20), "PXAT", 2**42) == b"OK")
+
+
+@scenario(limit=180, backends=ONE)
+def all_types_come_back_under_other_colocation_rules_and_only_the_chosen_keys_change(env):
+    source, other = start_with_backup(env), start(env, "--colocate", "none", "--databases", "2")
+    with source.conn() as conn, other.conn() as other_conn:
+        conn.pipeline(random_commands(env.rng if env.long else random.Random(1), env.scale(60, 300)))
+        fill_large(conn, *env.scale((300, 8000), (20000, 1000)))
+        conn.pipeline([("SELECT", 3), ("MSET", "a:1", "old", "a:2", "old", "b:1", "old"), ("SET", "a:3", "old", "PX", 1500),
+                       ("HSET", "a:4", "field", "old"), ("HPEXPIRE", "a:4", 1500, "FIELDS", 1, "field")])
+        before = moment()
+        alive = conn.do("EXISTS", "a:3", "a:4") == 2
+        conn.do("SELECT", 0)
+        state = describe_all(conn)
+        conn.pipeline([("FLUSHALL",), ("SELECT", 3), ("SET", "a:1", "new")])
+        time.sleep(max(0, before / 1000 + 1.6 - time.time()))
+
+        output = restore(env, source, before, source, "--match", "a:*", "--db", "3")
+        expect(conn.do("MGET", "a:1", "a:2", "b:1") == [b"new", b"old", None] and conn.do("DBSIZE") == 2, output)
+        expect("1 keys already existed" in output and (not alive or "2 keys have expired" in output), output)
+        restore(env, source, before, source, "--db", "3", "--replace")
+        expect(conn.do("MGET", "a:1", "a:2", "b:1") == [b"old"] * 3)
+        expect(conn.pipeline([("SELECT", 0), ("DBSIZE",)])[1] == 0, "another database was restored")
+        expect("no key matches" in restore(env, source, before, source, "--match", "absent", status=1))
+
+        expect("has only 2 databases" in restore(env, source, before, other, status=1))
+        expect_state(other_conn, state)
+    status = run([env.synod, "status", "--at", f"{source.host}:{source.port}"]).stdout
+    expect("backup: the last restore point is " in status, status)
+    expect("backup" not in other.status()["cluster"])
+
+
+def scratch_files(env):
+    return [path for path in pathlib.Path(env.dir, "scratch").rglob("*") if path.is_file()]
+
+
+@long_scenario
+def the_scratch_copy_is_private_and_encrypted_and_is_deleted_after_any_signal(env):
+    n, secret = start_with_backup(env), os.urandom(24).hex().encode()
+    with n.conn() as conn:
+        conn.pipeline([("SET", b"%d" % i, os.urandom(200)) for i in range(20000)] + [("SET", secret, secret[::-1])])
+    command = restore_command(env, n, moment(), n, "--replace")
+    for number in (signal.SIGINT, signal.SIGKILL):
+        expect(n.do("CLIENT", "PAUSE", 60000, "WRITE") == b"OK")  # keeps the restore from finishing
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True) as process:
+            expect(any(b"copying" in line for line in process.stderr), "the restore ended early")
+            contents = b"".join(path.read_bytes() for path in scratch_files(env))
+            expect(len(contents) > 4e6 and secret not in contents and secret[::-1] not in contents, len(contents))
+            expect([path.stat().st_mode & 0o777 for path in pathlib.Path(env.dir, "scratch").iterdir()] == [0o700])
+            os.killpg(process.pid, number)
+        until(30, "the scratch directory is deleted", lambda: not os.listdir(f"{env.dir}/scratch"))
+        n.do("CLIENT", "UNPAUSE")
+
+
+@long_scenario
+def a_damaged_backup_changes_nothing_in_the_cluster(env):
+    n = start_with_backup(env)
+    with n.conn() as conn:
+        conn.pipeline([("SET", i, os.urandom(100)) for i in range(5000)])
+        before = moment()
+        conn.do("FLUSHALL")
+        until(60, "the backup has the keys", lambda: last_point_ms(n) >= before)
+        largest = max((path for path in pathlib.Path(env.dir, "backup").rglob("*") if path.is_file()), key=lambda path: path.stat().st_size)
+        os.truncate(largest, 1000)
+        expect(largest.name in restore(env, n, before, n, status=1))
+        expect(conn.do("DBSIZE") == 0)
+
+
+if __name__ == "__main__":
+    main(__doc__)
