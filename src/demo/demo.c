@@ -148,6 +148,9 @@ static int cluster_begin(struct demo *d, const struct demo_options *q, bool *fre
         if (q->io) buf_printf(&c->extra, "io %s\n", q->io);
         if (q->read_mode) buf_printf(&c->extra, "read-mode %s\n", q->read_mode);
         status = cluster_create(c);
+        /* The directory's path is absolute from here on. */
+        buf_printf(&c->extra, "backup-target %s/" DEMO_BACKUP_DIR "\n", c->dir);
+        if (status == EXIT_DONE) status = cluster_save(c);
     }
     if (status != EXIT_DONE) return status;
 
@@ -256,8 +259,8 @@ static int demo_body(struct demo *d, bool fresh, const char *source)
     if (!load_all(d, fresh) || !verify_all(d)) return EXIT_FAILED;
     if (!d->manages_cluster) return EXIT_DONE;
     if (!demo_digests(d) || !demo_types(d) || !demo_queue(d) || !demo_script(d) || !demo_jobs(d) ||
-        !demo_dask(d) || !demo_scaling(d) || !verify_all(d) || !demo_digests(d) ||
-        !demo_redis_check(d))
+        !demo_dask(d) || !demo_scaling(d) || !demo_restore(d) || !demo_read_back(d) ||
+        !verify_all(d) || !demo_digests(d) || !demo_redis_check(d))
         return EXIT_FAILED;
     delete_removed_nodes(&d->cluster, was_removed);
     printf("\nSummary: all checks passed in %.0f s. Nodes were killed %u times.\n"

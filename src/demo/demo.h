@@ -17,7 +17,8 @@
 #include "cli/admin/status_parse.h"
 #include "demo/writer.h"
 
-#define DEMO_CALL_MS 5000
+#define DEMO_CALL_MS    5000
+#define DEMO_BACKUP_DIR "backup" /* in the cluster's directory */
 
 /* Measures failover time. The probe writes a key whose leader was killed, through a surviving node,
  * until a write succeeds. */
@@ -41,6 +42,7 @@ enum demo_step {
     DEMO_JOBS,
     DEMO_BANK,
     DEMO_SCALING,
+    DEMO_RESTORE,
     DEMO_VERIFY,
     DEMO_STEPS
 };
@@ -99,9 +101,12 @@ bool demo_failover_finish(struct demo *d);
 
 /* The demo step that changes the cluster under a steady write load. It adds a node, runs the bank
  * transfer step, adds another node, moves all replicas off one node, loses one node permanently,
- * and splits a group's hash slots in two and merges them again. It then begins the final
- * verification by reading back every acknowledged write of that load. */
+ * and splits a group's hash slots in two and merges them again. */
 bool demo_scaling(struct demo *d);
+/* Deletes some package records, and restores them from the continuous backup. */
+bool demo_restore(struct demo *d);
+/* Stops the write load that demo_scaling has started, and reads back its acknowledged writes. */
+bool demo_read_back(struct demo *d);
 
 /* The demo step that runs money transfers, as transactions between accounts in different groups,
  * while a node is killed and restarted and a replica moves to another node. Checks that the total

@@ -26,6 +26,7 @@ static const struct {
     [DEMO_BANK] = {"Transactions",
                    "Money moves between accounts, and the total must never change."},
     [DEMO_SCALING] = {"Scaling", "Nodes join, leave and fail while a client keeps writing."},
+    [DEMO_RESTORE] = {"Restore", "Keys are deleted by mistake, and come back from the backup."},
     [DEMO_VERIFY] = {"Verification",
                      "Every acknowledged write must be there, and all replicas must agree."},
 };

@@ -310,7 +310,7 @@ static bool step_merge(struct scaling *s)
 
 /* ---- all changes in order ---- */
 
-static bool read_back(struct demo *d)
+bool demo_read_back(struct demo *d)
 {
     struct writer_report w;
     size_t missing, different;
@@ -345,5 +345,5 @@ bool demo_scaling(struct demo *d)
     good = good && step_join(&s) && step_leave(&s) && step_death(&s) && step_split(&s) &&
            step_merge(&s);
     client_free(s.client);
-    return good && read_back(d);
+    return good;
 }
