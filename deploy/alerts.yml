@@ -100,6 +100,16 @@ groups:
             This is a bug in synod. The command changed nothing, and the node keeps serving. Report
             the backtrace from the node's log, then restart the node to free leaked memory and clear
             this alert.
+      - alert: SynodBackupBehind
+        expr: min(synod_backup_last_point_age_seconds and synod_backup_enabled == 1) > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The newest restore point is more than a minute old.
+          description: >-
+            Later writes are not in the backup. `synod status` shows the backup's last error. Check
+            that every node can reach the backup target, and that the target has free space.
       - alert: SynodClockWrong
         expr: abs(synod_clock_offset_seconds) > 2
         for: 10m

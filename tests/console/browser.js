@@ -183,6 +183,18 @@ const steps = {
       }
     }
   },
+  async "the overview shows the age of the last restore point"() {
+    await see(".stats div", /Last restore point.*backup is off/);
+    const status = JSON.parse(redis("SYNOD", "STATUS"));
+    await page.route("**/api/commands", (route) => route.request().postData().includes('"STATUS"')
+      ? route.fulfill({ json: { replies: [JSON.stringify(status)] } }) : route.continue());
+    status.cluster.backup = { state: "starting", last_point_ms: 0, last_point_age_ms: 0 };
+    await see(".stats div", "none yet");
+    status.cluster.backup = { state: "failing", last_point_ms: 1, last_point_age_ms: 180_000 };
+    await see(".stats div", "3 min ago, failing");
+    await shot("backup");
+    await page.unrouteAll({ behavior: "wait" });
+  },
   async "thousands of groups, large node ids, a split and a move are drawn"() {
     const replies = [JSON.stringify(enlarge(JSON.parse(redis("SYNOD", "STATUS"))))];
     await page.route("**/api/commands", (route) =>

@@ -245,6 +245,16 @@ def the_alert_about_a_contained_assertion_fires(env):
 
 
 @long_scenario
+def the_alert_about_the_backup_fires_when_its_target_is_lost(env):
+    n, target = with_http(env.cluster(nodes=1, groups=2, log_mib=8)).nodes[0], pathlib.Path(env.dir, "backup")
+    n.start("--backup-target", str(target)).cluster.wait_ready()
+    until(60, "a restore point exists", lambda: n.status()["cluster"]["backup"]["last_point_ms"])
+    prometheus = Prometheus(env, [n], lambda rules: rules.replace("enabled == 1) > 60", "enabled == 1) > 10"))
+    prometheus.expect_fires("SynodBackupBehind", lambda: (target.rename(f"{target}.lost"), target.touch()))
+    expect(n.status()["cluster"]["backup"]["error"], "the status has no error")
+
+
+@long_scenario
 def the_alert_about_ids_fires_when_replicas_move(env):
     """Using up half of the replica ids would take hours, so the threshold is lowered to just above
     the ids that the three initial nodes use.

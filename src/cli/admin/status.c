@@ -286,6 +286,21 @@ static void print_rebuilds(FILE *out, const struct status_group *g)
 
 /* ---- summary ---- */
 
+static void print_backup(FILE *out, const struct status_backup *b)
+{
+    char age[24];
+    if (!b->enabled) return;
+    if (b->last_point_ms)
+        fprintf(out, "backup: the last restore point is %s old",
+                time_text(b->last_point_age_ms / 1000, age));
+    else
+        fprintf(out, "backup: no restore point yet");
+    if (b->full_percent >= 0)
+        fprintf(out, "; a full backup is %lld %% done", (long long)b->full_percent);
+    if (b->error[0]) fprintf(out, "; last error: %s", b->error);
+    fputc('\n', out);
+}
+
 static void print_summary(FILE *out, const struct cluster_status *o)
 {
     size_t up = 0, dead = 0, led = 0, moves = status_move_count(o);
@@ -348,6 +363,7 @@ void status_print(FILE *out, const struct cluster_status *o)
     for (size_t i = 0; i < o->group_count; i++) print_rebuilds(out, &o->group[i]);
     status_print_transactions(out, o);
     print_encryption(out, o);
+    print_backup(out, &o->backup);
     if (o->safe_to_stop)
         fprintf(out, "safe to stop a node: yes\n");
     else if (o->safe_to_stop_reason[0])

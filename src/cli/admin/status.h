@@ -32,6 +32,12 @@
  *                  true if that share is high, but the number of nodes keeps the cluster sharded
  *     period_ms, split_bytes, split_busy_percent
  *                  the thresholds for automatic changes
+ *   backup         an object, present if continuous backup is on (docs/how-to/back-up.md), with:
+ *     state        "starting", "running" or "failing"
+ *     last_point_ms, last_point_age_ms
+ *                  the Unix time and the age of the newest restore point; both 0 if there is none
+ *     full_percent the progress of the running full backup; -1 if there is none
+ *     error        the last error; empty while the backup is healthy
  *   snapshot_pins  replica states that the replying node retains for database snapshots
  *   safe_to_stop   an object with the result of /safe-to-stop (optional): `safe`, a boolean, and
  *                  `reason`, one line of text

@@ -16,6 +16,18 @@ static void text_copy(char *to, size_t size, const char *from)
     snprintf(to, size, "%s", from ? from : "");
 }
 
+static struct status_backup read_backup(json_t *j)
+{
+    const char *error = json_string_value(json_object_get(j, "error"));
+    struct status_backup b = {
+        .enabled = j != NULL,
+        .last_point_ms = json_integer_value(json_object_get(j, "last_point_ms")),
+        .last_point_age_ms = json_integer_value(json_object_get(j, "last_point_age_ms")),
+        .full_percent = json_integer_value(json_object_get(j, "full_percent"))};
+    text_copy(b.error, sizeof b.error, error);
+    return b;
+}
+
 static struct status_layout read_layout(const json_t *j)
 {
     return (struct status_layout){
@@ -45,6 +57,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     o->safe_to_stop = json_is_true(json_object_get(stop, "safe"));
     text_copy(o->safe_to_stop_reason, sizeof o->safe_to_stop_reason, reason ? reason : "");
     o->layout = read_layout(json_object_get(j, "layout"));
+    o->backup = read_backup(json_object_get(j, "backup"));
     return true;
 }
 

@@ -80,6 +80,12 @@ struct cluster_status {
         int64_t groups, goal, multi_slot_percent;
         bool faster_in_one_group;
     } layout;
+    /* The "backup" object of the reply. All zeros if backup is off. */
+    struct status_backup {
+        bool enabled;
+        int64_t last_point_ms, last_point_age_ms, full_percent;
+        char error[400];
+    } backup;
     struct status_node node[STATUS_NODES_MAX];
     size_t node_count;
     struct status_group *group;

@@ -1,6 +1,6 @@
 import { changeOf, sum } from "../cluster.js";
 import { h } from "../dom.js";
-import { compact, count, micros } from "../format.js";
+import { compact, count, duration, micros } from "../format.js";
 import { latencyChart, load, throughputChart } from "../load.js";
 import { events, status } from "../poll.js";
 import { ring } from "../ring.js";
@@ -11,7 +11,13 @@ import { nodeTable } from "./nodes.js";
 const NODES_MAX = 7;
 const EVENTS_MAX = 6;
 
-function stats({ nodes, groups }) {
+function restorePoint(backup) {
+  if (!backup) return muted("backup is off");
+  const age = backup.last_point_ms ? [duration(backup.last_point_age_ms), muted(" ago")] : muted("none yet");
+  return [age, backup.state === "failing" && muted(", failing")];
+}
+
+function stats({ cluster, nodes, groups }) {
   const stat = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, value));
   const share = (rows, test) => [count(rows.filter(test).length), muted(` of ${count(rows.length)}`)];
   const measured = (name, format) => {
@@ -24,7 +30,8 @@ function stats({ nodes, groups }) {
     stat("Moves and splits", count(groups.filter(changeOf).length)),
     stat("Keys", compact(sum(groups, (group) => group.keys))),
     stat("Commands/s", measured("rate", compact)),
-    stat("p99 latency", measured("p99", micros)));
+    stat("p99 latency", measured("p99", micros)),
+    stat("Last restore point", restorePoint(cluster.backup)));
 }
 
 // Nodes with a problem come first if not all nodes fit.
