@@ -1,4 +1,4 @@
-/* Reconstructs the rows of the database at a restore point (docs/internals/backup.md).
+/* Reconstructs the rows of the database at a restore point (docs/internals/backup-replay.md).
  *
  * Replay ingests the base pieces into an empty storage engine, and then the effects of the log up
  * to the restore point, in sorted batches. Finally it commits the cross-group transactions that are
