@@ -79,6 +79,7 @@ static const char *remedy_of(const struct exchange *x)
 {
     static const char *const remedies[][2] = {
         {"NoSuchBucket", "create the bucket, or correct the target"},
+        {"InvalidBucketName", "correct the bucket in the target"},
         {"InvalidAccessKeyId", "check AWS_ACCESS_KEY_ID"},
         {"SignatureDoesNotMatch", "check AWS_SECRET_ACCESS_KEY"},
         {"ExpiredToken", "renew AWS_SESSION_TOKEN and restart the process"},
