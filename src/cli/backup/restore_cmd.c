@@ -167,9 +167,10 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
          .help = "The time to restore. " BACKUP_TIME_HELP " Default: the newest restore point."},
         {"dir", OPTION_TEXT, &a->dir, .value = "DIR",
          .help = "The data directory to create. It must be missing or empty, or be left by a "
-                 "restore that did not finish."},
+                 "restore that did not finish. Default: none."},
         {"at", OPTION_ADDRESS, a->partial.address, .value = "HOST:PORT",
-         .help = "The client address of any node of the running cluster that receives the keys."},
+         .help = "The client address of any node of the running cluster that receives the keys. "
+                 "Default: none."},
         {"match", OPTION_TEXT, &a->partial.match, .value = "PATTERN",
          .help = "With --at, restore only the keys that match this pattern, as for KEYS. Default: "
                  "all keys."},
