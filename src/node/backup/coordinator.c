@@ -33,6 +33,7 @@ void coordinator_free(struct backup *b)
     for (size_t at = 0; at <= NODE_POSITIONS; at++) buf_deinit(&c->uploader[at].report.offers);
     free_objects(&c->queue);
     free_objects(&c->index.objects);
+    buf_deinit(&c->index.starts);
     catalog_free(c->index.catalog);
     buf_deinit(&c->view.cursors);
     mem_free(c);
@@ -246,13 +247,26 @@ static enum archive_result claim(struct index_job *j)
                                 : result;
 }
 
-static void run_index_job(void *ctx) /* on a pool thread */
+/* The new starts get an index of their own, because they are outdated if they must be retried. */
+static enum archive_result append_batch(struct index_job *j)
 {
-    struct index_job *j = &((struct backup_coordinator *)ctx)->index;
+    struct data_object starts = {.piece_count = (uint32_t)ARRAY_COUNT(j->starts, struct piece),
+                                 .pieces = ARRAY_AT(j->starts, struct piece)};
     struct catalog_batch batch = {j->now_ms, j->begin_full,
                                   ARRAY_AT(j->objects, struct data_object),
                                   (uint32_t)ARRAY_COUNT(j->objects, struct data_object)};
-    j->result = j->claim ? claim(j) : catalog_append(j->catalog, &batch, &j->error);
+    enum archive_result result = ARCHIVE_OK;
+    if (batch.begin_full || batch.object_count)
+        result = catalog_append(j->catalog, &batch, &j->error);
+    if (result != ARCHIVE_OK || !starts.piece_count) return result;
+    batch = (struct catalog_batch){.now_ms = j->now_ms, .objects = &starts, .object_count = 1};
+    return catalog_append(j->catalog, &batch, &j->error);
+}
+
+static void run_index_job(void *ctx) /* on a pool thread */
+{
+    struct index_job *j = &((struct backup_coordinator *)ctx)->index;
+    j->result = j->claim ? claim(j) : append_batch(j);
     j->prune_result = j->result == ARCHIVE_OK && j->prune
                           ? catalog_prune(j->catalog, j->retention, j->now_ms, &j->error)
                           : ARCHIVE_OK;
@@ -282,6 +296,7 @@ static void on_index_job_done(void *ctx)
     if (j->prune_result != ARCHIVE_OK) backup_set_error(c->prune_error, "%s", j->error.text);
     if (j->result == ARCHIVE_OK && j->prune && j->prune_result == ARCHIVE_OK) c->prune_error[0] = 0;
     c->errors += j->result != ARCHIVE_OK || j->prune_result != ARCHIVE_OK;
+    buf_deinit(&j->starts);
     if (j->result != ARCHIVE_FAILED) end_batch(c);
     if (j->result == ARCHIVE_OK) {
         if (j->claim) c->round.poll_at = 0;
@@ -330,13 +345,49 @@ static bool full_is_due(const struct backup_coordinator *c)
     return interval_ms && backup_now_ms(n) >= v->last_began_ms + interval_ms;
 }
 
+/* Returns true if the object's log continues the shipped log, and then extends that. */
+static bool extends_log(uint64_t shipped_ts[SLOT_COUNT], const struct data_object *o)
+{
+    if (o->pieces[0].kind == PIECE_BASE) return true;
+    uint64_t *ts = mem_dup(shipped_ts, SLOT_COUNT * sizeof *ts);
+    bool connects = true;
+    for (const struct piece *p = o->pieces; p < o->pieces + o->piece_count; p++) {
+        for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
+            connects &= p->from_ts <= ts[slot];
+            if (p->to_ts > ts[slot]) ts[slot] = p->to_ts;
+        }
+    }
+    if (connects) memcpy(shipped_ts, ts, SLOT_COUNT * sizeof *ts);
+    mem_free(ts);
+    return connects;
+}
+
+/* Moves the queue into the job. An object whose predecessor was lost on the way is left out,
+ * because the catalog would record a gap. */
+static void take_queue(struct backup_coordinator *c)
+{
+    uint64_t *shipped_ts = mem_zalloc(SLOT_COUNT * sizeof *shipped_ts);
+    for (size_t i = 0; i < ARRAY_COUNT(c->view.cursors, struct log_cursor); i++) {
+        const struct log_cursor *cursor = &ARRAY_AT(c->view.cursors, struct log_cursor)[i];
+        for (uint16_t slot = cursor->slot_lo; slot < cursor->slot_hi; slot++)
+            shipped_ts[slot] = cursor->ts;
+    }
+    for (size_t i = 0; i < ARRAY_COUNT(c->queue, struct data_object); i++) {
+        struct data_object *o = &ARRAY_AT(c->queue, struct data_object)[i];
+        if (extends_log(shipped_ts, o))
+            buf_append(&c->index.objects, o, sizeof *o);
+        else
+            data_object_deinit(o);
+    }
+    buf_clear(&c->queue);
+    c->queue_pieces = 0;
+    mem_free(shipped_ts);
+}
+
 static void append(struct backup_coordinator *c)
 {
     struct index_job *j = &c->index;
-    if (!j->objects.size) {
-        buf_replace(&j->objects, &c->queue);
-        c->queue_pieces = 0;
-    }
+    if (!j->objects.size) take_queue(c);
     j->begin_full = full_is_due(c);
     /* The catalog's refusal would also discard the log in the same index. */
     if (j->begin_full && c->view.full_count == CATALOG_FULLS_MAX) {
@@ -344,7 +395,7 @@ static void append(struct backup_coordinator *c)
         backup_set_error(c->prune_error, "there are too many full backups; lower "
                                          "backup-retention-seconds or run synod backup prune");
     }
-    if (j->objects.size || j->begin_full)
+    if (j->objects.size || j->starts.size || j->begin_full)
         start_index_job(c, 0);
     else
         c->round.has_more = false;
@@ -406,17 +457,14 @@ static void begin_round(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
     struct round *r = &c->round;
-    struct buf starts = {0};
     if (!r->has_more) r->polled_at = 0;
     r->has_more = false;
     r->first_order = c->last_number + 1;
     r->orders_deadline = n->now + backup_patience(n, ORDER_INTERVALS_MAX);
     c->may_order_bases = true;
     if (c->index.objects.size) return; /* the last index failed, and comes first */
-    assign_logs(c, &starts);
-    r->has_more = starts.size; /* a full backup follows */
-    enqueue(c, &(struct data_object){.piece_count = (uint32_t)ARRAY_COUNT(starts, struct piece),
-                                     .pieces = ARRAY_AT(starts, struct piece)});
+    assign_logs(c, &c->index.starts);
+    r->has_more = c->index.starts.size; /* a full backup follows */
 }
 
 static bool orders_have_ended(struct backup_coordinator *c)

@@ -42,6 +42,7 @@ struct index_job {
     uint64_t claim; /* the owner, if the job is to claim; otherwise 0 */
     int64_t now_ms;
     struct buf objects; /* struct data_object; kept after a failure, for another attempt */
+    struct buf starts;  /* struct piece, from assign_logs */
     bool begin_full, prune;
     struct retention retention;
     enum archive_result result, prune_result;

@@ -74,17 +74,31 @@ void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position)
 
 /* ---- retention ---- */
 
+/* Returns the first position from `lo` on that is within the log limit, or last + 1. The newer
+ * entries stay when older ones go, because the log resumes among them after a gap. */
+static uint64_t first_within_limit(const struct node *n, uint32_t group, uint64_t lo, uint64_t last)
+{
+    uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
+    if (wal_bytes_since(n->wal, group, lo) <= limit) return lo;
+    for (uint64_t hi = last + 1; lo < hi;) {
+        uint64_t middle = lo + (hi - lo) / 2;
+        if (wal_bytes_since(n->wal, group, middle) > limit)
+            lo = middle + 1;
+        else
+            hi = middle;
+    }
+    return lo;
+}
+
 /* Keeps the cursor's own entry too, so that an upload can check it. A group without a cursor keeps
  * all its entries, because it may be the child of a split that the archive has not reached. */
-static uint64_t position_needed(const struct backup *b, uint32_t group)
+static uint64_t position_needed(const struct backup *b, uint32_t group, uint64_t last)
 {
     const struct node *n = b->node;
     const struct log_cursor *cursor = map_get(&b->logs.oldest, group);
     uint64_t needed = wal_first(n->wal, group);
     if (cursor && cursor->entry.position > needed) needed = cursor->entry.position;
-    uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
-    bool too_long = wal_bytes_since(n->wal, group, needed) > limit;
-    return too_long || n->wal_status.full ? UINT64_MAX : needed;
+    return n->wal_status.full ? UINT64_MAX : first_within_limit(n, group, needed, last);
 }
 
 static bool keeps_logs(const struct node *n)
@@ -94,7 +108,8 @@ static bool keeps_logs(const struct node *n)
 
 uint64_t backup_log_needed(const struct group *g)
 {
-    return keeps_logs(g->node) ? position_needed(g->node->backup, g->id) : UINT64_MAX;
+    if (!keeps_logs(g->node) || !g->shard) return UINT64_MAX;
+    return position_needed(g->node->backup, g->id, g->shard->applied);
 }
 
 void logs_set_cursors(struct backup *b, struct buf *take_cursors)
@@ -162,8 +177,8 @@ void logs_release_former(struct backup *b)
     void *value;
     for (size_t at = 0; map_next(&b->logs.former, &at, &group, &value);) {
         const struct log_offer *former = value;
-        uint64_t needed = position_needed(b, (uint32_t)group);
-        if (needed == UINT64_MAX || is_archived(&b->logs, &former->end))
+        uint64_t needed = position_needed(b, (uint32_t)group, former->end.entry.position);
+        if (needed > former->end.entry.position || is_archived(&b->logs, &former->end))
             buf_u32(&released, (uint32_t)group);
         else
             wal_set_floor(b->node->wal, (uint32_t)group, needed);
