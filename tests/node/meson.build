@@ -70,7 +70,7 @@ test('node_job_task', executable('test_job_task', 'test_job_task.c', 'cluster.c'
 test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'internal_requests.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 
-foreach name : ['batch', 'stop_check', 'colocation', 'databases', 'auth', 'seeds', 'sentinel', 'shutdown', 'layout', 'lock_order', 'node_ids', 'pubsub', 'message_order', 'restored', 'users', 'versions']
+foreach name : ['backup', 'batch', 'stop_check', 'colocation', 'databases', 'auth', 'seeds', 'sentinel', 'shutdown', 'layout', 'lock_order', 'node_ids', 'pubsub', 'message_order', 'restored', 'users', 'versions']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'cluster.c', mutant_env, include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, layers_dep, cmocka], c_args: '-DBEFORE="@0@"'.format(meson.project_source_root() / 'tests/previous_version')),
     suite: 'unit', timeout: 180)

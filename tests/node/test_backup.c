@@ -1,0 +1,517 @@
+/* Continuous backup on simulated nodes with a store in memory. Each test writes distinct keys, and
+ * then replays the archive to times at which it knows their number. */
+#include "cluster.h"
+
+#include "backup/catalog.h"
+#include "backup/object_memory.h"
+#include "backup/replay.h"
+#include "node/backup/internal.h"
+#include "node/core/setting_table.h"
+#include "node/groups/groups.h"
+
+#define MOMENTS_MAX 32
+
+#define AWAIT(t, condition)                                                                        \
+    for (int waited_ms = 0; !(condition); waited_ms += 50) {                                       \
+        if (waited_ms > 60000) fail_msg("timed out: " #condition);                                 \
+        cluster_run(&(t)->c, 50);                                                                  \
+    }
+
+struct moment {
+    int64_t ms;
+    int keys;
+};
+
+struct fixture {
+    struct cluster c;
+    struct object_bucket *bucket;
+    struct object_store *store[CLUSTER_MAX], *reader;
+    struct buf settings;
+    struct client *client;
+    uint32_t through; /* the client's node */
+    int keys;
+    struct moment moment[MOMENTS_MAX];
+    int moment_count;
+};
+
+/* ---- set-up ---- */
+
+static void prepare(struct fixture *t, uint32_t nodes, uint32_t groups, uint32_t replicas)
+{
+    struct setting_key key;
+    *t = (struct fixture){.bucket = object_bucket_new(1)};
+    t->reader = object_memory_open(t->bucket);
+    assert_true(setting_find(BYTES("backup-point-interval-ms"), &key));
+    assert_true(setting_append(&key, BYTES("200"), &t->settings, NULL));
+    cluster_prepare(&t->c, nodes, groups, replicas);
+    for (uint32_t i = 0; i < nodes; i++) {
+        struct node_config *config = &t->c.member[i].config;
+        config->backup_store = t->store[i] = object_memory_open(t->bucket);
+        config->startup_settings = buf_bytes(&t->settings);
+        /* Without the backup, a node would soon recycle every entry. */
+        config->wal_segment_bytes = 128u << 10;
+        config->wal_quota_bytes = 256u << 10;
+    }
+}
+
+static struct node *node_of(struct fixture *t)
+{
+    return t->c.member[t->through].node;
+}
+
+static const struct backup_status *status(struct fixture *t)
+{
+    return backup_status(node_of(t));
+}
+
+static void connect_to(struct fixture *t, uint32_t node)
+{
+    t->client = client_open(&t->c, t->through = node);
+}
+
+static void boot(struct fixture *t)
+{
+    for (uint32_t i = 0; i < t->c.nodes; i++) cluster_start(&t->c, i);
+    cluster_settle(&t->c);
+    connect_to(t, 0);
+    AWAIT(t, node_of(t)->ring.epoch);
+    client_check(t->client, "SYNOD SET moves-max 0", "+OK\r\n");
+}
+
+static void start(struct fixture *t, uint32_t nodes, uint32_t groups, uint32_t replicas)
+{
+    prepare(t, nodes, groups, replicas);
+    boot(t);
+    AWAIT(t, status(t)->state == BACKUP_RUNNING);
+}
+
+static void stop(struct fixture *t)
+{
+    cluster_deinit(&t->c);
+    for (uint32_t i = 0; i < CLUSTER_MAX; i++) object_store_close(t->store[i]);
+    object_store_close(t->reader);
+    object_bucket_free(t->bucket);
+    buf_deinit(&t->settings);
+}
+
+static void set_reachable(struct fixture *t, bool reachable)
+{
+    for (uint32_t i = 0; i < CLUSTER_MAX && t->store[i]; i++)
+        object_memory_set_faults(t->store[i], (struct object_faults){.unreachable = !reachable});
+}
+
+/* ---- writing and checking ---- */
+
+/* Writes `count` new keys of about 4 KiB, and records the moment after them. */
+static void write_keys(struct fixture *t, int count)
+{
+    char line[64];
+    for (int i = 0; i < count; i++) {
+        snprintf(line, sizeof line, "SETRANGE k%d 3999 x", t->keys++);
+        client_check(t->client, line, ":4000\r\n");
+    }
+    cluster_run(&t->c, 20);
+    assert_true(t->moment_count < MOMENTS_MAX);
+    t->moment[t->moment_count++] =
+        (struct moment){WORLD_EPOCH_MS + (int64_t)(world_now(t->c.w) / MILLISECOND), t->keys};
+    cluster_run(&t->c, 20);
+}
+
+static struct catalog *load(struct fixture *t)
+{
+    struct catalog *catalog;
+    struct object_error error;
+    struct archive archive = {t->reader, status(t)->cluster};
+    if (catalog_load(&archive, &catalog, &error) != ARCHIVE_OK) fail_msg("%s", error.text);
+    return catalog;
+}
+
+/* Returns the number of keys at the restore point, or -1 if it cannot be restored. */
+static int restored_keys(struct fixture *t, int64_t ms)
+{
+    struct catalog *catalog = load(t);
+    struct engine_mem_disk *disk = engine_mem_disk_new();
+    struct engine *e = engine_mem_open(disk);
+    struct replay_result result;
+    struct engine_iter *rows;
+    struct bytes key, value;
+    int keys = -1;
+    if (replay_run(&(struct replay_options){.catalog = catalog, .to_ms = ms, .engine = e},
+                   &result)) {
+        assert_int_equal(engine_scan_new(e, NULL, BYTES("\0\0"), BYTES("\xff"), &rows),
+                         ENGINE_FOUND);
+        for (keys = 0; engine_iter_next(e, rows, &key, &value) == ENGINE_FOUND;)
+            keys += keys_is_meta(key);
+        engine_iter_free(e, rows);
+    }
+    engine_close(e);
+    engine_mem_disk_free(disk);
+    catalog_free(catalog);
+    return keys;
+}
+
+/* Checks the recorded moments from number `first` on. */
+static void expect_moments(struct fixture *t, int first)
+{
+    AWAIT(t, status(t)->point_ms >= t->moment[t->moment_count - 1].ms);
+    for (int i = first; i < t->moment_count; i++)
+        assert_int_equal(restored_keys(t, t->moment[i].ms), t->moment[i].keys);
+}
+
+/* Checks all moments, which the log after the only full backup must provide. */
+static void expect_continuous(struct fixture *t)
+{
+    expect_moments(t, 0);
+    assert_int_equal(status(t)->gaps, 0);
+    assert_int_equal(status(t)->fulls, 1);
+}
+
+static void command(struct fixture *t, const char *line)
+{
+    struct buf storage = {0};
+    client_sendf(t->client, "%s", line);
+    struct bytes reply = client_reply(t->client, &storage);
+    if (reply.data[0] == '-') fail_msg("%s: %.*s", line, (int)reply.size, reply.data);
+    buf_deinit(&storage);
+}
+
+static int64_t request_full(struct fixture *t)
+{
+    struct buf storage = {0};
+    int64_t ms = 0;
+    client_sendf(t->client, "SYNOD BACKUP CREATE");
+    struct bytes reply = client_reply(t->client, &storage);
+    assert_true(bytes_to_i64(bytes_of(reply.data + 1, reply.size - 3), &ms));
+    buf_deinit(&storage);
+    return ms;
+}
+
+static void split(struct fixture *t)
+{
+    command(t, "SYNOD GROUP SPLIT 1");
+    AWAIT(t, group_of(node_of(t), 1)->row.slot_hi < SLOT_COUNT);
+    cluster_settle(&t->c);
+}
+
+static void merge(struct fixture *t)
+{
+    command(t, "SYNOD GROUP MERGE 1");
+    AWAIT(t, group_of(node_of(t), 1)->row.slot_hi == SLOT_COUNT);
+}
+
+/* ---- tests ---- */
+
+TEST(every_moment_can_be_restored_within_two_intervals)
+{
+    struct fixture t;
+    start(&t, 3, 4, 3);
+    for (int i = 0; i < 5; i++) {
+        write_keys(&t, 20);
+        cluster_run(&t.c, 400);
+        assert_int_equal(restored_keys(&t, t.moment[i].ms), t.keys);
+    }
+    expect_continuous(&t);
+    assert_true(backup_point_age_ms(node_of(&t)) < 600);
+    stop(&t);
+}
+
+TEST(an_idle_cluster_stores_one_small_index_per_interval)
+{
+    struct fixture t;
+    start(&t, 3, 4, 3);
+    cluster_run(&t.c, 1000);
+    struct object_bucket_stats before = object_bucket_stats(t.bucket);
+    cluster_run(&t.c, 4000);
+    struct object_bucket_stats after = object_bucket_stats(t.bucket);
+    assert_in_range(after.puts - before.puts, 18, 21);
+    assert_true(after.put_bytes - before.put_bytes < 20 * 400);
+    assert_true(backup_point_age_ms(node_of(&t)) < 600);
+    stop(&t);
+}
+
+TEST(a_new_coordinator_resumes_the_log_and_a_requested_full_backup)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    for (int i = 0; i < 3; i++) {
+        uint32_t leader = cluster_leader(&t.c, 0);
+        connect_to(&t, (leader + 1) % 3);
+        write_keys(&t, 10);
+        int64_t requested_ms = i == 2 ? request_full(&t) : 0;
+        cluster_kill(&t.c, leader);
+        cluster_settle(&t.c);
+        write_keys(&t, 10);
+        AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+        expect_moments(&t, 0);
+        cluster_start(&t.c, leader);
+        cluster_run(&t.c, 2000);
+    }
+    assert_int_equal(status(&t)->gaps, 0);
+    assert_int_equal(status(&t)->fulls, 2);
+    stop(&t);
+}
+
+TEST(the_log_continues_across_splits_and_merges)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    for (int i = 0; i < 2; i++) {
+        write_keys(&t, 10);
+        split(&t);
+        write_keys(&t, 10);
+        merge(&t);
+    }
+    write_keys(&t, 10);
+    expect_continuous(&t);
+    stop(&t);
+}
+
+TEST(splits_and_merges_do_not_wait_for_a_dead_store_and_lose_nothing)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    set_reachable(&t, false);
+    for (int i = 0; i < 2; i++) {
+        split(&t);
+        write_keys(&t, 60);
+        merge(&t);
+        write_keys(&t, 60);
+    }
+    assert_int_equal(status(&t)->state, BACKUP_FAILING);
+    assert_true(status(&t)->errors > 0 && status(&t)->point_ms < t.moment[0].ms);
+    assert_true(wal_has_group(node_of(&t)->wal, 2));
+    set_reachable(&t, true);
+    expect_continuous(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING && !wal_has_group(node_of(&t)->wal, 2));
+    stop(&t);
+}
+
+TEST(a_node_uploads_the_log_of_a_replica_that_has_moved_away)
+{
+    struct fixture t;
+    start(&t, 3, 1, 1);
+    set_reachable(&t, false);
+    write_keys(&t, 20);
+    command(&t, "SYNOD GROUP MOVE 0 1 2");
+    AWAIT(&t, !group_of(node_of(&t), 0)->replica);
+    write_keys(&t, 20);
+    set_reachable(&t, true);
+    expect_continuous(&t);
+    AWAIT(&t, !wal_has_group(node_of(&t)->wal, 0));
+    stop(&t);
+}
+
+TEST(the_unshipped_log_survives_a_restart_of_all_nodes)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    set_reachable(&t, false);
+    write_keys(&t, 150);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
+    boot(&t);
+    write_keys(&t, 150);
+    set_reachable(&t, true);
+    expect_continuous(&t);
+    stop(&t);
+}
+
+TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
+{
+    struct fixture t;
+    struct wal_stats wal;
+    start(&t, 3, 2, 3);
+    command(&t, "CONFIG SET backup-log-limit 300kb");
+    write_keys(&t, 10);
+    expect_continuous(&t);
+    set_reachable(&t, false);
+    for (int i = 0; i < 10; i++) write_keys(&t, 50), cluster_run(&t.c, 200);
+    wal_stats(node_of(&t)->wal, &wal);
+    assert_true(wal.segments <= 8);
+    set_reachable(&t, true);
+    AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
+    write_keys(&t, 10);
+    expect_moments(&t, t.moment_count - 1);
+    assert_int_equal(status(&t)->gaps, 1);
+    assert_int_equal(restored_keys(&t, t.moment[0].ms), 10);
+    assert_int_equal(restored_keys(&t, t.moment[1].ms), -1);
+    stop(&t);
+}
+
+TEST(a_disk_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    cluster_kill(&t.c, 0);
+    cluster_copy_disk(&t.c, 0);
+    boot(&t);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    cluster_kill(&t.c, 0);
+    cluster_restore_disk(&t.c, 0);
+    set_reachable(&t, false); /* until the new log is longer than the archived one */
+    boot(&t);
+    t.keys = 5;
+    write_keys(&t, 40);
+    set_reachable(&t, true);
+    AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
+    assert_int_equal(status(&t)->gaps, 1);
+    write_keys(&t, 1);
+    expect_moments(&t, 3);
+    stop(&t);
+}
+
+TEST(full_backups_follow_the_schedule_and_old_ones_are_deleted)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    command(&t, "CONFIG SET backup-full-interval-seconds 1 backup-retention-seconds 2");
+    for (int i = 0; i < 10; i++) write_keys(&t, 5), cluster_run(&t.c, 1000);
+    uint64_t objects = object_bucket_stats(t.bucket).objects;
+    for (int i = 0; i < 10; i++) write_keys(&t, 5), cluster_run(&t.c, 1000);
+    assert_in_range(status(&t)->fulls, 2, 4);
+    assert_true(object_bucket_stats(t.bucket).objects < objects * 3 / 2);
+    assert_int_equal(restored_keys(&t, t.moment[10].ms), -1);
+    expect_moments(&t, 19);
+    stop(&t);
+}
+
+TEST(a_store_that_loses_calls_and_replies_causes_no_gap)
+{
+    struct fixture t;
+    start(&t, 3, 4, 3);
+    for (uint32_t i = 0; i < 3; i++)
+        object_memory_set_faults(t.store[i], (struct object_faults){.fail_ppm = 100000,
+                                                                    .lost_reply_ppm = 100000,
+                                                                    .late_ppm = 100000});
+    int64_t requested_ms = request_full(&t);
+    for (int i = 0; i < 10; i++) write_keys(&t, 10), cluster_run(&t.c, 300);
+    AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+    expect_moments(&t, 0);
+    assert_true(status(&t)->errors > 0);
+    assert_int_equal(status(&t)->gaps, 0);
+    stop(&t);
+}
+
+TEST(an_object_whose_predecessor_was_lost_causes_no_gap)
+{
+    struct fixture t;
+    start(&t, 3, 1, 3);
+    write_keys(&t, 5);
+    uint32_t leader = cluster_leader(&t.c, 0);
+    struct node *n = t.c.member[leader].node;
+    const struct shard *s = group_of(n, 0)->shard;
+    struct log_cursor ahead = {0, SLOT_COUNT, 1, s->last_valid,
+                               s->commit_ts + commit_ts_first(500)};
+    struct piece piece = log_piece_at(&ahead);
+    struct backup_message m = {.type = BACKUP_RESULT,
+                               .owner = n->backup->claim.owner,
+                               .result.object = {.piece_count = 1, .pieces = &piece}};
+    world_enter(t.c.w, leader);
+    backup_send(n->backup, n->identity.node, &m);
+    world_leave(t.c.w, leader);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    stop(&t);
+}
+
+TEST(a_node_with_another_store_or_none_is_reported_and_not_used)
+{
+    for (int has_store = 0; has_store < 2; has_store++) {
+        struct fixture t;
+        struct object_bucket *other = object_bucket_new(2);
+        prepare(&t, 3, 6, 3);
+        object_store_close(t.store[2]);
+        t.c.member[2].config.backup_store = t.store[2] =
+            has_store ? object_memory_open(other) : NULL;
+        boot(&t);
+        AWAIT(&t, status(&t)->point_ms);
+        write_keys(&t, 30);
+        expect_continuous(&t);
+        assert_int_equal(status(&t)->state, BACKUP_FAILING);
+        assert_non_null(strstr(status(&t)->error, "node 3: "));
+        assert_non_null(strstr(status(&t)->error, "--backup-target"));
+        assert_int_equal(object_bucket_stats(other).puts, 0);
+        stop(&t);
+        object_bucket_free(other);
+    }
+}
+
+TEST(followers_upload_the_bases)
+{
+    struct fixture t;
+    start(&t, 3, 1, 3);
+    write_keys(&t, 10);
+    uint32_t leader = cluster_leader(&t.c, 0);
+    uint64_t flushed = group_flushed(group_of(t.c.member[leader].node, 0));
+    int64_t requested_ms = request_full(&t);
+    AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+    assert_int_equal(group_flushed(group_of(t.c.member[leader].node, 0)), flushed);
+    assert_int_equal(restored_keys(&t, status(&t)->point_ms), 10);
+    stop(&t);
+}
+
+TEST(backup_waits_for_the_cluster_version)
+{
+    struct fixture t;
+    prepare(&t, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) t.c.member[i].config.hold_cluster_version = true;
+    boot(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_FAILING);
+    assert_non_null(strstr(status(&t)->error, "cluster version 5"));
+    assert_int_equal(object_bucket_stats(t.bucket).puts, 0);
+    write_keys(&t, 10);
+    for (uint32_t i = 0; i < 3; i++) {
+        cluster_kill(&t.c, i);
+        t.c.member[i].config.hold_cluster_version = false;
+    }
+    boot(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
+    assert_int_equal(restored_keys(&t, status(&t)->point_ms), 10);
+    stop(&t);
+}
+
+TEST(a_cluster_without_a_target_has_no_backup_state)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 3000);
+    client_check(client_open(&c, 0), "SYNOD BACKUP CREATE",
+                 "-ERR backup is off; start every node with --backup-target\r\n");
+    for (uint32_t i = 0; i < 3; i++) assert_null(c.member[i].node->backup);
+    assert_int_equal(c.member[0].node->ring.backup_id, 0);
+    cluster_deinit(&c);
+}
+
+TEST(damaged_messages_are_rejected_or_decoded_within_bounds)
+{
+    struct log_offer offer = {{1, 9, 2, {3, 4}, 5}, 1, true, true};
+    struct log_task task = {offer.end, offer.end};
+    struct backup_message m = {.poll.status.error = "a\nb"}, decoded;
+    struct buf in = {0}, again = {0};
+    buf_append(&m.poll.cursors, &offer.end, sizeof offer.end);
+    buf_append(&m.report.offers, &offer, sizeof offer);
+    buf_append(&m.order.tasks, &task, sizeof task);
+    for (m.type = BACKUP_RESULT; m.type >= BACKUP_POLL; m.type--) {
+        buf_clear(&in), buf_clear(&again);
+        backup_message_encode(&m, &in);
+        assert_false(backup_message_decode(bytes_of(in.data, in.size - 1), &decoded));
+        backup_message_deinit(&decoded);
+        for (size_t bit = 0; bit < 8 * in.size; bit++) {
+            in.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+            if (backup_message_decode(buf_bytes(&in), &decoded))
+                assert_true(decoded.order.base.slot_lo <= decoded.order.base.slot_hi);
+            backup_message_deinit(&decoded);
+            in.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+        }
+        assert_true(backup_message_decode(buf_bytes(&in), &decoded));
+        backup_message_encode(&decoded, &again);
+        assert_int_equal(again.size, in.size);
+        if (m.type == BACKUP_POLL) assert_string_equal(decoded.poll.status.error, "a b");
+        backup_message_deinit(&decoded);
+    }
+    backup_message_deinit(&m);
+    buf_deinit(&in), buf_deinit(&again);
+}
+
+TEST_MAIN
