@@ -97,6 +97,7 @@ backup-test: program $(BUILD)/s3-servers ## Test backups against MinIO and Seawe
 	@ninja -C $(BUILD) tests/backup/test_object_store tests/backup/object_drive
 	@tools/deps --test
 	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
+	$(BACKUP_TEST) tests/real/encryption.py $(SYNOD) --long --only backups
 	$(BACKUP_TEST) tests/real/backup_cli.py $(SYNOD) --long --io epoll
 	$(BACKUP_TEST) tests/real/partial_restore.py $(SYNOD) --long
 

@@ -3,12 +3,14 @@
 
 Usage: encryption.py SYNOD [--before OLDER]
 """
+import datetime
 import hashlib
 import os
 import pathlib
 import shutil
 import signal
 import sys
+import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Load, Skip, expect, main, refused, run, scenario, until
@@ -54,8 +56,8 @@ def leaks(node):
     return sorted(name for name, data in contents(node).items() if any(text in data for text in PLANTED))
 
 
-def info(node):
-    return dict(line.split(":", 1) for line in node.do("INFO", "persistence").decode().split() if ":" in line)
+def info(node, section="persistence"):
+    return dict(line.split(":", 1) for line in node.do("INFO", section).decode().splitlines() if ":" in line)
 
 
 def status_text(env, node):
@@ -189,6 +191,58 @@ def a_cluster_turns_encryption_on_node_by_node_and_rotates_its_key_under_load(en
     c.wait_ready()
     load.check(first)
     expect_planted_data(c, first)
+
+
+def write_and_back_up(c, value):
+    """Returns a restorable time at which the key "step" has `value`."""
+    expect(c.execute("SET", "step", value) == b"OK", "SET failed")
+    ms = int(time.time() * 1000) + 1
+    until(60, "the backup has the write", lambda: int(info(c.any(), "backup")["backup_last_point_ms"]) > ms)
+    return datetime.datetime.fromtimestamp(ms // 1000, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S") + f".{ms % 1000:03}Z"
+
+
+@scenario(limit=240, backends=("epoll",))
+def backups_stay_restorable_while_encryption_is_turned_on_and_the_key_is_rotated(env):
+    if not env.options.long:
+        raise Skip("make backup-test runs this")
+    (key, key_id), (new, new_id) = new_key(env, "key"), new_key(env, "new")
+    old, target = shutil.copy(key, key + ".old"), os.path.join(env.dir, "backups")
+    os.mkdir(target)
+    c = env.cluster(groups=2, log_mib=8)
+    for node in c.nodes:
+        node.extra = ["--backup-target", target, "--backup-point-interval-ms", "200"]
+    first = c.up().any()
+
+    def restore(to, keys):
+        restored = env.cluster(nodes=1, groups=1, log_mib=8)
+        node = restored.nodes[0]
+        node.extra = ["--encryption-key-file", keys] if keys else []
+        done = run([env.synod, "restore", "--from", target, "--to", to, "--dir", node.dir, *node.extra])
+        return done.stderr if done.returncode else restored.up().execute("GET", "step")
+
+    with Load(c.nodes, threads=1, pause=0.02):
+        until(60, "the first full backup is complete", lambda: int(info(first, "backup")["backup_last_point_ms"]))
+        plain = write_and_back_up(c, "plain")
+        for node in c.nodes:
+            node.kill()
+            node.start("--encryption-key-file", key)
+            c.wait_ready()
+            wait_encrypted(node)
+        encrypted = write_and_back_up(c, "old key")
+        pathlib.Path(key).write_bytes(pathlib.Path(new).read_bytes() + pathlib.Path(old).read_bytes())
+        for node in c.nodes:
+            node.signal(signal.SIGHUP)
+        until(20, "all nodes use the new key", lambda: f"all nodes, master key {new_id}" in status_text(env, first))
+        rotated = write_and_back_up(c, "new key")
+        run([env.synod, "backup", "create", "--at", f"{first.host}:{first.port}"], timeout=120, check=True)
+        after_full = write_and_back_up(c, "full backup")
+    expect(info(first, "backup")["backup_gaps"] == "0", "the backup has a gap")
+    c.kill_all()
+    run([env.synod, "backup", "verify", "--from", target, "--encryption-key-file", key], check=True)
+    for to, keys, value in ((plain, None, b"plain"), (encrypted, key, b"old key"), (rotated, key, b"new key"), (after_full, new, b"full backup")):
+        got = restore(to, keys)
+        expect(got == value, "expected", value, "but got", got)
+    expect(key_id in str(restore(rotated, new)) and new_id in str(restore(rotated, old)), "a restore does not name the missing key")
 
 
 if __name__ == "__main__":
