@@ -195,6 +195,7 @@ struct keyring *keyring_new_temporary(struct crypto_random random)
     ASSERT(k->masters);
     crypto_erase(hex, sizeof hex);
     pthread_mutex_init(&k->mutex, NULL);
+    pthread_mutex_init(&k->saving, NULL);
     keyring_random(k, k->data.key, sizeof *k->data.key);
     return k;
 }
