@@ -53,6 +53,7 @@ if is_variable('synod')
     'elastic': [],
     'elastic_clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'encryption': [],
+    'encrypted_files': [],
     'engines': [],
     'events': [],
     'backup_cli': ['--io', 'epoll'],
