@@ -32,7 +32,7 @@ DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
 .PHONY: backup-test console-test helm-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
-    canary fuzz bench bench-small check format deb deb-test dist dist-test container-test \
+    canary fuzz bench bench-backup bench-small check format deb deb-test dist dist-test container-test \
     install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
@@ -138,6 +138,9 @@ bench-small: program ## Check the disk and memory of --profile small with 1 GB o
 	bench/small.py $(SYNOD) --value-bytes 1000
 	bench/small.py $(SYNOD) --value-bytes 100
 	bench/small_overload.py $(SYNOD)
+
+bench-backup: program ## Measure the cost of backup and encryption, and the speed of a restore
+	bench/backup --synod $(SYNOD)
 
 bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	tools/deps --test

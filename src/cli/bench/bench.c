@@ -71,7 +71,7 @@ struct bench {
     const char *prefix;
     double zipf;
     int transfer; /* enum transfer */
-    bool as_json, fill;
+    bool as_json, fill, fresh_values;
 
     struct conn *conn;
     int epoll;
@@ -179,6 +179,12 @@ static void append_transfer(struct bench *b, struct conn *c, uint64_t from)
                           account(b, to, text[1], sizeof text[1]), bytes_of(amount, (size_t)size));
 }
 
+static void draw_value(struct bench *b)
+{
+    for (uint64_t i = 0; i < b->value_bytes; i++)
+        b->value[i] = (uint8_t)('a' + prng_below(&b->random, 26));
+}
+
 static void append_op(struct bench *b, struct conn *c, enum bench_op op, uint64_t number)
 {
     char key[128];
@@ -191,6 +197,7 @@ static void append_op(struct bench *b, struct conn *c, enum bench_op op, uint64_
                         : op == BENCH_INCR                   ? 'n'
                                                              : 's',
                         (unsigned long long)number);
+    if (b->fresh_values) draw_value(b);
     b->protocol->encode(c->wire, &c->out, op, bytes_of(key, (size_t)size),
                         bytes_of(b->value, b->value_bytes));
 }
@@ -488,8 +495,7 @@ static int bench_begin(struct bench *b, const char *command, const char *at, con
     if (b->epoll < 0) return cli_fail("cannot create an epoll instance: %s", strerror(errno));
     prng_init(&b->random, b->seed);
     b->value = mem_alloc(b->value_bytes + 1);
-    for (uint64_t i = 0; i < b->value_bytes; i++)
-        b->value[i] = (uint8_t)('a' + prng_below(&b->random, 26));
+    draw_value(b);
     b->conn = mem_zalloc(b->clients * sizeof *b->conn);
     for (uint64_t i = 0; i < b->clients; i++)
         b->conn[i] = (struct conn){.fd = -1,
@@ -545,6 +551,8 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
          .help = "Send WAIT R 0 after each write, except after transfers. Default: 0 (no WAIT)."},
         {"value-size", OPTION_NUMBER, &b->value_bytes, 0, 32u << 20, .value = "SIZE",
          .unit = QUANTITY_BYTES, .help = "The size of each written value. Default: 100."},
+        {"fresh-values", OPTION_FLAG, &b->fresh_values,
+         .help = "Write new random letters each time, instead of repeating one value."},
         {"keys", OPTION_NUMBER, &b->keys, 1, UINT32_MAX, .value = "N",
          .help = "The number of distinct keys. Default: 100000."},
         {"zipf", OPTION_TEXT, &zipf, .value = "S",
