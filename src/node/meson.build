@@ -26,7 +26,7 @@ node_sources = files(
   'cluster/load_report.c', 'cluster/map_sync.c', 'cluster/snapshot_transfer.c', 'cluster/stop_check.c',
   'cluster/restored.c',
   'backup/assign.c', 'backup/backup.c', 'backup/coordinator.c', 'backup/logs.c', 'backup/message.c',
-  'backup/ship_base.c', 'backup/ship_log.c', 'backup/upload.c',
+  'backup/ship_base.c', 'backup/ship_log.c', 'backup/tails.c', 'backup/upload.c',
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',
   'jobs/output.c', 'jobs/owner.c', 'jobs/ranges.c', 'jobs/stage.c',
   'jobs/compute.c', 'jobs/task.c', 'jobs/wire.c',

@@ -153,6 +153,13 @@ static bool open_state(struct node *n, char *error, size_t error_size)
 
 /* ---- startup and teardown ---- */
 
+static bool before_apply(struct group *g, const struct paxos_entry *e)
+{
+    if (!merge_before_apply(g, e)) return false;
+    backup_note_entry(g, e);
+    return true;
+}
+
 static uint64_t log_needed(const struct group *g)
 {
     uint64_t for_transfers = transfer_floor(g), for_backup = backup_log_needed(g);
@@ -162,7 +169,7 @@ static uint64_t log_needed(const struct group *g)
 /* All calls from a lower module to a higher one go through these tables. */
 static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .split_applied = replica_on_split_child,
-                                                   .can_apply = merge_before_apply,
+                                                   .can_apply = before_apply,
                                                    .member_left = transfer_stop,
                                                    .log_needed = log_needed,
                                                    .wake = key_wait_wake,

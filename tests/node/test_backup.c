@@ -215,6 +215,20 @@ TEST(every_moment_can_be_restored_within_two_intervals)
     stop(&t);
 }
 
+TEST(an_uploader_caches_new_entries_until_it_has_uploaded_them)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 1);
+    expect_continuous(&t);
+    size_t cached = 0;
+    for (int i = 0; i < 5; i++) write_keys(&t, 1), cached += node_of(&t)->backup->tails.bytes;
+    assert_true(cached >= 4000);
+    expect_continuous(&t);
+    assert_true(node_of(&t)->backup->tails.bytes < 4000);
+    stop(&t);
+}
+
 TEST(an_idle_cluster_stores_one_small_index_per_interval)
 {
     struct fixture t;

@@ -32,6 +32,7 @@ void backup_free(struct node *n)
     ship_log_free(b);
     ship_base_free(b);
     logs_deinit(&b->logs);
+    tails_deinit(&b->tails);
     buf_deinit(&b->inbox);
     mem_free(b);
     n->backup = NULL;
@@ -77,6 +78,7 @@ static void note_silence(struct backup *b)
 {
     struct node *n = b->node;
     struct backup_status *s = &b->status;
+    tails_drop_idle(b);
     if (!n->config.backup_store) {
         *s = (struct backup_status){.state = BACKUP_OFF};
         return;
@@ -171,6 +173,7 @@ static void on_poll(struct backup *b, uint16_t from, struct backup_message *m)
                                      .index = m->poll.index,
                                      .polled_at = n->now};
     take_status(b, &m->poll);
+    tails_drop_idle(b);
     if (m->poll.cursors.size) logs_set_cursors(b, &m->poll.cursors);
     /* A restore point needs the log of every group to pass it, even that of an idle one. */
     for (uint32_t i = 0; i < n->group_count && m->poll.index; i++)

@@ -59,6 +59,8 @@ void backup_tick(struct node *n);
 /* Handles a WIRE_BACKUP frame. Returns false if it is malformed. */
 bool backup_on_frame(struct peer *p, struct bytes payload);
 
+/* Call before the replica applies a valid DATA entry. */
+void backup_note_entry(struct group *g, const struct paxos_entry *e);
 /* Returns the lowest position that the WAL must keep for the backup, or UINT64_MAX. */
 uint64_t backup_log_needed(const struct group *g);
 /* Call when the local replica is about to stop for good. Its log may then outlive it. */

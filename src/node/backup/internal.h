@@ -1,5 +1,6 @@
 /* The state that the files of node/backup share. Every node takes orders (backup.c), keeps logs
- * (logs.c) and uploads (ship_log.c, ship_base.c). The coordinator's part is in coordinator.h.
+ * (logs.c, tails.c) and uploads (ship_log.c, ship_base.c). The coordinator's part is in
+ * coordinator.h.
  *
  * Threading: event loop only, except where a function says otherwise. */
 #ifndef SYNOD_NODE_BACKUP_INTERNAL_H
@@ -36,6 +37,11 @@ struct backup_logs {
     struct map unusable; /* group id -> uint64_t: no position up to this one can be uploaded */
 };
 
+struct log_tails {
+    struct map by_group; /* group id -> struct log_tail */
+    size_t bytes;
+};
+
 struct backup {
     struct node *node;
     struct backup_status status;
@@ -48,6 +54,7 @@ struct backup {
     char store_error[BACKUP_ERROR_BYTES];
 
     struct backup_logs logs;
+    struct log_tails tails;
     struct log_shipment *log;
     struct base_shipment *base;
     bool id_requested;                      /* a request for ring_settings.backup_id is in flight */
@@ -60,6 +67,11 @@ static inline void buf_replace(struct buf *to, struct buf *from)
     buf_deinit(to);
     *to = *from;
     *from = (struct buf){0};
+}
+
+static inline bool same_entry(struct paxos_id a, struct paxos_id b)
+{
+    return a.position == b.position && a.origin == b.origin;
 }
 
 static inline uint64_t backup_interval(const struct node *n)
@@ -129,6 +141,18 @@ bool logs_find(const struct backup *b, uint32_t group, struct log_offer *out);
 void logs_list(const struct backup *b, struct buf *offers);
 /* Stops offering the group's entries up to `position`. */
 void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position);
+
+/* ---- tails.c ---- */
+
+/* Moves the group's cached entries to `records`, and caches those after `end` from now on. Returns
+ * true if the records are exactly the valid entries after `from` up to `end`. */
+bool tails_take(struct backup *b, const struct log_cursor *from, const struct log_cursor *end,
+                struct buf *records);
+/* Reads the next of those records. Returns false at the end. */
+bool tail_next(struct reader *records, struct wal_record *out);
+/* Stops caching the groups that this node has not uploaded lately. */
+void tails_drop_idle(struct backup *b);
+void tails_deinit(struct log_tails *tails);
 
 /* ---- ship_log.c and ship_base.c ---- */
 

@@ -1,5 +1,5 @@
-/* Uploads the log of several groups from the WAL. The event loop reads the entries and selects the
- * valid ones into a batch. A pool thread then compresses the batch and stores it as one object.
+/* Uploads the log of several groups, from memory (tails.c) or the WAL. The event loop selects the
+ * valid entries into a batch. A pool thread then compresses the batch and stores it as one object.
  *
  * The WAL does not record which entries are valid. Paxos's rule is therefore applied again: a DATA
  * entry is valid if its base is the last valid entry. That is why a piece always ends at a valid
@@ -129,11 +129,6 @@ static bool give_up_diverged(struct log_shipment *s)
     return give_up(s, s->end.entry.position, "its log does not continue the one in the backup");
 }
 
-static bool same_entry(struct paxos_id a, struct paxos_id b)
-{
-    return a.position == b.position && a.origin == b.origin;
-}
-
 static void add_record(struct log_shipment *s, uint64_t position, uint64_t ts, struct bytes value)
 {
     if (MUTANT(MUTANT_BACKUP_SKIPS_ENTRY) && position % 8 == 0) return;
@@ -191,6 +186,19 @@ static void on_read(void *ctx, struct wal_read *read, const struct wal_record *r
     advance(s);
 }
 
+/* Carries out the whole task from memory. Returns false if the WAL must be read instead. */
+static bool take_tail(struct log_shipment *s)
+{
+    struct buf records = {0};
+    struct wal_record record;
+    bool fits = tails_take(s->upload.backup, &s->task.from, &s->end, &records);
+    struct reader in = reader_of(buf_bytes(&records));
+    while (fits && tail_next(&in, &record) && take_entry(s, &record)) continue;
+    if (fits) end_piece(s);
+    buf_deinit(&records);
+    return fits;
+}
+
 static void open_task(struct log_shipment *s, const struct log_task *task)
 {
     uint64_t position = task->from.entry.position;
@@ -198,10 +206,10 @@ static void open_task(struct log_shipment *s, const struct log_task *task)
     if (!logs_find(s->upload.backup, task->from.group, &log) || log.first > position + 1 ||
         log.end.entry.position <= position)
         return;
-    s->is_open = true;
     s->task = *task;
     s->end = log.end;
     s->piece = log_piece_at(&task->from);
+    s->is_open = !take_tail(s);
     s->read = (struct wal_read){.group = task->from.group,
                                 .position = log.first > position ? log.first : position,
                                 .last = log.end.entry.position,
@@ -259,16 +267,20 @@ static void on_stored(void *ctx)
     advance(s);
 }
 
+static bool is_full(const struct log_shipment *s)
+{
+    return s->records.size >= node_size_limit(s->upload.backup->node, BATCH_BYTES) ||
+           ARRAY_COUNT(s->pieces, struct piece) >= BATCH_PIECES_MAX;
+}
+
 /* Starts the next read or upload, or ends the order. */
 static void advance(struct log_shipment *s)
 {
     struct node *n = s->upload.backup->node;
     if (upload_is_obsolete(&s->upload)) return ship_log_free(s->upload.backup);
-    while (!s->is_open && has_work(s))
+    while (!s->is_open && has_work(s) && !is_full(s))
         open_task(s, &ARRAY_AT(s->tasks, struct log_task)[s->next_task++]);
-    bool is_full = s->records.size >= node_size_limit(n, BATCH_BYTES) ||
-                   ARRAY_COUNT(s->pieces, struct piece) >= BATCH_PIECES_MAX;
-    if (s->is_open && !is_full) return wal_read(n->wal, &s->read);
+    if (s->is_open && !is_full(s)) return wal_read(n->wal, &s->read);
     if (s->is_open) end_piece(s);
     if (s->pieces.size)
         upload_start(&s->upload, store_batch, on_stored, s);
