@@ -3,8 +3,6 @@
 #include "sim/members.h"
 #include "store/wal.h"
 
-#define ROTATIONS_MAX 8
-
 enum plan { PLAN_ALWAYS, PLAN_AT_RESTART, PLANS_AND_OFF = 4 };
 
 /* The choices do not use the shared generator, so that they do not change the other runs. */
@@ -29,24 +27,32 @@ static void maybe_add_master_key(struct member *m)
 {
     struct member_encryption *e = &m->encryption;
     if (plan_of(m->s) > PLAN_AT_RESTART || m->start_count == 1) return;
-    if (e->master_key_count > ROTATIONS_MAX || prng_below(&e->random, 2)) return;
+    if (e->master_key_count == SIM_MASTER_KEYS_MAX || prng_below(&e->random, 2)) return;
     if (e->master_key_count++)
         SIM_COUNT(m->s, key_rotations);
     else
         SIM_COUNT(m->s, encryption_turned_on);
 }
 
+struct master_keys *sim_master_keys(uint32_t count, struct prng *random)
+{
+    char error[200];
+    struct buf text = {0};
+    for (uint32_t i = count; i > 0; i--) buf_printf(&text, "%064x\n", i);
+    struct master_keys *masters = master_keys_parse(
+        buf_bytes(&text), (struct crypto_random){fill_random, random}, error, sizeof error);
+    buf_deinit(&text);
+    ASSERT(masters);
+    return masters;
+}
+
 bool member_encryption_open(struct member *m, char *error, size_t error_size)
 {
     struct member_encryption *e = &m->encryption;
-    struct buf text = {0};
     maybe_add_master_key(m);
     if (!e->master_key_count) return true;
     SIM_COUNT(m->s, encrypted_starts);
-    for (uint32_t i = e->master_key_count; i > 0; i--) buf_printf(&text, "%064x\n", i);
-    struct master_keys *masters = master_keys_parse(
-        buf_bytes(&text), (struct crypto_random){fill_random, &e->random}, error, error_size);
-    buf_deinit(&text);
+    struct master_keys *masters = sim_master_keys(e->master_key_count, &e->random);
     return wal_load_keyring(world_io(m->s->w, m->host), masters, &m->config.keyring, error,
                             error_size) &&
            keyring_save(m->config.keyring, error, error_size);

@@ -8,6 +8,9 @@
 
 #include <stddef.h>
 
+#define SIM_MASTER_KEYS_MAX 9
+
+struct master_keys;
 struct member;
 
 /* This state belongs to the operator and the kernel, so it survives a lost or rolled-back disk. */
@@ -23,5 +26,7 @@ bool member_encryption_open(struct member *m, char *error, size_t error_size);
 void member_encryption_close(struct member *m);
 /* Returns true unless the running node encrypts and still has plaintext in its WAL. */
 bool member_encryption_is_complete(const struct member *m);
+/* Returns the first `count` of the master keys that the nodes use in turn. `random` is borrowed. */
+struct master_keys *sim_master_keys(uint32_t count, struct prng *random);
 
 #endif

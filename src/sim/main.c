@@ -343,8 +343,8 @@ static int simulate(int argc, char **argv)
         {"mode", OPTION_CHOICE, &s.mode, 0, 0, sim_mode_names, "MODE",
          "kinds of faults to inject: swarm (default), calm, crashes, network, disks, clocks, "
          "elastic, batches (all kinds, with a load of cross-group transactions), reshape (all "
-         "kinds, with constant splits and merges), or replace (all kinds, with constant "
-         "replacements of nodes)",
+         "kinds, with constant splits and merges), replace (all kinds, with constant "
+         "replacements of nodes), or backup (all kinds, with continuous backup)",
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "

@@ -2,6 +2,7 @@
  * inspecting their state. */
 #include "ring/ring.h"
 #include "sim/members.h"
+#include "sim/workloads/backup.h"
 #include "sim/workloads/cache.h"
 
 #include <inttypes.h>
@@ -45,6 +46,7 @@ static void member_reap(struct member *m, enum world_death how)
     struct sim *s = m->s;
     member_refresh_configs(m);
     batch_cases_on_death(m);
+    backup_workload_on_exit(s->backup, m->node);
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].serving = false;
     if (m->node) node_free(m->node);
     m->node = NULL;

@@ -153,6 +153,7 @@ struct append_workload;
 struct retry_workload;
 struct queues;
 struct readers;
+struct backup_workload;
 struct bank;
 struct job_workload;
 struct snapshot_workload;
@@ -182,6 +183,7 @@ struct sim {
     struct prng random;
     bool stop;         /* a check has failed, so the run ends */
     bool faults_ended; /* the fault phase is over */
+    bool upgrades;     /* the cluster begins at the first cluster version (workloads/backup.h) */
     bool elastic;      /* nodes join and leave in this run */
     /* Hosts with an index below `initial_nodes` form the initial cluster. The other hosts with an
      * index below `nodes` are spares that may join later. */
@@ -214,6 +216,7 @@ struct sim {
     struct registers *registers;
     /* The optional client workloads of the simulation. Each pointer is NULL if this run's random
      * seed does not select that workload. */
+    struct backup_workload *backup;
     struct bank *bank;
     struct snapshot_workload *snapshots;
     struct job_workload *jobs;

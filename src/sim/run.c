@@ -8,6 +8,7 @@
 #include "node/wire/wire.h"
 #include "ring/layout.h"
 #include "sim/workloads/append.h"
+#include "sim/workloads/backup.h"
 #include "sim/workloads/bank.h"
 #include "sim/workloads/cache.h"
 #include "sim/workloads/db_snapshot.h"
@@ -29,13 +30,16 @@
  * only after 30 s. */
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
 /* A node that missed the end of a job keeps the job's outputs for one minute. */
-#define CLEANUP_BOUND     (9 * LIVENESS_BOUND)
+#define CLEANUP_BOUND (9 * LIVENESS_BOUND)
+/* An upload to a node that has become unreachable must time out first. */
+#define BACKUP_BOUND      (6 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000
 
-const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network", "disks", "clocks",
-                                      "elastic", "batches", "reshape", "replace", NULL};
+const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network",
+                                      "disks",   "clocks",  "elastic", "batches",
+                                      "reshape", "replace", "backup",  NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -94,7 +98,8 @@ static void draw_witness(struct sim *s, uint64_t spares)
 static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
-    bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES;
+    bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES ||
+               s->options.mode == SIM_BACKUPS;
     bool replaces = s->options.mode == SIM_REPLACE;
     bool wanted = replaces || s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE ||
                   (may && draw(s, 0, 1));
@@ -154,6 +159,16 @@ static void draw_layout(struct sim *s)
     SIM_COUNT(s, layout_runs);
 }
 
+/* Some runs begin at the first cluster version, with the backup workload. They omit the features of
+ * later versions. The upgrade must end before the faults do. */
+static void draw_upgrade(struct sim *s)
+{
+    uint64_t roll = hash_mix(s->options.seed ^ 0x75706772616465);
+    if (s->options.ticks && s->options.ticks < TICKS_DEFAULT) return;
+    s->upgrades = s->options.mode == SIM_BACKUPS ? roll % 8 == 0
+                                                 : s->options.mode == SIM_SWARM && roll % 32 == 0;
+}
+
 static void draw_knobs(struct sim *s)
 {
     uint64_t roll = draw(s, 0, 99);
@@ -162,9 +177,8 @@ static void draw_knobs(struct sim *s)
     if (s->options.mode == SIM_BATCHES && s->groups == 1) s->initial_groups = s->groups = 6;
     s->nodes = s->initial_nodes;
     draw_elastic(s);
-    draw_counter_start(s);
-    draw_colocation(s);
-    draw_layout(s);
+    draw_upgrade(s);
+    if (!s->upgrades) draw_counter_start(s), draw_colocation(s), draw_layout(s);
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
@@ -322,6 +336,11 @@ static bool jobs_done(struct sim *s, char *missing, size_t size)
     return job_workload_made_progress(s->jobs, missing, size);
 }
 
+static bool backup_done(struct sim *s, char *missing, size_t size)
+{
+    return backup_workload_made_progress(s->backup, missing, size);
+}
+
 static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
 {
     return job_workload_is_clean(s->jobs, missing, size);
@@ -383,11 +402,13 @@ static void phase_liveness(struct sim *s)
     overload_require_progress(s->overload);
     snapshot_workload_require_progress(s->snapshots);
     job_workload_require_progress(s->jobs);
+    backup_workload_require_progress(s->backup);
     uint64_t began = world_now(s->w);
     await(s, began, LIVENESS_BOUND, registers_done);
     await(s, began, CLIENTS_BOUND, clients_done);
     await_overload(s, began);
     await(s, began, JOBS_BOUND, jobs_done);
+    await(s, began, BACKUP_BOUND, backup_done);
     run_for(s, SECOND);
     registers_stop_requests(s->registers);
     bank_stop_requests(s->bank);
@@ -400,6 +421,7 @@ static void phase_liveness(struct sim *s)
     overload_stop_requests(s->overload);
     visibility_stop_requests(s->visibility);
     snapshot_workload_stop_requests(s->snapshots);
+    backup_workload_stop_requests(s->backup);
     registers_require_reads(s->registers);
     await(s, world_now(s->w), LIVENESS_BOUND, registers_done);
     for (uint32_t i = 0; i < s->nodes; i++) /* Reconnects the isolated host. */
@@ -413,6 +435,8 @@ static void phase_liveness(struct sim *s)
     await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
     job_workload_start_cleanup(s->jobs);
     await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
+    backup_workload_require_progress(s->backup);
+    await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     await_convergence(s);
 }
 
@@ -448,6 +472,11 @@ static void cover_world(struct sim *s)
 static void workloads_new(struct sim *s)
 {
     s->registers = registers_new(s);
+    if (s->upgrades) {
+        s->bank = bank_new(s);
+        s->backup = backup_workload_new(s);
+        return;
+    }
     s->append = append_new(s);
     s->snapshots = snapshot_workload_new(s);
     if (s->options.mode == SIM_BATCHES) return;
@@ -460,6 +489,7 @@ static void workloads_new(struct sim *s)
     s->pubsub = pubsub_workload_new(s);
     s->overload = overload_new(s);
     s->jobs = job_workload_new(s);
+    s->backup = backup_workload_new(s);
 }
 
 void sim_run(const struct sim_options *options, struct sim_result *result)
@@ -502,11 +532,13 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     if (!s->stop) check_history(s);
     if (!s->stop) append_check_history(s->append);
     if (!s->stop) queues_check_losses(s->queues);
+    if (!s->stop) backup_workload_check_archive(s->backup);
     cover_world(s);
     members_deinit(s);
     registers_free(s->registers);
     snapshot_workload_free(s->snapshots);
     job_workload_free(s->jobs);
+    backup_workload_free(s->backup);
     bank_free(s->bank);
     append_free(s->append);
     retry_workload_free(s->retries);

@@ -56,6 +56,7 @@ enum sim_mode {
     SIM_RESHAPE,
     /* like SIM_ELASTIC, but nodes are removed and replaced as fast as possible */
     SIM_REPLACE,
+    SIM_BACKUPS, /* like SIM_SWARM, but every run has the backup workload */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -126,6 +127,10 @@ struct sim_options {
     /* counters of scripts that ran on a stack of their own */                                     \
     X(paused_scripts) X(paused_script_waits) X(paused_script_yields) X(paused_script_death)        \
     X(paused_script_failover) X(killed_scripts)                                                    \
+    /* counters of the backup workload, its store's faults and the checked restore points */       \
+    X(backup_runs) X(backup_upgrades) X(store_outages) X(store_slow) X(store_unreliable)           \
+    X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
+    X(restored_commits) X(restored_aborts)                                                         \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \

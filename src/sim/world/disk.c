@@ -356,6 +356,18 @@ static void write_completes(struct job *j)
     job_finish(j, 0);
 }
 
+void world_delay_work(struct world *w, uint32_t host, uint64_t duration)
+{
+    w->host[host]->work_delay_ns += duration;
+}
+
+static void work_returns(void *ctx)
+{
+    struct job *j = ctx;
+    j->event = NULL;
+    job_finish(j, 0);
+}
+
 static void job_runs(void *ctx)
 {
     struct job *j = ctx;
@@ -380,12 +392,15 @@ static void job_runs(void *ctx)
     }
     default: { /* Runs thread pool work as one atomic step. */
         uint64_t skew = h->skew;
+        h->work_delay_ns = 0;
         world_enter(w, h->id);
         j->of.work->run(j->of.work->ctx);
         h->skew = skew;
         world_leave(w, h->id);
         if (h->dead) {
             if (w->options.died) w->options.died(w->options.ctx, h->id);
+        } else if (h->work_delay_ns) {
+            j->event = world_event(w, h->work_delay_ns, work_returns, j);
         } else {
             job_finish(j, 0);
         }

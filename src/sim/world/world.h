@@ -157,6 +157,8 @@ void world_disk_resume(struct world *w, uint32_t host);
 /* Returns true if a simulated disk write has failed for the host's current program. Cleaning up the
  * program after its exit (world_reap) resets this. */
 bool world_write_failed(struct world *w, uint32_t host);
+/* Call it from a host's pool work, to delay that work's completion as a blocking call would. */
+void world_delay_work(struct world *w, uint32_t host, uint64_t duration);
 struct world_cpu *world_cpu(struct world *w, uint32_t host);
 /* Suspends the host's program for `duration` ns. Its sockets and disk keep working. */
 void world_pause(struct world *w, uint32_t host, uint64_t duration);

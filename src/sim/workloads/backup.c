@@ -1,0 +1,317 @@
+#include "sim/workloads/backup.h"
+
+#include "crypto/master_keys.h"
+#include "node/backup/internal.h"
+#include "node/core/core.h"
+#include "node/core/setting_table.h"
+#include "redis/encoding/object.h"
+#include "sim/checkers/commit_log.h"
+#include "sim/checkers/restore_points.h"
+#include "sim/faults/faulty_store.h"
+#include "sim/workloads/client.h"
+#include "sim/workloads/reply.h"
+
+#include <inttypes.h>
+
+#define CLIENTS       2
+#define POLL_INTERVAL (400 * MILLISECOND)
+
+struct increment {
+    int64_t sent_ms; /* the true time */
+    /* The counters' value in the reply, or 0. No commit timestamp was later than acked_by_ms when
+     * the reply arrived. */
+    int64_t value, acked_by_ms;
+};
+
+struct counter_pair {
+    char key[2][SIM_KEY_MAX];
+    struct buf increments; /* an array of struct increment, in sending order */
+    bool requests_full;    /* the current request is SYNOD BACKUP CREATE */
+};
+
+struct backup_workload {
+    struct client_pool pool;
+    struct counter_pair pair[CLIENTS];
+    struct faulty_store *store;
+    struct restore_points points;
+    struct buf settings;
+    bool small_log_limit, lost_former_log, quiet;
+    uint64_t inspect_at, upgrade_at; /* upgrade_at is 0 if the run needs no upgrade */
+    int64_t required_ms;             /* the restore point that W4 requires */
+};
+
+static uint64_t draw(struct backup_workload *b, uint64_t min, uint64_t max)
+{
+    return client_pool_draw(&b->pool, min, max);
+}
+
+static struct increment *increments_of(const struct counter_pair *p, size_t *count)
+{
+    *count = p->increments.size / sizeof(struct increment);
+    return (struct increment *)(void *)p->increments.data;
+}
+
+/* ---- clients ---- */
+
+static bool next_request(void *ctx, struct sim_client *c)
+{
+    struct backup_workload *b = ctx;
+    struct counter_pair *p = &b->pair[c->id];
+    if (b->quiet) return false;
+    p->requests_full = draw(b, 0, 100) == 0;
+    if (p->requests_full) {
+        sim_client_begin(c, "a request for a full backup");
+        sim_client_put(c, "SYNOD", "BACKUP", "CREATE");
+        return true;
+    }
+    struct increment increment = {.sent_ms = commit_log_true_ms(b->pool.s)};
+    buf_append(&p->increments, &increment, sizeof increment);
+    sim_client_begin(c, "an increment of two counters");
+    sim_client_put(c, "MULTI", NULL, NULL);
+    sim_client_put(c, "INCR", p->key[0], NULL);
+    sim_client_put(c, "INCR", p->key[1], NULL);
+    sim_client_put(c, "EXEC", NULL, NULL);
+    return true;
+}
+
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
+{
+    struct backup_workload *b = ctx;
+    struct sim *s = b->pool.s;
+    struct bytes item[2];
+    size_t count;
+    if (how != OUTCOME_DONE || b->pair[c->id].requests_full) return;
+    if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
+    struct increment *all = increments_of(&b->pair[c->id], &count);
+    all[count - 1].value = reply_parse(item[0]).number;
+    all[count - 1].acked_by_ms = commit_log_true_ms(s) + s->commit_log->ahead_ms;
+}
+
+/* A node rejects SYNOD BACKUP CREATE before the upgrade, and while it knows no coordinator. */
+static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
+{
+    const struct backup_workload *b = ctx;
+    (void)text;
+    return b->pair[c->id].requests_full;
+}
+
+/* ---- the rules ---- */
+
+static int64_t read_counter(struct engine *restored, const char *name)
+{
+    struct engine_iter *it;
+    struct bytes key, value;
+    struct object o;
+    int64_t number = 0;
+    enum engine_result result =
+        engine_scan_new(restored, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
+    ASSERT(result == ENGINE_FOUND);
+    while (!number && engine_iter_next(restored, it, &key, &value) == ENGINE_FOUND) {
+        if (!keys_is_meta(key) || !bytes_equal(keys_suffix(key, KEYS_META_HEAD), bytes_str(name)))
+            continue;
+        if (!object_decode(key, value, &o) || !bytes_to_i64(o.string, &number)) number = -1;
+    }
+    engine_iter_free(restored, it);
+    return number;
+}
+
+static void check_pair(struct sim *s, const struct counter_pair *p, struct engine *restored,
+                       int64_t point_ms)
+{
+    int64_t first = read_counter(restored, p->key[0]), second = read_counter(restored, p->key[1]);
+    int64_t acked = 0, sent = 0;
+    size_t count;
+    const struct increment *all = increments_of(p, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (all[i].value > acked && all[i].acked_by_ms <= point_ms) acked = all[i].value;
+        sent += all[i].sent_ms - s->commit_log->behind_ms <= point_ms;
+    }
+    if (first != second)
+        sim_fail(s, SIM_BACKUP,
+                 "restore point %" PRId64 " has half a transaction: %s is %" PRId64
+                 " and %s is %" PRId64,
+                 point_ms, p->key[0], first, p->key[1], second);
+    if (first < acked || first > sent)
+        sim_fail(s, SIM_BACKUP,
+                 "restore point %" PRId64 " has %" PRId64 " increments of %s, but %" PRId64
+                 " were acknowledged and %" PRId64 " were sent before it",
+                 point_ms, first, p->key[0], acked, sent);
+    if (acked && sent - acked < 10) SIM_COUNT(s, restores_timed);
+}
+
+static void on_restored(void *ctx, struct engine *restored, int64_t point_ms)
+{
+    struct backup_workload *b = ctx;
+    for (uint32_t i = 0; i < CLIENTS; i++) check_pair(b->pool.s, &b->pair[i], restored, point_ms);
+}
+
+static bool has_lost_data(const struct sim *s)
+{
+    const struct sim_cover *c = &s->result->cover;
+    return c->damage || c->format || c->disk_rollback || c->store_corruption || c->wipes;
+}
+
+static void check_status(struct sim *s, const struct member *m, int64_t restorable_ms)
+{
+    if (m->state != MEMBER_UP || backup_status(m->node)->point_ms <= restorable_ms) return;
+    sim_fail(s, SIM_BACKUP,
+             "node %u reports the restore point %" PRId64 ", but the archive ends at %" PRId64,
+             m->host + 1, backup_status(m->node)->point_ms, restorable_ms);
+}
+
+static void load(struct backup_workload *b)
+{
+    struct sim *s = b->pool.s;
+    restore_points_load(&b->points);
+    for (uint32_t i = 0; i < s->nodes; i++)
+        check_status(s, &s->member[i], b->points.status.restorable_ms);
+    s->result->cover.backup_gaps = b->points.status.gaps;
+    if (b->points.status.gaps && !b->small_log_limit && !b->lost_former_log && !has_lost_data(s))
+        sim_fail(s, SIM_BACKUP,
+                 "the archive has a gap, although the log was within its limit and no disk failed");
+}
+
+void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
+{
+    if (b && n && n->backup->logs.former.count) b->lost_former_log = true;
+}
+
+/* ---- the schedule ---- */
+
+/* Restarts one node that still holds the cluster at its previous version. */
+static void continue_upgrade(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.hold_cluster_version = false;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        struct member *m = &s->member[i];
+        if (m->state == MEMBER_UP && !m->stopping && m->node->config.hold_cluster_version)
+            return nemesis_graceful_restart(s->nemesis, m);
+    }
+}
+
+static void poll_archive(void *ctx)
+{
+    struct backup_workload *b = ctx;
+    struct sim *s = b->pool.s;
+    uint64_t now = world_now(s->w);
+    if (b->upgrade_at && now >= b->upgrade_at) continue_upgrade(s);
+    bool inspects = now >= b->inspect_at;
+    if (inspects || b->points.status.restorable_ms < b->required_ms) load(b);
+    if (inspects) {
+        restore_points_sample(&b->points, 2);
+        b->inspect_at = now + draw(b, 2000, s->faults_ended ? 30000 : 6000) * MILLISECOND;
+    }
+    world_after(s->w, POLL_INTERVAL, poll_archive, b);
+}
+
+/* ---- setup and progress ---- */
+
+static void add_setting(struct backup_workload *b, const char *name, uint64_t number)
+{
+    char value[24];
+    snprintf(value, sizeof value, "%" PRIu64, number);
+    struct setting_key key;
+    struct buf why = {0};
+    bool good = setting_find(bytes_str(name), &key) &&
+                setting_append(&key, bytes_str(value), &b->settings, &why);
+    ASSERT(good);
+    world_log(b->pool.s->w, b->pool.s->clients_host, "%s %s", name, value);
+}
+
+static void configure_members(struct backup_workload *b, struct sim *s)
+{
+    static const uint64_t point_interval_ms[] = {100, 300, 1000, 1000};
+    static const uint64_t full_interval_s[] = {2, 5, 10, 86400}, retention_s[] = {1, 3, 8, 86400};
+    b->points.retention_ms = (int64_t)retention_s[draw(b, 0, 3)] * 1000;
+    b->small_log_limit = draw(b, 0, 3) == 0;
+    add_setting(b, "backup-point-interval-ms", point_interval_ms[draw(b, 0, 3)]);
+    add_setting(b, "backup-full-interval-seconds", full_interval_s[draw(b, 0, 3)]);
+    add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
+    if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
+    if (s->upgrades) {
+        b->upgrade_at = draw(b, 1000, 5000) * MILLISECOND;
+        SIM_COUNT(s, backup_upgrades);
+    }
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        s->member[i].config.startup_settings = buf_bytes(&b->settings);
+        s->member[i].config.hold_cluster_version = b->upgrade_at != 0;
+    }
+}
+
+static const struct client_ops ops_table = {"backup client", 'K', next_request, on_result,
+                                            accepts_error};
+
+struct backup_workload *backup_workload_new(struct sim *s)
+{
+    struct prng random;
+    prng_init(&random, hash_mix(s->options.seed ^ 0x6261636b7570));
+    if (prng_below(&random, 4) && s->options.mode != SIM_BACKUPS && !s->upgrades) return NULL;
+    struct backup_workload *b = mem_zalloc(sizeof *b);
+    b->pool = (struct client_pool){.ops = &ops_table, .ctx = b, .random = random, .count = CLIENTS};
+    client_pool_start(&b->pool, s);
+    b->pool.think_ns = draw(b, 50, 300) * MILLISECOND; /* the other workloads provide the load */
+    for (uint32_t i = 0; i < 2 * CLIENTS; i++)
+        sim_key_in_range(b->pair[i % CLIENTS].key[i / CLIENTS], "backed", i, 2 * CLIENTS);
+    b->store = faulty_store_new(s, draw(b, 0, UINT32_MAX));
+    b->points = (struct restore_points){.s = s,
+                                        .archive.store = faulty_store_reliable(b->store),
+                                        .on_restored = on_restored,
+                                        .ctx = b};
+    prng_init(&b->points.random, draw(b, 0, UINT32_MAX));
+    b->points.archive.keys = sim_master_keys(SIM_MASTER_KEYS_MAX, &b->points.random);
+    configure_members(b, s);
+    s->commit_log->keeps_entries = true;
+    world_after(s->w, POLL_INTERVAL, poll_archive, b);
+    SIM_COUNT(s, backup_runs);
+    return b;
+}
+
+void backup_workload_free(struct backup_workload *b)
+{
+    if (!b) return;
+    client_pool_deinit(&b->pool);
+    for (uint32_t i = 0; i < CLIENTS; i++) buf_deinit(&b->pair[i].increments);
+    restore_points_deinit(&b->points);
+    master_keys_free(b->points.archive.keys);
+    faulty_store_free(b->store);
+    buf_deinit(&b->settings);
+    mem_free(b);
+}
+
+void backup_workload_require_progress(struct backup_workload *b)
+{
+    if (!b) return;
+    faulty_store_heal(b->store);
+    client_pool_extend_timeout(&b->pool);
+    /* The clients may exceed a small limit within one interval. There are no timestamps yet if an
+     * unreachable node has prevented the upgrade. */
+    uint64_t newest_ts = b->pool.s->commit_log->newest_ts;
+    if (newest_ts && (b->quiet || !b->small_log_limit)) b->required_ms = commit_ts_ms(newest_ts);
+}
+
+bool backup_workload_made_progress(const struct backup_workload *b, char *missing, size_t size)
+{
+    if (!b || b->points.status.restorable_ms >= b->required_ms) return true;
+    const struct catalog_status *status = &b->points.status;
+    const struct node *n = members_newest_map(b->pool.s);
+    snprintf(missing, size,
+             "the newest restore point is %" PRId64 ", not %" PRId64 "; last index %" PRIu64
+             ", %" PRIu64 " gaps%s; error: %s",
+             status->restorable_ms, b->required_ms, status->last_index, status->gaps,
+             status->needs_full ? ", a full backup is needed" : "",
+             n ? backup_status(n)->error : "");
+    return false;
+}
+
+void backup_workload_stop_requests(struct backup_workload *b)
+{
+    if (b) b->quiet = true;
+}
+
+void backup_workload_check_archive(struct backup_workload *b)
+{
+    if (!b) return;
+    load(b);
+    restore_points_verify(&b->points);
+    restore_points_sample(&b->points, 4);
+}

@@ -1,0 +1,42 @@
+/* The backup workload, which runs in a quarter of the seeds and in all seeds of SIM_BACKUPS. The
+ * cluster backs itself up to a store with faults (faults/faulty_store.h), with short intervals and
+ * a short retention. Some runs begin at the first cluster version and upgrade node by node.
+ *
+ * Each client increments two counters in different slot ranges in one transaction. The workload
+ * inspects the archive every few seconds (checkers/restore_points.h), and adds these rules:
+ *
+ * W1. A client's counters are equal at every restore point.
+ * W2. A restore point includes the transactions that were acknowledged before it, and none that was
+ *     sent after it, up to the largest error of any node's clock.
+ * W3. The archive has no gap, unless the log limit is small, a disk has lost data, or a node has
+ *     exited while it kept the log of a replica that was moved or merged away.
+ * W4. Without faults, every entry soon has a restore point. With a small log limit, this is
+ *     required only after the clients have stopped.
+ * W5. No node reports a newer restore point than the archive has. */
+#ifndef SYNOD_SIM_WORKLOADS_BACKUP_H
+#define SYNOD_SIM_WORKLOADS_BACKUP_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+struct node;
+struct sim;
+struct backup_workload;
+
+/* Configures the members for backup and starts the clients. Call it after registers_new and before
+ * any node starts. Returns NULL if this run's seed does not select the workload; the other
+ * functions in this header accept NULL. */
+struct backup_workload *backup_workload_new(struct sim *s);
+/* Call it after members_deinit and registers_free. */
+void backup_workload_free(struct backup_workload *b);
+/* Call it before a node is freed. `n` may be NULL. */
+void backup_workload_on_exit(struct backup_workload *b, const struct node *n);
+/* Ends the store's faults, and requires a restore point after all entries so far (W4). */
+void backup_workload_require_progress(struct backup_workload *b);
+/* Returns true once that point exists. Otherwise describes the archive in `missing`. */
+bool backup_workload_made_progress(const struct backup_workload *b, char *missing, size_t size);
+void backup_workload_stop_requests(struct backup_workload *b);
+/* Inspects the archive a last time, more thoroughly. */
+void backup_workload_check_archive(struct backup_workload *b);
+
+#endif
