@@ -1,5 +1,6 @@
 /* Observes the valid data entries of all groups, and checks that their commit timestamps define
- * consistent cuts (docs/internals/backup.md). The rules cover every millisecond of every run:
+ * consistent cuts (docs/internals/commit-timestamps.md). The rules cover every millisecond of every
+ * run:
  *
  * C1. The timestamps of the entries that cover a slot increase strictly, also across splits and
  *     merges. Entries without a timestamp precede all others.
