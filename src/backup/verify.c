@@ -44,7 +44,9 @@ static enum archive_result report_progress(struct verifier *v)
 
 /* ---- data objects ---- */
 
-static bool entry_is_valid(const struct piece *p, const struct data_record *record)
+/* An entry may also change slots outside its piece, because a group's slots can have different
+ * cursors after a gap. Replay ignores those effects. */
+static bool entry_is_valid(const struct data_record *record)
 {
     struct entry_value entry;
     if (!entry_value_decode(record->value, &entry) || entry.commit_ts != record->ts) return false;
@@ -53,9 +55,7 @@ static bool entry_is_valid(const struct piece *p, const struct data_record *reco
     int more;
     while ((more = effects_next(&effects, &e)) > 0) {
         if (e.op != EFFECT_PUT && e.op != EFFECT_DEL && e.op != EFFECT_TRASH) continue;
-        if (e.key.size < 2 || be16_get(e.key.data) < p->slot_lo ||
-            be16_get(e.key.data) >= p->slot_hi)
-            return false;
+        if (e.key.size < 2 || be16_get(e.key.data) >= ARCHIVE_SLOTS) return false;
     }
     return more == 0;
 }
@@ -85,7 +85,7 @@ static enum archive_result check_object(struct verifier *v, const struct data_ob
         const struct piece *p = &o->pieces[record.piece];
         if (p->kind == PIECE_LOG) {
             v->totals->entries++;
-            if (!entry_is_valid(p, &record))
+            if (!entry_is_valid(&record))
                 result = archive_damaged(v->error, name, "has an invalid log entry");
         } else {
             v->totals->rows++;

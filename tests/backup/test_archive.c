@@ -334,6 +334,23 @@ TEST(verify_names_an_index_that_was_replaced_by_a_valid_one)
     fixture_deinit(&f);
 }
 
+TEST(verify_accepts_an_entry_that_also_changes_slots_outside_its_piece)
+{
+    struct fixture f;
+    fixture_init(&f, 1, false);
+    struct buf value = {0};
+    entry_value_put_header(&value, 1, 1);
+    effects_put(&value, BYTES("\0\5key"), BYTES("value"));
+    struct data_writer *w = new_writer(&f);
+    data_writer_begin(w, &(struct piece){.kind = PIECE_LOG, .slot_hi = 1});
+    data_writer_entry(w, 1, 1, buf_bytes(&value));
+    data_writer_end_log(w, 1);
+    append(&f, upload(&f, w));
+    expect_verdict(&f, NULL);
+    buf_deinit(&value);
+    fixture_deinit(&f);
+}
+
 TEST(verify_decodes_the_effects_of_entries)
 {
     struct fixture f;
