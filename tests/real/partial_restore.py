@@ -115,6 +115,20 @@ def all_types_come_back_under_other_colocation_rules_and_only_the_chosen_keys_ch
     expect("backup" not in other.status()["cluster"])
 
 
+@long_scenario
+def a_key_that_is_larger_than_the_memory_budget_is_restored_within_it(env):
+    n, value = start_with_backup(env), os.urandom(50) * 160
+    with n.conn(120) as conn:
+        for at in range(0, 24000, 100):
+            conn.do("HSET", "large", *(x for field in range(at, at + 100) for x in (field, value)))
+        before = moment()
+        conn.do("UNLINK", "large")
+        with subprocess.Popen(restore_command(env, n, before, n, "--memory", "128mb"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+            _, status, usage = os.wait4(process.pid, 0)
+        expect(status == 0 and conn.do("HLEN", "large") == 24000, status)
+        expect(usage.ru_maxrss < 128 << 10, f"the restore used {usage.ru_maxrss} KiB")
+
+
 def scratch_files(env):
     return [path for path in pathlib.Path(env.dir, "scratch").rglob("*") if path.is_file()]
 

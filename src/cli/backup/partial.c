@@ -14,8 +14,9 @@
 
 #include <time.h>
 
-#define CACHE_BYTES      (32u << 20)
+#define CACHE_BYTES      (8u << 20)
 #define PART_BYTES       (1u << 20)
+#define QUEUE_BYTES      (4u << 20) /* With the cache, fits into the smallest memory budget. */
 #define REJECTED_MAX     100
 #define SHOW_INTERVAL_MS 100
 
@@ -125,11 +126,16 @@ static void send_keys(struct partial *p)
     if (clock_ms() - p->shown_ms >= SHOW_INTERVAL_MS) show_copy(p, p->key.slot);
 }
 
+static bool is_queue_full(const struct partial *p)
+{
+    return importer_is_full(p->importer) || importer_queued_bytes(p->importer) >= QUEUE_BYTES;
+}
+
 static bool take_command(void *ctx, const struct rdb_command *c)
 {
     struct partial *p = ctx;
     importer_take(p->importer, c);
-    while (importer_is_full(p->importer) && may_continue(p)) send_keys(p);
+    while (is_queue_full(p) && may_continue(p)) send_keys(p);
     return may_continue(p);
 }
 

@@ -486,6 +486,11 @@ bool importer_is_full(const struct importer *i)
     return i->keys >= KEYS_MAX || i->bytes >= BYTES_MAX;
 }
 
+size_t importer_queued_bytes(const struct importer *i)
+{
+    return i->bytes;
+}
+
 bool importer_is_idle(const struct importer *i)
 {
     return i->keys == 0;

@@ -47,6 +47,8 @@ void importer_discard(struct importer *i);
 /* Returns true if the importer's queue of commands to send is full. The caller must then run the
  * importer (importer_run) before adding more commands. */
 bool importer_is_full(const struct importer *i);
+/* Returns the size of the queued requests, for a caller that needs a lower limit. */
+size_t importer_queued_bytes(const struct importer *i);
 /* Returns true if the importer has no work left: no key is waiting to be sent or waiting for a
  * reply. */
 bool importer_is_idle(const struct importer *i);
