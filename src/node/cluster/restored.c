@@ -298,18 +298,26 @@ static void adopt_settings(struct ring_settings *to, const struct ring_settings 
     to->layout.split_bytes = old->layout.split_bytes;
 }
 
+/* The colocation rules are already in the node's identity. */
+static void adopt_row(struct node *n, struct ring_row *row)
+{
+    if (row->type == RING_ROW_SETTINGS) {
+        adopt_settings(&n->ring, &row->settings);
+    } else if (row->type == RING_ROW_USERS) {
+        n->access.epoch = FIRST_MAP_EPOCH;
+        n->hooks.cluster->users_changed(n, row->users.list);
+        n->cluster.map.dirty = true;
+    } else if (row->type == RING_ROW_PARAMETERS) {
+        row->parameters.epoch = FIRST_MAP_EPOCH;
+        n->cluster.map.dirty |= settings_apply_row(n, &row->parameters);
+    }
+}
+
 bool restored_apply_map(struct node *n, char *error, size_t error_size)
 {
     struct origin o;
     if (!origin_require(n, &o, error, error_size)) return false;
-    for (struct ring_row row; origin_next_row(&o, &row);) {
-        if (row.type == RING_ROW_USERS) row.users.epoch = FIRST_MAP_EPOCH;
-        if (row.type == RING_ROW_PARAMETERS) row.parameters.epoch = FIRST_MAP_EPOCH;
-        if (row.type == RING_ROW_SETTINGS)
-            adopt_settings(&n->ring, &row.settings);
-        else
-            ring_apply_row(n, &row);
-    }
+    for (struct ring_row row; origin_next_row(&o, &row);) adopt_row(n, &row);
     settings_refresh(n);
     buf_deinit(&o.record);
     return true;
