@@ -30,6 +30,7 @@ static const char usage[] =
 
 struct restore_args {
     struct backup_args backup;
+    bool if_empty;
     const char *to, *dir;
     uint64_t memory_mib;
     struct partial_options partial;
@@ -184,6 +185,9 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
          .help =
              "The memory budget of the restore. More memory speeds up a long log. Default: 256mb."},
         KEY_OPTIONS(a->backup.keys),
+        {"if-empty", OPTION_FLAG, &a->if_empty,
+         .help = "Succeed without reading the backup if DIR already has a node's data or a "
+                 "finished restore. This is for steps that run before each start of a node."},
         {0}};
     int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
     return status == EXIT_DONE ? check_arguments(argv[0], a) : status;
@@ -195,6 +199,10 @@ int cmd_restore(int argc, char **argv)
     struct backup_source source = {0};
     int64_t to_ms;
     int status = parse_arguments(&args, argc, argv);
+    if (status == EXIT_DONE && args.if_empty && args.dir && restore_dir_has_data(args.dir)) {
+        printf("'%s' already has data, so nothing was restored\n", args.dir);
+        return EXIT_DONE;
+    }
     if (status == EXIT_DONE) status = backup_source_open(argv[0], &args.backup, &source);
     if (status == EXIT_DONE)
         status = backup_restore_point(argv[0], source.catalog, args.to, &to_ms);

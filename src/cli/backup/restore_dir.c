@@ -7,6 +7,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #define MARKER "restoring"
 
@@ -22,6 +23,18 @@ static bool is_written_by_restore(const char *name)
 {
     return strcmp(name, "engine") == 0 || strcmp(name, KEYRING_FILE) == 0 ||
            strcmp(name, KEYRING_FILE ".new") == 0;
+}
+
+static bool has_entry(const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", dir, name);
+    return access(path, F_OK) == 0;
+}
+
+bool restore_dir_has_data(const char *dir)
+{
+    return has_entry(dir, "engine") && !has_entry(dir, MARKER);
 }
 
 bool restore_dir_check_free(const char *dir, char *error, size_t error_size)

@@ -8,7 +8,10 @@
 
 #include "base/io.h"
 
-/* All functions return false with a message. `io` holds the lock of `dir`. */
+/* Returns true if the directory has a storage engine that is not part of an unfinished restore. */
+bool restore_dir_has_data(const char *dir);
+
+/* The other functions return false with a message. `io` holds the lock of `dir`. */
 
 /* Succeeds if the directory is missing, empty, or left by a restore that did not finish. Changes
  * nothing. */
