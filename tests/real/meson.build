@@ -69,6 +69,7 @@ if is_variable('synod')
     'partitions': [],
     'queues': [],
     'redis_conf': [],
+    'restore': [],
     'scripts': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'disk_rollback': [],

@@ -1,0 +1,337 @@
+#!/usr/bin/env python3
+"""Restores backups into new clusters with `synod restore --dir`, after deleting the old cluster.
+restore_long.py has the long tests.
+
+Usage: restore.py SYNOD
+"""
+import contextlib
+import json
+import os
+import pathlib
+import random
+import shutil
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb")]
+from harness import Err, die_with_parent, expect, main, refused, run, scenario, until
+from ledger import Ledger, now_ms, time_text
+from random_states import describe_all, random_commands
+
+LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)"
+SMALL = ["--memory", "256mb"]
+
+
+# ---- backing up and restoring ----
+
+def backup_info(node):
+    return dict(line.split(":", 1) for line in node.do("INFO", "backup").decode().splitlines() if ":" in line)
+
+
+def wait_point(c, ms=None):
+    """Waits until the backup reaches `ms` (default: now), and returns that time. All later writes
+    happen after it.
+    """
+    ms = ms or now_ms()
+    try:
+        until(120, "the backup reaches the present", lambda: int(backup_info(c.any())["backup_last_point_ms"]) >= ms and now_ms() > ms)
+    except AssertionError as error:
+        raise AssertionError(f"{error}: {ms}, {backup_info(c.any())}") from None
+    return ms
+
+
+def backed_up_cluster(env, target, *options, **layout):
+    """Returns a cluster that is not started yet. `target` is a list of the target and its options."""
+    c = env.cluster(log_mib=8, **layout)
+    for n in c.nodes:
+        n.extra = ["--backup-target", *target, "--backup-point-interval-ms", "200", *SMALL, *options]
+    return c
+
+
+def delete(c):
+    c.kill_all()
+    for n in c.nodes:
+        shutil.rmtree(n.dir)
+
+
+def newest_point(env, source):
+    (cluster,) = json.loads(run([env.synod, "backup", "list", "--json", "--from", *source], check=True).stdout)["clusters"]
+    return cluster["ranges"][-1]["to_ms"]
+
+
+def restore_command(node, source, to_ms=None):
+    return [node.cluster.synod, "restore", "--from", *source, "--dir", node.dir, *(["--to", time_text(to_ms)] if to_ms else [])]
+
+
+def restore(c, source, to_ms=None):
+    """Restores into every node of a cluster that has never run, and starts it."""
+    for n in c.nodes:
+        run(restore_command(n, source, to_ms), timeout=300, check=True)
+    return c.up(seconds=60)
+
+
+def restore_with_groups(env, c, source, to_ms, groups):
+    """Restores into a cluster whose nodes have no directories, with a new layout."""
+    seeded = env.long and env.rng.random() < 0.5  # as in containers; it takes 2 s longer
+    c.bootstrap_args = ["--seeds" if seeded else "--initial-cluster", ",".join(n.peer for n in c.nodes), "--groups", str(groups), *SMALL]
+    return restore(c, source, to_ms)
+
+
+# ---- completeness ----
+
+def describe_databases(node):
+    with node.conn(60) as conn:
+        return {db: conn.do("SELECT", db) and describe_all(conn) for db in (0, 1, 15)}
+
+
+def expect_same_databases(expected, node):
+    for db, keys in describe_databases(node).items():
+        expect(keys.keys() == expected[db].keys(), f"database {db} has other keys:", keys.keys() ^ expected[db].keys())
+        for key, about in keys.items():
+            expect(about == expected[db][key], f"{key} in database {db} differs:\n{expected[db][key]}\n{about}"[:2000])
+
+
+def write_everything(c, round_number):
+    """Writes keys of all types, and one item of each other kind. Returns the SHA-1 of a script."""
+    with c.any().conn(60) as conn:
+        for db in (0, 1, 15):
+            conn.pipeline([("SELECT", db), *random_commands(random.Random(round_number * 16 + db), 12)])
+    name = f"round{round_number}"
+    for command in [("SET", f"{name}:expiring", 1, "EX", 86400), ("HSET", f"{name}:hash", "expiring", 1, "lasting", 2),
+                    ("HEXPIRE", f"{name}:hash", 86400, "FIELDS", 1, "expiring"),
+                    ("SADD", f"{{ids}}{name}", *(f"{name}:{i}" for i in range(600))),
+                    ("IDEMPOTENT", f"{name}-token", "INCR", f"{name}:counter"),
+                    ("FUNCTION", "LOAD", LIBRARY.replace("greet", name)),
+                    ("ACL", "SETUSER", name, "on", f">{name}-password", f"~{name}:*", "+get"),
+                    ("CONFIG", "SET", *[("slowlog-max-len", 77), ("timeout", 7777)][round_number])]:
+        reply = c.execute(*command)
+        expect(not isinstance(reply, Err), command[:3], reply)
+    return c.execute("SCRIPT", "LOAD", f"return '{name}'")
+
+
+def expect_everything(c, round_number, script):
+    name = f"round{round_number}"
+    expect(c.execute("EVALSHA", script, 0) == name.encode(), "the script is missing")
+    expect(c.execute("FCALL", name, 0) == b"hello", "the function is missing")
+    expect(c.execute("IDEMPOTENT", f"{name}-token", "INCR", f"{name}:counter") == 1, "the request was repeated")
+    expect(c.execute("TTL", f"{name}:expiring") > 0 and c.execute("HTTL", f"{name}:hash", "FIELDS", 1, "expiring")[0] > 0)
+    parameter, value = [(b"slowlog-max-len", b"77"), (b"timeout", b"7777")][round_number]
+    expect(c.execute("CONFIG", "GET", parameter) == [parameter, value], parameter, "is not set")
+    with c.any().conn() as conn:
+        expect(conn.do("AUTH", name, f"{name}-password") == b"OK" and conn.do("GET", f"{name}:counter") == b"1")
+        expect(str(conn.do("GET", "other")).startswith("NOPERM"))
+
+
+def expect_fresh_object_ids(c):
+    """A new collection that reused a restored id in the same slot would share its members."""
+    with c.any().conn(60) as conn:
+        conn.pipeline([("SADD", f"{{ids}}new{i}", *(f"new:{j}" for j in range(600))) for i in range(8)])
+        for name in ("round0", "round1"):
+            expect(sorted(conn.do("SMEMBERS", f"{{ids}}{name}")) == sorted(b"%s:%d" % (name.encode(), i) for i in range(600)))
+
+
+def full_backup(c):
+    asked = c.execute("SYNOD", "BACKUP", "CREATE")
+    until(120, "the full backup completes", lambda: int(backup_info(c.any())["backup_last_full_ms"]) >= asked)
+
+
+@scenario(limit=120, backends=("epoll",))
+def a_restored_cluster_has_all_keys_scripts_users_and_settings_and_a_new_identity(env):
+    target = [f"{env.dir}/backup"]
+    old = backed_up_cluster(env, target, nodes=1, groups=2)
+    old.bootstrap_args += ["--colocate", "app:*:"]
+    old.up()
+    wait_point(old)
+    scripts = [write_everything(old, 0)]  # The first round is restored from bases, and the second from the log.
+    full_backup(old)
+    scripts.append(write_everything(old, 1))
+    run([env.synod, "set", "moves-max", "7", "--at", f"127.0.0.1:{old.any().port}"], check=True)
+    expected, keyspace = describe_databases(old.any()), old.execute("DBSIZE")
+    slot, identity, prefix = old.execute("CLUSTER", "KEYSLOT", "app:a:1"), old.any().status()["cluster"]["id"], backup_info(old.any())["backup_cluster_id"]
+    to_ms = wait_point(old)
+    expect(old.execute("FLUSHALL") == b"OK")
+    wait_point(old)
+    delete(old)
+
+    # The new cluster has the same address and target as the old one.
+    old.bootstrap_args = ["--groups", "3"]
+    c = restore(old, target, to_ms)
+    expect_same_databases(expected, c.any())
+    expect(c.execute("DBSIZE") == keyspace, "the key count differs")
+    for round_number, script in enumerate(scripts):
+        expect_everything(c, round_number, script)
+    expect(c.execute("CLUSTER", "KEYSLOT", "app:a:2") == slot, "the colocation rule is missing")
+    expect(c.any().status()["cluster"]["moves_max"] == 7, "the cluster setting is missing")
+    expect(c.any().status()["cluster"]["id"] != identity, "the cluster kept its identity")
+    expect_fresh_object_ids(c)
+
+    # Its own backup includes the restored rows, although they were never in its log.
+    expected = describe_databases(c.any())
+    to_ms, new_prefix = wait_point(c), backup_info(c.any())["backup_cluster_id"]
+    expect({prefix, new_prefix} <= set(os.listdir(target[0])) and prefix != new_prefix, os.listdir(target[0]))
+    delete(c)
+    refused(restore_command(c.nodes[0], target), "2 clusters", "--cluster-id")
+    expect_same_databases(expected, restore(c, [*target, "--cluster-id", new_prefix], to_ms).any())
+
+
+# ---- mistakes and interruptions ----
+
+def full_pipe(env):
+    """Returns a descriptor on which the next write blocks."""
+    ends = os.pipe()
+    env.cleanup(lambda: [os.close(end) for end in ends])
+    os.set_blocking(ends[1], False)
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            os.write(ends[1], bytes(4096))
+    os.set_blocking(ends[1], True)
+    return ends[1]
+
+
+def small_backup(env, *options):
+    """Returns the source, and two times at which the key "planted-key" had different values."""
+    target, times = [f"{env.dir}/backup"], []
+    c = backed_up_cluster(env, target, *options, nodes=1, groups=1).up()
+    wait_point(c)
+    for value in ("first-planted-value", "second-planted-value"):
+        expect(c.execute("SET", "planted-key", value) == b"OK")
+        times.append(wait_point(c))
+    delete(c)
+    return target, times
+
+
+@scenario(limit=120, backends=("epoll",))
+def a_failed_or_killed_restore_is_never_served_and_can_be_repeated(env):
+    source, times = small_backup(env)
+    c = env.cluster(nodes=1, groups=1, log_mib=8)
+    n = c.nodes[0]
+    refused(restore_command(n, source, times[0] - 3600_000), "restore point")
+    refused(restore_command(n, [f"{env.dir}/nowhere"]), "nowhere")
+    expect(not os.path.exists(n.dir), "a refused restore created its directory")
+
+    with subprocess.Popen(restore_command(n, source), stderr=full_pipe(env), preexec_fn=die_with_parent) as stuck:
+        try:  # It blocks while printing its progress.
+            until(60, "the restore creates the engine", lambda: os.path.exists(f"{n.dir}/engine/CURRENT"))
+        finally:
+            stuck.kill()
+    refused(n.command(), "did not finish", "run it again")
+
+    objects = [p for p in pathlib.Path(source[0]).glob("*/data/**/*") if p.is_file()]
+    lost = max(objects, key=lambda p: p.stat().st_mtime_ns)
+    lost.rename(f"{env.dir}/lost")
+    failed = run(restore_command(n, source))
+    expect(failed.returncode == 1 and lost.name in failed.stderr, failed.stderr)
+    refused(n.command(), "did not finish")
+
+    os.rename(f"{env.dir}/lost", lost)
+    run([*restore_command(n, source), "--if-empty"], check=True)
+    refused(restore_command(n, source), "not empty")
+    expect(c.up().execute("GET", "planted-key") == b"second-planted-value")
+    c.down()
+    refused(restore_command(n, source), "not empty")
+    run([*restore_command(n, [f"{env.dir}/nowhere"]), "--if-empty"], check=True)
+
+
+# ---- bank transfers through faults ----
+
+def groups_of(c):
+    return sorted(c.any().status()["groups"], key=lambda g: g["slots"])
+
+
+def change_layout(c, what, request, is_done):
+    """Repeats `request` until it takes effect. The cluster refuses it during its own moves."""
+    def attempt():
+        if not is_done():
+            raise AssertionError(request())
+        return True
+    until(120, what, attempt, pause=0.2)
+
+
+def split_a_group(c, rng):
+    group = rng.choice([g for g in groups_of(c) if g["slots"][0][1] - g["slots"][0][0] > 100])
+    change_layout(c, f"group {group['id']} splits", lambda: c.execute("SYNOD", "GROUP", "SPLIT", group["id"]),
+                  lambda: all(g["slots"] != group["slots"] for g in groups_of(c)))
+
+
+def merge_two_groups(c, rng):
+    groups = groups_of(c)[1:]  # group 0 cannot merge
+    left, right = rng.choice(list(zip(groups, groups[1:])))
+    change_layout(c, f"group {left['id']} absorbs group {right['id']}", lambda: c.execute("SYNOD", "GROUP", "MERGE", left["id"]),
+                  lambda: any(g["id"] == left["id"] and g["slots"] != left["slots"] for g in groups_of(c)))
+
+
+def move_a_replica(c, rng):
+    number = rng.choice(groups_of(c))["id"]
+
+    def members():
+        return {r["node"] for g in groups_of(c) if g["id"] == number for r in g["replicas"] if r["role"] != "learner"}
+    before = members()
+    source, to = rng.choice(sorted(before)), rng.choice([n.id for n in c.nodes if n.id not in before])
+    change_layout(c, f"a replica of group {number} moves", lambda: c.execute("SYNOD", "GROUP", "MOVE", number, source, to),
+                  lambda: members() != before)
+
+
+def restart(c, node):
+    node.kill()
+    node.start()
+    c.wait_ready(seconds=60)
+
+
+def kill_the_coordinator(c, _):
+    restart(c, c.by_id(until(60, "there is a coordinator", lambda: int(backup_info(c.any())["backup_coordinator"]))))
+
+
+def kill_a_node(c, rng):
+    restart(c, rng.choice(c.nodes))
+
+
+def start_a_full_backup(c, _):
+    c.execute("SYNOD", "BACKUP", "CREATE")
+
+
+FAULTS = [split_a_group, kill_the_coordinator, move_a_replica, start_a_full_backup, merge_two_groups, kill_a_node]
+
+
+def transfer_and_restore(env, target, faults, layouts):
+    """Runs transfers through the faults, and destroys the cluster under load. Then restores to one
+    time for each item of `layouts`, which is a list of (nodes, groups). The last time is the newest
+    restore point, and the others are random. Half of those lie within a transfer.
+    """
+    c = backed_up_cluster(env, target, nodes=5, groups=4, replicas=3).up(seconds=60)
+    ledger = Ledger(c)
+    wait_point(c)
+    first_ms = int(backup_info(c.any())["backup_last_point_ms"])
+    with ledger:
+        for fault in faults:
+            ledger.wait_progress()
+            fault(c, env.rng)
+        ledger.wait_progress()
+        reported_ms = wait_point(c)
+        expect(backup_info(c.any())["backup_gaps"] == "0", backup_info(c.any()))
+        ledger.wait_progress()
+        destroyed_ms = now_ms()
+        delete(c)
+
+    last_ms = newest_point(env, target)
+    expect(last_ms >= reported_ms, "the cluster reported a restore point that the target lacks")
+    running = [t for t in ledger.transfers if t.outcome == "done" and t.ended_ms <= last_ms]
+    spans = [(first_ms, last_ms) if i % 2 else (t.began_ms, t.ended_ms) for i, t in enumerate(env.rng.sample(running, len(layouts) - 1))]
+    counts, by_size = [], {nodes: env.cluster(nodes=nodes, log_mib=8) for nodes in (1, 3)}
+    for to_ms, layout in zip(sorted(env.rng.randint(*span) for span in spans) + [last_ms], layouts):
+        for nodes, groups in layout:
+            new = restore_with_groups(env, by_size[nodes], target, to_ms, groups)
+            counts.append(ledger.check(new.nodes[-1], to_ms))
+            new.expect_equal_digests()
+            delete(new)
+    print(f"# {ledger.done} transfers in {(last_ms - first_ms) / 1000:.0f} s through {len(faults)} faults; the last {destroyed_ms - last_ms} ms were lost")
+    print(f"# the restores have {counts} transfers")
+
+
+@scenario(limit=180, backends=("epoll",))
+def restores_from_a_directory_have_exactly_the_transfers_of_their_time(env):
+    transfer_and_restore(env, [f"{env.dir}/backup"], FAULTS[:5], [[(1, 1)], [(3, 2)], [(1, 1)]])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
