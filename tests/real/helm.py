@@ -16,6 +16,7 @@ import time
 import harness
 from harness import Conn, Load, ThreadGroup, expect, scenario, until
 from kube import Kubernetes, api, http
+from ledger import time_text
 from network import move_into_a_namespace
 
 CHART = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../deploy/helm/synod")
@@ -242,6 +243,51 @@ def the_chart_guards_against_accidents(env):
         r.lose_volumes(0, 1, 2)
         until(60, "the first seed refuses to bootstrap", lambda: "--bootstrap no forbids" in r.pod(0).log_text())
         expect(r.get(0, "/readyz")[0] == 503)
+
+
+@scenario(limit=400, backends=("epoll",))
+def an_encrypted_cluster_is_restored_after_all_its_volumes_are_deleted(env):
+    """Follows the Kubernetes section of docs/how-to/disaster-recovery.md."""
+    r = Release(env)
+    api(f"{r.kube.core}/persistentvolumeclaims", "POST", {"metadata": {"name": "backups"}, "spec": {
+        "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}})
+    r.kube.tool(env.synod, "key", "generate", "master.key")
+    r.kubectl("create", "secret", "generic", "master-key", "--from-file=master.key")
+    r.kubectl("create", "secret", "generic", "aws", "--from-literal=AWS_REGION=eu-west-1")
+    values = "--set=backup.target=/backup/synod,backup.existingClaim=backups,backup.existingSecret=aws,encryption.existingSecret=master-key"
+
+    def back_up():
+        done = r.pod(0).exec("backup", "create")
+        expect(done.returncode == 0, done.stderr)
+        return json.loads(r.pod(0).exec("backup", "list", "--json", "--from", "/backup/synod").stdout)["clusters"]
+
+    with r.step("install and back up"):
+        r.install(values)
+        r.settle(3)
+        expect(r.pod(0).environment(r.pod(0).spec["containers"][0])["AWS_REGION"] == "eu-west-1")
+        with Load([r], threads=1, pause=0.02) as load:
+            load.wait_progress()
+        (old,) = back_up()
+    with r.step("delete the volumes and restore"):
+        r.kube.tool("helm", "uninstall", NAME)
+        r.kubectl("delete", "pvc", "-l", f"app.kubernetes.io/instance={NAME}")
+        r.install(values, f"--set-string=restore.clusterId={old['id']},restore.to={time_text(old['ranges'][-1]['to_ms'])}",
+                  "--set=hooks.waitSeconds=86400", "--timeout=24h")
+        r.settle(3)
+        load.check(r)
+        expect(len(back_up()) == 2, "the new cluster has no backup of its own")
+    with r.step("restart a pod, and lose a volume, while the restore is still configured"), Load([r], threads=1, pause=0.02, tag="new") as new:
+        new.wait_progress()
+        r.kubectl("delete", "pod", r.pod(2).name)
+        r.settle(3)
+        r.lose_volumes(0)
+        r.settle(3)
+    with r.step("end the restore"):
+        r.upgrade("restore.to=,hooks.waitSeconds=240")
+        r.settle(3)
+        expect("initContainers" not in r.pod(0).spec)
+        load.check(r)
+        new.check(r)
 
 
 if __name__ == "__main__":

@@ -115,6 +115,11 @@ class Pod(threading.Thread):
         if self.spec["restartPolicy"] == "Never":
             steps = self.spec.get("initContainers", []) + self.spec["containers"]
             return "Succeeded" if all(self.run_container(c) == 0 for c in steps) else "Failed"
+        for step in self.spec.get("initContainers", []):
+            while self.run_container(step) != 0:
+                if self.deleted.wait(1):
+                    return "Failed"
+                self.restarts += 1
         (container,) = self.spec["containers"]
         while True:
             status = self.run_container(container)
@@ -155,8 +160,9 @@ class Pod(threading.Thread):
     def environment(self, container):
         variables = {}
         for source in container.get("envFrom", []):
-            data = self.data("configmaps", source["configMapRef"]["name"])
-            expect(data or source["configMapRef"].get("optional"), "missing:", source)
+            kind, reference = ("secrets", source["secretRef"]) if "secretRef" in source else ("configmaps", source["configMapRef"])
+            data = self.data(kind, reference["name"])
+            expect(data or reference.get("optional"), "missing:", source)
             variables.update(data or {})
         fields = {"metadata.name": self.name, **{f"metadata.labels['{k}']": v for k, v in self.meta["labels"].items()}}
         for entry in container.get("env", []):

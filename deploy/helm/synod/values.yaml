@@ -32,6 +32,26 @@ tls:
   # *.RELEASE-headless.NAMESPACE.svc.CLUSTER_DOMAIN.
   existingSecret: ""
 
+encryption:
+  # A Secret with the key `master.key`, from `synod key generate`. If set, the volumes and the
+  # backups are encrypted. Keep a copy outside Kubernetes.
+  existingSecret: ""
+
+backup:
+  # s3://BUCKET/PREFIX, or a directory under /backup. If this is empty, there are no backups.
+  target: ""
+  # For S3: a Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID,
+  # AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  existingSecret: ""
+  # For a directory: a ReadWriteMany claim, which all pods mount at /backup.
+  existingClaim: ""
+
+# Fills empty volumes from a backup before their nodes start; see docs/how-to/disaster-recovery.md.
+restore:
+  to: ""  # the restore point, such as "2026-03-01T14:30:00.250Z"; if this is empty, nothing is restored
+  clusterId: ""  # the cluster that was backed up; required with `to`
+  from: ""  # default: backup.target
+
 persistence:
   size: 10Gi
   storageClass: ""  # default: the cluster's default class

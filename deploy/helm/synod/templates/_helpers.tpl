@@ -87,6 +87,17 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/* The mounts that the server and the restore share. */}}
+{{- define "synod.dataMounts" -}}
+- {name: data, mountPath: /data}
+{{- if (.Values.backup).existingClaim }}
+- {name: backup, mountPath: /backup}
+{{- end }}
+{{- if (.Values.encryption).existingSecret }}
+- {name: encryption, mountPath: /etc/synod/encryption, readOnly: true}
+{{- end }}
+{{- end }}
+
 {{/* The server's options as environment variables. Helm reads numbers in a values file as floating
 point, and would print large ones with an exponent. The data is in a subdirectory, which synod can
 make private, because root owns the volume. */}}
@@ -104,6 +115,12 @@ make private, because root owns the volume. */}}
 {{- if .Values.tls.existingSecret }}
 {{- $options = merge $options (dict "tls-only" "yes" "tls-cluster" "yes" "tls-cert-file" "/etc/synod/tls/tls.crt"
       "tls-key-file" "/etc/synod/tls/tls.key" "tls-ca-cert-file" "/etc/synod/tls/ca.crt") }}
+{{- end }}
+{{- with (.Values.backup).target }}
+{{- $_ := set $options "backup-target" . }}
+{{- end }}
+{{- if (.Values.encryption).existingSecret }}
+{{- $_ := set $options "encryption-key-file" "/etc/synod/encryption/master.key" }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
 {{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "port" "bind" "join" "initial-cluster" "initial-size" "witness")) }}

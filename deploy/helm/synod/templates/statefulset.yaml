@@ -3,6 +3,9 @@
 {{- if lt (int .Values.replicas) (int .Values.seeds) }}
 {{- fail "replicas must be at least seeds; for a new single node, set both to 1" }}
 {{- end }}
+{{- if and (.Values.restore).to (gt (int .Values.replicas) (int .Values.seeds)) }}
+{{- fail "only the seeds are restored; clear restore.to before you set replicas higher than seeds" }}
+{{- end }}
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $seeds := dig "metadata" "annotations" "synod/seeds" .Values.seeds $old }}
 {{- if ne (int $seeds) (int .Values.seeds) }}
@@ -39,6 +42,27 @@ spec:
           labelSelector:
             matchLabels: {{- include "synod.selector" $ | nindent 14 }}
         {{- end }}
+      {{- if (.Values.restore).to }}
+      initContainers:
+        - name: restore
+          {{- include "synod.container" . | nindent 10 }}
+          args:
+            - restore
+            - --if-empty
+            - --dir=/data/synod
+            - {{ (.Values.restore).from | default (.Values.backup).target | required "restore.to needs restore.from or backup.target" | printf "--from=%s" | quote }}
+            - {{ (.Values.restore).clusterId | required "restore.to needs restore.clusterId" | printf "--cluster-id=%s" | quote }}
+            - {{ (.Values.restore).to | printf "--to=%s" | quote }}
+            {{- if (.Values.encryption).existingSecret }}
+            - --encryption-key-file=/etc/synod/encryption/master.key
+            {{- end }}
+          {{- with (.Values.backup).existingSecret }}
+          envFrom:
+            - secretRef: {name: {{ . | quote }}}
+          {{- end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts: {{- include "synod.dataMounts" . | nindent 12 }}
+      {{- end }}
       containers:
         - name: synod
           {{- include "synod.container" . | nindent 10 }}
@@ -47,6 +71,9 @@ spec:
             - configMapRef: {name: {{ $name }}}
             # Overrides SYNOD_BOOTSTRAP, and exists only during the installation (hooks.yaml).
             - configMapRef: {name: {{ $name }}-bootstrap, optional: true}
+            {{- with (.Values.backup).existingSecret }}
+            - secretRef: {name: {{ . | quote }}}
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom:
@@ -84,7 +111,7 @@ spec:
             failureThreshold: 6
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
-            - {name: data, mountPath: /data}
+            {{- include "synod.dataMounts" . | nindent 12 }}
             - {name: auth, mountPath: /etc/synod/auth, readOnly: true}
             {{- if .Values.tls.existingSecret }}
             - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
@@ -100,6 +127,16 @@ spec:
           secret:
             secretName: {{ . }}
             defaultMode: 288  # 0440
+        {{- end }}
+        {{- with (.Values.encryption).existingSecret }}
+        - name: encryption
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 288  # 0440
+        {{- end }}
+        {{- with (.Values.backup).existingClaim }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ . | quote }}}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
