@@ -130,6 +130,8 @@ static enum object_status change(struct object_store *store, enum change_kind ki
     struct object_bucket *b = m->bucket;
     enum object_status result =
         begin_call(m, kind == CHANGE_DELETE ? &b->stats.deletes : &b->stats.puts, error);
+    if (result == OBJECT_DONE && m->faults.put_bytes_max && data.size > m->faults.put_bytes_max)
+        result = inject(b, "the store is full", error);
     if (result == OBJECT_DONE && b->late_count < LATE_CHANGES_MAX &&
         prng_chance(&b->prng, m->faults.late_ppm)) {
         b->late[b->late_count++] = (struct late_change){kind, object_new(name, data)};

@@ -22,6 +22,7 @@ struct object_faults {
     /* If not 0, the store becomes unreachable from its Nth call on, counted from
      * object_memory_set_faults. This simulates a process that is killed at that point. */
     uint64_t unreachable_from_call;
+    size_t put_bytes_max; /* if not 0, a larger put fails, as on a disk that is nearly full */
 };
 
 struct object_bucket_stats {

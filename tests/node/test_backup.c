@@ -5,6 +5,7 @@
 #include "backup/catalog.h"
 #include "backup/object_memory.h"
 #include "backup/replay.h"
+#include "base/hash.h"
 #include "node/backup/internal.h"
 #include "node/core/setting_table.h"
 #include "node/groups/groups.h"
@@ -387,6 +388,94 @@ TEST(full_backups_follow_the_schedule_and_old_ones_are_deleted)
     assert_true(object_bucket_stats(t.bucket).objects < objects * 3 / 2);
     assert_int_equal(restored_keys(&t, t.moment[10].ms), -1);
     expect_moments(&t, 19);
+    stop(&t);
+}
+
+TEST(a_shorter_retention_frees_space_on_a_full_target)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    int64_t requested_ms = request_full(&t);
+    AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+    cluster_run(&t.c, 2000);
+    object_memory_set_faults(t.store[0], (struct object_faults){.put_bytes_max = 600});
+    write_keys(&t, 1);
+    for (int i = 0; i < 100; i++) {
+        char line[64];
+        snprintf(line, sizeof line, "SET r%d %llx", i, (unsigned long long)hash_mix((uint64_t)i));
+        command(&t, line);
+    }
+    AWAIT(&t, status(&t)->errors > 5);
+    uint64_t objects = object_bucket_stats(t.bucket).objects;
+    command(&t, "CONFIG SET backup-retention-seconds 1");
+    AWAIT(&t, status(&t)->fulls == 1 && object_bucket_stats(t.bucket).objects < objects);
+    stop(&t);
+}
+
+TEST(a_start_with_a_clock_far_ahead_keeps_the_history_and_is_reported)
+{
+    const int64_t year_ms = 365 * 86400000LL;
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    int64_t requested_ms = request_full(&t);
+    AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+    for (int sign = 1; sign >= -1; sign -= 2) {
+        cluster_kill(&t.c, 0);
+        world_wall_jump(t.c.w, 0, sign * year_ms);
+        boot(&t);
+        AWAIT(&t, status(&t)->last_full_ms > requested_ms + year_ms);
+        cluster_run(&t.c, 1000);
+    }
+    expect_moments(&t, 0);
+    assert_non_null(strstr(status(&t)->error, "s too late"));
+    stop(&t);
+}
+
+TEST(a_restore_point_that_ages_without_an_error_is_reported)
+{
+    struct fixture t;
+    start(&t, 3, 3, 1);
+    uint32_t coordinator = cluster_leader(&t.c, 0), other = cluster_leader(&t.c, 1);
+    assert_int_not_equal(other, coordinator);
+    connect_to(&t, coordinator);
+    assert_string_equal(status(&t)->error, "");
+    cluster_kill(&t.c, other);
+    AWAIT(&t, strstr(status(&t)->error, "the uploads are behind"));
+    cluster_start(&t.c, other);
+    AWAIT(&t, !status(&t)->error[0]);
+    stop(&t);
+}
+
+/* Deletes an object, or all objects of a folder. `ctx` is the store. */
+static bool delete_entry(void *ctx, const struct object_entry *entry)
+{
+    struct object_error error;
+    struct object_listing folder = {.prefix = entry->name, .each = delete_entry, .ctx = ctx};
+    bool is_folder = entry->name[strlen(entry->name) - 1] == '/';
+    assert_int_equal(is_folder ? object_store_list(ctx, &folder, &error)
+                               : object_store_delete(ctx, entry->name, &error),
+                     OBJECT_DONE);
+    return true;
+}
+
+TEST(the_backup_starts_anew_if_its_objects_are_deleted_under_load)
+{
+    struct fixture t;
+    struct object_error error;
+    start(&t, 1, 1, 1);
+    struct object_listing all = {.prefix = "", .each = delete_entry, .ctx = t.reader};
+    /* The next call to the store is an append or an upload, depending on the phase of the round. */
+    for (uint32_t phase_ms = 0; phase_ms < 200; phase_ms += 50) {
+        int64_t point_ms = status(&t)->point_ms;
+        AWAIT(&t, status(&t)->point_ms > point_ms);
+        cluster_run(&t.c, phase_ms);
+        write_keys(&t, 1);
+        assert_int_equal(object_store_list(t.reader, &all, &error), OBJECT_DONE);
+        int64_t deleted_ms = t.moment[t.moment_count - 1].ms;
+        AWAIT(&t, status(&t)->last_full_ms > deleted_ms && status(&t)->state == BACKUP_RUNNING);
+        assert_int_equal(restored_keys(&t, status(&t)->point_ms), t.keys);
+    }
     stop(&t);
 }
 

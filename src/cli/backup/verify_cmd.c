@@ -99,8 +99,9 @@ static int verify_catalog(const struct catalog *c)
         return cli_fail("the backup was pruned during the verification, which may explain the "
                         "missing objects; verify it again");
     if (failed)
-        return cli_fail("the backup failed the verification; if the cluster still runs, take a new "
-                        "one with `synod backup create`");
+        return cli_fail(
+            "the backup failed the verification; if the cluster still runs, take a new "
+            "one with `synod backup create`; the damage is reported until it is pruned");
     if (!catalog_status(c).restorable_ms)
         return cli_fail("the backup has no restore point, because no full backup has been "
                         "completed; check INFO backup on a node");

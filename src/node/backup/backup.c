@@ -117,7 +117,7 @@ static void send_report(struct backup *b)
 static void run_probe(void *ctx) /* on a pool thread */
 {
     struct store_probe *p = &((struct backup *)ctx)->probe;
-    p->passed = backup_store_is_shared(&p->archive, &p->claim, &p->error);
+    p->result = backup_check_store(&p->archive, &p->claim, &p->error);
 }
 
 static void on_probed(void *ctx)
@@ -127,8 +127,9 @@ static void on_probed(void *ctx)
     node_begin_event(b->node);
     p->running = false;
     if (p->claim.owner != b->claim.owner) return;
-    b->can_upload = p->passed;
-    backup_set_error(b->store_error, "%s", p->passed ? "" : p->error.text);
+    b->can_upload = p->result == ARCHIVE_OK;
+    backup_set_error(b->store_error, "%s", b->can_upload ? "" : p->error.text);
+    if (p->result == ARCHIVE_END || p->result == ARCHIVE_DAMAGED) coordinator_reload_index(b);
     send_report(b);
 }
 

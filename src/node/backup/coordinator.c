@@ -17,7 +17,9 @@
  * after a failure. */
 #define ORDER_INTERVALS_MAX 5
 #define AVOID_INTERVALS     10
-#define SWEEP_OBJECTS_MAX   1000 /* per job */
+#define SLOW_INTERVALS      10    /* the age of the last restore point that is reported */
+#define CLOCK_AHEAD_MS_MAX  10000 /* well above the skew that nodes tolerate */
+#define SWEEP_OBJECTS_MAX   1000  /* per job */
 
 static void free_objects(struct buf *objects)
 {
@@ -42,9 +44,15 @@ void coordinator_free(struct backup *b)
 
 /* ---- the catalog's summary ---- */
 
+/* Also keeps as many full backups as the schedule makes within the retention. Otherwise one start
+ * with a clock that is far ahead would expire the whole history. */
 static struct retention retention_of(const struct node *n)
 {
-    return (struct retention){.duration_ms = 1000 * setting_number(n, SETTING_BACKUP_RETENTION_S)};
+    int64_t retention_s = setting_number(n, SETTING_BACKUP_RETENTION_S);
+    int64_t interval_s = setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    uint64_t fulls = interval_s ? (uint64_t)(retention_s / interval_s) : 0;
+    if (fulls > CATALOG_FULLS_MAX / 2) fulls = CATALOG_FULLS_MAX / 2;
+    return (struct retention){.fulls = (uint32_t)fulls, .duration_ms = 1000 * retention_s};
 }
 
 static void view_spans(struct catalog_view *v, const struct catalog *catalog)
@@ -84,6 +92,10 @@ static void log_changes(struct backup_coordinator *c, const struct catalog_statu
 {
     struct node *n = c->backup->node;
     const struct catalog_status *status = &c->view.status;
+    if (status->restorable_ms < old->restorable_ms)
+        node_log(n, LOG_LEVEL_WARN,
+                 "backup: the target has lost restore points; check whether its objects were "
+                 "deleted or its directory is not mounted, and run synod backup verify");
     if (status->gaps > old->gaps)
         node_log(
             n, LOG_LEVEL_WARN,
@@ -108,7 +120,6 @@ static void refresh_view(struct backup_coordinator *c)
     v->status = catalog_status(catalog);
     view_spans(v, catalog);
     view_fulls(v, catalog);
-    v->has_expired = catalog_expired_fulls(catalog, retention_of(c->backup->node));
     if (floor.index != v->floor.index || floor.ticket != v->floor.ticket) c->sweep.due_at = 0;
     v->floor = floor;
     if (v->status.pending_full != old.pending_full) c->full_bytes = 0;
@@ -131,6 +142,21 @@ static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_
     }
 }
 
+/* Describes a problem that makes no operation fail. */
+static void describe_warning(const struct node *n, struct backup_status *s)
+{
+    int64_t now_ms = backup_now_ms(n), ahead_ms = now_ms - n->wall_ms;
+    if (ahead_ms > CLOCK_AHEAD_MS_MAX)
+        backup_set_error(s->error,
+                         "the times of new restore points are %lld s too late, because the clocks "
+                         "were once ahead; add that to the time for synod restore --to",
+                         (long long)(ahead_ms / 1000));
+    else if (s->state == BACKUP_RUNNING &&
+             now_ms - s->point_ms > (int64_t)(backup_patience(n, SLOW_INTERVALS) / MS))
+        backup_set_error(s->error, "the uploads are behind; check that the backup target responds "
+                                   "and that every group has a leader");
+}
+
 static void describe(struct backup_coordinator *c, struct backup_status *s)
 {
     const struct catalog_view *v = &c->view;
@@ -149,6 +175,7 @@ static void describe(struct backup_coordinator *c, struct backup_status *s)
     s->state = s->error[0]                            ? BACKUP_FAILING
                : v->status.needs_full || !s->point_ms ? BACKUP_STARTING
                                                       : BACKUP_RUNNING;
+    if (!s->error[0]) describe_warning(c->backup->node, s);
 }
 
 static void send_polls(struct backup_coordinator *c)
@@ -166,7 +193,7 @@ static void send_polls(struct backup_coordinator *c)
     c->round.poll_at = n->now + backup_interval(n);
     if (!c->round.polled_at) c->round.polled_at = n->now;
 
-    bool is_failing = m.poll.status.state == BACKUP_FAILING;
+    bool is_failing = m.poll.status.error[0];
     if (is_failing && !c->was_failing)
         node_log(n, LOG_LEVEL_WARN, "backup: %s", m.poll.status.error);
     if (!is_failing && c->was_failing) node_log(n, LOG_LEVEL_INFO, "backup: the errors have ended");
@@ -318,8 +345,7 @@ static void start_index_job(struct backup_coordinator *c, uint64_t claim_owner)
     j->claim = claim_owner;
     j->now_ms = backup_now_ms(n);
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
-    j->prune = !claim_owner && c->view.has_expired;
-    j->retention = retention_of(n);
+    if (claim_owner) j->prune = false;
     j->work =
         (struct io_work){.run = run_index_job, .done = on_index_job_done, .ctx = c, .remote = true};
     io_work(n->io, &j->work);
@@ -395,7 +421,10 @@ static void append(struct backup_coordinator *c)
         backup_set_error(c->prune_error, "there are too many full backups; lower "
                                          "backup-retention-seconds or run synod backup prune");
     }
-    if (j->objects.size || j->starts.size || j->begin_full)
+    /* Pruning does not wait for an upload, which cannot succeed if the target is full. */
+    j->retention = retention_of(c->backup->node);
+    j->prune = catalog_expired_fulls(j->catalog, j->retention);
+    if (j->objects.size || j->starts.size || j->begin_full || j->prune)
         start_index_job(c, 0);
     else
         c->round.has_more = false;
@@ -536,6 +565,14 @@ static struct backup_coordinator *coordinator_new(struct backup *b)
     c->index.archive = backup_archive(n, n->ring.backup_id);
     c->round.poll_at = n->now + backup_interval(n); /* or as soon as the claim succeeds */
     return c;
+}
+
+void coordinator_reload_index(struct backup *b)
+{
+    struct backup_coordinator *c = b->coordinator;
+    if (!c || c->owner != b->claim.owner || c->index.running) return;
+    c->claimed = false;
+    c->claim_at = b->node->now + backup_interval(b->node);
 }
 
 void coordinator_tick(struct backup *b)

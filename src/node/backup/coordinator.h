@@ -29,7 +29,6 @@ struct catalog_view {
     int64_t last_began_ms; /* of the newest full backup, even a pending one */
     int64_t last_full_ms;  /* see struct backup_status */
     uint64_t last_full_bytes;
-    bool has_expired;
     struct archive_floor floor;
 };
 
@@ -106,6 +105,9 @@ struct backup_coordinator {
 void coordinator_tick(struct backup *b);
 /* Handles a REPORT or a RESULT, and may take its memory. */
 void coordinator_receive(struct backup *b, uint16_t from, struct backup_message *m);
+/* Makes this node's coordinator, if any, load and claim the archive again, because its last index
+ * is missing or damaged. No node uploads anything until there is a newer one. */
+void coordinator_reload_index(struct backup *b);
 void coordinator_free(struct backup *b);
 
 /* ---- assign.c ---- */

@@ -26,7 +26,7 @@ struct store_probe {
     bool running;
     struct archive archive;
     struct backup_claim claim;
-    bool passed;
+    enum archive_result result; /* of backup_check_store */
     struct object_error error;
 };
 
@@ -99,9 +99,11 @@ void backup_set_error(char text[BACKUP_ERROR_BYTES], const char *format, ...)
 struct piece log_piece_at(const struct log_cursor *c);
 /* Returns the archive `cluster` in this node's store. */
 struct archive backup_archive(const struct node *n, uint64_t cluster);
-/* Returns true if the archive has the index that the claim names. Blocks; any thread. */
-bool backup_store_is_shared(const struct archive *archive, const struct backup_claim *claim,
-                            struct object_error *error);
+/* Returns ARCHIVE_OK if the archive has the index that the claim names, and ARCHIVE_END if the
+ * store is readable but lacks that index. Blocks; any thread. */
+enum archive_result backup_check_store(const struct archive *archive,
+                                       const struct backup_claim *claim,
+                                       struct object_error *error);
 
 /* An order that is being carried out, and its current object. */
 struct upload {

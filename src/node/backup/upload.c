@@ -53,17 +53,17 @@ struct archive backup_archive(const struct node *n, uint64_t cluster)
                             keyring ? keyring_master_keys(keyring) : NULL};
 }
 
-bool backup_store_is_shared(const struct archive *archive, const struct backup_claim *claim,
-                            struct object_error *error)
+enum archive_result backup_check_store(const struct archive *archive,
+                                       const struct backup_claim *claim, struct object_error *error)
 {
     uint64_t owner;
-    if (archive_index_owner(archive, claim->index, &owner, error) != ARCHIVE_OK) return false;
-    if (owner != claim->owner)
-        (void)object_fail(error,
-                          "%s is not the storage that node %u uses; give every node the same "
-                          "bucket or a shared directory as --backup-target",
-                          object_store_location(archive->store), claim->coordinator);
-    return owner == claim->owner;
+    enum archive_result result = archive_index_owner(archive, claim->index, &owner, error);
+    if (result != ARCHIVE_OK || owner == claim->owner) return result;
+    (void)object_fail(error,
+                      "%s is not the storage that node %u uses; give every node the same "
+                      "bucket or a shared directory as --backup-target",
+                      object_store_location(archive->store), claim->coordinator);
+    return ARCHIVE_END;
 }
 
 void upload_init(struct upload *u, struct backup *b, const struct backup_message *order)
@@ -101,7 +101,7 @@ void upload_store(struct upload *u)
 {
     u->result = data_writer_upload(u->writer, &u->object, &u->error);
     if (u->result != ARCHIVE_OK) return;
-    if (u->object.size && !backup_store_is_shared(&u->archive, &u->claim, &u->error)) {
+    if (u->object.size && backup_check_store(&u->archive, &u->claim, &u->error) != ARCHIVE_OK) {
         u->result = ARCHIVE_FAILED;
         data_object_deinit(&u->object);
         return;
