@@ -73,6 +73,7 @@ static void restore_record(void *ctx, const struct wal_record *r)
     struct node *n = ctx;
     struct group *g = group_find(n, r->group);
     if (g && r->type != WAL_MARKER) group_restore(g, r);
+    backup_restore_log(n, r);
 }
 
 static void on_wal_synced(void *ctx, uint64_t wal_lsn)
@@ -122,7 +123,7 @@ static void drop_orphaned_logs(struct node *n)
     uint32_t *id = wal_list_groups(n->wal, &count);
     for (size_t i = 0; i < count; i++) {
         const struct group *g = group_find(n, id[i]);
-        if (!g || !g->px) wal_drop_group(n->wal, id[i]);
+        if ((!g || !g->px) && !backup_keeps_log(n, id[i])) wal_drop_group(n->wal, id[i]);
     }
     mem_free(id);
 }
@@ -191,7 +192,7 @@ static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
                                                    .clients_frame = client_frame_receive,
                                                    .backup_frame = backup_on_frame,
                                                    .keep_log = backup_keep_log,
-                                                   .keeps_log = backup_keeps_log,
+                                                   .save_log = backup_save_log,
                                                    .drop_log = backup_drop_log,
                                                    .peer_lost = pubsub_peer_lost,
                                                    .fill_report = status_report,

@@ -294,6 +294,8 @@ TEST(splits_and_merges_do_not_wait_for_a_dead_store_and_lose_nothing)
     }
     assert_int_equal(status(&t)->state, BACKUP_FAILING);
     assert_true(status(&t)->errors > 0 && status(&t)->point_ms < t.moment[0].ms);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
+    boot(&t);
     assert_true(wal_has_group(node_of(&t)->wal, 2));
     set_reachable(&t, true);
     expect_continuous(&t);
@@ -310,6 +312,8 @@ TEST(a_node_uploads_the_log_of_a_replica_that_has_moved_away)
     command(&t, "SYNOD GROUP MOVE 0 1 2");
     AWAIT(&t, !group_of(node_of(&t), 0)->replica);
     write_keys(&t, 20);
+    cluster_kill(&t.c, 0);
+    cluster_start(&t.c, 0);
     set_reachable(&t, true);
     expect_continuous(&t);
     AWAIT(&t, !wal_has_group(node_of(&t)->wal, 0));

@@ -66,7 +66,12 @@ uint64_t backup_log_needed(const struct group *g);
 /* Call when the local replica is about to stop for good. Its log may then outlive it. */
 void backup_keep_log(struct group *g);
 /* Returns true if the log of the group's former replica must stay in the WAL. */
-bool backup_keeps_log(const struct group *g);
+bool backup_keeps_log(const struct node *n, uint32_t group);
+/* Call once the replica's tombstone is durable. Returns the same as backup_keeps_log, and makes
+ * such a log survive a restart. */
+bool backup_save_log(const struct group *g);
+/* Call for each WAL record at startup. */
+void backup_restore_log(struct node *n, const struct wal_record *r);
 /* Drops such a log, to make way for a new replica. Returns false if there was none. */
 bool backup_drop_log(struct group *g);
 

@@ -2,9 +2,11 @@
  *
  * Every replica with data keeps the entries that the archive lacks, so any of them can upload
  * those. A log outlives a replica that is moved or merged away, which is why neither has to wait
- * for the store. Such a log does not survive a restart, but the other replicas have it too. */
+ * for the store. Once the replica is gone, a last entry in the WAL describes the log, so that a
+ * restart finds it. */
 #include "node/backup/internal.h"
 
+#include "base/hash.h"
 #include "base/mem.h"
 
 static void free_values(struct map *m)
@@ -103,12 +105,12 @@ static uint64_t position_needed(const struct backup *b, uint32_t group, uint64_t
 
 static bool keeps_logs(const struct node *n)
 {
-    return n->config.backup_store && n->wal && !n->identity.witness && node_uses_commit_ts(n);
+    return n->config.backup_store && !n->identity.witness && node_uses_commit_ts(n);
 }
 
 uint64_t backup_log_needed(const struct group *g)
 {
-    if (!keeps_logs(g->node) || !g->shard) return UINT64_MAX;
+    if (!keeps_logs(g->node) || !g->node->wal || !g->shard) return UINT64_MAX;
     return position_needed(g->node->backup, g->id, g->shard->applied);
 }
 
@@ -131,18 +133,53 @@ void logs_set_cursors(struct backup *b, struct buf *take_cursors)
 
 /* ---- the logs of former replicas ---- */
 
+/* The WAL may not be open yet, because its replay can apply a merge. */
 void backup_keep_log(struct group *g)
 {
     struct backup *b = g->node->backup;
     struct log_offer offer;
-    if (!keeps_logs(g->node) || !g->px || !logs_find(b, g->id, &offer)) return;
+    if (!keeps_logs(g->node) || !describe_replica(g, &offer)) return;
     offer.leads = offer.has_rows = false;
     map_put(&b->logs.former, g->id, mem_dup(&offer, sizeof offer));
 }
 
-bool backup_keeps_log(const struct group *g)
+bool backup_keeps_log(const struct node *n, uint32_t group)
 {
-    return g->node->backup && map_get(&g->node->backup->logs.former, g->id);
+    return n->backup && map_get(&n->backup->logs.former, group);
+}
+
+/* The description is an entry, so the WAL retains it like the log before it. No other entry has
+ * ballot 0. It may replace an accepted entry, because the replica will never vote again. */
+bool backup_save_log(const struct group *g)
+{
+    struct node *n = g->node;
+    struct buf value = {0};
+    if (!backup_keeps_log(n, g->id)) return false;
+    const struct log_offer *former = map_get(&n->backup->logs.former, g->id);
+    log_offer_encode(former, &value);
+    struct wal_record r = {.type = WAL_ENTRY,
+                           .group = g->id,
+                           .replica = g->lifecycle.tombstone,
+                           .entry = {.position = former->end.entry.position + 1,
+                                     .hash = hash64(buf_bytes(&value), 0),
+                                     .size = (uint32_t)value.size,
+                                     .kind = PAXOS_DATA},
+                           .value = buf_bytes(&value)};
+    (void)wal_append(n->wal, &r);
+    buf_deinit(&value);
+    return true;
+}
+
+void backup_restore_log(struct node *n, const struct wal_record *r)
+{
+    bool describes_log = r->type == WAL_ENTRY && !r->entry.ballot;
+    if (!n->backup || (!describes_log && r->type != WAL_DROP)) return;
+    const struct group *g = group_find(n, r->group);
+    struct reader in = reader_of(r->value);
+    mem_free(map_remove(&n->backup->logs.former, r->group));
+    if (!describes_log || (g && g->px)) return;
+    struct log_offer offer = log_offer_decode(&in);
+    if (!in.bad) map_put(&n->backup->logs.former, r->group, mem_dup(&offer, sizeof offer));
 }
 
 /* If the replica is still being removed, that removal drops the log. */
@@ -156,7 +193,7 @@ static void release_former(struct backup *b, uint32_t group)
 
 bool backup_drop_log(struct group *g)
 {
-    if (!backup_keeps_log(g)) return false;
+    if (!backup_keeps_log(g->node, g->id)) return false;
     release_former(g->node->backup, g->id);
     return true;
 }

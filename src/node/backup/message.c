@@ -12,6 +12,14 @@ static void put_cursor(struct buf *out, const struct log_cursor *c)
     buf_varint(out, c->ts);
 }
 
+void log_offer_encode(const struct log_offer *offer, struct buf *out)
+{
+    put_cursor(out, &offer->end);
+    buf_varint(out, offer->first);
+    buf_varint(out, offer->leads);
+    buf_varint(out, offer->has_rows);
+}
+
 static void put_status(struct buf *out, const struct backup_status *s)
 {
     buf_varint(out, s->state);
@@ -44,13 +52,8 @@ static void put_report(struct buf *out, const struct backup_report *r)
     buf_varint(out, (uint64_t)r->requested_ms);
     buf_varint(out, r->can_upload);
     buf_blob(out, bytes_str(r->error));
-    for (size_t i = 0; i < ARRAY_COUNT(r->offers, struct log_offer); i++) {
-        const struct log_offer *offer = &ARRAY_AT(r->offers, struct log_offer)[i];
-        put_cursor(out, &offer->end);
-        buf_varint(out, offer->first);
-        buf_varint(out, offer->leads);
-        buf_varint(out, offer->has_rows);
-    }
+    for (size_t i = 0; i < ARRAY_COUNT(r->offers, struct log_offer); i++)
+        log_offer_encode(&ARRAY_AT(r->offers, struct log_offer)[i], out);
 }
 
 static void put_log_order(struct buf *out, const struct backup_order *o)
@@ -121,6 +124,15 @@ static struct log_cursor get_cursor(struct reader *r)
     return c;
 }
 
+struct log_offer log_offer_decode(struct reader *r)
+{
+    struct log_offer offer = {.end = get_cursor(r)};
+    offer.first = reader_varint(r);
+    offer.leads = reader_bounded(r, 1);
+    offer.has_rows = reader_bounded(r, 1);
+    return offer;
+}
+
 static void get_status(struct reader *r, struct backup_status *s)
 {
     s->state = (uint8_t)reader_bounded(r, BACKUP_FAILING);
@@ -157,10 +169,7 @@ static void get_report(struct reader *r, struct backup_report *report)
     get_error(r, report->error);
     /* A node may keep the logs of former replicas beside those of its present ones. */
     for (size_t i = 0; has_next(r, i, 4 * RING_GROUPS_MAX); i++) {
-        struct log_offer offer = {.end = get_cursor(r)};
-        offer.first = reader_varint(r);
-        offer.leads = reader_bounded(r, 1);
-        offer.has_rows = reader_bounded(r, 1);
+        struct log_offer offer = log_offer_decode(r);
         buf_append(&report->offers, &offer, sizeof offer);
     }
 }

@@ -80,6 +80,9 @@ struct backup_message {
     struct backup_result result;
 };
 
+void log_offer_encode(const struct log_offer *offer, struct buf *out);
+struct log_offer log_offer_decode(struct reader *r); /* sets r->bad if it is malformed */
+
 void backup_message_encode(const struct backup_message *m, struct buf *out);
 /* Returns false if the message is malformed. Call backup_message_deinit in either case. */
 bool backup_message_decode(struct bytes in, struct backup_message *m);

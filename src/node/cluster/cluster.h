@@ -31,7 +31,7 @@ struct cluster_hooks {
     /* These functions are described in node/backup/backup.h. */
     bool (*backup_frame)(struct peer *p, struct bytes payload);
     void (*keep_log)(struct group *g);
-    bool (*keeps_log)(const struct group *g);
+    bool (*save_log)(const struct group *g);
     bool (*drop_log)(struct group *g);
     /* Called when the incoming connection from another node, which carried that node's job and
      * Pub/Sub messages, has closed. */

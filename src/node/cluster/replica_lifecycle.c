@@ -350,7 +350,7 @@ static void finish_removal(struct group *g)
     g->config_id = (struct paxos_id){0};
     g->slot_lo = g->row.slot_lo;
     g->slot_hi = g->row.slot_hi;
-    if (!n->hooks.cluster->keeps_log(g)) wal_drop_group(n->wal, g->id);
+    if (!n->hooks.cluster->save_log(g)) wal_drop_group(n->wal, g->id);
     group_mark_active(g);
     wake_predecessors(g);
     node_send_state_now(n);

@@ -171,9 +171,11 @@ static void load(struct backup_workload *b)
                  "the archive has a gap, although the log was within its limit and no disk failed");
 }
 
+/* A former replica's log is durable only once the replica's removal is complete. */
 void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
 {
-    if (b && n && n->backup->logs.former.count) b->lost_former_log = true;
+    for (uint32_t i = 0; b && n && i < n->group_count; i++)
+        b->lost_former_log |= n->group[i]->replica && backup_keeps_log(n, n->group[i]->id);
 }
 
 /* ---- the schedule ---- */
