@@ -29,15 +29,15 @@ def backup_info(node):
     return dict(line.split(":", 1) for line in node.do("INFO", "backup").decode().splitlines() if ":" in line)
 
 
-def wait_point(c, ms=None):
-    """Waits until the backup reaches `ms` (default: now), and returns that time. All later writes
-    happen after it.
-    """
-    ms = ms or now_ms()
-    try:
-        until(120, "the backup reaches the present", lambda: int(backup_info(c.any())["backup_last_point_ms"]) >= ms and now_ms() > ms)
-    except AssertionError as error:
-        raise AssertionError(f"{error}: {ms}, {backup_info(c.any())}") from None
+def wait_point(c):
+    """Returns a restorable time that is after all earlier writes and before all later ones."""
+    def reaches(ms):
+        info = backup_info(c.any())
+        expect(int(info["backup_last_point_ms"]) >= ms, info)
+        return now_ms() > ms
+    until(120, "the backup has a restore point", lambda: reaches(1))
+    ms = now_ms()
+    until(120, f"the backup reaches {ms}", lambda: reaches(ms))
     return ms
 
 
@@ -142,7 +142,6 @@ def a_restored_cluster_has_all_keys_scripts_users_and_settings_and_a_new_identit
     old = backed_up_cluster(env, target, nodes=1, groups=2)
     old.bootstrap_args += ["--colocate", "app:*:"]
     old.up()
-    wait_point(old)
     scripts = [write_everything(old, 0)]  # The first round is restored from bases, and the second from the log.
     full_backup(old)
     scripts.append(write_everything(old, 1))
@@ -193,7 +192,6 @@ def small_backup(env, *options):
     """Returns the source, and two times at which the key "planted-key" had different values."""
     target, times = [f"{env.dir}/backup"], []
     c = backed_up_cluster(env, target, *options, nodes=1, groups=1).up()
-    wait_point(c)
     for value in ("first-planted-value", "second-planted-value"):
         expect(c.execute("SET", "planted-key", value) == b"OK")
         times.append(wait_point(c))
@@ -300,16 +298,15 @@ def transfer_and_restore(env, target, faults, layouts):
     """
     c = backed_up_cluster(env, target, nodes=5, groups=4, replicas=3).up(seconds=60)
     ledger = Ledger(c)
-    wait_point(c)
-    first_ms = int(backup_info(c.any())["backup_last_point_ms"])
+    first_ms = wait_point(c)
     with ledger:
         for fault in faults:
-            ledger.wait_progress()
+            ledger.wait_progress(env.scale(10, 30))
             fault(c, env.rng)
-        ledger.wait_progress()
+        ledger.wait_progress(env.scale(10, 30))
         reported_ms = wait_point(c)
         expect(backup_info(c.any())["backup_gaps"] == "0", backup_info(c.any()))
-        ledger.wait_progress()
+        ledger.wait_progress(env.scale(10, 30))
         destroyed_ms = now_ms()
         delete(c)
 
