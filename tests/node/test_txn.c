@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "base/prng.h"
+#include "node/core/core.h"
 #include "redis/encoding/fields.h"
 #include "ring/ring.h"
 
@@ -583,6 +584,30 @@ TEST(a_merge_waits_for_prepared_transactions_and_new_ones_wait_for_the_merge)
     transfers(&c, 120, "SYNOD GROUP MERGE 1");
     cluster_run(&c, 2000);
     assert_int_not_equal(group_state(&c, 3), RING_GROUP_SERVING);
+    cluster_deinit(&c);
+}
+
+/* The coordinator's map changes at each step of a transaction, as it may during a split or merge.
+ * Group 0 is the transaction's other participant, and group 1 is not a participant. */
+TEST(a_write_is_not_dropped_when_the_map_moves_its_locked_slot)
+{
+    struct cluster c;
+    char expected[32];
+    bool stop = false;
+    cluster_init(&c, 3, 4, 3);
+    uint32_t coordinator = cluster_other(&c, 3);
+    struct client *k = client_open(&c, coordinator);
+    struct node *n = c.member[coordinator].node;
+    for (uint32_t i = 10; i < 70; i++) {
+        client_sendf(k, "MSET a %u b %u", i, i);
+        world_run(c.w, world_now(c.w) + (i - 10) / 2 * 25 * MICROSECOND, &stop);
+        n->slot_group[15495] = i % 2;
+        cluster_run(&c, 20);
+        n->slot_group[15495] = 3;
+        client_expect(k, "+OK\r\n");
+        snprintf(expected, sizeof expected, "*2\r\n$2\r\n%u\r\n$2\r\n%u\r\n", i, i);
+        client_check(k, "MGET a b", expected);
+    }
     cluster_deinit(&c);
 }
 

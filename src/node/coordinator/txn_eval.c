@@ -81,7 +81,10 @@ static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
     }
 }
 
-static void split_effects(struct transaction *t, const struct view *v)
+/* Gives each effect to the participant that has its slot. Returns false if the cluster map has
+ * assigned a slot to another group since it was locked. The group that was locked would count as
+ * read-only, and would let the transaction commit without that write. */
+static bool split_effects(struct transaction *t, const struct view *v)
 {
     const struct node *n = t->node;
     struct reader r = reader_of(buf_bytes(&v->effects));
@@ -92,11 +95,12 @@ static void split_effects(struct transaction *t, const struct view *v)
         uint16_t slot = e.op == EFFECT_COUNT ? e.slot : be16_get(e.key.data);
         if (at != slot) i = transaction_part_of(t, n->slot_group[slot]);
         at = slot;
-        if (i == t->parts) continue; /* the map has changed; the leader will reject the request */
+        if (i == t->parts) return false;
         if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }
+    return true;
 }
 
 /* Counts a miss in the collection of `row`, and returns the number of misses during this
@@ -318,7 +322,10 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     /* The successor's LOCK travels while this transaction commits. */
     txn_queue_leave_evaluated(t, txn_batch_size(t));
     if (t->view || t->undeclared_keys) transaction_put_all_items(t);
-    split_effects(t, v);
+    if (!split_effects(t, v)) {
+        t->retryable = true;
+        return transaction_event(t, TXN_EV_GIVE_UP, 0);
+    }
     buf_append_bytes(&t->publishing.messages, buf_bytes(&v->messages));
     txn_batch_each(t, transaction_collect_messages, t);
     t->expired = v->counts.expired;
