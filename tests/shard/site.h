@@ -146,7 +146,7 @@ static inline struct shard_record site_record(uint32_t group, uint16_t replica, 
 
 static inline int site_write(struct site *s, struct shard_record r, bool wipe)
 {
-    struct shard_record_update b = {r, wipe, false};
+    struct shard_record_update b = {.record = r, .wipe_data = wipe};
     return shard_write_records_now(s->engine, &b, 1);
 }
 

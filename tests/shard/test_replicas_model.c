@@ -300,7 +300,7 @@ static void step_drop(struct model *m, struct site *s)
     settle(m, s);
     struct shard_record r =
         site_record(g, s->shard[g]->replica, s->shard[g]->slot_lo, s->shard[g]->slot_hi);
-    struct shard_record_update b = {r, true};
+    struct shard_record_update b = {.record = r, .wipe_data = true};
     b.record.state = SHARD_DEAD;
     /* The drop would also delete the unflushed split child. */
     if (shard_has_unflushed_child(s->shard[g])) return;
@@ -456,8 +456,8 @@ static struct model *model_new(uint64_t seed, bool rocks)
         (void)group_new(m, (uint16_t)(g * SLOTS / 2), (uint16_t)((g + 1) * SLOTS / 2), 0,
                         BYTES("founding"));
     for (uint16_t i = 0; i < SITES; i++) {
-        struct shard_record_update b[2] = {{site_record(0, i + 1, 0, SLOTS / 2), false},
-                                           {site_record(1, i + 1, SLOTS / 2, SLOTS), false}};
+        struct shard_record_update b[2] = {{.record = site_record(0, i + 1, 0, SLOTS / 2)},
+                                           {.record = site_record(1, i + 1, SLOTS / 2, SLOTS)}};
         b[0].record.config = b[1].record.config = BYTES("founding");
         site_init(&m->site[i], rocks);
         assert_int_equal(shard_write_records_now(m->site[i].engine, b, 2), 0);
