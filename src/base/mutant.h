@@ -803,6 +803,8 @@ enum mutant {
     MUTANT_COMMIT_CLOCK_NOT_SENT = 420,
     /* Planted test bug: a node's commit clock ignores the timestamps of applied entries. */
     MUTANT_COMMIT_CLOCK_IGNORES_LOG = 421,
+    /* Planted test bug: a coordinator drops the writes to a slot that its map has moved. */
+    MUTANT_TXN_DROPS_MOVED_WRITE = 422,
     /* Planted test bug: pruning deletes the bases of the oldest full backup that is kept. */
     MUTANT_BACKUP_PRUNES_NEEDED_BASE = 430,
     /* Planted test bug: pruning deletes all log that was shipped before a full backup began. */

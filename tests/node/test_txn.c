@@ -611,4 +611,90 @@ TEST(a_write_is_not_dropped_when_the_map_moves_its_locked_slot)
     cluster_deinit(&c);
 }
 
+/* With two writing groups, the client gets its reply after PREPARE, before any write is applied. */
+TEST(a_write_goes_to_the_locked_group_when_the_map_names_another_participant)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint32_t coordinator = cluster_other(&c, 3);
+    struct client *k = client_open(&c, coordinator);
+    struct node *n = c.member[coordinator].node;
+    client_check(k, "BEGIN", "+OK\r\n");
+    client_check(k, "MSET a 1 b 2 c 3", "+OK\r\n");
+    n->slot_group[15495] = 0;
+    client_check(k, "COMMIT", "+OK\r\n");
+    n->slot_group[15495] = 3;
+    client_check(k, "GET a", "$1\r\n1\r\n");
+    client_check(k, "MGET b c", "*2\r\n$1\r\n2\r\n$1\r\n3\r\n");
+    client_check(k, "DBSIZE", ":3\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(rows_and_further_locks_of_a_slot_come_from_the_group_that_locked_it)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint32_t coordinator = cluster_other(&c, 3);
+    struct client *k = client_open(&c, coordinator);
+    struct node *n = c.member[coordinator].node;
+    client_check(k, "HSET a f v g w", ":2\r\n");
+    client_unpack(k, "a");
+    client_check(k, "BEGIN", "+OK\r\n");
+    client_check(k, "EXISTS a b", ":1\r\n");
+    n->slot_group[15495] = 0;
+    client_check(k, "HGET a g", "$1\r\nw\r\n");
+    client_check(k, "SET {a}2 x", "+OK\r\n");
+    client_check(k, "COMMIT", "+OK\r\n");
+    n->slot_group[15495] = 3;
+    client_check(k, "GET {a}2", "$1\r\nx\r\n");
+    cluster_deinit(&c);
+}
+
+/* A leader stops reading keys once its reply has 8 MiB, so no read fails for the key a. */
+TEST(a_large_lock_request_is_rejected_if_its_last_key_is_in_another_group)
+{
+    enum { KEYS = 150 };
+    struct cluster c;
+    struct buf line = {0}, reply = {0};
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    buf_printf(&line, "EVAL return(1) %d", KEYS + 1);
+    for (int i = 0; i < KEYS; i++) {
+        client_sendf(k, "SETRANGE {b}%d 59999 x", i);
+        client_expect(k, ":60000\r\n");
+        buf_printf(&line, " {b}%d", i);
+    }
+    buf_printf(&line, " a\r\n");
+    client_check(k, "BEGIN", "+OK\r\n");
+    client_check(k, "EXISTS b", ":0\r\n");
+    c.member[0].node->slot_group[15495] = 0;
+    client_send(k, buf_bytes(&line));
+    EXPECT_BYTES(bytes_of(client_reply(k, &reply).data, 4), "-TXN");
+    buf_deinit(&line), buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* Group 2 is only read, and merges into group 1, which keeps the transaction's other lock. */
+TEST(a_transaction_aborts_if_a_group_that_it_read_merges_into_another_participant)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 2000);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    client_check(k, "BEGIN TIMEOUT 60000", "+OK\r\n");
+    client_check(k, "EXISTS d", ":0\r\n");
+    client_check(k, "SET c 1", "+OK\r\n");
+    client_sendf(other, "SYNOD GROUP MERGE 1");
+    assert_int_equal(client_reply(other, &reply).data[0], ':');
+    for (int i = 0; i < 300 && c.member[0].node->slot_group[11298] != 1; i++) cluster_run(&c, 100);
+    assert_int_equal(c.member[0].node->slot_group[11298], 1);
+    client_check(other, "SET d 1", "+OK\r\n");
+    client_sendf(k, "COMMIT");
+    EXPECT_BYTES(bytes_of(client_reply(k, &reply).data, 9), "-TXNABORT");
+    client_check(other, "EXISTS c", ":0\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -40,6 +40,7 @@ struct txn_item_index {
     uint32_t round;     /* the batch of lock requests that `in_round` describes */
     uint32_t *in_round; /* the indexes of the items in that batch */
     uint32_t count, capacity;
+    struct map by_slot; /* maps the slot of each lock to its participant's index plus 1 */
 };
 
 /* Set for a transaction that a group's leader coordinates for a script of that group
@@ -239,8 +240,8 @@ void transaction_plan_command(struct transaction *t);
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
 /* Adds a lock on all keys of one group to the transaction, for a command such as KEYS or SCAN.
  * `page` identifies the batch of keys that the scan needs next, and thereby the group
- * (redis/command/scan_txn.h). */
-void transaction_plan_scan(struct transaction *t, struct bytes page);
+ * (redis/command/scan_txn.h). Returns the index of that participant. */
+uint32_t transaction_plan_scan(struct transaction *t, struct bytes page);
 /* Returns the index of the group in the transaction's array of participating groups. Adds the
  * group, without any keys, if it does not participate yet. */
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group);
@@ -255,9 +256,11 @@ void transaction_put_items(struct transaction *t, uint32_t part);
  * group, including those requested earlier. Each list is stored in the participant's `items`
  * buffer. */
 void transaction_put_all_items(struct transaction *t);
-/* Returns the index of the group in the transaction's array of participating groups, or the length
- * of that array if the group does not participate. */
-uint32_t transaction_part_of(const struct transaction *t, uint32_t group);
+/* Returns the index of the participant that serves the slot for this attempt, or t->parts if there
+ * is none. The cluster map may change at any time, and may be out of date. A slot therefore stays
+ * with the participant of its first lock, which rejects the transaction if it has lost the slot.
+ * Only a slot without a lock is looked up in the current map. */
+uint32_t transaction_part_of_slot(const struct transaction *t, uint16_t slot);
 /* Iterate over the locks in the current batch of lock requests (t->round): `i` is below the count.
  */
 uint32_t transaction_round_count(const struct transaction *t);

@@ -100,8 +100,8 @@ static void on_rows_read(void *ctx, struct parsed_reply result)
 void transaction_copy(struct transaction *t, struct bytes row)
 {
     const uint8_t *prefix = row.data + 3;
-    t->copy.from = transaction_part_of(t, t->node->slot_group[be16_get(prefix)]);
-    t->copy.to = transaction_part_of(t, t->node->slot_group[be16_get(row.data)]);
+    t->copy.from = transaction_part_of_slot(t, be16_get(prefix));
+    t->copy.to = transaction_part_of_slot(t, be16_get(row.data));
     if (t->copy.from == t->parts || t->copy.to == t->parts)
         return transaction_retry(t); /* the cluster map has changed */
     rewrite(&t->copy.row, row);

@@ -81,20 +81,19 @@ static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
     }
 }
 
-/* Gives each effect to the participant that has its slot. Returns false if the cluster map has
- * assigned a slot to another group since it was locked. The group that was locked would count as
- * read-only, and would let the transaction commit without that write. */
+/* Gives each effect to the participant that has its slot. Returns false if there is none, because
+ * the transaction must not commit without that write. */
 static bool split_effects(struct transaction *t, const struct view *v)
 {
-    const struct node *n = t->node;
     struct reader r = reader_of(buf_bytes(&v->effects));
     struct effect e;
     uint32_t at = UINT32_MAX, i = 0;
     while (effects_next(&r, &e) == 1) {
         if (!view_is_last(v, &e)) continue;
         uint16_t slot = e.op == EFFECT_COUNT ? e.slot : be16_get(e.key.data);
-        if (at != slot) i = transaction_part_of(t, n->slot_group[slot]);
+        if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;
+        if (i == t->parts && MUTANT(MUTANT_TXN_DROPS_MOVED_WRITE)) continue;
         if (i == t->parts) return false;
         if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
         effect_copy(&t->part[i].effects, &e);
@@ -161,7 +160,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
     remote_rows_missing(t->rows, &lo, &hi, reverse);
     if (scan_txn_is_page(buf_bytes(&lo))) transaction_plan_scan(t, buf_bytes(&lo));
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
-        i = transaction_part_of(t, t->node->slot_group[be16_get(lo.data)]);
+        i = transaction_part_of_slot(t, be16_get(lo.data));
     if (!budget_available(t->node)) {
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
     } else if (i == t->parts) {
@@ -187,8 +186,8 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
     for (uint16_t slot = SLOT_COUNT; slot-- > 0;) {
         if (slot && group[slot] == group[slot - 1]) continue;
         scan_txn_page_at(&page, first, slot);
-        transaction_plan_scan(t, buf_bytes(&page));
-        scan_txn_page_at(&t->part[transaction_part_of(t, group[slot])].lo, first, slot);
+        uint32_t part = transaction_plan_scan(t, buf_bytes(&page));
+        scan_txn_page_at(&t->part[part].lo, first, slot);
     }
     buf_deinit(&page);
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
@@ -284,7 +283,7 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
 
 static bool uses_locked_slot(const struct transaction *t, const struct command *cmd, uint16_t slot)
 {
-    uint32_t part = transaction_part_of(t, t->node->slot_group[slot]);
+    uint32_t part = transaction_part_of_slot(t, slot);
     if (part == t->parts) return false;
     bool one_key = cmd->first && cmd->first == cmd->last &&
                    !(cmd->flags & (CMD_NUMKEYS | CMD_UNDECLARED_KEYS)) && !cmd->keys;

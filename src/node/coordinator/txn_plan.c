@@ -56,10 +56,17 @@ static void plan_sort(struct transaction *t)
     t->items = t->item_index.sorted = kept;
 }
 
-uint32_t transaction_part_of(const struct transaction *t, uint32_t group)
+static uint32_t part_of_group(const struct transaction *t, uint32_t group)
 {
     uintptr_t i = (uintptr_t)map_get(&t->part_of, group);
     return i ? (uint32_t)i - 1 : t->parts;
+}
+
+uint32_t transaction_part_of_slot(const struct transaction *t, uint16_t slot)
+{
+    uintptr_t i = (uintptr_t)map_get(&t->item_index.by_slot, slot);
+    if (i && !MUTANT(MUTANT_TXN_DROPS_MOVED_WRITE)) return (uint32_t)i - 1;
+    return part_of_group(t, t->node->slot_group[slot]);
 }
 
 static uint32_t part_add(struct transaction *t, uint32_t group)
@@ -73,14 +80,23 @@ static uint32_t part_add(struct transaction *t, uint32_t group)
     return t->parts++;
 }
 
+/* Binds the slot to its participant for the rest of the attempt. If there is none yet, `add` adds
+ * the slot's group. */
+static uint32_t bind_slot(struct transaction *t, uint16_t slot,
+                          uint32_t (*add)(struct transaction *t, uint32_t group))
+{
+    uint32_t part = transaction_part_of_slot(t, slot);
+    if (part == t->parts) part = add(t, t->node->slot_group[slot]);
+    map_put(&t->item_index.by_slot, slot, (void *)(uintptr_t)(part + 1));
+    return part;
+}
+
 static void plan_parts(struct transaction *t)
 {
     const struct node *n = t->node;
     for (uint32_t i = 0; i < t->items; i++) {
-        uint32_t group =
-            n->slot_group[txn_slot(&n->identity.colocation, t->item[i].mode, t->item[i].key)];
-        uint32_t part = transaction_part_of(t, group);
-        t->item[i].part = part < t->parts ? part : part_add(t, group);
+        uint16_t slot = txn_slot(&n->identity.colocation, t->item[i].mode, t->item[i].key);
+        t->item[i].part = bind_slot(t, slot, part_add);
     }
     t->state = mem_zalloc((t->parts + 1) * sizeof *t->state);
 }
@@ -189,7 +205,7 @@ static struct txn_lock_item *item_append(struct transaction *t, struct bytes key
                                          enum lock_mode mode)
 {
     uint16_t slot = txn_slot(&t->node->identity.colocation, mode, key);
-    uint32_t part = transaction_plan_group(t, t->node->slot_group[slot]);
+    uint32_t part = bind_slot(t, slot, transaction_plan_group);
     items_reserve(t);
     struct txn_lock_item *item = &t->item[t->items++];
     *item = (struct txn_lock_item){
@@ -218,11 +234,12 @@ void transaction_free_items(struct transaction *t)
     mem_free(t->item);
     mem_free(t->item_index.in_round);
     map_deinit(&t->item_index.by_hash);
+    map_deinit(&t->item_index.by_slot);
 }
 
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
 {
-    uint32_t i = transaction_part_of(t, group);
+    uint32_t i = part_of_group(t, group);
     if (i < t->parts) return i;
     (void)part_add(t, group);
     t->state = mem_realloc(t->state, t->parts * sizeof *t->state);
@@ -259,11 +276,12 @@ void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mod
     add_key(t, key, mode);
 }
 
-void transaction_plan_scan(struct transaction *t, struct bytes page)
+uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)
 {
-    uint32_t i = transaction_plan_group(t, t->node->slot_group[be16_get(page.data)]);
+    uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
     t->undeclared_keys = t->part[i].scans = true;
     memcpy(t->part[i].slot, page.data, 2);
+    return i;
 }
 
 void transaction_plan_token(struct transaction *t)

@@ -322,7 +322,7 @@ void txn_queue_leave(struct transaction *t)
  * participant. */
 static uint32_t part_of(const struct transaction *t, const struct queue_key *k)
 {
-    return transaction_part_of(t, t->node->slot_group[k->slot]);
+    return transaction_part_of_slot(t, k->slot);
 }
 
 static bool awaits_lock(const struct transaction *t, const struct queue_key *k)

@@ -155,10 +155,16 @@ struct reading {
 static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct reading *r = ctx;
+    /* No lock of the request was taken if one of its keys is in another group. */
+    uint16_t slot = mode >= LOCK_RECORD ? be16_get(key.data) : view_slot(r->v, key);
+    if (slot < r->v->slot_lo || slot >= r->v->slot_hi) {
+        view_refuse(r->v, VIEW_CROSS_GROUP);
+        r->failed = true;
+    }
     /* the coordinator requests the remaining rows later */
     if (r->failed || r->out->size > REPLY_BYTES_MAX) return;
     if (mode != LOCK_RECORD) {
-        keys_meta(&r->meta, view_slot(r->v, key), r->v->db, key);
+        keys_meta(&r->meta, slot, r->v->db, key);
         key = buf_bytes(&r->meta);
         if (r->v->eviction.access) access_touch(r->v->eviction.access, key, r->v->now_ms);
     }
