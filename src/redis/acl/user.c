@@ -118,13 +118,15 @@ static uint8_t rule_cluster_version(const char *rule)
         "module",    "module|?*",      "pfselftest",          "psync",        "replconf",
         "replicaof", "restore-asking", "script|debug",        "slaveof",      "sync",
         NULL};
-    /* Add each new row of the command table here. The patterns also cover rules with a first
-     * argument, which an older node accepts only for a command that it has. */
+    /* Add each new row of the command table to the last list. The patterns also cover rules with a
+     * first argument, which an older node accepts only for a command that it has. */
     static const char *const added_in_4[] = {
         "client|capa",  "commandlog*", "config|reset", "debug|error",
         "hotkeys*",     "migrate|*",   "replicaof|*",  "script|show",
         "sentinel*",    "slaveof|*",   "synod|events", "synod|gather",
         "xidmprecord*", "xnack*",      "xrestore*",    NULL};
+    static const char *const added_in_5[] = {"synod|backup", NULL};
+    if (is_listed(name, added_in_5)) return 5;
     if (is_listed(name, accepted_by_2) || strcmp(rule, "+debug|error") == 0) return 2;
     if (strcmp(name, "snapshot|renew") == 0) return 3;
     if (is_listed(name, added_in_4)) return 4;
