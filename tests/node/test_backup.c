@@ -356,6 +356,65 @@ TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
     stop(&t);
 }
 
+static void start_with_quota(struct fixture *t, uint64_t wal_quota_bytes)
+{
+    prepare(t, 1, 1, 1);
+    t->c.member[0].config.wal_quota_bytes = wal_quota_bytes;
+    boot(t);
+    AWAIT(t, status(t)->state == BACKUP_RUNNING);
+}
+
+/* Lets other files fill the first node's disk, or deletes them. */
+static void set_disk_full(struct fixture *t, bool full)
+{
+    int64_t free_bytes = io_disk_free_bytes(world_io(t->c.w, 0));
+    world_disk(t->c.w, 0)->taken = full ? (uint64_t)free_bytes : 0;
+    AWAIT(t, node_of(t)->wal_status.full == full);
+}
+
+static bool has_first_unshipped_entry(struct fixture *t)
+{
+    const struct log_cursor *cursor = map_get(&node_of(t)->backup->logs.oldest, 0);
+    uint64_t first = wal_first(node_of(t)->wal, 0);
+    return first && first <= cursor->entry.position + 1;
+}
+
+TEST(a_disk_that_is_briefly_full_causes_no_gap)
+{
+    struct fixture t;
+    start_with_quota(&t, 2u << 20);
+    set_reachable(&t, false);
+    write_keys(&t, 5);
+    cluster_run(&t.c, 6000);
+    set_disk_full(&t, true);
+    cluster_run(&t.c, 3000);
+    set_disk_full(&t, false);
+    set_reachable(&t, true);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    stop(&t);
+}
+
+TEST(a_full_disk_releases_the_log_beyond_the_quota_at_once_and_the_rest_later)
+{
+    for (int exceeds_quota = 0; exceeds_quota < 2; exceeds_quota++) {
+        struct fixture t;
+        start_with_quota(&t, 2u << 20);
+        set_reachable(&t, false);
+        write_keys(&t, exceeds_quota ? 600 : 5);
+        set_disk_full(&t, true);
+        cluster_run(&t.c, 3000);
+        assert_int_equal(has_first_unshipped_entry(&t), !exceeds_quota);
+        AWAIT(&t, !has_first_unshipped_entry(&t));
+        set_disk_full(&t, false);
+        set_reachable(&t, true);
+        AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
+        write_keys(&t, 1);
+        expect_moments(&t, 1);
+        stop(&t);
+    }
+}
+
 TEST(a_disk_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
 {
     struct fixture t;

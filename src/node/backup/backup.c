@@ -226,7 +226,9 @@ static void receive_own_messages(struct backup *b)
 void backup_tick(struct node *n)
 {
     struct backup *b = n->backup;
-    if (!b || !n->lifecycle.active) return;
+    if (!b) return;
+    logs_watch_disk(b);
+    if (!n->lifecycle.active) return;
     receive_own_messages(b);
     coordinator_tick(b);
     receive_own_messages(b);

@@ -35,6 +35,9 @@ struct backup_logs {
     struct map oldest;   /* group id -> its cursor with the lowest position */
     struct map former;   /* group id -> struct log_offer, for a replica that has stopped */
     struct map unusable; /* group id -> uint64_t: no position up to this one can be uploaded */
+    uint64_t full_since; /* when the disk became nearly full; 0 if it is not */
+    /* For the simulator: a nearly full disk has ended the retention of entries not yet archived. */
+    bool released_for_space;
 };
 
 struct log_tails {
@@ -135,6 +138,8 @@ void upload_report(struct upload *u, bool ended, bool has_more);
 void logs_deinit(struct backup_logs *l);
 /* Takes the archive's progress from a poll, and releases the entries that are no longer needed. */
 void logs_set_cursors(struct backup *b, struct buf *take_cursors);
+/* Measures for how long the disk has been nearly full. Call it in every tick. */
+void logs_watch_disk(struct backup *b);
 /* Drops the logs of former replicas that are uploaded or exceed the limit. */
 void logs_release_former(struct backup *b);
 /* Describes the group's log on this node. Returns false if there is none. */

@@ -9,6 +9,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
+/* How long a nearly full disk waits for the upload of entries that are within the WAL's quota. */
+#define FULL_DISK_WAIT_MS 5000
+
 static void free_values(struct map *m)
 {
     uint64_t key;
@@ -76,11 +79,11 @@ void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position)
 
 /* ---- retention ---- */
 
-/* Returns the first position from `lo` on that is within the log limit, or last + 1. The newer
+/* Returns the first position from `lo` on that is within `limit` bytes, or last + 1. The newer
  * entries stay when older ones go, because the log resumes among them after a gap. */
-static uint64_t first_within_limit(const struct node *n, uint32_t group, uint64_t lo, uint64_t last)
+static uint64_t first_within(const struct node *n, uint32_t group, uint64_t lo, uint64_t last,
+                             uint64_t limit)
 {
-    uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
     if (wal_bytes_since(n->wal, group, lo) <= limit) return lo;
     for (uint64_t hi = last + 1; lo < hi;) {
         uint64_t middle = lo + (hi - lo) / 2;
@@ -92,15 +95,41 @@ static uint64_t first_within_limit(const struct node *n, uint32_t group, uint64_
     return lo;
 }
 
+void logs_watch_disk(struct backup *b)
+{
+    if (!b->node->wal_status.full)
+        b->logs.full_since = 0;
+    else if (!b->logs.full_since)
+        b->logs.full_since = b->node->now;
+}
+
+/* Returns true if neither free space nor an upload after `cursor` (may be NULL) came in time. */
+static bool full_disk_has_waited(const struct backup *b, const struct log_cursor *cursor)
+{
+    const struct node *n = b->node;
+    if (!b->logs.full_since || n->now < b->logs.full_since + FULL_DISK_WAIT_MS * MS) return false;
+    return !cursor || backup_now_ms(n) >= commit_ts_ms(cursor->ts) + FULL_DISK_WAIT_MS;
+}
+
 /* Keeps the cursor's own entry too, so that an upload can check it. A group without a cursor keeps
  * all its entries, because it may be the child of a split that the archive has not reached. */
-static uint64_t position_needed(const struct backup *b, uint32_t group, uint64_t last)
+static uint64_t position_needed(struct backup *b, uint32_t group, uint64_t last)
 {
     const struct node *n = b->node;
     const struct log_cursor *cursor = map_get(&b->logs.oldest, group);
     uint64_t needed = wal_first(n->wal, group);
     if (cursor && cursor->entry.position > needed) needed = cursor->entry.position;
-    return n->wal_status.full ? UINT64_MAX : first_within_limit(n, group, needed, last);
+    uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
+    needed = first_within(n, group, needed, last, limit);
+    if (!n->wal_status.full) return needed;
+
+    /* Writes need the space. The WAL may fill its quota without a backup too, so that part waits.
+     */
+    uint64_t kept = full_disk_has_waited(b, cursor)
+                        ? UINT64_MAX
+                        : first_within(n, group, needed, last, n->config.wal_quota_bytes);
+    b->logs.released_for_space |= kept > needed && (!cursor || cursor->entry.position < last);
+    return kept;
 }
 
 static bool keeps_logs(const struct node *n)

@@ -35,7 +35,7 @@ struct backup_workload {
     struct faulty_store *store;
     struct restore_points points;
     struct buf settings;
-    bool small_log_limit, lost_former_log, quiet;
+    bool small_log_limit, lost_former_log, released_for_space, quiet;
     uint64_t inspect_at, upgrade_at; /* upgrade_at is 0 if the run needs no upgrade */
     int64_t required_ms;             /* the restore point that W4 requires */
 };
@@ -159,14 +159,23 @@ static void check_status(struct sim *s, const struct member *m, int64_t restorab
              m->host + 1, backup_status(m->node)->point_ms, restorable_ms);
 }
 
+static void note_released_log(struct backup_workload *b, const struct node *n)
+{
+    b->released_for_space |= n->backup && n->backup->logs.released_for_space;
+}
+
 static void load(struct backup_workload *b)
 {
     struct sim *s = b->pool.s;
     restore_points_load(&b->points);
-    for (uint32_t i = 0; i < s->nodes; i++)
+    for (uint32_t i = 0; i < s->nodes; i++) {
         check_status(s, &s->member[i], b->points.status.restorable_ms);
+        if (s->member[i].node) note_released_log(b, s->member[i].node);
+    }
     s->result->cover.backup_gaps = b->points.status.gaps;
-    if (b->points.status.gaps && !b->small_log_limit && !b->lost_former_log && !has_lost_data(s))
+    bool may_have_gap =
+        b->small_log_limit || b->lost_former_log || b->released_for_space || has_lost_data(s);
+    if (b->points.status.gaps && !may_have_gap)
         sim_fail(s, SIM_BACKUP,
                  "the archive has a gap, although the log was within its limit and no disk failed");
 }
@@ -174,7 +183,9 @@ static void load(struct backup_workload *b)
 /* A former replica's log is durable only once the replica's removal is complete. */
 void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
 {
-    for (uint32_t i = 0; b && n && i < n->group_count; i++)
+    if (!b || !n) return;
+    note_released_log(b, n);
+    for (uint32_t i = 0; i < n->group_count; i++)
         b->lost_former_log |= n->group[i]->replica && backup_keeps_log(n, n->group[i]->id);
 }
 

@@ -8,8 +8,9 @@
  * W1. A client's counters are equal at every restore point.
  * W2. A restore point includes the transactions that were acknowledged before it, and none that was
  *     sent after it, up to the largest error of any node's clock.
- * W3. The archive has no gap, unless the log limit is small, a disk has lost data, or a node has
- *     exited while it was removing a replica that was moved or merged away.
+ * W3. The archive has no gap, unless the log limit is small, a disk has lost data, a nearly full
+ *     disk needed the log's space (docs/internals/backup.md), or a node has exited while it was
+ *     removing a replica that was moved or merged away.
  * W4. Without faults, every entry soon has a restore point. With a small log limit, this is
  *     required only after the clients have stopped.
  * W5. No node reports a newer restore point than the archive has. */
