@@ -697,4 +697,21 @@ TEST(a_transaction_aborts_if_a_group_that_it_read_merges_into_another_participan
     cluster_deinit(&c);
 }
 
+/* A sub-request for the left group alone used to read the whole merged group. */
+TEST(dbsize_and_keys_count_each_key_once_during_a_merge)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 2000);
+    struct client *k[] = {client_open(&c, 0), client_open(&c, 1), client_open(&c, 2)};
+    client_check(k[0], "MSET c 1 d 1", "+OK\r\n");
+    client_sendf(client_open(&c, 1), "SYNOD GROUP MERGE 1");
+    for (int round = 0; round < 20000 && c.member[0].node->slot_group[11298] != 1; round++) {
+        for (int i = 0; i < 3; i++) client_sendf(k[i], round % 2 ? "DBSIZE" : "KEYS d");
+        for (int i = 0; i < 3; i++) client_expect(k[i], round % 2 ? ":2\r\n" : "*1\r\n$1\r\nd\r\n");
+    }
+    assert_int_equal(c.member[0].node->slot_group[11298], 1);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -69,11 +69,32 @@ static void fanout_slots(struct request *parent, uint16_t slot_lo, uint16_t slot
     }
 }
 
-void fanout_narrow(struct request *child)
+/* Extends the child of a read to all slots of its group, which the leader demands. */
+static void widen(struct request *child)
+{
+    const struct node *n = child->node;
+    uint16_t lo = child->slot, hi = range_end(n, lo, SLOT_COUNT);
+    while (lo > 0 && n->slot_group[lo - 1] == n->slot_group[lo]) lo--;
+    if (lo != child->slot || hi != child->slot_hi) child->parent->fanout.overlaps = true;
+    child->slot = lo;
+    child->slot_hi = hi;
+}
+
+void fanout_adjust(struct request *child)
 {
     uint16_t end = range_end(child->node, child->slot, child->slot_hi), rest = child->slot_hi;
     child->slot_hi = end;
     fanout_slots(child->parent, end, rest);
+    if (!child->writes) widen(child);
+}
+
+static void fanout_all_slots(struct request *parent)
+{
+    parent->fanout.overlaps = false;
+    parent->fanout.sum = 0;
+    buf_clear(&parent->reply);
+    fanout_slots(parent, 0, SLOT_COUNT);
+    if (!parent->fanout.children) parent_finish(parent);
 }
 
 /* ---- SCAN ----
@@ -245,8 +266,7 @@ void request_fanout(struct client *c, const struct command *cmd, const struct cm
         r->fanout.next_group = (uint32_t)prng_below(&n->random, n->group_count);
         fanout_next_group(r);
     } else {
-        fanout_slots(r, 0, SLOT_COUNT);
-        if (!r->fanout.children) parent_finish(r);
+        fanout_all_slots(r);
     }
 }
 
@@ -311,6 +331,8 @@ void fanout_child_done(struct request *parent, struct request *child)
     if (--parent->fanout.children) return;
     if (parent->abandoned)
         request_free(parent);
+    else if (parent->fanout.overlaps && !parent->fanout.failed)
+        fanout_all_slots(parent);
     else if (parent->command->fanout == CMD_FANOUT_ANY && !parent->fanout.failed)
         fanout_next_group(parent);
     else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->fanout.failed &&

@@ -38,6 +38,14 @@ struct obstacle_query {
     struct lock_claim **claim; /* its place in the lock queue; NULL: it will not wait there */
 };
 
+/* A command for a range of slots runs on the whole group. A read therefore needs exactly the
+ * group's range, or it would count the keys of a merged neighbour a second time. */
+static inline bool obstacle_range_fits(const struct group *g, const struct obstacle_query *q)
+{
+    if (q->command->flags & CMD_WRITE) return group_has_slot(g, q->slot_hi - 1);
+    return q->slot == g->shard->slot_lo && q->slot_hi == g->shard->slot_hi;
+}
+
 /* Returns the first reason why this node cannot execute the command in group `g` now, or
  * OBSTACLE_NONE. The last check, for locked keys, has side effects: it may queue the command for
  * those locks, or abort younger transactions that hold them (txn_may_run). */
@@ -49,7 +57,7 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (!group_accepts_commands(g) && !txn_allowed_when_sealed(g, cmd)) return OBSTACLE_NOT_SERVING;
     if (replica_rejects_disk_full(n, cmd, q.args)) return OBSTACLE_DISK_FULL;
     if (q.budgeted && !budget_available(n)) return OBSTACLE_MEMORY;
-    if (!group_has_slot(g, q.slot) || (q.slot_hi && !group_has_slot(g, q.slot_hi - 1)))
+    if (!group_has_slot(g, q.slot) || (q.slot_hi && !obstacle_range_fits(g, &q)))
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
     if (data_limit_delays(n, cmd, q.db) && !q.holds_locks) return OBSTACLE_LOG_FULL;

@@ -934,7 +934,7 @@ static void request_try(struct request *r, struct group *g)
         request_error(r, TXN_LOST);
         return;
     }
-    if (r->slot_hi && !r->origin.node) fanout_narrow(r);
+    if (r->slot_hi && !r->origin.node) fanout_adjust(r);
     /* the slot has moved to another group */
     if (r->keyed && !r->origin.node && !r->forward.cross_group &&
         g->node->slot_group[r->slot] != g->id) {

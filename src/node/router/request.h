@@ -319,8 +319,9 @@ struct request *fanout_child(struct request *parent, uint32_t group, uint16_t sl
                              uint16_t slot_hi);
 /* Adjusts one group's sub-request of a multi-group command if that group was split and some of its
  * hash slots now belong to another group. Shrinks the sub-request's slot range, and creates further
- * sub-requests for the moved slots. */
-void fanout_narrow(struct request *child);
+ * sub-requests for the moved slots. If the group has merged with another, a read starts again once
+ * its sub-requests have ended. */
+void fanout_adjust(struct request *child);
 /* Returns true if a command that covers all hash slots, such as DBSIZE, must be sent to this group,
  * because the group currently serves slots. */
 bool fanout_includes(const struct group *g);

@@ -91,9 +91,10 @@ struct request_order {
  * and combines their replies (fanout.c). Other modules that complete such a request themselves also
  * use its `begun`, `children` and `cursor` fields. */
 struct request_fanout {
-    bool begun;   /* a child was forwarded or evaluated */
-    bool failed;  /* the reply is final */
-    bool deletes; /* it deletes keys page by page */
+    bool begun;    /* a child was forwarded or evaluated */
+    bool failed;   /* the reply is final */
+    bool deletes;  /* it deletes keys page by page */
+    bool overlaps; /* a merge has made the children's ranges overlap, so the read starts again */
     /* The request is a cross-group transaction that, as its client's pipeline blocker, does not
      * stop the parser yet (coordinator/txn_pipeline.c). */
     bool passable;
