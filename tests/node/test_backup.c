@@ -303,6 +303,24 @@ TEST(splits_and_merges_do_not_wait_for_a_dead_store_and_lose_nothing)
     stop(&t);
 }
 
+TEST(a_replica_keeps_its_unflushed_entries_until_its_removal_is_durable)
+{
+    struct fixture t;
+    start(&t, 4, 1, 3);
+    struct group *g = group_of(node_of(&t), 0);
+    g->retention.flush_retry_at = UINT64_MAX; /* postpones flushes and the tombstone */
+    write_keys(&t, 10);
+    expect_continuous(&t);
+    set_reachable(&t, false);
+    write_keys(&t, 1);
+    command(&t, "SYNOD GROUP MOVE 0 1 4");
+    AWAIT(&t, g->lifecycle.dropping);
+    logs_release_former(node_of(&t)->backup);
+    assert_true(backup_keeps_log(node_of(&t), 0));
+    assert_in_range(wal_first(node_of(&t)->wal, 0), 1, g->shard->flushed + 1);
+    stop(&t);
+}
+
 TEST(a_node_uploads_the_log_of_a_replica_that_has_moved_away)
 {
     struct fixture t;

@@ -211,13 +211,19 @@ void backup_restore_log(struct node *n, const struct wal_record *r)
     if (!in.bad) map_put(&n->backup->logs.former, r->group, mem_dup(&offer, sizeof offer));
 }
 
+/* Until its tombstone is durable, a restart opens the replica again and replays its log. */
+static bool is_being_removed(const struct backup *b, uint32_t group)
+{
+    const struct group *g = group_find(b->node, group);
+    return g && g->replica;
+}
+
 /* If the replica is still being removed, that removal drops the log. */
 static void release_former(struct backup *b, uint32_t group)
 {
-    const struct group *g = group_find(b->node, group);
     mem_free(map_remove(&b->logs.former, group));
     mem_free(map_remove(&b->logs.unusable, group));
-    if (!g || !g->replica) wal_drop_group(b->node->wal, group);
+    if (!is_being_removed(b, group)) wal_drop_group(b->node->wal, group);
 }
 
 bool backup_drop_log(struct group *g)
@@ -246,7 +252,7 @@ void logs_release_former(struct backup *b)
         uint64_t needed = position_needed(b, (uint32_t)group, former->end.entry.position);
         if (needed > former->end.entry.position || is_archived(&b->logs, &former->end))
             buf_u32(&released, (uint32_t)group);
-        else
+        else if (!is_being_removed(b, (uint32_t)group))
             wal_set_floor(b->node->wal, (uint32_t)group, needed);
     }
     for (struct reader r = reader_of(buf_bytes(&released)); reader_remaining(&r);)
