@@ -34,6 +34,7 @@ void key_counts_add(struct key_counts *t, struct key_count change, bool was_pend
     d->keys += change.keys, d->bytes += change.bytes;
     if (was_pending) d->pending -= change.keys, d->pending_bytes -= change.bytes;
     if (change.exact && !s->inexact) return;
+    t->inexact_pending -= was_pending && !change.exact;
     t->inexact_changes += !change.exact;
     set_inexact(t, s, true);
 }
@@ -63,6 +64,7 @@ void key_counts_add_pending(struct key_counts *t, struct key_count change)
 {
     struct key_counts_db *d = db_at(t, change.db);
     d->pending += change.keys, d->pending_bytes += change.bytes;
+    t->inexact_pending += !change.exact;
 }
 
 void key_counts_wipe_pending(struct key_counts *t)
@@ -76,6 +78,7 @@ void key_counts_wipe_pending(struct key_counts *t)
 void key_counts_drop_pending(struct key_counts *t)
 {
     for (uint8_t db = 0; db < t->dbs; db++) t->db[db].pending = t->db[db].pending_bytes = 0;
+    t->inexact_pending = 0;
 }
 
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi)

@@ -41,6 +41,7 @@ struct key_counts {
     struct key_counts_db *db;
     uint32_t inexact_slots;   /* The number of inexact slots, summed over all databases. */
     uint64_t inexact_changes; /* Grows with each change that has no exact number of bytes. */
+    uint64_t inexact_pending; /* At the leader: such changes that are not applied yet. */
 };
 
 void key_counts_deinit(struct key_counts *t);

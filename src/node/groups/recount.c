@@ -200,6 +200,8 @@ static void job_continue(struct recount *x)
     struct shard_task task = {write_results, x, .block = true};
     uint64_t position;
     if (!group_accepts_commands(g) || !group_can_write(g)) return;
+    /* The corrections would follow a write that they omit. Applying that write ends the job. */
+    if (g->shard->key_counts.inexact_pending) return;
     enum shard_result result =
         shard_evaluate(g->shard, &x->node->view, &task, group_time_ms(g), 0, &position);
     if (result != SHARD_DONE) {
