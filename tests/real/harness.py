@@ -694,6 +694,22 @@ class Env:
             shutil.rmtree(self.dir, ignore_errors=True)
 
 
+def peak_memory_mib(command):
+    """Runs a program, which must succeed, and returns its peak resident memory. The figure from
+    wait4 would be at least the size of this process, because a child inherits it.
+    """
+    peak_kib = 0
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        with subprocess.Popen(command, stdout=output, stderr=output, preexec_fn=die_with_parent) as process:
+            while process.poll() is None:
+                with open(f"/proc/{process.pid}/status", encoding="ascii") as status:
+                    peak_kib = max([peak_kib, *(int(line.split()[1]) for line in status if line.startswith("VmHWM"))])
+                time.sleep(0.01)
+        output.seek(0)
+        expect(process.returncode == 0 and peak_kib, output.read()[-500:])
+    return peak_kib >> 10
+
+
 def run(command, timeout=60, check=False, **kwargs):
     """Runs a program to completion and captures its output as text."""
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=timeout, check=False,

@@ -15,7 +15,7 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", folder) for folder in ("rdb", "redis")]
-from harness import expect, main, run, scenario, until
+from harness import expect, main, peak_memory_mib, run, scenario, until
 from random_states import describe_all, random_commands
 
 ONE = ("epoll",)
@@ -123,10 +123,9 @@ def a_key_that_is_larger_than_the_memory_budget_is_restored_within_it(env):
             conn.do("HSET", "large", *(x for field in range(at, at + 100) for x in (field, value)))
         before = moment()
         conn.do("UNLINK", "large")
-        with subprocess.Popen(restore_command(env, n, before, n, "--memory", "128mb"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-            _, status, usage = os.wait4(process.pid, 0)
-        expect(status == 0 and conn.do("HLEN", "large") == 24000, status)
-        expect(usage.ru_maxrss < 128 << 10, f"the restore used {usage.ru_maxrss} KiB")
+        used_mib = peak_memory_mib(restore_command(env, n, before, n, "--memory", "128mb"))
+        expect(conn.do("HLEN", "large") == 24000)
+        expect(used_mib < 128, f"the restore used {used_mib} MiB")
 
 
 def scratch_files(env):
@@ -166,4 +165,4 @@ def a_damaged_backup_changes_nothing_in_the_cluster(env):
 
 
 if __name__ == "__main__":
-    main(__doc__)
+    sys.exit(main(__doc__))

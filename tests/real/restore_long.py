@@ -6,12 +6,11 @@ Usage: restore_long.py SYNOD [--long]
 import os
 import pathlib
 import shutil
-import subprocess
 import sys
 from unittest import mock
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, die_with_parent, expect, main, refused, run, scenario, until
+from harness import SCENARIOS, expect, main, peak_memory_mib, refused, run, scenario, until
 from restore import (FAULTS, backed_up_cluster, backup_info, delete, full_backup, kill_the_coordinator, move_a_replica,
                      restore_command, small_backup, split_a_group, transfer_and_restore, wait_point)
 from s3_servers import Minio
@@ -96,13 +95,9 @@ def a_restore_stays_within_its_memory_budget(env):
     wait_point(c)
     delete(c)
 
-    with subprocess.Popen([*restore_command(c.nodes[0], target), "--memory", f"{budget_mib}mb"], stdout=subprocess.DEVNULL,
-                          stderr=subprocess.PIPE, preexec_fn=die_with_parent) as process:
-        output = process.stderr.read()
-        _, status, usage = os.wait4(process.pid, 0)
-    expect(status == 0, output[-500:])
-    print(f"# the restore used {usage.ru_maxrss >> 10} MiB")
-    expect(usage.ru_maxrss >> 10 <= budget_mib, f"the restore used {usage.ru_maxrss >> 10} MiB")
+    used_mib = peak_memory_mib([*restore_command(c.nodes[0], target), "--memory", f"{budget_mib}mb"])
+    print(f"# the restore used {used_mib} MiB")
+    expect(used_mib <= budget_mib, f"the restore used {used_mib} MiB")
     expect(c.up(seconds=60).execute("DBSIZE") == 2 * batches * 256)
 
 

@@ -179,6 +179,22 @@ def expect_newer_features(c):
     expect_messages_between_all_nodes(c, "upgraded")
 
 
+def expect_backup_awaits_the_upgrade(n, target):
+    reply = n.cluster.execute("ACL", "SETUSER", "operator", "+synod|backup", node=n)
+    expect(isinstance(reply, Err) and re.search("upgraded|Unknown.* command", reply), reply)
+    expect(not any(files for _, _, files in os.walk(target)), "a backup began below cluster version 5")
+
+
+def expect_old_data_is_restored(env, n, target, tags):
+    """Deletes all keys, including those that the old release wrote, and gets them back."""
+    at = f"{n.host}:{n.port}"
+    run([env.synod, "backup", "create", "--at", at], check=True)
+    point = re.search(rb"backup_last_point_ms:(\d+)", do(n, "INFO", "backup"))[1].decode()
+    do(n, "FLUSHALL")
+    run([env.synod, "restore", "--from", target, "--to", point, "--at", at], check=True)
+    read(n, *tags, samples=[s for s in SAMPLES if s[0][0] != "IDEMPOTENT"])  # FLUSHALL deletes tokens
+
+
 def has_its_share(node):
     """Returns true if the node leads a group, or if there are fewer groups than nodes."""
     leaders = [g["leader"] for g in node.status()["groups"]]
@@ -217,8 +233,10 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     def restart(n, *args):
         n.signal(signal.SIGTERM)
         expect(n.ended() == 0, n.log_text()[-300:])
-        n.start(*args)
+        n.start(*args, *(["--backup-target", target] if c.synod == env.synod else []))
 
+    target = os.path.join(env.dir, "backups")
+    os.mkdir(target)
     add_pending_entry(c.any(), "oldq")
     if old_version >= 1:  # adds databases and keyspace notifications
         fill_database(c.any(), 4), fill_database(c.any(), 6)
@@ -233,8 +251,10 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                 until(30, "the node leads a group again", lambda n=n: has_its_share(n) and c.leaders_stable())
                 tags.append(f"step{len(tags)}")
                 write(n, tags[-1])
-                if args:
+                if args and old_version < 4:
                     try_newer_features(env, n, tags[-1])
+                if args:
+                    expect_backup_awaits_the_upgrade(n, target)
                 if old_version >= 1:
                     expect_messages_between_all_nodes(c, tags[-1])
                     expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
@@ -246,12 +266,13 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     if old_version >= 1:
         expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()
+    expect_old_data_is_restored(env, c.any(), target, tags)
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod = old
     restart(n)
     # An old release cannot read the version in a cluster map that has newer fields. Its peers then
     # reject it, unless it stops earlier at a newer format in its own WAL or applied record.
-    reasons = ["upgraded beyond", "cannot be applied", "applied record is damaged"]
+    reasons = ["upgraded beyond", "cannot be applied", "applied record is damaged", "storage engine is damaged"]
     until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons))
     n.kill()  # a release that supports cluster versions has already exited
     c.synod = env.synod
