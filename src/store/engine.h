@@ -127,7 +127,7 @@ struct engine {
 struct engine_rocks_options {
     const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
-    /* Encrypts all new files, unless it is NULL (rocks_crypt.h). Borrowed. A store that was once
+    /* Encrypts all new files, unless it is NULL (rocks_crypt.hh). Borrowed. A store that was once
      * opened with a keyring cannot be opened without it. */
     struct keyring *keyring;
     bool small_reserve; /* Halves the file that reserves space for opening on a full disk. */

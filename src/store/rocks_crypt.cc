@@ -1,4 +1,4 @@
-#include "store/rocks_crypt.h"
+#include "store/rocks_crypt.hh"
 
 #include <rocksdb/env.h>
 

@@ -1,5 +1,5 @@
 #include "store/rocks_fs.h"
-#include "store/rocks_crypt.h"
+#include "store/rocks_crypt.hh"
 
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>

@@ -1,5 +1,5 @@
 /* A file system wrapper between RocksDB and the disk that stops the store safely after an I/O error
- * (rocks_fs.cc). With a keyring, it also encrypts the files (rocks_crypt.h).
+ * (rocks_fs.cc). With a keyring, it also encrypts the files (rocks_crypt.hh).
  *
  * INV-FS-1: after the first failed write of an essential file, the store writes, renames and
  * deletes nothing more. The essential files are the manifest, CURRENT, the store's sorted files

@@ -1,4 +1,4 @@
-/* Tests the encryption of the RocksDB engine's files (store/rocks_crypt.h). */
+/* Tests the encryption of the RocksDB engine's files (store/rocks_crypt.hh). */
 #include "world.h"
 #include "wal/fake_io.h"
 #include "crypto/key_source.h"

@@ -21,8 +21,8 @@
  * is reported as corruption, like a failed checksum.
  *
  * Threading: any thread. */
-#ifndef SYNOD_STORE_ROCKS_CRYPT_H
-#define SYNOD_STORE_ROCKS_CRYPT_H
+#ifndef SYNOD_STORE_ROCKS_CRYPT_HH
+#define SYNOD_STORE_ROCKS_CRYPT_HH
 
 #include <rocksdb/file_system.h>
 
