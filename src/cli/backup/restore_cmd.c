@@ -13,6 +13,7 @@
 #include "node/cluster/restored.h"
 #include "node/core/memory_budget.h"
 
+#include <jemalloc/jemalloc.h>
 #include <inttypes.h>
 #include <limits.h>
 
@@ -193,12 +194,21 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
     return status == EXIT_DONE ? check_arguments(argv[0], a) : status;
 }
 
+/* By default jemalloc keeps freed pages for ten seconds, which would count against the budget. */
+static void return_freed_memory_at_once(void)
+{
+    ssize_t delay_ms = 0;
+    (void)mallctl("arenas.dirty_decay_ms", NULL, NULL, &delay_ms, sizeof delay_ms);
+    (void)mallctl("arena.0.dirty_decay_ms", NULL, NULL, &delay_ms, sizeof delay_ms);
+}
+
 int cmd_restore(int argc, char **argv)
 {
     struct restore_args args = {.memory_mib = MEMORY_DEFAULT_MIB};
     struct backup_source source = {0};
     int64_t to_ms;
     int status = parse_arguments(&args, argc, argv);
+    return_freed_memory_at_once();
     if (status == EXIT_DONE && args.if_empty && args.dir && restore_dir_has_data(args.dir)) {
         printf("'%s' already has data, so nothing was restored\n", args.dir);
         return EXIT_DONE;
