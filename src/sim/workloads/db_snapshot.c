@@ -278,10 +278,18 @@ static void chain_done(struct snapshot_workload *k, struct sim_client *c, struct
     }
 }
 
+/* A snapshot's row lists the transactions that still have records, with 16 bytes for each. A few
+ * thousand exceed the simulator's smallest log entries, and the snapshot then fails. */
+static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
+{
+    const struct snapshot_workload *k = ctx;
+    return c->id == 0 && k->next == REQ_CREATE && reply_find(text, "would write more than").data;
+}
+
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct snapshot_workload *k = ctx;
-    if (c->id == 0 && how == OUTCOME_DONE)
+    if (c->id == 0 && how == OUTCOME_DONE && !bytes_starts_with(raw, "-"))
         snapshot_request_done(k, c, raw);
     else if (c->id == 0)
         snapshot_request_failed(k, c);
@@ -293,7 +301,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 
 /* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"snapshot client", 'C', next_request, on_result};
+static const struct client_ops ops_table = {"snapshot client", 'C', next_request, on_result,
+                                            .accepts_error = accepts_error};
 
 struct snapshot_workload *snapshot_workload_new(struct sim *s)
 {
