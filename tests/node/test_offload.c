@@ -102,6 +102,30 @@ TEST(an_offloaded_write_is_atomic_keeps_its_order_and_loses_no_concurrent_write)
     cluster_deinit(&c);
 }
 
+/* A read that pins a state with a prepared transaction must run again, possibly for ever. */
+TEST(an_offloaded_read_runs_once_during_a_series_of_transactions_on_its_key)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init_slow(&c);
+    struct client *k = client_open(&c, 0);
+    slow_disks(&c, 5);
+    for (uint32_t n = 0; n < 3; n++) {
+        struct client *writer = client_open(&c, n);
+        for (int i = 0; i < 300; i++)
+            client_sendf(writer, "EVAL \"redis.call('incr','a') redis.call('incr','b')\" 2 a b");
+    }
+    cluster_run(&c, 200);
+    long before = offloaded_count(&c);
+    for (int i = 0; i < 10; i++) {
+        client_sendf(k, "GET a");
+        assert_int_equal(client_reply(k, &reply).data[0], '$');
+    }
+    assert_int_equal(offloaded_count(&c) - before, 10);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST(other_keys_of_the_group_are_served_between_the_pieces_of_a_staged_write)
 {
     struct cluster c;

@@ -741,6 +741,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (obstacle == OBSTACLE_TIME_SLICE) return wait_for_slice(r, g);
     r->lock.blocked = false;
     r->lock.wait = (struct lock_wait){0};
+    /* An offloaded read starts again, because its state must also include this lock's end. */
+    if (obstacle == OBSTACLE_LOCKED && r->offload.state) offload_free(r);
     if (obstacle != OBSTACLE_NONE) return wait_or_reject(r, g, obstacle);
     (void)waits_for(r, g, r->wait.replicas ? WAIT_REPLICAS : WAIT_APPLY);
     if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
@@ -751,9 +753,10 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     bool offload = locked ? !offload_result(r)
                           : r->offload.long_running && replica_is_offloadable_read(r->command);
     if (!offload) return evaluate(r, g);
-    /* an offloaded read no longer needs its place in the lock queue */
-    if (!locked) lock_order_leave(&r->lock.claim);
     r->lock.blocked = !offload_step(r, g);
+    /* An offloaded read keeps its place in the lock queue until it has pinned its state. Otherwise
+     * the next transaction would lock the key first, and a series of them would starve the read. */
+    if (!locked && r->state == REQUEST_FETCHING) lock_order_leave(&r->lock.claim);
     return r->lock.blocked ? waits_for(r, g, WAIT_LOCK) : ATTEMPT_WAITING;
 }
 
