@@ -6,7 +6,8 @@
 #include "backup/object_memory.h"
 #include "backup/replay.h"
 #include "base/hash.h"
-#include "node/backup/internal.h"
+#include "base/mem.h"
+#include "node/backup/coordinator.h"
 #include "node/core/setting_table.h"
 #include "node/groups/groups.h"
 
@@ -300,6 +301,35 @@ TEST(splits_and_merges_do_not_wait_for_a_dead_store_and_lose_nothing)
     set_reachable(&t, true);
     expect_continuous(&t);
     AWAIT(&t, status(&t)->state == BACKUP_RUNNING && !wal_has_group(node_of(&t)->wal, 2));
+    stop(&t);
+}
+
+/* Group 2 is archived up to its SEAL. The MERGE is in group 1's log, which no node can upload. */
+TEST(a_merge_that_waits_for_the_store_is_not_taken_for_a_lost_log)
+{
+    struct fixture t;
+    struct buf starts = {0};
+    const struct log_cursor cursors[] = {{0, 100, 1, {.position = 10}, 1000},
+                                         {100, SLOT_COUNT, 2, {.position = 20}, 1000}};
+    const struct log_offer merged = {.end = {0, SLOT_COUNT, 1, {.position = 15}, 2000}, .first = 1};
+    start(&t, 3, 2, 3);
+    struct node *n = node_of(&t);
+    struct backup_coordinator *c = mem_zalloc(sizeof *c);
+    c->backup = n->backup;
+    buf_append(&c->view.cursors, cursors, sizeof cursors);
+    struct uploader *u = assign_uploader(c, n->identity.node);
+    buf_append(&u->report.offers, &merged, sizeof merged);
+
+    for (int round = 0; round < 40; round++) {
+        cluster_run(&t.c, 200);
+        u->reported_at = n->now;
+        assign_logs(c, &starts);
+    }
+    assert_int_equal(starts.size, 0);
+
+    buf_deinit(&u->report.offers);
+    buf_deinit(&c->view.cursors);
+    mem_free(c);
     stop(&t);
 }
 

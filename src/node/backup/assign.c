@@ -130,21 +130,38 @@ static bool continues(const struct log_offer *offer, const struct log_cursor *cu
     return cursor->ts && offer->first <= position + 1 && offer->end.entry.position >= position;
 }
 
+static bool offers_next(const struct log_offer *offer, const struct log_cursor *cursor)
+{
+    return continues(offer, cursor) && offer->end.entry.position > cursor->entry.position;
+}
+
 /* Returns true if the slots have newer entries, but no node offers the next one. */
 static bool is_missing(const struct sources *s, const struct log_cursor *cursor)
 {
     size_t count;
     const struct source *source = sources_of(s, cursor->group, &count);
     for (size_t i = 0; i < count; i++)
-        if (continues(&source[i].offer, cursor) &&
-            source[i].offer.end.entry.position > cursor->entry.position)
-            return false;
+        if (offers_next(&source[i].offer, cursor)) return false;
     const struct source *newest = s->newest[cursor->slot_lo];
     return newest && newest->offer.end.ts > cursor->ts;
 }
 
+/* Returns true if nodes offer the next entry, but none of them can use the store. */
+static bool waits_for_store(const struct sources *s, const struct log_cursor *cursor)
+{
+    size_t count;
+    const struct source *source = sources_of(s, cursor->group, &count);
+    bool is_offered = false;
+    for (size_t i = 0; i < count; i++) {
+        if (!offers_next(&source[i].offer, cursor)) continue;
+        if (source[i].uploader->report.can_upload) return false;
+        is_offered = true;
+    }
+    return is_offered;
+}
+
 /* The log of an absorbed group seems to be missing until its left neighbour's log has reached the
- * merge. A log is therefore lost only if no slots are catching up. */
+ * merge. A log is therefore lost only if no slots are catching up or waiting for the store. */
 static bool is_stalled(struct backup_coordinator *c, const struct sources *s)
 {
     struct node *n = c->backup->node;
@@ -152,6 +169,7 @@ static bool is_stalled(struct backup_coordinator *c, const struct sources *s)
     size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor);
     uint64_t goal_ts = 0, lag_ms = 0;
     for (size_t i = 0; i < count; i++) {
+        if (waits_for_store(s, &cursor[i])) return c->stall = (struct stall){0}, false;
         if (!cursor[i].ts || !is_missing(s, &cursor[i])) continue;
         uint64_t ts = s->newest[cursor[i].slot_lo]->offer.end.ts;
         if (ts > goal_ts) goal_ts = ts;
