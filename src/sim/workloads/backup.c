@@ -15,6 +15,8 @@
 
 #define CLIENTS       2
 #define POLL_INTERVAL (400 * MILLISECOND)
+/* The backup-point-interval-ms for the end of a run, longer than any heartbeat interval. */
+#define QUIET_INTERVAL_MS 1000
 
 struct increment {
     int64_t sent_ms; /* the true time */
@@ -26,7 +28,7 @@ struct increment {
 struct counter_pair {
     char key[2][SIM_KEY_MAX];
     struct buf increments; /* an array of struct increment, in sending order */
-    bool requests_full;    /* the current request is SYNOD BACKUP CREATE */
+    enum { SENT_INCREMENT, SENT_CREATE, SENT_CONFIG } sent; /* the current request */
 };
 
 struct backup_workload {
@@ -36,6 +38,7 @@ struct backup_workload {
     struct restore_points points;
     struct buf settings;
     bool small_log_limit, lost_former_log, released_for_space, quiet;
+    uint64_t point_interval_ms;
     uint64_t inspect_at, upgrade_at; /* upgrade_at is 0 if the run needs no upgrade */
     int64_t required_ms;             /* the restore point that W4 requires */
 };
@@ -53,13 +56,31 @@ static struct increment *increments_of(const struct counter_pair *p, size_t *cou
 
 /* ---- clients ---- */
 
+/* A follower learns that a mark is chosen from the next mark or heartbeat. With a short interval it
+ * is therefore always an entry behind, but the final checks need all replicas at one position. */
+static bool lengthen_interval(struct backup_workload *b, struct sim_client *c)
+{
+    char value[24];
+    if (c->id != 0 || b->point_interval_ms >= QUIET_INTERVAL_MS) return false;
+    snprintf(value, sizeof value, "%d", QUIET_INTERVAL_MS);
+    b->pair[c->id].sent = SENT_CONFIG;
+    sim_client_begin(c, "CONFIG SET");
+    sim_client_put_head(c, 4);
+    sim_client_put_arg(c, "CONFIG");
+    sim_client_put_arg(c, "SET");
+    sim_client_put_arg(c, "backup-point-interval-ms");
+    sim_client_put_arg(c, value);
+    sim_client_put_end(c);
+    return true;
+}
+
 static bool next_request(void *ctx, struct sim_client *c)
 {
     struct backup_workload *b = ctx;
     struct counter_pair *p = &b->pair[c->id];
-    if (b->quiet) return false;
-    p->requests_full = draw(b, 0, 100) == 0;
-    if (p->requests_full) {
+    if (b->quiet) return lengthen_interval(b, c);
+    p->sent = draw(b, 0, 100) == 0 ? SENT_CREATE : SENT_INCREMENT;
+    if (p->sent == SENT_CREATE) {
         sim_client_begin(c, "a request for a full backup");
         sim_client_put(c, "SYNOD", "BACKUP", "CREATE");
         return true;
@@ -80,19 +101,23 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct sim *s = b->pool.s;
     struct bytes item[2];
     size_t count;
-    if (how != OUTCOME_DONE || b->pair[c->id].requests_full) return;
+    if (how != OUTCOME_DONE) return;
+    if (b->pair[c->id].sent == SENT_CONFIG && reply_parse(raw).type != REPLY_TYPE_ERROR)
+        b->point_interval_ms = QUIET_INTERVAL_MS;
+    if (b->pair[c->id].sent != SENT_INCREMENT) return;
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
     struct increment *all = increments_of(&b->pair[c->id], &count);
     all[count - 1].value = reply_parse(item[0]).number;
     all[count - 1].acked_by_ms = commit_log_true_ms(s) + s->commit_log->ahead_ms;
 }
 
-/* A node rejects SYNOD BACKUP CREATE before the upgrade, and while it knows no coordinator. */
+/* A node rejects SYNOD BACKUP CREATE before the upgrade, and while it knows no coordinator. A
+ * failed CONFIG SET is sent again. */
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
     const struct backup_workload *b = ctx;
     (void)text;
-    return b->pair[c->id].requests_full;
+    return b->pair[c->id].sent != SENT_INCREMENT;
 }
 
 /* ---- the rules ---- */
@@ -237,7 +262,8 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     static const uint64_t full_interval_s[] = {2, 5, 10, 86400}, retention_s[] = {1, 3, 8, 86400};
     b->points.retention_ms = (int64_t)retention_s[draw(b, 0, 3)] * 1000;
     b->small_log_limit = draw(b, 0, 3) == 0;
-    add_setting(b, "backup-point-interval-ms", point_interval_ms[draw(b, 0, 3)]);
+    b->point_interval_ms = point_interval_ms[draw(b, 0, 3)];
+    add_setting(b, "backup-point-interval-ms", b->point_interval_ms);
     add_setting(b, "backup-full-interval-seconds", full_interval_s[draw(b, 0, 3)]);
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
     if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);

@@ -36,6 +36,7 @@ void backup_workload_on_exit(struct backup_workload *b, const struct node *n);
 void backup_workload_require_progress(struct backup_workload *b);
 /* Returns true once that point exists. Otherwise describes the archive in `missing`. */
 bool backup_workload_made_progress(const struct backup_workload *b, char *missing, size_t size);
+/* Stops the increments, and lengthens a short backup interval so that the replicas converge. */
 void backup_workload_stop_requests(struct backup_workload *b);
 /* Inspects the archive a last time, more thoroughly. */
 void backup_workload_check_archive(struct backup_workload *b);
