@@ -289,15 +289,25 @@ static void task_done(struct job_step_ctx *t, const struct job_event *ev, int r)
     "no node has the job's snapshot any more, because nodes restarted or the snapshot expired; "   \
     "submit the job again"
 
+/* Returns false if `node` is not a holder of the task. */
+static bool mark_unfit(struct job_task *task, uint32_t node)
+{
+    bool held = false;
+    for (int h = 0; h < task->holder_count; h++)
+        if (task->holder[h] == node) task->unfit |= (uint8_t)(1u << h), held = true;
+    return held;
+}
+
+static bool all_holders_unfit(const struct job_task *task)
+{
+    unsigned all = (1u << task->holder_count) - 1;
+    return (task->unfit & all) == all;
+}
+
 static void task_unfit(struct job_step_ctx *t, uint32_t i, int r)
 {
     struct job_task *task = &t->j->task[i];
-    uint32_t node = task->run[r].node;
-    bool held = false;
-    unsigned all = (1u << task->holder_count) - 1;
-    for (int h = 0; h < task->holder_count; h++)
-        if (task->holder[h] == node) task->unfit |= (uint8_t)(1u << h), held = true;
-    if (!held || !job_is_map(t->j, i)) {
+    if (!mark_unfit(task, task->run[r].node) || !job_is_map(t->j, i)) {
         attempt_failed(t, i, r,
                        BYTES("a node rejected a task that every node should be able to run; check "
                              "that node's log"));
@@ -306,7 +316,7 @@ static void task_unfit(struct job_step_ctx *t, uint32_t i, int r)
     job_run_end(t->j, task, r);
     requeue_if_idle(task);
     t->j->dirty = true;
-    if ((task->unfit & all) == all) fail(t, BYTES(TEXT_NO_SNAPSHOT));
+    if (all_holders_unfit(task)) fail(t, BYTES(TEXT_NO_SNAPSHOT));
 }
 
 /* Schedules a map task again, because its output was lost. */
@@ -362,6 +372,12 @@ static void node_lost(struct job *j, uint32_t id)
     if (n) n->up = false;
 }
 
+static void node_removed(struct job *j, uint32_t id)
+{
+    node_lost(j, id);
+    for (uint32_t i = 0; i < j->maps; i++) (void)mark_unfit(&j->task[i], id);
+}
+
 /* Returns true if task `i` is a waiting map task and all nodes that could run it are down. */
 static bool is_stranded(struct job *j, uint32_t i)
 {
@@ -375,17 +391,22 @@ static bool is_stranded(struct job *j, uint32_t i)
 }
 
 /* Fails the job if a map task stays stranded for too long. Waiting longer rarely helps: a node
- * loses its snapshots when it restarts, and keeps them only across a network partition. */
+ * loses its snapshots when it restarts, and keeps them only across a network partition. The job
+ * fails at once if no holder of the task can return, because each new owner restarts the wait. */
 static void check_stranded(struct job_step_ctx *t)
 {
     struct job *j = t->j;
-    bool before = j->stranded;
+    bool before = j->stranded, hopeless = false;
     j->stranded = false;
     if (j->phase != JOB_MAP && j->phase != JOB_REDUCE) return;
-    for (uint32_t i = 0; i < j->maps && !j->stranded; i++) j->stranded = is_stranded(j, i);
+    for (uint32_t i = 0; i < j->maps; i++) {
+        if (!is_stranded(j, i)) continue;
+        j->stranded = true;
+        hopeless |= all_holders_unfit(&j->task[i]);
+    }
     if (!before) j->stranded_ms = j->now_ms;
     if (MUTANT(MUTANT_JOB_WAITS_FOR_DEAD_NODES)) return;
-    if (j->stranded && j->now_ms - j->stranded_ms > JOB_STRANDED_MS)
+    if (hopeless || (j->stranded && j->now_ms - j->stranded_ms > JOB_STRANDED_MS))
         fail(t, BYTES(TEXT_NO_SNAPSHOT));
 }
 
@@ -471,6 +492,7 @@ static void handle(struct job_step_ctx *t, const struct job_event *ev)
     case JOB_EV_INPUT_LOST: on_attempt_event(t, ev); break;
     case JOB_EV_NODE_UP: node_up(j, ev->node, ev->slots); break;
     case JOB_EV_NODE_LOST: node_lost(j, ev->node); break;
+    case JOB_EV_NODE_REMOVED: node_removed(j, ev->node); break;
     case JOB_EV_PUBLISHED: published(j); break;
     case JOB_EV_PUBLISH_UNKNOWN:
         j->republish = j->publishing;

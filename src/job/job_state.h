@@ -221,6 +221,8 @@ enum job_event_type {
     /* Event: node `node` is unreachable or has restarted. The tasks that it was running and the map
      * output that it stored are lost. */
     JOB_EV_NODE_LOST,
+    /* Event: node `node` was removed from the cluster, so it can never run a map task again. */
+    JOB_EV_NODE_REMOVED,
     /* Event: the transaction that makes the job's result visible has committed, so the job's stored
      * state now shows the job as done. */
     JOB_EV_PUBLISHED,

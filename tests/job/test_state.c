@@ -252,6 +252,21 @@ TEST(a_job_fails_after_a_timeout_if_all_nodes_with_its_snapshot_are_down)
     assert_non_null(strstr(r.job.error, "snapshot"));
 }
 
+/* Each new owner restarts the timeout, so frequent failovers could keep such a job running. */
+TEST(a_job_fails_without_a_timeout_once_all_nodes_with_its_snapshot_are_removed)
+{
+    struct rig r;
+    start_job_with_two_holders(&r);
+    DELIVER(&r, .type = JOB_EV_NODE_LOST, .node = 1);
+    DELIVER(&r, .type = JOB_EV_NODE_REMOVED, .node = 2);
+    DELIVER(&r, .type = JOB_EV_TICK);
+    assert_int_equal(r.job.phase, JOB_MAP); /* Node 1 may still return. */
+    DELIVER(&r, .type = JOB_EV_NODE_REMOVED, .node = 1);
+    DELIVER(&r, .type = JOB_EV_TICK);
+    assert_int_equal(r.job.phase, JOB_FAILED);
+    assert_non_null(strstr(r.job.error, "snapshot"));
+}
+
 TEST(a_job_continues_if_a_node_with_its_snapshot_returns_in_time)
 {
     struct rig r;

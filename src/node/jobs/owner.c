@@ -269,9 +269,22 @@ static uint32_t reduces_of(const struct job_spec *s)
     return s->kind == JOB_KIND_QUERY ? 1 : LUA_REDUCES;
 }
 
+static void report_removed_holders(struct owned_job *o)
+{
+    for (uint32_t i = 0; i < o->state.maps; i++) {
+        const struct job_task *t = &o->task[i];
+        for (int h = 0; h < t->holder_count; h++) {
+            bool removed = node_row(o->node, (uint16_t)t->holder[h])->state == RING_NODE_REMOVED;
+            if (!removed || t->unfit >> h & 1) continue;
+            owned_step(o, (struct job_event){.type = JOB_EV_NODE_REMOVED, .node = t->holder[h]});
+        }
+    }
+}
+
 static void owned_begin(struct owned_job *o)
 {
     owned_sync_nodes(o);
+    report_removed_holders(o);
     o->begun = true;
     owned_log(o, "node %u owns the job (epoch %" PRIu64 ")", o->node->identity.node,
               o->state.epoch);
