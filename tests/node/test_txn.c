@@ -714,4 +714,23 @@ TEST(dbsize_and_keys_count_each_key_once_during_a_merge)
     cluster_deinit(&c);
 }
 
+/* The sender could otherwise let the next command of the pipeline overtake the write. */
+TEST(a_forwarded_write_that_waits_for_a_lock_is_dropped_with_its_connection)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t sender = cluster_other(&c, 0);
+    struct client *holder = client_open(&c, cluster_leader(&c, 0));
+    client_check(holder, "BEGIN TIMEOUT 60000", "+OK\r\n");
+    client_check(holder, "SET a 1", "+OK\r\n");
+    client_sendf(client_open(&c, sender), "APPEND a late");
+    cluster_run(&c, 50);
+    cluster_kill(&c, sender);
+    cluster_run(&c, 50);
+    client_check(holder, "COMMIT", "+OK\r\n");
+    cluster_run(&c, 500);
+    client_check(holder, "GET a", "$1\r\n1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -1219,6 +1219,14 @@ void request_peer_lost(struct peer *p)
     }
 }
 
+/* The sender answers a client's write with UNKNOWN and goes on with the pipeline, so such a write
+ * must not run later. Requests of transactions and jobs are unordered (request_order_id). */
+static bool survives_its_connection(const struct request *r)
+{
+    bool awaits_evaluation = r->state == REQUEST_WAITING || r->state == REQUEST_FETCHING;
+    return r->writes && !r->credit.awaited && (r->origin.client >> 63 || !awaits_evaluation);
+}
+
 static void conn_lost(struct list *requests, const struct io_conn *conn)
 {
     for (struct list *l = requests->next, *next; l != requests; l = next) {
@@ -1226,7 +1234,7 @@ static void conn_lost(struct list *requests, const struct io_conn *conn)
         next = l->next;
         if (r->origin.conn != conn) continue;
         r->origin.conn = NULL;
-        r->abandoned = r->credit.awaited || !r->writes; /* a write may still be executed */
+        r->abandoned = !survives_its_connection(r);
         key_wait_end(r);
         request_wake(r);
     }

@@ -113,8 +113,8 @@ void request_on_reply(struct peer *p, const struct wire_reply *w);
 /* Call when the connection to a peer is lost. Reads that were forwarded to it are retried. Writes
  * fail with UNKNOWN, unless they have an idempotency token. */
 void request_peer_lost(struct peer *p);
-/* Call when a connection on which a peer forwarded commands has closed. Its reads are dropped; its
- * writes may still be executed. */
+/* Call when a connection on which a peer forwarded commands has closed. Its reads are dropped, and
+ * so are the writes of clients that have not been evaluated yet. */
 void request_conn_lost(struct node *n, struct io_conn *conn);
 /* Retries those waiting requests of the group whose awaited condition, such as a leader or a free
  * lock, may now hold. */
