@@ -266,7 +266,6 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     if old_version >= 1:
         expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()
-    expect_old_data_is_restored(env, c.any(), target, tags)
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod = old
     restart(n)
@@ -276,8 +275,9 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons))
     n.kill()  # a release that supports cluster versions has already exited
     c.synod = env.synod
-    n.start()
+    n.start("--backup-target", target)
     read(c.wait_ready().nodes[-1], *tags)
+    expect_old_data_is_restored(env, c.any(), target, tags)
 
 
 def proxy(port, frames):
