@@ -66,7 +66,7 @@ struct object_store;
 enum object_status object_store_put(struct object_store *store, const char *name, struct bytes data,
                                     struct object_error *error);
 
-/* Stores `data` unless the name is taken. Of concurrent calls with different data, at most one
+/* Stores `data` unless the name is taken. If concurrent calls differ in data, at most one
  * returns OBJECT_DONE. The result is also OBJECT_DONE if the existing object equals `data`, so a call
  * whose outcome is unknown can be repeated. To use this as a lock, put the writer's identity into
  * the data. */

@@ -55,7 +55,7 @@ struct shard_record {
     uint64_t applied;
     struct paxos_id last_valid;
     int64_t now_ms;
-    uint64_t commit_ts; /* Of the last valid DATA entry (shard/entry.h); 0 if it had none. */
+    uint64_t commit_ts; /* The last valid DATA entry's timestamp (shard/entry.h), or 0. */
     /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
      * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;

@@ -489,7 +489,7 @@ class RecordReader : public FSSequentialFile
   private:
     Source source;
     FileKey key;
-    uint64_t at = HEADER_BYTES, number = 0; /* Of the next record. */
+    uint64_t at = HEADER_BYTES, number = 0; /* The next record's offset and number. */
     std::string record;
     Slice unread; /* The rest of `record`. */
 
