@@ -253,7 +253,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                 write(n, tags[-1])
                 if args and old_version < 4:
                     try_newer_features(env, n, tags[-1])
-                if args:
+                if args and old_version < 5:
                     expect_backup_awaits_the_upgrade(n, target)
                 if old_version >= 1:
                     expect_messages_between_all_nodes(c, tags[-1])
