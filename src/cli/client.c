@@ -40,6 +40,7 @@ struct client {
     struct client_reply reply;
     struct client_arrays *arrays;
     bool failed, received_any;
+    const char *password_advice, *tls_advice; /* NULL if the environment has the credentials. */
     char error[256];
     char address[OPTION_ADDRESS_MAX];
 };
@@ -136,18 +137,28 @@ static int socket_connect(const struct addrinfo *to, uint64_t deadline_ms)
     return fd;
 }
 
-/* Performs the TLS handshake. Returns NULL on success, or the reason for the failure. */
-static const char *tls_begin(struct client *c, const char *host, uint64_t deadline)
+static bool load_certificates(SSL_CTX *ctx, const struct client_login *login)
 {
-    const char *own = client_variable("SYNOD_CERT");
+    const char *key = login->key ? login->key : login->cert;
+    return (login->cacert ? SSL_CTX_load_verify_file(ctx, login->cacert)
+                          : SSL_CTX_set_default_verify_paths(ctx)) &&
+           (!login->cert || (SSL_CTX_use_certificate_chain_file(ctx, login->cert) &&
+                             SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM)));
+}
+
+/* Performs the TLS handshake. Returns NULL on success, or the reason for the failure. */
+static const char *tls_begin(struct client *c, const struct client_login *login, char *host,
+                             uint64_t deadline)
+{
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
-    if (ctx && SSL_CTX_load_verify_file(ctx, client_variable("SYNOD_CACERT")) &&
-        (!own || (SSL_CTX_use_certificate_chain_file(ctx, own) &&
-                  SSL_CTX_use_PrivateKey_file(ctx, own, SSL_FILETYPE_PEM))))
-        c->tls = SSL_new(ctx);
+    if (ctx && load_certificates(ctx, login)) c->tls = SSL_new(ctx);
     SSL_CTX_free(ctx);
     if (!c->tls || !SSL_set1_host(c->tls, host) || !SSL_set_fd(c->tls, c->fd))
-        return "cannot load the file in SYNOD_CACERT or SYNOD_CERT";
+        return c->tls_advice ? "cannot load a certificate or key file"
+                             : "cannot load the file in SYNOD_CACERT or SYNOD_CERT";
+    /* Hosted services route by the server name, which must not be an IP address (RFC 6066). */
+    if (!strchr(host, ':') && host[strspn(host, "0123456789.")])
+        (void)SSL_set_tlsext_host_name(c->tls, host);
     signal(SIGPIPE, SIG_IGN);
     SSL_set_verify(c->tls, SSL_VERIFY_PEER, NULL);
     /* RESP itself detects a truncated reply. */
@@ -157,7 +168,9 @@ static const char *tls_begin(struct client *c, const char *host, uint64_t deadli
         if (verify_result != X509_V_OK) return X509_verify_cert_error_string(verify_result);
         if (SSL_get_error(c->tls, result) != SSL_ERROR_WANT_READ ||
             wait_for(c->fd, POLLIN, deadline) != 1)
-            return "the handshake failed; if this port does not use TLS, unset SYNOD_CACERT";
+            return c->tls_advice
+                       ? "the handshake failed"
+                       : "the handshake failed; if this port does not use TLS, unset SYNOD_CACERT";
     }
     return NULL;
 }
@@ -185,17 +198,21 @@ static ssize_t receive_some(struct client *c, uint8_t *data)
     return tls_result(c, SSL_read(c->tls, data, RECEIVE_BYTES));
 }
 
-static bool authenticate(struct client *c, const char *address, char *error, size_t error_size)
+static bool authenticate(struct client *c, const struct client_login *login, char *error,
+                         size_t error_size)
 {
-    const char *user = client_variable("SYNOD_USER");
     client_append(c, 3,
-                  (struct bytes[]){BYTES("AUTH"), bytes_str(user ? user : "default"),
-                                   bytes_str(client_variable("SYNOD_PASSWORD"))});
+                  (struct bytes[]){BYTES("AUTH"), bytes_str(login->user ? login->user : "default"),
+                                   bytes_str(login->password)});
     const struct client_reply *r = client_wait(c);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
-    if (r)
-        snprintf(error, error_size,
-                 "cannot log in to %s; check SYNOD_USER and SYNOD_PASSWORD: %.*s", address,
+    /* The error for an unknown command quotes the arguments, and thus the password. */
+    if (client_reply_failed(r, "ERR unknown command"))
+        snprintf(error, error_size, "cannot log in to %s: the server has no AUTH command",
+                 c->address);
+    else if (r)
+        snprintf(error, error_size, "cannot log in to %s; %s: %.*s", c->address,
+                 c->password_advice ? c->password_advice : "check SYNOD_USER and SYNOD_PASSWORD",
                  (int)r->text.size, (const char *)r->text.data);
     else
         snprintf(error, error_size, "%s", c->error);
@@ -230,8 +247,8 @@ int client_open_socket(const char *address, uint64_t deadline, char *error, size
     return -1;
 }
 
-struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
-                              size_t error_size)
+struct client *client_connect_as(const char *address, const struct client_login *login,
+                                 uint32_t timeout_ms, char *error, size_t error_size)
 {
     char host[256];
     uint16_t port;
@@ -244,13 +261,27 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
     snprintf(c->address, sizeof c->address, "%s", address);
     c->fd = fd;
     c->timeout_ms = timeout_ms;
-    const char *why = client_variable("SYNOD_CACERT") ? tls_begin(c, host, deadline) : NULL;
+    c->password_advice = login->password_advice;
+    c->tls_advice = login->tls_advice;
+    const char *why = login->tls ? tls_begin(c, login, host, deadline) : NULL;
     if (why)
-        snprintf(error, error_size, "cannot connect to %s with TLS: %s", address, why);
-    else if (!client_variable("SYNOD_PASSWORD") || authenticate(c, address, error, error_size))
+        snprintf(error, error_size, "cannot connect to %s with TLS: %s%s%s", address, why,
+                 c->tls_advice ? "; " : "", c->tls_advice ? c->tls_advice : "");
+    else if (!login->password || authenticate(c, login, error, error_size))
         return c;
     client_free(c);
     return NULL;
+}
+
+struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
+                              size_t error_size)
+{
+    const struct client_login login = {.user = client_variable("SYNOD_USER"),
+                                       .password = client_variable("SYNOD_PASSWORD"),
+                                       .tls = client_variable("SYNOD_CACERT") != NULL,
+                                       .cacert = client_variable("SYNOD_CACERT"),
+                                       .cert = client_variable("SYNOD_CERT")};
+    return client_connect_as(address, &login, timeout_ms, error, error_size);
 }
 
 void client_free(struct client *c)
@@ -413,7 +444,9 @@ static void explain_no_reply(struct client *c)
         "either it is a peer port or an HTTP port (use the node's client port), or it requires a "
         "valid client certificate in SYNOD_CERT";
     client_failed(c, "%s closed the connection without replying; %s", c->address,
-                  c->tls ? tls_advice : diagnose_port(c->address));
+                  c->tls_advice ? c->tls_advice
+                  : c->tls      ? tls_advice
+                                : diagnose_port(c->address));
 }
 
 int client_receive(struct client *c, uint32_t wait_ms)
@@ -449,12 +482,25 @@ int client_next(struct client *c, const struct client_reply **out)
                          "is a client port");
     if (used <= 0) return (int)used;
     if (client_reply_failed(&c->reply, "NOAUTH"))
-        return client_failed(c, "the server requires a password; set SYNOD_PASSWORD (and "
-                                "SYNOD_USER, for an ACL user)"),
+        return client_failed(c, "the server requires a password; %s",
+                             c->password_advice
+                                 ? c->password_advice
+                                 : "set SYNOD_PASSWORD (and SYNOD_USER, for an ACL user)"),
                -1;
     c->taken += (size_t)used;
     *out = &c->reply;
     return 1;
+}
+
+struct bytes client_unread(const struct client *c)
+{
+    return bytes_of(c->in.data + c->taken, c->in.size - c->taken);
+}
+
+void client_skip(struct client *c, size_t size)
+{
+    ASSERT(size <= c->in.size - c->taken);
+    c->taken += size;
 }
 
 const struct client_reply *client_wait(struct client *c)

@@ -45,6 +45,21 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
                               size_t error_size);
 void client_free(struct client *c); /* Accepts NULL. */
 
+/* Credentials for a server that is not the one that the environment variables describe. */
+struct client_login {
+    const char *user;     /* NULL for the default user. */
+    const char *password; /* NULL to send no AUTH. */
+    bool tls;
+    const char *cacert;     /* NULL for the system's CAs. */
+    const char *cert, *key; /* NULL for no client certificate, or for the key in `cert`. */
+    /* The remedies that end error messages about passwords and about TLS. The client keeps these
+     * two pointers. */
+    const char *password_advice, *tls_advice;
+};
+/* Like client_connect, but uses `login` instead of the environment. */
+struct client *client_connect_as(const char *address, const struct client_login *login,
+                                 uint32_t timeout_ms, char *error, size_t error_size);
+
 /* Connects a non-blocking TCP socket to "host:port" before `deadline`, a value of clock_ms().
  * Returns the socket, or -1 with a message in `error`. */
 int client_open_socket(const char *address, uint64_t deadline, char *error, size_t error_size);
@@ -72,7 +87,13 @@ int client_next(struct client *c, const struct client_reply **out);
  * arrived, 0 if none did, and -1 on failure. */
 int client_receive(struct client *c, uint32_t wait_ms);
 
-/* Sends the appended requests and waits for the next reply. No earlier reply may be outstanding.
+/* Returns the received bytes that no reply has consumed, for data that is not made of replies, such
+ * as a replication stream. They are valid until the next client_receive. */
+struct bytes client_unread(const struct client *c);
+/* Consumes the first `size` of those bytes. */
+void client_skip(struct client *c, size_t size);
+
+/* Sends the appended requests and waits for the oldest reply that has not been returned yet.
  * Returns NULL on failure; see client_error. */
 const struct client_reply *client_wait(struct client *c);
 /* Sends one command, given as a printf-style line of space-separated arguments, and waits for its
