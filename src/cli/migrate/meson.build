@@ -1,0 +1,3 @@
+cli_main += files(
+  'checkpoint.c',
+)
