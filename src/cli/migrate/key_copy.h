@@ -24,7 +24,7 @@ struct key_copy {
 enum key_copy_result {
     KEY_COPY_OK,
     /* Another node of the source cluster has the key or its slot (MOVED, ASK or TRYAGAIN), or the
-     * server is no longer a master. Discover the layout again. */
+     * server is no longer a master, or is loading or busy. Discover the layout and try again. */
     KEY_COPY_MOVED,
     KEY_COPY_REFUSED, /* The source replied with another error, or synod lacks the key's type. */
     KEY_COPY_BROKEN   /* The connection failed. Free it and connect again. */
@@ -35,6 +35,11 @@ enum key_copy_result {
 enum key_copy_result key_copy_fetch(struct client *source, uint64_t db, struct bytes key,
                                     struct key_copy *copy, char error[SOURCE_ERROR_MAX]);
 void key_copy_deinit(struct key_copy *copy);
+
+/* Returns true if `r` is an error that KEY_COPY_MOVED stands for. */
+bool key_copy_is_redirect(const struct client_reply *r);
+/* Returns true if the reply of DUMP is empty, or is intact and has a type that synod supports. */
+bool key_copy_is_supported(struct bytes payload, char error[SOURCE_ERROR_MAX]);
 
 /* Fills in the one command, RESTORE or DEL, that makes `key` in the selected database equal to the
  * copy, and returns its argument count. The command is idempotent and may be part of a transaction.

@@ -115,6 +115,9 @@ void source_parse_info(struct bytes text, struct source_info *info);
 /* Returns the value of a field in a reply of INFO, or empty bytes. */
 struct bytes source_info_field(struct bytes text, const char *name);
 
+/* Writes a message to `error` and returns false. */
+bool source_fail(char error[SOURCE_ERROR_MAX], const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 /* Writes "cannot ACTION: CAUSE" to `error` and returns false. The cause is the error reply `r`, or
  * the client's failure if `r` is NULL. */
 bool source_call_failed(const struct client *c, const struct client_reply *r, const char *action,
