@@ -4,44 +4,54 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#define LINE_BYTES_MAX 192
+
 static const char *const phase_name[] = {[CHECKPOINT_COPYING] = "copying",
                                          [CHECKPOINT_FOLLOWING] = "following",
-                                         [CHECKPOINT_SCANNING] = "scanning"};
+                                         [CHECKPOINT_SCAN] = "scan"};
 
-bool checkpoint_is_replid(struct bytes text)
+bool checkpoint_is_replication_id(struct bytes text)
 {
     for (size_t i = 0; i < text.size; i++)
         if (!isxdigit(text.data[i])) return false;
-    return text.size == REPLID_SIZE;
+    return text.size == SOURCE_ID_MAX - 1;
 }
 
-struct bytes checkpoint_format(const struct checkpoint *c, char text[CHECKPOINT_TEXT_MAX])
+void checkpoint_encode(const struct checkpoint *c, struct buf *out)
 {
-    text[0] = 0;
-    if (c->phase != CHECKPOINT_NONE)
-        (void)snprintf(text, CHECKPOINT_TEXT_MAX,
-                       "v1 %.9s owner=%016" PRIx64 " sequence=%" PRIu64 " replid=%s offset=%" PRIu64
-                       " database=%" PRIu64,
-                       phase_name[c->phase], c->owner, c->sequence, c->replid[0] ? c->replid : "-",
-                       c->offset, c->database);
-    return bytes_str(text);
+    if (c->phase == CHECKPOINT_NONE) return;
+    buf_printf(out,
+               "v1 %s owner=%016" PRIx64 " sequence=%" PRIu64 " replid=%s offset=%" PRId64
+               " database=%" PRIu64,
+               phase_name[c->phase], c->owner, c->sequence,
+               c->replication_id[0] ? c->replication_id : "-", c->position.offset,
+               c->position.database);
+    if (stale_keys_total(&c->position.stale) == 0) return;
+    buf_u8(out, '\n');
+    stale_keys_encode(&c->position.stale, out);
 }
 
-bool checkpoint_parse(struct bytes text, struct checkpoint *c)
+bool checkpoint_decode(struct checkpoint *c, struct bytes in)
 {
-    char line[CHECKPOINT_TEXT_MAX], phase[10];
+    char line[LINE_BYTES_MAX], phase[10];
+    int used = 0;
     *c = (struct checkpoint){0};
-    if (text.size == 0) return true;
-    if (text.size >= sizeof line) return false;
-    memcpy(line, text.data, text.size);
-    line[text.size] = 0;
+    if (in.size == 0) return true;
+    const uint8_t *newline = memchr(in.data, '\n', in.size);
+    size_t size = newline ? (size_t)(newline - in.data) : in.size;
+    if (size >= sizeof line) return false;
+    memcpy(line, in.data, size);
+    line[size] = 0;
     if (sscanf(line,
-               "v1 %9s owner=%" SCNx64 " sequence=%" SCNu64 " replid=%40s offset=%" SCNu64
-               " database=%" SCNu64,
-               phase, &c->owner, &c->sequence, c->replid, &c->offset, &c->database) != 6)
+               "v1 %9s owner=%" SCNx64 " sequence=%" SCNu64 " replid=%40s offset=%" SCNd64
+               " database=%" SCNu64 "%n",
+               phase, &c->owner, &c->sequence, c->replication_id, &c->position.offset,
+               &c->position.database, &used) != 6)
         return false;
-    if (!checkpoint_is_replid(bytes_str(c->replid))) c->replid[0] = 0;
-    for (int p = CHECKPOINT_COPYING; p <= CHECKPOINT_SCANNING; p++)
+    if (!checkpoint_is_replication_id(bytes_str(c->replication_id))) c->replication_id[0] = 0;
+    for (int p = CHECKPOINT_COPYING; p <= CHECKPOINT_SCAN; p++)
         if (strcmp(phase, phase_name[p]) == 0) c->phase = (enum checkpoint_phase)p;
-    return bytes_equal(checkpoint_format(c, line), text);
+    if (c->phase == CHECKPOINT_NONE || (size_t)used != size || c->position.offset < 0) return false;
+    return !newline ||
+           stale_keys_decode(&c->position.stale, bytes_of(newline + 1, in.size - size - 1));
 }
