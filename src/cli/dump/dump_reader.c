@@ -16,7 +16,6 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 #include <linux/close_range.h>
 
@@ -144,7 +143,7 @@ static bool enter_sandbox(struct child *t)
     return false;
 }
 
-static _Noreturn void child_main(int fd, struct bytes file, bool exact_streams)
+static _Noreturn void child_main(int fd, struct bytes file, struct rdb_options options)
 {
     struct child t = {.fd = fd,
                       .reading = {.on_command = child_send_command,
@@ -153,7 +152,7 @@ static _Noreturn void child_main(int fd, struct bytes file, bool exact_streams)
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, (unsigned)fd - 1, 0);
     (void)close_range((unsigned)fd + 1, ~0u, 0);
-    t.reading.options = (struct rdb_options){(int64_t)time(NULL) * 1000, exact_streams};
+    t.reading.options = options;
     bool good = enter_sandbox(&t) && rdb_check(&file, t.error);
     if (good) {
         frame_end(&t, frame_begin(&t, DUMP_CHECKED));
@@ -240,7 +239,7 @@ static bool map_file(struct dump_reader *d, const char *path, struct bytes *file
     return true;
 }
 
-bool dump_reader_open(struct dump_reader *d, const char *path, bool exact_streams)
+bool dump_reader_open(struct dump_reader *d, const char *path, struct rdb_options options)
 {
     int ends[2];
     struct bytes file;
@@ -249,7 +248,7 @@ bool dump_reader_open(struct dump_reader *d, const char *path, bool exact_stream
     if (pipe2(ends, O_CLOEXEC) == 0) {
         d->fd = ends[0];
         d->pid = fork();
-        if (d->pid == 0) child_main(ends[1], file, exact_streams);
+        if (d->pid == 0) child_main(ends[1], file, options);
         (void)close(ends[1]);
     }
     (void)munmap((void *)file.data, file.size);

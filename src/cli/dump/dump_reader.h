@@ -34,9 +34,9 @@ struct dump_reader {
 
 /* Maps the dump file into memory and starts the sandboxed child process that parses it. `path` may
  * be "-" for standard input. A pipe is first copied to a temporary file in $TMPDIR or /var/tmp, so
- * that its checksum is verified before any key is written. `exact_streams` is that of struct
- * rdb_options. Returns false after printing an error. */
-bool dump_reader_open(struct dump_reader *d, const char *path, bool exact_streams);
+ * that its checksum is verified before any key is written. Returns false after printing an error.
+ */
+bool dump_reader_open(struct dump_reader *d, const char *path, struct rdb_options options);
 /* Kills the child process that parses the dump file, and frees the reader's buffers. */
 void dump_reader_close(struct dump_reader *d);
 /* Returns the next event from parsing the dump file, without blocking: a command that recreates

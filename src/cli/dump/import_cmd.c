@@ -164,7 +164,8 @@ static int import(struct import *m, const char *address, bool replace)
 {
     m->importer = importer_open(address, replace, &m->target);
     if (!m->importer) return EXIT_FAILED;
-    if (!dump_reader_open(&m->dump, m->path, m->target.exact_streams))
+    struct rdb_options options = {clock_wall_ms(), m->target.exact_streams};
+    if (!dump_reader_open(&m->dump, m->path, options))
         return importer_free(m->importer), EXIT_FAILED;
     m->began_ms = clock_ms();
     progress_begin(&m->bar, stderr, "importing");

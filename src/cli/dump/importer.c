@@ -61,6 +61,7 @@ struct importer {
     struct conn conn[IMPORTER_ADDRESSES_MAX * CONNECTIONS];
     struct importer_counts counts;
     bool replace;
+    int64_t follow_run;  /* The migration to which connections attach, or 0. */
     uint64_t run, steps; /* A random id and a counter, which form idempotency tokens. */
 
     struct key *ready, **ready_last; /* The queue of keys that have a step to send. */
@@ -327,11 +328,24 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
     c->connect_at_ms = now + RETRY_MS;
 }
 
+/* Attaches a new connection to the migration. Frees the client on failure. */
+static void conn_attach(struct importer *i, struct conn *c, char *error, size_t error_size)
+{
+    const struct client_reply *r =
+        client_call(c->client, "SYNOD FOLLOW ATTACH %lld", (long long)i->follow_run);
+    if (r && r->type == CLIENT_INTEGER) return;
+    struct bytes why = r ? r->text : bytes_str(client_error(c->client));
+    (void)snprintf(error, error_size, "%.*s", (int)why.size, (const char *)why.data);
+    client_free(c->client);
+    c->client = NULL;
+}
+
 static void conn_connect(struct importer *i, struct conn *c, uint64_t now)
 {
     char error[256];
     if (now < c->connect_at_ms) return;
     c->client = client_connect(i->address[c->address], CONNECT_MS, error, sizeof error);
+    if (c->client && i->follow_run) conn_attach(i, c, error, sizeof error);
     if (!c->client) {
         (void)snprintf(i->counts.error, sizeof i->counts.error, "%s", error);
         c->address = (c->address + 1) % i->addresses;
@@ -457,6 +471,11 @@ struct importer *importer_open(const char *address, bool replace, struct importe
     target->exact_streams = version >= RDB_EXACT_CLUSTER_VERSION;
     retry_client_close(&client);
     return version < 0 ? NULL : importer_new(client.address, client.addresses, replace);
+}
+
+void importer_attach(struct importer *i, int64_t run)
+{
+    i->follow_run = run;
 }
 
 static void free_all(struct importer *i, struct key *k)
