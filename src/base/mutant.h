@@ -823,6 +823,10 @@ enum mutant {
     MUTANT_WAL_NONCE_REUSED = 460,
     /* Planted test bug: a WAL segment with plaintext is recycled without being overwritten. */
     MUTANT_WAL_PLAINTEXT_KEPT = 461,
+    /* Planted test bug: a feed serves a reader whose next events it no longer retains. */
+    MUTANT_FEED_READS_PAST_GAP = 520,
+    /* Planted test bug: a feed serves a group whose pending events it no longer retains. */
+    MUTANT_FEED_FORGETS_PENDING = 521,
 };
 
 #ifdef SYNOD_MUTANTS

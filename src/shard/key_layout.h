@@ -21,6 +21,7 @@
  *                                    The row may outlive the hash
  *   slot:2 '|' ms:8 kind:1 db:1 key  an 'x' or '{' row of a database other than 0
  *   slot:2 0x80+db h48:6 key         a meta row of a database other than 0
+ *   slot:2 0xc0 h48:6 key            the meta row of a hidden object, which is in no database
  *   0xffff 'a' group:4               a replica's applied record (shard/metadata.h)
  *
  * h48 is the upper 48 bits of hash64(key, 0). SCAN visits keys in hash order, which makes its
@@ -64,6 +65,8 @@
 /* The maximum number of Redis databases (SELECT), chosen so that a set of databases fits in a
  * 64-bit mask. */
 #define KEYS_DATABASES 64
+/* The pseudo database number in the meta rows of hidden objects (redis/encoding/object.h). */
+#define KEYS_HIDDEN_DB KEYS_DATABASES
 
 #define KEYS_SYSTEM_HEAD 3
 #define KEYS_META_HEAD   9 /* Bytes before the user key in the key of a meta row. */
@@ -119,6 +122,10 @@ static inline bool keys_is_meta(struct bytes engine_key)
 {
     return engine_key.size >= KEYS_META_HEAD &&
            (engine_key.data[2] == KEYS_META || engine_key.data[2] > KEYS_DB_META);
+}
+static inline bool keys_is_hidden_meta(struct bytes engine_key)
+{
+    return keys_is_meta(engine_key) && engine_key.data[2] == keys_meta_kind(KEYS_HIDDEN_DB);
 }
 static inline bool keys_is_system(struct bytes engine_key)
 {

@@ -54,7 +54,7 @@ static bool keep_row(void *ctx, struct bytes key)
 {
     const struct partial_options *o = ((struct partial *)ctx)->options;
     if (!keys_is_meta(key)) return key.data[2] == KEYS_SUB || keys_is_system(key);
-    return (!o->has_db || o->db == db_of(key)) &&
+    return !keys_is_hidden_meta(key) && (!o->has_db || o->db == db_of(key)) &&
            (!o->match || bytes_glob(bytes_str(o->match), keys_suffix(key, KEYS_META_HEAD), false));
 }
 

@@ -96,12 +96,13 @@ static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
 {
     struct object o;
     uint8_t db = key.data[2] == KEYS_META ? 0 : key.data[2] - KEYS_DB_META;
-    if (db >= KEYS_DATABASES || !object_decode(key, value, &o)) return false;
+    if (db > KEYS_HIDDEN_DB || !object_decode(key, value, &o)) return false;
+    survey_objid(s, o.objid);
+    if (o.hidden) return true;
     bool exact = !o.maps || !o.objid || o.element_bytes;
     key_counts_add(&s->counts,
                    (struct key_count){be16_get(key.data), db, 1, (int64_t)o.live_bytes, exact},
                    false);
-    survey_objid(s, o.objid);
     return true;
 }
 

@@ -62,7 +62,7 @@ static bool audit_row(void *ctx, struct bytes row, struct bytes value)
 {
     struct audit *a = ctx;
     struct object o;
-    if (!object_decode(row, value, &o)) return true;
+    if (!object_decode(row, value, &o) || o.hidden) return true;
     uint8_t db = access_key_of(row).db;
     a->keys[db]++;
     a->bytes[db] += (int64_t)o.live_bytes;

@@ -155,6 +155,14 @@ static bool allows_all_matching(const struct selector *s, unsigned need, struct 
     return false;
 }
 
+bool user_may_read_matching(const struct user *u, uint8_t db, struct bytes pattern)
+{
+    for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
+        if (s->databases >> db & 1 && allows_all_matching(s, ACL_ACCESS_READ, pattern, true))
+            return true;
+    return false;
+}
+
 bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
                   enum user_keys how)
 {

@@ -130,6 +130,9 @@ void user_cache_add(const struct user *u, const struct command *c, const struct 
 /* Returns true if the user may read `key`. Used for keys that a command discovers while it runs, as
  * SCAN does. A NULL user is unrestricted. May be called on any thread. */
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
+/* Returns true if the user may read every key of the database that matches the glob `pattern`. A
+ * rule must be exactly that pattern, or have the form "prefix*" and cover the pattern. */
+bool user_may_read_matching(const struct user *u, uint8_t db, struct bytes pattern);
 /* Permission check for commands, such as JOB, that work on keys of database 0 without naming them.
  * user_may_use returns true if one selector allows both the command and the access `need` to:
  * - USER_KEY: the key `text`;

@@ -117,17 +117,19 @@ static bool has_more(struct stream *s, const struct blocking_item *item)
     return stream_id_increment(&after) && stream_between(s, after, STREAM_ID_MAX).count > 0;
 }
 
-static void check_stream(struct readiness *l, const struct blocking_item *item)
+/* `o` is a stream or an absent key. The reader of a deleted feed is woken, to get its error. */
+static void check_stream(struct readiness *l, const struct blocking_item *item,
+                         const struct object *o)
 {
     struct buf text = {0};
     struct stream s;
-    if (!stream_get(l->view, item->key, &s, &(struct reply){&text, 2})) return;
+    stream_open(l->view, o, &s);
     if (item->kind == 's' && bytes_equal(item->arg, BYTES("$"))) {
         buf_printf(&text, "%llu-%llu", (unsigned long long)s.last.ms,
                    (unsigned long long)s.last.seq);
         buf_blob(&l->ids, buf_bytes(&text));
     } else {
-        note_ready(l, item->key, has_more(&s, item));
+        note_ready(l, item->key, (o->hidden && !s.exists) || has_more(&s, item));
     }
     stream_end(&s);
     buf_deinit(&text);
@@ -143,10 +145,12 @@ static void check_item(void *ctx, const struct blocking_item *requested)
     bool first = item.kind < 'a';
     if (first) item.kind += 'a' - 'A';
     if (item.kind >= sizeof types || !types[item.kind]) return;
-    if (l->view->missed || object_get(l->view, item.key, &o) == OBJECT_MISSED) return;
+    bool feed = types[item.kind] == OBJECT_STREAM && stream_key_is_feed(item.key);
+    if (l->view->missed) return;
+    if ((feed ? object_get_hidden : object_get)(l->view, item.key, &o) == OBJECT_MISSED) return;
     bool none = o.type == OBJECT_NONE, fits = o.type == types[item.kind];
     if (types[item.kind] == OBJECT_STREAM && (fits || (none && item.kind == 's')))
-        check_stream(l, &item);
+        check_stream(l, &item, &o);
     else /* a consumer is also woken if its group was deleted */
         note_ready(l, item.key, fits || item.kind == 'g' || (first && !none));
 }

@@ -2,6 +2,7 @@
  * as: enum notify_change bits (2 bytes), database (1 byte), key preceded by its length. */
 #include "redis/command/notify.h"
 #include "redis/acl/user.h"
+#include "redis/encoding/stream_rows.h"
 #include "shard/key_layout.h"
 #include "redis/protocol/reply_parse.h"
 
@@ -148,6 +149,8 @@ void notify_publish_fields(struct view *v, const char *name, struct bytes key, s
 
 void notify_add(struct view *v, unsigned changes, struct bytes key)
 {
+    /* Otherwise a consumer group that reads a feed would cause events without end. */
+    if (changes < EVENT_FIELD_SET && stream_key_is_feed(key)) return;
     buf_u16(&v->event_facts, (uint16_t)changes);
     buf_u8(&v->event_facts, v->db);
     buf_blob(&v->event_facts, key);

@@ -173,7 +173,7 @@ uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end)
     keys_slot(&hi, slot_end);
     while (view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, take_head, &row) == VIEW_FOUND) {
         uint8_t db = row.kind > KEYS_DB_META ? row.kind - KEYS_DB_META : 0;
-        if (row.kind == keys_meta_kind(db)) dbs |= 1ull << db;
+        if (row.kind == keys_meta_kind(db) && db != KEYS_HIDDEN_DB) dbs |= 1ull << db;
         keys_kind(&lo, row.slot, keys_meta_kind(row.kind < KEYS_META ? 0 : db + 1));
     }
     buf_deinit(&lo), buf_deinit(&hi);

@@ -40,8 +40,12 @@ void collection_new(struct view *v, const struct object *o, uint8_t type, struct
 {
     c->original = *o;
     c->replaces = o->type != OBJECT_NONE;
-    c->o = (struct object){
-        .maps = true, .type = type, .slot = o->slot, .key = o->key, .expire_ms = -1};
+    c->o = (struct object){.maps = true,
+                           .hidden = o->hidden,
+                           .type = type,
+                           .slot = o->slot,
+                           .key = o->key,
+                           .expire_ms = -1};
     decode_heads(v, c);
 }
 

@@ -113,6 +113,7 @@ bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object
     if (!keys_is_meta(meta_key)) return false;
     o->slot = be16_get(meta_key.data);
     o->key = keys_suffix(meta_key, KEYS_META_HEAD);
+    o->hidden = keys_is_hidden_meta(meta_key);
     return o->slot < SLOT_COUNT && decode_value(meta_value, o);
 }
 
@@ -206,6 +207,19 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     return OBJECT_OK;
 }
 
+enum object_result object_get_hidden(struct view *v, struct bytes key, struct object *o)
+{
+    struct buf meta = {0};
+    struct bytes value;
+    *o = (struct object){.hidden = true, .slot = view_slot(v, key), .key = key, .expire_ms = -1};
+    keys_meta(&meta, o->slot, KEYS_HIDDEN_DB, key);
+    enum view_result r = view_get(v, buf_bytes(&meta), &value);
+    buf_deinit(&meta);
+    bool valid = r != VIEW_FOUND || decode_value(value, o);
+    ASSERT(valid);
+    return r == VIEW_MISS ? OBJECT_MISSED : OBJECT_OK;
+}
+
 enum object_result object_peek(struct view *v, struct bytes key, struct object *o)
 {
     bool no_touch = v->eviction.no_touch;
@@ -251,7 +265,8 @@ void object_rewind_except_expiry(struct view *v, struct view_mark to)
     uint8_t db = v->db;
     size_t facts = v->event_facts.size;
     while (effects_next(&r, &e) == 1)
-        if (e.op == EFFECT_DEL && keys_is_meta(e.key)) buf_blob(&deleted, e.key);
+        if (e.op == EFFECT_DEL && keys_is_meta(e.key) && !keys_is_hidden_meta(e.key))
+            buf_blob(&deleted, e.key);
     view_rewind(v, to);
     for (r = reader_of(buf_bytes(&deleted)); reader_remaining(&r) && !v->missed;) {
         struct bytes row = reader_blob(&r);
@@ -290,6 +305,11 @@ const char *object_type_name(uint8_t type)
 
 /* ---- writing ---- */
 
+static uint8_t database_of(const struct view *v, const struct object *o)
+{
+    return o->hidden ? KEYS_HIDDEN_DB : v->db;
+}
+
 /* Moves the key's row in the expiry index from `from_ms` to `to_ms`. -1 means no row. */
 static void index_expiry(struct view *v, const struct object *o, int64_t from_ms, int64_t to_ms)
 {
@@ -326,7 +346,7 @@ static void count_change(struct view *v, const struct object *was, uint64_t live
     int64_t keys = (live_bytes > 0) - existed;
     int64_t bytes = (int64_t)(live_bytes - (existed ? was->live_bytes : 0));
     if (MUTANT(MUTANT_LIVE_BYTES_DRIFT) && !keys && bytes < 0) return;
-    if (keys || bytes)
+    if ((keys || bytes) && !was->hidden)
         view_count(v,
                    (struct key_count){was->slot, v->db, keys, bytes, !existed || was->live_bytes});
 }
@@ -342,13 +362,13 @@ static void put_meta(struct view *v, const struct object *original, struct objec
     ASSERT((o->type == OBJECT_STRING && !o->objid) ||
            (o->count > 0 && (o->objid == 0 || o->maps) == (o->string.size > 0)));
     ASSERT(o->expire_ms >= -1);
-    keys_meta(key, o->slot, v->db, o->key);
+    keys_meta(key, o->slot, database_of(v, o), o->key);
     encode_value(value, o);
     view_put(v, buf_bytes(key), buf_bytes(value));
     uint64_t live_bytes = live_bytes_of(o);
     count_change(v, original, live_bytes);
     o->live_bytes = live_bytes;
-    if (original->type == OBJECT_NONE && v->eviction.access)
+    if (original->type == OBJECT_NONE && v->eviction.access && !o->hidden)
         access_set(v->eviction.access, buf_bytes(key), v->now_ms, ACCESS_FREQUENCY_NEW);
     scratch_deinit(&t, value_size);
     scratch_deinit(&s, key_size);
@@ -419,7 +439,7 @@ void object_delete(struct view *v, const struct object *o)
 
     if (o->type == OBJECT_NONE) return;
     struct buf *meta = scratch_init(&s, size);
-    keys_meta(meta, o->slot, v->db, o->key);
+    keys_meta(meta, o->slot, database_of(v, o), o->key);
     view_del(v, buf_bytes(meta));
     scratch_deinit(&s, size);
     index_expiry(v, o, o->expire_ms, -1);

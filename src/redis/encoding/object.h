@@ -45,6 +45,7 @@ enum object_type {
 struct object {
     /* True if the key's elements are stored in B+ trees (redis/encoding/collection.h). */
     bool maps;
+    bool hidden;  /* the object came from object_get_hidden */
     uint8_t type; /* OBJECT_NONE if the key is absent or has expired */
     uint16_t slot;
     struct bytes key;
@@ -76,6 +77,10 @@ enum object_result { OBJECT_OK, OBJECT_MISSED };
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
 /* Looks up a Redis key as object_get does, but does not count as a use of the key for eviction. */
 enum object_result object_peek(struct view *v, struct bytes key, struct object *o);
+/* Looks up a hidden object, such as the stream of a change feed. Hidden objects are in no database,
+ * so scans and the other lookup functions do not find them. They have no expiry, and are left out
+ * of the counts of keys and live bytes. */
+enum object_result object_get_hidden(struct view *v, struct bytes key, struct object *o);
 /* Returns when and how often the existing key `o` was used. The result is zero if the view has no
  * access table. */
 struct access_info object_access(const struct view *v, const struct object *o);

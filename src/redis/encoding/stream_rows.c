@@ -17,14 +17,17 @@ static struct stream_id get_id(struct reader *r)
     return id;
 }
 
-bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out)
+void stream_open(struct view *v, const struct object *o, struct stream *s)
 {
     struct counted_map_cursor p;
     *s = (struct stream){.idmp_duration_s = STREAM_IDMP_DEFAULT,
                          .idmp_max_size = STREAM_IDMP_DEFAULT};
-    if (!collection_get(v, key, OBJECT_STREAM, &s->c, out)) return false;
+    if (o->type == OBJECT_NONE)
+        collection_new(v, o, OBJECT_STREAM, &s->c);
+    else
+        collection_open(v, o, &s->c);
     s->exists = s->c.map[1].count && counted_map_at(&s->c.map[1], 0, &p);
-    if (!s->exists) return true;
+    if (!s->exists) return;
     struct reader r = reader_of(p.value);
     s->last = get_id(&r);
     s->max_deleted = get_id(&r);
@@ -37,6 +40,18 @@ bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply
         s->idmp_duplicates = reader_varint(&r);
     }
     ASSERT(!r.bad);
+}
+
+bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out)
+{
+    struct object o;
+    if (stream_key_is_feed(key)) {
+        reply_error(out, "ERR keys that start with " STREAM_FEED_PREFIX " name change feeds, whose "
+                         "entries clients cannot add or delete; use FEED DROP to delete a feed");
+        return false;
+    }
+    if (object_get_typed(v, key, OBJECT_STREAM, &o, out) == OBJECT_MISSED) return false;
+    stream_open(v, &o, s);
     return true;
 }
 
@@ -56,7 +71,7 @@ static void put_metadata(struct stream *s)
         buf_varint(&s->value, s->idmp_added);
         buf_varint(&s->value, s->idmp_duplicates);
     }
-    if (!counted_map_at(e, 0, &p))
+    if (!counted_map_find(e, (struct bytes){0}, &p))
         (void)counted_map_insert(e, &p, (struct bytes){0}, buf_bytes(&s->value));
     else if (!bytes_equal(p.value, buf_bytes(&s->value)))
         (void)counted_map_replace(e, &p, buf_bytes(&s->value));

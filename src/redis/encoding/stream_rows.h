@@ -3,7 +3,7 @@
  *
  * Map 0 holds the entries: id (16 bytes, big-endian) -> field, value, ... as blobs.
  *
- * Map 1 holds a single entry with the stream's metadata, so that an empty stream still exists.
+ * The first entry of map 1 holds the stream's metadata, so that an empty stream still exists.
  *
  * Map 2 holds the consumer groups, and the tokens of idempotent XADD:
  *
@@ -81,10 +81,20 @@ struct stream {
     struct buf key, value;
 };
 
+/* Keys with this prefix name the streams of change feeds (redis/feed/feed_stream.h). */
+#define STREAM_FEED_PREFIX "__feed__:"
+static inline bool stream_key_is_feed(struct bytes key)
+{
+    return bytes_starts_with(key, STREAM_FEED_PREFIX);
+}
+
 /* stream_get opens the stream at `key`, or an empty one if the key is absent. It returns false
- * after a WRONGTYPE reply, or if data must first be loaded from disk. Otherwise the caller must
- * call stream_end, which writes the changes and frees the stream. */
+ * after an error reply, for another type or the key of a feed, or if data must first be loaded from
+ * disk. Otherwise the caller must call stream_end, which writes the changes and frees the stream.
+ */
 bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out);
+/* Opens the stream or absent key `o`. The caller must call stream_end. */
+void stream_open(struct view *v, const struct object *o, struct stream *s);
 void stream_end(struct stream *s);
 
 /* ---- entries ---- */

@@ -82,7 +82,8 @@ bool write_set_needs_objids(struct bytes effects)
 static void note_new_key(struct view *v, struct bytes row)
 {
     struct access_table *t = v->eviction.access;
-    if (t && keys_is_meta(row) && !access_lookup(t, row, v->now_ms).known)
+    if (t && keys_is_meta(row) && !keys_is_hidden_meta(row) &&
+        !access_lookup(t, row, v->now_ms).known)
         access_touch(t, row, v->now_ms);
 }
 

@@ -4,7 +4,7 @@
 #include "redis/command/args.h"
 #include "redis/types/stream_info.h"
 #include "redis/types/stream_nack.h"
-#include "redis/encoding/stream_rows.h"
+#include "redis/feed/feed_stream.h"
 #include "redis/command/tables.h"
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
@@ -14,7 +14,7 @@
 static bool group_get(struct view *v, struct bytes key, struct bytes name, struct stream *s,
                       struct stream_group *g, bool *found, struct reply *out)
 {
-    if (!stream_get(v, key, s, out)) return false;
+    if (!feed_stream_get(v, key, s, out)) return false;
     *found = stream_group_find(s, name, g);
     return true;
 }
@@ -68,7 +68,7 @@ static bool parse_group_options(const struct cmd_args *a, bool create, struct gr
 static bool xgroup_open(struct view *v, const struct cmd_args *a, bool make, struct stream *s,
                         struct reply *out)
 {
-    if (!stream_get(v, a->v[2], s, out)) return false;
+    if (!feed_stream_get(v, a->v[2], s, out)) return false;
     if (s->exists || make) return true;
     reply_error(out,
                 "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you "
@@ -92,14 +92,13 @@ static bool xgroup_open_group(struct view *v, const struct cmd_args *a, struct s
 
 /* Parses an id, "-" or "+" for the smallest or greatest possible id, or "$" for the stream's last
  * id. */
-static bool parse_last(const struct stream *s, struct bytes text, struct stream_id *id,
-                       struct reply *out)
+static bool parse_last(struct stream *s, struct bytes text, struct stream_id *id, struct reply *out)
 {
     *id = s->last;
     if (bytes_equal(text, BYTES("-"))) *id = (struct stream_id){0};
     if (bytes_equal(text, BYTES("+"))) *id = STREAM_ID_MAX;
-    if (text.size == 1 && memchr("$-+", text.data[0], 3)) return true;
-    return stream_id_parse(text, 0, id, out);
+    bool symbol = text.size == 1 && memchr("$-+", text.data[0], 3);
+    return (symbol || stream_id_parse(text, 0, id, out)) && feed_stream_check_position(s, *id, out);
 }
 
 /* A group cannot have read more entries than were ever added. */
@@ -184,13 +183,16 @@ static void cmd_xgroup_delconsumer(struct view *v, const struct cmd_args *a, str
     struct stream s;
     struct stream_group g;
     struct stream_consumer c;
-    uint64_t pending = 0;
     if (!xgroup_open_group(v, a, &s, &g, out)) return;
-    if (stream_consumer_find(&s, &g, a->v[4], &c)) {
-        pending = pending_of(&s, c.number).count;
-        stream_consumer_drop(&s, &g, &c);
+    bool found = stream_consumer_find(&s, &g, a->v[4], &c);
+    uint64_t pending = found ? pending_of(&s, c.number).count : 0;
+    if (pending && s.c.o.hidden) {
+        reply_error(out, "ERR the group would lose this consumer's pending events of the feed; "
+                         "claim or acknowledge them first");
+    } else {
+        if (found) stream_consumer_drop(&s, &g, &c);
+        reply_i64(out, (int64_t)pending);
     }
-    reply_i64(out, (int64_t)pending);
     stream_end(&s);
 }
 
@@ -290,8 +292,8 @@ static void cmd_xackdel(struct view *v, const struct cmd_args *a, struct reply *
     struct stream_pending p;
     struct erase e;
     struct stream_id id;
-    bool found;
-    if (!parse_erase(a, 3, &e, out) || !group_get(v, a->v[1], a->v[2], &s, &g, &found, out)) return;
+    if (!parse_erase(a, 3, &e, out) || !stream_get(v, a->v[1], &s, out)) return;
+    bool found = stream_group_find(&s, a->v[2], &g);
     reply_array(out, e.count);
     for (uint32_t i = 0; i < e.count; i++) {
         (void)stream_id_parse(e.ids[i], 0, &id, NULL);
@@ -533,7 +535,7 @@ static void cmd_xclaim(struct view *v, const struct cmd_args *a, struct reply *o
     struct stream_group g;
     struct claim c;
     if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
-    if (parse_claim(a, v->now_ms, &c, out)) {
+    if (parse_claim(a, v->now_ms, &c, out) && feed_stream_check_group(&s, &g, out)) {
         if (stream_id_compare(c.last, g.last) > 0) {
             g.last = c.last;
             stream_group_put(&s, &g);
@@ -621,8 +623,10 @@ static void cmd_xautoclaim(struct view *v, const struct cmd_args *a, struct repl
     struct claim c;
     if (!parse_autoclaim(a, v->now_ms, &c, out)) return;
     if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
-    claim_idle(&s, &g, &c, out);
-    if (!c.to.number) stream_consumer_touch(&s, &g, c.to.name, false, &c.to);
+    if (feed_stream_check_group(&s, &g, out)) {
+        claim_idle(&s, &g, &c, out);
+        if (!c.to.number) stream_consumer_touch(&s, &g, c.to.name, false, &c.to);
+    }
     stream_end(&s);
 }
 

@@ -1,5 +1,5 @@
 #include "redis/types/stream_info.h"
-#include "redis/encoding/stream_rows.h"
+#include "redis/feed/feed_stream.h"
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
 
@@ -38,7 +38,7 @@ static struct stream_span pending_of(struct stream *s, uint64_t number)
 /* Opens an existing stream. Returns false after an error reply or a cache miss. */
 static bool info_open(struct view *v, const struct cmd_args *a, struct stream *s, struct reply *out)
 {
-    if (!stream_get(v, a->v[2], s, out)) return false;
+    if (!feed_stream_get(v, a->v[2], s, out)) return false;
     if (s->exists) return true;
     reply_error(out, ERR_NO_KEY);
     stream_end(s);

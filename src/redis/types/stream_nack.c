@@ -1,5 +1,5 @@
 #include "redis/types/stream_nack.h"
-#include "redis/encoding/stream_rows.h"
+#include "redis/feed/feed_stream.h"
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
 
@@ -80,7 +80,7 @@ void stream_nack(struct view *v, const struct cmd_args *a, struct reply *out)
     struct stream_group g;
     struct stream_id id;
     struct nack n;
-    if (!stream_get(v, a->v[1], &s, out)) return;
+    if (!feed_stream_get(v, a->v[1], &s, out)) return;
     if (!stream_group_find(&s, a->v[2], &g)) {
         reply_errorf(out, "NOGROUP No such key '%.*s' or consumer group '%.*s'", TEXT(a->v[1]),
                      TEXT(a->v[2]));

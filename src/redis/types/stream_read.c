@@ -3,7 +3,7 @@
 #include "base/mutant.h"
 #include "redis/command/args.h"
 #include "redis/command/blocking.h"
-#include "redis/encoding/stream_rows.h"
+#include "redis/feed/feed_stream.h"
 #include "redis/command/tables.h"
 
 #include <stdlib.h>
@@ -169,7 +169,7 @@ static bool check_stream(struct view *v, const struct read *r, uint32_t i, struc
 {
     struct stream s;
     struct stream_group g;
-    if (!stream_get(v, r->keys[i], &s, out)) return false;
+    if (!feed_stream_get(v, r->keys[i], &s, out)) return false;
     bool valid = !r->by_group || stream_group_find(&s, r->group, &g);
     if (!valid)
         reply_errorf(out,
@@ -179,6 +179,10 @@ static bool check_stream(struct view *v, const struct read *r, uint32_t i, struc
                      (const char *)r->group.data);
     else
         valid = parse_after(r, &s, r->ids[i], after, out);
+    if (valid && r->by_group)
+        valid = feed_stream_check_group(&s, &g, out);
+    else if (valid && !bytes_equal(r->ids[i], BYTES("+")))
+        valid = feed_stream_check_position(&s, *after, out);
     stream_end(&s);
     return valid;
 }
@@ -345,7 +349,7 @@ static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct
 {
     struct stream s;
     struct stream_group g = {0};
-    if (!stream_get(v, r->keys[i], &s, out)) return false;
+    if (!feed_stream_get(v, r->keys[i], &s, out)) return false;
     if (r->by_group) (void)stream_group_find(&s, r->group, &g);
     bool replied = true;
     if (!r->by_group) {

@@ -2,7 +2,7 @@
  * storage. XREAD is in stream_read.c, and consumer groups are in stream_groups.c. */
 #include "base/hash.h"
 #include "redis/command/args.h"
-#include "redis/encoding/stream_rows.h"
+#include "redis/feed/feed_stream.h"
 #include "redis/command/tables.h"
 
 /* ---- trimming ---- */
@@ -310,7 +310,7 @@ static void cmd_xadd(struct view *v, const struct cmd_args *a, struct reply *out
 static void cmd_xlen(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
-    if (!stream_get(v, a->v[1], &s, out)) return;
+    if (!feed_stream_get(v, a->v[1], &s, out)) return;
     reply_i64(out, (int64_t)stream_length(&s));
     stream_end(&s);
 }
@@ -329,10 +329,10 @@ static void range(struct view *v, const struct cmd_args *a, bool reverse, struct
             return reply_error(out, ERR_SYNTAX);
         if (!bytes_to_i64(a->v[i + 1], &count)) return reply_error(out, ERR_NOT_INTEGER);
     }
-    if (!stream_get(v, a->v[1], &s, out)) return;
+    if (!feed_stream_get(v, a->v[1], &s, out)) return;
     if (s.exists && count <= 0) {
         reply_nil_array(out);
-    } else {
+    } else if (feed_stream_check_range(&s, from, out)) {
         struct stream_span span = stream_between(&s, from, to);
         uint64_t max = (uint64_t)count;
         if (span.count > max) {
