@@ -69,9 +69,7 @@ static bool is_stopped(struct retry_client *rc)
     return rc->stopped;
 }
 
-/* Tries to connect to the next address. Pauses after a failure, and longer after the last
- * address. */
-static void connect_step(struct retry_client *rc, char *error, size_t error_size)
+void retry_client_try_connect(struct retry_client *rc, char *error, size_t error_size)
 {
     char why[256], line[OPTION_ADDRESS_MAX + 40];
     if (rc->addresses == 0) return sleep_ms(RETRY_DELAY_MS);
@@ -140,7 +138,7 @@ const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t t
                 error);
             return NULL;
         }
-        if (!rc->client) connect_step(rc, error, sizeof error);
+        if (!rc->client) retry_client_try_connect(rc, error, sizeof error);
         if (!rc->client) continue;
         client_append(rc->client, argc, argv);
         const struct client_reply *r = wait_for_reply(rc, timeout_ms, error, sizeof error);

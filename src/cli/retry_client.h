@@ -31,6 +31,9 @@ struct retry_client {
  * empty), and discovers the other nodes for failover. Returns false after printing an error. */
 bool retry_client_open(struct retry_client *rc, const char *at);
 void retry_client_close(struct retry_client *rc);
+/* Tries to connect a disconnected client to its next address, for a caller with its own retry loop.
+ * After a failure, writes a message to `error` and pauses. */
+void retry_client_try_connect(struct retry_client *rc, char *error, size_t error_size);
 
 /* Sends a command, with retries, and returns its reply, which is valid until the next call. The
  * reply may be an error that is permanent or has outlasted the retries. Switches to another node if

@@ -1,0 +1,279 @@
+#include "cli/migrate/batch_sender.h"
+
+#include "cli/clock.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define REPLY_TIMEOUT_MS 15000 /* Longer than a node waits for a leader or a lock. */
+#define POLL_MS          100
+#define RETRY_MS         50
+#define WARN_MS          5000 /* An outage is reported after this time, and at this interval. */
+
+void batch_sender_init(struct batch_sender *s, const struct applier_options *options)
+{
+    *s = (struct batch_sender){.options = *options,
+                               .nodes = {.addresses = 1, .stop_fd = -1},
+                               .checkpoint = buf_copy(options->checkpoint),
+                               .position = *options->position};
+    (void)snprintf(s->nodes.address[0], OPTION_ADDRESS_MAX, "%s", options->at);
+}
+
+void batch_sender_deinit(struct batch_sender *s)
+{
+    retry_client_close(&s->nodes);
+    buf_deinit(&s->checkpoint);
+}
+
+/* ---- errors ---- */
+
+void batch_sender_end(struct batch_sender *s, enum applier_result result, const char *format, ...)
+{
+    if (s->result != APPLIER_OK) return;
+    s->result = result;
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(s->error, sizeof s->error, format, args);
+    va_end(args);
+}
+
+void batch_sender_warn(const struct batch_sender *s, const char *format, ...)
+{
+    char line[2 * SOURCE_ERROR_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    s->options.report(s->options.ctx, line);
+}
+
+static void note_error(struct batch_sender *s, struct bytes text)
+{
+    if (s->result != APPLIER_OK) return;
+    (void)snprintf(s->error, sizeof s->error, "%.*s", (int)text.size, (const char *)text.data);
+}
+
+static bool is_running(struct batch_sender *s)
+{
+    if (s->options.should_stop(s->options.ctx))
+        batch_sender_end(s, APPLIER_STOPPED, "the migration was stopped");
+    return s->result == APPLIER_OK;
+}
+
+/* Pauses before a retry, and reports an outage that lasts. */
+static void back_off(struct batch_sender *s)
+{
+    uint64_t now = clock_ms();
+    if (s->result != APPLIER_OK) return;
+    if (!s->stalled_ms) s->stalled_ms = s->warned_ms = now;
+    if (now - s->warned_ms >= WARN_MS) {
+        s->warned_ms = now;
+        batch_sender_warn(s, "synod has accepted no write for %llu s; retrying (last error: %s)",
+                          (unsigned long long)((now - s->stalled_ms) / 1000), s->error);
+    }
+    sleep_ms(RETRY_MS);
+}
+
+/* Classifies an error reply, and ends the sender if no later batch can succeed. */
+static enum batch_outcome classify(struct batch_sender *s, const struct client_reply *r)
+{
+    static const char *const busy[] = {"TRYAGAIN", "CLUSTERDOWN", "TXNABORT",
+                                       "LOADING",  "TIMEOUT",     "OOM"};
+    int size = (int)r->text.size;
+    const char *text = (const char *)r->text.data;
+    note_error(s, r->text);
+    if (client_reply_failed(r, "NOTFOLLOWING"))
+        batch_sender_end(s, APPLIER_NOT_FOLLOWING, "%.*s", size, text);
+    if (client_reply_failed(r, "CHECKPOINT"))
+        batch_sender_end(s, APPLIER_FENCED, "another `synod migrate` has taken over this source");
+    if (client_reply_failed(r, "NOPERM") || client_reply_failed(r, "NOAUTH"))
+        batch_sender_end(s, APPLIER_FAILED,
+                         "cannot write to synod; give SYNOD_USER all permissions: %.*s", size, text);
+    if (s->result != APPLIER_OK) return BATCH_ENDED;
+    for (size_t i = 0; i < sizeof busy / sizeof *busy; i++)
+        if (client_reply_failed(r, busy[i])) return BATCH_BUSY;
+    return client_reply_failed(r, "UNKNOWN") ? BATCH_LOST : BATCH_REJECTED;
+}
+
+/* ---- the connection ---- */
+
+/* Returns the next reply. Returns NULL, and disconnects, if there will be none. */
+static const struct client_reply *receive(struct batch_sender *s)
+{
+    const struct client_reply *r;
+    struct client *c = s->nodes.client;
+    if (!c) return NULL;
+    int got = client_next(c, &r);
+    if (got > 0) return r;
+    uint64_t deadline = clock_ms() + REPLY_TIMEOUT_MS;
+    if (!client_flush(c)) got = -1;
+    while (got == 0 && is_running(s) && clock_ms() < deadline)
+        got = client_receive(c, POLL_MS) < 0 ? -1 : client_next(c, &r);
+    if (got > 0) return r;
+    note_error(s, bytes_str(got ? client_error(c) : "timed out waiting for a reply"));
+    retry_client_close(&s->nodes);
+    return NULL;
+}
+
+/* Waits until there is an attached connection. Returns false if the sender has ended. */
+static bool attach(struct batch_sender *s)
+{
+    while (is_running(s) && !s->nodes.client) {
+        retry_client_try_connect(&s->nodes, s->error, sizeof s->error);
+        s->database = 0;
+        if (s->nodes.client)
+            client_appendf(s->nodes.client, "SYNOD FOLLOW ATTACH %lld", (long long)s->options.run);
+        const struct client_reply *r = receive(s);
+        if (r && r->type != CLIENT_ERROR) break;
+        if (r) (void)classify(s, r);
+        retry_client_close(&s->nodes);
+        back_off(s);
+    }
+    return s->result == APPLIER_OK;
+}
+
+/* Returns the reply of a SELECT that failed, or NULL. The connection may be lost afterwards. */
+static const struct client_reply *select_database(struct batch_sender *s, uint64_t database)
+{
+    if (database == s->database) return NULL;
+    client_appendf(s->nodes.client, "SELECT %llu", (unsigned long long)database);
+    const struct client_reply *r = receive(s);
+    if (r && r->type == CLIENT_ERROR) return r;
+    s->database = database;
+    return NULL;
+}
+
+const struct client_reply *batch_sender_call(struct batch_sender *s, uint64_t database, size_t argc,
+                                             const struct bytes *argv)
+{
+    for (; attach(s); back_off(s)) {
+        const struct client_reply *r = select_database(s, database);
+        if (!r && s->nodes.client) {
+            client_append(s->nodes.client, argc, argv);
+            r = receive(s);
+        }
+        if (r && (r->type != CLIENT_ERROR || classify(s, r) == BATCH_REJECTED)) return r;
+    }
+    return NULL;
+}
+
+/* ---- batches ---- */
+
+static void append_advance(struct batch_sender *s, struct bytes checkpoint)
+{
+    client_append(s->nodes.client, 6,
+                  (struct bytes[]){BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ADVANCE"),
+                                   bytes_str(s->options.name), buf_bytes(&s->checkpoint),
+                                   checkpoint});
+}
+
+/* Adds the reply of one command to the outcome of its batch. The outcomes are ordered so that the
+ * greater one decides. */
+static void take_reply(struct batch_sender *s, const struct batch *b, uint32_t index,
+                       const struct client_reply *r, enum batch_outcome *outcome)
+{
+    if (r->type != CLIENT_ERROR) return;
+    enum batch_outcome own = classify(s, r);
+    if (own == BATCH_REJECTED && index < b->count && b->failed) {
+        b->failed(b->ctx, index, r->text);
+        own = BATCH_COMMANDS_FAILED;
+    }
+    if (own > *outcome) *outcome = own;
+}
+
+static enum batch_outcome read_replies(struct batch_sender *s, const struct batch *b)
+{
+    enum batch_outcome outcome = BATCH_COMMITTED;
+    const struct client_reply *r;
+    for (uint32_t i = 0; i < b->count + 2; i++) {
+        if (!(r = receive(s))) return BATCH_LOST;
+        /* A transaction that is too large says nothing about the command that exceeds the limit. */
+        bool is_command = i >= 2 && !client_reply_failed(r, "ERR a transaction is limited");
+        take_reply(s, b, is_command ? i - 2 : UINT32_MAX, r, &outcome);
+    }
+    if (!(r = receive(s))) return BATCH_LOST;
+    if (outcome != BATCH_COMMITTED) return outcome;
+    if (r->type == CLIENT_ERROR) return classify(s, r);
+    if (r->type != CLIENT_ARRAY || r->count != b->count + 1) return BATCH_LOST;
+    for (uint32_t i = 0; i < b->count; i++) take_reply(s, b, i, &r->items[i + 1], &outcome);
+    if (outcome == BATCH_COMMITTED) take_reply(s, b, UINT32_MAX, &r->items[0], &outcome);
+    return outcome;
+}
+
+/* Returns this source's checkpoint in a reply of SYNOD FOLLOW STATUS, or empty bytes. */
+static struct bytes find_checkpoint(const struct client_reply *status, const char *name)
+{
+    for (size_t i = 0; i + 1 < status->count; i += 2) {
+        const struct client_reply *list = &status->items[i + 1];
+        if (!client_reply_is(&status->items[i], CLIENT_BULK, "sources") &&
+            !client_reply_is(&status->items[i], CLIENT_STATUS, "sources"))
+            continue;
+        for (size_t n = 0; n < list->count; n++)
+            if (list->items[n].count >= 2 &&
+                client_reply_is(&list->items[n].items[0], CLIENT_BULK, name))
+                return list->items[n].items[1].text;
+    }
+    return (struct bytes){0};
+}
+
+/* Tries to replace the committed checkpoint with `fence`. Returns true once synod no longer has the
+ * committed one. */
+static bool try_fence(struct batch_sender *s, struct bytes fence)
+{
+    append_advance(s, fence);
+    const struct client_reply *r = receive(s);
+    if (!r) return false;
+    if (r->type != CLIENT_ERROR || client_reply_failed(r, "CHECKPOINT")) return true;
+    if (classify(s, r) == BATCH_REJECTED)
+        batch_sender_end(s, APPLIER_FAILED, "cannot store the checkpoint in synod: %.*s",
+                         (int)r->text.size, (const char *)r->text.data);
+    return false;
+}
+
+/* Decides the outcome of a batch with the checkpoint `sent`, whose reply was lost. */
+static enum batch_outcome settle(struct batch_sender *s, struct bytes sent)
+{
+    const struct bytes status[] = {BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("STATUS")};
+    enum batch_outcome outcome = BATCH_ENDED;
+    struct buf fence = {0};
+    s->options.encode(s->options.ctx, &s->position, &fence);
+    while (attach(s) && !try_fence(s, buf_bytes(&fence))) back_off(s);
+    const struct client_reply *r = batch_sender_call(s, 0, 3, status);
+    struct bytes stored = r ? find_checkpoint(r, s->options.name) : (struct bytes){0};
+    if (bytes_equal(stored, sent)) {
+        outcome = BATCH_COMMITTED;
+    } else if (bytes_equal(stored, buf_bytes(&fence))) {
+        buf_clear(&s->checkpoint);
+        buf_append_bytes(&s->checkpoint, stored);
+        outcome = BATCH_LOST;
+    } else {
+        batch_sender_end(s, APPLIER_FENCED, "another `synod migrate` has taken over this source");
+    }
+    buf_deinit(&fence);
+    return outcome;
+}
+
+enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batch *b)
+{
+    while (attach(s) && s->database)
+        if (select_database(s, 0) || !s->nodes.client) retry_client_close(&s->nodes);
+    if (s->result != APPLIER_OK) return BATCH_ENDED;
+    struct buf sent = {0};
+    s->options.encode(s->options.ctx, b->position, &sent);
+    client_appendf(s->nodes.client, "MULTI");
+    append_advance(s, buf_bytes(&sent));
+    client_append_raw(s->nodes.client, b->commands);
+    client_appendf(s->nodes.client, "EXEC");
+
+    enum batch_outcome outcome = read_replies(s, b);
+    if (outcome == BATCH_LOST) outcome = settle(s, buf_bytes(&sent));
+    if (outcome == BATCH_BUSY) back_off(s);
+    if (outcome == BATCH_COMMITTED) {
+        buf_clear(&s->checkpoint);
+        buf_append_bytes(&s->checkpoint, buf_bytes(&sent));
+        s->position = *b->position;
+        s->stalled_ms = 0;
+    }
+    buf_deinit(&sent);
+    return outcome;
+}
