@@ -16,11 +16,11 @@
 #include <stdio.h>
 
 /* One round fetches at most this many keys, and ends once their values have this size. */
-#define FETCH_KEYS_MAX  1024
-#define FETCH_BYTES     (64u << 20)
-#define FETCH_RETRY_MS  1000
+#define FETCH_KEYS_MAX     1024
+#define FETCH_BYTES        (64u << 20)
+#define FETCH_RETRY_MS     1000
 #define FETCH_FAILURES_MAX 5
-#define REFUSED_WAIT_MS 2000 /* Limits how often a key that synod refuses is dumped again. */
+#define REFUSED_WAIT_MS    2000 /* Limits how often a key that synod refuses is dumped again. */
 
 struct fetched_key {
     uint64_t database;
@@ -32,7 +32,7 @@ struct fetcher {
     char master[OPTION_ADDRESS_MAX], replication_id[SOURCE_ID_MAX];
     struct client *client;
     struct fetched_key key[FETCH_KEYS_MAX]; /* In the order of their offsets. */
-    size_t next, count;                     /* The keys from `next` to `count` are not stored yet. */
+    size_t next, count; /* The keys from `next` to `count` are not stored yet. */
     uint64_t not_before_ms;
     unsigned failures; /* The fetches in a row whose connection broke. */
 };
@@ -212,8 +212,7 @@ static enum apply_action choose_action(struct applier *a, struct cmd_args *comma
     case TRANSLATE_UNRELIABLE: return APPLY_SKIP;
     case TRANSLATE_UNKNOWN: return skip(a, command, "synod does not support the command");
     case TRANSLATE_PUBLISH: return APPLY_PUBLISH;
-    case TRANSLATE_FLUSH:
-        return slots || command->count > 2 ? APPLY_FLUSH_BY_SCAN : APPLY_FLUSH;
+    case TRANSLATE_FLUSH: return slots || command->count > 2 ? APPLY_FLUSH_BY_SCAN : APPLY_FLUSH;
     case TRANSLATE_SWAPDB: return APPLY_SWAPDB;
     case TRANSLATE_FUNCTION: return APPLY_FUNCTION;
     case TRANSLATE_SLOT_MOVE: end_with_slot_move(a, command); break;

@@ -1,8 +1,8 @@
 /* The commands of a replication stream that are not yet committed in synod.
  *
  * The queue commits a prefix of its commands as one batch. A batch ends with a source transaction,
- * unless synod cannot run that transaction as one. When synod rejects a command, the queue lists the
- * command's keys as stale and sends the batch again without it. Not thread-safe. */
+ * unless synod cannot run that transaction as one. When synod rejects a command, the queue lists
+ * the command's keys as stale and sends the batch again without it. Not thread-safe. */
 #ifndef SYNOD_CLI_MIGRATE_APPLY_QUEUE_H
 #define SYNOD_CLI_MIGRATE_APPLY_QUEUE_H
 

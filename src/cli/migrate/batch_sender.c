@@ -88,7 +88,8 @@ static enum batch_outcome classify(struct batch_sender *s, const struct client_r
         batch_sender_end(s, APPLIER_FENCED, "another `synod migrate` has taken over this source");
     if (client_reply_failed(r, "NOPERM") || client_reply_failed(r, "NOAUTH"))
         batch_sender_end(s, APPLIER_FAILED,
-                         "cannot write to synod; give SYNOD_USER all permissions: %.*s", size, text);
+                         "cannot write to synod; give SYNOD_USER all permissions: %.*s", size,
+                         text);
     if (s->result != APPLIER_OK) return BATCH_ENDED;
     for (size_t i = 0; i < sizeof busy / sizeof *busy; i++)
         if (client_reply_failed(r, busy[i])) return BATCH_BUSY;

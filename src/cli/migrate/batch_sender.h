@@ -13,7 +13,7 @@
 struct batch_sender {
     struct applier_options options;
     struct retry_client nodes;
-    uint64_t database; /* The connection's selected database. */
+    uint64_t database;     /* The connection's selected database. */
     struct buf checkpoint; /* The committed checkpoint, and the position in it. */
     struct applier_position position;
     enum applier_result result; /* Nothing is sent any more once this is not APPLIER_OK. */
@@ -45,10 +45,10 @@ void batch_sender_deinit(struct batch_sender *s);
 /* Makes one attempt to commit the batch. Pauses before it returns BATCH_BUSY. */
 enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batch *batch);
 /* Runs a command that may safely run twice, outside a transaction. Returns its reply, or
- * that of a SELECT that failed. The reply may be a permanent error and is valid until the next call.
- * Returns NULL if the sender has ended. */
-const struct client_reply *batch_sender_call(struct batch_sender *s, uint64_t database,
-                                                size_t argc, const struct bytes *argv);
+ * that of a SELECT that failed. The reply may be a permanent error and is valid until the next
+ * call. Returns NULL if the sender has ended. */
+const struct client_reply *batch_sender_call(struct batch_sender *s, uint64_t database, size_t argc,
+                                             const struct bytes *argv);
 
 /* Sets `result` and `error`, unless the sender has already ended. */
 void batch_sender_end(struct batch_sender *s, enum applier_result result, const char *format, ...)

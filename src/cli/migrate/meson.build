@@ -3,3 +3,5 @@ cli_main += files(
   'source.c',
   'source_layout.c',
 )
+cli_main += files('applier.c', 'apply_queue.c', 'batch_sender.c', 'stale_keys.c', 'stream_parser.c',
+  'translate.c')
