@@ -95,7 +95,7 @@ static void install(struct applier *a, struct fetched_key *k)
     if (!apply_queue_commit(&a->queue) ||
         !stale_keys_has(&applier_position(a)->stale, k->database, name))
         return;
-    bool good = key_copy_import(&k->copy, k->database, name, options->at, error);
+    bool good = key_copy_import(&k->copy, k->database, name, options->at, options->run, error);
     enqueue_result(a, k, good ? NULL : error);
 }
 

@@ -151,7 +151,7 @@ static bool open_dump(struct dump_reader *d, const struct key_copy *copy, uint64
     int fd = memfd_create("synod-key", MFD_CLOEXEC);
     (void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
     bool good = fd >= 0 && write(fd, file.data, file.size) == (ssize_t)file.size &&
-                dump_reader_open(d, path, true);
+                dump_reader_open(d, path, (struct rdb_options){.exact_streams = true});
     if (!good) source_fail(error, "cannot parse a large value: %s", strerror(errno));
     if (fd >= 0) (void)close(fd);
     buf_deinit(&file);
@@ -175,12 +175,13 @@ static bool run_import(struct dump_reader *d, struct importer *to, char error[SO
 }
 
 bool key_copy_import(const struct key_copy *copy, uint64_t db, struct bytes key, const char *at,
-                     char error[SOURCE_ERROR_MAX])
+                     int64_t run, char error[SOURCE_ERROR_MAX])
 {
     struct dump_reader d;
     struct importer_target target;
     if (!open_dump(&d, copy, db, key, error)) return false;
     struct importer *to = importer_open(at, true, &target);
+    if (to) importer_attach(to, run);
     bool good = to ? run_import(&d, to, error) : source_fail(error, "cannot connect to synod");
     if (to) importer_free(to);
     dump_reader_close(&d);

@@ -53,7 +53,7 @@ bool key_copy_is_large(const struct key_copy *copy);
  * Readers can see a partial value meanwhile, so move the checkpoint only afterwards. Returns false
  * with a message in `error`. */
 bool key_copy_import(const struct key_copy *copy, uint64_t db, struct bytes key, const char *at,
-                     char error[SOURCE_ERROR_MAX]);
+                     int64_t run, char error[SOURCE_ERROR_MAX]);
 
 /* Writes `key` in quotes for a message, escaped and possibly shortened, and returns `out`. */
 const char *key_copy_name(struct bytes key, char out[KEY_COPY_NAME_MAX]);
