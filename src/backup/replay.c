@@ -67,9 +67,12 @@ static bool key_is_valid(struct bytes key)
     return key.size >= 3 && be16_get(key.data) < SLOT_COUNT;
 }
 
+/* A restored cluster is not in follow mode and expires keys, so a migration must not resume from
+ * its old checkpoints. */
 static bool is_kept(const struct replay *r, struct bytes key)
 {
     const struct replay_options *o = r->options;
+    if (key.data[2] == KEYS_FOLLOW) return false;
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
 

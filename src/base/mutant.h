@@ -823,6 +823,26 @@ enum mutant {
     MUTANT_WAL_NONCE_REUSED = 460,
     /* Planted test bug: a WAL segment with plaintext is recycled without being overwritten. */
     MUTANT_WAL_PLAINTEXT_KEPT = 461,
+    /* Planted test bug: SYNOD FOLLOW ADVANCE does not compare the stored checkpoint. */
+    MUTANT_FOLLOW_ADVANCE_UNCHECKED = 500,
+    /* Planted test bug: the group that a split creates is not in follow mode. */
+    MUTANT_FOLLOW_LOST_IN_SPLIT = 501,
+    /* Planted test bug: a replica that restarts or installs a snapshot forgets follow mode. */
+    MUTANT_FOLLOW_LOST_IN_RESTART = 502,
+    /* Planted test bug: other clients' reads delete expired keys in follow mode. */
+    MUTANT_FOLLOW_READ_EXPIRES = 503,
+    /* Planted test bug: the migration's commands do not see expired data. */
+    MUTANT_FOLLOW_HIDES_EXPIRED = 504,
+    /* Planted test bug: cross-group transactions of other clients ignore follow mode. */
+    MUTANT_FOLLOW_TXN_UNCHECKED = 505,
+    /* Planted test bug: a migration connection can still write after its run has ended. */
+    MUTANT_FOLLOW_STALE_WRITES = 506,
+    /* Planted test bug: SYNOD FOLLOW START and STOP skip the last group. */
+    MUTANT_FOLLOW_SKIPS_GROUP = 507,
+    /* Planted test bug: a transaction with a failed command still advances its checkpoint. */
+    MUTANT_FOLLOW_NO_ROLLBACK = 508,
+    /* Planted test bug: FLUSHALL deletes the checkpoints of a migration. */
+    MUTANT_FOLLOW_WIPED = 509,
     /* Planted test bug: a feed serves a reader whose next events it no longer retains. */
     MUTANT_FEED_READS_PAST_GAP = 520,
     /* Planted test bug: a feed serves a group whose pending events it no longer retains. */

@@ -9,6 +9,7 @@ redis_lib = static_library('synod_redis',
         'internal/job.c', 'internal/job_rows.c', 'command/script.c', 'command/script_sha.c', 'command/shebang.c', 'command/function.c', 'command/function_dump.c', 'types/dump.c', 'types/stream_dump.c', 'types/stream_restore.c'),
   files('feed/feed_stream.c'),
   files('command/migrate_args.c'),
+  files('command/follow.c'),
   files('internal/cluster_map_config.c'),
   files('command/key_spec.c', 'command/unsupported.c'),
   include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, crypto, libm])

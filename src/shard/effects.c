@@ -80,6 +80,12 @@ void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms)
     buf_u64(out, ttl_ms);
 }
 
+void effects_follow(struct buf *out, uint32_t epoch)
+{
+    buf_u8(out, EFFECT_FOLLOW);
+    buf_u32(out, epoch);
+}
+
 /* Reads the fields of any effect that changes counts. Returns false if they are out of range. */
 static inline bool read_count(struct reader *r, struct effect *e)
 {
@@ -132,6 +138,7 @@ int effects_next(struct reader *r, struct effect *e)
         e->snapshot_id = reader_u64(r);
         e->ttl_ms = reader_u64(r);
         break;
+    case EFFECT_FOLLOW: e->follow_epoch = reader_u32(r); break;
     default: return -1;
     }
     return r->bad ? -1 : 1;

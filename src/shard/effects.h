@@ -19,6 +19,7 @@
  *   MERGE        group:4, sealed:8
  *   MERGE_DENSE  as MERGE
  *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:8
+ *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
  *
  * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only
  * effect of their entry. A SPLIT carries the new group's configuration, because a replica may
@@ -45,7 +46,8 @@ enum effect_op {
     EFFECT_COUNT_IN,    /* Decoded as EFFECT_COUNT with `db` set. */
     EFFECT_MERGE_DENSE, /* Decoded as EFFECT_MERGE with dense_ids set. */
     EFFECT_COUNT_BYTES, /* Decoded as EFFECT_COUNT with `exact` set. */
-    EFFECT_RECOUNT
+    EFFECT_RECOUNT,
+    EFFECT_FOLLOW
 };
 #define EFFECT_MERGE_DENSE_VERSION 3
 #define EFFECT_COUNT_BYTES_VERSION 4 /* Also the cluster version of RECOUNT. */
@@ -55,6 +57,7 @@ struct effect {
     uint8_t db;    /* COUNT: the database number. */
     uint16_t slot; /* COUNT: the hash slot. SPLIT: the first slot of the new group. */
     uint32_t group;
+    uint32_t follow_epoch; /* FOLLOW: the new epoch. */
     /* For a MERGE effect, the log position at which the absorbed group was sealed (stopped
      * serving). For a SEAL effect, 1 stops the group before a merge and 0 resumes it. */
     uint64_t sealed;
@@ -82,6 +85,7 @@ void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes co
 void effects_seal(struct buf *out, bool on);
 void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_ids);
 void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms);
+void effects_follow(struct buf *out, uint32_t epoch);
 
 /* Returns the change that a COUNT effect describes. */
 static inline struct key_count effect_count_change(const struct effect *e)

@@ -7,6 +7,8 @@
  *                                    (redis/internal/participant.h)
  *   0:2 0x03 suffix                  scripts and functions (group 0 only; redis/command/script.h)
  *   0:2 0x04 suffix                  jobs (group 0 only; redis/internal/job.h), deleted by a wipe
+ *   0:2 0x07 suffix                  checkpoints of a migration (group 0 only;
+ *                                    redis/command/follow.h), kept by a wipe
  *   slot:2 'm' h48:6 key             the meta row of a user key: type, expiry time, and a string
  *                                    value or a collection header (redis/encoding/object.h)
  *   slot:2 'o' token                 the stored reply for an idempotency token
@@ -41,6 +43,7 @@
 #define KEYS_TXN    0x02
 #define KEYS_SCRIPT 0x03
 #define KEYS_JOB    0x04
+#define KEYS_FOLLOW 0x07
 /* Key type bytes for pseudo-records that are never stored on disk. A transaction reads them to
  * request a page of a key scan (redis/command/scan_txn.h) or a copy of a large value
  * (redis/internal/staged_copy.h). */

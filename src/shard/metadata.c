@@ -1,11 +1,12 @@
 /* The applied record is the value of the engine key `0xffff 'a' group:4`. Numbers are
  * little-endian.
  *
- *   version:1 (4 if there is a commit timestamp, otherwise 3), state:1, replica:2
+ *   version:1 (5 if there is a follow epoch, 4 if there is a commit timestamp, otherwise 3),
+ *   state:1, replica:2
  *   unless DEAD:
  *     slot_lo:2, slot_hi:2, applied:8, last_valid:8+8, now_ms:8, sealed:8, objid_base:8,
  *     installed:8, checksum:8+8 and recovered_ms:8 (both absent in version 2),
- *     commit_ts:8 (only in version 4), config_id:8+8, config blob
+ *     commit_ts:8 (from version 4), follow_epoch:4 (in version 5), config_id:8+8, config blob
  *   then for each slot with keys:
  *     in database 0:      slot:2, varint count
  *     in other databases: slot:2 with bit 15 set, db:1, varint count
@@ -25,7 +26,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define RECORD_VERSION  4
+#define RECORD_VERSION  5
 #define COUNT_HAS_DB    0x8000
 #define COUNT_HAS_BYTES 0x4000 /* arises only from effects of cluster version 4 */
 
@@ -47,7 +48,8 @@ static struct paxos_id read_id(struct reader *r)
 void shard_record_encode(const struct shard_record *r, struct buf *out)
 {
     ASSERT(r->replica > 0 && r->state >= SHARD_LIVE && r->state <= SHARD_DEAD);
-    buf_u8(out, r->commit_ts ? RECORD_VERSION : 3);
+    uint8_t version = r->follow_epoch ? RECORD_VERSION : r->commit_ts ? 4 : 3;
+    buf_u8(out, version);
     buf_u8(out, r->state);
     buf_u16(out, r->replica);
     if (r->state == SHARD_DEAD) return;
@@ -63,7 +65,8 @@ void shard_record_encode(const struct shard_record *r, struct buf *out)
     buf_u64(out, r->checksum.origin);
     buf_u64(out, r->checksum.sum);
     buf_u64(out, (uint64_t)r->recovered_ms);
-    if (r->commit_ts) buf_u64(out, r->commit_ts);
+    if (version > 3) buf_u64(out, r->commit_ts);
+    if (version > 4) buf_u32(out, r->follow_epoch);
     put_id(out, r->config_id);
     buf_blob(out, r->config);
 }
@@ -127,6 +130,7 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
         if (version > 2) r->checksum.sum = reader_u64(&in);
         if (version > 2) r->recovered_ms = (int64_t)reader_u64(&in);
         if (version > 3) r->commit_ts = reader_u64(&in);
+        if (version > 4) r->follow_epoch = reader_u32(&in);
         r->config_id = read_id(&in);
         r->config = reader_blob(&in);
         if (r->slot_lo >= r->slot_hi || r->slot_hi > SLOT_COUNT) return false;

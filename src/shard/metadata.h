@@ -55,7 +55,8 @@ struct shard_record {
     uint64_t applied;
     struct paxos_id last_valid;
     int64_t now_ms;
-    uint64_t commit_ts; /* The last valid DATA entry's timestamp (shard/entry.h), or 0. */
+    uint64_t commit_ts;    /* The last valid DATA entry's timestamp (shard/entry.h), or 0. */
+    uint32_t follow_epoch; /* Odd while the group is in follow mode (redis/command/follow.h). */
     /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
      * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;

@@ -64,6 +64,7 @@ static void record_encode(const struct shard *s, struct buf *out)
                              .last_valid = s->last_valid,
                              .now_ms = s->now_ms,
                              .commit_ts = s->commit_ts,
+                             .follow_epoch = s->follow_epoch.applied,
                              .sealed = s->sealed,
                              .objid_base = s->objid_base,
                              .installed = s->installed,
@@ -89,6 +90,7 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->last_valid = r.last_valid;
     s->now_ms = r.now_ms;
     s->commit_ts = r.commit_ts;
+    s->follow_epoch.applied = MUTANT(MUTANT_FOLLOW_LOST_IN_RESTART) ? 0 : r.follow_epoch;
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
     s->installed = r.installed;
@@ -234,6 +236,11 @@ static void count_effect(struct shard *s, uint64_t position, const struct effect
     }
 }
 
+static void raise_epoch(uint32_t *epoch, uint32_t to)
+{
+    if (*epoch < to) *epoch = to;
+}
+
 static bool structural_effect_valid(const struct shard *s, const struct effect *e)
 {
     switch (e->op) {
@@ -302,7 +309,9 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
     if (entry.now_ms > s->now_ms) s->now_ms = entry.now_ms;
     s->entry_ms = entry.now_ms;
     s->commit_ts = entry.commit_ts;
-    while (!s->witness && effects_next(&r, &e) == 1) {
+    while (effects_next(&r, &e) == 1) {
+        if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.applied, e.follow_epoch);
+        if (s->witness) continue;
         if (!was_pending) write_effect(s, position, &e);
         count_effect(s, position, &e, was_pending);
         report_internal_row(s, &e);
@@ -341,6 +350,7 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .last_valid = id,
                              .now_ms = s->now_ms,
                              .commit_ts = s->commit_ts,
+                             .follow_epoch = s->follow_epoch.applied,
                              /* The child's log continues from this position. */
                              .objid_base = s->objid_base,
                              .checksum = s->checksum,
@@ -348,6 +358,7 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .config_id = id,
                              .config = split->value};
     ASSERT(s->applied == e->position && s->written_high <= s->applied);
+    if (MUTANT(MUTANT_FOLLOW_LOST_IN_SPLIT)) r.follow_epoch = 0;
     child_add(s, &r);
     s->keys -= key_counts_sum(&s->key_counts, r.slot_lo, r.slot_hi);
     key_counts_resize(&s->key_counts, split->slot);
@@ -428,6 +439,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
         objids_merge(s, &r, e->dense_ids);
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
+        raise_epoch(&s->follow_epoch.applied, r.follow_epoch);
         if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP)
             s->checksum.sum += hash_mix(r.checksum.sum);
         r.state = SHARD_DEAD;
@@ -536,6 +548,7 @@ void shard_end_leading(struct shard *s)
     s->written_high = s->applied;
     key_counts_drop_pending(&s->key_counts);
     s->next = s->boundary = s->pending_config = 0;
+    s->follow_epoch.written = 0;
 }
 
 struct source {
@@ -610,6 +623,7 @@ static void batch_add(struct shard *s, struct view *v)
         write_effect(s, s->next, &e);
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
+        if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.written, e.follow_epoch);
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }
     s->objects = (uint32_t)(v->objids.next - objid_first(s));
@@ -634,6 +648,7 @@ static void task_run(const struct shard *s, struct view *v, const struct shard_t
     struct key_counts_db counted = key_counts_get(&s->key_counts, task->db);
     v->db = task->db;
     v->keys = counted.keys + counted.pending;
+    v->follow.epoch = shard_follow_epoch(s);
     task->run(task->ctx, v);
 }
 

@@ -91,7 +91,12 @@ struct shard {
     int64_t now_ms;
     int64_t entry_ms;   /* The time in the last applied entry, which is the same on all replicas. */
     uint64_t commit_ts; /* The commit timestamp of the last valid DATA entry; 0 if it had none. */
-    int64_t keys;       /* Number of keys at the applied position. */
+    /* The follow epoch (redis/command/follow.h) at `applied`, and the highest one that this leader
+     * has written in its term. */
+    struct {
+        uint32_t applied, written;
+    } follow_epoch;
+    int64_t keys;                 /* Number of keys at the applied position. */
     struct key_counts key_counts; /* The key counts per database and slot. */
     /* True if the group is known to store no two-phase commit records. This saves searching for
      * them, which reads a block of every SST file, and blocks with large values are expensive. */
@@ -126,6 +131,18 @@ struct shard {
      * command. */
     size_t batch_max, effects_max;
 };
+
+/* Returns the follow epoch under which the next command is evaluated. */
+static inline uint32_t shard_follow_epoch(const struct shard *s)
+{
+    uint32_t applied = s->follow_epoch.applied, written = s->follow_epoch.written;
+    return written > applied ? written : applied;
+}
+/* Returns true in follow mode, in which the group may neither expire nor evict anything. */
+static inline bool shard_is_following(const struct shard *s)
+{
+    return shard_follow_epoch(s) % 2;
+}
 
 struct shard_options {
     struct io *io;

@@ -70,6 +70,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->eviction = (struct view_eviction){0};
+    v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
     v->reply = NULL;
@@ -384,6 +385,13 @@ void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms)
     if (v->missed) return;
     ASSERT(!v->structural);
     effects_db_snapshot(&v->effects, snapshot_id, ttl_ms);
+}
+
+void view_raise_follow_epoch(struct view *v, uint32_t epoch)
+{
+    if (v->missed) return;
+    ASSERT(!v->structural);
+    effects_follow(&v->effects, epoch);
 }
 
 void view_count(struct view *v, struct key_count change)
@@ -710,6 +718,7 @@ void view_wipe(struct view *v)
     if (v->slot_lo == 0) {
         rows_of_kind(v, KEYS_SYSTEM, &rows);
         rows_of_kind(v, KEYS_SCRIPT, &rows);
+        if (!MUTANT(MUTANT_FOLLOW_WIPED)) rows_of_kind(v, KEYS_FOLLOW, &rows);
     }
     if (!v->missed) {
         effects_wipe(&v->effects);

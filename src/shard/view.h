@@ -35,6 +35,7 @@
 
 #include "base/buf.h"
 #include "base/glob.h"
+#include "base/mutant.h"
 #include "base/prng.h"
 #include "ring/colocation.h"
 #include "shard/key_counts.h"
@@ -73,6 +74,12 @@ enum view_refusal {
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
     VIEW_INTERNAL_ERROR,
+    /* The remaining refusals belong to follow mode (redis/command/follow.h). */
+    VIEW_FOLLOWING,          /* Only the migration may write. */
+    VIEW_NOT_FOLLOWING,      /* The migration whose connection sent the write has ended. */
+    VIEW_FOLLOW_BEGAN,       /* The mode began after the transaction had locked its keys. */
+    VIEW_CHECKPOINT_DIFFERS, /* SYNOD FOLLOW ADVANCE did not find the expected checkpoint. */
+    VIEW_TOO_MANY_SOURCES,
 };
 
 struct view;
@@ -212,6 +219,12 @@ struct view_eviction {
     bool no_touch; /* Looking up a key does not count as a use. */
 };
 
+/* The state of follow mode (redis/command/follow.h). Zero after view_begin. */
+struct view_follow {
+    uint32_t epoch;    /* The group's follow epoch, which is odd while the mode is on. */
+    uint32_t attached; /* For a command of a migration, the epoch of its run; otherwise 0. */
+};
+
 struct view {
     struct view_source source;
     int64_t now_ms;
@@ -245,6 +258,7 @@ struct view {
     struct view_staged staged;
     struct view_counts counts;
     struct view_eviction eviction;
+    struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */
     uint64_t work, work_max;
@@ -418,8 +432,9 @@ void view_del(struct view *v, struct bytes key);
 /* Marks all stored records with this key prefix as garbage, such as the elements of a deleted
  * collection. They must not be accessed again, and a later memtable flush deletes them. */
 void view_trash(struct view *v, struct bytes prefix);
-/* Deletes all data of the group (FLUSHALL), except for the cluster's own metadata and the stored
- * scripts. Those records are read first, which may cause a cache miss, and are written again. */
+/* Deletes all data of the group (FLUSHALL), except for the cluster's own metadata, the stored
+ * scripts and a migration's checkpoints. Those records are read first, which may cause a cache
+ * miss, and are written again. */
 void view_wipe(struct view *v);
 /* Splits the replication group in two: the hash slots from `at` on become the new group `group`,
  * whose id must never have been used. This must be the command's only write. Aborts the command
@@ -436,6 +451,8 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed);
 /* Makes each replica keep its state as of this command's log entry readable for ttl_ms, as part of
  * the cluster-wide database snapshot snapshot_id. A ttl_ms of 0 releases that state. */
 void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms);
+/* Raises the group's follow epoch to `epoch`, unless it is already higher. */
+void view_raise_follow_epoch(struct view *v, uint32_t epoch);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
  * change of nothing only marks the database as written. The bytes are left out while some nodes
  * cannot read them. */
@@ -454,6 +471,16 @@ uint64_t view_new_objid(struct view *v);
 static inline uint16_t view_slot(const struct view *v, struct bytes key)
 {
     return colocation_slot(v->colocation, key);
+}
+/* Returns the time with which expiry times are compared. Nothing has expired for a migration,
+ * because only its source decides when data expires. */
+static inline int64_t view_expiry_ms(const struct view *v)
+{
+    return v->follow.attached && !MUTANT(MUTANT_FOLLOW_HIDES_EXPIRED) ? 0 : v->now_ms;
+}
+static inline bool view_is_following(const struct view *v)
+{
+    return v->follow.epoch % 2;
 }
 static inline int64_t view_keys(const struct view *v)
 {

@@ -90,7 +90,7 @@ test('node_contain', executable('test_contain', 'test_contain.c', 'cluster.c', m
 test('node_tracking', executable('test_tracking', 'test_tracking.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 
-foreach name : ['diagnostics', 'migrate']
+foreach name : ['diagnostics', 'follow', 'migrate']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'cluster.c', include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 endforeach

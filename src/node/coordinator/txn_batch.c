@@ -220,7 +220,7 @@ static bool may_join(const struct transaction *t, struct transaction *m)
 {
     const struct txn_batch *b = t->batching.batch;
     if (!is_eligible(m, TXN_BATCH_ANY) || m->batching.head || m->stall.locks_first ||
-        m->eval.long_running || m->r->db != t->r->db)
+        m->eval.long_running || m->r->db != t->r->db || m->r->follow_epoch != t->r->follow_epoch)
         return false;
     if (b && (b->count == TXN_BATCH_MEMBERS_MAX - 1 || (b->unrelated_reads && m->r->writes)))
         return false;

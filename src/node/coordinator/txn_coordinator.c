@@ -137,7 +137,9 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     struct reader r = reader_of(result.bytes);
     p->token = reader_u64(&r);
     transaction_stall_on_grant(t);
-    p->locked_ms = (int64_t)reader_u64(&r);
+    uint64_t time = reader_u64(&r);
+    p->locked_ms = (int64_t)(time & ~TXN_LOCK_FOLLOWING);
+    t->following |= time & TXN_LOCK_FOLLOWING && !MUTANT(MUTANT_FOLLOW_TXN_UNCHECKED);
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
@@ -193,7 +195,8 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
     t->in_flight++;
     router_send(t->node, t->part[i].group,
                 &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
-                                         &a->read_position, .db = db});
+                                         &a->read_position, .db = db,
+                                         .follow_epoch = t->r ? t->r->follow_epoch : 0});
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,
@@ -402,6 +405,7 @@ static struct transaction *start_retry(struct transaction *t)
     next->deadline = t->deadline;
     next->tries = t->tries + 1;
     next->nil = t->nil;
+    next->following = t->following;
     next->eval.at_leader = t->eval.at_leader;
     next->eval.long_running =
         t->eval.long_running && script_is_contained_in(next->r->command, &next->r->args);

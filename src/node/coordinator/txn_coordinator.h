@@ -194,6 +194,7 @@ struct transaction {
     struct buf token;
     struct remote_rows *rows;
     int64_t now_ms;
+    bool following;       /* a group was in follow mode during this attempt or an earlier one */
     uint64_t seed;        /* random seed, the same for every evaluation of this attempt */
     bool undeclared_keys; /* a script or a scan accessed keys that the command did not declare */
     struct txn_evaluation eval;
@@ -288,6 +289,8 @@ void transaction_open_view(struct transaction *t);
  * on the event loop. A transaction opened by BEGIN passes its own view, t->view; any other passes a
  * new one. */
 void transaction_prepare_view(struct transaction *t, struct view *v);
+/* Sets the state of follow mode in a view. Call it after node_prepare_view. */
+void transaction_prepare_follow(const struct transaction *t, struct view *v);
 void transaction_run(struct transaction *t, struct view *v, struct buf *reply);
 void transaction_offload_done(struct transaction *t, struct view *v);
 

@@ -355,6 +355,13 @@ void transaction_open_view(struct transaction *t)
     view_open(t, t->view);
 }
 
+/* The participants compare a migration's epoch with their own when the transaction commits. */
+void transaction_prepare_follow(const struct transaction *t, struct view *v)
+{
+    uint32_t attached = t->r->follow_epoch;
+    follow_prepare_view(v, attached ? attached : t->following, attached);
+}
+
 void transaction_prepare_view(struct transaction *t, struct view *v)
 {
     if (!t->view && !txn_batch_is_running(t)) view_open(t, v);
@@ -370,6 +377,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->reply_max = replica_reply_max(t->node, t->r->command);
     v->scripts = script_engine_runner(t->node->scripts.engine);
     node_prepare_view(t->node, t->r->user_id, v);
+    transaction_prepare_follow(t, v);
     v->db = t->r->db;
     v->touch = touch;
     v->at_coordinator = v->watches_unchanged = true;
@@ -386,6 +394,7 @@ void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
     struct reply out = {reply, r->version};
     t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
            : command_run(r->command, v, &r->args, &out);
+    follow_check_writes(v, r->command);
     if (reply->size > replica_reply_max(t->node, r->command) && !v->refused)
         v->refused = VIEW_REPLY_TOO_LARGE;
 }

@@ -63,6 +63,7 @@ void transaction_offload(struct transaction *t)
     struct view *v = view_of(a);
     transaction_prepare_view(t, v);
     a->users = replica_prepare_offload_view(t->node, t->r->user_id, v);
+    transaction_prepare_follow(t, v);
     v->touch = touch;
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
     t->node->stats.offloaded++;

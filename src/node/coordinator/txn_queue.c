@@ -421,7 +421,7 @@ bool transaction_has_room(struct transaction *t)
 {
     const struct request *r = t->r;
     bool was_admitted = t->queued || t->tries || t->eval.at_leader.group;
-    if (was_admitted || !r->client || r->command->blocks_on) return true;
+    if (was_admitted || !r->client || r->command->blocks_on || r->follow_epoch) return true;
     /* The time of a pipelined request starts only when its turn comes. */
     bool overdue = !t->batching.pipelined && t->node->now + REQUEST_DEADLINE / 2 > t->deadline;
     return overdue || data_limit_admit(t->node, r->command, r->db, r->charge.args_bytes);

@@ -51,6 +51,7 @@ static bool is_at_client_limit(const struct user *u)
 static void set_user(struct client *c, struct user *u, bool authenticated)
 {
     auth_end(c);
+    if (u != c->user) c->follow_epoch = 0;
     c->user = u;
     c->user_id = users_request_id(u);
     c->authenticated = authenticated;

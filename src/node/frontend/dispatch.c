@@ -95,7 +95,8 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
     bool blocks =
         c->requests.count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
     bool runs_early = c->requests.count && admission_runs_when_queued(cmd) && multi_count(c) >= 0;
-    c->fenced = blocks || runs_early || (cmd->flags & CMD_FENCE && c->replies.count);
+    bool fence = cmd->flags & CMD_FENCE && !(cmd->kind == CMD_IS_FOLLOW && multi_count(c) >= 0);
+    c->fenced = blocks || runs_early || (fence && c->replies.count);
     return c->fenced;
 }
 

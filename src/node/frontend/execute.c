@@ -101,7 +101,8 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
     uint16_t leader = group_leader_node(g);
     struct peer *p = node_peer(n, leader);
     size_t before = c->replies.buf.size;
-    if (!n->config.redirect || !p || !p->client[0] || route_has_colocated_key(n, cmd, a))
+    if (!n->config.redirect || c->follow_epoch || !p || !p->client[0] ||
+        route_has_colocated_key(n, cmd, a))
         return false;
     reply_errorf(&(struct reply){&c->replies.buf, c->version}, "MOVED %u %s", slot,
                  client_address_of(c, leader).text);
@@ -115,6 +116,7 @@ static struct eval_options options_of(const struct client *c)
                                  c->db,
                                  .reply_credit = REPLY_MAX,
                                  .user_id = c->user_id,
+                                 .follow_epoch = c->follow_epoch,
                                  .no_touch = c->no_touch,
                                  .writer = replica_writer_id(c->node->identity.node, c->id)};
 }

@@ -381,6 +381,7 @@ static void local_migrate(struct local_context *l)
 {
     static const struct io_handler handler = {on_opened, on_data, .closed = on_closed};
     char address[ADDRESS_MAX];
+    if (follow_local_epoch(l->n) % 2) return reply_error(l->out, follow_error(VIEW_FOLLOWING));
     if (!may_start(l, address)) return;
     struct migration *m = mem_zalloc(sizeof *m);
     m->node = l->n;

@@ -153,6 +153,11 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 {
     struct multi *m = c->multi;
     struct buf item = {0};
+    struct follow_step step;
+    if (cmd->kind == CMD_IS_FOLLOW) {
+        if (!(cmd = follow_resolve(c, a, &step, out))) return multi_mark_failed(c);
+        a = &step.args;
+    }
     bool in_tail = multi_runs_after_commit(c, cmd);
     if (in_tail && !may_join_tail(cmd, out)) return multi_mark_failed(c);
     if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_of_select(a), out))
@@ -368,6 +373,7 @@ static const struct command *original_command(const struct client *c, uint8_t db
                                               struct cmd_args *a, char sha[SHA1_HEX])
 {
     const struct command *cmd = command_find(a, NULL);
+    if (cmd->kind == CMD_IS_FOLLOW_STEP) return follow_step_undo(cmd, a);
     const uint8_t *end =
         cmd->kind == CMD_IS_FCALL ? memchr(a->v[1].data, '\n', a->v[1].size) : NULL;
     if (end) a->v[1].size = (size_t)(end - a->v[1].data);

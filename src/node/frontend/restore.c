@@ -94,7 +94,7 @@ void restore_decode_for_script(void *node, struct view *v, struct bytes payload,
     if (!pause) return view_refuse(v, VIEW_LONG_RUNNING); /* restarts it so that it can pause */
     if (!view_work(v, payload.size)) return;
     if (!rdb_payload_check(payload)) return buf_u8(out, RESTORE_E_SUM);
-    struct restore_task *u = begin(node, payload, v->now_ms);
+    struct restore_task *u = begin(node, payload, view_expiry_ms(v));
     u->script = pause;
     while (!u->finished && !v->refused) pause->sleep(v);
     u->script = NULL;
@@ -114,7 +114,7 @@ enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
         *payload = bytes_of(&wrong, 1);
         return RESOLVE_READY;
     }
-    c->restore = begin(c->node, *payload, c->node->wall_ms);
+    c->restore = begin(c->node, *payload, c->follow_epoch ? 0 : c->node->wall_ms);
     c->restore->client = c;
     c->stalled = true;
     c->script_wait.for_functions = false;

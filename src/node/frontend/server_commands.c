@@ -61,6 +61,7 @@ static void local_reset(struct local_context *l)
     auth_begin(c);
     list_remove(&c->monitor);
     c->readonly = c->no_evict = c->no_touch = false;
+    c->follow_epoch = 0;
     c->handoff = CLIENT_HANDOFF_OFF;
     multi_free(c);
     subscriber_free(c);
@@ -293,8 +294,8 @@ static void local_replicaof(struct local_context *l)
 {
     if (arg_is(l, 1, "no") && arg_is(l, 2, "one")) return reply_ok(l->out);
     reply_error(l->out,
-                "ERR replicating from another server is not supported by synod; to copy its "
-                "data, run `synod import`");
+                "ERR synod does not become a replica by this command; to copy another server's "
+                "data and follow its writes, run `synod migrate redis://HOST:PORT`");
 }
 
 /* SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. On success there is no reply, and the connection
@@ -655,7 +656,7 @@ void local_handlers_init(struct node *n)
                                          job_handlers,      shutdown_handlers, pubsub_handlers,
                                          snapshot_handlers, tracking_handlers, sentinel_handlers,
                                          migrate_handlers,  hotkeys_handlers,  command_log_handlers,
-                                         gather_handlers,   backup_handlers};
+                                         gather_handlers,   backup_handlers,   follow_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

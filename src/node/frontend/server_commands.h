@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
+#include "redis/command/follow.h"
 
 /* The context passed to the handler of a command that the client's node runs itself, such as CLIENT
  * or CONFIG: the client, the command, its arguments and the reply buffer. */
@@ -53,7 +54,15 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
-    tracking_handlers[], gather_handlers[], backup_handlers[];
+    tracking_handlers[], gather_handlers[], backup_handlers[], follow_handlers[];
+
+/* Returns the highest follow epoch (redis/command/follow.h) of this node's replicas. The result may
+ * be out of date, so it serves only for reports and early errors. */
+uint32_t follow_local_epoch(const struct node *n);
+/* Converts the client's SYNOD FOLLOW ADVANCE or NOTE in `a` to the internal command, whose
+ * arguments it stores in `step`. Returns NULL after writing an error. */
+const struct command *follow_resolve(const struct client *c, const struct cmd_args *a,
+                                     struct follow_step *step, struct reply *out);
 
 /* Appends the fields of the Backup section of INFO. */
 void backup_put_info(struct node *n, struct buf *out);

@@ -130,6 +130,7 @@ static void run_command(void *ctx, struct view *v)
     v->reply_max = before + (r->o->reply_credit < limit ? r->o->reply_credit : limit);
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     node_prepare_view(r->group->node, r->o->user_id, v);
+    follow_prepare_view(v, v->follow.epoch, r->o->follow_epoch);
     v->reports_reads &= r->at_leader;
     v->eviction.access = r->group->node->replicas.limits.access;
     v->eviction.no_touch = r->o->no_touch;
@@ -152,6 +153,7 @@ static void run_command(void *ctx, struct view *v)
         apply_write_set(v, r->o->offloaded, r->reply.out);
     else
         command_run(r->command, v, r->args, &r->reply);
+    follow_check_writes(v, r->command);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
@@ -177,6 +179,8 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
                      effects_max >> 10);
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_error(out, ERR_DATA_LIMIT);
+    else if (follow_error(v->refused))
+        reply_error(out, follow_error(v->refused));
     else if (v->refused == VIEW_MEMORY)
         reply_errorf(out,
                      "ERR the command needs more than %zu MiB of working memory; nothing was "
@@ -279,6 +283,7 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
         replica_wrote(g, cmd, run->args);
         note_written(g, touched);
     }
+    if (wrote && follow_changes_epoch(cmd)) replica_wake_all(g);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
     if (!wrote || !n->invalidation.enabled) return;

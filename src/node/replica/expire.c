@@ -104,6 +104,7 @@ void group_expire(struct group *g)
     struct expiry *x = n->replicas.expiry;
     if (!is_leading(g)) return;
     collect(g);
+    if (shard_is_following(g->shard)) return; /* the entry that ends the mode causes a tick */
     if (!list_empty(&g->expiry.link) || (x->prefetch && x->prefetch_group == g)) return;
     uint64_t now_ms = (uint64_t)group_time_ms(g), due_ms = sweep_due_ms(g->shard);
     uint64_t wait_ms = due_ms < now_ms                  ? 0
@@ -200,7 +201,7 @@ bool expiry_turn(struct node *n)
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
-    if (g && group_can_write(g)) run_step(x, g, budget_ns);
+    if (g && group_can_write(g) && !shard_is_following(g->shard)) run_step(x, g, budget_ns);
     if (!x->prefetch && (g = queue_pop(&x->needs_prefetch))) prefetch_start(x, g);
     return !list_empty(&x->ready);
 }

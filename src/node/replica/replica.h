@@ -312,9 +312,10 @@ struct eval_options {
     uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
     uint64_t writer;                   /* replica_writer_id; 0: no client */
     const struct publisher *publisher; /* orders the command's messages; may be NULL */
-    bool no_touch;                     /* the client has set CLIENT NO-TOUCH */
-    bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
-    bool cheap_only;   /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
+    uint32_t follow_epoch; /* of a migration's command (redis/command/follow.h); otherwise 0 */
+    bool no_touch;         /* the client has set CLIENT NO-TOUCH */
+    bool long_running;     /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
+    bool cheap_only;       /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
     /* The result of a command that has already run on a background thread. If set, the leader
      * applies this result instead of running the command. */
     const struct offload_result *offloaded;

@@ -148,6 +148,7 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
     a->version = c->version;
     a->db = c->db;
     a->user_id = c->user_id;
+    a->follow_epoch = c->follow_epoch;
     a->slot = (int16_t)slot;
 }
 
@@ -178,6 +179,7 @@ static struct request *request_for(struct client *c, uint32_t i)
     r->version = c->version;
     r->db = c->db;
     r->user_id = c->user_id;
+    r->follow_epoch = c->follow_epoch;
     if (publish_order_place(c, r->seq)) r->order.publisher = c->replies.publishing.publisher;
     c->requests.count++;
     r->credit.bytes = initial_credit(c);
@@ -230,6 +232,7 @@ void client_requeue_lost(struct client *c)
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
             if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
             r->user_id = a->user_id;
+            r->follow_epoch = a->follow_epoch;
             r->group = a->barrier.group;
             r->barrier = a->barrier;
             r->keyed = a->slot >= 0;

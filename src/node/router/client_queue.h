@@ -19,6 +19,7 @@ struct queued_reply { /* one per command, in command order */
     uint32_t args_size;
     uint32_t request_bytes; /* the size of the command as the client sent it */
     uint32_t user_id;
+    uint32_t follow_epoch;
     uint8_t version, db;
     int16_t slot;
     /* The command, if this node executed it immediately as its group's leader; otherwise NULL. It
@@ -153,10 +154,11 @@ struct client {
     struct client_output output;
     uint8_t reply_mode, handoff;
     bool readonly, no_evict, no_touch;
-    struct user *user;  /* points into node->access */
-    uint32_t user_id;   /* from users_request_id */
-    bool authenticated; /* it has authenticated as `user` */
-    bool needs_auth;    /* it must authenticate before it may run commands */
+    struct user *user;     /* points into node->access */
+    uint32_t follow_epoch; /* set by SYNOD FOLLOW ATTACH; 0 for an ordinary connection */
+    uint32_t user_id;      /* from users_request_id */
+    bool authenticated;    /* it has authenticated as `user` */
+    bool needs_auth;       /* it must authenticate before it may run commands */
     /* If not NULL, the reason why the client's connection is about to be closed. The client then
      * gets no more output. */
     const char *close_reason;

@@ -7,6 +7,7 @@
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "redis/command/follow.h"
 #include "redis/command/scan.h"
 
 #include <stdio.h>
@@ -227,6 +228,9 @@ static void delete_add(struct request *p, struct parsed_reply got)
         while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
         if (count > 1) delete_send(p, "unlink", v, count, node_slot(p->node, v[1]));
         mem_free(v);
+    } else if (!p->fanout.sum && follow_is_refusal(got.bytes)) {
+        reply_error_bytes(&(struct reply){&p->reply, p->version}, got.bytes);
+        p->fanout.failed = true;
     } else {
         reply_errorf(&(struct reply){&p->reply, p->version},
                      "UNKNOWN at least %lld keys were deleted, but not all; send the command "

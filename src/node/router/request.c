@@ -621,6 +621,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .block = r->misses >= MISSES_MAX || offloaded,
         .reply_credit = credit_available(r),
         .user_id = r->user_id,
+        .follow_epoch = r->follow_epoch,
         .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
         .long_running = r->offload.long_running,
         .cheap_only = cheap_only,
@@ -812,6 +813,7 @@ bool request_forward(struct request *r, struct group *g)
                              .version = r->version,
                              .db = r->db,
                              .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
+                             .follow_epoch = r->follow_epoch,
                              .traced = r->trace.enabled,
                              .no_touch = r->frontend.no_touch &&
                                          node_cluster_version(n) >= WIRE_NO_TOUCH_CLUSTER_VERSION,
@@ -1092,6 +1094,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->version = w->version;
     r->db = w->db;
     r->user_id = w->user_id;
+    r->follow_epoch = w->follow_epoch;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
     r->trace.enabled = w->traced;

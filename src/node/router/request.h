@@ -54,9 +54,10 @@ struct request {
     const struct command *command;
     struct cmd_args args;           /* point into `bytes`, or into shared_args */
     struct shared_buf *shared_args; /* holds large arguments; otherwise NULL */
-    uint32_t user_id;               /* the requester's ACL user (redis/acl/users.h) */
-    uint8_t version;                /* RESP version */
-    uint8_t db;                     /* the database in which it starts */
+    uint32_t follow_epoch; /* of a migration's request (redis/command/follow.h); otherwise 0 */
+    uint32_t user_id;      /* the requester's ACL user (redis/acl/users.h) */
+    uint8_t version;       /* RESP version */
+    uint8_t db;            /* the database in which it starts */
     bool writes;
 
     /* The destination of the request: the hash slot or group to which it is routed. */

@@ -19,6 +19,7 @@ static struct request *request_of(struct node *n, const struct router_command *c
     request_set_command(r, cmd, &a, 2);
     if (a.v != few) mem_free(a.v);
     r->db = c->db;
+    r->follow_epoch = c->follow_epoch;
     r->callback.done = c->done;
     r->callback.ctx = c->ctx;
     r->trace.enabled = c->report != NULL;
@@ -61,6 +62,7 @@ struct request *router_send_child(struct request *parent, const struct command *
     struct request *r = request_new(parent->node);
     request_set_command(r, cmd, a, parent->version);
     r->db = parent->db;
+    r->follow_epoch = parent->follow_epoch;
     /* a deleting parent may delete all keys and returns none */
     if (!parent->fanout.deletes) r->user_id = parent->user_id;
 

@@ -36,6 +36,7 @@ struct router_command {
     uint64_t *visible_position;
     uint64_t timeout_ns; /* 0: REQUEST_DEADLINE */
     uint8_t db;
+    uint32_t follow_epoch; /* as in struct request */
 };
 
 /* Sends the command to the leader of `group`. The callback runs later, unless this node does not

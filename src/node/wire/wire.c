@@ -499,15 +499,20 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
     return !r.bad && s->status <= WIRE_SNAP_BEGUN;
 }
 
+/* A flag in the database byte of a command, because its flags byte has no free bit. */
+#define DB_WITH_FOLLOW_EPOCH 0x80
+
 void wire_put_command_head(struct buf *rows, const struct wire_command *c)
 {
+    uint8_t db = c->db | (c->follow_epoch ? DB_WITH_FOLLOW_EPOCH : 0);
     buf_varint(rows, c->id);
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
     buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
-                           (c->db ? 0x20 : 0) | (c->user_id ? 0x10 : 0) |
+                           (db ? 0x20 : 0) | (c->user_id ? 0x10 : 0) |
                            (c->publisher.epoch ? 0x08 : 0) | (c->no_touch ? 0x04 : 0)));
-    if (c->db) buf_u8(rows, c->db);
+    if (db) buf_u8(rows, db);
+    if (c->follow_epoch) buf_u32(rows, c->follow_epoch);
     if (c->user_id) buf_u32(rows, c->user_id);
     if (c->publisher.epoch) buf_u64(rows, c->publisher.id), buf_varint(rows, c->publisher.epoch);
     if (c->slot_hi) buf_u16(rows, c->slot_lo), buf_u16(rows, c->slot_hi);
@@ -532,6 +537,8 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     c->traced = (c->version & 0x80) != 0;
     bool ranged = (c->version & 0x40) != 0;
     c->db = c->version & 0x20 ? reader_u8(r) : 0;
+    c->follow_epoch = c->db & DB_WITH_FOLLOW_EPOCH ? reader_u32(r) : 0;
+    c->db &= (uint8_t)~DB_WITH_FOLLOW_EPOCH;
     if (c->db >= KEYS_DATABASES) return false;
     c->user_id = c->version & 0x10 ? reader_u32(r) : 0;
     c->publisher = (struct publisher){0};

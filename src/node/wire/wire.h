@@ -131,6 +131,7 @@ struct wire_command {
     bool traced;
     bool no_touch;              /* CLIENT NO-TOUCH; since cluster version 4 */
     struct publisher publisher; /* since cluster version 4 */
+    uint32_t follow_epoch;      /* of a migration's command; since cluster version 6 */
     uint64_t reply_credit;      /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
      * argument, or NULL. */

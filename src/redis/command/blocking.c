@@ -1,5 +1,6 @@
 /* The conditions that blocking commands wait for, and SYNOD AWAIT and SYNOD PASS. */
 #include "redis/command/blocking.h"
+#include "redis/command/follow.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
 
@@ -145,6 +146,8 @@ static void check_item(void *ctx, const struct blocking_item *requested)
     bool first = item.kind < 'a';
     if (first) item.kind += 'a' - 'A';
     if (item.kind >= sizeof types || !types[item.kind]) return;
+    /* A command that consumes data is a write. Running it gives its client the error. */
+    if (item.kind != 's' && !follow_may_write(l->view)) return note_ready(l, item.key, true);
     bool feed = types[item.kind] == OBJECT_STREAM && stream_key_is_feed(item.key);
     if (l->view->missed) return;
     if ((feed ? object_get_hidden : object_get)(l->view, item.key, &o) == OBJECT_MISSED) return;

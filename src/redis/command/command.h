@@ -106,6 +106,7 @@ enum cmd_kind {
     CMD_IS_RESTORE,
     CMD_IS_SUBSCRIBE,
     CMD_IS_PSUBSCRIBE,
+    CMD_IS_FOLLOW, /* SYNOD FOLLOW */
     /* ECHO or PING. The script engine itself runs commands of this kind and of the next three. */
     CMD_IS_ECHO,
     CMD_IS_TIME,
@@ -119,6 +120,7 @@ enum cmd_kind {
     /* SYNOD PASS, which wakes the next client that is blocked on a key
      * (redis/command/blocking.h). */
     CMD_IS_PASS,
+    CMD_IS_FOLLOW_STEP, /* an internal command of follow mode (redis/command/follow.h) */
     /* This and the remaining kinds are the commands of two-phase commit
      * (redis/internal/participant.h). */
     CMD_IS_LOCK,
@@ -196,7 +198,7 @@ struct command_rows {
     const struct command *row;
     const size_t *count;
 };
-#define COMMAND_TABLE_COUNT 26
+#define COMMAND_TABLE_COUNT 27
 extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
 
 /* Looks a command up by name, ignoring case. For a container (a command with subcommands, such as

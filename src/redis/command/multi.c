@@ -114,6 +114,7 @@ void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes k
 
 bool multi_accepts(const struct command *c)
 {
+    if (c->kind == CMD_IS_FOLLOW_STEP) return true;
     return c->fn && (c->first || c->flags & CMD_PUBLISH) &&
            !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
 }
@@ -157,24 +158,52 @@ static void run_item(const struct command *c, struct view *v, const struct cmd_a
     }
 }
 
+/* Appends the item's reply. Returns its command, or NULL if it has none. */
+static const struct command *run_encoded(struct view *v, struct bytes item, struct buf *storage,
+                                         struct reply *out)
+{
+    struct cmd_args inner;
+    if (item.size && item.data[0] == MULTI_REPLY)
+        return buf_append(out->out, item.data + 1, item.size - 1), NULL;
+    const struct command *c =
+        multi_get_command(item, &inner, storage) ? command_find(&inner, NULL) : NULL;
+    if (!c || !(multi_accepts(c) || scan_txn_accepts(c) || c->kind == CMD_IS_SELECT))
+        reply_error(out, ERR_BAD_ITEM);
+    else if (command_check_arity(c, &inner, out))
+        c->fn ? run_item(c, v, &inner, out) : run_select(v, &inner, out);
+    return c;
+}
+
+/* Replaces the reply in the bytes [from, to) of `out` with an error. */
+static void replace_reply(struct reply *out, size_t from, size_t to, const char *error)
+{
+    struct buf later = buf_copy(bytes_of(out->out->data + to, out->out->size - to));
+    buf_truncate(out->out, from);
+    reply_error(out, error);
+    buf_append_bytes(out->out, buf_bytes(&later));
+    buf_deinit(&later);
+}
+
+/* A checkpoint must not advance past a failed command, because the failure would go unnoticed if
+ * the reply were lost. Such a transaction is therefore undone. */
 static void run_items(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct buf storage = {0};
-    struct cmd_args inner;
+    struct view_mark start = view_mark(v);
+    size_t advance_from = 0, advance_to = 0; /* the reply of the first ADVANCE */
+    bool failed = false;
     reply_array(out, a->count - 3);
     for (uint32_t i = 3; i < a->count && !v->missed; i++) {
-        if (a->v[i].size && a->v[i].data[0] == MULTI_REPLY) {
-            buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
-            continue;
-        }
-        const struct command *c =
-            multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
-        if (!c || !(multi_accepts(c) || scan_txn_accepts(c) || c->kind == CMD_IS_SELECT))
-            reply_error(out, ERR_BAD_ITEM);
-        else if (command_check_arity(c, &inner, out))
-            c->fn ? run_item(c, v, &inner, out) : run_select(v, &inner, out);
+        size_t from = out->out->size;
+        const struct command *c = run_encoded(v, a->v[i], &storage, out);
+        failed |= out->out->size > from && out->out->data[from] == '-';
+        if (c && c->fn == follow_advance && !advance_to)
+            advance_from = from, advance_to = out->out->size;
     }
     buf_deinit(&storage);
+    if (!failed || !advance_to || v->missed || MUTANT(MUTANT_FOLLOW_NO_ROLLBACK)) return;
+    view_rewind(v, start);
+    replace_reply(out, advance_from, advance_to, ERR_ROLLED_BACK);
 }
 
 void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out)

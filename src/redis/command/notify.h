@@ -8,6 +8,7 @@
 #define SYNOD_REDIS_COMMAND_NOTIFY_H
 
 #include "redis/command/contain.h"
+#include "redis/command/follow.h"
 #include "redis/command/message.h"
 
 /* The kinds of change to a key that are recorded while a command runs, and from which keyspace
@@ -71,6 +72,7 @@ static inline void command_run(const struct command *c, struct view *v, const st
 {
     struct reply limited = {out->out, out->version, v};
     size_t memory = v->memory;
+    if (!follow_admits(v, c)) return;
     if (v->eviction.full_dbs >> v->db & 1 && command_adds_data(c))
         return view_refuse(v, VIEW_DATA_LIMIT);
     contain_run(notify_run, c, v, a, &limited);

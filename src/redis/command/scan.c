@@ -121,7 +121,7 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     if (w->view->user && !user_may_read(w->view->user, w->view->db, o.key))
         o = (struct object){0}; /* a key that the user may not read only counts as visited */
 
-    if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms && !is_read_locked(w->view, &o))
+    if (o.expire_ms >= 0 && o.expire_ms < view_expiry_ms(w->view) && !is_read_locked(w->view, &o))
         o.type = OBJECT_NONE;
     uint64_t cursor = scan_slot_cursor(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
     w->stopped = !w->each(w->ctx, cursor, &o);

@@ -207,7 +207,7 @@ static size_t reply_visible(const struct found *f, size_t from, size_t to, struc
     size_t count = 0;
     struct reader r = reader_of(buf_bytes(&f->keys));
     for (struct object o; !v->missed && found_next(v, &r, &o);) {
-        if (!o.type || (o.expire_ms >= 0 && o.expire_ms < v->now_ms)) continue;
+        if (!o.type || (o.expire_ms >= 0 && o.expire_ms < view_expiry_ms(v))) continue;
         if (f->options.has_type && o.type != f->options.type) continue;
         if (v->user && !user_may_read(v->user, v->db, o.key)) continue;
         if (count >= from && count < to) reply_bulk(out, o.key);

@@ -44,7 +44,10 @@ void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)
 {
-    c->fanout ? contain_run(scan_txn_run, c, v, a, out) : command_run(c, v, a, out);
+    if (!c->fanout)
+        command_run(c, v, a, out);
+    else if (follow_admits(v, c))
+        contain_run(scan_txn_run, c, v, a, out);
 }
 
 static inline bool scan_txn_is_page(struct bytes key)

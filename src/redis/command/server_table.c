@@ -2,6 +2,7 @@
  * commands. They have no function here, because they do not run on a view. Their handlers are in
  * node/frontend (see server_commands.h). */
 #include "redis/internal/db_snapshot.h"
+#include "redis/command/follow.h"
 #include "redis/command/migrate_args.h"
 #include "redis/command/tables.h"
 #include "ring/ring.h"
@@ -552,6 +553,12 @@ const struct command local_commands[] = {
         "Returns the recent elections, outages, node changes, moves, splits and merges that this "
         "node saw",
         "[after-id]"),
+    SUB("follow", "synod", -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOBEGIN | CMD_FENCE, "cluster",
+        "synod 0.10", "O(N) where N is the number of groups or sources",
+        "Controls the mode in which only a live migration writes, and stores its checkpoints",
+        "<START | TAKEOVER | STOP | STATUS | ATTACH [run] | ADVANCE name old new | NOTE name "
+        "text>",
+        .kind = CMD_IS_FOLLOW, .cluster_version = FOLLOW_CLUSTER_VERSION),
     SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
         "O(N) where N is the number of nodes",
         "Returns the load, hot keys, slow log or transactions of each reachable node", "report"),

@@ -36,6 +36,7 @@ COMMANDS(dump);          /* dump.c: DUMP and RESTORE */
 COMMANDS(keys);          /* keys.c and scan.c: keys of any type, and the key space */
 COMMANDS(local);         /* server_table.c: connection, server, cluster; rows only, fn is NULL */
 COMMANDS(ring);          /* cluster_map.c: the cluster map, in group 0 */
+COMMANDS(follow);        /* follow.c: follow mode and the checkpoints of a migration */
 COMMANDS(db_snapshot);   /* db_snapshot.c: database snapshots */
 COMMANDS(job);           /* job.c: the stored state of jobs, in group 0 */
 COMMANDS(txn);           /* participant.c: two-phase commit */

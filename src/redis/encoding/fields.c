@@ -167,7 +167,8 @@ static uint64_t value_split(struct bytes stored, struct bytes *value)
 
 static bool is_expired(const struct view *v, uint64_t ms)
 {
-    return ms && ms < (uint64_t)v->now_ms; /* a field is still live in its expiry millisecond */
+    /* A field is still live in its expiry millisecond. */
+    return ms && ms < (uint64_t)view_expiry_ms(v);
 }
 
 static struct bytes value_join(struct buf *out, uint64_t ms, struct bytes value)
@@ -185,7 +186,7 @@ static bool count_expired(struct maps *m, uint64_t *expired)
     uint8_t now[8];
     *expired = 0;
     if (m->due.count == 0) return true;
-    be64_put(now, (uint64_t)m->rows.view->now_ms);
+    be64_put(now, (uint64_t)view_expiry_ms(m->rows.view));
     (void)counted_map_seek(&m->due, bytes_of(now, sizeof now), &p);
     *expired = p.rank;
     return !m->rows.view->missed;

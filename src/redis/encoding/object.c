@@ -172,7 +172,7 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
     bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, key, ms);
     assert_resume(scope);
     if (read_while_live && !MUTANT(MUTANT_EXPIRED_LOCKED)) view_refuse_locked(v, key, true);
-    return !locked;
+    return !locked && (!view_is_following(v) || MUTANT(MUTANT_FOLLOW_READ_EXPIRES));
 }
 
 enum object_result object_get(struct view *v, struct bytes key, struct object *o)
@@ -194,7 +194,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     if (r == VIEW_ABSENT) return notify_record(v, EVENT_ABSENT, key), OBJECT_OK;
     bool valid = decode_value(value, o);
     ASSERT(valid); /* the storage engine verifies checksums, so the record is intact */
-    bool live = o->expire_ms < 0 || v->now_ms <= o->expire_ms;
+    bool live = o->expire_ms < 0 || view_expiry_ms(v) <= o->expire_ms;
     v->counts.hits += live;
     if (live) return OBJECT_OK;
     v->counts.keys_absent++;

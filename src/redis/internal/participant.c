@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/internal/job.h"
+#include "redis/command/follow.h"
 #include "redis/command/multi.h"
 #include "redis/encoding/object.h"
 #include "redis/command/idempotency.h"
@@ -193,7 +194,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     buf_u64(&payload, o->token);
-    buf_u64(&payload, (uint64_t)v->now_ms);
+    buf_u64(&payload, (uint64_t)v->now_ms | (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0));
     buf_u64(&payload, v->leader.locks->newest);
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);
@@ -234,6 +235,15 @@ static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *ou
         reply_error(out, ERR_BAD);
 }
 
+/* A coordinator that knew of follow mode would have rejected the write itself. The transaction is
+ * retried, because it may have only deleted expired keys that it read. */
+static bool follow_permits_commit(struct view *v)
+{
+    if (follow_may_write(v) || MUTANT(MUTANT_FOLLOW_TXN_UNCHECKED)) return true;
+    view_refuse(v, v->follow.attached ? VIEW_NOT_FOLLOWING : VIEW_FOLLOW_BEGAN);
+    return false;
+}
+
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!open_owner_of(v, a)) {
@@ -244,6 +254,7 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
+    if (!follow_permits_commit(v)) return;
     (void)write_set_apply(v, a->v[4]);
     reply_ok(out);
 }
@@ -259,6 +270,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
+    if (!follow_permits_commit(v)) return;
     if (a->v[4].size + RECORD_SPARE > v->effects_max) {
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;
@@ -493,7 +505,7 @@ bool txn_admits(const struct colocation *rules, struct lock_table *l, const stru
     if (!l->owners || txn_is_group_command(c)) return true;
     if (!l->held && !l->scanners && c->first) return true;
     if (row_is_locked(rules, l, c, a)) return false;
-    if (c->flags & CMD_SYSTEM) return true;
+    if (c->flags & CMD_SYSTEM || (c->kind == CMD_IS_FOLLOW_STEP && !c->first)) return true;
     const struct command *inner = idempotency_unwrap(c, a, &request);
     /* a write to all keys must wait for every transaction */
     if (inner->fn != multi_exec && !inner->first) return !(inner->flags & CMD_WRITE);

@@ -72,6 +72,8 @@
 #define TXN_BLOCKS_CLUSTER_VERSION 4
 /* The cluster version from which a group that was only read gets SYNOD RELEASE. */
 #define TXN_RELEASE_CLUSTER_VERSION 3
+/* Set in the now_ms of a reply to SYNOD LOCK if the group is in follow mode. */
+#define TXN_LOCK_FOLLOWING (1ull << 63)
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
 /* Limits the number of object ids that one transaction allocates for new collections and long

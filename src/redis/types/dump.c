@@ -51,7 +51,7 @@ static int64_t first_expiry(struct view *v, const struct object *o)
     struct counted_map_cursor p;
     uint8_t now[8];
     if (!o->maps) return 0;
-    be64_put(now, (uint64_t)v->now_ms);
+    be64_put(now, (uint64_t)view_expiry_ms(v));
     collection_open(v, o, &c);
     bool found = counted_map_seek(&c.map[1], bytes_of(now, sizeof now), &p);
     int64_t ms = found ? (int64_t)be64_get(p.key.data) : 0;
@@ -276,7 +276,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     int64_t expire_ms = !r->ttl ? -1 : r->absolute ? r->ttl : v->now_ms + r->ttl;
     uint8_t old_type = o->type;
     object_delete(v, o);
-    if (expire_ms < 0 || expire_ms >= v->now_ms) {
+    if (expire_ms < 0 || expire_ms >= view_expiry_ms(v)) {
         bool replayed = replay_commands(v, key, commands);
         if (v->missed) return;
         if (!replayed) {

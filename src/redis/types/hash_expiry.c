@@ -134,7 +134,7 @@ static bool condition_met(enum condition c, int64_t was_ms, int64_t ms)
 static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms)
 {
     struct bytes old;
-    bool past = ms >= 0 && ms <= e->v->now_ms;
+    bool past = ms >= 0 && ms <= view_expiry_ms(e->v);
     past ? (void)fields_delete(e, name, &old) : fields_expire(e, name, ms);
     notify_record(e->v,
                   past     ? EVENT_FIELD_DELETED
@@ -167,7 +167,7 @@ static void expire(struct view *v, const struct cmd_args *a, const struct expiry
             reply_i64(out, 0);
         } else {
             expire_field(&e, f.v[i], ms);
-            reply_i64(out, ms <= v->now_ms ? 2 : 1);
+            reply_i64(out, ms <= view_expiry_ms(v) ? 2 : 1);
         }
     }
     fields_end(&e);
@@ -227,7 +227,8 @@ static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t ms;
         bool exists = fields_expiry(v, &o, f.v[i], &ms) == VIEW_FOUND;
-        reply_i64(out, !exists ? -2 : ms < 0 ? -1 : (ms - base_ms + unit_ms - 1) / unit_ms);
+        int64_t left = exists && ms > base_ms ? ms - base_ms : 0;
+        reply_i64(out, !exists ? -2 : ms < 0 ? -1 : (left + unit_ms - 1) / unit_ms);
     }
 }
 
@@ -387,7 +388,7 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
         if (x.ttl_mode == DEFAULT) fields_expire(&e, name, -1);
     }
     fields_end(&e);
-    if (set && o.type == OBJECT_NONE && x.ttl_mode == SET && x.ms <= v->now_ms)
+    if (set && o.type == OBJECT_NONE && x.ttl_mode == SET && x.ms <= view_expiry_ms(v))
         notify_record(v, EVENT_NEW | EVENT_DELETED, a->v[1]);
     reply_i64(out, set);
 }

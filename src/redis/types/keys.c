@@ -118,7 +118,7 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
     if (o.type == OBJECT_NONE || !expire_allowed(options, o.expire_ms, when))
         return reply_i64(out, 0);
 
-    if (when <= v->now_ms)
+    if (when <= view_expiry_ms(v))
         object_delete(v, &o);
     else
         object_set_expiry(v, &o, when);
@@ -154,7 +154,7 @@ static void ttl(struct view *v, const struct cmd_args *a, struct reply *out, int
     if (object_peek(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_i64(out, -2);
     if (o.expire_ms < 0) return reply_i64(out, -1);
-    int64_t left = o.expire_ms - base_ms;
+    int64_t left = o.expire_ms > base_ms ? o.expire_ms - base_ms : 0;
     reply_i64(out, left / unit_ms + (left % unit_ms >= 500));
 }
 

@@ -58,7 +58,7 @@ static void strings_set(struct view *v, const struct cmd_args *a, struct reply *
     if (!set) return;
     if (!(opt.given & SET_TIMES))
         string_value_put(v, &o, a->v[2], opt.given & SET_KEEPTTL ? o.expire_ms : -1);
-    else if (expire_ms <= v->now_ms)
+    else if (expire_ms <= view_expiry_ms(v))
         object_delete(v, &o);
     else
         put_expiring(v, &o, a->v[2], expire_ms);
@@ -115,7 +115,7 @@ static void strings_getex(struct view *v, const struct cmd_args *a, struct reply
     }
     if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "getex", &expire_ms, out)) return;
     if (!reply_string(v, out, &o) || opt.given == 0) return;
-    if (expire_ms >= 0 && expire_ms <= v->now_ms)
+    if (expire_ms >= 0 && expire_ms <= view_expiry_ms(v))
         object_delete(v, &o);
     else if (expire_ms >= 0 || o.expire_ms >= 0)
         object_set_expiry(v, &o, expire_ms);

@@ -1,0 +1,181 @@
+/* SYNOD FOLLOW, on the client's node (redis/command/follow.h).
+ *
+ * START, TAKEOVER and STOP take three steps: group 0 chooses the epoch, each group stores it in the
+ * order of the slots, and group 0 records that all have it. Each step may be repeated, so an
+ * interrupted command is simply sent again. Splits and merges cannot undo a step, because the
+ * groups that they create have the highest epoch of their parents.
+ *
+ * The progress of a command is kept in its request: fanout.sum is the epoch, fanout.cursor is the
+ * next slot, and fanout.items counts the failed attempts of the current step. */
+#include "node/frontend/server_commands.h"
+
+#define ATTEMPTS_MAX 3
+#define UNCHOSEN     (-1) /* the epoch before the first step */
+
+uint32_t follow_local_epoch(const struct node *n)
+{
+    uint32_t epoch = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct shard *s = n->group[i]->shard;
+        if (s && s->follow_epoch.applied > epoch) epoch = s->follow_epoch.applied;
+    }
+    return epoch;
+}
+
+static void finish(struct request *r)
+{
+    request_release_parent(r);
+    request_done(r);
+}
+
+static void put_locks(struct bytes *out)
+{
+    for (uint32_t i = 0; i < FOLLOW_LOCKS; i++) out[i] = follow_lock(i);
+}
+
+/* ---- START, TAKEOVER and STOP ---- */
+
+static void on_step(void *ctx, struct parsed_reply got);
+
+static void send_step(struct request *r)
+{
+    char slot_text[REPLY_I64_MAX], epoch_text[REPLY_I64_MAX];
+    struct bytes arg[1 + FOLLOW_LOCKS] = {
+        bytes_of(slot_text, reply_format_i64(slot_text, (int64_t)r->fanout.cursor)),
+        bytes_of(epoch_text, reply_format_i64(epoch_text, r->fanout.sum))};
+    struct router_command c = {"synod|follow-group", arg, 2, on_step, r};
+    if (r->fanout.sum == UNCHOSEN) {
+        c.name = "synod|follow-switch", c.count = 1 + FOLLOW_LOCKS;
+        arg[0] = r->args.v[2];
+        put_locks(arg + 1);
+    } else if (r->fanout.cursor == SLOT_COUNT) {
+        c.name = "synod|follow-settle";
+        arg[0] = follow_lock(0);
+    }
+    (void)router_send_to_slot(r->node, (uint16_t)(r->fanout.cursor % SLOT_COUNT), &c);
+}
+
+static void on_step_failed(struct request *r, struct parsed_reply got)
+{
+    bool transient = got.status == REPLY_STATUS_UNKNOWN || got.status == REPLY_STATUS_TRYAGAIN;
+    if (transient && r->client && ++r->fanout.items < ATTEMPTS_MAX) return send_step(r);
+    struct reply out = {&r->reply, r->version};
+    if (follow_is_refusal(got.bytes))
+        reply_error_bytes(&out, got.bytes);
+    else
+        reply_errorf(
+            &out,
+            "UNKNOWN the mode may have changed in only some groups; send the command again. "
+            "The last step failed with: %.*s",
+            (int)got.bytes.size, (const char *)got.bytes.data);
+    finish(r);
+}
+
+static void on_settled(struct request *r)
+{
+    struct reply out = {&r->reply, r->version};
+    uint32_t epoch = (uint32_t)r->fanout.sum;
+    node_log(r->node, LOG_LEVEL_INFO, "follow mode is %s in all groups (run %u)",
+             epoch % 2 ? "on" : "off", follow_run(epoch));
+    epoch % 2 ? reply_i64(&out, follow_run(epoch)) : reply_ok(&out);
+    finish(r);
+}
+
+static void on_step(void *ctx, struct parsed_reply got)
+{
+    struct request *r = ctx;
+    if (got.status != REPLY_STATUS_OK) return on_step_failed(r, got);
+    if (r->fanout.cursor == SLOT_COUNT) return on_settled(r);
+    if (r->fanout.sum == UNCHOSEN)
+        r->fanout.sum = got.number;
+    else
+        r->fanout.cursor = (uint64_t)got.number;
+    if (MUTANT(MUTANT_FOLLOW_SKIPS_GROUP) && r->fanout.cursor &&
+        r->node->slot_group[r->fanout.cursor % SLOT_COUNT] == r->node->slot_group[SLOT_COUNT - 1])
+        r->fanout.cursor = SLOT_COUNT;
+    r->fanout.items = 0;
+    send_step(r);
+}
+
+static struct request *begin(struct local_context *l)
+{
+    struct request *r = request_new_parent(l->c, l->cmd, l->a);
+    request_claim_parent(r);
+    return r;
+}
+
+static void switch_mode(struct local_context *l)
+{
+    struct request *r = begin(l);
+    r->fanout.sum = UNCHOSEN;
+    send_step(r);
+}
+
+/* ---- STATUS and ATTACH ---- */
+
+static void status(struct local_context *l)
+{
+    struct bytes v[2 + FOLLOW_LOCKS] = {BYTES("synod"), BYTES("follow-status")};
+    struct cmd_args a = {v, 2 + FOLLOW_LOCKS};
+    put_locks(v + 2);
+    dispatch_keyed(l->c, command_find(&a, NULL), &a, false, l->out);
+}
+
+/* The check only gives an early error, because every write is checked again in its group. */
+static void on_attach_status(void *ctx, struct parsed_reply got)
+{
+    struct request *r = ctx;
+    struct reply out = {&r->reply, r->version};
+    struct parsed_reply name, state = {0}, run = {0};
+    bool parsed = reply_parse_next(&got, &name) && reply_parse_next(&got, &state) &&
+                  reply_parse_next(&got, &name) && reply_parse_next(&got, &run);
+    if (got.status != REPLY_STATUS_OK) {
+        reply_error_bytes(&out, got.bytes);
+    } else if (!parsed || !bytes_equal(state.bytes, BYTES("on")) ||
+               (r->fanout.sum && r->fanout.sum != run.number)) {
+        reply_error(&out, follow_error(VIEW_NOT_FOLLOWING));
+    } else {
+        if (r->client) r->client->follow_epoch = (uint32_t)(2 * run.number - 1);
+        reply_i64(&out, run.number);
+    }
+    finish(r);
+}
+
+static void attach(struct local_context *l)
+{
+    int64_t run = 0;
+    struct bytes locks[FOLLOW_LOCKS];
+    if (l->a->count == 4 && (!bytes_to_i64(l->a->v[3], &run) || run < 1))
+        return reply_error(l->out, ERR_NOT_INTEGER);
+    struct request *r = begin(l);
+    r->fanout.sum = run;
+    put_locks(locks);
+    (void)router_send_to_slot(
+        l->n, 0,
+        &(struct router_command){"synod|follow-status", locks, FOLLOW_LOCKS, on_attach_status, r});
+}
+
+/* ---- ADVANCE and NOTE ---- */
+
+const struct command *follow_resolve(const struct client *c, const struct cmd_args *a,
+                                     struct follow_step *step, struct reply *out)
+{
+    const struct command *cmd = follow_step_parse(a, step, out);
+    if (!cmd || c->follow_epoch) return cmd;
+    reply_error(out, "NOTFOLLOWING this connection does not belong to a migration; send SYNOD "
+                     "FOLLOW ATTACH first");
+    return NULL;
+}
+
+static void local_follow(struct local_context *l)
+{
+    struct follow_step step;
+    bool switches = arg_is(l, 2, "start") || arg_is(l, 2, "takeover") || arg_is(l, 2, "stop");
+    if (l->a->count == 3 && switches) return switch_mode(l);
+    if (l->a->count == 3 && arg_is(l, 2, "status")) return status(l);
+    if (l->a->count <= 4 && arg_is(l, 2, "attach")) return attach(l);
+    const struct command *cmd = follow_resolve(l->c, l->a, &step, l->out);
+    if (cmd) dispatch_keyed(l->c, cmd, &step.args, false, l->out);
+}
+
+const struct local_handler follow_handlers[] = {{"synod|follow", local_follow}, {0}};
