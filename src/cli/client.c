@@ -307,6 +307,11 @@ static bool client_failed(struct client *c, const char *format, ...)
     return false;
 }
 
+void client_set_timeout(struct client *c, uint32_t timeout_ms)
+{
+    c->timeout_ms = timeout_ms;
+}
+
 int client_fd(const struct client *c)
 {
     return c->fd;

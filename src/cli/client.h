@@ -101,6 +101,7 @@ const struct client_reply *client_wait(struct client *c);
 const struct client_reply *client_call(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
+void client_set_timeout(struct client *c, uint32_t timeout_ms);
 int client_fd(const struct client *c); /* Returns the socket, for poll(). */
 /* Returns the message of the client's first failure, or "" if there was none. */
 const char *client_error(const struct client *c);

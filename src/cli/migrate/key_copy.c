@@ -1,5 +1,6 @@
 #include "cli/migrate/key_copy.h"
 
+#include "cli/clock.h"
 #include "cli/dump/dump_reader.h"
 #include "cli/dump/importer.h"
 #include "rdb/format.h"
@@ -11,6 +12,8 @@
 
 /* A payload is compressed, and RESTORE accepts at most 32 MiB of expanded data. */
 #define LARGE_BYTES  (256u << 10)
+#define PAYLOAD_MAX  (1u << 30)
+#define STALL_MS     30000
 #define FOOTER_BYTES 10 /* A payload's version and checksum. */
 #define REQUESTS     6  /* The commands that key_copy_fetch() sends. */
 
@@ -34,7 +37,8 @@ const char *key_copy_name(struct bytes key, char out[KEY_COPY_NAME_MAX])
 bool key_copy_is_redirect(const struct client_reply *r)
 {
     static const char *const codes[] = {"MOVED",      "ASK",      "TRYAGAIN", "CLUSTERDOWN",
-                                        "MASTERDOWN", "REDIRECT", "LOADING",  "BUSY"};
+                                        "MASTERDOWN", "REDIRECT", "LOADING",  "BUSY",
+                                        "TIMEOUT",    "UNKNOWN"};
     for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
         if (client_reply_failed(r, codes[i])) return true;
     return false;
@@ -43,11 +47,11 @@ bool key_copy_is_redirect(const struct client_reply *r)
 static enum key_copy_result refused(const struct client *c, const struct client_reply *r,
                                     char error[SOURCE_ERROR_MAX])
 {
-    source_call_failed(c, r, "fetch the key from the source", error);
+    source_call_failed(c, r, "fetch the key", error);
     return !r ? KEY_COPY_BROKEN : key_copy_is_redirect(r) ? KEY_COPY_MOVED : KEY_COPY_REFUSED;
 }
 
-bool key_copy_is_supported(struct bytes payload, char error[SOURCE_ERROR_MAX])
+static bool is_supported(struct bytes payload, char error[SOURCE_ERROR_MAX])
 {
     if (!payload.size) return true;
     if (!rdb_payload_check(payload))
@@ -70,7 +74,7 @@ static enum key_copy_result take_reply(const struct client *c, const struct clie
     strcpy(copy->replication_id, info.replication_id);
     copy->offset = info.offset;
     buf_clear(&copy->payload);
-    if (!key_copy_is_supported(exec->items[0].text, error)) return KEY_COPY_REFUSED;
+    if (!is_supported(exec->items[0].text, error)) return KEY_COPY_REFUSED;
     buf_append_bytes(&copy->payload, exec->items[0].text);
     copy->expire_ms = exec->items[1].integer < 0 ? -1 : exec->items[1].integer;
     return KEY_COPY_OK;
@@ -93,6 +97,84 @@ enum key_copy_result key_copy_fetch(struct client *source, uint64_t db, struct b
         if (r->type == CLIENT_ERROR && result == KEY_COPY_OK) result = refused(source, r, error);
     }
     return result == KEY_COPY_OK ? take_reply(source, r, copy, error) : result;
+}
+
+void key_copy_request(struct client *c, struct bytes key)
+{
+    client_append(c, 2, (struct bytes[]){BYTES("PEXPIRETIME"), key});
+    client_append(c, 2, (struct bytes[]){BYTES("DUMP"), key});
+}
+
+static bool receive_more(struct client *c, char error[SOURCE_ERROR_MAX])
+{
+    for (uint64_t deadline = clock_ms() + STALL_MS; clock_ms() < deadline;) {
+        int got = client_receive(c, STALL_MS);
+        if (got) return got > 0 || source_call_failed(c, NULL, "fetch the key", error);
+    }
+    return source_fail(error, "cannot fetch the key: no data arrived for %d ms", STALL_MS);
+}
+
+/* Waits for the first line of the next reply. If the reply is a bulk string, consumes the line and
+ * sets *size. Otherwise sets *size to -1. */
+static bool receive_bulk_size(struct client *c, int64_t *size, char error[SOURCE_ERROR_MAX])
+{
+    struct bytes in;
+    const uint8_t *end;
+    while (in = client_unread(c), !in.size || !(end = memchr(in.data, '\n', in.size)))
+        if (!receive_more(c, error)) return false;
+    size_t line = (size_t)(end - in.data) + 1;
+    if (in.data[0] != '$' || line < 4 || !bytes_to_i64(bytes_of(in.data + 1, line - 3), size) ||
+        *size < 0)
+        *size = -1;
+    else
+        client_skip(c, line);
+    return true;
+}
+
+/* Appends `size` bytes to `out`, or discards them if `out` is NULL. */
+static bool receive_bytes(struct client *c, uint64_t size, struct buf *out,
+                          char error[SOURCE_ERROR_MAX])
+{
+    for (;;) {
+        struct bytes in = client_unread(c);
+        if (in.size > size) in.size = size;
+        if (out) buf_append_bytes(out, in);
+        client_skip(c, in.size);
+        if (!(size -= in.size)) return true;
+        if (!receive_more(c, error)) return false;
+    }
+}
+
+/* A payload is read in pieces, so that one above the client's limit does not end the connection. */
+static enum key_copy_result receive_payload(struct client *c, struct buf *out,
+                                            char error[SOURCE_ERROR_MAX])
+{
+    int64_t size;
+    if (!receive_bulk_size(c, &size, error)) return KEY_COPY_BROKEN;
+    if (size < 0) {
+        const struct client_reply *r = client_wait(c);
+        return r && r->type == CLIENT_NIL ? KEY_COPY_OK : refused(c, r, error);
+    }
+    if (!receive_bytes(c, (uint64_t)size, size > PAYLOAD_MAX ? NULL : out, error) ||
+        !receive_bytes(c, 2, NULL, error))
+        return KEY_COPY_BROKEN;
+    if (size > PAYLOAD_MAX)
+        return source_fail(error, "the value is larger than 1 GiB"), KEY_COPY_REFUSED;
+    return is_supported(buf_bytes(out), error) ? KEY_COPY_OK : KEY_COPY_REFUSED;
+}
+
+enum key_copy_result key_copy_receive(struct client *c, struct key_copy *copy,
+                                      char error[SOURCE_ERROR_MAX])
+{
+    buf_clear(&copy->payload);
+    const struct client_reply *r = client_wait(c);
+    if (!r) return refused(c, r, error);
+    enum key_copy_result first = r->type == CLIENT_INTEGER ? KEY_COPY_OK : refused(c, r, error);
+    copy->expire_ms = r->integer < 0 ? -1 : r->integer;
+    enum key_copy_result result = receive_payload(c, &copy->payload, error);
+    if (result == KEY_COPY_OK) result = first;
+    if (result != KEY_COPY_OK) buf_clear(&copy->payload);
+    return result;
 }
 
 void key_copy_deinit(struct key_copy *copy)

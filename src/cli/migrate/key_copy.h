@@ -36,10 +36,15 @@ enum key_copy_result key_copy_fetch(struct client *source, uint64_t db, struct b
                                     struct key_copy *copy, char error[SOURCE_ERROR_MAX]);
 void key_copy_deinit(struct key_copy *copy);
 
+/* Read many keys of the selected database in a pipeline, from the source or from synod: append any
+ * number of requests, and then receive as many copies. These copies have no offset, and their value
+ * and expiry time are read separately. The payload is empty unless the result is KEY_COPY_OK. */
+void key_copy_request(struct client *c, struct bytes key);
+enum key_copy_result key_copy_receive(struct client *c, struct key_copy *copy,
+                                      char error[SOURCE_ERROR_MAX]);
+
 /* Returns true if `r` is an error that KEY_COPY_MOVED stands for. */
 bool key_copy_is_redirect(const struct client_reply *r);
-/* Returns true if the reply of DUMP is empty, or is intact and has a type that synod supports. */
-bool key_copy_is_supported(struct bytes payload, char error[SOURCE_ERROR_MAX]);
 
 /* Fills in the one command, RESTORE or DEL, that makes `key` in the selected database equal to the
  * copy, and returns its argument count. The command is idempotent and may be part of a transaction.
@@ -50,8 +55,8 @@ size_t key_copy_command(struct key_copy *copy, struct bytes key,
 /* Returns true if the value may be too large for that command. Use key_copy_import() then. */
 bool key_copy_is_large(const struct key_copy *copy);
 /* Replaces the key in the cluster of the node at `at` in many steps, as the first copy does.
- * Readers can see a partial value meanwhile, so move the checkpoint only afterwards. Returns false
- * with a message in `error`. */
+ * Readers can see a partial value meanwhile, so move the checkpoint only afterwards. `run` is the
+ * reply of SYNOD FOLLOW START. Returns false with a message in `error`. */
 bool key_copy_import(const struct key_copy *copy, uint64_t db, struct bytes key, const char *at,
                      int64_t run, char error[SOURCE_ERROR_MAX]);
 

@@ -5,3 +5,5 @@ cli_main += files(
 )
 cli_main += files('applier.c', 'apply_queue.c', 'batch_sender.c', 'stale_keys.c', 'stream_parser.c',
   'translate.c')
+cli_main += files('promote.c', 'scan_follow.c', 'scan_watch.c', 'sides.c', 'value_digest.c', 'verify.c')
+cli_main += files('checkpoint.c')

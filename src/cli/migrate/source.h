@@ -115,6 +115,8 @@ void source_parse_info(struct bytes text, struct source_info *info);
 /* Returns the value of a field in a reply of INFO, or empty bytes. */
 struct bytes source_info_field(struct bytes text, const char *name);
 
+/* Writes HOST:PORT. Returns false if either part is invalid. */
+bool source_join_address(struct bytes host, int64_t port, char out[OPTION_ADDRESS_MAX]);
 /* Writes a message to `error` and returns false. */
 bool source_fail(char error[SOURCE_ERROR_MAX], const char *format, ...)
     __attribute__((format(printf, 2, 3)));

@@ -8,7 +8,5 @@
 struct client_login source_login(const struct source *s);
 /* Copies `text` as a C string, shortened if it does not fit. */
 void source_copy_text(char *out, size_t out_size, struct bytes text);
-/* Writes HOST:PORT. Returns false if either part is invalid. */
-bool source_join_address(struct bytes host, int64_t port, char out[OPTION_ADDRESS_MAX]);
 
 #endif

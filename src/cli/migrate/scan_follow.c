@@ -1,0 +1,467 @@
+#include "cli/migrate/scan_follow.h"
+
+#include "base/mem.h"
+#include "cli/clock.h"
+#include "cli/migrate/key_copy.h"
+#include "cli/migrate/scan_watch.h"
+#include "rdb/read.h"
+#include "ring/slot.h"
+
+#include <stdio.h>
+#include <sys/random.h>
+
+#define CHECKPOINT_NAME "scan"
+#define BATCH_KEYS      256
+#define BATCH_BYTES     (256u << 10)
+#define ROUND_MS        100 /* The shortest time between two rounds. */
+#define LAYOUT_MS       2000
+#define PROGRESS_MS     5000
+#define RETRY_MS        200
+#define RESTART_MS      1000
+
+static const char limits[] =
+    "copying with SCAN, DUMP and keyspace notifications. Unlike PSYNC, this cannot guarantee:\n"
+    "- consistent reads before --promote: keys arrive one by one and in any order, so readers can\n"
+    "  see part of a transaction;\n"
+    "- resuming: after a restart, a lost connection, a failover, a slot move, FLUSHDB or SWAPDB,\n"
+    "  synod is emptied and the copy begins again;\n"
+    "- keeping up with large keys: each change copies the whole key, which blocks the source;\n"
+    "- completeness if notifications are switched off for a while, or a change sends none.\n"
+    "Run --verify before --promote.\n";
+
+enum outcome {
+    DONE,
+    AGAIN,    /* Changes may have been missed, so a new copy is needed. */
+    PROMOTED, /* Follow mode has ended. */
+    FAILED
+};
+
+struct fetched {
+    struct bytes key;
+    struct key_copy copy;
+};
+
+struct scan {
+    struct sides *sides;
+    int64_t run;
+    struct scan_watch watch;
+    struct checkpoint checkpoint; /* The next checkpoint to store. */
+    struct buf stored, next;      /* The checkpoint that synod has, and the one being sent. */
+    struct key_list functions;    /* The libraries that were last loaded into synod. */
+
+    /* The keys that are fetched but not yet written. All belong to the database `db`. */
+    unsigned db;
+    struct fetched batch[BATCH_KEYS];
+    size_t count, bytes;
+
+    uint64_t keys_copied, progress_ms;
+};
+
+static void show_progress(struct scan *s, bool now)
+{
+    if (!now && clock_ms() - s->progress_ms < PROGRESS_MS) return;
+    s->progress_ms = clock_ms();
+    printf("%s: %llu keys copied, %zu waiting, %llu not migrated\n",
+           s->checkpoint.phase == CHECKPOINT_SCAN ? "following" : "copying",
+           (unsigned long long)s->keys_copied, s->watch.changed.by_hash.count,
+           (unsigned long long)stale_keys_total(&s->checkpoint.position.stale));
+    (void)fflush(stdout);
+}
+
+/* Records a key that synod cannot have. The key is tried again when it changes. */
+static void refuse(struct scan *s, struct bytes key, const char *cause)
+{
+    char name[KEY_COPY_NAME_MAX];
+    struct stale_keys *stale = &s->checkpoint.position.stale;
+    if (!stale_keys_has(stale, s->db, key))
+        (void)fprintf(stderr, "synod: warning: database %u, key %s is not migrated: %s\n", s->db,
+                      key_copy_name(key, name), cause);
+    stale_keys_add(stale, (struct stale_key){s->db, true, key});
+    (void)snprintf(stale->cause, sizeof stale->cause, "%.*s", STALE_KEYS_CAUSE_MAX - 1, cause);
+}
+
+/* ---- writing to synod ---- */
+
+/* Reads the stored checkpoint into s->stored. Unless `take_over` is set, it must be this
+ * process's. */
+static enum outcome reload(struct scan *s, bool take_over)
+{
+    struct sides *d = s->sides;
+    if (!sides_read_status(d)) return sleep_ms(RESTART_MS), AGAIN;
+    if (d->state != FOLLOW_ON || d->run != s->run) return PROMOTED;
+    buf_clear(&s->stored);
+    if (d->checkpoints) checkpoint_encode(&d->checkpoint[0], &s->stored);
+    if (d->checkpoints == 1 && d->checkpoint[0].owner == s->checkpoint.owner) return DONE;
+    if (take_over && d->checkpoints <= 1) return DONE;
+    source_fail(d->error, "another synod migrate has taken over the migration");
+    return FAILED;
+}
+
+static void append_transaction(struct scan *s, struct client *c, struct fetched *keys, size_t count)
+{
+    struct bytes argv[KEY_COPY_ARGS_MAX];
+    s->checkpoint.sequence++;
+    buf_clear(&s->next);
+    checkpoint_encode(&s->checkpoint, &s->next);
+    client_appendf(c, "MULTI");
+    client_append(c, 6,
+                  (struct bytes[]){BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ADVANCE"),
+                                   BYTES(CHECKPOINT_NAME), buf_bytes(&s->stored),
+                                   buf_bytes(&s->next)});
+    for (size_t i = 0; i < count; i++)
+        client_append(c, key_copy_command(&keys[i].copy, keys[i].key, argv), argv);
+    client_appendf(c, "EXEC");
+}
+
+/* Returns the reply of EXEC, or NULL if the connection failed. Puts the first error in sides->error
+ * unless the transaction ran. */
+static const struct client_reply *send_transaction(struct scan *s, struct fetched *keys,
+                                                   size_t count)
+{
+    struct sides *d = s->sides;
+    struct client *c = sides_attach(d);
+    const struct client_reply *r = NULL;
+    bool exists = false, good = true;
+    if (!c || (count && !sides_select(d, c, s->db, &exists))) return NULL;
+    if (count && !exists) return source_fail(d->error, "synod has no database %u", s->db), NULL;
+    append_transaction(s, c, keys, count);
+    for (size_t i = 0; i < count + 3; i++) {
+        r = client_wait(c);
+        if (good && (!r || r->type == CLIENT_ERROR))
+            good = source_call_failed(c, r, "write to synod", d->error);
+    }
+    return r;
+}
+
+static bool is_temporary(const struct client_reply *r)
+{
+    return !r || key_copy_is_redirect(r) || client_reply_failed(r, "CHECKPOINT") ||
+           client_reply_failed(r, "NOTFOLLOWING");
+}
+
+/* Writes the keys and the checkpoint in one transaction, with retries. Sets *reply to the reply of
+ * EXEC, which is an error if synod has refused the transaction. */
+static enum outcome commit(struct scan *s, struct fetched *keys, size_t count,
+                           const struct client_reply **reply)
+{
+    for (;;) {
+        *reply = send_transaction(s, keys, count);
+        if (*reply && (*reply)->count == count + 1) {
+            buf_clear(&s->stored);
+            buf_append_bytes(&s->stored, buf_bytes(&s->next));
+            return DONE;
+        }
+        if (!is_temporary(*reply)) return DONE;
+        if (!*reply) sides_detach(s->sides);
+        sleep_ms(RETRY_MS);
+        enum outcome o = reload(s, s->checkpoint.position.offset == 0);
+        if (o == PROMOTED || o == FAILED) return o;
+        if (!scan_watch_poll(&s->watch)) return AGAIN;
+    }
+}
+
+static enum outcome store_checkpoint(struct scan *s)
+{
+    const struct client_reply *r;
+    enum outcome o = commit(s, NULL, 0, &r);
+    return o == DONE && r->type != CLIENT_ARRAY ? FAILED : o;
+}
+
+/* Writes a key in steps, which also works where RESTORE exceeds a limit. */
+static void import(struct scan *s, const struct fetched *k)
+{
+    char error[SOURCE_ERROR_MAX];
+    if (!k->copy.payload.size)
+        refuse(s, k->key, s->sides->error);
+    else if (key_copy_import(&k->copy, s->db, k->key, s->sides->at, s->run, error))
+        stale_keys_remove(&s->checkpoint.position.stale, s->db, k->key);
+    else
+        refuse(s, k->key, error);
+}
+
+static enum outcome write_keys(struct scan *s, struct fetched *keys, size_t count)
+{
+    const struct client_reply *r;
+    enum outcome o = commit(s, keys, count, &r);
+    if (o != DONE) return o;
+    if (r->type != CLIENT_ARRAY && count > 1) {
+        o = write_keys(s, keys, count / 2);
+        return o == DONE ? write_keys(s, keys + count / 2, count - count / 2) : o;
+    }
+    for (size_t i = 0; i < count; i++)
+        if (r->type != CLIENT_ARRAY || r->items[i + 1].type == CLIENT_ERROR)
+            import(s, &keys[i]);
+        else
+            stale_keys_remove(&s->checkpoint.position.stale, s->db, keys[i].key);
+    return DONE;
+}
+
+static enum outcome write_batch(struct scan *s)
+{
+    enum outcome o = s->count ? write_keys(s, s->batch, s->count) : DONE;
+    for (size_t i = 0; i < s->count; i++) key_copy_deinit(&s->batch[i].copy);
+    s->keys_copied += s->count;
+    s->count = s->bytes = 0;
+    show_progress(s, false);
+    return o == DONE && !scan_watch_poll(&s->watch) ? AGAIN : o;
+}
+
+/* ---- copying keys ---- */
+
+static enum outcome receive_key(struct scan *s, struct client *source, struct bytes key)
+{
+    struct fetched *k = &s->batch[s->count];
+    k->key = key;
+    enum key_copy_result result = key_copy_receive(source, &k->copy, s->sides->error);
+    if (result == KEY_COPY_REFUSED) return refuse(s, key, s->sides->error), DONE;
+    if (result != KEY_COPY_OK) return AGAIN;
+    if (k->copy.payload.size && rdb_kind_of_type(k->copy.payload.data[0]) == RDB_KIND_STREAM &&
+        !key_set_add(&s->watch.streams, s->db, key))
+        return source_fail(s->sides->error, "the source has too many streams for --scan"), FAILED;
+    if (key_copy_is_large(&k->copy)) {
+        import(s, k);
+        key_copy_deinit(&k->copy);
+        s->keys_copied++;
+        return scan_watch_poll(&s->watch) ? DONE : AGAIN;
+    }
+    s->count++;
+    s->bytes += key.size + k->copy.payload.size;
+    return s->bytes >= BATCH_BYTES ? write_batch(s) : DONE;
+}
+
+/* Copies keys of the database s->db, which `source` has selected. A key that changes between its
+ * two reads is copied again, because the change sends a notification. */
+static enum outcome copy_keys(struct scan *s, struct client *source, struct key_list *list)
+{
+    size_t count;
+    const struct bytes *keys = key_list_array(list, &count);
+    enum outcome o = DONE;
+    for (size_t first = 0; o == DONE && first < count; first += BATCH_KEYS) {
+        size_t end = count - first < BATCH_KEYS ? count : first + BATCH_KEYS;
+        for (size_t i = first; i < end; i++) key_copy_request(source, keys[i]);
+        for (size_t i = first; o == DONE && i < end; i++) o = receive_key(s, source, keys[i]);
+        if (o == DONE) o = write_batch(s);
+    }
+    return o;
+}
+
+static enum outcome select_database(struct scan *s, struct client *source, unsigned db)
+{
+    struct sides *d = s->sides;
+    bool exists;
+    s->db = db;
+    if (db >= d->databases)
+        return source_fail(d->error,
+                           "the source uses database %u, but synod has only %u databases; "
+                           "restart its nodes with a higher --databases",
+                           db, d->databases),
+               FAILED;
+    if (!sides_select(d, source, db, &exists)) return AGAIN;
+    return exists ? DONE : (source_fail(d->error, "the source has no database %u", db), AGAIN);
+}
+
+static enum outcome copy_database(struct scan *s, struct client *source, unsigned db)
+{
+    char cursor[SCAN_CURSOR_MAX] = "0";
+    struct key_list page = {0};
+    enum outcome o = select_database(s, source, db);
+    while (o == DONE) {
+        o = sides_scan(s->sides, source, cursor, &page) ? copy_keys(s, source, &page) : AGAIN;
+        if (strcmp(cursor, "0") == 0) break;
+    }
+    key_list_deinit(&page);
+    return o;
+}
+
+/* Copies the keys that have changed so far. Later changes wait for the next round. */
+static enum outcome copy_changed(struct scan *s)
+{
+    enum { LISTS = SIDES_DATABASES + 1 }; /* The last list is for all higher databases. */
+    const struct source_layout *layout = &s->sides->layout;
+    size_t count = layout->shards * LISTS;
+    struct key_list *lists = mem_zalloc(count * sizeof *lists);
+    uint64_t hash;
+    void *value;
+    for (size_t at = 0; map_next(&s->watch.changed.by_hash, &at, &hash, &value);) {
+        const struct set_key *k = value;
+        struct bytes key = bytes_of(k->name, k->size);
+        unsigned db = k->db < SIDES_DATABASES ? k->db : SIDES_DATABASES;
+        key_list_add(&lists[layout->owner[slot_of(key)] * LISTS + db], key);
+    }
+    key_set_deinit(&s->watch.changed);
+
+    enum outcome o = DONE;
+    for (size_t i = 0; i < count; i++) {
+        struct client *source = s->sides->master[i / LISTS].client;
+        if (o == DONE && lists[i].names.size) o = select_database(s, source, (unsigned)(i % LISTS));
+        if (o == DONE) o = copy_keys(s, source, &lists[i]);
+        key_list_deinit(&lists[i]);
+    }
+    mem_free(lists);
+    return o;
+}
+
+/* ---- functions ---- */
+
+/* Classifies a failed call to synod. */
+static enum outcome after_failure(struct scan *s)
+{
+    enum outcome o = reload(s, false);
+    return o == DONE ? AGAIN : o;
+}
+
+static enum outcome load_functions(struct scan *s)
+{
+    size_t count;
+    const struct bytes *list = key_list_array(&s->functions, &count);
+    struct client *c = sides_attach(s->sides);
+    const struct client_reply *r = c ? client_call(c, "FUNCTION FLUSH") : NULL;
+    for (size_t i = 1; r && r->type != CLIENT_ERROR && i < count; i += 2) {
+        client_append(
+            c, 4, (struct bytes[]){BYTES("FUNCTION"), BYTES("LOAD"), BYTES("REPLACE"), list[i]});
+        r = client_wait(c);
+    }
+    if (r && r->type != CLIENT_ERROR) return DONE;
+    if (c) source_call_failed(c, r, "load the source's functions into synod", s->sides->error);
+    if (!is_temporary(r)) return FAILED;
+    sides_detach(s->sides);
+    return after_failure(s);
+}
+
+/* Functions send no notifications, so each round compares them. */
+static enum outcome copy_functions(struct scan *s)
+{
+    struct key_list all = {0}, one = {0};
+    bool good = true;
+    for (unsigned i = 0; good && i < s->sides->layout.shards; i++) {
+        good = sides_list_functions(s->sides, s->sides->master[i].client, &one);
+        buf_append_bytes(&all.names, buf_bytes(&one.names));
+    }
+    bool changed = good && !bytes_equal(buf_bytes(&all.names), buf_bytes(&s->functions.names));
+    key_list_deinit(&one);
+    key_list_deinit(changed ? &s->functions : &all);
+    if (changed) s->functions = all;
+    return !good ? AGAIN : changed ? load_functions(s) : DONE;
+}
+
+/* ---- the phases ---- */
+
+static enum outcome empty_synod(struct scan *s)
+{
+    s->checkpoint.phase = CHECKPOINT_COPYING;
+    s->checkpoint.position.stale = (struct stale_keys){0};
+    strcpy(s->checkpoint.replication_id, s->sides->fingerprint);
+    s->keys_copied = 0;
+    enum outcome o = store_checkpoint(s);
+    if (o != DONE) return o;
+    s->checkpoint.position.offset++;
+
+    struct client *c = sides_attach(s->sides);
+    const struct client_reply *r = c ? client_call(c, "FLUSHALL") : NULL;
+    buf_clear(&s->functions.names);
+    if (client_reply_is(r, CLIENT_STATUS, "OK")) return load_functions(s);
+    if (c) source_call_failed(c, r, "empty synod", s->sides->error);
+    if (!is_temporary(r)) return FAILED;
+    sides_detach(s->sides);
+    return after_failure(s);
+}
+
+static enum outcome copy_everything(struct scan *s)
+{
+    enum outcome o = empty_synod(s);
+    for (unsigned i = 0; o == DONE && i < s->sides->layout.shards; i++) {
+        struct source_master *m = &s->sides->master[i];
+        /* The list of databases must be newer than the subscription. */
+        if (!sides_read_info(s->sides, m)) return AGAIN;
+        if (m->info.has_high_database) return select_database(s, m->client, SIDES_DATABASES);
+        for (unsigned db = 0; o == DONE && db < SIDES_DATABASES; db++)
+            if (!db || m->info.databases >> db & 1) o = copy_database(s, m->client, db);
+    }
+    return o;
+}
+
+static enum outcome run_round(struct scan *s)
+{
+    if (!scan_watch_sync(&s->watch)) return AGAIN;
+    enum outcome o = copy_changed(s);
+    if (o == DONE) o = copy_functions(s);
+    if (o != DONE) return o;
+    bool first = s->checkpoint.phase != CHECKPOINT_SCAN;
+    s->checkpoint.phase = CHECKPOINT_SCAN;
+    s->checkpoint.position.offset++;
+    o = store_checkpoint(s);
+    if (o == DONE) show_progress(s, first);
+    return o;
+}
+
+/* A Sentinel that is down must not cause a new copy, so only a different layout does. */
+static bool has_new_layout(struct sides *d)
+{
+    struct source_layout *now = mem_dup(&d->layout, sizeof d->layout);
+    bool changed =
+        source_discover(d->source, now, d->error) && !source_layouts_equal(now, &d->layout);
+    mem_free(now);
+    return changed && !source_fail(d->error, "the source has failed over or moved slots");
+}
+
+/* synod keeps its data until the source is reachable, so that --promote --force can still use it.
+ */
+static enum outcome copy_and_follow(struct scan *s)
+{
+    if (!sides_connect_source(s->sides)) return AGAIN;
+    if (!scan_watch_start(&s->watch)) return s->watch.is_fatal ? FAILED : AGAIN;
+    enum outcome o = copy_everything(s);
+    for (uint64_t checked_ms = clock_ms(); o == DONE;) {
+        uint64_t began_ms = clock_ms();
+        o = run_round(s);
+        if (o == DONE && began_ms - checked_ms >= LAYOUT_MS) {
+            if (has_new_layout(s->sides)) return AGAIN;
+            checked_ms = began_ms;
+        }
+        uint64_t elapsed_ms = clock_ms() - began_ms;
+        if (o == DONE && elapsed_ms < ROUND_MS) sleep_ms((long)(ROUND_MS - elapsed_ms));
+    }
+    return o;
+}
+
+static enum outcome run(struct scan *s)
+{
+    char last[SOURCE_ERROR_MAX] = "";
+    enum outcome o = reload(s, true);
+    while (o == DONE || o == AGAIN) {
+        int64_t rounds = s->checkpoint.position.offset;
+        s->watch = (struct scan_watch){.sides = s->sides};
+        o = copy_and_follow(s);
+        scan_watch_deinit(&s->watch);
+        s->count = s->bytes = 0;
+        if (o != AGAIN) break;
+        if (rounds != s->checkpoint.position.offset || strcmp(last, s->sides->error) != 0)
+            (void)fprintf(stderr, "synod: warning: %s; the copy will begin again\n",
+                          s->sides->error);
+        strcpy(last, s->sides->error);
+        sleep_ms(RESTART_MS);
+        o = reload(s, s->checkpoint.position.offset == 0);
+    }
+    return o;
+}
+
+int migrate_scan(const struct source *source, const char *at)
+{
+    struct sides *sides = sides_open(source, at);
+    if (!sides) return EXIT_FAILED;
+    struct scan *s = mem_zalloc(sizeof *s);
+    s->sides = sides;
+    s->run = sides->run;
+    if (getrandom(&s->checkpoint.owner, sizeof s->checkpoint.owner, 0) < 0)
+        s->checkpoint.owner = clock_ns();
+    (void)fputs(limits, stdout);
+    (void)fflush(stdout);
+    int status = run(s) == PROMOTED ? EXIT_DONE : cli_fail("%s", sides->error);
+    if (status == EXIT_DONE) printf("follow mode has ended, and so has the migration\n");
+    for (size_t i = 0; i < BATCH_KEYS; i++) key_copy_deinit(&s->batch[i].copy);
+    buf_deinit(&s->stored), buf_deinit(&s->next);
+    key_list_deinit(&s->functions);
+    mem_free(s);
+    sides_free(sides);
+    return status;
+}

@@ -1,0 +1,17 @@
+/* The fallback of `synod migrate` for a source that refuses PSYNC. It empties synod, copies every
+ * key with SCAN and DUMP, and then copies keys again as they change (scan_watch.h).
+ *
+ * The copying proceeds in rounds. A round copies all keys that changed before it began, and then
+ * stores the checkpoint "scan" with the round's number as its offset. Every write is part of a
+ * transaction that advances this checkpoint, so a write that was delayed, or that comes from a
+ * second process, cannot replace a newer value. */
+#ifndef SYNOD_CLI_MIGRATE_SCAN_FOLLOW_H
+#define SYNOD_CLI_MIGRATE_SCAN_FOLLOW_H
+
+#include "cli/migrate/source.h"
+
+/* Runs until follow mode ends, and returns the exit status. Follow mode must be on. `at` is the
+ * address of a node of synod. */
+int migrate_scan(const struct source *source, const char *at);
+
+#endif

@@ -1,0 +1,49 @@
+/* Reduces the reply of DUMP to hashes that do not depend on the server or on the value's encoding.
+ * A payload is untrusted, so a sandboxed child process parses it.
+ *
+ * A digest omits the state in which a real replica also differs from its master: a HyperLogLog's
+ * encoding and cached count, and a stream's consumers without pending entries, delivery counts and
+ * times, entries-read counters and idempotency tokens. Single-threaded; calls block. */
+#ifndef SYNOD_CLI_MIGRATE_VALUE_DIGEST_H
+#define SYNOD_CLI_MIGRATE_VALUE_DIGEST_H
+
+#include "cli/migrate/key_copy.h"
+
+/* The most digests that may be requested and not yet received. They fit into a pipe. */
+#define VALUE_DIGEST_WINDOW 128
+
+enum digest_part {
+    DIGEST_TYPE, /* 0 if the key does not exist, and then all parts are 0. */
+    DIGEST_CONTENT,
+    DIGEST_EXPIRY,
+    DIGEST_FIELD_EXPIRY,
+    DIGEST_STREAM_IDS,
+    DIGEST_GROUPS,
+    DIGEST_PENDING,
+    DIGEST_PARTS
+};
+
+struct value_digest {
+    uint64_t part[DIGEST_PARTS];
+    bool malformed;
+};
+
+struct digester {
+    int pid, to, from;
+};
+
+/* Starts the child process. Returns false with a message in `error`. */
+bool digester_open(struct digester *d, char error[SOURCE_ERROR_MAX]);
+void digester_close(struct digester *d);
+/* Requests the digest of a copy. A key or field that expires before the Unix time horizon_ms counts
+ * as absent. Returns false with a message in `error` if the child has died. */
+bool digester_send(struct digester *d, const struct key_copy *copy, int64_t horizon_ms,
+                   char error[SOURCE_ERROR_MAX]);
+/* Returns the oldest requested digest, or false with a message in `error`. */
+bool digester_receive(struct digester *d, struct value_digest *out, char error[SOURCE_ERROR_MAX]);
+
+/* Returns a phrase such as "has a different expiry time", or NULL if the digests are equal. */
+const char *value_digest_difference(const struct value_digest *source,
+                                    const struct value_digest *synod);
+
+#endif
