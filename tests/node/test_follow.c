@@ -1,5 +1,5 @@
-/* Follow mode (redis/command/follow.h). All times are simulated. The keys {a} and {b} are in
- * different groups, and neither is in group 0, which stores the checkpoints. */
+/* Follow mode (redis/command/follow.h). All times are simulated. With GROUPS groups, the keys
+ * {a} and {b} are in different groups, and neither is in group 0, which stores the checkpoints. */
 #include "cluster.h"
 #include "redis/command/follow.h"
 #include "ring/slot.h"
@@ -318,9 +318,9 @@ static void expect_following(struct fixture *f)
 TEST(the_mode_survives_splits_merges_and_restarts)
 {
     struct fixture f;
-    set_up(&f, 1, 1);
+    set_up(&f, 1, 2);
     client_check(f.tool, "MSETEX 2 {a} 5 {b} 5 PXAT 1000", ONE);
-    assert_int_not_equal(call(&f, f.app, "SYNOD GROUP SPLIT 0")[0], '-');
+    client_check(f.app, "SYNOD GROUP SPLIT 1", ":2\r\n");
     expect_following(&f);
     size_t memtable_bytes = f.c.member[0].config.memtable_bytes;
     for (int i = 0; i < 2; i++) { /* the first start flushes the mode to the storage engine */
@@ -331,7 +331,7 @@ TEST(the_mode_survives_splits_merges_and_restarts)
     }
     f.app = client_open(&f.c, 0), f.tool = attached(&f, 0);
     expect_following(&f);
-    expect_in(call(&f, f.app, "SYNOD GROUP MERGE 1"), "*");
+    client_check(f.app, "SYNOD GROUP MERGE 1", ":2\r\n");
     expect_following(&f);
     tear_down(&f);
 }
