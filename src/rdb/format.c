@@ -185,3 +185,40 @@ void rdb_put_string(struct buf *out, struct bytes s)
     rdb_put_length(out, s.size);
     buf_append_bytes(out, s);
 }
+
+/* ---- the records of a file ---- */
+
+void rdb_put_header(struct buf *out, enum rdb_target target, const char *release)
+{
+    if (target == RDB_FOR_VALKEY)
+        buf_printf(out, "VALKEY%03u", RDB_VALKEY);
+    else
+        buf_printf(out, "REDIS%04u", RDB_VERSION);
+    buf_u8(out, RDB_OP_AUX);
+    rdb_put_string(out, BYTES("synod-ver"));
+    rdb_put_string(out, bytes_str(release));
+}
+
+void rdb_put_functions(struct buf *out, struct bytes payload)
+{
+    const size_t footer = 10; /* the version and the checksum */
+    if (payload.size > footer) buf_append(out, payload.data, payload.size - footer);
+}
+
+void rdb_put_database(struct buf *out, uint8_t db)
+{
+    buf_u8(out, RDB_OP_DATABASE);
+    rdb_put_length(out, db);
+}
+
+void rdb_put_key(struct buf *out, struct bytes key, int64_t expire_ms, struct bytes value)
+{
+    if (!value.size) return;
+    if (expire_ms >= 0) {
+        buf_u8(out, RDB_OP_EXPIRE_MS);
+        buf_u64(out, (uint64_t)expire_ms);
+    }
+    buf_u8(out, value.data[0]);
+    rdb_put_string(out, key);
+    buf_append(out, value.data + 1, value.size - 1);
+}

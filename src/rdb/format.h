@@ -119,4 +119,15 @@ void rdb_put_length(struct buf *out, uint64_t length);
 /* Appends `s` as an RDB string, compressed with LZF if that saves space. */
 void rdb_put_string(struct buf *out, struct bytes s);
 
+/* The functions below append the records of a dump file. */
+/* Starts a file that has the target's lowest version, and names synod's release in it. */
+void rdb_put_header(struct buf *out, enum rdb_target target, const char *release);
+/* `payload` is the reply of FUNCTION DUMP. */
+void rdb_put_functions(struct buf *out, struct bytes payload);
+/* Selects the database of the following keys. */
+void rdb_put_database(struct buf *out, uint8_t db);
+/* `expire_ms` is a Unix time, or -1 for no expiry. `value` is the type byte followed by the encoded
+ * value, or by its first part. An empty value appends nothing. */
+void rdb_put_key(struct buf *out, struct bytes key, int64_t expire_ms, struct bytes value);
+
 #endif

@@ -14,7 +14,6 @@
 #define WRITE_BYTES (1u << 20)
 #define HEAD        9
 #define WAIT_MS     100
-#define FOOTER      10 /* The version and checksum bytes that end a DUMP payload. */
 
 static bool failed(const struct dump_file *f, const char *operation)
 {
@@ -52,13 +51,6 @@ static bool write_out(struct dump_file *f)
 static bool flush_if_full(struct dump_file *f)
 {
     return f->out.size < WRITE_BYTES || write_out(f);
-}
-
-static void put_aux_field(struct buf *out, const char *name, const char *value)
-{
-    buf_u8(out, RDB_OP_AUX);
-    rdb_put_string(out, bytes_str(name));
-    rdb_put_string(out, bytes_str(value));
 }
 
 static bool is_stdout(const char *path)
@@ -99,16 +91,14 @@ bool dump_file_open(struct dump_file *f, const char *path, enum rdb_target targe
         return false;
     }
     if (!open_destination(f)) return false;
-    buf_printf(&f->out, target == RDB_FOR_VALKEY ? "VALKEY%03u" : "REDIS%04u", f->version);
-    put_aux_field(&f->out, "synod-ver", SYNOD_VERSION);
+    rdb_put_header(&f->out, target, SYNOD_VERSION);
     return true;
 }
 
 bool dump_file_functions(struct dump_file *f, struct bytes payload)
 {
-    if (payload.size > FOOTER) buf_append(&f->out, payload.data, payload.size - FOOTER);
-    buf_u8(&f->out, RDB_OP_DATABASE);
-    rdb_put_length(&f->out, 0);
+    rdb_put_functions(&f->out, payload);
+    rdb_put_database(&f->out, 0);
     return flush_if_full(f);
 }
 
@@ -116,8 +106,7 @@ void dump_file_select(struct dump_file *f, uint8_t db)
 {
     if (db == f->db) return;
     f->db = db;
-    buf_u8(&f->out, RDB_OP_DATABASE);
-    rdb_put_length(&f->out, db);
+    rdb_put_database(&f->out, db);
 }
 
 static void count(struct dump_file *f, uint8_t type)
@@ -130,15 +119,9 @@ static void count(struct dump_file *f, uint8_t type)
 
 bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, struct bytes value)
 {
-    if (!value.size) return true;
-    if (expire_ms >= 0) {
-        buf_u8(&f->out, RDB_OP_EXPIRE_MS);
-        buf_u64(&f->out, (uint64_t)expire_ms);
-    }
-    count(f, value.data[0]);
-    buf_u8(&f->out, value.data[0]);
-    rdb_put_string(&f->out, key);
-    return dump_file_more(f, bytes_of(value.data + 1, value.size - 1));
+    if (value.size) count(f, value.data[0]);
+    rdb_put_key(&f->out, key, expire_ms, value);
+    return flush_if_full(f);
 }
 
 bool dump_file_more(struct dump_file *f, struct bytes value)
