@@ -41,6 +41,7 @@ node_sources = files(
   'frontend/multi.c', 'frontend/multi_tail.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',
   'frontend/command_log.c', 'frontend/hotkeys_command.c', 'frontend/migrate.c', 'frontend/follow_command.c', 'replica/hot_session.c',
   'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
+  'frontend/sync.c',
   'frontend/sentinel.c', 'frontend/sentinel_events.c', 'cluster/sentinel_master.c',
   'frontend/encryption_status.c', 'frontend/status.c', 'frontend/topics.c', 'frontend/message_order.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
   'frontend/command_stats.c', 'frontend/info_fields.c', 'frontend/status_aliases.c',

@@ -252,6 +252,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->frontend.snapshot_scans);
     list_init(&n->frontend.setting_changes), list_init(&n->frontend.restores);
     list_init(&n->frontend.migrations);
+    list_init(&n->frontend.dumps);
+    list_init(&n->frontend.dump_calls);
     n->loop.tick_timer.fire = node_on_timer;
     n->router.deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
@@ -358,6 +360,7 @@ void node_free(struct node *n)
         client_disconnect(c, false);
     }
     map_deinit(&n->clients.by_id);
+    sync_free_dumps(n);
     client_bus_free(n);
     txn_free_all(n);
     txn_scripts_free(n);
@@ -368,6 +371,7 @@ void node_free(struct node *n)
     tasks_free(n);
     snapshot_scans_free(n);
     request_free_all(n);
+    sync_free_calls(n);
     job_commands_free(n);
     jobs_free(n);
     pubsub_free(n);

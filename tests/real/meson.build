@@ -64,6 +64,7 @@ if is_variable('synod')
     'jobs_hostile': [],
     'layout': [],
     'memory': [],
+    'migrate_rdb': ['--io', 'epoll'],
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],

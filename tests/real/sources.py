@@ -14,7 +14,7 @@ import signal
 import ssl
 import subprocess
 
-from harness import Conn, Err, Skip, die_with_parent, expect, free_ports, run, until
+from harness import Conn, Err, Skip, die_with_parent, expect, free_ports, run, scenario, until
 
 REDIS_7, REDIS_8, VALKEY = "redis-7.0", "redis-8.8", "valkey-9.1"
 KINDS = (REDIS_7, REDIS_8, VALKEY)
@@ -41,6 +41,14 @@ def program(kind, tool="server"):
     if kind not in programs():
         raise Skip(f"{kind} is not installed; run make migrate-test")
     return programs()[kind].removesuffix("server") + tool
+
+
+def for_kinds(test, kinds=KINDS, limit=60):
+    """Registers test(env, kind) as one scenario for each kind of server."""
+    for kind in kinds:
+        bound = functools.partial(test, kind=kind)
+        bound.__name__ = f"{test.__name__}_with_{kind}"
+        scenario(limit)(bound)
 
 
 def info(conn, section):

@@ -14,6 +14,7 @@
  *   monitor.c             MONITOR
  *   hotkeys_command.c     HOTKEYS
  *   gather.c              SYNOD GATHER
+ *   sync.c                reads of a snapshot for SYNC
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_CLIENT_BUS_H
@@ -45,6 +46,9 @@ enum client_message {
     /* Further calls. */
     CLIENT_CALL_HOTKEYS,
     CLIENT_CALL_GATHER,
+    /* Further notices, since cluster version 6. */
+    CLIENT_NOTICE_DUMP_READ,
+    CLIENT_NOTICE_DUMP_REPLY,
 };
 
 /* Why a result lacks its text. */
@@ -127,6 +131,10 @@ void redirect_on_invalidate(struct peer *p, struct reader *r);
 void redirect_on_gone(struct peer *p, struct reader *r);
 /* Periodic work: flushes the caches of listeners while invalidations may not arrive. */
 void redirect_tick(struct node *n);
+
+/* ---- sync.c ---- */
+void sync_on_read(struct node *n, uint16_t from, struct reader *r);
+void sync_on_reply(struct node *n, struct reader *r);
 
 /* ---- monitor.c ---- */
 void monitor_on_line(struct node *n, struct bytes line);

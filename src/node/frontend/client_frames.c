@@ -21,6 +21,8 @@ bool client_frame_receive(struct peer *p, struct bytes payload)
     case CLIENT_MESSAGE_ANSWER: client_bus_on_answer(p, &r); break;
     case CLIENT_NOTICE_INVALIDATE: redirect_on_invalidate(p, &r); break;
     case CLIENT_NOTICE_REDIRECT_GONE: redirect_on_gone(p, &r); break;
+    case CLIENT_NOTICE_DUMP_READ: sync_on_read(p->node, p->id, &r); break;
+    case CLIENT_NOTICE_DUMP_REPLY: sync_on_reply(p->node, &r); break;
     case CLIENT_NOTICE_MONITORING: monitor_on_monitoring(p->node, p->id); break;
     case CLIENT_NOTICE_MONITOR_LINE:
         monitor_on_line(p->node, reader_take(&r, reader_remaining(&r)));

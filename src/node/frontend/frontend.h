@@ -324,6 +324,11 @@ static inline bool monitor_is_on(const struct node *n)
 void monitor_describe_script_call(void *node, uint8_t db, const struct command *cmd,
                                   const struct cmd_args *a, struct buf *lines);
 void monitor_report_script_calls(void *node, struct bytes lines);
+/* ---- sync.c ---- */
+/* At shutdown, free the dumps before the node's requests, and their calls afterwards. */
+void sync_free_dumps(struct node *n);
+void sync_free_calls(struct node *n);
+
 /* ---- migrate.c ---- */
 /* Abandons all MIGRATE commands in progress, at shutdown. */
 void migrate_free_all(struct node *n);

@@ -651,12 +651,12 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void local_handlers_init(struct node *n)
 {
-    const struct local_handler *all[] = {server_handlers,   acl_handlers,      monitor_handlers,
-                                         client_handlers,   cluster_handlers,  config_handlers,
-                                         job_handlers,      shutdown_handlers, pubsub_handlers,
-                                         snapshot_handlers, tracking_handlers, sentinel_handlers,
-                                         migrate_handlers,  hotkeys_handlers,  command_log_handlers,
-                                         gather_handlers,   backup_handlers,   follow_handlers};
+    const struct local_handler *all[] = {
+        server_handlers,  acl_handlers,      monitor_handlers,     client_handlers,
+        cluster_handlers, config_handlers,   job_handlers,         shutdown_handlers,
+        pubsub_handlers,  snapshot_handlers, tracking_handlers,    sentinel_handlers,
+        migrate_handlers, hotkeys_handlers,  command_log_handlers, gather_handlers,
+        backup_handlers,  follow_handlers,   sync_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -496,59 +496,49 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
     return good;
 }
 
-static void scan(struct local_context *l)
-{
-    uint64_t snapshot_id, cursor;
-    uint16_t lo, hi;
-    struct scan probe = {0};
-    if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out) ||
-        !scan_cursor_parse(l->a->v[4], &cursor, l->out) || !get_options(l->a, &probe, l->out))
-        return;
-    struct scan *s = mem_zalloc(sizeof *s);
-    s->node = l->c->node;
-    s->r = new_request(l->c, l->cmd, l->a);
-    /* parse again, so that the pattern points into the request's copy */
-    (void)get_options(&s->r->args, s, l->out);
-    s->cursor = cursor;
-    list_push(&s->node->frontend.snapshot_scans, &s->link);
-    snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
-}
-
 /* SNAPSHOT PART id split key from [FOR server]: reads a part of a value that is too large for
- * SNAPSHOT SCAN WITHDUMPS. */
-static void part(struct local_context *l)
+ * SNAPSHOT SCAN WITHDUMPS. Returns an error message or NULL. */
+static const char *get_part(const struct cmd_args *a, struct scan *s, uint16_t lo, uint16_t hi)
 {
-    uint64_t snapshot_id;
     int64_t from;
-    uint16_t lo, hi;
-    uint8_t target = RDB_FOR_REDIS_7_0;
-    if (l->a->count > 6 && (l->a->count != 8 || !get_target(l->a, 6, &target)))
-        return reply_error(l->out, ERR_SYNTAX);
-    if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
-    uint16_t slot = node_slot(l->n, l->a->v[4]);
+    uint16_t slot = node_slot(s->node, a->v[4]);
+    if (a->count > 6 && (a->count != 8 || !get_target(a, 6, &s->of_value.target)))
+        return ERR_SYNTAX;
     if (slot < lo || slot >= hi)
-        return reply_error(l->out, "ERR the key's slot is outside the given split; use the split "
-                                   "whose scan returned the key");
-    if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
-    struct scan *s = mem_zalloc(sizeof *s);
-    *s = (struct scan){
-        .node = l->c->node,
-        .part = true,
-        .of_value = {.target = target, .from = (uint64_t)from, .bytes_max = PART_BYTES}};
-    s->r = new_request(l->c, l->cmd, l->a);
-    list_push(&s->node->frontend.snapshot_scans, &s->link);
-    snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
+        return "ERR the key's slot is outside the given split; use the split whose scan returned "
+               "the key";
+    if (!bytes_to_i64(a->v[5], &from) || from < 0) return ERR_NOT_INTEGER;
+    s->of_value.from = (uint64_t)from;
+    s->of_value.bytes_max = PART_BYTES;
+    return NULL;
 }
 
-static void databases(struct local_context *l)
+/* Parses the arguments that follow the split. Returns false after writing an error. */
+static bool get_read(const struct cmd_args *a, struct scan *s, uint16_t lo, uint16_t hi,
+                     struct reply *out)
+{
+    s->lists_databases = bytes_equal_nocase(a->v[1], "databases");
+    s->part = bytes_equal_nocase(a->v[1], "part");
+    if (s->lists_databases) return true;
+    if (!s->part) return scan_cursor_parse(a->v[4], &s->cursor, out) && get_options(a, s, out);
+    const char *error = get_part(a, s, lo, hi);
+    if (error) reply_error(out, error);
+    return !error;
+}
+
+void snapshot_command_read(struct request *r)
 {
     uint64_t snapshot_id;
     uint16_t lo, hi;
-    if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    struct reply out = {&r->reply, r->version};
     struct scan *s = mem_zalloc(sizeof *s);
-    *s = (struct scan){.node = l->n, .r = new_request(l->c, l->cmd, l->a), .lists_databases = true};
+    *s = (struct scan){.node = r->node, .r = r};
     list_push(&s->node->frontend.snapshot_scans, &s->link);
-    snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
+    if (get_name(&r->args, &snapshot_id, &out) && get_split(r->args.v[3], &lo, &hi, &out) &&
+        get_read(&r->args, s, lo, hi, &out))
+        return snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
+    finish(r);
+    scan_free(s);
 }
 
 /* ---- handlers ---- */
@@ -576,10 +566,15 @@ static void renew(struct local_context *l)
     if (get_seconds(l->a->v[3], &ttl_ms, l->out)) send_lookup(l, "RENEW", ttl_ms, handle_renew);
 }
 
+static void start_read(struct local_context *l)
+{
+    snapshot_command_read(new_request(l->c, l->cmd, l->a));
+}
+
 const struct local_handler snapshot_handlers[] = {
-    {"snapshot|create", create}, {"snapshot|databases", databases},
+    {"snapshot|create", create}, {"snapshot|databases", start_read},
     {"snapshot|drop", drop},     {"snapshot|info", info},
-    {"snapshot|list", list},     {"snapshot|part", part},
-    {"snapshot|renew", renew},   {"snapshot|scan", scan},
+    {"snapshot|list", list},     {"snapshot|part", start_read},
+    {"snapshot|renew", renew},   {"snapshot|scan", start_read},
     {"snapshot|splits", splits}, {0},
 };

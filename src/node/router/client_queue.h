@@ -134,6 +134,7 @@ struct client_written {
 struct client_labels {
     struct buf name, lib_name, lib_version; /* printable ASCII; empty if not set */
     bool follows_redirects;                 /* CLIENT CAPA redirect */
+    uint8_t replconf;                       /* enum replconf_flag (frontend/sync.c) */
 };
 
 struct client {

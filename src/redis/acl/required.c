@@ -109,7 +109,7 @@ struct acl_key_access acl_required_key_access(const struct command *c, const str
 unsigned acl_required_global_access(const struct command *c)
 {
     if (c->first) return 0;
-    if (is_named_in(c, " snapshot monitor slowlog commandlog hotkeys txn "))
+    if (is_named_in(c, " snapshot sync monitor slowlog commandlog hotkeys txn "))
         return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
     /* A swap could move keys into a database that another selector lets the user read. */
     if (c->fanout == CMD_FANOUT_SWAP) return ACL_ACCESS_READ_WRITE | ACL_ACCESS_ALL_DATABASES;

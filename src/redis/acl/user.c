@@ -126,7 +126,8 @@ static uint8_t rule_cluster_version(const char *rule)
         "sentinel*",    "slaveof|*",   "synod|events", "synod|gather",
         "xidmprecord*", "xnack*",      "xrestore*",    NULL};
     static const char *const added_in_5[] = {"synod|backup", NULL};
-    static const char *const added_in_6[] = {"feed*", "synod|follow", NULL};
+    static const char *const added_in_6[] = {"psync|*", "replconf|*",   "sync|*",
+                                             "feed*",   "synod|follow", NULL};
     if (is_listed(name, added_in_6)) return 6;
     if (is_listed(name, added_in_5)) return 5;
     if (is_listed(name, accepted_by_2) || strcmp(rule, "+debug|error") == 0) return 2;

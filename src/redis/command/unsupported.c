@@ -19,7 +19,7 @@ static const struct {
      "bf.?* cf.?* cms.?* topk.?* tdigest.?*"},
     {"modules are not supported by synod", "module|load module|loadex module|unload"},
     {"Redis replication is not supported by synod, which replicates each group with Paxos",
-     "failover psync replconf sync client|import-source"},
+     "failover client|import-source"},
     {"manual slot migration is not supported by synod, which moves slots itself",
      "restore-asking trimslots cluster|cancelslotmigrations cluster|flushslot "
      "cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots"},

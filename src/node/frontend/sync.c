@@ -1,0 +1,554 @@
+/* SYNC, REPLCONF and PSYNC: the part of Redis replication that `redis-cli --rdb` uses.
+ *
+ * After REPLCONF RDB-ONLY 1, SYNC creates a database snapshot and streams it as a dump, in the
+ * framing of a diskless transfer: "$EOF:", a random mark, the dump, and the mark again. The node
+ * reads the snapshot with the same commands as `synod export`, one batch at a time, and only while
+ * the client keeps reading. If it lacks a part of the snapshot, it sends the reads to other nodes.
+ * After a failure it closes the connection, so the dump lacks its end record, checksum and mark.
+ *
+ * A real replica is refused, because it would receive no later writes.
+ *
+ * Reads travel as notices of the client bus. The node sends a lost read again to the next node.
+ *
+ *   CLIENT_NOTICE_DUMP_READ   id:8, enum step:1, database:1, then each argument as a blob
+ *   CLIENT_NOTICE_DUMP_REPLY  id:8, the reply in RESP2
+ *
+ * Threading: event loop only. */
+#include "base/mem.h"
+#include "node/frontend/client_bus.h"
+#include "rdb/format.h"
+#include "redis/internal/db_snapshot.h"
+
+#include <stdio.h>
+
+#define DUMPS_MAX       4 /* per node; each holds a snapshot and one batch */
+#define MARK_BYTES      40
+#define READ_ARGS_MAX   8
+#define LEASE_MS        60000 /* how long the snapshot outlives a crash of this node */
+#define RENEW_NS        (10000 * MS)
+#define STALL_NS        (60000 * MS) /* the default of Redis's repl-timeout */
+#define READ_TIMEOUT_NS (20000 * MS)
+#define CLOSE_CHECK_NS  (10 * MS)
+#define CHECK_NS        (500 * MS)
+
+enum replconf_flag { REPLCONF_EOF = 1, REPLCONF_RDB_ONLY = 2, REPLCONF_NO_KEYS = 4 };
+
+/* The command that a dump sends next. The first three read from the snapshot. */
+enum step {
+    STEP_DATABASES,
+    STEP_SCAN,
+    STEP_PART,
+    STEP_FUNCTIONS,
+    STEP_CREATE,
+    STEP_META,
+    STEP_END,  /* the end record is to be written */
+    STEP_CLOSE /* the client has yet to read the rest */
+};
+
+/* The position of a dump in its snapshot. */
+struct dump_position {
+    uint32_t part;   /* an index into the snapshot's parts, one for each group */
+    uint64_t dbs;    /* a bit for each database of the part that is not finished */
+    char cursor[24]; /* of SNAPSHOT SCAN, in the lowest of those databases */
+    /* The keys of the last batch that must be read with SNAPSHOT PART, each as a blob that is
+     * followed by its expiry time (8 bytes). */
+    struct buf large;
+    int64_t from; /* the start of the next piece of the first of them */
+};
+
+struct dump {
+    struct list link; /* in node->frontend.dumps */
+    struct node *node;
+    struct request *request;
+    struct timer timer;
+    enum step step;
+    bool has_keys, failed;
+    uint64_t snapshot_id; /* 0 until the snapshot exists */
+    struct buf meta;      /* its metadata row */
+    struct dump_position at;
+    uint16_t source;       /* the node that receives the reads */
+    bool source_may_exist; /* a node that was tried in this round may still have the part */
+    uint64_t call_id;      /* of the command whose reply is awaited, or 0 */
+    uint64_t sent_at, progress_at, renew_at;
+    size_t unsent;  /* the connection's backlog at progress_at */
+    struct buf out; /* bytes of the dump that the connection does not have yet */
+    uint64_t checksum;
+    char mark[MARK_BYTES + 1]; /* empty until the transfer has begun */
+    char error[200];           /* the last failure */
+};
+
+/* A command that runs on this node for a dump of node `from`. It may outlive that dump. */
+struct call {
+    struct list link; /* in node->frontend.dump_calls */
+    struct node *node;
+    uint16_t from;
+    uint64_t id;
+    struct request *read; /* NULL unless the command reads from the snapshot */
+};
+
+static bool is_read(enum step step)
+{
+    return step <= STEP_PART;
+}
+
+static void fail(struct dump *d, struct bytes error)
+{
+    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)error.size, error.data);
+    d->failed = true;
+}
+
+/* Returns the id of the node that follows `id`, in a cycle over all nodes. */
+static uint16_t node_after(const struct node *n, uint16_t id)
+{
+    NODE_FOR_EACH (n, next)
+        if (next > id) return next;
+    return n->nodes.next[0];
+}
+
+/* Moves on to the next node after a failed read. Returns false once all nodes have been tried. */
+static bool try_next_source(struct dump *d, struct bytes error)
+{
+    bool lacks_part = bytes_starts_with(error, "NOSNAPSHOT");
+    if (!lacks_part)
+        (void)snprintf(d->error, sizeof d->error,
+                       "TRYAGAIN cannot read the snapshot on node %u: %.*s", d->source,
+                       (int)error.size, error.data);
+    d->source_may_exist |= !lacks_part;
+    d->source = node_after(d->node, d->source);
+    if (d->source != d->node->identity.node) return true;
+    if (!d->source_may_exist)
+        fail(d, BYTES("NOSNAPSHOT the snapshot was dropped, or the nodes that had a part of it "
+                      "have restarted"));
+    d->source_may_exist = false;
+    return false;
+}
+
+/* ---- replies, each of which advances the dump ---- */
+
+static struct db_snapshot_meta meta_of(const struct dump *d)
+{
+    struct db_snapshot_meta meta = {0};
+    (void)db_snapshot_meta_get(buf_bytes(&d->meta), &meta);
+    return meta;
+}
+
+static uint8_t database_of(const struct dump *d)
+{
+    return d->at.dbs ? (uint8_t)__builtin_ctzll(d->at.dbs) : 0;
+}
+
+static void begin_part(struct dump *d, uint32_t part)
+{
+    d->at.part = part;
+    d->source = d->node->identity.node;
+    d->source_may_exist = false;
+    d->step = part < meta_of(d).parts ? STEP_DATABASES : STEP_END;
+}
+
+static void begin_database(struct dump *d)
+{
+    if (!d->at.dbs) return begin_part(d, d->at.part + 1);
+    rdb_put_database(&d->out, database_of(d));
+    strcpy(d->at.cursor, "0");
+    d->step = STEP_SCAN;
+}
+
+static void continue_database(struct dump *d)
+{
+    d->step = d->at.large.size ? STEP_PART : STEP_SCAN;
+    if (d->at.large.size || strcmp(d->at.cursor, "0") != 0) return;
+    d->at.dbs &= d->at.dbs - 1;
+    begin_database(d);
+}
+
+/* The take_* functions return false if the reply does not have the expected form. */
+static bool take_databases(struct dump *d, struct parsed_reply got)
+{
+    if (got.type != REPLY_TYPE_ARRAY) return false;
+    for (struct parsed_reply db; reply_parse_next(&got, &db);) {
+        if (db.type != REPLY_TYPE_INTEGER || (uint64_t)db.number >= KEYS_DATABASES) return false;
+        d->at.dbs |= 1ull << db.number;
+    }
+    return begin_database(d), true;
+}
+
+static bool take_scan(struct dump *d, struct parsed_reply got)
+{
+    struct parsed_reply cursor, items, key, expiry, value;
+    if (!reply_parse_next(&got, &cursor) || cursor.bytes.size >= sizeof d->at.cursor ||
+        !reply_parse_next(&got, &items) || items.type != REPLY_TYPE_ARRAY)
+        return false;
+    while (reply_parse_next(&items, &key)) {
+        if (!reply_parse_next(&items, &expiry) || !reply_parse_next(&items, &value)) return false;
+        if (value.type == REPLY_TYPE_NIL)
+            buf_blob(&d->at.large, key.bytes), buf_u64(&d->at.large, (uint64_t)expiry.number);
+        else
+            rdb_put_key(&d->out, key.bytes, expiry.number, value.bytes);
+    }
+    copy_to_string(d->at.cursor, sizeof d->at.cursor, cursor.bytes);
+    return continue_database(d), true;
+}
+
+static bool take_part(struct dump *d, struct parsed_reply got)
+{
+    struct parsed_reply next, piece;
+    struct reader large = reader_of(buf_bytes(&d->at.large));
+    struct bytes key = reader_blob(&large);
+    int64_t expire_ms = (int64_t)reader_u64(&large);
+    if (!reply_parse_next(&got, &next) || !reply_parse_next(&got, &piece)) return false;
+    if (d->at.from)
+        buf_append_bytes(&d->out, piece.bytes);
+    else
+        rdb_put_key(&d->out, key, expire_ms, piece.bytes);
+    d->at.from = next.number;
+    if (!d->at.from) buf_drop_front(&d->at.large, d->at.large.size - reader_remaining(&large));
+    return continue_database(d), true;
+}
+
+static bool take_functions(struct dump *d, struct parsed_reply got)
+{
+    rdb_put_header(&d->out, RDB_FOR_REDIS, SYNOD_VERSION);
+    rdb_put_functions(&d->out, got.bytes);
+    d->step = d->has_keys ? STEP_CREATE : STEP_END;
+    return got.type == REPLY_TYPE_STRING;
+}
+
+static bool take_snapshot(struct dump *d, struct parsed_reply got)
+{
+    d->step = STEP_META;
+    d->renew_at = d->node->now + RENEW_NS;
+    return db_snapshot_name_get(got.bytes, &d->snapshot_id);
+}
+
+static bool take_meta(struct dump *d, struct parsed_reply got)
+{
+    buf_append_bytes(&d->meta, got.bytes);
+    begin_part(d, 0);
+    return meta_of(d).parts > 0;
+}
+
+static void note_progress(struct dump *d)
+{
+    d->progress_at = d->node->now;
+    d->error[0] = 0;
+    /* If this source fails later, the nodes that were skipped before it are tried again. */
+    d->source_may_exist = d->source != d->node->identity.node;
+}
+
+static void dump_take(struct dump *d, struct parsed_reply got)
+{
+    static bool (*const take[])(struct dump *, struct parsed_reply) = {
+        [STEP_DATABASES] = take_databases, [STEP_SCAN] = take_scan,       [STEP_PART] = take_part,
+        [STEP_FUNCTIONS] = take_functions, [STEP_CREATE] = take_snapshot, [STEP_META] = take_meta};
+    struct node *n = d->node;
+    bool pauses = false;
+    d->call_id = 0;
+    if (got.type == REPLY_TYPE_ERROR && is_read(d->step))
+        pauses = !try_next_source(d, got.bytes);
+    else if (got.type == REPLY_TYPE_ERROR)
+        fail(d, got.bytes);
+    else if (take[d->step](d, got))
+        note_progress(d);
+    else
+        fail(d, BYTES("ERR a node sent an unexpected reply while the dump was read; retry"));
+    timer_set(&n->timers, &d->timer, n->now + (pauses && !d->failed ? CHECK_NS : 0));
+}
+
+static void deliver(struct node *n, uint64_t call_id, struct parsed_reply got)
+{
+    for (struct list *l = n->frontend.dumps.next; l != &n->frontend.dumps; l = l->next) {
+        struct dump *d = LIST_OF(l, struct dump, link);
+        if (call_id && d->call_id == call_id) return dump_take(d, got);
+    }
+}
+
+/* ---- running a dump's commands, for this node or another one ---- */
+
+static struct call *call_new(struct node *n, uint16_t from, uint64_t id)
+{
+    struct call *call = mem_zalloc(sizeof *call);
+    *call = (struct call){.node = n, .from = from, .id = id};
+    list_push(&n->frontend.dump_calls, &call->link);
+    return call;
+}
+
+static void call_free(struct call *call)
+{
+    list_remove(&call->link);
+    mem_free(call);
+}
+
+static void on_call_done(void *ctx, struct parsed_reply got)
+{
+    struct call *call = ctx;
+    struct node *n = call->node;
+    struct buf id = {0};
+    buf_u64(&id, call->id);
+    if (call->from == n->identity.node)
+        deliver(n, call->id, got);
+    else if (!n->lifecycle.dead)
+        (void)client_bus_notify(n, call->from, CLIENT_NOTICE_DUMP_REPLY, buf_bytes(&id),
+                                buf_bytes(&call->read->reply));
+    buf_deinit(&id);
+    call_free(call);
+}
+
+void sync_on_read(struct node *n, uint16_t from, struct reader *r)
+{
+    static const char *const names[] = {[STEP_DATABASES] = "snapshot|databases",
+                                        [STEP_SCAN] = "snapshot|scan",
+                                        [STEP_PART] = "snapshot|part"};
+    static const uint32_t counts[] = {[STEP_DATABASES] = 2, [STEP_SCAN] = 8, [STEP_PART] = 6};
+    struct bytes arg[READ_ARGS_MAX];
+    uint32_t count = 0;
+    uint64_t id = reader_u64(r);
+    uint8_t step = reader_u8(r), db = reader_u8(r);
+    while (count < READ_ARGS_MAX && reader_remaining(r)) arg[count++] = reader_blob(r);
+    r->bad |= !is_read(step) || count != counts[step] || db >= KEYS_DATABASES;
+    if (r->bad) return;
+    struct call *call = call_new(n, from, id);
+    call->read = router_new_local(
+        n, &(struct router_command){names[step], arg, count, on_call_done, call, .db = db});
+    snapshot_command_read(call->read);
+}
+
+void sync_on_reply(struct node *n, struct reader *r)
+{
+    uint64_t id = reader_u64(r);
+    struct bytes reply = reader_take(r, reader_remaining(r));
+    r->bad |= !reply.size || reply_parse_size(reply) != (int64_t)reply.size;
+    if (!r->bad) deliver(n, id, reply_parse(reply));
+}
+
+/* ---- requests ---- */
+
+static void put_read(const struct dump *d, struct buf *out)
+{
+    struct db_snapshot_meta meta = meta_of(d);
+    struct db_snapshot_meta_part part = db_snapshot_part_get(&meta, d->at.part);
+    struct reader large = reader_of(buf_bytes(&d->at.large));
+    char text[REPLY_I64_MAX + 1];
+    buf_u64(out, d->call_id), buf_u8(out, (uint8_t)d->step), buf_u8(out, database_of(d));
+    db_snapshot_name_put(text, d->snapshot_id);
+    buf_blob(out, bytes_str(text));
+    (void)snprintf(text, sizeof text, "%u-%d", part.slot_lo, part.slot_hi - 1);
+    buf_blob(out, bytes_str(text));
+    if (d->step == STEP_DATABASES) return;
+    if (d->step == STEP_SCAN) {
+        buf_blob(out, bytes_str(d->at.cursor));
+        buf_blob(out, BYTES("COUNT")), buf_blob(out, BYTES("2000"));
+        buf_blob(out, BYTES("WITHDUMPS"));
+    } else {
+        (void)snprintf(text, sizeof text, "%lld", (long long)d->at.from);
+        buf_blob(out, reader_blob(&large)), buf_blob(out, bytes_str(text));
+    }
+    buf_blob(out, BYTES("FOR")), buf_blob(out, bytes_str(rdb_target_names[RDB_FOR_REDIS]));
+}
+
+static void on_source_lost(struct dump *d)
+{
+    dump_take(d, reply_parse(BYTES("-TRYAGAIN it is unreachable or did not reply in time\r\n")));
+}
+
+static void send_read(struct dump *d)
+{
+    struct node *n = d->node;
+    struct buf message = {0};
+    put_read(d, &message);
+    struct reader local = reader_of(buf_bytes(&message));
+    if (d->source == n->identity.node)
+        sync_on_read(n, d->source, &local);
+    else if (!client_bus_notify(n, d->source, CLIENT_NOTICE_DUMP_READ, buf_bytes(&message),
+                                BYTES("")))
+        on_source_lost(d);
+    buf_deinit(&message);
+}
+
+/* Sends GET, RENEW or DROP for the dump's snapshot to group 0. `call` may be NULL. */
+static void send_to_meta(struct dump *d, const char *verb, struct call *call)
+{
+    struct buf numbers = {0};
+    buf_u64(&numbers, d->snapshot_id), buf_u64(&numbers, LEASE_MS);
+    struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
+                          bytes_of(numbers.data + 8, 8)};
+    router_send_args(d->node, 0, strcmp(verb, "GET") ? "synod|snapshot" : "synod|snapshot-read",
+                     arg, strcmp(verb, "RENEW") ? 2 : 3, call ? on_call_done : NULL, call);
+    buf_deinit(&numbers);
+}
+
+static void send_step(struct dump *d)
+{
+    struct node *n = d->node;
+    d->call_id = io_random(n->io) | 1; /* unlike a counter, differs from ids before a restart */
+    d->sent_at = n->now;
+    if (is_read(d->step)) return send_read(d);
+    struct call *call = call_new(n, n->identity.node, d->call_id);
+    struct router_command create = {"snapshot|create", .done = on_call_done, .ctx = call};
+    if (d->step == STEP_FUNCTIONS)
+        router_send_args(n, 0, "function|dump", NULL, 0, on_call_done, call);
+    else if (d->step == STEP_CREATE)
+        db_snapshot_create(n, router_new_local(n, &create), LEASE_MS, 0);
+    else
+        send_to_meta(d, "GET", call);
+}
+
+/* ---- the life of a dump ---- */
+
+static void dump_free(struct dump *d)
+{
+    d->request->owner_timer = NULL;
+    timer_cancel(&d->node->timers, &d->timer);
+    list_remove(&d->link);
+    buf_deinit(&d->meta), buf_deinit(&d->at.large), buf_deinit(&d->out);
+    mem_free(d);
+}
+
+void sync_free_dumps(struct node *n)
+{
+    while (!list_empty(&n->frontend.dumps))
+        dump_free(LIST_OF(n->frontend.dumps.next, struct dump, link));
+}
+
+void sync_free_calls(struct node *n)
+{
+    while (!list_empty(&n->frontend.dump_calls))
+        call_free(LIST_OF(n->frontend.dump_calls.next, struct call, link));
+}
+
+/* Before the transfer has begun, an error can still be the reply. */
+static void finish(struct dump *d)
+{
+    struct request *r = d->request;
+    struct client *c = r->client;
+    if (d->snapshot_id) send_to_meta(d, "DROP", NULL), db_snapshot_release(d->node, d->snapshot_id);
+    if (c && d->failed)
+        node_log(d->node, LOG_LEVEL_WARN, "the dump for client %llu at %s failed: %s",
+                 (unsigned long long)c->id, c->conn->peer, d->error);
+    if (d->mark[0] && c)
+        client_disconnect(c, !d->failed);
+    else if (d->failed)
+        reply_error(&(struct reply){&r->reply, 2}, d->error);
+    dump_free(d);
+    request_release_parent(r);
+    request_done(r);
+}
+
+static void write_out(struct dump *d, struct io_conn *conn)
+{
+    struct buf *to = io_conn_out(conn);
+    if (!d->mark[0]) {
+        for (size_t i = 0; i < MARK_BYTES; i++)
+            d->mark[i] = "0123456789abcdef"[io_random(d->node->io) % 16];
+        buf_printf(to, "$EOF:%s\r\n", d->mark);
+    }
+    if (d->step == STEP_END) buf_u8(&d->out, RDB_OP_END);
+    d->checksum = rdb_crc64(d->checksum, buf_bytes(&d->out));
+    buf_move(to, &d->out);
+    if (d->step == STEP_END) buf_u64(to, d->checksum), buf_append(to, d->mark, MARK_BYTES);
+}
+
+static void check_progress(struct dump *d, size_t backlog)
+{
+    if (backlog < d->unsent) d->progress_at = d->node->now;
+    d->unsent = backlog;
+    if (d->node->now - d->progress_at < STALL_NS) return;
+    if (backlog > IO_OUT_HIGH || d->step == STEP_CLOSE)
+        fail(d, BYTES("the client has read nothing for 60 s"));
+    if (!d->error[0]) fail(d, BYTES("TRYAGAIN the snapshot could not be read for 60 s"));
+    d->failed = true;
+}
+
+/* Runs after each reply, when the client has read its output or has gone, and every CHECK_NS. */
+static void on_timer(struct timer *timer)
+{
+    struct dump *d = LIST_OF(timer, struct dump, timer);
+    struct node *n = d->node;
+    struct client *c = d->request->client;
+    timer_set(&n->timers, timer, n->now + CHECK_NS);
+    if (d->call_id && d->step == STEP_CREATE) return; /* the reply names the snapshot to drop */
+    if (c && !d->failed) check_progress(d, io_conn_backlog(c->conn));
+    if (!c || d->failed) return finish(d);
+    if (d->snapshot_id && n->now >= d->renew_at) {
+        d->renew_at = n->now + RENEW_NS;
+        send_to_meta(d, "RENEW", NULL); /* if the snapshot is gone, the next read fails */
+    }
+    /* The transfer begins only once the snapshot is readable, so most errors can be replies. */
+    if (d->out.size && (d->step == STEP_SCAN || d->step == STEP_PART)) write_out(d, c->conn);
+    if (d->step == STEP_END) write_out(d, c->conn), d->step = STEP_CLOSE;
+    if (d->step == STEP_CLOSE && !io_conn_backlog(c->conn)) return finish(d);
+    if (d->step == STEP_CLOSE) return timer_set(&n->timers, timer, n->now + CLOSE_CHECK_NS);
+    bool remote = is_read(d->step) && d->source != n->identity.node;
+    if (!d->call_id && io_conn_backlog(c->conn) <= IO_OUT_HIGH)
+        send_step(d);
+    else if (d->call_id && remote &&
+             (!client_bus_reaches(n, d->source) || n->now - d->sent_at > READ_TIMEOUT_NS))
+        on_source_lost(d);
+}
+
+/* ---- the commands ---- */
+
+/* A Redis replica takes any other error as a sign that its master is too old for PSYNC, and then
+ * sends SYNC. After this one it keeps its data, logs the text and retries. */
+static void local_psync(struct local_context *l)
+{
+    reply_error(l->out, "NOMASTERLINK synod cannot be the master of a Redis replica, which would "
+                        "silently go stale; use redis-cli --rdb for a copy, or FEED for changes");
+}
+
+static const char *sync_refusal(const struct local_context *l)
+{
+    const struct list *all = &l->n->frontend.dumps;
+    unsigned running = 0, wanted = REPLCONF_EOF | REPLCONF_RDB_ONLY;
+    for (const struct list *at = all->next; at != all; at = at->next) running++;
+    if ((l->c->labels.replconf & wanted) != wanted)
+        return "ERR synod cannot be the master of a Redis replica, which would silently go stale; "
+               "for a copy, use `synod export` or redis-cli 7.0 or later with --rdb";
+    if (l->c->subscriber || l->c->tracker || !list_empty(&l->c->monitor))
+        return "ERR SYNC needs a connection without subscriptions, tracking or MONITOR";
+    if (running >= DUMPS_MAX)
+        return "TRYAGAIN this node is sending too many dumps; wait, or use another node";
+    return NULL;
+}
+
+static void local_sync(struct local_context *l)
+{
+    const char *refusal = sync_refusal(l);
+    if (refusal) return reply_error(l->out, refusal);
+    struct dump *d = mem_zalloc(sizeof *d);
+    *d = (struct dump){.node = l->n,
+                       .request = request_new_parent(l->c, l->cmd, l->a),
+                       .timer.fire = on_timer,
+                       .step = STEP_FUNCTIONS,
+                       .has_keys = !(l->c->labels.replconf & REPLCONF_NO_KEYS),
+                       .progress_at = l->n->now};
+    request_claim_parent(d->request);
+    d->request->owner_timer = &d->timer;
+    l->c->pushes_after = d->request->seq + 1; /* no push may appear inside the dump */
+    list_push(&l->n->frontend.dumps, &d->link);
+    timer_set(&l->n->timers, &d->timer, l->n->now);
+}
+
+/* Accepts the options that only describe a replica, so that the replica goes on to PSYNC and logs
+ * the reason for its refusal. */
+static void local_replconf(struct local_context *l)
+{
+    uint8_t flags = l->c->labels.replconf;
+    if (l->a->count % 2 == 0) return reply_error(l->out, ERR_SYNTAX);
+    for (uint32_t i = 1; i < l->a->count; i += 2) {
+        if (arg_is(l, i, "capa"))
+            flags |= arg_is(l, i + 1, "eof") ? REPLCONF_EOF : 0;
+        else if (arg_is(l, i, "rdb-only") && arg_is(l, i + 1, "1"))
+            flags |= REPLCONF_RDB_ONLY;
+        else if (arg_is(l, i, "rdb-filter-only") && arg_is(l, i + 1, "functions"))
+            flags |= REPLCONF_NO_KEYS;
+        else if (!arg_is(l, i, "listening-port") && !arg_is(l, i, "ip-address") &&
+                 !arg_is(l, i, "version"))
+            return reply_error(l->out, "ERR Unrecognized REPLCONF option; synod supports only "
+                                       "those of redis-cli --rdb and --functions-rdb");
+    }
+    l->c->labels.replconf = flags;
+    reply_ok(l->out);
+}
+
+const struct local_handler sync_handlers[] = {
+    {"psync", local_psync}, {"replconf", local_replconf}, {"sync", local_sync}, {0}};
