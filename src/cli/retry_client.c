@@ -116,7 +116,7 @@ static const struct client_reply *wait_for_reply(struct retry_client *rc, uint32
     return NULL;
 }
 
-static bool is_transient_error(const struct client_reply *r)
+bool retry_client_is_transient(const struct client_reply *r)
 {
     static const char *const codes[] = {"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "LOADING", "TIMEOUT"};
     for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
@@ -142,7 +142,8 @@ const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t t
         if (!rc->client) continue;
         client_append(rc->client, argc, argv);
         const struct client_reply *r = wait_for_reply(rc, timeout_ms, error, sizeof error);
-        if (r && (late || !is_transient_error(r))) return r;
+        if (r && (late || !retry_client_is_transient(r))) return r;
+        rc->resends++;
         if (r) sleep_ms(RETRY_DELAY_MS);
         /* An unlimited wait does not count toward the retry limit. */
         if (!r && !timeout_ms) started_ms = clock_ms();

@@ -217,11 +217,10 @@ static int open_input(const char *path)
     return copy;
 }
 
-static bool map_file(struct dump_reader *d, const char *path, struct bytes *file)
+/* Closes `fd`. */
+static bool map_file(struct dump_reader *d, int fd, const char *path, struct bytes *file)
 {
     struct stat s;
-    int fd = open_input(path);
-    if (fd < 0) return false;
     if (fstat(fd, &s) < 0) {
         (void)cli_fail("cannot read %s: %s", path, strerror(errno));
         (void)close(fd);
@@ -241,10 +240,17 @@ static bool map_file(struct dump_reader *d, const char *path, struct bytes *file
 
 bool dump_reader_open(struct dump_reader *d, const char *path, struct rdb_options options)
 {
+    *d = (struct dump_reader){.fd = -1};
+    int fd = open_input(path);
+    return fd >= 0 && dump_reader_start(d, fd, path, options);
+}
+
+bool dump_reader_start(struct dump_reader *d, int fd, const char *path, struct rdb_options options)
+{
     int ends[2];
     struct bytes file;
     *d = (struct dump_reader){.fd = -1};
-    if (!map_file(d, path, &file)) return false;
+    if (!map_file(d, fd, path, &file)) return false;
     if (pipe2(ends, O_CLOEXEC) == 0) {
         d->fd = ends[0];
         d->pid = fork();

@@ -37,6 +37,9 @@ struct dump_reader {
  * that its checksum is verified before any key is written. Returns false after printing an error.
  */
 bool dump_reader_open(struct dump_reader *d, const char *path, struct rdb_options options);
+/* Like dump_reader_open, for the regular file `fd`, which the function closes. `path` is used only
+ * in messages. */
+bool dump_reader_start(struct dump_reader *d, int fd, const char *path, struct rdb_options options);
 /* Kills the child process that parses the dump file, and frees the reader's buffers. */
 void dump_reader_close(struct dump_reader *d);
 /* Returns the next event from parsing the dump file, without blocking: a command that recreates
