@@ -1,0 +1,102 @@
+#include "cli/migrate/control.h"
+
+#include "cli/clock.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+#define CALL_TIMEOUT_MS 10000
+#define PROBE_MS        1000
+#define RETRY_MS        200
+
+void control_clone(struct control *to, const struct control *from, int stop_fd)
+{
+    *to = *from;
+    to->client.client = NULL;
+    to->client.stop_fd = stop_fd;
+}
+
+void control_close(struct control *c)
+{
+    retry_client_close(&c->client);
+}
+
+const char *control_live_address(struct control *c)
+{
+    struct pollfd stop = {.fd = c->client.stop_fd, .events = POLLIN};
+    for (unsigned i = 0; poll(&stop, 1, i ? RETRY_MS : 0) <= 0; i++) {
+        char ignored[64];
+        if (c->client.addresses == 0) return "";
+        const char *address = c->client.address[i % c->client.addresses];
+        struct client *probe = client_connect(address, PROBE_MS, ignored, sizeof ignored);
+        bool replies = probe && client_call(probe, "PING");
+        client_free(probe);
+        if (replies) return address;
+    }
+    return NULL;
+}
+
+const struct client_reply *control_call(struct control *c, size_t argc, const struct bytes *argv)
+{
+    /* The client gives up from time to time. The error that it prints then serves as a warning. */
+    for (;;) {
+        const struct client_reply *r = retry_client_call(&c->client, CALL_TIMEOUT_MS, argc, argv);
+        if (c->client.stopped) return NULL;
+        if (r && !retry_client_is_transient(r)) return r;
+        if (r) fprintf(stderr, "synod: still retrying: %.*s\n", (int)r->text.size, r->text.data);
+        c->client.resends++;
+    }
+}
+
+const struct client_reply *control_follow(struct control *c, const char *verb)
+{
+    return control_call(c, 3, (struct bytes[]){BYTES("SYNOD"), BYTES("FOLLOW"), bytes_str(verb)});
+}
+
+const struct client_reply *control_write(struct control *c, size_t argc, const struct bytes *argv)
+{
+    char run[24];
+    (void)snprintf(run, sizeof run, "%lld", (long long)c->run);
+    const struct bytes attach[] = {BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ATTACH"),
+                                   bytes_str(run)};
+    for (;;) {
+        const struct client_reply *r = control_call(c, 4, attach);
+        if (!r || r->type == CLIENT_ERROR) return r;
+        uint64_t resends = c->client.resends;
+        r = control_call(c, argc, argv);
+        /* A resent command may have run on a new connection, which is not attached. */
+        if (!r || c->client.resends == resends) return r;
+    }
+}
+
+static bool parse_status(const struct client_reply *r, struct control_status *status)
+{
+    static const char *const states[] = {"off", "starting", "on", "stopping"};
+    if (r->type != CLIENT_ARRAY || r->count < 6 || r->items[5].type != CLIENT_ARRAY) return false;
+    *status = (struct control_status){
+        .run = r->items[3].integer, .count = r->items[5].count, .sources = r->items[5].items};
+    for (size_t i = 0; i < status->count; i++)
+        if (status->sources[i].type != CLIENT_ARRAY || status->sources[i].count < 2) return false;
+    for (status->state = CONTROL_OFF; status->state <= CONTROL_STOPPING; status->state++)
+        if (bytes_equal(r->items[1].text, bytes_str(states[status->state]))) return true;
+    return false;
+}
+
+bool control_status(struct control *c, struct control_status *status)
+{
+    const struct client_reply *r = control_follow(c, "STATUS");
+    if (!r || parse_status(r, status)) return r != NULL;
+    struct bytes why = r->type == CLIENT_ERROR ? r->text : BYTES("the reply is malformed");
+    (void)cli_fail("cannot read the state of follow mode: %.*s; a migration needs a synod cluster "
+                   "of version 0.10 or later, and a user with the @admin permission",
+                   (int)why.size, why.data);
+    return false;
+}
+
+struct bytes control_checkpoint(const struct control_status *status, const char *name)
+{
+    for (size_t i = 0; i < status->count; i++)
+        if (bytes_equal(status->sources[i].items[0].text, bytes_str(name)))
+            return status->sources[i].items[1].text;
+    return BYTES("");
+}

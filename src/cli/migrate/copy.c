@@ -1,0 +1,221 @@
+/* Writes a shard's dump from the spool to synod, with the sandboxed reader and the importer of
+ * `synod import`. Expired keys and fields are kept, because the stream may still change them. */
+#include "cli/migrate/migration.h"
+
+#include "cli/clock.h"
+#include "cli/dump/dump_reader.h"
+#include "cli/dump/importer.h"
+#include "cli/migrate/key_copy.h"
+#include "ring/slot.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+
+#define REPORTED_MAX      100 /* Further refused keys are only counted. */
+#define DELETE_KEYS_MAX   1000
+#define DELETE_BYTES_MAX  (1u << 20)
+#define READER_POLL_MS    100
+#define IMPORTER_RETRY_MS 500
+
+struct copy {
+    struct migrate_shard *shard;
+    uint64_t generation;
+    struct stale_keys *stale;
+    struct importer *importer;
+    struct importer_target target;
+    struct dump_reader dump;
+    bool done; /* The reader has reached the end. */
+};
+
+static bool is_current(const struct copy *c)
+{
+    return c->shard->round->end == ROUND_RUNNING &&
+           spool_state(c->shard->spool).generation == c->generation;
+}
+
+/* ---- deleting the previous copy ---- */
+
+/* Deletes those of the keys that are in the shard's slots. */
+static bool delete_own_keys(struct migrate_shard *s, struct reader keys)
+{
+    struct bytes argv[1 + DELETE_KEYS_MAX] = {BYTES("DEL")};
+    while (reader_remaining(&keys)) {
+        size_t argc = 1, bytes = 0;
+        while (reader_remaining(&keys) && argc <= DELETE_KEYS_MAX && bytes < DELETE_BYTES_MAX) {
+            struct bytes key = reader_blob(&keys);
+            if (s->slots[slot_of(key)]) argv[argc++] = key, bytes += key.size;
+        }
+        if (argc > 1 && !shard_write(s, argc, argv)) return false;
+    }
+    return true;
+}
+
+/* A source cluster has only database 0. Its function libraries belong to all shards. */
+static bool clear_slots(struct migrate_shard *s)
+{
+    struct buf cursor = buf_copy(BYTES("0")), keys = {0};
+    bool good;
+    do {
+        const struct bytes scan[] = {BYTES("SCAN"), buf_bytes(&cursor), BYTES("COUNT"),
+                                     BYTES("1000")};
+        const struct client_reply *r = shard_write(s, 4, scan);
+        good = r && (r->count == 2 || shard_fail(s, "synod's reply to SCAN is malformed"));
+        if (!good) break;
+        buf_clear(&cursor), buf_clear(&keys);
+        buf_append_bytes(&cursor, r->items[0].text);
+        for (size_t i = 0; i < r->items[1].count; i++) buf_blob(&keys, r->items[1].items[i].text);
+        good = keys.size == 0 || delete_own_keys(s, reader_of(buf_bytes(&keys)));
+    } while (good && !bytes_equal(buf_bytes(&cursor), BYTES("0")));
+    buf_deinit(&cursor), buf_deinit(&keys);
+    return good;
+}
+
+/* Returns false if a resent deletion may still be in flight, because it could hit the new copy. */
+static bool clear(struct migrate_shard *s)
+{
+    shard_log(s, "deleting the previous copy");
+    uint64_t resends = s->control.client.resends;
+    bool cleared = s->round->is_cluster
+                       ? clear_slots(s)
+                       : shard_write(s, 1, (struct bytes[]){BYTES("FLUSHALL")}) &&
+                             shard_write(s, 2, (struct bytes[]){BYTES("FUNCTION"), BYTES("FLUSH")});
+    return cleared && s->control.client.resends == resends;
+}
+
+/* ---- reading the dump ---- */
+
+static bool dump_failed(struct copy *c)
+{
+    (void)shard_fail(c->shard, "cannot read the source's dump: %s", c->dump.error);
+    c->shard->needs_dump = true; /* The next attempt must not use the same file. */
+    return false;
+}
+
+/* Starts the reader, and waits until it has verified the checksum. */
+static bool open_dump(struct copy *c)
+{
+    int fd = spool_open_dump(c->shard->spool, c->generation);
+    if (fd < 0) return errno != ESTALE && shard_spool_failed(c->shard);
+    struct rdb_options options = {.now_ms = 0, .exact_streams = c->target.exact_streams};
+    if (!dump_reader_start(&c->dump, fd, "the source's dump", options))
+        return round_end(c->shard->round, ROUND_FAILED), false;
+    c->shard->dump_bytes = c->dump.size;
+    enum dump_event event;
+    while ((event = dump_reader_next(&c->dump)) == DUMP_NOTHING && is_current(c))
+        (void)poll(&(struct pollfd){.fd = c->dump.fd, .events = POLLIN}, 1, READER_POLL_MS);
+    return event == DUMP_CHECKED || (event != DUMP_NOTHING && dump_failed(c));
+}
+
+static bool check_place(struct copy *c, const struct rdb_command *command)
+{
+    struct migrate_shard *s = c->shard;
+    char name[KEY_COPY_NAME_MAX];
+    if (command->kind == RDB_KIND_FUNCTION) return true;
+    if (command->database >= c->target.databases)
+        return shard_fail(s,
+                          "the source uses database %llu, but synod has only %llu; restart the "
+                          "nodes with a higher --databases",
+                          (unsigned long long)command->database,
+                          (unsigned long long)c->target.databases);
+    if (!s->round->is_cluster) return true;
+    if (command->database != 0)
+        return shard_fail(s,
+                          "the source cluster uses database %llu, but only database 0 of a "
+                          "cluster can be migrated",
+                          (unsigned long long)command->database);
+    if (s->slots[slot_of(command->key)]) return true;
+    shard_log(s, "the master has the key %s, whose slot belongs to another shard",
+              key_copy_name(command->key, name));
+    round_end(s->round, ROUND_SLOTS_MOVED);
+    return false;
+}
+
+static void refuse(struct copy *c, const struct rdb_command *command)
+{
+    char name[KEY_COPY_NAME_MAX];
+    importer_discard(c->importer);
+    stale_keys_add(c->stale, (struct stale_key){command->database, true, command->key});
+    (void)snprintf(c->stale->cause, sizeof c->stale->cause, "cannot copy the key %.100s: %.120s",
+                   key_copy_name(command->key, name), c->dump.error);
+    if (stale_keys_total(c->stale) <= REPORTED_MAX)
+        shard_log(c->shard, "warning: cannot copy the key %s of database %llu: %s", name,
+                  (unsigned long long)command->database, c->dump.error);
+}
+
+/* Passes the available commands to the importer until it is full. */
+static bool read_some(struct copy *c)
+{
+    const struct rdb_command *command = &c->dump.command;
+    while (!c->done && !importer_is_full(c->importer)) {
+        switch (dump_reader_next(&c->dump)) {
+        case DUMP_NOTHING: return true;
+        case DUMP_CHECKED: break;
+        case DUMP_COMMAND:
+            if (command->count && !check_place(c, command)) return false;
+            importer_take(c->importer, command);
+            break;
+        case DUMP_REFUSED: refuse(c, command); break;
+        case DUMP_DONE: c->done = true; break;
+        case DUMP_FAILED: return dump_failed(c);
+        }
+    }
+    return true;
+}
+
+/* ---- writing ---- */
+
+static bool open_importer(struct copy *c)
+{
+    do {
+        const char *address = control_live_address(&c->shard->control);
+        /* The keys are known to be absent, and replacing them saves a read for each. */
+        c->importer = address ? importer_open(address, true, &c->target) : NULL;
+    } while (!c->importer && round_sleep(c->shard->round, IMPORTER_RETRY_MS));
+    if (c->importer) importer_attach(c->importer, c->shard->control.run);
+    return c->importer != NULL;
+}
+
+static bool load(struct copy *c)
+{
+    struct migrate_shard *s = c->shard;
+    const struct importer_counts *counts = importer_counts(c->importer);
+    bool stuck = false;
+    while (!c->done || !importer_is_idle(c->importer)) {
+        if (!is_current(c) || !read_some(c)) return false;
+        bool was_stuck = stuck, wants_input = !c->done && !importer_is_full(c->importer);
+        stuck = !importer_run(c->importer, wants_input ? c->dump.fd : -1);
+        if (stuck && !was_stuck)
+            shard_log(s,
+                      "warning: the copy has made no progress for 60 s; check `synod status` "
+                      "(last error: %s)",
+                      counts->error);
+        if (counts->rejected && strstr(counts->error, ": NOTFOLLOWING"))
+            return round_end(s->round, ROUND_RESTART), false;
+        if (counts->rejected)
+            return shard_fail(s,
+                              "synod rejected a write of the copy; remove the cause and run the "
+                              "command again: %s",
+                              counts->error);
+        s->dump_bytes_copied = c->dump.command.at;
+        s->keys_copied = importer_keys_written(counts);
+    }
+    return true;
+}
+
+enum copy_result copy_run(struct migrate_shard *s, uint64_t generation, bool needs_clear,
+                          struct stale_keys *stale)
+{
+    struct copy c = {.shard = s, .generation = generation, .stale = stale, .dump = {.fd = -1}};
+    enum copy_result result = COPY_INTERRUPTED;
+    uint64_t began_ms = clock_ms();
+    s->dump_bytes_copied = s->keys_copied = 0;
+    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s)) && load(&c)) {
+        result = importer_counts(c.importer)->retries ? COPY_DONE_AFTER_RETRIES : COPY_DONE;
+        shard_log(s, "copied %llu keys in %.1f s", (unsigned long long)s->keys_copied,
+                  (double)(clock_ms() - began_ms) / 1000);
+    }
+    dump_reader_close(&c.dump);
+    if (c.importer) importer_free(c.importer);
+    return result;
+}
