@@ -224,6 +224,7 @@ struct sim {
     struct retry_workload *retries;
     struct queues *queues;
     struct caches *caches;
+    struct follow_workload *follow;
     struct readers *readers;
     struct visibility_workload *visibility;
     struct pubsub_workload *pubsub;

@@ -12,6 +12,7 @@
 #include "sim/workloads/bank.h"
 #include "sim/workloads/cache.h"
 #include "sim/workloads/db_snapshot.h"
+#include "sim/workloads/follow.h"
 #include "sim/workloads/jobs.h"
 #include "sim/workloads/idempotency.h"
 #include "sim/workloads/queue.h"
@@ -31,6 +32,8 @@
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
 /* A node that missed the end of a job keeps the job's outputs for one minute. */
 #define CLEANUP_BOUND (9 * LIVENESS_BOUND)
+/* A lost SYNOD FOLLOW START delays the end of the mode by 12 s. */
+#define FOLLOW_BOUND (4 * LIVENESS_BOUND)
 /* An upload to a node that has become unreachable must time out first. */
 #define BACKUP_BOUND      (6 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
@@ -39,7 +42,7 @@
 
 const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network",
                                       "disks",   "clocks",  "elastic", "batches",
-                                      "reshape", "replace", "backup",  NULL};
+                                      "reshape", "replace", "backup",  "follow", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -102,7 +105,7 @@ static void draw_elastic(struct sim *s)
                s->options.mode == SIM_BACKUPS;
     bool replaces = s->options.mode == SIM_REPLACE;
     bool wanted = replaces || s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE ||
-                  (may && draw(s, 0, 1));
+                  s->options.mode == SIM_FOLLOW || (may && draw(s, 0, 1));
     uint64_t spares = draw(s, replaces ? 2 : 0, 3);
     if (!wanted) return;
     s->elastic = true;
@@ -331,6 +334,11 @@ static bool clients_done(struct sim *s, char *missing, size_t size)
            pubsub_workload_made_progress(s->pubsub, missing, size);
 }
 
+static bool follow_done(struct sim *s, char *missing, size_t size)
+{
+    return follow_workload_is_finished(s->follow, missing, size);
+}
+
 static bool jobs_done(struct sim *s, char *missing, size_t size)
 {
     return job_workload_made_progress(s->jobs, missing, size);
@@ -392,6 +400,10 @@ static void phase_liveness(struct sim *s)
     uint32_t isolated = draw_isolated_host(s);
     nemesis_heal(s->nemesis, isolated);
     if (isolated != UINT32_MAX) registers_avoid_host(s->registers, isolated);
+    if (s->follow) { /* other clients cannot write until the migration has ended */
+        follow_workload_finish(s->follow);
+        await(s, world_now(s->w), FOLLOW_BOUND, follow_done);
+    }
     registers_require_writes(s->registers);
     bank_require_progress(s->bank);
     append_require_progress(s->append);
@@ -472,6 +484,10 @@ static void cover_world(struct sim *s)
 static void workloads_new(struct sim *s)
 {
     s->registers = registers_new(s);
+    if (s->options.mode == SIM_FOLLOW) {
+        s->follow = follow_workload_new(s);
+        return;
+    }
     if (s->upgrades) {
         s->bank = bank_new(s);
         s->backup = backup_workload_new(s);
@@ -544,6 +560,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     retry_workload_free(s->retries);
     queues_free(s->queues);
     caches_free(s->caches);
+    follow_workload_free(s->follow);
     readers_free(s->readers);
     pubsub_workload_free(s->pubsub);
     overload_free(s->overload);

@@ -57,6 +57,8 @@ enum sim_mode {
     /* like SIM_ELASTIC, but nodes are removed and replaced as fast as possible */
     SIM_REPLACE,
     SIM_BACKUPS, /* like SIM_SWARM, but every run has the backup workload */
+    /* like SIM_ELASTIC or SIM_RESHAPE, with a live migration in place of the optional workloads */
+    SIM_FOLLOW,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -131,6 +133,10 @@ struct sim_options {
     X(backup_runs) X(backup_upgrades) X(store_outages) X(store_slow) X(store_unreliable)           \
     X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
     X(restored_commits) X(restored_aborts)                                                         \
+    /* counters of the follow mode workload */                                                     \
+    X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
+    X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \
+    X(follow_readonly)                                                                             \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \
