@@ -40,9 +40,9 @@
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000
 
-const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network",
-                                      "disks",   "clocks",  "elastic", "batches",
-                                      "reshape", "replace", "backup",  "follow", NULL};
+const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
+                                      "clocks", "elastic", "batches", "reshape", "replace",
+                                      "backup", "follow",  NULL};
 
 const char *sim_class_name(enum sim_class class)
 {

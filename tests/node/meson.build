@@ -90,10 +90,13 @@ test('node_contain', executable('test_contain', 'test_contain.c', 'cluster.c', m
 test('node_tracking', executable('test_tracking', 'test_tracking.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 
-foreach name : ['diagnostics', 'follow', 'migrate']
+foreach name : ['diagnostics', 'migrate']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'cluster.c', include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 endforeach
+
+test('node_follow', executable('test_follow', 'test_follow.c', 'cluster.c', mutant_env, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 
 test('node_outage', executable('test_outage', 'test_outage.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)

@@ -142,9 +142,11 @@ TEST(expiry_resumes_by_itself_when_the_mode_ends)
     client_check(f.tool, "HSETEX {b} PXAT 1000 FIELDS 1 f 5", ONE);
     cluster_run(&f.c, 2000);
     client_check(f.app, "DBSIZE", ":2\r\n");
+    expect_in(call(&f, f.app, "INFO replication"), "follow_mode:1\r\nfollow_run:1\r\n");
     client_check(f.app, "SYNOD FOLLOW STOP", OK);
     cluster_run(&f.c, 1000);
     client_check(f.app, "DBSIZE", ZERO);
+    expect_in(call(&f, f.app, "INFO replication"), "follow_mode:0\r\n");
     tear_down(&f);
 }
 
@@ -351,6 +353,19 @@ TEST(nothing_is_evicted_or_rejected_for_maxmemory_until_the_mode_ends)
     client_check(f.app, "SYNOD FOLLOW STOP", OK);
     cluster_run(&f.c, 3000);
     assert_in_range(strtol(call(&f, f.app, "DBSIZE") + 1, NULL, 10), 30, 70);
+    tear_down(&f);
+}
+
+TEST(a_migration_replays_idempotent_stream_entries_with_their_ids)
+{
+    struct fixture f;
+    set_up(&f, 1, 1);
+    client_check(f.tool, "XADD s IDMP producer token 1-1 f v", "$3\r\n1-1\r\n");
+    client_check(f.tool, "XADD s IDMP producer token 2-1 f v", "$3\r\n2-1\r\n");
+    client_check(f.tool, "XADD s IDMPAUTO producer 3-1 f v", "$3\r\n3-1\r\n");
+    client_check(f.app, "SYNOD FOLLOW STOP", OK);
+    client_check(f.app, "XADD s IDMPAUTO producer * f v", "$3\r\n3-1\r\n");
+    expect_in(call(&f, f.app, "XADD s IDMP producer other 4-1 f v"), "-ERR syntax");
     tear_down(&f);
 }
 

@@ -35,7 +35,7 @@ TEST(a_node_describes_itself_as_a_redis_7_4_master_without_modules)
                  "*2\r\n$5\r\n7.4.0\r\n:459776\r\n");
     client_check(k, "MODULE LIST", "*0\r\n");
     client_check(k, "REPLICAOF NO ONE", "+OK\r\n");
-    expect_with(k, "SLAVEOF host 1", "not supported");
+    expect_with(k, "SLAVEOF host 1", "`synod migrate");
     client_check(k, "DEBUG ERROR \"LOADING a\\r\\nb\"", "-LOADING a  b\r\n");
     cluster_deinit(&c);
 }

@@ -39,6 +39,7 @@ if is_variable('synod')
     'cluster': [],
     'apps': ['--node-modules', meson.current_build_dir() / 'apps'],
     'idempotency': [],
+    'follow': [],
     'operate': [],
     'job_cli': [],
     'auth': [],

@@ -185,6 +185,18 @@ def expect_backup_awaits_the_upgrade(n, target):
     expect(not any(files for _, _, files in os.walk(target)), "a backup began below cluster version 5")
 
 
+def expect_follow_mode_awaits_the_upgrade(n):
+    for command in (("SYNOD", "FOLLOW", "START"), ("ACL", "SETUSER", "operator", "+synod|follow")):
+        reply = n.cluster.execute(*command, node=n)
+        expect(isinstance(reply, Err) and re.search("upgraded|Unknown.* command", reply), reply)
+
+
+def expect_follow_mode_works(c):
+    do(c.nodes[0], "SYNOD", "FOLLOW", "START")
+    expect(str(c.execute("SET", "followed", 1, node=c.nodes[1])).startswith("READONLY"))
+    do(c.nodes[1], "SYNOD", "FOLLOW", "STOP")
+
+
 def expect_old_data_is_restored(env, n, target, tags):
     """Deletes all keys, including those that the old release wrote, and gets them back."""
     at = f"{n.host}:{n.port}"
@@ -255,6 +267,8 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                     try_newer_features(env, n, tags[-1])
                 if args and old_version < 5:
                     expect_backup_awaits_the_upgrade(n, target)
+                if args and old_version < 6:
+                    expect_follow_mode_awaits_the_upgrade(n)
                 if old_version >= 1:
                     expect_messages_between_all_nodes(c, tags[-1])
                     expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
@@ -263,6 +277,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         until(10, "the cluster version rises", lambda: all(cluster_version(n) > old_version for n in c.nodes))
     load.check(c.any())
     expect_newer_features(c)
+    expect_follow_mode_works(c)
     if old_version >= 1:
         expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()

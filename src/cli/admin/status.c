@@ -364,6 +364,9 @@ void status_print(FILE *out, const struct cluster_status *o)
     status_print_transactions(out, o);
     print_encryption(out, o);
     print_backup(out, &o->backup);
+    if (o->following)
+        fprintf(out, "follow mode: on; only the migration writes, and nothing expires, until "
+                     "`synod migrate --promote`\n");
     if (o->safe_to_stop)
         fprintf(out, "safe to stop a node: yes\n");
     else if (o->safe_to_stop_reason[0])

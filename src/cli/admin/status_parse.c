@@ -57,6 +57,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     o->safe_to_stop = json_is_true(json_object_get(stop, "safe"));
     text_copy(o->safe_to_stop_reason, sizeof o->safe_to_stop_reason, reason ? reason : "");
     o->layout = read_layout(json_object_get(j, "layout"));
+    o->following = json_is_true(json_object_get(j, "following"));
     o->backup = read_backup(json_object_get(j, "backup"));
     return true;
 }

@@ -80,6 +80,7 @@ struct cluster_status {
         int64_t groups, goal, multi_slot_percent;
         bool faster_in_one_group;
     } layout;
+    bool following; /* Only a live migration may write. */
     /* The "backup" object of the reply. All zeros if backup is off. */
     struct status_backup {
         bool enabled;

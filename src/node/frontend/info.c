@@ -292,6 +292,9 @@ static void info_replication(struct node *n, struct buf *out)
                "replication_factor:%u\r\n",
                followers, n->cluster.run_id, (unsigned long long)offset, here, leads,
                n->ring.replicas);
+    uint32_t follow_epoch = follow_local_epoch(n);
+    buf_printf(out, "follow_mode:%u\r\nfollow_run:%u\r\n", follow_epoch % 2,
+               follow_run(follow_epoch));
     buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", suspect,
                without_source);
     for (uint32_t i = 0; i < n->group_count; i++) {

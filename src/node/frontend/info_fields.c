@@ -414,6 +414,12 @@ const struct info_field info_fields[] = {
      .metric = "synod_groups_led"},
     {"replication_factor", INFO_GAUGE, INFO_NO_UNIT, "Configured number of replicas per group.",
      .alias = "replicas_wanted"},
+    {"follow_mode", INFO_GAUGE, INFO_NO_UNIT,
+     "1 while only a live migration may write, and nothing expires or is evicted; otherwise 0. A "
+     "node reports the state of its own replicas, and 0 if it has none.",
+     .metric = "synod_follow_mode"},
+    {"follow_run", INFO_GAUGE, INFO_NO_UNIT,
+     "Number of the current or last run of follow mode; 0 if there was none."},
     {"replicas_to_rebuild", INFO_GAUGE, INFO_NO_UNIT,
      "Local replicas whose state is damaged or suspect and must be copied from another node.",
      .metric = "synod_replicas_to_rebuild"},

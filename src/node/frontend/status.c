@@ -1,5 +1,5 @@
 /* SYNOD STATUS, whose JSON is described in cli/admin/status.h, and SYNOD DIGEST. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "node/backup/backup.h"
 #include "node/cluster/stop_check.h"
@@ -308,6 +308,8 @@ void status_json(struct node *n, struct buf *out)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
+    if (follow_local_epoch(n) % 2)
+        json_object_set_new(json_object_get(whole, "cluster"), "following", json_true());
     json_t *backup = backup_json(n);
     if (backup) json_object_set_new(json_object_get(whole, "cluster"), "backup", backup);
     json_object_set_new(json_object_get(whole, "cluster"), "summary", status_summary(whole));

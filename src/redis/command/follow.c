@@ -3,7 +3,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "redis/command/tables.h"
-#include "redis/internal/job.h"
 #include "shard/key_layout.h"
 
 #define ERR_BAD                                                                                    \
@@ -22,7 +21,7 @@ bool follow_restricts(const struct command *c)
 {
     if (!(c->flags & CMD_WRITE) || c->flags & CMD_SCRIPT) return false;
     if (c->flags & CMD_SYSTEM) return c->flags & CMD_LIBRARY;
-    return !(c->flags & CMD_INTERNAL) || c->fn == job_publish;
+    return !(c->flags & CMD_INTERNAL);
 }
 
 void follow_refuse(struct view *v)

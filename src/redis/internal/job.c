@@ -589,6 +589,7 @@ void job_publish(struct view *v, const struct cmd_args *a, struct reply *out)
     bool due = MUTANT(MUTANT_JOB_PUBLISH_UNCHECKED) ||
                (current.epoch == next.epoch && current.revision + 1 == next.revision &&
                 current.phase == JOB_COMMITTING);
+    if (due && a->count > PUBLISH_FIRST && !follow_may_write(v)) return follow_refuse(v);
     for (uint32_t i = PUBLISH_FIRST; due && i < a->count; i += 2)
         if (!publish_key(v, a->v[i], a->v[i + 1])) return;
     if (due) put_record(v, job, &next, a->v[5]);

@@ -235,11 +235,20 @@ static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *ou
         reply_error(out, ERR_BAD);
 }
 
+static bool writes_only_job_rows(struct bytes effects)
+{
+    struct effect e;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
+        if (e.op <= EFFECT_TRASH && (e.key.size < 3 || e.key.data[2] != KEYS_JOB)) return false;
+    return true;
+}
+
 /* A coordinator that knew of follow mode would have rejected the write itself. The transaction is
  * retried, because it may have only deleted expired keys that it read. */
-static bool follow_permits_commit(struct view *v)
+static bool follow_permits_commit(struct view *v, struct bytes effects)
 {
-    if (follow_may_write(v) || MUTANT(MUTANT_FOLLOW_TXN_UNCHECKED)) return true;
+    if (follow_may_write(v) || writes_only_job_rows(effects) || MUTANT(MUTANT_FOLLOW_TXN_UNCHECKED))
+        return true;
     view_refuse(v, v->follow.attached ? VIEW_NOT_FOLLOWING : VIEW_FOLLOW_BEGAN);
     return false;
 }
@@ -254,7 +263,7 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
-    if (!follow_permits_commit(v)) return;
+    if (!follow_permits_commit(v, a->v[4])) return;
     (void)write_set_apply(v, a->v[4]);
     reply_ok(out);
 }
@@ -270,7 +279,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
-    if (!follow_permits_commit(v)) return;
+    if (!follow_permits_commit(v, r.effects)) return;
     if (a->v[4].size + RECORD_SPARE > v->effects_max) {
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;

@@ -12,7 +12,8 @@
  *   LOCK txn start token lo hi reverse watches items
  *       Locks the items, waiting if necessary (txn_admits), and reads rows. Replies with token:8,
  *       now_ms:8, the newest `start` that this leader has seen:8, and the rows
- *       (shard/remote_rows.h). Replies nil if a watched key has changed.
+ *       (shard/remote_rows.h). Replies nil if a watched key has changed. now_ms may have the flag
+ *       TXN_LOCK_FOLLOWING.
  *   HOLDS txn token
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
  *   RELEASE txn token

@@ -220,7 +220,7 @@ static void make_token(const struct cmd_args *a, struct add *add)
     add->idmp.token = bytes_of(add->token, sizeof add->token);
 }
 
-static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *out)
+static bool parse_add(const struct cmd_args *a, bool replicated, struct add *add, struct reply *out)
 {
     uint32_t i = 2;
     bool known;
@@ -241,7 +241,7 @@ static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *o
         if (!stream_id_parse_any(a->v[i], &add->id, &add->any_seq, out)) return false;
         break;
     }
-    if (add->has_token && !add->any_id && i < a->count) {
+    if (add->has_token && !add->any_id && i < a->count && !replicated) {
         reply_error(out,
                     "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
         return false;
@@ -286,8 +286,12 @@ static void cmd_xadd(struct view *v, const struct cmd_args *a, struct reply *out
     struct stream s;
     struct add add;
     struct buf fields = {0};
-    if (!parse_add(a, &add, out) || !stream_get(v, a->v[1], &s, out)) return;
+    if (!parse_add(a, v->follow.attached, &add, out) || !stream_get(v, a->v[1], &s, out)) return;
     if (add.makes_token) make_token(a, &add);
+    /* A migration replays IDMP with the id that the source has chosen. Such an entry is new, even
+     * if its token has expired only at the source. */
+    if (add.has_token && !add.any_id && stream_idmp_find(&s, &add.idmp, &(struct stream_id){0}))
+        add.has_token = false;
     if (add.must_exist && !s.exists) {
         reply_nil(out);
     } else if (add.has_token && stream_idmp_find(&s, &add.idmp, &add.id)) {

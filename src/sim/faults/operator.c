@@ -403,7 +403,7 @@ struct operator* operator_new(struct sim *s)
     if (!all) o->chance[VERB_MOVE] = 1;
     o->mean_ns = draw(o, 100, 2000) * MILLISECOND;
     o->reshapes = s->options.mode == SIM_RESHAPE ||
- (s->initial_groups && draw(o, 0, s->options.mode == SIM_FOLLOW ? 1 : 3) == 0);
+                  (s->initial_groups && draw(o, 0, s->options.mode == SIM_FOLLOW ? 1 : 3) == 0);
     if (o->reshapes) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
     if (s->options.mode == SIM_REPLACE) o->mean_ns = draw(o, 50, 300) * MILLISECOND;
     o->next_at = 0;

@@ -234,8 +234,9 @@ static void check_may_write(struct follow_workload *w, struct sim_client *c)
 {
     const struct follow_client *f = client_of(w, c);
     if (c->pool == &w->others ? w->phase == FOLLOWING : f->run < f->run_before)
-        sim_fail(c->pool->s, SIM_ATOMICITY, "%s %u has written during run %lld, which is not its own",
-                 c->pool->ops->label, c->id, (long long)f->run_before);
+        sim_fail(c->pool->s, SIM_ATOMICITY,
+                 "%s %u has written during run %lld, which is not its own", c->pool->ops->label,
+                 c->id, (long long)f->run_before);
 }
 
 static void on_batch(struct follow_workload *w, struct sim_client *c, struct bytes raw)
@@ -283,7 +284,8 @@ static void on_read(struct follow_workload *w, struct sim_client *c, struct byte
 /* DBSIZE includes expired keys until they are deleted, and it does not delete them itself. */
 static void on_key_count(struct follow_workload *w, int64_t keys)
 {
-    for (uint32_t i = 0; i < COUNTERS; i++) keys -= visible_value(state_after(w, w->applied), i) > 0;
+    for (uint32_t i = 0; i < COUNTERS; i++)
+        keys -= visible_value(state_after(w, w->applied), i) > 0;
     if (!keys) w->phase = FINISHED;
 }
 
