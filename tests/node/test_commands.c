@@ -23,7 +23,8 @@ static unsigned long setting(const char *name, unsigned long otherwise)
 static bool is_fuzzed(const struct command *c)
 {
     static const char *const left_out[] = {"shutdown",    "client|pause", "debug|sleep",
-                                           "synod|group", "synod|node",   "synod|set"};
+                                           "synod|group", "synod|node",   "synod|set",
+                                           "synod|follow"};
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
     for (size_t i = 0; i < sizeof left_out / sizeof *left_out; i++)

@@ -73,7 +73,7 @@ static const struct kind {
     {"value compare-value message text arg", NULL, "m#3 #9 #200 1.5", STRINGS},
     {"group producer-id idempotent-id token name savepoint channel shardchannel prefix "
      "username password clientname connection-name libname libver capability node-id module-name "
-     "event option",
+     "event option old new replicationid",
      NULL, "m#2", STRINGS},
     {"pattern library-name-pattern", NULL, "* m* # nosort {a}string* {a}hash*->m1 *[1-3] m?",
      "[ [^ [a- \\ *\\ *-> ->* " STRINGS},
@@ -90,7 +90,7 @@ static const struct kind {
     {"section", NULL, "all server keyspace", STRINGS},
     {"parameter", NULL, "* slowlog-max-len notify-keyspace-events", STRINGS},
     {"master-name primary-name", NULL, "mymaster mymaster other", STRINGS},
-    {"quorum", NULL, "1 2", INTEGERS},
+    {"quorum run", NULL, "1 2", INTEGERS},
     {"query how", NULL, "count sum", STRINGS},
     {"host ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
     {"yes/no", NULL, "yes no", STRINGS},
