@@ -124,6 +124,12 @@ bool retry_client_is_transient(const struct client_reply *r)
     return false;
 }
 
+bool retry_client_is_uncertain(struct bytes error)
+{
+    const struct client_reply r = {CLIENT_ERROR, .text = error};
+    return client_reply_failed(&r, "UNKNOWN") || client_reply_failed(&r, "TIMEOUT");
+}
+
 const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
                                              size_t argc, const struct bytes *argv)
 {
@@ -143,7 +149,7 @@ const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t t
         client_append(rc->client, argc, argv);
         const struct client_reply *r = wait_for_reply(rc, timeout_ms, error, sizeof error);
         if (r && (late || !retry_client_is_transient(r))) return r;
-        rc->resends++;
+        rc->resends += !r || retry_client_is_uncertain(r->text);
         if (r) sleep_ms(RETRY_DELAY_MS);
         /* An unlimited wait does not count toward the retry limit. */
         if (!r && !timeout_ms) started_ms = clock_ms();

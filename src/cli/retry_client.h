@@ -21,7 +21,7 @@ struct retry_client {
     struct client *client;    /* NULL while disconnected. */
     int stop_fd;      /* A wait is interrupted when this descriptor is readable; -1 for none. */
     bool stopped;     /* The last call was interrupted through stop_fd and has no reply. */
-    uint64_t resends; /* Counts the attempts that ended without a definite reply. */
+    uint64_t resends; /* Counts the attempts with a lost reply or an uncertain one. */
     /* An optional callback that receives a line of text for the user when the client loses its
      * connection to a node, and when it has switched to another node. */
     void (*report)(void *ctx, const char *line);
@@ -45,6 +45,8 @@ const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t t
                                              size_t argc, const struct bytes *argv);
 /* Returns true if `r` is an error after which a command should be sent again. */
 bool retry_client_is_transient(const struct client_reply *r);
+/* Returns true for the text of an error after which the command may still take effect. */
+bool retry_client_is_uncertain(struct bytes error);
 /* Returns the cluster version (ring/ring.h) that INFO reports, or 0 if it reports none. Returns
  * `assumed` if the user may not run INFO, and -1 after printing an error if no node replies. */
 int retry_client_cluster_version(struct retry_client *rc, int assumed);

@@ -262,7 +262,6 @@ static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
     k->next = i->retry;
     i->retry = k;
     i->retry_at_ms = now + RETRY_MS;
-    i->counts.retries++;
 }
 
 /* Handles the last reply of a step. `error` is the step's first error, or "". */
@@ -271,6 +270,7 @@ static void step_finished(struct importer *i, struct key *k, int64_t integer, co
     struct step *s = k->first;
     i->progress_ms = clock_ms();
     if (*error && is_transient_error(error)) {
+        i->counts.uncertain += retry_client_is_uncertain(bytes_str(error));
         schedule_retry(i, k, i->progress_ms);
         return;
     }
@@ -320,6 +320,7 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
     client_free(c->client);
     c->client = NULL;
     c->database = 0;
+    i->counts.uncertain += c->count;
     for (; c->count; c->count--, c->first = (c->first + 1) % WINDOW)
         schedule_retry(i, c->sent[c->first], now);
     c->replies_received = 0;

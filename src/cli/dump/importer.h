@@ -20,8 +20,8 @@ struct importer_counts {
     uint64_t existing; /* Keys that already existed and were not changed. */
     uint64_t
         rejected; /* Keys with a step that failed permanently; `error` has the latest failure. */
-    uint64_t retries; /* Steps that were resent. */
-    uint64_t bytes;   /* Bytes of completed requests. */
+    uint64_t uncertain; /* Steps that were resent although the first attempt may still succeed. */
+    uint64_t bytes;     /* Bytes of completed requests. */
     char error[512];
 };
 

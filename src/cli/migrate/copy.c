@@ -15,6 +15,7 @@
 #define REPORTED_MAX      100 /* Further refused keys are only counted. */
 #define DELETE_KEYS_MAX   1000
 #define DELETE_BYTES_MAX  (1u << 20)
+#define QUEUED_BYTES_MAX  (128u << 20) /* For all shards together. */
 #define READER_POLL_MS    100
 #define IMPORTER_RETRY_MS 500
 
@@ -51,8 +52,7 @@ static bool delete_own_keys(struct migrate_shard *s, struct reader keys)
     return true;
 }
 
-/* A source cluster has only database 0. Its function libraries belong to all shards. */
-static bool clear_slots(struct migrate_shard *s)
+static bool clear_selected_database(struct migrate_shard *s)
 {
     struct buf cursor = buf_copy(BYTES("0")), keys = {0};
     bool good;
@@ -71,13 +71,27 @@ static bool clear_slots(struct migrate_shard *s)
     return good;
 }
 
+/* Function libraries stay, because they belong to all shards of a cluster. */
+static bool clear_slots(struct migrate_shard *s, uint64_t databases)
+{
+    char number[24];
+    /* The order leaves database 0 selected. */
+    while (databases--) {
+        (void)snprintf(number, sizeof number, "%llu", (unsigned long long)databases);
+        if (!shard_write(s, 2, (struct bytes[]){BYTES("SELECT"), bytes_str(number)}) ||
+            !clear_selected_database(s))
+            return false;
+    }
+    return true;
+}
+
 /* Returns false if a resent deletion may still be in flight, because it could hit the new copy. */
-static bool clear(struct migrate_shard *s)
+static bool clear(struct migrate_shard *s, uint64_t databases)
 {
     shard_log(s, "deleting the previous copy");
     uint64_t resends = s->control.client.resends;
     bool cleared = s->round->is_cluster
-                       ? clear_slots(s)
+                       ? clear_slots(s, databases)
                        : shard_write(s, 1, (struct bytes[]){BYTES("FLUSHALL")}) &&
                              shard_write(s, 2, (struct bytes[]){BYTES("FUNCTION"), BYTES("FLUSH")});
     return cleared && s->control.client.resends == resends;
@@ -118,13 +132,7 @@ static bool check_place(struct copy *c, const struct rdb_command *command)
                           "nodes with a higher --databases",
                           (unsigned long long)command->database,
                           (unsigned long long)c->target.databases);
-    if (!s->round->is_cluster) return true;
-    if (command->database != 0)
-        return shard_fail(s,
-                          "the source cluster uses database %llu, but only database 0 of a "
-                          "cluster can be migrated",
-                          (unsigned long long)command->database);
-    if (s->slots[slot_of(command->key)]) return true;
+    if (!s->round->is_cluster || s->slots[slot_of(command->key)]) return true;
     shard_log(s, "the master has the key %s, whose slot belongs to another shard",
               key_copy_name(command->key, name));
     round_end(s->round, ROUND_SLOTS_MOVED);
@@ -143,11 +151,17 @@ static void refuse(struct copy *c, const struct rdb_command *command)
                   (unsigned long long)command->database, c->dump.error);
 }
 
+static bool wants_input(const struct copy *c)
+{
+    return !c->done && !importer_is_full(c->importer) &&
+           importer_queued_bytes(c->importer) < QUEUED_BYTES_MAX / c->shard->round->shards;
+}
+
 /* Passes the available commands to the importer until it is full. */
 static bool read_some(struct copy *c)
 {
     const struct rdb_command *command = &c->dump.command;
-    while (!c->done && !importer_is_full(c->importer)) {
+    while (wants_input(c)) {
         switch (dump_reader_next(&c->dump)) {
         case DUMP_NOTHING: return true;
         case DUMP_CHECKED: break;
@@ -183,8 +197,8 @@ static bool load(struct copy *c)
     bool stuck = false;
     while (!c->done || !importer_is_idle(c->importer)) {
         if (!is_current(c) || !read_some(c)) return false;
-        bool was_stuck = stuck, wants_input = !c->done && !importer_is_full(c->importer);
-        stuck = !importer_run(c->importer, wants_input ? c->dump.fd : -1);
+        bool was_stuck = stuck;
+        stuck = !importer_run(c->importer, wants_input(c) ? c->dump.fd : -1);
         if (stuck && !was_stuck)
             shard_log(s,
                       "warning: the copy has made no progress for 60 s; check `synod status` "
@@ -210,8 +224,9 @@ enum copy_result copy_run(struct migrate_shard *s, uint64_t generation, bool nee
     enum copy_result result = COPY_INTERRUPTED;
     uint64_t began_ms = clock_ms();
     s->dump_bytes_copied = s->keys_copied = 0;
-    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s)) && load(&c)) {
-        result = importer_counts(c.importer)->retries ? COPY_DONE_AFTER_RETRIES : COPY_DONE;
+    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s, c.target.databases)) &&
+        load(&c)) {
+        result = importer_counts(c.importer)->uncertain ? COPY_DONE_AFTER_RETRIES : COPY_DONE;
         shard_log(s, "copied %llu keys in %.1f s", (unsigned long long)s->keys_copied,
                   (double)(clock_ms() - began_ms) / 1000);
     }

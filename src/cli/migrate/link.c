@@ -13,7 +13,9 @@
 #include <stdio.h>
 
 #define POLL_MS           100
+#define FULL_POLL_MS      10
 #define RECONNECT_MS      200
+#define RECONNECT_MS_MAX  30000
 #define ACK_MS            1000
 #define SILENCE_MS        60000 /* The default of repl-timeout. Masters send PING every 10 s. */
 #define REPEAT_LOG_MS     30000
@@ -28,7 +30,8 @@ struct link {
     struct client *client;
     char address[OPTION_ADDRESS_MAX];
     struct source_info info; /* From the start of this connection. */
-    bool has_replconf;
+    bool has_replconf, warned_of_min_replicas;
+    int pause_ms; /* The time before the next connection. */
     uint64_t received_ms, acked_ms;
     uint64_t window_ms, window_bytes; /* The time and the stream bytes when the window began. */
     uint64_t advised_bytes;           /* The backlog size that the last warning named. */
@@ -48,12 +51,17 @@ static bool broken(struct link *l, const char *format, ...)
 
 /* ---- receiving ---- */
 
+static bool is_running(const struct round *r)
+{
+    return r->end == ROUND_RUNNING || (r->end == ROUND_RESTART && !r->unlinking);
+}
+
 static bool is_still_wanted(struct link *l)
 {
     char master[OPTION_ADDRESS_MAX];
     shard_master(l->shard, master);
     if (strcmp(master, l->address) != 0) return broken(l, "%s is no longer the master", l->address);
-    return l->shard->round->end == ROUND_RUNNING && !l->shard->needs_dump;
+    return is_running(l->shard->round) && !l->shard->needs_dump;
 }
 
 /* Waits briefly for more data. Returns false if the connection must end. */
@@ -127,6 +135,8 @@ static bool receive_dump(struct link *l, const char *replication_id, int64_t off
     bool received;
     if (!spool_reset(l->shard->spool)) return shard_spool_failed(l->shard);
     l->shard->dump_bytes = 0;
+    /* Each dump makes the master fork, so failed transfers are repeated less and less often. */
+    l->pause_ms = l->pause_ms < RECONNECT_MS_MAX / 2 ? 2 * l->pause_ms : RECONNECT_MS_MAX;
     if (!receive_line(l, line)) return false;
     if (strncmp(line, "$EOF:", 5) == 0 && strlen(line + 5) == EOF_MARK_BYTES)
         received = receive_marked_dump(l, line + 5);
@@ -187,8 +197,8 @@ static bool wait_for_room(struct link *l)
                          "force a new full copy; raise --spool-max, or check `synod status`");
             l->logged_full_ms = l->received_ms;
         }
-        if (!round_sleep(s->round, 10) || !is_still_wanted(l) || !acknowledge(l, ACK_MS))
-            return false;
+        sleep_ms(FULL_POLL_MS);
+        if (!is_still_wanted(l) || !acknowledge(l, ACK_MS)) return false;
     }
     s->link_state = LINK_STREAMING;
     return true;
@@ -212,12 +222,25 @@ static void receive_stream(struct link *l)
 
 /* ---- joining ---- */
 
+/* The master counts every replica that acknowledges anything, so the link cannot opt out. */
+static void check_min_replicas(struct link *l)
+{
+    const struct client_reply *r = client_call(l->client, "INFO replication");
+    if (!r || l->warned_of_min_replicas ||
+        !source_info_field(r->text, "min_slaves_good_slaves").size)
+        return;
+    l->warned_of_min_replicas = true;
+    shard_log(l->shard, "warning: the migration counts toward the source's min-replicas-to-write, "
+                        "but cannot replace a master; raise that setting by one while it runs");
+}
+
 static bool connect_to_master(struct link *l)
 {
     shard_master(l->shard, l->address);
     l->client = source_connect(l->shard->round->source, l->address, SOURCE_TIMEOUT_MS, l->error);
     if (!l->client || !source_read_info(l->client, &l->info, l->error)) return false;
     if (!l->info.is_master) return broken(l, "%s is not a master", l->address);
+    check_min_replicas(l);
     const struct client_reply *r = client_call(l->client, "REPLCONF capa eof capa psync2");
     l->has_replconf = r && r->type != CLIENT_ERROR;
     /* Valkey sends the expiry times of hash fields only to a replica of version 9 or later. */
@@ -284,6 +307,13 @@ static bool take_full_resync(struct link *l, const char *rest, const struct spoo
     return receive_dump(l, id, offset);
 }
 
+static bool refused(struct link *l, const char *cause)
+{
+    shard_log(l->shard, "the source refuses PSYNC: %s", cause);
+    round_end(l->shard->round, ROUND_PSYNC_REFUSED);
+    return false;
+}
+
 /* A renamed, disabled or forbidden PSYNC is permanent. Errors such as LOADING, NOMASTERLINK and a
  * failed BGSAVE are not. */
 static bool take_error(struct link *l, const char *error)
@@ -291,9 +321,7 @@ static bool take_error(struct link *l, const char *error)
     if (strncmp(error, "NOPERM", 6) != 0 &&
         (strncmp(error, "ERR", 3) != 0 || strstr(error, "BGSAVE")))
         return broken(l, "the master cannot accept a replica now: %s", error);
-    shard_log(l->shard, "the source refuses PSYNC: %s", error);
-    round_end(l->shard->round, ROUND_PSYNC_REFUSED);
-    return false;
+    return refused(l, error);
 }
 
 /* Returns true once the stream follows on the connection. */
@@ -306,6 +334,8 @@ static bool join(struct link *l)
     l->shard->link_state = LINK_RECEIVING_DUMP;
     if (!send_psync(l, &state) || !receive_line(l, line)) return false;
     if (line[0] == '-') return take_error(l, line + 1);
+    /* See findings/redis-renamed-psync.sh. */
+    if (line[0] == '$') return refused(l, "it treats the command as SYNC, which has no offsets");
     check_backlog(l, 0);
     if (strncmp(line, "+CONTINUE", 9) == 0)
         return take_continue(l, line + 9 + (line[9] == ' '), &state);
@@ -326,13 +356,14 @@ static void log_failure(struct link *l)
 void *link_main(void *shard)
 {
     struct migrate_shard *s = shard;
-    struct link l = {.shard = s};
+    struct link l = {.shard = s, .pause_ms = RECONNECT_MS};
     do {
         l.error[0] = 0;
         if (atomic_exchange(&s->needs_dump, false) && !spool_reset(s->spool)) {
             (void)shard_spool_failed(s);
         } else if (join(&l)) {
             l.logged[0] = 0;
+            l.pause_ms = RECONNECT_MS;
             s->link_state = LINK_STREAMING;
             s->has_linked = true;
             receive_stream(&l);
@@ -341,6 +372,6 @@ void *link_main(void *shard)
         client_free(l.client);
         l.client = NULL;
         log_failure(&l);
-    } while (round_sleep(s->round, RECONNECT_MS));
+    } while (round_sleep(s->round, l.pause_ms));
     return NULL;
 }

@@ -43,7 +43,7 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
          .help = "The limit on each source master's buffered writes, not counting its dump. "
                  "Default: 16 GiB."},
         {"psync-command", OPTION_TEXT, &o->psync_command, .value = "NAME",
-         .help = "The name of PSYNC on a source that has renamed it. Default: PSYNC."},
+         .help = "The name under which a hosted service offers PSYNC. Default: PSYNC."},
         {"scan", OPTION_FLAG, &o->scan,
          .help = "Copy with SCAN, DUMP and keyspace notifications, which guarantees less. By "
                  "default this happens only if the source refuses PSYNC."},
@@ -69,12 +69,11 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
 
 static int check(const struct migrate_args *a, const char *command, int urls)
 {
-    const struct migrate_options *o = &a->options;
     int actions = a->verify + a->promote + a->abandon;
     if (actions > 1)
         return cli_usage(command, "give only one of --verify, --promote and --abandon");
-    if (actions && (o->recopy || o->replace))
-        return cli_usage(command, "--recopy and --replace apply only to starting a migration");
+    if (actions && a->options.recopy)
+        return cli_usage(command, "--recopy applies only to starting a migration");
     if (a->repair && !a->verify) return cli_usage(command, "--repair needs --verify");
     if (a->force && !a->promote) return cli_usage(command, "--force needs --promote");
     if (urls > 1 || (urls == 0 && !a->abandon))

@@ -25,7 +25,7 @@ struct migrate_options {
 enum round_end {
     ROUND_RUNNING,
     ROUND_SIGNALLED,
-    ROUND_FAILED,        /* An error has been printed. */
+    ROUND_FAILED,        /* The migration cannot continue. */
     ROUND_RESTART,       /* A new run is needed, or this one has ended. */
     ROUND_SLOTS_MOVED,   /* All shards need a new copy. */
     ROUND_PSYNC_REFUSED, /* The SCAN fallback is needed. */
@@ -78,11 +78,14 @@ struct round {
 
     pthread_mutex_t lock;
     _Atomic enum round_end end;
+    /* During ROUND_RESTART, the links continue until this is set. The source's backlog then has to
+     * cover only a moment. */
+    atomic_bool unlinking;
 };
 
 /* ---- for all threads (migration.c) ---- */
 
-/* Makes all threads return. The first reason counts, except that a failure overrides others. */
+/* Makes the threads return. The first reason counts, except that a failure overrides others. */
 void round_end(struct round *r, enum round_end reason);
 /* Sleeps, and returns false as soon as the round has ended. */
 bool round_sleep(const struct round *r, int ms);

@@ -49,6 +49,8 @@ static void describe(const struct totals *t, unsigned shards, double bytes_per_s
                    100.0 * (double)t->dump_bytes_copied / (double)(t->dump_bytes + 1),
                    (double)t->dump_bytes / 1e6, (unsigned long long)t->keys,
                    (unsigned long long)t->lag_bytes);
+    else if (t->unlinked == shards)
+        buf_printf(out, "connecting to the source");
     else
         buf_printf(out, "receiving the dump: %.1f MB", (double)t->dump_bytes / 1e6);
     if (t->unlinked && shards > 1)

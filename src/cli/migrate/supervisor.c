@@ -25,6 +25,7 @@ struct supervisor {
     const struct source *source;
     int signal_fd; /* Never read, so it stays readable after SIGINT or SIGTERM. */
     int spool_directory;
+    bool is_over; /* Follow mode has ended. */
     struct control control;
     struct source_layout layout; /* The layout of the current round. */
     struct migrate_report report;
@@ -197,6 +198,21 @@ static void start_thread(pthread_t *thread, void *(*run)(void *), void *argument
         _exit(cli_fail("cannot start a thread: %s; raise the limit on processes", strerror(error)));
 }
 
+/* The fallback would discard the data and weaken the guarantees, so a migration that has used PSYNC
+ * does not switch by itself. */
+static bool may_fall_back(const struct round *r)
+{
+    for (const struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++) {
+        if (s->checkpoint.phase != CHECKPOINT_FOLLOWING) continue;
+        (void)cli_fail(
+            "the source no longer accepts PSYNC; allow it again or give its new name with "
+            "--psync-command, or start over with --scan");
+        return false;
+    }
+    return true;
+}
+
+/* Unless the migration ends with this round, also begins the run of the next one. */
 static void run_threads(struct supervisor *v)
 {
     struct round *r = &v->round;
@@ -213,22 +229,13 @@ static void run_threads(struct supervisor *v)
         if (r->end == ROUND_RUNNING) migrate_report(&v->report, r);
     }
     pthread_join(source_watcher, NULL), pthread_join(synod_watcher, NULL);
-    for (struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++)
-        pthread_join(s->link_thread, NULL), pthread_join(s->worker_thread, NULL);
-}
-
-/* The fallback would discard the data and weaken the guarantees, so a migration that has used PSYNC
- * does not switch by itself. */
-static bool may_fall_back(const struct round *r)
-{
-    for (const struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++) {
-        if (s->checkpoint.phase != CHECKPOINT_FOLLOWING) continue;
-        (void)cli_fail(
-            "the source no longer accepts PSYNC; allow it again or give its new name with "
-            "--psync-command, or start over with --scan");
-        return false;
-    }
-    return true;
+    for (unsigned i = 0; i < r->shards; i++) pthread_join(r->shard[i].worker_thread, NULL);
+    if (r->end == ROUND_PSYNC_REFUSED && !may_fall_back(r)) round_end(r, ROUND_FAILED);
+    if (r->end != ROUND_SIGNALLED && r->end != ROUND_FAILED &&
+        !follow_mode_renew(&v->control, &v->is_over))
+        round_end(r, ROUND_FAILED);
+    r->unlinking = true;
+    for (unsigned i = 0; i < r->shards; i++) pthread_join(r->shard[i].link_thread, NULL);
 }
 
 static enum round_end run_round(struct supervisor *v)
@@ -244,7 +251,6 @@ static enum round_end run_round(struct supervisor *v)
         run_threads(v);
     else
         r->end = ROUND_FAILED;
-    if (r->end == ROUND_PSYNC_REFUSED && !may_fall_back(r)) r->end = ROUND_FAILED;
     free_shards(r);
     (void)close(r->stop_fd);
     return r->end;
@@ -300,17 +306,16 @@ static int fall_back(struct supervisor *v, const sigset_t *signals)
 static int run_rounds(struct supervisor *v, const sigset_t *signals)
 {
     struct control *c = &v->control;
-    bool is_over = false;
     if (!follow_mode_enter(c, v->options) || (v->options->recopy && !follow_mode_forget(c)))
         return EXIT_FAILED;
     if (v->options->scan) return fall_back(v, signals);
     for (;;) {
         enum round_end end = run_round(v);
-        if (end == ROUND_SIGNALLED || end == ROUND_FAILED || !follow_mode_renew(c, &is_over)) break;
+        if (end == ROUND_SIGNALLED || end == ROUND_FAILED) break;
         if (end == ROUND_PSYNC_REFUSED) return fall_back(v, signals);
         if (end == ROUND_SLOTS_MOVED && !(follow_mode_forget(c) && wait_for_resharding(v))) break;
     }
-    if (!is_over) return EXIT_FAILED;
+    if (!v->is_over) return EXIT_FAILED;
     migrate_log("follow mode has ended, and synod accepts writes");
     return clear_spools(v) ? EXIT_DONE : EXIT_FAILED;
 }

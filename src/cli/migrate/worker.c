@@ -200,15 +200,15 @@ static void follow_stream(struct migrate_shard *s, uint64_t generation)
 void *shard_main(void *shard)
 {
     struct migrate_shard *s = shard;
-    struct spool_state spool = spool_state(s->spool);
     uint64_t finished = UINT64_MAX; /* A generation that is of no further use. */
     /* The supervisor empties synod before it starts shards without a checkpoint. */
     bool is_empty = s->checkpoint.phase == CHECKPOINT_NONE;
     if (is_empty && !store_copying(s)) return NULL;
-    for (; round_sleep(s->round, WAIT_MS); spool = spool_state(s->spool)) {
+    while (round_sleep(s->round, WAIT_MS)) {
         /* A dump that an earlier process has left is used only if the source can continue it. */
-        if (!spool.has_position || spool.generation == finished ||
-            (spool.has_dump && !s->has_linked))
+        bool has_linked = s->has_linked;
+        struct spool_state spool = spool_state(s->spool);
+        if (!spool.has_position || spool.generation == finished || (spool.has_dump && !has_linked))
             continue;
         if (spool.has_dump && !copy_dump(s, &spool, !is_empty)) break;
         is_empty = false;
