@@ -88,8 +88,8 @@ TEST(unsafe_unknown_and_malformed_directives_are_refused)
 {
     static const char *const cases[][2] = {
         {"\nrename-command FLUSHALL \"\"", "redis.conf:2: rename-command is not supported"},
-        {"replicaof 10.0.0.1 6379", "synod import"},
-        {"SLAVEOF 10.0.0.1 6379", "synod import"},
+        {"replicaof 10.0.0.1 6379", "synod migrate"},
+        {"SLAVEOF 10.0.0.1 6379", "synod migrate"},
         {"min-replicas-to-write 1", "three nodes"},
         {"loadmodule /m.so", "no modules"},
         {"sentinel monitor m 10.0.0.1 6379 2", "Sentinel"},

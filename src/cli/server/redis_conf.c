@@ -44,8 +44,8 @@ void redis_conf_options(struct redis_conf *r, struct buf *table)
 /* ---- directives that have no server option ---- */
 
 static const char replication_remedy[] =
-    "this node would accept writes as a separate database; copy the data with `synod import`, and "
-    "add nodes with --join";
+    "this node would accept writes as a separate database; copy the data with `synod migrate`, "
+    "and add nodes with --join";
 static const char quorum_remedy[] =
     "a single node would accept writes without any replica; run three nodes, whose majority stores "
     "every write, and remove the directive";
