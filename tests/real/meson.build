@@ -68,6 +68,7 @@ if is_variable('synod')
     'jobs_hostile': [],
     'layout': [],
     'memory': [],
+    'migrate_faults': ['--io', 'epoll'],
     'migrate_rdb': ['--io', 'epoll'],
     'outages': ['--clock', clock],
     'partial_restore': [],
