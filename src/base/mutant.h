@@ -823,6 +823,26 @@ enum mutant {
     MUTANT_WAL_NONCE_REUSED = 460,
     /* Planted test bug: a WAL segment with plaintext is recycled without being overwritten. */
     MUTANT_WAL_PLAINTEXT_KEPT = 461,
+    /* Planted test bug: a write set without notes gives no feed events. */
+    MUTANT_FEED_TRUSTS_COORDINATOR = 510,
+    /* Planted test bug: a feed reports only the first part of a large hash. */
+    MUTANT_FEED_TRUNCATES_HASH = 511,
+    /* Planted test bug: a feed's stream accepts events that it already has. */
+    MUTANT_FEED_KEEPS_DUPLICATES = 512,
+    /* Planted test bug: a feed's markers consider only the first group. */
+    MUTANT_FEED_MARKER_OF_ONE_GROUP = 513,
+    /* Planted test bug: a feed's initial data lacks the key between two pages. */
+    MUTANT_FEED_SCAN_SKIPS_KEY = 514,
+    /* Planted test bug: a full outbox drops events without ending the feed. */
+    MUTANT_FEED_OVERFLOWS_SILENTLY = 515,
+    /* Planted test bug: a new leader does not relay the events of earlier leaders. */
+    MUTANT_FEED_FORGETS_OUTBOX = 516,
+    /* Planted test bug: the new group of a split has no catalog of feeds. */
+    MUTANT_FEED_LOST_IN_SPLIT = 517,
+    /* Planted test bug: a leader relays events that are not committed. */
+    MUTANT_FEED_RELAYS_PENDING = 518,
+    /* Planted test bug: FEED CREATE does not wait for the last groups. */
+    MUTANT_FEED_CREATED_EARLY = 519,
     /* Planted test bug: SYNOD FOLLOW ADVANCE does not compare the stored checkpoint. */
     MUTANT_FOLLOW_ADVANCE_UNCHECKED = 500,
     /* Planted test bug: the group that a split creates is not in follow mode. */

@@ -27,6 +27,7 @@ node_sources = files(
   'cluster/restored.c',
   'backup/assign.c', 'backup/backup.c', 'backup/coordinator.c', 'backup/logs.c', 'backup/message.c',
   'backup/ship_base.c', 'backup/ship_log.c', 'backup/tails.c', 'backup/upload.c',
+  'feeds/driver.c', 'feeds/relay.c', 'replica/feed_outbox.c', 'frontend/feed_command.c',
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',
   'jobs/output.c', 'jobs/owner.c', 'jobs/ranges.c', 'jobs/stage.c',
   'jobs/compute.c', 'jobs/task.c', 'jobs/wire.c',

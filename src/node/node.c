@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "ring/slot.h"
+#include "node/replica/feed_outbox.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -266,6 +267,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     tasks_init(n);
     scrub_init(n);
     expiry_init(n);
+    list_init(&n->replicas.feeds.outboxes);
     evict_init(n);
     recount_init(n);
     shadows_init(n);
@@ -387,6 +389,7 @@ void node_free(struct node *n)
         wal_free(n->wal);
     group_free_learns(n);
     backup_free(n);
+    feed_outboxes_free(n);
     free_groups(n);
     mem_free(n->group), mem_free(n->group_table.by_position);
     placement_driver_free(n);

@@ -60,9 +60,10 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->merge_keys);
     if (s->cluster_version) buf_u8(out, s->cluster_version), buf_u16(out, s->events);
     if (s->cluster_version >= 3) layout_put(&s->layout, out);
-    if (s->sentinel.epoch || s->backup_id)
+    if (s->sentinel.epoch || s->backup_id || s->has_feeds)
         buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
-    if (s->backup_id) buf_u64(out, s->backup_id);
+    if (s->backup_id || s->has_feeds) buf_u64(out, s->backup_id);
+    if (s->has_feeds) buf_u8(out, 1);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -160,9 +161,10 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
         s->sentinel.epoch = reader_bounded(r, INT64_MAX);
         if (s->cluster_version >= RING_BACKUP_CLUSTER_VERSION && reader_remaining(r)) {
             s->backup_id = reader_u64(r);
-            r->bad |= !s->backup_id;
+            s->has_feeds = s->cluster_version >= RING_FEEDS_CLUSTER_VERSION && reader_remaining(r);
+            r->bad |= s->has_feeds ? reader_u8(r) != 1 : !s->backup_id;
         }
-        r->bad |= !s->sentinel.epoch && !s->backup_id;
+        r->bad |= !s->sentinel.epoch && !s->backup_id && !s->has_feeds;
     }
 }
 

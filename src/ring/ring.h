@@ -132,6 +132,7 @@ struct ring_sentinel {
 };
 
 #define RING_BACKUP_CLUSTER_VERSION 5
+#define RING_FEEDS_CLUSTER_VERSION  6
 
 /* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
  * also the version of the whole map. */
@@ -155,6 +156,8 @@ struct ring_settings {
     /* The random name of the cluster's backup archive; 0 until the first backup. `cluster` does not
      * serve, because clusters that are created at the same addresses share it. */
     uint64_t backup_id;
+    /* A change feed exists, so coordinators of transactions add notes (redis/feed/note.h). */
+    bool has_feeds;
 };
 
 /* The record in the cluster map that holds the ACL users. */

@@ -9,6 +9,13 @@ void effects_put(struct buf *out, struct bytes key, struct bytes value)
     buf_blob(out, value);
 }
 
+void effects_note(struct buf *out, struct bytes key, struct bytes value)
+{
+    buf_u8(out, EFFECT_NOTE);
+    buf_blob(out, key);
+    buf_blob(out, value);
+}
+
 void effects_del(struct buf *out, struct bytes key)
 {
     buf_u8(out, EFFECT_DEL);
@@ -106,6 +113,7 @@ int effects_next(struct reader *r, struct effect *e)
     e->op = reader_u8(r);
     switch (e->op) {
     case EFFECT_PUT:
+    case EFFECT_NOTE:
         e->key = reader_blob(r);
         e->value = reader_blob(r);
         break;

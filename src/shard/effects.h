@@ -19,6 +19,7 @@
  *   MERGE        group:4, sealed:8
  *   MERGE_DENSE  as MERGE
  *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:8
+ *   NOTE         key blob, value blob     never in a log entry (redis/feed/note.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
  *
  * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only
@@ -47,7 +48,8 @@ enum effect_op {
     EFFECT_MERGE_DENSE, /* Decoded as EFFECT_MERGE with dense_ids set. */
     EFFECT_COUNT_BYTES, /* Decoded as EFFECT_COUNT with `exact` set. */
     EFFECT_RECOUNT,
-    EFFECT_FOLLOW
+    EFFECT_FOLLOW,
+    EFFECT_NOTE = 32
 };
 #define EFFECT_MERGE_DENSE_VERSION 3
 #define EFFECT_COUNT_BYTES_VERSION 4 /* Also the cluster version of RECOUNT. */
@@ -75,6 +77,7 @@ struct effect {
  * to `out`. */
 void effects_put(struct buf *out, struct bytes key, struct bytes value);
 void effects_del(struct buf *out, struct bytes key);
+void effects_note(struct buf *out, struct bytes key, struct bytes value);
 void effects_trash(struct buf *out, struct bytes prefix);
 void effects_wipe(struct buf *out);
 void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta);

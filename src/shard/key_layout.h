@@ -9,6 +9,10 @@
  *   0:2 0x04 suffix                  jobs (group 0 only; redis/internal/job.h), deleted by a wipe
  *   0:2 0x07 suffix                  checkpoints of a migration (group 0 only;
  *                                    redis/command/follow.h), kept by a wipe
+ *   slot:2 'e'                       the catalog of change feeds, in the group's first slot
+ *                                    (redis/feed/catalog.h), kept by a wipe
+ *   slot:2 'f' feed:8 position:12    an event that awaits relaying (redis/feed/event.h)
+ *   slot:2 'g' feed                  the progress of a feed's stream (redis/feed/sink.h)
  *   slot:2 'm' h48:6 key             the meta row of a user key: type, expiry time, and a string
  *                                    value or a collection header (redis/encoding/object.h)
  *   slot:2 'o' token                 the stored reply for an idempotency token
@@ -47,12 +51,15 @@
 /* Key type bytes for pseudo-records that are never stored on disk. A transaction reads them to
  * request a page of a key scan (redis/command/scan_txn.h) or a copy of a large value
  * (redis/internal/staged_copy.h). */
-#define KEYS_PAGE        0x05
-#define KEYS_COPY        0x06
-#define KEYS_META        'm'
-#define KEYS_IDEMPOTENCY 'o'
-#define KEYS_SUB         's'
-#define KEYS_EXPIRY      'x'
+#define KEYS_PAGE          0x05
+#define KEYS_COPY          0x06
+#define KEYS_FEED_CATALOG  'e'
+#define KEYS_FEED_EVENT    'f'
+#define KEYS_FEED_PROGRESS 'g'
+#define KEYS_META          'm'
+#define KEYS_IDEMPOTENCY   'o'
+#define KEYS_SUB           's'
+#define KEYS_EXPIRY        'x'
 /* The five key type bytes of the expiry index (the on-disk list of items by expiry time) are
  * consecutive, so that one range scan covers them all. */
 #define KEYS_IDEMPOTENCY_EXPIRY 'y'
@@ -129,6 +136,10 @@ static inline bool keys_is_meta(struct bytes engine_key)
 static inline bool keys_is_hidden_meta(struct bytes engine_key)
 {
     return keys_is_meta(engine_key) && engine_key.data[2] == keys_meta_kind(KEYS_HIDDEN_DB);
+}
+static inline uint8_t keys_meta_db(struct bytes meta_key)
+{
+    return meta_key.data[2] == KEYS_META ? 0 : meta_key.data[2] - KEYS_DB_META;
 }
 static inline bool keys_is_system(struct bytes engine_key)
 {

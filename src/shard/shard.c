@@ -618,8 +618,9 @@ static void batch_add(struct shard *s, struct view *v)
     batch_open(s);
     if (v->now_ms > s->now_ms) s->now_ms = v->now_ms;
     entry_value_set_now(&s->batch, s->now_ms);
-    buf_append_bytes(&s->batch, buf_bytes(&v->effects));
-    while (effects_next(&r, &e) == 1) {
+    if (!s->recorder) buf_append_bytes(&s->batch, buf_bytes(&v->effects));
+    for (const uint8_t *from = r.at; effects_next(&r, &e) == 1; from = r.at) {
+        if (s->recorder && e.op != EFFECT_NOTE) buf_append(&s->batch, from, (size_t)(r.at - from));
         write_effect(s, s->next, &e);
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
@@ -638,7 +639,8 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     view_begin(v, &src, wall_ms > s->now_ms ? wall_ms : s->now_ms, random,
                objid_first(s) | s->objects, s->slot_lo, s->slot_hi);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
-    v->mixed = key_counts_is_mixed(&s->key_counts);
+    v->feed.notes = s->recorder;
+    v->mixed = key_counts_is_mixed(&s->key_counts) || s->recorder;
     v->effects_max = s->effects_max;
     v->leader.config = buf_bytes(&s->config);
 }
@@ -658,6 +660,16 @@ static void task_run(const struct shard *s, struct view *v, const struct shard_t
 static bool must_wait(const struct shard *s, const struct view *v)
 {
     return s->boundary || (v->structural && (s->batch.size || s->pending_config));
+}
+
+/* The command has ended, so the limits on its work no longer apply. */
+static void record_changes(struct shard *s, struct view *v, struct source *source)
+{
+    source->block = true;
+    v->work_max = UINT64_MAX;
+    v->memory_max = SIZE_MAX;
+    v->reply = NULL;
+    s->recorder->record(s->recorder, v);
 }
 
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
@@ -683,6 +695,10 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
     if (view_wrote(v) && must_wait(s, v)) {
         v->refused = VIEW_RETRY_LATER;
         return SHARD_REFUSED;
+    }
+    if (s->recorder && view_wrote(v) && !v->structural) {
+        record_changes(s, v, &source);
+        if (v->missed) return source.failed ? SHARD_FAILED : SHARD_REFUSED;
     }
     if (task->reads_all && s->written_high > s->applied) source.pending_position = s->written_high;
     if (view_wrote(v)) {
@@ -716,6 +732,14 @@ bool shard_mark(struct shard *s)
     ASSERT(s->next > 0);
     if (s->sealed || s->boundary) return false;
     batch_open(s);
+    return true;
+}
+
+bool shard_mark_time(struct shard *s, int64_t now_ms)
+{
+    if (!shard_mark(s)) return false;
+    if (now_ms > s->now_ms) s->now_ms = now_ms;
+    entry_value_set_now(&s->batch, s->now_ms);
     return true;
 }
 

@@ -55,6 +55,13 @@
  * other replicas. */
 #define SHARD_CHECKPOINT_INTERVAL 1024
 
+/* Turns the notes of an evaluation (redis/feed/note.h) into further writes. `record` is the last
+ * step of an evaluation that has effects. Its reads wait for the disk, and it may refuse the view.
+ */
+struct shard_recorder {
+    void (*record)(struct shard_recorder *r, struct view *v);
+};
+
 struct shard {
     uint32_t group;
     /* Whether the replica is usable (SHARD_LIVE) or waiting for a snapshot (SHARD_INSTALLING).
@@ -125,6 +132,7 @@ struct shard {
      * since the last proposal. Empty if there is nothing to propose. */
     struct buf batch;
     struct sweep sweep;
+    struct shard_recorder *recorder; /* NULL unless the group has change feeds. */
 
     uint64_t flushed; /* The storage engine holds all writes up to this log position. */
     /* Limits, in bytes, on the writes that are batched into one log entry and on the writes of one
@@ -257,6 +265,8 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
  * nothing is written. Returns false while the group is sealed, or a split, seal or merge is not yet
  * applied. */
 bool shard_mark(struct shard *s);
+/* Like shard_mark, but also raises the group's time to now_ms. */
+bool shard_mark_time(struct shard *s, int64_t now_ms);
 /* Removes repeated writes of the same row from s->batch, if there are enough to be worth the time
  * (effects_compact.h). Call it just before proposing the batch. */
 void shard_compact_batch(struct shard *s);

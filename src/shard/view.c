@@ -29,6 +29,8 @@ void view_deinit(struct view *v)
     buf_deinit(&v->effects);
     buf_deinit(&v->messages);
     buf_deinit(&v->event_facts);
+    buf_deinit(&v->feed.row);
+    buf_deinit(&v->feed.value);
     buf_deinit(&v->miss.lo);
     buf_deinit(&v->miss.hi);
     buf_deinit(&v->miss.locked);
@@ -70,6 +72,9 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->eviction = (struct view_eviction){0};
+    v->feed.notes = v->feed.may_refuse = v->feed.deletes_dropped = false;
+    v->feed.op = NULL;
+    v->feed.txn[0] = v->feed.txn[1] = 0;
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
@@ -345,6 +350,13 @@ void view_del(struct view *v, struct bytes key)
     struct view_write w = {.key_size = (uint32_t)key.size, .deleted = true};
     w.key_at = (uint32_t)(v->effects.size - key.size);
     write_add(v, &w);
+}
+
+void view_note(struct view *v, struct bytes row, struct bytes value)
+{
+    if (!may_write(v, row, value.size)) return;
+    effects_reserve(v, &row, &value);
+    effects_note(&v->effects, row, value);
 }
 
 void view_trash(struct view *v, struct bytes prefix)
@@ -711,6 +723,15 @@ static void rows_of_kind(struct view *v, uint8_t kind, struct buf *rows)
     buf_deinit(&lo), buf_deinit(&hi);
 }
 
+static void keep_feed_catalog(struct view *v, struct buf *rows)
+{
+    uint8_t key[3] = {[2] = KEYS_FEED_CATALOG};
+    struct bytes value;
+    be16_put(key, v->slot_lo);
+    if (view_get(v, bytes_of(key, sizeof key), &value) == VIEW_FOUND)
+        (void)system_row_keep(rows, bytes_of(key, sizeof key), value);
+}
+
 void view_wipe(struct view *v)
 {
     struct buf rows = {0};
@@ -720,6 +741,7 @@ void view_wipe(struct view *v)
         rows_of_kind(v, KEYS_SCRIPT, &rows);
         if (!MUTANT(MUTANT_FOLLOW_WIPED)) rows_of_kind(v, KEYS_FOLLOW, &rows);
     }
+    keep_feed_catalog(v, &rows);
     if (!v->missed) {
         effects_wipe(&v->effects);
         writes_clear(v);

@@ -225,6 +225,16 @@ struct view_follow {
     uint32_t attached; /* For a command of a migration, the epoch of its run; otherwise 0. */
 };
 
+/* The state for change feeds (redis/feed/note.h). view_begin resets it. */
+struct view_feed {
+    bool notes;            /* Changes of keys must be noted. */
+    bool may_refuse;       /* The evaluation can be refused if its events are too large. */
+    bool deletes_dropped;  /* The leader is still deleting the events of a dropped feed. */
+    const char *op;        /* The name of the running operation; NULL if it is unknown. */
+    uint64_t txn[2];       /* The id of the prepared transaction that commits; otherwise zero. */
+    struct buf row, value; /* Scratch space for one note. */
+};
+
 struct view {
     struct view_source source;
     int64_t now_ms;
@@ -258,6 +268,7 @@ struct view {
     struct view_staged staged;
     struct view_counts counts;
     struct view_eviction eviction;
+    struct view_feed feed;
     struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */
@@ -429,6 +440,8 @@ void view_put(struct view *v, struct bytes key, struct bytes value);
  * buffer, or aborts the command early if the writes would exceed its CPU limit. */
 void view_reserve_effects(struct view *v, size_t bytes);
 void view_del(struct view *v, struct bytes key);
+/* Adds a note about the key whose meta row is `row` (redis/feed/note.h). */
+void view_note(struct view *v, struct bytes row, struct bytes value);
 /* Marks all stored records with this key prefix as garbage, such as the elements of a deleted
  * collection. They must not be accessed again, and a later memtable flush deletes them. */
 void view_trash(struct view *v, struct bytes prefix);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "paxos/msg.h"
+#include "node/replica/feed_outbox.h"
 
 #include <stdio.h>
 
@@ -270,8 +271,8 @@ static void run_split(void *ctx, struct view *v)
  * refer to groups by id (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
 {
-    if (g->reconcile.reshape_position || txn_drain_for_reshape(g))
-        reconcile_propose_exclusive(g, run_split);
+    if (g->reconcile.reshape_position || !txn_drain_for_reshape(g)) return;
+    if (feed_outbox_prepare_split(g, g->row.split_at)) reconcile_propose_exclusive(g, run_split);
 }
 
 static void drain_tick(struct group *g)

@@ -66,6 +66,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
     case EFFECT_PUT: effects_put(out, e->key, e->value); break;
     case EFFECT_DEL: effects_del(out, e->key); break;
     case EFFECT_TRASH: effects_trash(out, e->key); break;
+    case EFFECT_NOTE: effects_note(out, e->key, e->value); break;
     default: effects_count_change(out, effect_count_change(e));
     }
 }
@@ -346,6 +347,7 @@ static void view_open(struct transaction *t, struct view *v)
 {
     struct view_source source = remote_rows_source(t->rows);
     view_begin(v, &source, t->now_ms, t->seed, WRITE_SET_TEMP_ID_MIN, 0, SLOT_COUNT);
+    v->feed.notes = t->node->ring.has_feeds;
 }
 
 void transaction_open_view(struct transaction *t)

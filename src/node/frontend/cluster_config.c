@@ -3,7 +3,7 @@
  * Each is an ordinary change of the cluster map. The client gets its reply once every reachable
  * node has the change. An unreachable node receives it when it reconnects.
  *
- * The arguments of a pending request are those of the SYNOD MAP command for group 0. Its `cursor`
+ * The arguments of a pending request are those of the command for group 0. Its `cursor`
  * field holds the map epoch that it waits for. While that is 0, the command must still be sent, no
  * earlier than the time in `began`. */
 #include "node/frontend/server_commands.h"
@@ -32,7 +32,8 @@ static void on_reply(void *ctx, struct parsed_reply got)
     }
 }
 
-void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t count)
+void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
+                         uint32_t count)
 {
     if (!l->n->group_count) return reply_error(l->out, TEXT_NOT_JOINED);
     if (l->c->last_command != l->cmd || l->c->session)
@@ -41,6 +42,7 @@ void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t
     if (node_cluster_version(l->n) < 1) return reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
     struct request *r = request_new_parent(l->c, l->cmd, &(struct cmd_args){args, count});
     r->frontend.purpose = PURPOSE_SETTING;
+    r->frontend.setting_command = name;
     request_claim_parent(r);
     list_push(&l->n->frontend.setting_changes, &r->link);
 }
@@ -65,7 +67,8 @@ void cluster_config_end_iteration(struct node *n)
                 (r->client && client_first_request(r->client) != r))
                 continue;
             list_remove(l);
-            ring_send_command(n, r->args.v, r->args.count, on_reply, r);
+            router_send_args(n, 0, r->frontend.setting_command, r->args.v, r->args.count, on_reply,
+                             r);
         } else if (all_nodes_have_epoch(n, r->fanout.cursor)) {
             finish(r);
         } else if (node_due(n, r->deadline)) {

@@ -436,6 +436,7 @@ static const struct {
     {"Eventloop", info_event_loop},
     {"Cluster", info_cluster},
     {"Snapshots", info_snapshots},
+    {"Feeds", feed_put_info},
     {"Backup", backup_put_info},
     {"Jobs", info_jobs},
     {"Limits", info_limits},

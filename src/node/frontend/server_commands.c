@@ -656,7 +656,7 @@ void local_handlers_init(struct node *n)
         cluster_handlers, config_handlers,   job_handlers,         shutdown_handlers,
         pubsub_handlers,  snapshot_handlers, tracking_handlers,    sentinel_handlers,
         migrate_handlers, hotkeys_handlers,  command_log_handlers, gather_handlers,
-        backup_handlers,  follow_handlers,   sync_handlers};
+        backup_handlers,  feed_handlers,     follow_handlers,      sync_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -54,7 +54,8 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
-    tracking_handlers[], gather_handlers[], backup_handlers[], follow_handlers[], sync_handlers[];
+    tracking_handlers[], gather_handlers[], backup_handlers[], feed_handlers[], follow_handlers[],
+    sync_handlers[];
 
 /* Returns the highest follow epoch (redis/command/follow.h) of this node's replicas. The result may
  * be out of date, so it serves only for reports and early errors. */
@@ -70,6 +71,8 @@ void snapshot_command_read(struct request *r);
 
 /* Appends the fields of the Backup section of INFO. */
 void backup_put_info(struct node *n, struct buf *out);
+/* Appends the fields of the Feeds section of INFO. */
+void feed_put_info(struct node *n, struct buf *out);
 
 /* Writes the latest `count` entries of a command log, newest first, as SLOWLOG GET does. */
 void command_log_reply(const struct node *n, enum command_log_type type, uint64_t count,
@@ -92,10 +95,18 @@ static inline void local_command(struct client *c, const struct command *cmd,
     row->fn(&(struct local_context){c, c->node, cmd, a, out, row});
 }
 
+/* Like cluster_config_change, with another internal command. That command is repeated while it
+ * replies TRYAGAIN, and must end with map_change_end_with_epoch. */
+void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
+                         uint32_t count);
 /* Changes a cluster-wide setting. Sends a copy of `args`, as the internal command SYNOD MAP, to
  * group 0, which stores the settings. The client receives the reply once all reachable nodes have
  * the change (cluster_config.c). */
-void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t count);
+static inline void cluster_config_change(struct local_context *l, struct bytes *args,
+                                         uint32_t count)
+{
+    cluster_config_send(l, "synod|map", args, count);
+}
 
 /* Appends the ACL rules that make `password` a user's only one. An empty password removes it. */
 void acl_put_password_rules(struct bytes password, struct buf *rules);

@@ -187,6 +187,7 @@ static void write_results(void *ctx, struct view *v)
     struct recount *x = ctx;
     node_prepare_view(x->node, 0, v);
     v->events = 0;
+    v->feed.notes = false;
     for (uint32_t i = 0; i < x->measured_count; i++) store_size(x, v, &x->measured[i]);
     for (uint32_t i = 0; x->at == x->slots && i < x->slots; i++)
         if (!x->slot[i].incomplete)

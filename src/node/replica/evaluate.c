@@ -11,6 +11,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
+#include "node/replica/feed_outbox.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -147,6 +148,9 @@ static void run_command(void *ctx, struct view *v)
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;
     }
+    v->feed.may_refuse = true;
+    if (r->command->kind == CMD_IS_FEED_CATALOG && r->group->leadership.feeds)
+        v->feed.deletes_dropped = feed_outbox_has_dropped(r->group->leadership.feeds);
     v->staged.write_set = r->o->staged_effects;
     if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
     if (r->o->offloaded)
@@ -299,7 +303,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     struct reply reply = {out, o.version};
     struct evaluation run = {cmd, a, reply, g, &o, .at_leader = true};
     bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE ||
-                    cmd->fanout != CMD_FANOUT_NONE ||
+                    cmd->fanout != CMD_FANOUT_NONE || cmd->kind == CMD_IS_FEED_CATALOG ||
                     (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
     struct shard_task task = {
         run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};
@@ -320,6 +324,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     buf_deinit(&run.written);
     if (result == SHARD_DONE && txn_is_group_command(cmd))
         seen_position = txn_after_evaluate(g, cmd, a, seen_position);
+    if (result == SHARD_DONE && cmd->kind == CMD_IS_FEED_CATALOG)
+        feed_outbox_note_catalog(g, &n->view);
     if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->hooks.replica->job_written(n);
     if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "node/replica/feed_outbox.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -181,6 +182,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
+    if (g->slot_hi != slot_hi && g->leadership.feeds) feed_outbox_reshaped(g);
     /* a merge; after a split the child's creation updates the routes */
     if (g->slot_hi > slot_hi) n->hooks.replica->slots_changed(n);
     node_mark_replies_ready(n);

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/access_table.h"
+#include "node/replica/feed_outbox.h"
 
 /* Discards the changes that this leader planned to propose. */
 static void drop_pending_changes(struct group *g)
@@ -55,6 +56,7 @@ void group_term_end(struct group *g)
     handoffs_clear(&g->leadership.handoffs);
     txn_term_end(g);
     group_freeze_term_end(g);
+    feed_outbox_close(g);
     drop_pending_changes(g);
     shard_end_leading(g->shard);
     node_mark_replies_ready(g->node);
@@ -65,8 +67,8 @@ void group_term_begin(struct group *g)
 {
     ASSERT(!g->leading);
     g->leadership.ballot = paxos_promised(g->px);
-    /* a leader needs the cluster map rows and the prepared transactions */
-    if (g->rebuild.map_unreadable || !txn_term_begin(g)) {
+    /* a leader needs the cluster map rows, the prepared transactions and the catalog of feeds */
+    if (g->rebuild.map_unreadable || !txn_term_begin(g) || !feed_outbox_open(g)) {
         txn_term_end(g);
         rebuild_on_election_error(g);
         return;

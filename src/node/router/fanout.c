@@ -189,7 +189,7 @@ static void delete_scan(struct request *p)
     struct bytes v[] = {{0},
                         bytes_of(cursor, reply_format_i64(cursor, (int64_t)p->fanout.cursor)),
                         BYTES("MATCH"),
-                        p->command->fanout == CMD_FANOUT_FLUSH ? BYTES("*") : p->args.v[1],
+                        p->command->fanout == CMD_FANOUT_DELETE ? p->args.v[1] : BYTES("*"),
                         BYTES("COUNT"),
                         BYTES("500")};
     delete_send(p, "scan", v, 6, (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
@@ -212,6 +212,21 @@ static void flush_begin(struct request *p)
         delete_begin(p);
     else
         fanout_slots(p, 0, SLOT_COUNT);
+}
+
+static bool flush_continues(const struct request *p)
+{
+    bool all = p->command->fanout == CMD_FANOUT_OK;
+    if (p->fanout.failed || (!all && p->command->fanout != CMD_FANOUT_FLUSH)) return false;
+    return p->fanout.deletes ? all && p->db + 1 < node_databases(p->node) : p->fanout.sum > 0;
+}
+
+/* Deletes a database page by page, because a group could not be wiped. FLUSHALL needs that only
+ * while a change feed exists, and then visits every database. */
+static void flush_next(struct request *p)
+{
+    if (p->command->fanout == CMD_FANOUT_OK) p->db = p->fanout.deletes ? p->db + 1 : 0;
+    delete_begin(p);
 }
 
 /* Handles the reply to a SCAN, or to the UNLINK of its keys. */
@@ -344,9 +359,8 @@ void fanout_child_done(struct request *parent, struct request *child)
         scan_next(parent);
     else if (parent->fanout.deletes && !parent->fanout.failed && parent->fanout.cursor)
         delete_scan(parent);
-    else if (parent->command->fanout == CMD_FANOUT_FLUSH && !parent->fanout.deletes &&
-             !parent->fanout.failed && parent->fanout.sum)
-        delete_begin(parent);
+    else if (flush_continues(parent))
+        flush_next(parent);
     else
         parent_finish(parent);
 }

@@ -8,6 +8,7 @@
 #include "node/core/time_slice.h"
 #include "node/groups/data_limit.h"
 #include "node/replica/replica.h"
+#include "node/replica/feed_outbox.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
  * checked. */
@@ -61,6 +62,8 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
     if (data_limit_delays(n, cmd, q.db) && !q.holds_locks && !shard_is_following(g->shard))
+        return OBSTACLE_LOG_FULL;
+    if (g->leadership.feeds && !q.holds_locks && feed_outbox_delays(g, cmd))
         return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&
         handoff_delays(g, cmd, q.args, q.writer, q.delayed_until))

@@ -371,6 +371,7 @@ static void pin_state(struct offload *a, struct group *g)
         v->touch = touch, v->touch_ctx = a;
         v->watches_unchanged = a->watches_valid;
         v->effects_max = s->effects_max;
+        v->feed.notes = s->recorder;
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;

@@ -160,11 +160,12 @@ enum request_purpose {
 /* The state that the client-facing code (node/frontend) keeps in a request from a client of this
  * node, for blocking commands, setting changes, WATCH and SELECT. */
 struct request_frontend {
-    struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
-    uint64_t retry_at;       /* PURPOSE_SETTING: when the change may be sent again */
-    uint8_t purpose;         /* enum request_purpose */
-    bool no_touch;           /* its client has set CLIENT NO-TOUCH */
-    uint8_t selected;        /* PURPOSE_SELECT: the database to switch to */
+    struct blocked *blocked;     /* its client is or was blocked on a key (blocked.c); else NULL */
+    const char *setting_command; /* PURPOSE_SETTING: the command for group 0 */
+    uint64_t retry_at;           /* PURPOSE_SETTING: when the change may be sent again */
+    uint8_t purpose;             /* enum request_purpose */
+    bool no_touch;               /* its client has set CLIENT NO-TOUCH */
+    uint8_t selected;            /* PURPOSE_SELECT: the database to switch to */
 };
 
 #endif

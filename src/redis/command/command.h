@@ -120,7 +120,9 @@ enum cmd_kind {
     /* SYNOD PASS, which wakes the next client that is blocked on a key
      * (redis/command/blocking.h). */
     CMD_IS_PASS,
-    CMD_IS_FOLLOW_STEP, /* an internal command of follow mode (redis/command/follow.h) */
+    CMD_IS_FOLLOW_STEP,  /* an internal command of follow mode (redis/command/follow.h) */
+    CMD_IS_FEED_CATALOG, /* may change the group's catalog of feeds (redis/feed/catalog.h) */
+    CMD_IS_FEED_SCAN,
     /* This and the remaining kinds are the commands of two-phase commit
      * (redis/internal/participant.h). */
     CMD_IS_LOCK,
@@ -198,7 +200,7 @@ struct command_rows {
     const struct command *row;
     const size_t *count;
 };
-#define COMMAND_TABLE_COUNT 27
+#define COMMAND_TABLE_COUNT 28
 extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
 
 /* Looks a command up by name, ignoring case. For a container (a command with subcommands, such as

@@ -39,6 +39,7 @@ COMMANDS(ring);          /* cluster_map.c: the cluster map, in group 0 */
 COMMANDS(follow);        /* follow.c: follow mode and the checkpoints of a migration */
 COMMANDS(db_snapshot);   /* db_snapshot.c: database snapshots */
 COMMANDS(job);           /* job.c: the stored state of jobs, in group 0 */
+COMMANDS(feed);          /* feed/commands.c: change feeds */
 COMMANDS(txn);           /* participant.c: two-phase commit */
 COMMANDS(script);        /* script.c: running and storing scripts */
 COMMANDS(function);      /* function.c: libraries, in group 0 */

@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
+#include "redis/feed/note.h"
 
 /* ---- packed format ---- */
 
@@ -329,11 +330,17 @@ void fields_begin(struct fields_edit *e, struct view *v, const struct object *o)
     e->o = e->original = *o;
     e->changed = false;
     e->active_pack = 0;
-    e->key = e->value = (struct buf){0};
+    e->key = e->value = e->noted = (struct buf){0};
     e->due_ms = UINT64_MAX;
     if (o->type == OBJECT_NONE || !o->maps) return;
     collection_open(v, o, &e->maps);
     e->due_ms = earliest_expiry(&e->maps.map[1]);
+}
+
+/* A change feed reports a new or packed hash whole, so its fields need no note. */
+static void note_field(struct fields_edit *e, struct bytes name)
+{
+    if (e->v->feed.notes && e->original.objid) buf_blob(&e->noted, name);
 }
 
 static struct bytes due_key(struct buf *out, uint64_t ms, struct bytes field)
@@ -370,6 +377,7 @@ static bool maps_put(struct fields_edit *e, struct bytes name, struct bytes valu
     struct bytes old, key = field_key(&e->key, name);
     uint64_t was = 0;
     bool exists = counted_map_find(fields, key, &p);
+    note_field(e, name);
     if (exists) was = value_split(p.value, &old);
     bool expired = is_expired(e->v, was);
     if (ms == UINT64_MAX) ms = expired ? 0 : was;
@@ -406,6 +414,7 @@ static bool rows_put_all(struct fields_edit *e, const struct bytes *pairs, uint3
         struct bytes old;
         *added += row_get(e->v, &e->o, pairs[2 * i], &old) == VIEW_ABSENT;
         if (e->v->missed) return false;
+        note_field(e, pairs[2 * i]);
         row_put(e->v, &e->o, pairs[2 * i], pairs[2 * i + 1]);
     }
     e->o.count += *added;
@@ -441,6 +450,7 @@ void fields_put(struct fields_edit *e, struct bytes name, struct bytes value, bo
     } else {
         e->changed = true;
         e->o.count += !existed;
+        note_field(e, name);
         row_put(e->v, &e->o, name, value);
     }
 }
@@ -467,6 +477,7 @@ static enum view_result maps_delete(struct fields_edit *e, struct bytes name, st
     bool exists = counted_map_find(fields, key, &p);
     if (e->v->missed) return VIEW_MISS;
     if (!exists) return VIEW_ABSENT;
+    note_field(e, name);
     uint64_t ms = value_split(p.value, value);
     buf_clear(&e->value);
     buf_append_bytes(&e->value, *value);
@@ -488,6 +499,7 @@ enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct 
         if (r != VIEW_FOUND) return r;
         buf_clear(&e->value);
         buf_append_bytes(&e->value, *value);
+        note_field(e, name);
         row_delete(e->v, &e->o, name);
     } else {
         struct pack_range p = pack_find(e->o.string, name);
@@ -512,6 +524,7 @@ void fields_expire(struct fields_edit *e, struct bytes name, int64_t expire_ms)
     if (!e->o.maps) unpack(e);
     struct bytes key = field_key(&e->key, name);
     if (!counted_map_find(&e->maps.map[0], key, &p)) return;
+    note_field(e, name);
     uint64_t was = value_split(p.value, &value);
     (void)counted_map_replace(&e->maps.map[0], &p, value_join(&e->value, ms, value));
     due_move(e, was, ms, key);
@@ -541,6 +554,8 @@ void fields_end(struct fields_edit *e)
     } else if (e->changed && !e->v->missed) {
         object_put_collection(e->v, &e->original, &e->o);
     }
+    if (e->noted.size) feed_note_add(e->v, &e->original, FEED_NOTE_FIELDS, buf_bytes(&e->noted));
+    buf_deinit(&e->noted);
     buf_deinit(&e->key);
     buf_deinit(&e->value);
 }
@@ -589,12 +604,16 @@ static bool sweep(struct view *v, struct bytes key, int max)
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
         if (!counted_map_find(&e.maps.map[0], field, &p)) break;
         bytes += p.key.size + p.value.size;
+        note_field(&e, collection_member(p.key));
         if (v->events) buf_blob(&names, collection_member(p.key));
         if (!counted_map_remove(&e.maps.map[0], p.rank, 1) || !counted_map_remove(due, 0, 1)) break;
     }
     uint64_t left = e.maps.map[0].count;
     bool more = left < o.count && !v->missed && is_expired(v, earliest_expiry(due));
+    const char *op = v->feed.op;
+    v->feed.op = "hexpired";
     fields_end(&e);
+    v->feed.op = op;
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish_fields(v, "hexpired", key, buf_bytes(&names));
     buf_deinit(&names);

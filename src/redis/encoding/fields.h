@@ -82,6 +82,7 @@ struct fields_edit {
     struct collection maps; /* used only if the hash is stored in B+ trees */
     uint64_t due_ms;        /* earliest field expiry before the edit; UINT64_MAX if none */
     struct buf key, value;
+    struct buf noted; /* the names of the changed fields as blobs, for change feeds */
 };
 void fields_begin(struct fields_edit *e, struct view *v, const struct object *o);
 /* Sets `n` fields from alternating names and values in `pairs`, and clears their expiry. If a name

@@ -6,6 +6,8 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lock_table.h"
+#include "redis/feed/note.h"
+#include "redis/internal/write_set.h"
 
 #define FLAG_EXPIRES 1
 #define FLAG_PACKED  2
@@ -159,7 +161,10 @@ void object_encode(struct buf *out, const struct object *o, uint64_t objid)
 static void expire(struct view *v, const struct object *o)
 {
     size_t facts = v->event_facts.size;
+    const char *op = v->feed.op;
+    v->feed.op = "expired";
     object_delete(v, o);
+    v->feed.op = op;
     v->counts.expired++;
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish(v, 'x', "expired", o->key);
@@ -401,6 +406,7 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     put_meta(v, o, &n); /* must come first: a write invalidates a borrowed `value` */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
+    feed_note(v, o, FEED_NOTE_REPLACED);
 }
 
 void object_put_collection(struct view *v, const struct object *original, struct object *o)
@@ -416,10 +422,15 @@ void object_put_collection(struct view *v, const struct object *original, struct
     }
     bool same = original->type == o->type && original->objid == o->objid &&
                 original->count == o->count && original->expire_ms == o->expire_ms;
-    if (same && o->objid && !o->maps) return; /* only elements changed */
+    bool in_place = original->type == o->type && original->objid == o->objid;
+    /* If only elements changed, the meta record is needed just in a write set without notes. A feed
+     * may have been created by the time it is applied (feed_note_unnoted). */
+    if (same && o->objid && !o->maps && v->objids.next < WRITE_SET_TEMP_ID_MIN)
+        return feed_note(v, original, FEED_NOTE_EDITED);
     put_meta(v, original, o); /* must come first: a write invalidates borrowed packed data */
     if (original->objid != o->objid) trash_elements(v, original);
     index_expiry(v, original, original->expire_ms, o->expire_ms);
+    feed_note(v, original, in_place ? FEED_NOTE_EDITED : FEED_NOTE_REPLACED);
 }
 
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
@@ -430,6 +441,7 @@ void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
     o->expire_ms = expire_ms;
     put_meta(v, o, o);
     index_expiry(v, o, was_ms, expire_ms);
+    feed_note(v, o, FEED_NOTE_EDITED);
 }
 
 void object_delete(struct view *v, const struct object *o)
@@ -445,5 +457,6 @@ void object_delete(struct view *v, const struct object *o)
     index_expiry(v, o, o->expire_ms, -1);
     trash_elements(v, o);
     count_change(v, o, 0);
+    feed_note(v, o, FEED_NOTE_REPLACED);
     notify_record(v, EVENT_DELETED, o->key);
 }

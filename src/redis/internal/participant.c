@@ -280,7 +280,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (!follow_permits_commit(v, r.effects)) return;
-    if (a->v[4].size + RECORD_SPARE > v->effects_max) {
+    /* The commit also writes the events of change feeds, and cannot be refused. */
+    if (a->v[4].size * (v->feed.notes ? 3 : 1) + RECORD_SPARE > v->effects_max) {
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;
     }
@@ -293,8 +294,10 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 }
 
 /* A prepared transaction must be able to commit, so it may use the reserve of object ids. */
-static void commit_effects(struct view *v, struct bytes effects)
+static void commit_effects(struct view *v, struct txn_id id, struct bytes effects)
 {
+    v->feed.may_refuse = false;
+    v->feed.txn[0] = id.coordinator, v->feed.txn[1] = id.seq;
     v->objids.exhausted = false;
     (void)write_set_apply(v, effects);
 }
@@ -313,7 +316,7 @@ void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
         struct txn_record decided = r;
         decided.state = TXN_DECIDED;
         txn_record_put(&record, &decided);
-        commit_effects(v, r.effects);
+        commit_effects(v, o->id, r.effects);
         row_put(v, o->id, buf_bytes(&record));
         buf_deinit(&record);
     }
@@ -334,7 +337,7 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
     if (o && o->state == LOCK_PREPARED) {
         bool valid = txn_record_get(o->record, &r);
         ASSERT(valid);
-        if (commit) commit_effects(v, r.effects);
+        if (commit) commit_effects(v, o->id, r.effects);
         row_del(v, o->id);
     }
     reply_ok(out);

@@ -4,6 +4,7 @@
 #include "shard/access_table.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "redis/feed/note.h"
 
 #define STAGED_OBJECTS_MAX 1024 /* each staged object costs one read in the final entry */
 
@@ -13,7 +14,7 @@ bool write_set_valid(struct bytes effects)
     struct effect e;
     int more;
     while ((more = effects_next(&r, &e)) == 1)
-        if (e.op > EFFECT_TRASH && e.op != EFFECT_COUNT) return false;
+        if (e.op > EFFECT_TRASH && e.op != EFFECT_COUNT && e.op != EFFECT_NOTE) return false;
     return more == 0;
 }
 
@@ -97,6 +98,9 @@ static void apply_effect(struct binding *b, const struct effect *e)
         break;
     case EFFECT_DEL: view_del(b->v, key); break;
     case EFFECT_TRASH: view_trash(b->v, key); break;
+    case EFFECT_NOTE:
+        if (b->v->feed.notes) view_note(b->v, key, e->value);
+        break;
     case EFFECT_COUNT:
         b->v->db = e->db;
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
@@ -171,5 +175,6 @@ bool write_set_apply(struct view *v, struct bytes effects)
     while (!v->missed && effects_next(&r, &e) == 1)
         if (!b.before->count || !map_get(b.before, effect_temp_id(&e))) apply_effect(&b, &e);
     binding_deinit(&b);
+    if (v->feed.notes) feed_note_unnoted(v, effects);
     return !v->missed;
 }

@@ -525,6 +525,7 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!database_flush_parse(a, out)) return;
+    if (v->feed.notes) return reply_i64(out, 1); /* feeds need an event for each key */
     view_wipe(v);
     reply_ok(out);
 }

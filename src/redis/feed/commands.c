@@ -1,0 +1,224 @@
+/* FEED LIST, and the internal commands that create and drop feeds and scan their initial data.
+ * node/feeds/driver.c sends most of them. Each may be repeated. Numbers are decimal.
+ *
+ *   SYNOD FEED-CREATE name MATCH ...    group 0; TRYAGAIN until the feed is active
+ *   SYNOD FEED-DROP name                group 0; TRYAGAIN until the feed is gone
+ *   SYNOD FEED-INSTALL slot catalog     replies with the next slot that needs the catalog
+ *   SYNOD FEED-SETTLE version           group 0; all groups and streams reflect this version
+ *   SYNOD FEED-SCAN feed cursor         replies with the next cursor and the group's time
+ *   SYNOD FEED-SCANNED feed db cursor ms    group 0; stores the progress of the scan */
+#include "base/mutant.h"
+#include "redis/command/scan.h"
+#include "redis/feed/sink.h"
+#include "redis/internal/cluster_map_rows.h"
+
+#define SCAN_KEYS_MAX  1000         /* visited by one FEED-SCAN */
+#define SCAN_BYTES_MAX (256u << 10) /* of its events */
+#define EVENT_BYTES    160          /* an estimate, without the key and the value */
+
+static uint64_t number_at(const struct cmd_args *a, uint32_t i)
+{
+    int64_t n = 0;
+    return bytes_to_i64(a->v[i], &n) && n > 0 ? (uint64_t)n : 0;
+}
+
+/* ---- the original catalog ---- */
+
+struct edit {
+    struct map_change map;
+    struct feed_catalog catalog;
+};
+
+static bool edit_begin(struct edit *e, struct view *v, struct reply *out)
+{
+    return map_change_begin(&e->map, v, out) && feed_catalog_get(v, &e->catalog);
+}
+
+/* Stores the catalog under a new version, which must then be installed in all groups. */
+static void edit_publish(struct edit *e)
+{
+    e->map.settings.has_feeds = e->catalog.count > 0;
+    e->map.changed = true;
+    e->catalog.version = ++e->map.settings.epoch;
+    e->catalog.settled = false;
+    feed_catalog_put(e->map.v, 0, &e->catalog);
+    map_change_end(&e->map);
+}
+
+static void reply_done(struct edit *e)
+{
+    map_change_end_with_epoch(&e->map);
+    reply_ok(e->map.out);
+}
+
+static void feed_create(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct edit e;
+    struct feed feed;
+    if (!feed_parse(a, 2, v->databases, &feed, out) || !edit_begin(&e, v, out)) return;
+    if (e.map.settings.cluster_version < RING_FEEDS_CLUSTER_VERSION)
+        return reply_error(out, "ERR a feed cannot be created until all nodes are upgraded");
+    const struct feed *old = feed_catalog_find_name(&e.catalog, feed.name);
+    if (old && old->state != FEED_DROPPING && !feed_has_same_options(old, &feed))
+        return reply_error(out, "ERR a feed with this name has other options; drop it first, or "
+                                "choose another name");
+    if (old && old->state == FEED_ACTIVE) return reply_done(&e);
+    if (!old && e.catalog.count == FEEDS_MAX)
+        return reply_errorf(out, "ERR the cluster has %d feeds, which is the limit; drop one first",
+                            FEEDS_MAX);
+    if (!old) {
+        feed.id = e.map.settings.epoch + 1;
+        e.catalog.feed[e.catalog.count++] = feed;
+        edit_publish(&e);
+    }
+    reply_error(out, "TRYAGAIN the feed is being created, but has not reached all groups; check "
+                     "`synod status`, and repeat the command to wait for it");
+}
+
+static void feed_drop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct edit e;
+    if (!edit_begin(&e, v, out)) return;
+    struct feed *feed = feed_catalog_find_name(&e.catalog, a->v[2]);
+    if (!feed) return reply_done(&e);
+    if (feed->state != FEED_DROPPING) {
+        feed->state = FEED_DROPPING;
+        edit_publish(&e);
+    }
+    reply_error(out, "TRYAGAIN the feed is being dropped, but some group still has it; check "
+                     "`synod status`, and repeat the command to wait for it");
+}
+
+static void feed_settle(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct edit e;
+    struct feed_catalog *c = &e.catalog;
+    if (!edit_begin(&e, v, out)) return;
+    reply_ok(out);
+    if (c->settled || c->version != number_at(a, 2)) return;
+    uint32_t before = c->count;
+    c->count = 0;
+    for (uint32_t i = 0; i < before; i++) {
+        if (c->feed[i].state == FEED_DROPPING) continue;
+        c->feed[c->count] = c->feed[i];
+        c->feed[c->count++].state = FEED_ACTIVE;
+    }
+    c->settled = true;
+    c->count < before ? edit_publish(&e) : feed_catalog_put(v, 0, c);
+}
+
+/* The end of the scan is published, because the stream's group needs it for markers. */
+static void feed_scanned(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct edit e;
+    uint64_t db = number_at(a, 3);
+    if (!edit_begin(&e, v, out)) return;
+    reply_ok(out);
+    struct feed *feed = feed_catalog_find(&e.catalog, number_at(a, 2));
+    if (!feed || !feed_is_scanning(feed) || db > KEYS_DATABASES) return;
+    feed->scan = (struct feed_scan){(uint8_t)db, number_at(a, 4), (int64_t)number_at(a, 5)};
+    feed_is_scanning(feed) ? feed_catalog_put(v, 0, &e.catalog) : edit_publish(&e);
+}
+
+static void feed_list(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct feed_catalog c;
+    (void)a;
+    if (!feed_catalog_get(v, &c)) return;
+    reply_array(out, c.count);
+    for (uint32_t i = 0; i < c.count; i++) reply_bulk(out, c.feed[i].name);
+}
+
+/* ---- in every group ---- */
+
+/* A group is done with a version once it has deleted the outbox rows of the dropped feeds. */
+static void feed_install(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct feed_catalog own, c;
+    uint64_t slot = number_at(a, 2);
+    bool must_wait = v->feed.deletes_dropped;
+    if (!feed_catalog_decode(a->v[3], &c)) return reply_error(out, ERR_SYNTAX);
+    if (slot < v->slot_lo || slot >= v->slot_hi) return view_refuse(v, VIEW_CROSS_GROUP);
+    if (!feed_catalog_get(v, &own)) return;
+    if (own.version < c.version) {
+        feed_catalog_put(v, v->slot_lo, &c);
+        for (uint32_t i = 0; i < c.count; i++) must_wait |= c.feed[i].state == FEED_DROPPING;
+    }
+    reply_i64(out, must_wait ? (int64_t)slot : v->slot_hi);
+}
+
+struct page {
+    struct view *view;
+    const struct feed *feed;
+    struct buf rows, row; /* the meta rows of the matching keys, as blobs */
+    uint64_t cursor;      /* of the last visited key; at the end, of the next page */
+    uint64_t visited, bytes, bytes_max;
+    bool full;
+};
+
+static bool page_add(void *ctx, uint64_t cursor, const struct object *o)
+{
+    struct page *p = ctx;
+    p->full = cursor != p->cursor && (p->visited >= SCAN_KEYS_MAX || p->bytes >= p->bytes_max);
+    p->cursor = cursor;
+    p->visited++;
+    if (p->full || !bytes_glob(p->feed->pattern, o->key, false)) return !p->full;
+    uint64_t most = p->feed->value_bytes_max + feed_event_fields_max(p->view);
+    p->bytes += EVENT_BYTES + 2 * o->key.size + (o->live_bytes < most ? o->live_bytes : most);
+    keys_meta(&p->row, o->slot, p->view->db, o->key);
+    buf_blob(&p->rows, buf_bytes(&p->row));
+    return true;
+}
+
+/* Requests an event for each key of one page of the selected database. The events pass through the
+ * outbox, so they are ordered with the writes of their keys. */
+static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct feed_catalog c;
+    uint64_t id = number_at(a, 2), from = number_at(a, 3);
+    if (from < scan_slot_cursor(v->slot_lo) || from >= scan_slot_cursor(v->slot_hi))
+        return view_refuse(v, VIEW_CROSS_GROUP);
+    if (!feed_catalog_get(v, &c)) return;
+    struct page p = {v, feed_catalog_find(&c, id), .cursor = from, .bytes_max = SCAN_BYTES_MAX};
+    if (!p.feed || !v->feed.notes) return reply_error(out, "NOFEED the group has no such feed");
+    if (p.bytes_max > v->effects_max / 8) p.bytes_max = v->effects_max / 8;
+    if (p.bytes_max > p.feed->backlog_bytes_max / 4) p.bytes_max = p.feed->backlog_bytes_max / 4;
+    if (scan_slots(v, from, v->slot_hi, page_add, &p)) {
+        for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r);)
+            feed_note_snapshot(v, reader_blob(&r), id, (struct feed_hash_rest){0});
+        if (p.full && MUTANT(MUTANT_FEED_SCAN_SKIPS_KEY)) p.cursor++;
+        reply_array(out, 2);
+        reply_i64(out, (int64_t)(p.full ? p.cursor : scan_slot_cursor(v->slot_hi)));
+        reply_i64(out, v->now_ms);
+    }
+    buf_deinit(&p.rows), buf_deinit(&p.row);
+}
+
+#define INTERNAL(name, arity, flags, key, fn, summary, kind_of)                                    \
+    {                                                                                              \
+        name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), key, key, !!(key),            \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.10", "O(N)", summary, "", .kind = kind_of,    \
+    }
+#define AT_ORIGINAL(name, arity, fn, summary)                                                      \
+    INTERNAL(name, arity, CMD_WRITE | CMD_SYSTEM, 0, fn, summary, CMD_IS_FEED_CATALOG)
+
+const struct command feed_commands[] = {
+    {"list", "feed", 2, CMD_READONLY | CMD_SYSTEM | CMD_ADMIN | CMD_NOSCRIPT, .fn = feed_list,
+     .group = "server", .since = "synod 0.10", .complexity = "O(1)",
+     .summary = "Returns the names of the change feeds", .syntax = "",
+     .cluster_version = RING_FEEDS_CLUSTER_VERSION},
+    INTERNAL("feed-append", 5, CMD_WRITE, 2, feed_sink_append,
+             "Appends a group's events to the stream of a feed", CMD_IS_PLAIN),
+    AT_ORIGINAL("feed-create", -5, feed_create, "Adds a feed to the catalog"),
+    AT_ORIGINAL("feed-drop", 3, feed_drop, "Begins to drop a feed"),
+    INTERNAL("feed-info", 3, CMD_READONLY, 2, feed_sink_info, "Describes a feed", CMD_IS_PLAIN),
+    INTERNAL("feed-install", 4, CMD_WRITE, 0, feed_install, "Gives a group the catalog of feeds",
+             CMD_IS_FEED_CATALOG),
+    INTERNAL("feed-scan", 4, CMD_WRITE, 0, feed_scan,
+             "Records events for one page of a feed's initial data", CMD_IS_FEED_SCAN),
+    AT_ORIGINAL("feed-scanned", 6, feed_scanned, "Stores the progress of a feed's initial data"),
+    AT_ORIGINAL("feed-settle", 3, feed_settle, "Records that all groups have the catalog"),
+    INTERNAL("feed-stream", 3, CMD_WRITE, 2, feed_sink_update,
+             "Creates or deletes the stream of a feed", CMD_IS_PLAIN),
+};
+const size_t feed_command_count = sizeof feed_commands / sizeof *feed_commands;

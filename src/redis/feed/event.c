@@ -1,0 +1,320 @@
+#include "redis/feed/event.h"
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "redis/encoding/fields.h"
+#include "redis/encoding/string_value.h"
+#include "shard/effects.h"
+
+#include <stdlib.h>
+
+/* ---- outbox rows ---- */
+
+void feed_event_key_encode(const struct feed_event_key *k, uint8_t out[FEED_EVENT_KEY_SIZE])
+{
+    be16_put(out, k->slot);
+    out[2] = KEYS_FEED_EVENT;
+    be64_put(out + 3, k->feed);
+    be64_put(out + 11, k->position.entry);
+    be16_put(out + 19, (uint16_t)(k->position.index >> 16));
+    be16_put(out + 21, (uint16_t)k->position.index);
+}
+
+bool feed_event_key_decode(struct bytes key, struct feed_event_key *k)
+{
+    if (key.size != FEED_EVENT_KEY_SIZE || key.data[2] != KEYS_FEED_EVENT) return false;
+    k->slot = be16_get(key.data);
+    k->feed = be64_get(key.data + 3);
+    k->position.entry = be64_get(key.data + 11);
+    k->position.index = (uint32_t)be16_get(key.data + 19) << 16 | be16_get(key.data + 21);
+    return true;
+}
+
+bool feed_event_decode(struct bytes value, struct feed_event *e)
+{
+    struct reader r = reader_of(value);
+    *e = (struct feed_event){.kind = (uint8_t)reader_bounded(&r, FEED_EVENT_OVERFLOW)};
+    e->time_ms = (int64_t)reader_u64(&r);
+    if (e->kind == FEED_EVENT_PARTIAL) {
+        e->row = reader_blob(&r);
+        e->rest.objid = reader_varint(&r);
+        e->rest.position = reader_varint(&r);
+        e->rest.time_ms = e->time_ms;
+    }
+    e->fields = reader_take(&r, reader_remaining(&r));
+    return !r.bad;
+}
+
+static void add_row(struct feed_builder *b, uint64_t feed, uint16_t slot,
+                    const struct feed_event *e)
+{
+    uint8_t key[FEED_EVENT_KEY_SIZE];
+    feed_event_key_encode(&(struct feed_event_key){feed, b->next, slot}, key);
+    b->next.index++;
+    buf_clear(&b->value);
+    buf_u8(&b->value, e->kind);
+    buf_u64(&b->value, (uint64_t)e->time_ms);
+    if (e->kind == FEED_EVENT_PARTIAL) {
+        buf_blob(&b->value, e->row);
+        buf_varint(&b->value, e->rest.objid);
+        buf_varint(&b->value, e->rest.position);
+    }
+    buf_append_bytes(&b->value, e->fields);
+    buf_blob(&b->rows, bytes_of(key, sizeof key));
+    buf_blob(&b->rows, buf_bytes(&b->value));
+}
+
+void feed_builder_overflow(struct feed_builder *b, const struct view *v, uint64_t feed)
+{
+    add_row(b, feed, v->slot_lo, &(struct feed_event){FEED_EVENT_OVERFLOW, v->now_ms});
+}
+
+/* ---- the fields of one event ---- */
+
+/* The change of one key, as one feed reports it. */
+struct change {
+    struct feed_builder *builder;
+    struct view *view;
+    const struct feed *feed;
+    struct bytes row, op;
+    uint8_t db;
+    struct object object; /* the key's final state */
+    int64_t time_ms;
+    bool replaced;
+    struct feed_hash_rest rest; /* the objid is 0 unless a further event must follow */
+    size_t bytes_max;           /* of all rows of the evaluation */
+};
+
+static void put_pair(struct buf *out, const char *name, struct bytes value)
+{
+    buf_blob(out, bytes_str(name));
+    buf_blob(out, value);
+}
+
+static void put_number(struct buf *out, const char *name, int64_t number)
+{
+    char text[REPLY_I64_MAX];
+    put_pair(out, name, bytes_of(text, reply_format_i64(text, number)));
+}
+
+static void append_number(struct buf *out, uint64_t number)
+{
+    out->size += reply_format_i64((char *)buf_reserve(out, REPLY_I64_MAX), (int64_t)number);
+}
+
+static void append_position(struct buf *out, struct feed_position p)
+{
+    append_number(out, p.entry);
+    buf_u8(out, '-');
+    append_number(out, p.index);
+}
+
+static void event_begin(const struct change *c)
+{
+    struct feed_builder *b = c->builder;
+    struct buf *out = &b->fields;
+    buf_clear(out);
+    put_pair(out, "op", c->op);
+    put_number(out, "db", c->db);
+    put_pair(out, "key", c->object.key);
+    put_pair(out, "type", bytes_str(object_type_name(c->object.type)));
+    buf_clear(&b->string);
+    append_position(&b->string, b->next);
+    put_pair(out, "pos", buf_bytes(&b->string));
+    put_number(out, "time", c->time_ms);
+    put_pair(out, "txn", buf_bytes(&b->txn));
+    if (c->object.expire_ms >= 0) put_number(out, "expire", c->object.expire_ms);
+}
+
+static void event_end(const struct change *c)
+{
+    struct feed_event e = {c->rest.objid ? FEED_EVENT_PARTIAL : FEED_EVENT_WHOLE, c->time_ms,
+                           c->row, c->rest, buf_bytes(&c->builder->fields)};
+    add_row(c->builder, c->feed->id, c->object.slot, &e);
+}
+
+static void put_string(const struct change *c)
+{
+    struct feed_builder *b = c->builder;
+    struct bytes value;
+    if (string_value_size(&c->object) > c->feed->value_bytes_max)
+        put_pair(&b->fields, "omitted", BYTES("1"));
+    else if (string_value_get(c->view, &c->object, &b->string, &value))
+        put_pair(&b->fields, "value", value);
+}
+
+/* `value` is NULL for a deleted field. */
+static void put_field(const struct change *c, struct bytes name, const struct bytes *value)
+{
+    struct buf *out = &c->builder->fields;
+    bool fits = value && value->size <= c->feed->value_bytes_max;
+    buf_varint(out, name.size + 1);
+    buf_u8(out, fits ? '+' : value ? '?' : '-');
+    buf_append_bytes(out, name);
+    buf_blob(out, fits ? *value : (struct bytes){0});
+}
+
+static bool event_is_full(const struct change *c)
+{
+    return c->builder->fields.size - c->object.key.size > feed_event_fields_max(c->view);
+}
+
+struct field_walk {
+    struct change *change;
+    uint64_t last_position;
+    bool any;
+};
+
+/* Fields with the same scan position must be in the same event. */
+static bool walk_field(void *ctx, struct bytes name, struct bytes value)
+{
+    struct field_walk *w = ctx;
+    struct change *c = w->change;
+    uint64_t position = fields_scan_position(&c->object, name);
+    if (w->any && position != w->last_position && event_is_full(c)) {
+        if (!MUTANT(MUTANT_FEED_TRUNCATES_HASH))
+            c->rest = (struct feed_hash_rest){c->object.objid, position};
+        return false;
+    }
+    w->any = true;
+    w->last_position = position;
+    put_field(c, name, &value);
+    return true;
+}
+
+static void put_fields_from(struct change *c, uint64_t position, const char *mode)
+{
+    put_pair(&c->builder->fields, "fields", bytes_str(mode));
+    (void)fields_each(c->view, &c->object, position, walk_field, &(struct field_walk){c});
+}
+
+static void put_changed_fields(struct change *c)
+{
+    struct feed_builder *b = c->builder;
+    struct reader r = reader_of(buf_bytes(&b->names));
+    put_pair(&b->fields, "fields", BYTES("changed"));
+    while (reader_remaining(&r) && !r.bad && !c->view->missed && b->rows.size <= c->bytes_max) {
+        struct bytes name = reader_blob(&r), value;
+        bool exists = fields_get(c->view, &c->object, name, &value) == VIEW_FOUND;
+        put_field(c, name, exists ? &value : NULL);
+        if (!reader_remaining(&r) || !event_is_full(c)) continue;
+        event_end(c);
+        event_begin(c);
+        put_pair(&b->fields, "fields", BYTES("changed"));
+    }
+}
+
+static void report(struct change *c)
+{
+    c->rest = (struct feed_hash_rest){0};
+    event_begin(c);
+    if (c->object.type == OBJECT_STRING)
+        put_string(c);
+    else if (c->object.type == OBJECT_HASH && (c->replaced || !c->object.objid))
+        put_fields_from(c, 0, "all");
+    else if (c->object.type == OBJECT_HASH)
+        put_changed_fields(c);
+    event_end(c);
+}
+
+/* A hash that was deleted or replaced since has an event of its own. */
+static void report_rest(struct change *c, struct feed_hash_rest rest)
+{
+    if (c->object.type != OBJECT_HASH || c->object.objid != rest.objid) return;
+    c->time_ms = rest.time_ms;
+    event_begin(c);
+    put_fields_from(c, rest.position, "changed");
+    event_end(c);
+}
+
+/* ---- from notes to changes ---- */
+
+static bool feed_matches(const struct feed *f, const struct change *c)
+{
+    return f->databases >> c->db & 1 && bytes_glob(f->pattern, c->object.key, false);
+}
+
+/* Reads the key's stored state, even if it has expired. Its deletion will be an event. */
+static bool change_open(struct change *c, const struct feed_note *note)
+{
+    struct bytes value;
+    c->row = note->row;
+    c->op = note->op;
+    c->db = keys_meta_db(note->row);
+    c->object = (struct object){.slot = be16_get(note->row.data),
+                                .key = keys_suffix(note->row, KEYS_META_HEAD),
+                                .expire_ms = -1};
+    enum view_result found = view_get(c->view, note->row, &value);
+    bool valid = found != VIEW_FOUND || object_decode_value(value, &c->object);
+    ASSERT(valid);
+    return found != VIEW_MISS;
+}
+
+/* Reports the notes [first, end), which concern one key. */
+static void report_notes(struct change c, const struct feed_note *first,
+                         const struct feed_note *end)
+{
+    struct feed_builder *b = c.builder;
+    buf_clear(&b->names);
+    for (const struct feed_note *n = first; n < end; n++) {
+        c.replaced |= n->kind == FEED_NOTE_REPLACED || n->kind == FEED_NOTE_SNAPSHOT;
+        buf_append_bytes(&b->names, n->fields);
+    }
+    if (!change_open(&c, end - 1)) return;
+    for (uint32_t i = 0; i < b->feeds; i++) {
+        c.feed = b->feed[i];
+        if ((first->feed && first->feed != c.feed->id) || !feed_matches(c.feed, &c)) continue;
+        first->rest.objid ? report_rest(&c, first->rest) : report(&c);
+    }
+}
+
+/* Sorts by key. The notes of one key keep their order, which is that of their addresses. */
+static int note_compare(const void *x, const void *y)
+{
+    const struct feed_note *a = x, *b = y;
+    int order = bytes_compare(a->row, b->row);
+    return order ? order : (a->row.data > b->row.data) - (a->row.data < b->row.data);
+}
+
+static void name_transaction(struct feed_builder *b, const struct view *v)
+{
+    bool across_groups = v->feed.txn[0] || v->feed.txn[1];
+    buf_clear(&b->txn);
+    buf_u8(&b->txn, across_groups ? 't' : 'g');
+    if (across_groups) {
+        buf_printf(&b->txn, "%llx-", (unsigned long long)v->feed.txn[0]);
+        append_number(&b->txn, v->feed.txn[1]);
+    } else {
+        append_number(&b->txn, b->group);
+        buf_u8(&b->txn, '-');
+        append_position(&b->txn, b->next);
+    }
+}
+
+void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
+{
+    struct effect e;
+    struct feed_note note;
+    struct change c = {b, v, .time_ms = v->now_ms, .bytes_max = bytes_max};
+    buf_clear(&b->rows);
+    buf_clear(&b->notes);
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;)
+        if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
+    if (!b->notes.size) return;
+    struct feed_note *first = (void *)b->notes.data, *end = first + b->notes.size / sizeof note;
+    if (end - first > 1) qsort(first, (size_t)(end - first), sizeof note, note_compare);
+    name_transaction(b, v);
+    v->now_ms = 0; /* expired fields are reported until they are deleted */
+    for (struct feed_note *next; first < end && !v->missed && b->rows.size <= bytes_max;
+         first = next) {
+        next = first + 1;
+        while (next < end && !first->feed && bytes_equal(next->row, first->row)) next++;
+        report_notes(c, first, next);
+    }
+    v->now_ms = c.time_ms;
+}
+
+void feed_builder_deinit(struct feed_builder *b)
+{
+    buf_deinit(&b->rows), buf_deinit(&b->notes), buf_deinit(&b->names), buf_deinit(&b->fields);
+    buf_deinit(&b->value), buf_deinit(&b->string), buf_deinit(&b->txn);
+}

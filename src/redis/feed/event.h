@@ -1,0 +1,81 @@
+/* The events of change feeds, and the outbox rows that hold them (docs/internals/feeds.md).
+ *
+ * An outbox row has the key `slot:2 'f' feed:8 entry:8 index:4`, big-endian. Its value is:
+ *
+ *   kind:1, time_ms:8
+ *   for FEED_EVENT_PARTIAL: the key's meta row (blob), and varints: object id, scan position
+ *   the names and values of the stream entry, as blobs
+ *
+ * The functions are pure functions of their arguments. */
+#ifndef SYNOD_REDIS_FEED_EVENT_H
+#define SYNOD_REDIS_FEED_EVENT_H
+
+#include "redis/feed/catalog.h"
+#include "redis/feed/note.h"
+
+/* An event's commit position. `entry` is the log position plus the group's objid_base, which grows
+ * within a slot across splits and merges. `index` counts the events of that entry. */
+struct feed_position {
+    uint64_t entry;
+    uint32_t index;
+};
+
+static inline int feed_position_compare(struct feed_position a, struct feed_position b)
+{
+    if (a.entry != b.entry) return a.entry < b.entry ? -1 : 1;
+    return (a.index > b.index) - (a.index < b.index);
+}
+
+enum feed_event_kind {
+    FEED_EVENT_WHOLE,
+    /* The event has only some fields of a hash. Deleting its row creates the next event. */
+    FEED_EVENT_PARTIAL,
+    FEED_EVENT_OVERFLOW, /* the group has stopped recording the feed */
+};
+
+struct feed_event {
+    uint8_t kind;
+    int64_t time_ms;
+    struct bytes row;           /* FEED_EVENT_PARTIAL: the hash's meta row */
+    struct feed_hash_rest rest; /* FEED_EVENT_PARTIAL */
+    struct bytes fields;
+};
+
+struct feed_event_key {
+    uint64_t feed;
+    struct feed_position position;
+    uint16_t slot;
+};
+
+#define FEED_EVENT_KEY_SIZE 23
+void feed_event_key_encode(const struct feed_event_key *k, uint8_t out[FEED_EVENT_KEY_SIZE]);
+/* These functions return false if the input is malformed. */
+bool feed_event_key_decode(struct bytes key, struct feed_event_key *k);
+bool feed_event_decode(struct bytes value, struct feed_event *e);
+
+/* The size in bytes beyond which the fields of a hash continue in another event. */
+static inline size_t feed_event_fields_max(const struct view *v)
+{
+    return v->effects_max / 64 < (32u << 10) ? v->effects_max / 64 : 32u << 10;
+}
+
+/* Builds the outbox rows of one evaluation. Keep the struct between evaluations to reuse its
+ * buffers; {0} is its initial state. */
+struct feed_builder {
+    const struct feed *feed[FEEDS_MAX]; /* input: the feeds that record */
+    uint32_t feeds;
+    uint32_t group;            /* input: part of the id of a single-group transaction */
+    struct feed_position next; /* input and output: the position of the next event */
+    struct buf rows;           /* output: the key and the value of each row, as blobs */
+    struct buf notes, names, fields, value, string, txn;
+};
+
+/* Replaces b->rows with the events for the view's notes. Each changed key gets one event with its
+ * final state, or several for many fields of a hash. Stops early once the rows exceed `bytes_max`.
+ * Reads from the view, which may cause a cache miss, and does not write to it. */
+void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max);
+/* Appends a FEED_EVENT_OVERFLOW to b->rows. */
+void feed_builder_overflow(struct feed_builder *b, const struct view *v, uint64_t feed);
+void feed_builder_deinit(struct feed_builder *b);
+
+#endif
