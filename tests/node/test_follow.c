@@ -206,6 +206,43 @@ TEST(writers_that_began_before_the_mode_are_rejected)
     tear_down(&f);
 }
 
+static long info_number(struct fixture *f, const char *field)
+{
+    const char *at = strstr(call(f, f->app, "INFO everything"), field);
+    assert_non_null(at);
+    return strtol(at + strlen(field), NULL, 10);
+}
+
+TEST(a_rejected_large_value_is_not_staged)
+{
+    struct fixture f = {0};
+    struct buf request = {0};
+    cluster_init_large(&f.c, 1, 1, 1);
+    f.app = client_open(&f.c, 0);
+    start(&f);
+    long position = info_number(&f, "master_repl_offset:");
+    buf_printf(&request, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%0*d\r\n", 3 << 20, 3 << 20, 0);
+    client_send(f.app, buf_bytes(&request));
+    expect_in(next_reply(&f, f.app), READONLY);
+    assert_int_equal(info_number(&f, "master_repl_offset:"), position);
+    client_send(f.tool, buf_bytes(&request));
+    client_expect(f.tool, OK);
+    buf_deinit(&request);
+    tear_down(&f);
+}
+
+TEST(an_attached_connection_blocks_without_polling)
+{
+    struct fixture f;
+    set_up(&f, 1, 1);
+    client_sendf(f.tool, "BLPOP list 0");
+    cluster_run(&f.c, 100);
+    assert_int_equal(info_number(&f, "blocked_clients:"), 1);
+    client_check(attached(&f, 0), "RPUSH list item", ONE);
+    expect_in(next_reply(&f, f.tool), "item");
+    tear_down(&f);
+}
+
 static void check_advance(uint32_t groups)
 {
     static const char batch[] = "INCR {a};SYNOD FOLLOW ADVANCE s \"\" one;INCR {b}";

@@ -74,6 +74,9 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
     struct bytes string = staged_string_arg(r->command, &r->args), effects = {0};
     if (!string.size && r->writes) effects = large_effects(r, g, offloaded);
     if (!string.size && !effects.size) return staged_free(r), true;
+    /* The command will be rejected, and its staged rows would stay until follow mode ends. */
+    if (shard_is_following(g->shard) && r->follow_epoch != shard_follow_epoch(g->shard))
+        return staged_free(r), true;
     if (!a || a->group != g->id || a->term != g->term) {
         staged_free(r);
         a = r->staged = mem_zalloc(sizeof *a);
