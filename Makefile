@@ -116,6 +116,20 @@ migrate-test: program ## Test live migration from Redis 7.0 and 8.8 and Valkey 9
 	        --node-modules $(BUILD)/tests/real/apps || status=1; \
 	done; exit $$status
 
+# pip builds inside the folder that it installs, so it gets a copy.
+.PHONY: spark-test
+SPARK = $(abspath $(BUILD))/spark
+spark-test: program $(BUILD)/spark ## Test the Python package with PySpark (needs micromamba)
+	rm -rf $(SPARK)/package && cp -r python $(SPARK)/package
+	$(SPARK)/bin/pip install -q --root-user-action ignore --no-index --no-deps \
+	    --no-build-isolation --force-reinstall $(SPARK)/package
+	$(SPARK)/bin/python tests/real/python_package.py $(SYNOD) --io epoll
+	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python tests/real/spark_source.py $(SYNOD) --io epoll
+
+$(BUILD)/spark: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(SPARK) -c conda-forge \
+	    python=3.12 pyspark=4.1.2 openjdk=21 redis-py=7.4.0 dask-core pip setuptools
+
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim
 

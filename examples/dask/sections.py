@@ -6,13 +6,17 @@ Dask's worker processes read a database snapshot in parallel, each split from a 
 """
 import argparse
 import json
+import os
 import re
 import sys
 from collections import Counter
 
+# Lets the example run from the source tree, without installing the package.
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../python"))
+sys.dont_write_bytecode = True
 try:
     from distributed import Client, LocalCluster, as_completed
-    from snapshot import Snapshot, SnapshotError, records
+    from synod import Snapshot, SynodError
 except ImportError as missing:
     sys.exit(f"sections.py: {missing}; run `apt-get install python3-distributed python3-redis`")
 
@@ -50,17 +54,17 @@ class Tally:
         return self
 
 
-def tally(split, name, match, fields):
+def tally(split, match, fields):
     """The Dask task: reads one split and returns its Tally."""
     done = Tally()
-    for batch, source in records(name, *split, match):
+    for batch, source in split.batches(match, count=100):
         for _, kind, flat in batch:
             if kind != b"hash":
                 done.odd["keys"] += 1
                 continue
             items = [w.decode("utf-8", "replace") for w in flat]
             done.add(dict(zip(items[::2], items[1::2])), fields)
-        done.odd["elsewhere"] += source != split[1][0]
+        done.odd["elsewhere"] += source != split.addresses[0]
     return done
 
 
@@ -76,7 +80,7 @@ def compute(snapshot, options, fields):
     # dashboard addresses restrict it to loopback.
     with LocalCluster(n_workers=options.workers, threads_per_worker=1, processes=True, host="127.0.0.1", dashboard_address="127.0.0.1:0",
                       worker_dashboard_address="127.0.0.1:0", scheduler_kwargs={"dashboard": False}, silence_logs=50) as cluster, Client(cluster) as client:
-        tasks = client.map(tally, splits, name=snapshot.name, match=options.match, fields=fields, pure=False)
+        tasks = client.map(tally, splits, match=options.match, fields=fields, pure=False)
         for done, (_, part) in enumerate(as_completed(tasks, with_results=True), 1):
             total += part
             progress(done, splits)
@@ -85,10 +89,10 @@ def compute(snapshot, options, fields):
 
 def check(total, match, fields):
     if not total.packages:
-        raise SnapshotError(f"no hash matches {match}; run `make run` to load a package index")
+        raise SynodError(f"no hash matches {match}; run `make run` to load a package index")
     for field in fields.values():
         if field not in total.fields:
-            raise SnapshotError(f"none of the {sum(total.packages.values())} hashes that match {match} has a field {field}")
+            raise SynodError(f"none of the {sum(total.packages.values())} hashes that match {match} has a field {field}")
 
 
 def table(result):
@@ -126,7 +130,7 @@ def main():
         total, splits = compute(snapshot, options, fields)
     check(total, options.match, fields)
     by_count = lambda counter: sorted(counter.items(), key=lambda item: (-item[1], item[0]))
-    result = {"snapshot": snapshot.name, "splits": splits, "sections": [(s, n, total.sizes[s]) for s, n in by_count(total.packages)],
+    result = {"snapshot": snapshot.id, "splits": splits, "sections": [(s, n, total.sizes[s]) for s, n in by_count(total.packages)],
               "needed": by_count(total.needed)[:options.top], "not_hashes": total.odd["keys"], "sizes_not_numbers": total.odd["sizes"],
               "answers_elsewhere": total.odd["elsewhere"]}
     print(json.dumps(result) if options.json else table(result))
@@ -135,5 +139,5 @@ def main():
 if __name__ == "__main__":
     try:
         main()
-    except SnapshotError as error:
+    except SynodError as error:
         sys.exit(f"sections.py: {error}")

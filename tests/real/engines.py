@@ -17,6 +17,7 @@ from harness import ThreadGroup, Err, Skip, die_with_parent, expect, main, run, 
 from snapshot_read import execute, read
 
 PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/dask/sections.py")
+PACKAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../python")
 PYTHON = "/usr/bin/python3"
 SECTIONS = ["admin", "devel", "libs", "net", "text/odd name"]
 
@@ -158,14 +159,14 @@ def dask_continues_when_a_node_dies(env):
 @scenario(backends=("epoll",))
 def a_split_resumes_at_its_cursor_when_its_node_dies(env):
     needs_dask()
-    sys.path.insert(0, os.path.dirname(PROGRAM))
-    from snapshot import Snapshot, records
+    sys.path.insert(0, PACKAGE)
+    from synod import Snapshot
     c, _ = loaded(env, 2000)
     with Snapshot(f"127.0.0.1:{c.nodes[2].port}") as snapshot:
-        split, addresses = snapshot.splits(1)[0]
-        expected = [key for batch, _ in records(snapshot.name, split, addresses) for key, _, _ in batch]
+        split = snapshot.splits(1)[0]
+        expected = [key for batch, _ in split.batches() for key, _, _ in batch]
         expect(len(expected) > 100 and len(set(expected)) == len(expected), f"{len(expected)} keys of a split")
-        walk = records(snapshot.name, split, addresses, count=9)
+        walk = split.batches(count=9)
         batch, first_node = next(walk)
         next(n for n in c.nodes if f"{n.host}:{n.port}" == first_node).kill()
         got, others = [key for key, _, _ in batch], set()
@@ -177,8 +178,8 @@ def a_split_resumes_at_its_cursor_when_its_node_dies(env):
 
 @scenario(backends=("epoll",))
 def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
-    sys.path.insert(0, os.path.dirname(PROGRAM))
-    from snapshot import Snapshot
+    sys.path.insert(0, PACKAGE)
+    from synod import Snapshot
     c = env.cluster(groups=4).up()
 
     def lease_ms(name):
@@ -188,8 +189,8 @@ def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
     def renewals():
         return int(re.search(rb"snapshot\|renew:calls=(\d+)", c.nodes[0].do("INFO", "commandstats"))[1])
     with Snapshot(f"127.0.0.1:{c.nodes[0].port}", lease_s=12) as snapshot:
-        expect(lease_ms(snapshot.name) <= 15000, "the lease is too long")
-        until(30, "the thread renews the lease", lambda: renewals() >= 2)
+        expect(lease_ms(snapshot.id) <= 15000, "the lease is too long")
+        until(30, "the thread renews the lease", lambda: renewals() >= 3)
 
 
 @scenario(limit=120, backends=("epoll",))

@@ -73,6 +73,7 @@ if is_variable('synod')
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],
+    'python_package': ['--io', 'epoll'],
     'queues': [],
     'redis_conf': [],
     'restore': [],
