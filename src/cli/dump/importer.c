@@ -39,6 +39,7 @@ struct key {
     bool busy;     /* A step is in flight or queued. */
     bool exists;   /* The key already existed, so it is not written. */
     bool rejected;
+    bool is_split;  /* The key has more than one step. */
     bool discarded; /* The key's last step deletes it. */
     struct step *first, **last;
     struct buf name;
@@ -61,6 +62,7 @@ struct importer {
     struct conn conn[IMPORTER_ADDRESSES_MAX * CONNECTIONS];
     struct importer_counts counts;
     bool replace;
+    bool absent;         /* No key exists, so none needs to be checked or deleted. */
     int64_t follow_run;  /* The migration to which connections attach, or 0. */
     uint64_t run, steps; /* A random id and a counter, which form idempotency tokens. */
 
@@ -135,11 +137,12 @@ static void put_command(struct importer *i, const struct bytes *args, uint32_t c
 }
 
 /* Returns true if repeating a step is unsafe: it would duplicate list or stream items, or a late
- * DEL would erase later steps. */
+ * repetition would undo later steps. */
 static bool needs_token(const struct importer *i, const struct key *k)
 {
+    bool may_undo = i->absent ? k->is_split : i->replace;
     return k->kind == RDB_KIND_LIST || k->kind == RDB_KIND_STREAM ||
-           (i->replace && k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION);
+           (may_undo && k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION);
 }
 
 static struct step *make_step(struct importer *i, bool token)
@@ -190,7 +193,7 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
     k->last = &k->first;
     i->current_key = k;
     i->keys++;
-    if (c->kind == RDB_KIND_FUNCTION) return;
+    if (c->kind == RDB_KIND_FUNCTION || i->absent) return;
     if (i->replace) {
         if (c->kind != RDB_KIND_STRING) put_command(i, (struct bytes[]){BYTES("DEL"), c->key}, 2);
         return;
@@ -222,14 +225,15 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     if (!k) return;
     size_t bytes = 0;
     for (uint32_t w = 0; w < c->count; w++) bytes += c->arg[w].size;
-    if (bytes >= ALONE_BYTES) step_end(i);
+    if (bytes >= ALONE_BYTES) k->is_split = true, step_end(i);
     if (c->count && c->kind == RDB_KIND_FUNCTION && i->replace) {
         put_command(i, (struct bytes[]){c->arg[0], c->arg[1], BYTES("REPLACE"), c->arg[2]}, 4);
     } else if (c->count) {
         put_command(i, c->arg, c->count);
     }
-    if (!c->count || i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES)
-        step_end(i);
+    bool is_full = i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES;
+    k->is_split |= is_full;
+    if (!c->count || is_full) step_end(i);
     if (c->count) return;
     k->complete = true;
     i->current_key = NULL;
@@ -415,11 +419,14 @@ bool importer_run(struct importer *i, int fd)
         if (c->client) conn_send(i, c, now);
     }
     i->rotation++;
-    for (unsigned n = 0; n < i->conns; n++)
-        p[n] = (struct pollfd){.fd = i->conn[n].client ? client_fd(i->conn[n].client) : -1,
-                               .events = POLLIN};
+    bool can_send = false;
+    for (unsigned n = 0; n < i->conns; n++) {
+        const struct conn *c = &i->conn[n];
+        p[n] = (struct pollfd){.fd = c->client ? client_fd(c->client) : -1, .events = POLLIN};
+        can_send |= i->ready && c->client && c->count < WINDOW;
+    }
     p[i->conns] = (struct pollfd){.fd = fd, .events = POLLIN};
-    (void)poll(p, i->conns + 1, i->ready ? 0 : 5);
+    (void)poll(p, i->conns + 1, can_send ? 0 : 5);
     now = clock_ms();
     for (unsigned n = 0; n < i->conns; n++)
         if (i->conn[n].client) conn_receive(i, &i->conn[n], now);
@@ -472,6 +479,11 @@ struct importer *importer_open(const char *address, bool replace, struct importe
     target->exact_streams = version >= RDB_EXACT_CLUSTER_VERSION;
     retry_client_close(&client);
     return version < 0 ? NULL : importer_new(client.address, client.addresses, replace);
+}
+
+void importer_assume_absent(struct importer *i)
+{
+    i->absent = true;
 }
 
 void importer_attach(struct importer *i, int64_t run)

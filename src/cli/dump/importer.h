@@ -36,6 +36,9 @@ struct importer_target {
  * `replace`, existing keys are overwritten. Returns NULL after printing an error. */
 struct importer *importer_open(const char *address, bool replace, struct importer_target *target);
 void importer_free(struct importer *i);
+/* Declares that none of the keys exists, which makes small collections cheaper to write. Call it
+ * before importer_take. */
+void importer_assume_absent(struct importer *i);
 /* Makes the importer write as part of the live migration with this run number (SYNOD FOLLOW
  * ATTACH). Call it before importer_run. */
 void importer_attach(struct importer *i, int64_t run);

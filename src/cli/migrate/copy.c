@@ -183,11 +183,13 @@ static bool open_importer(struct copy *c)
 {
     do {
         const char *address = control_live_address(&c->shard->control);
-        /* The keys are known to be absent, and replacing them saves a read for each. */
+        /* Another shard may have loaded the same function libraries, so they are replaced. */
         c->importer = address ? importer_open(address, true, &c->target) : NULL;
     } while (!c->importer && round_sleep(c->shard->round, IMPORTER_RETRY_MS));
-    if (c->importer) importer_attach(c->importer, c->shard->control.run);
-    return c->importer != NULL;
+    if (!c->importer) return false;
+    importer_attach(c->importer, c->shard->control.run);
+    importer_assume_absent(c->importer);
+    return true;
 }
 
 static bool load(struct copy *c)
