@@ -518,6 +518,7 @@ bool txn_admits(const struct colocation *rules, struct lock_table *l, const stru
     if (!l->held && !l->scanners && c->first) return true;
     if (row_is_locked(rules, l, c, a)) return false;
     if (c->flags & CMD_SYSTEM || (c->kind == CMD_IS_FOLLOW_STEP && !c->first)) return true;
+    if (c->kind == CMD_IS_FEED_CATALOG || c->kind == CMD_IS_FEED_SCAN) return true;
     const struct command *inner = idempotency_unwrap(c, a, &request);
     /* a write to all keys must wait for every transaction */
     if (inner->fn != multi_exec && !inner->first) return !(inner->flags & CMD_WRITE);
