@@ -8,6 +8,7 @@
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"
+#include "redis/encoding/object.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -23,6 +24,8 @@ struct replay {
     struct plan_step step;
     struct data_reader *reader;
     char name[OBJECT_NAME_MAX];
+
+    struct buf feed_streams; /* The key prefixes of the elements of all feeds' streams. */
 
     /* The cuts that apply to the current record. They are ordered by slot. */
     const struct plan_cut *cut, *cut_end;
@@ -76,6 +79,25 @@ static bool is_kept(const struct replay *r, struct bytes key)
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
 
+/* Change feeds are not restored, because their consumers have seen later events. Returns true for a
+ * row of a feed. The rows of a stream's entries are not recognizable, and are deleted at the end.
+ */
+static bool skip_feed_row(struct replay *r, struct bytes key, struct bytes value)
+{
+    struct object o;
+    struct buf prefix = {0};
+    if (!keys_is_hidden_meta(key))
+        return key.data[2] >= KEYS_FEED_CATALOG && key.data[2] <= KEYS_FEED_PROGRESS;
+    if (!object_decode(key, value, &o) || !o.objid) return true;
+    keys_sub(&prefix, o.slot, o.objid, (struct bytes){0});
+    size_t at = r->feed_streams.size;
+    while (at && memcmp(r->feed_streams.data + at - KEYS_SUB_HEAD, prefix.data, KEYS_SUB_HEAD) != 0)
+        at -= KEYS_SUB_HEAD;
+    if (!at) buf_append_bytes(&r->feed_streams, buf_bytes(&prefix));
+    buf_deinit(&prefix);
+    return true;
+}
+
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
@@ -84,7 +106,7 @@ static bool take_row(struct replay *r, struct bytes key, struct bytes value)
         return false;
     }
     if (!replay_note_objid(key, value, &r->result->objid_max)) return fail_malformed(r, "a key");
-    return is_kept(r, key);
+    return !skip_feed_row(r, key, value) && is_kept(r, key);
 }
 
 /* Applies a PUT, DEL or TRASH whose key is valid. */
@@ -341,12 +363,20 @@ static bool resolve_txns(struct replay *r)
     return good;
 }
 
+static bool delete_feed_streams(struct replay *r)
+{
+    for (size_t at = 0; r->batch && at < r->feed_streams.size; at += KEYS_SUB_HEAD)
+        replay_batch_trash(r->batch, bytes_of(r->feed_streams.data + at, KEYS_SUB_HEAD));
+    return flush(r);
+}
+
 bool replay_run(const struct replay_options *options, struct replay_result *result)
 {
     struct replay r = {.options = options, .result = result};
     *result = (struct replay_result){0};
     if (options->engine) r.batch = replay_batch_new(options->engine);
-    bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && flush(&r);
+    bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && delete_feed_streams(&r);
+    buf_deinit(&r.feed_streams);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);
     return good;
