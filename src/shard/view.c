@@ -354,7 +354,7 @@ void view_del(struct view *v, struct bytes key)
 
 void view_note(struct view *v, struct bytes row, struct bytes value)
 {
-    if (!may_write(v, row, value.size)) return;
+    if (row.size && !may_write(v, row, value.size)) return;
     effects_reserve(v, &row, &value);
     effects_note(&v->effects, row, value);
 }

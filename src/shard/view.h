@@ -440,7 +440,7 @@ void view_put(struct view *v, struct bytes key, struct bytes value);
  * buffer, or aborts the command early if the writes would exceed its CPU limit. */
 void view_reserve_effects(struct view *v, size_t bytes);
 void view_del(struct view *v, struct bytes key);
-/* Adds a note about the key whose meta row is `row` (redis/feed/note.h). */
+/* Adds a note about the key whose meta row is `row`, which may be empty (redis/feed/note.h). */
 void view_note(struct view *v, struct bytes row, struct bytes value);
 /* Marks all stored records with this key prefix as garbage, such as the elements of a deleted
  * collection. They must not be accessed again, and a later memtable flush deletes them. */

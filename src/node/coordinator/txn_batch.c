@@ -9,6 +9,7 @@
 #include "node/coordinator/txn_inspect.h"
 #include "redis/command/scan_txn.h"
 #include "redis/internal/staged_copy.h"
+#include "redis/feed/note.h"
 
 #define MEMBER_KEYS_MAX   256u
 #define KEYS_MAX          1000u
@@ -199,15 +200,17 @@ bool txn_batch_dissolve(struct transaction *t)
 
 /* ---- joining ---- */
 
+/* With change feeds, the entry also needs room for the events. */
 static size_t effects_bytes_max(const struct node *n)
 {
-    size_t half_entry = n->replicas.effects_max / 2;
-    return half_entry < EFFECTS_BYTES_MAX ? half_entry : EFFECTS_BYTES_MAX;
+    size_t share = n->replicas.effects_max / (n->ring.has_feeds ? 8 : 2);
+    return share < EFFECTS_BYTES_MAX ? share : EFFECTS_BYTES_MAX;
 }
 
 static bool has_room_to_write(const struct transaction *t, const struct view *v)
 {
-    return v->effects.size - v->overwritten <= effects_bytes_max(t->node) / 2;
+    size_t superseded = v->feed.notes ? 0 : v->overwritten; /* see split_effects */
+    return v->effects.size - superseded <= effects_bytes_max(t->node) / 2;
 }
 
 /* An EXEC that changes its connection's database has a purpose. */
@@ -350,6 +353,7 @@ static void evaluate_member(struct transaction *t, const struct transaction *m)
     prng_init(&v->random, m->seed);
     transaction_prepare_view(t, v);
     v->effects_max = effects_bytes_max(t->node);
+    feed_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
     transaction_run_inline(t, v, true);
     t->r = own;
 }

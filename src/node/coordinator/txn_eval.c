@@ -18,6 +18,7 @@
 #include "redis/command/script.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "redis/feed/note.h"
 
 #include <stdio.h>
 
@@ -83,20 +84,31 @@ static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
 }
 
 /* Gives each effect to the participant that has its slot. Returns false if there is none, because
- * the transaction must not commit without that write. */
+ * the transaction must not commit without that write. Change feeds report each member of a batch
+ * separately, so they need the superseded writes too. */
 static bool split_effects(struct transaction *t, const struct view *v)
 {
     struct reader r = reader_of(buf_bytes(&v->effects));
     struct effect e;
     uint32_t at = UINT32_MAX, i = 0;
+    uint8_t member = 0;
+    bool keeps_all = v->feed.notes && txn_batch_size(t) > 1;
+    for (uint32_t p = 0; p < t->parts; p++) t->part[p].feed_member = 0;
     while (effects_next(&r, &e) == 1) {
-        if (!view_is_last(v, &e)) continue;
+        if (feed_note_member(&e)) {
+            member = feed_note_member(&e);
+            continue;
+        }
+        if (!keeps_all && !view_is_last(v, &e)) continue;
         uint16_t slot = e.op == EFFECT_COUNT ? e.slot : be16_get(e.key.data);
         if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;
         if (i == t->parts && MUTANT(MUTANT_TXN_DROPS_MOVED_WRITE)) continue;
         if (i == t->parts) return false;
         if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
+        if (t->part[i].feed_member != member)
+            effects_note(&t->part[i].effects, BYTES(""), bytes_of(&member, 1));
+        t->part[i].feed_member = member;
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }

@@ -155,7 +155,7 @@ static void put_field(const struct change *c, struct bytes name, const struct by
 
 static bool event_is_full(const struct change *c)
 {
-    return c->builder->fields.size - c->object.key.size > feed_event_fields_max(c->view);
+    return c->builder->fields.size - c->object.key.size > c->builder->fields_max;
 }
 
 struct field_walk {
@@ -275,34 +275,29 @@ static int note_compare(const void *x, const void *y)
     return order ? order : (a->row.data > b->row.data) - (a->row.data < b->row.data);
 }
 
-static void name_transaction(struct feed_builder *b, const struct view *v)
+static void name_transaction(struct feed_builder *b, const struct view *v, uint8_t member)
 {
-    bool across_groups = v->feed.txn[0] || v->feed.txn[1];
     buf_clear(&b->txn);
-    buf_u8(&b->txn, across_groups ? 't' : 'g');
-    if (across_groups) {
-        buf_printf(&b->txn, "%llx-", (unsigned long long)v->feed.txn[0]);
-        append_number(&b->txn, v->feed.txn[1]);
-    } else {
-        append_number(&b->txn, b->group);
-        buf_u8(&b->txn, '-');
-        append_position(&b->txn, b->next);
+    if (v->feed.txn[0] || v->feed.txn[1]) {
+        buf_printf(&b->txn, "t%llx-%llu-%u", (unsigned long long)v->feed.txn[0],
+                   (unsigned long long)v->feed.txn[1], member);
+        return;
     }
+    buf_u8(&b->txn, 'g');
+    append_number(&b->txn, b->group);
+    buf_u8(&b->txn, '-');
+    append_position(&b->txn, b->next);
 }
 
-void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
+/* Reports and removes the collected notes of one transaction. `v` has the state after it. */
+static void report_transaction(struct feed_builder *b, struct view *v, uint8_t member,
+                               size_t bytes_max)
 {
-    struct effect e;
-    struct feed_note note;
     struct change c = {b, v, .time_ms = v->now_ms, .bytes_max = bytes_max};
-    buf_clear(&b->rows);
-    buf_clear(&b->notes);
-    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;)
-        if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
     if (!b->notes.size) return;
-    struct feed_note *first = (void *)b->notes.data, *end = first + b->notes.size / sizeof note;
-    if (end - first > 1) qsort(first, (size_t)(end - first), sizeof note, note_compare);
-    name_transaction(b, v);
+    struct feed_note *first = (void *)b->notes.data, *end = first + b->notes.size / sizeof *first;
+    if (end - first > 1) qsort(first, (size_t)(end - first), sizeof *first, note_compare);
+    name_transaction(b, v, member);
     v->now_ms = 0; /* expired fields are reported until they are deleted */
     for (struct feed_note *next; first < end && !v->missed && b->rows.size <= bytes_max;
          first = next) {
@@ -311,6 +306,45 @@ void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
         report_notes(c, first, next);
     }
     v->now_ms = c.time_ms;
+    buf_clear(&b->notes);
+}
+
+/* Repeats the writes of a batch on another view, to see the state after each member. */
+static void report_batch(struct feed_builder *b, struct view *v, size_t bytes_max)
+{
+    struct view past;
+    struct effect e;
+    struct feed_note note;
+    uint8_t member = 0;
+    view_init(&past);
+    view_begin(&past, &v->source, v->now_ms, 0, 1, v->slot_lo, v->slot_hi);
+    memcpy(past.feed.txn, v->feed.txn, sizeof past.feed.txn);
+    buf_clear(&b->notes);
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_PUT) view_put(&past, e.key, e.value);
+        if (e.op == EFFECT_DEL) view_del(&past, e.key);
+        if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
+        if (!feed_note_member(&e)) continue;
+        report_transaction(b, &past, member, bytes_max);
+        member = feed_note_member(&e);
+    }
+    report_transaction(b, &past, member, bytes_max);
+    v->missed |= past.missed;
+    view_deinit(&past);
+}
+
+void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
+{
+    struct effect e;
+    struct feed_note note;
+    buf_clear(&b->rows);
+    buf_clear(&b->notes);
+    b->fields_max = feed_event_fields_max(v);
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        if (feed_note_member(&e)) return report_batch(b, v, bytes_max);
+        if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
+    }
+    report_transaction(b, v, 0, bytes_max);
 }
 
 void feed_builder_deinit(struct feed_builder *b)

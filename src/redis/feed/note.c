@@ -45,6 +45,16 @@ void feed_note_unnoted(struct view *v, struct bytes write_set)
             put_note(v, e.key, FEED_NOTE_REPLACED, OP_UNKNOWN, (struct bytes){0});
 }
 
+void feed_note_boundary(struct view *v, uint8_t member)
+{
+    if (v->feed.notes && view_wrote(v)) view_note(v, BYTES(""), bytes_of(&member, 1));
+}
+
+uint8_t feed_note_member(const struct effect *e)
+{
+    return e->op == EFFECT_NOTE && !e->key.size && e->value.size == 1 ? e->value.data[0] : 0;
+}
+
 bool feed_note_decode(const struct effect *e, struct feed_note *n)
 {
     if (e->op != EFFECT_NOTE || !keys_is_meta(e->key) || keys_is_hidden_meta(e->key)) return false;

@@ -9,6 +9,9 @@
  *   FEED_NOTE_FIELDS     the names of the changed fields, as blobs
  *   FEED_NOTE_SNAPSHOT   varints: feed id, object id, scan position and time (feed_hash_rest)
  *
+ * A note with an empty key is a *boundary*. It begins the writes of the next member of a batch of
+ * transactions (node/coordinator/txn_batch.h), and its value is that member's number.
+ *
  * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_REDIS_FEED_NOTE_H
 #define SYNOD_REDIS_FEED_NOTE_H
@@ -49,6 +52,11 @@ void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct 
 /* Notes every key that a write set changes as replaced, if the write set has no notes. That happens
  * if it was computed before its node had learned of the first feed. */
 void feed_note_unnoted(struct view *v, struct bytes write_set);
+
+/* Adds a boundary, if the view takes notes. `member` is at least 1. */
+void feed_note_boundary(struct view *v, uint8_t member);
+/* Returns the member that the effect begins, or 0 if it is not a boundary. */
+uint8_t feed_note_member(const struct effect *e);
 
 /* Returns false if the effect is not a valid note. `n` points into the effect. */
 bool feed_note_decode(const struct effect *e, struct feed_note *n);
