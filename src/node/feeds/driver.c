@@ -109,10 +109,10 @@ static void scan_step(struct feed_outbox *o, const struct feed *f)
         d->save_at = o->node->now + SAVE_INTERVAL_NS;
         send_command(o, 0, c, numbers, BYTES(""));
     } else {
-        struct router_command c = {"synod|feed-scan", .count = 2, .done = on_scanned,
+        struct router_command c = {"synod|feed-scan", .count = 3, .done = on_scanned,
                                    .db = d->scan.db};
-        send_command(o, (uint16_t)(d->scan.cursor >> SCAN_HASH_BITS), c,
-                     (uint64_t[]){f->id, d->scan.cursor}, BYTES(""));
+        uint16_t slot = (uint16_t)(d->scan.cursor >> SCAN_HASH_BITS);
+        send_command(o, slot, c, (uint64_t[]){slot, f->id, d->scan.cursor}, BYTES(""));
     }
 }
 

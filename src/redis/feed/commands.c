@@ -5,7 +5,7 @@
  *   SYNOD FEED-DROP name                group 0; TRYAGAIN until the feed is gone
  *   SYNOD FEED-INSTALL slot catalog     replies with the next slot that needs the catalog
  *   SYNOD FEED-SETTLE version           group 0; all groups and streams reflect this version
- *   SYNOD FEED-SCAN feed cursor         replies with the next cursor and the group's time
+ *   SYNOD FEED-SCAN slot feed cursor    replies with the next cursor and the group's time
  *   SYNOD FEED-SCANNED feed db cursor ms    group 0; stores the progress of the scan */
 #include "base/mutant.h"
 #include "redis/command/scan.h"
@@ -175,7 +175,7 @@ static bool page_add(void *ctx, uint64_t cursor, const struct object *o)
 static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct feed_catalog c;
-    uint64_t id = number_at(a, 2), from = number_at(a, 3);
+    uint64_t id = number_at(a, 3), from = number_at(a, 4);
     if (from < scan_slot_cursor(v->slot_lo) || from >= scan_slot_cursor(v->slot_hi))
         return view_refuse(v, VIEW_CROSS_GROUP);
     if (!feed_catalog_get(v, &c)) return;
@@ -214,7 +214,7 @@ const struct command feed_commands[] = {
     INTERNAL("feed-info", 3, CMD_READONLY, 2, feed_sink_info, "Describes a feed", CMD_IS_PLAIN),
     INTERNAL("feed-install", 4, CMD_WRITE, 0, feed_install, "Gives a group the catalog of feeds",
              CMD_IS_FEED_CATALOG),
-    INTERNAL("feed-scan", 4, CMD_WRITE, 0, feed_scan,
+    INTERNAL("feed-scan", 5, CMD_WRITE, 0, feed_scan,
              "Records events for one page of a feed's initial data", CMD_IS_FEED_SCAN),
     AT_ORIGINAL("feed-scanned", 6, feed_scanned, "Stores the progress of a feed's initial data"),
     AT_ORIGINAL("feed-settle", 3, feed_settle, "Records that all groups have the catalog"),
