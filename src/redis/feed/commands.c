@@ -81,12 +81,11 @@ static void feed_drop(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!edit_begin(&e, v, out)) return;
     struct feed *feed = feed_catalog_find_name(&e.catalog, a->v[2]);
     if (!feed) return reply_done(&e);
-    if (feed->state != FEED_DROPPING) {
-        feed->state = FEED_DROPPING;
-        edit_publish(&e);
-    }
     reply_error(out, "TRYAGAIN the feed is being dropped, but some group still has it; check "
                      "`synod status`, and repeat the command to wait for it");
+    if (feed->state == FEED_DROPPING) return;
+    feed->state = FEED_DROPPING;
+    edit_publish(&e);
 }
 
 static void feed_settle(struct view *v, const struct cmd_args *a, struct reply *out)
