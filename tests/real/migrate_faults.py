@@ -26,6 +26,7 @@ def kill_and_restart(env, migration, workload):
     so the next process applies commands whose short TTLs have already passed.
     """
     migration.wait_caught_up(workload.source.masters())
+    workload.send_long_transaction()
     workload.wait_progress(env.rng.randrange(300))
     migration.kill()
     workload.wait_progress(env.rng.randrange(600))

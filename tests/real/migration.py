@@ -73,6 +73,7 @@ TRANSFER = """
 redis.call('DECRBY', KEYS[1], ARGV[1])
 redis.call('APPEND', KEYS[3], redis.call('TIME')[2]:sub(-1))
 return redis.call('INCRBY', KEYS[2], ARGV[1])"""
+LONG_TRANSFER = "redis.call('DECR', KEYS[1]); for _ = 1, 5000 do redis.call('INCR', KEYS[3]) end; redis.call('INCR', KEYS[2])"
 LIBRARY = f"#!lua name=bank\nredis.register_function('transfer', function(KEYS, ARGV) {TRANSFER} end)"
 
 # Each line is sent as a whole, and ";" separates its commands. @name is one of three keys with that
@@ -265,7 +266,7 @@ class Workload(ThreadGroup):
             with self.running:
                 try:
                     self._send_batch(prefix)
-                except OSError:
+                except (OSError, StopIteration):  # a cluster may list no master during a failover
                     if conn := self.conns.pop(prefix, None):
                         conn.close()
 
@@ -275,6 +276,12 @@ class Workload(ThreadGroup):
         self.is_awaited = True
         until(120, "the workload makes progress", lambda: self.succeeded.total() >= goal, pause=0.02)
         self.is_awaited = False
+
+    def send_long_transaction(self):
+        """Sends a transfer that is longer than a batch of the migration, which must not split it."""
+        prefix = self.rng.choice(self.prefixes)
+        reply = self.source.master_of(prefix).do("EVAL", LONG_TRANSFER, 3, *self.accounts(prefix)[:2], prefix + "count1")
+        expect(not isinstance(reply, Err), reply)
 
     def expect_coverage(self):
         """Fails if a line of the workload is always refused, because it would then test nothing."""
