@@ -423,4 +423,4 @@ def credentials_and_certificates(env):
 
 
 if __name__ == "__main__":
-    sys.exit(main(__doc__))
+    sys.exit(main())

@@ -316,8 +316,8 @@ static int promote(struct promotion *p)
     uint64_t began_ms = clock_ms();
     if (!stop_source(p)) {
         /* Follow mode has ended if another --promote was faster. */
-        if (s->state == FOLLOW_ON) unfence_source(p);
-        unpause_source(p, s->state != FOLLOW_ON);
+        if (sides_is_following(s)) unfence_source(p);
+        unpause_source(p, !sides_is_following(s));
         return cli_fail("cannot promote: %s", s->error);
     }
     print_source_state(p);
@@ -335,9 +335,9 @@ int migrate_promote(const struct source *source, const char *at, uint32_t timeou
         .sides = sides_open(source, at), .timeout_ms = timeout_ms, .force = force};
     if (!p.sides) return EXIT_FAILED;
     int status;
-    if (p.sides->state == FOLLOW_ON)
+    if (sides_is_following(p.sides))
         status = promote(&p);
-    else if (p.sides->state == FOLLOW_STARTING || !check_complete(p.sides))
+    else if (!check_complete(p.sides))
         status = cli_fail("cannot promote: synod has no complete copy of a source; run synod "
                           "migrate first");
     else if ((status = open_synod(p.sides)) == EXIT_DONE)

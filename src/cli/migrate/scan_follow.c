@@ -82,19 +82,17 @@ static void refuse(struct scan *s, struct bytes key, const char *cause)
 
 /* ---- writing to synod ---- */
 
-/* Reads the stored checkpoint into s->stored. Unless `take_over` is set, it must be this
- * process's. */
-static enum outcome reload(struct scan *s, bool take_over)
+/* Reads the stored checkpoint into s->stored. */
+static enum outcome reload(struct scan *s)
 {
     struct sides *d = s->sides;
     if (!sides_read_status(d)) return sleep_ms(RESTART_MS), AGAIN;
-    if (d->state != FOLLOW_ON || d->run != s->run) return PROMOTED;
+    if (!sides_is_following(d)) return PROMOTED;
+    if (d->run != s->run || d->checkpoints > 1)
+        return source_fail(d->error, "another synod migrate has taken over the migration"), FAILED;
     buf_clear(&s->stored);
     if (d->checkpoints) checkpoint_encode(&d->checkpoint[0], &s->stored);
-    if (d->checkpoints == 1 && d->checkpoint[0].owner == s->checkpoint.owner) return DONE;
-    if (take_over && d->checkpoints <= 1) return DONE;
-    source_fail(d->error, "another synod migrate has taken over the migration");
-    return FAILED;
+    return DONE;
 }
 
 static void append_transaction(struct scan *s, struct client *c, struct fetched *keys, size_t count)
@@ -119,7 +117,7 @@ static const struct client_reply *send_transaction(struct scan *s, struct fetche
                                                    size_t count)
 {
     struct sides *d = s->sides;
-    struct client *c = sides_attach(d);
+    struct client *c = sides_attach(d, s->run);
     const struct client_reply *r = NULL;
     bool exists = false, good = true;
     if (!c || (count && !sides_select(d, c, s->db, &exists))) return NULL;
@@ -154,7 +152,7 @@ static enum outcome commit(struct scan *s, struct fetched *keys, size_t count,
         if (!is_temporary(*reply)) return DONE;
         if (!*reply) sides_detach(s->sides);
         sleep_ms(RETRY_MS);
-        enum outcome o = reload(s, s->checkpoint.position.offset == 0);
+        enum outcome o = reload(s);
         if (o == PROMOTED || o == FAILED) return o;
         if (!scan_watch_poll(&s->watch)) return AGAIN;
     }
@@ -306,7 +304,7 @@ static enum outcome copy_changed(struct scan *s)
 /* Classifies a failed call to synod. */
 static enum outcome after_failure(struct scan *s)
 {
-    enum outcome o = reload(s, false);
+    enum outcome o = reload(s);
     return o == DONE ? AGAIN : o;
 }
 
@@ -314,7 +312,7 @@ static enum outcome load_functions(struct scan *s)
 {
     size_t count;
     const struct bytes *list = key_list_array(&s->functions, &count);
-    struct client *c = sides_attach(s->sides);
+    struct client *c = sides_attach(s->sides, s->run);
     const struct client_reply *r = c ? client_call(c, "FUNCTION FLUSH") : NULL;
     for (size_t i = 1; r && r->type != CLIENT_ERROR && i < count; i += 2) {
         client_append(
@@ -354,9 +352,8 @@ static enum outcome empty_synod(struct scan *s)
     s->keys_copied = 0;
     enum outcome o = store_checkpoint(s);
     if (o != DONE) return o;
-    s->checkpoint.position.offset++;
 
-    struct client *c = sides_attach(s->sides);
+    struct client *c = sides_attach(s->sides, s->run);
     const struct client_reply *r = c ? client_call(c, "FLUSHALL") : NULL;
     buf_clear(&s->functions.names);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return load_functions(s);
@@ -427,20 +424,20 @@ static enum outcome copy_and_follow(struct scan *s)
 static enum outcome run(struct scan *s)
 {
     char last[SOURCE_ERROR_MAX] = "";
-    enum outcome o = reload(s, true);
+    enum outcome o = reload(s);
     while (o == DONE || o == AGAIN) {
-        int64_t rounds = s->checkpoint.position.offset;
+        uint64_t sequence = s->checkpoint.sequence;
         s->watch = (struct scan_watch){.sides = s->sides};
         o = copy_and_follow(s);
         scan_watch_deinit(&s->watch);
         s->count = s->bytes = 0;
         if (o != AGAIN) break;
-        if (rounds != s->checkpoint.position.offset || strcmp(last, s->sides->error) != 0)
+        if (sequence != s->checkpoint.sequence || strcmp(last, s->sides->error) != 0)
             (void)fprintf(stderr, "synod: warning: %s; the copy will begin again\n",
                           s->sides->error);
         strcpy(last, s->sides->error);
         sleep_ms(RESTART_MS);
-        o = reload(s, s->checkpoint.position.offset == 0);
+        o = reload(s);
     }
     return o;
 }

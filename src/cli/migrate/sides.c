@@ -128,11 +128,15 @@ const struct client_reply *sides_call(struct sides *s, const char *format, ...)
     return NULL;
 }
 
-struct client *sides_attach(struct sides *s)
+struct client *sides_attach(struct sides *s, int64_t run)
 {
-    if (!(s->state == FOLLOW_ON ? sides_call(s, "SYNOD FOLLOW ATTACH %lld", (long long)s->run)
-                                : sides_call(s, "PING")))
-        return NULL;
+    for (uint64_t deadline = clock_ms() + SIDES_TIMEOUT_MS;; sleep_ms(POLL_MS_MAX)) {
+        if (!sides_is_following(s)
+                ? sides_call(s, "PING")
+                : sides_call(s, "SYNOD FOLLOW ATTACH %lld", (long long)(run ? run : s->run)))
+            break;
+        if (run || clock_ms() > deadline || !sides_read_status(s)) return NULL;
+    }
     client_set_timeout(s->synod.client, SIDES_TIMEOUT_MS);
     return s->synod.client;
 }
@@ -240,7 +244,7 @@ bool sides_wait_caught_up(struct sides *s, uint64_t timeout_ms)
     for (long pause_ms = 1;; pause_ms += pause_ms < POLL_MS_MAX) {
         if (is_interrupted()) return source_fail(s->error, "interrupted by a signal");
         if (!sides_read_status(s)) return false;
-        if (s->state != FOLLOW_ON) return source_fail(s->error, "follow mode has ended");
+        if (!sides_is_following(s)) return source_fail(s->error, "follow mode has ended");
         bool scans = s->checkpoints == 1 && s->checkpoint[0].phase == CHECKPOINT_SCAN;
         if (scans ? has_next_round(s, &round) : has_offsets(s)) return true;
         if (clock_ms() >= deadline) break;

@@ -64,12 +64,17 @@ bool sides_select(struct sides *s, struct client *c, unsigned db, bool *exists);
 const struct client_reply *sides_call(struct sides *s, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Returns a working connection for pipelining. If follow mode is on, the connection is attached, so
- * it sees expired data and may write. */
-struct client *sides_attach(struct sides *s);
+ * it sees expired data and may write. `run` is the run to attach to, or 0 for the current one. */
+struct client *sides_attach(struct sides *s, int64_t run);
 /* Closes that connection after a failure, so that the next use tries another node. */
 void sides_detach(struct sides *s);
 
 bool sides_read_status(struct sides *s);
+/* The state is "starting" for a moment whenever the migration restarts. */
+static inline bool sides_is_following(const struct sides *s)
+{
+    return s->state == FOLLOW_ON || s->state == FOLLOW_STARTING;
+}
 /* Waits until synod has every write that the reachable masters had made at their last
  * sides_read_info(), and no key is waiting to be fetched again. Fails after timeout_ms, or when a
  * blocked SIGINT, SIGTERM or SIGHUP is pending. */

@@ -127,7 +127,7 @@ static bool in_synod(struct verification *v,
 {
     for (unsigned attempt = 0; attempt < SYNOD_ATTEMPTS; attempt++) {
         bool exists;
-        struct client *c = sides_attach(v->sides);
+        struct client *c = sides_attach(v->sides, 0);
         if (!c) return false;
         bool selected = sides_select(v->sides, c, v->db, &exists);
         if (selected && !exists)
@@ -161,7 +161,7 @@ static bool read_horizon(struct verification *v)
 
 static bool catch_up(struct verification *v)
 {
-    return v->sides->state != FOLLOW_ON ||
+    return !sides_is_following(v->sides) ||
            (sides_read_info(v->sides, v->master) && sides_wait_caught_up(v->sides, v->timeout_ms));
 }
 
@@ -249,6 +249,7 @@ static bool decide(struct verification *v, const struct batch *b, enum verdict f
 static bool write_copy(struct verification *v, struct client *c, void *key_ptr)
 {
     struct bytes argv[KEY_COPY_ARGS_MAX], key = *(struct bytes *)key_ptr;
+    if (!sides_is_following(v->sides)) return source_fail(v->sides->error, "follow mode has ended");
     if (key_copy_is_large(&v->copy))
         return key_copy_import(&v->copy, v->db, key, v->sides->at, v->sides->run, v->sides->error);
     client_append(c, key_copy_command(&v->copy, key, argv), argv);
@@ -453,7 +454,7 @@ static bool compare_functions(struct verification *v)
 static bool verify(struct verification *v)
 {
     struct sides *s = v->sides;
-    if (v->repair && s->state != FOLLOW_ON)
+    if (v->repair && !sides_is_following(s))
         return source_fail(s->error, "--repair needs a running migration, because synod may now "
                                      "have newer data than the source");
     if (!sides_connect_source(s) || !compare_functions(v)) return false;
