@@ -166,6 +166,20 @@ def random_states_are_equal_after_either_kind_of_copy(env):
             cluster.down()
 
 
+@scenario(limit=600)
+def a_value_that_exceeds_one_reply_is_compared(env):
+    cluster, source = synod(env), Server(env, REDIS_7)
+    with source.conn() as c:
+        c.pipeline([("SELECT", 1), *(("RPUSH", "large", env.rng.randbytes(1 << 20)) for _ in range(70)), ("PEXPIREAT", "large", LATER_MS)])
+    m = following(env, cluster, source.url, "--scan")
+    tool(m, "--verify", has=["compared 1 keys", "no differences"])
+    with attached(cluster) as c:
+        do_all(c, "SELECT 1; LSET large 69 x")
+        expect(isinstance(c.do("DUMP", "large"), Err), "the value fits into one reply")
+    tool(m, "--verify", status=1, has=["has a different value"])
+    expect(cluster.any().do("SNAPSHOT", "LIST") == [])
+
+
 @scenario(limit=900)
 def verify_under_load_reports_only_the_real_difference(env):
     for kind, shape in zip(installed(), (Replicated, Replicated, SourceCluster)):
@@ -263,7 +277,7 @@ def a_failed_promotion_reopens_the_source(env):
         expect(master.do("SET", "open", 1) == b"OK" and is_read_only(cluster), "the source must be open, and synod closed")
         expect(replica.do("CONFIG", "GET", "min-replicas-to-write")[1] == b"0" and master.do("CONFIG", "GET", "min-replicas-max-lag")[1] == b"0")
 
-    for word in (b"PAUSE", b"ROLE"):
+    for word in (b"PAUSE", b"SET\r\n"):
         expect_failure(promote_with(m, master, word, lambda p: p.send_signal(signal.SIGINT), "--timeout", "100s"), "interrupted")
 
     def fall_behind(_):
@@ -273,7 +287,8 @@ def a_failed_promotion_reopens_the_source(env):
     m.start()
 
     # A promotion that is killed after the fence can be repeated, and still knows how to undo it.
-    promote_with(m, master, b"ROLE", lambda p: p.kill(), "--timeout", "60s")
+    promote_with(m, master, b"SET\r\n", lambda p: p.kill(), "--timeout", "60s")
+    until(30, "the source is fenced", lambda: master.do("CONFIG", "GET", "min-replicas-to-write")[1] != b"0")
     master.do("CLIENT", "UNPAUSE")
     expect(str(master.do("SET", "closed", 1)).startswith("NOREPLICAS") and is_read_only(cluster))
     tool(m, "--promote", has=["min-replicas-to-write 0"])
@@ -306,11 +321,11 @@ def promotion_survives_the_end_of_the_pause_and_notices_a_failover(env):
 def only_force_accepts_a_loss(env):
     cluster, source = synod(env), Server(env, REDIS_7)
     tool(Migration(env, cluster, source.url), "--promote", "--force", status=1, has=["no complete copy"])
-    source.do("SET", "k" * 70000, 1)
+    source.do("SETRANGE", "huge", 33 << 20, 1)
     source.do("SET", "kept", 1)
     m = following(env, cluster, source.url, "--scan")
-    tool(m, "--promote", status=1, has=["could not be migrated", "--force"])
-    source.do("DEL", "k" * 70000)
+    tool(m, "--promote", status=1, has=['key "huge"', "could not be migrated", "--force"])
+    source.do("DEL", "huge")
     tool(m, "--verify")
     source.kill()
     tool(m, "--promote", status=1, has=["cannot connect", "--force"])
@@ -365,7 +380,7 @@ def the_fallback_notices_changes_without_notifications(env):
     for command in (("LOAD", LIBRARY % ("f", "f", 1)), ("DELETE", "f")):
         source.do("FUNCTION", *command)
         tool(m, "--verify", has=["no differences"])
-    second = Migration(env, cluster, source.url, "--scan").start()
+    second = Migration(env, cluster, source.url, "--scan", "--spool-dir", "second").start()
     expect(m.process.wait(60) == 1 and "taken over" in m.output(), m.output())
     second.promote()
 

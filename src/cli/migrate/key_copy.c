@@ -12,7 +12,6 @@
 
 /* A payload is compressed, and RESTORE accepts at most 32 MiB of expanded data. */
 #define LARGE_BYTES  (256u << 10)
-#define PAYLOAD_MAX  (1u << 30)
 #define STALL_MS     30000
 #define FOOTER_BYTES 10 /* A payload's version and checksum. */
 #define REQUESTS     6  /* The commands that key_copy_fetch() sends. */
@@ -155,10 +154,10 @@ static enum key_copy_result receive_payload(struct client *c, struct buf *out,
         const struct client_reply *r = client_wait(c);
         return r && r->type == CLIENT_NIL ? KEY_COPY_OK : refused(c, r, error);
     }
-    if (!receive_bytes(c, (uint64_t)size, size > PAYLOAD_MAX ? NULL : out, error) ||
+    if (!receive_bytes(c, (uint64_t)size, size > KEY_COPY_PAYLOAD_MAX ? NULL : out, error) ||
         !receive_bytes(c, 2, NULL, error))
         return KEY_COPY_BROKEN;
-    if (size > PAYLOAD_MAX)
+    if (size > KEY_COPY_PAYLOAD_MAX)
         return source_fail(error, "the value is larger than 1 GiB"), KEY_COPY_REFUSED;
     return is_supported(buf_bytes(out), error) ? KEY_COPY_OK : KEY_COPY_REFUSED;
 }

@@ -9,8 +9,9 @@
 
 #include "cli/migrate/source.h"
 
-#define KEY_COPY_ARGS_MAX 6
-#define KEY_COPY_NAME_MAX 160
+#define KEY_COPY_ARGS_MAX    6
+#define KEY_COPY_NAME_MAX    160
+#define KEY_COPY_PAYLOAD_MAX (1u << 30)
 
 /* Initialize with {0}. One struct can receive many keys in turn. */
 struct key_copy {

@@ -33,7 +33,8 @@ struct promotion {
     bool has_all_masters;
     bool paused[SOURCE_SHARDS_MAX];
     bool stays_paused[SOURCE_SHARDS_MAX];
-    struct buf fences; /* An array of struct fence. */
+    struct buf replicas; /* An array of addresses of OPTION_ADDRESS_MAX bytes each. */
+    struct buf fences;   /* An array of struct fence. */
 };
 
 static void warn(const char *message)
@@ -78,10 +79,11 @@ static bool check_no_failures(struct promotion *p)
         total += stale_keys_total(stale);
     }
     if (!total) return true;
-    source_fail(s->error,
-                "%llu keys or commands could not be migrated (the latest: %s); delete or change "
-                "those keys at the source",
-                (unsigned long long)total, cause);
+    source_fail(
+        s->error,
+        "%llu keys or commands could not be migrated (the latest: %s); delete or change "
+        "those keys at the source, and if this error remains, restart the migration with --recopy",
+        (unsigned long long)total, cause);
     return forced(p, "they stay missing or out of date");
 }
 
@@ -91,7 +93,7 @@ static bool catch_up(struct promotion *p)
     for (unsigned i = 0; i < s->layout.shards; i++)
         if (s->master[i].client && !sides_read_info(s, &s->master[i])) return false;
     /* The SCAN fallback makes no progress while any master is unreachable. */
-    if (!p->has_all_masters && s->checkpoint[0].phase == CHECKPOINT_SCAN) return true;
+    if (!p->has_all_masters && sides_is_scanning(s)) return true;
     return sides_wait_caught_up(s, p->timeout_ms);
 }
 
@@ -166,27 +168,33 @@ static bool fence_replica(struct promotion *p, const char *address)
     return warn(s->error), true;
 }
 
-/* ROLE replies ["master", offset, [[host, port, offset], ...]]. The migration's own link has no
- * port. */
-static bool fence_replicas(struct promotion *p, struct source_master *m)
+static void add_replica(struct promotion *p, const char address[OPTION_ADDRESS_MAX])
+{
+    for (size_t at = 0; at < p->replicas.size; at += OPTION_ADDRESS_MAX)
+        if (strcmp((const char *)p->replicas.data + at, address) == 0) return;
+    buf_append(&p->replicas, address, OPTION_ADDRESS_MAX);
+}
+
+/* Replicas that were listed before stay listed, because a replica leaves its master when it is
+ * promoted. ROLE replies ["master", offset, [[host, port, offset], ...]]. The migration's own link
+ * has no port. */
+static void list_replicas(struct promotion *p, struct source_master *m)
 {
     const struct client_reply *r = client_call(m->client, "ROLE");
     for (size_t i = 0; r && r->count == 3 && i < r->items[2].count && i < REPLICAS_MAX; i++) {
         const struct client_reply *replica = &r->items[2].items[i];
-        char address[OPTION_ADDRESS_MAX];
+        char address[OPTION_ADDRESS_MAX] = "";
         int64_t port;
         if (replica->count >= 2 && bytes_to_i64(replica->items[1].text, &port) &&
-            source_join_address(replica->items[0].text, port, address) &&
-            !fence_replica(p, address))
-            return false;
+            source_join_address(replica->items[0].text, port, address))
+            add_replica(p, address);
     }
-    return true;
 }
 
 static bool fence_shard(struct promotion *p, unsigned i)
 {
     struct source_master *m = &p->sides->master[i];
-    if (fence_server(p, m->client, m->address)) return fence_replicas(p, m);
+    if (fence_server(p, m->client, m->address)) return list_replicas(p, m), true;
     const struct client_reply *r =
         client_call(m->client, "CLIENT PAUSE %d WRITE", LONG_PAUSE_H * 3600 * 1000);
     if (!r) return source_call_failed(m->client, r, "stop the source's writes", p->sides->error);
@@ -210,6 +218,8 @@ static bool fence_source(struct promotion *p)
 {
     for (unsigned i = 0; i < p->sides->layout.shards; i++)
         if (p->sides->master[i].client && !fence_shard(p, i)) return false;
+    for (size_t at = 0; at < p->replicas.size; at += OPTION_ADDRESS_MAX)
+        if (!fence_replica(p, (const char *)p->replicas.data + at)) return false;
     return true;
 }
 
@@ -258,10 +268,11 @@ static bool prepare(struct promotion *p)
         !forced(p, "writes that synod has not received from an unreachable master are lost, and "
                    "you must keep that master from restarting"))
         return false;
-    if (p->has_all_masters && s->checkpoint[0].phase == CHECKPOINT_FOLLOWING &&
-        s->checkpoints != s->layout.shards)
+    if (p->has_all_masters && !sides_is_scanning(s) && s->checkpoints != s->layout.shards)
         return source_fail(s->error, "the source has %u masters, but synod has a copy of %zu",
                            s->layout.shards, s->checkpoints);
+    for (unsigned i = 0; i < s->layout.shards; i++)
+        if (s->master[i].client) list_replicas(p, &s->master[i]);
     return catch_up(p) && (p->force || check_no_failures(p));
 }
 
@@ -342,7 +353,7 @@ int migrate_promote(const struct source *source, const char *at, uint32_t timeou
                           "migrate first");
     else if ((status = open_synod(p.sides)) == EXIT_DONE)
         printf("the migration has already ended, and synod accepts writes\n");
-    buf_deinit(&p.fences);
+    buf_deinit(&p.fences), buf_deinit(&p.replicas);
     sides_free(p.sides);
     return status;
 }

@@ -137,20 +137,22 @@ static bool is_temporary(const struct client_reply *r)
            client_reply_failed(r, "NOTFOLLOWING");
 }
 
-/* Writes the keys and the checkpoint in one transaction, with retries. Sets *reply to the reply of
- * EXEC, which is an error if synod has refused the transaction. */
-static enum outcome commit(struct scan *s, struct fetched *keys, size_t count,
-                           const struct client_reply **reply)
+/* Writes the keys and the checkpoint in one transaction, with retries. *accepted is false if synod
+ * has refused the transaction, or has undone it because a command failed. */
+static enum outcome commit(struct scan *s, struct fetched *keys, size_t count, bool *accepted)
 {
     for (;;) {
-        *reply = send_transaction(s, keys, count);
-        if (*reply && (*reply)->count == count + 1) {
+        const struct client_reply *r = send_transaction(s, keys, count);
+        bool ran = r && r->count == count + 1;
+        *accepted = ran && r->items[0].type != CLIENT_ERROR;
+        if (*accepted) {
             buf_clear(&s->stored);
             buf_append_bytes(&s->stored, buf_bytes(&s->next));
-            return DONE;
+        } else if (ran) {
+            source_call_failed(NULL, &r->items[count], "write to synod", s->sides->error);
         }
-        if (!is_temporary(*reply)) return DONE;
-        if (!*reply) sides_detach(s->sides);
+        if (!is_temporary(r)) return DONE;
+        if (!r) sides_detach(s->sides);
         sleep_ms(RETRY_MS);
         enum outcome o = reload(s);
         if (o == PROMOTED || o == FAILED) return o;
@@ -160,9 +162,9 @@ static enum outcome commit(struct scan *s, struct fetched *keys, size_t count,
 
 static enum outcome store_checkpoint(struct scan *s)
 {
-    const struct client_reply *r;
-    enum outcome o = commit(s, NULL, 0, &r);
-    return o == DONE && r->type != CLIENT_ARRAY ? FAILED : o;
+    bool accepted;
+    enum outcome o = commit(s, NULL, 0, &accepted);
+    return o == DONE && !accepted ? FAILED : o;
 }
 
 /* Writes a key in steps, which also works where RESTORE exceeds a limit. */
@@ -179,15 +181,15 @@ static void import(struct scan *s, const struct fetched *k)
 
 static enum outcome write_keys(struct scan *s, struct fetched *keys, size_t count)
 {
-    const struct client_reply *r;
-    enum outcome o = commit(s, keys, count, &r);
+    bool accepted;
+    enum outcome o = commit(s, keys, count, &accepted);
     if (o != DONE) return o;
-    if (r->type != CLIENT_ARRAY && count > 1) {
+    if (!accepted && count > 1) {
         o = write_keys(s, keys, count / 2);
         return o == DONE ? write_keys(s, keys + count / 2, count - count / 2) : o;
     }
     for (size_t i = 0; i < count; i++)
-        if (r->type != CLIENT_ARRAY || r->items[i + 1].type == CLIENT_ERROR)
+        if (!accepted)
             import(s, &keys[i]);
         else
             stale_keys_remove(&s->checkpoint.position.stale, s->db, keys[i].key);
@@ -301,13 +303,6 @@ static enum outcome copy_changed(struct scan *s)
 
 /* ---- functions ---- */
 
-/* Classifies a failed call to synod. */
-static enum outcome after_failure(struct scan *s)
-{
-    enum outcome o = reload(s);
-    return o == DONE ? AGAIN : o;
-}
-
 static enum outcome load_functions(struct scan *s)
 {
     size_t count;
@@ -323,7 +318,7 @@ static enum outcome load_functions(struct scan *s)
     if (c) source_call_failed(c, r, "load the source's functions into synod", s->sides->error);
     if (!is_temporary(r)) return FAILED;
     sides_detach(s->sides);
-    return after_failure(s);
+    return AGAIN;
 }
 
 /* Functions send no notifications, so each round compares them. */
@@ -360,7 +355,11 @@ static enum outcome empty_synod(struct scan *s)
     if (c) source_call_failed(c, r, "empty synod", s->sides->error);
     if (!is_temporary(r)) return FAILED;
     sides_detach(s->sides);
-    return after_failure(s);
+    if ((o = reload(s)) != DONE) return o == AGAIN ? FAILED : o;
+    /* FLUSHALL may still be on its way. A new run keeps it from deleting the next copy. */
+    if (!(r = sides_call(s->sides, "SYNOD FOLLOW TAKEOVER"))) return FAILED;
+    s->run = r->integer;
+    return AGAIN;
 }
 
 static enum outcome copy_everything(struct scan *s)

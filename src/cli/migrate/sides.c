@@ -245,8 +245,7 @@ bool sides_wait_caught_up(struct sides *s, uint64_t timeout_ms)
         if (is_interrupted()) return source_fail(s->error, "interrupted by a signal");
         if (!sides_read_status(s)) return false;
         if (!sides_is_following(s)) return source_fail(s->error, "follow mode has ended");
-        bool scans = s->checkpoints == 1 && s->checkpoint[0].phase == CHECKPOINT_SCAN;
-        if (scans ? has_next_round(s, &round) : has_offsets(s)) return true;
+        if (sides_is_scanning(s) ? has_next_round(s, &round) : has_offsets(s)) return true;
         if (clock_ms() >= deadline) break;
         sleep_ms(pause_ms);
     }

@@ -70,6 +70,10 @@ struct client *sides_attach(struct sides *s, int64_t run);
 void sides_detach(struct sides *s);
 
 bool sides_read_status(struct sides *s);
+static inline bool sides_is_scanning(const struct sides *s)
+{
+    return s->checkpoints == 1 && s->checkpoint[0].phase == CHECKPOINT_SCAN;
+}
 /* The state is "starting" for a moment whenever the migration restarts. */
 static inline bool sides_is_following(const struct sides *s)
 {

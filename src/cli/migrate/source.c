@@ -1,5 +1,5 @@
 /* The source's URL, connections and INFO. Discovery is in source_layout.c. */
-#include "cli/migrate/source_internal.h"
+#include "cli/migrate/source.h"
 
 #include <ctype.h>
 #include <errno.h>

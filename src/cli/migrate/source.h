@@ -57,6 +57,8 @@ struct source {
 bool source_open(struct source *s, char *url, const struct source_options *options,
                  char error[SOURCE_ERROR_MAX]);
 
+/* Returns the credentials for the source's data servers. They point into *s. */
+struct client_login source_login(const struct source *s);
 /* Connects to the data server at `address` and logs in. timeout_ms also limits each later call on
  * the client. Returns NULL with a message in `error`. */
 struct client *source_connect(const struct source *s, const char *address, uint32_t timeout_ms,
@@ -115,6 +117,8 @@ void source_parse_info(struct bytes text, struct source_info *info);
 /* Returns the value of a field in a reply of INFO, or empty bytes. */
 struct bytes source_info_field(struct bytes text, const char *name);
 
+/* Copies `text` as a C string, shortened if it does not fit. */
+void source_copy_text(char *out, size_t out_size, struct bytes text);
 /* Writes HOST:PORT. Returns false if either part is invalid. */
 bool source_join_address(struct bytes host, int64_t port, char out[OPTION_ADDRESS_MAX]);
 /* Writes a message to `error` and returns false. */

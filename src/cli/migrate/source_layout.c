@@ -1,5 +1,5 @@
 /* Finds the current masters of a migration's source. */
-#include "cli/migrate/source_internal.h"
+#include "cli/migrate/source.h"
 
 #include "base/mem.h"
 

@@ -9,7 +9,7 @@
 #include "cli/migrate/verify.h"
 
 #include "cli/clock.h"
-#include "cli/migrate/sides.h"
+#include "cli/migrate/large_value.h"
 #include "cli/migrate/value_digest.h"
 #include "cli/progress.h"
 #include "ring/slot.h"
@@ -35,6 +35,8 @@ enum verdict {
 struct item {
     struct bytes key;
     enum verdict verdict;
+    bool is_large;     /* synod has refused to DUMP the key. */
+    int64_t expire_ms; /* The expiry time in synod of such a key. */
     struct value_digest source, synod, again;
 };
 
@@ -104,7 +106,12 @@ static bool read_digests(struct verification *v, struct client *c, const struct 
     for (size_t i = 0; i < b->count; i++) key_copy_request(c, b->item[i]->key);
     for (; sent < b->count; sent++) {
         enum key_copy_result result = key_copy_receive(c, &v->copy, error);
-        if (result == KEY_COPY_REFUSED) report_unreadable(v, b->item[sent], which);
+        if (which == READ_SYNOD) {
+            b->item[sent]->is_large = result == KEY_COPY_REFUSED;
+            b->item[sent]->expire_ms = v->copy.expire_ms;
+        } else if (result == KEY_COPY_REFUSED) {
+            report_unreadable(v, b->item[sent], which);
+        }
         if (result == KEY_COPY_MOVED || result == KEY_COPY_BROKEN ||
             !digester_send(&v->digester, &v->copy, v->horizon_ms, error))
             break;
@@ -144,7 +151,20 @@ static bool in_synod(struct verification *v,
 
 static bool read_synod(struct verification *v, struct client *c, void *batch)
 {
-    return read_digests(v, c, batch, READ_SYNOD);
+    const struct batch *b = batch;
+    char *error = v->sides->error;
+    if (!read_digests(v, c, b, READ_SYNOD)) return false;
+    for (size_t i = 0; i < b->count; i++) {
+        struct item *item = b->item[i];
+        if (!item->is_large) continue;
+        v->copy.expire_ms = item->expire_ms;
+        if (!large_value_read(v->sides, v->db, item->key, &v->copy.payload))
+            report_unreadable(v, item, READ_SYNOD);
+        else if (!digester_send(&v->digester, &v->copy, v->horizon_ms, error) ||
+                 !digester_receive(&v->digester, &item->synod, error))
+            return false;
+    }
+    return true;
 }
 
 /* The source's clock decides what has expired. */
