@@ -53,7 +53,8 @@ struct verification {
     bool repair;
     struct digester digester;
     struct key_copy copy;
-    struct key_list page;
+    struct key_list page, suspects;
+    size_t suspect_count;
     struct progress_bar bar;
 
     /* The database and the master of the current batch. */
@@ -253,10 +254,10 @@ static bool narrow(struct verification *v, struct batch *b)
     return narrow(v, &first) && narrow(v, &second);
 }
 
-/* Decides the keys that have the verdict `from`. */
-static bool decide(struct verification *v, const struct batch *b, enum verdict from)
+/* Repeats the trials for keys that keep changing. */
+static bool decide(struct verification *v, const struct batch *b)
 {
-    struct batch open = batch_with(b, from);
+    struct batch open = *b;
     for (unsigned trial = 0; trial < TRIALS && open.count; trial++) {
         if (!narrow(v, &open)) return false;
         open = batch_with(&open, CHANGING);
@@ -311,7 +312,24 @@ static bool conclude(struct verification *v, struct item *item)
     return true;
 }
 
-/* Compares at most BATCH keys of the current master and database. */
+/* Runs the trials of the collected suspects, which belong to the current master and database. They
+ * are collected because every trial waits for the migration, however few keys it has. */
+static bool try_suspects(struct verification *v)
+{
+    struct item items[BATCH];
+    struct batch b = {0};
+    const struct bytes *keys = key_list_array(&v->suspects, &b.count);
+    for (size_t i = 0; i < b.count; i++)
+        *(b.item[i] = &items[i]) = (struct item){.key = keys[i], .verdict = SUSPECT};
+    if (!decide(v, &b)) return false;
+    for (size_t i = 0; i < b.count; i++)
+        if (!conclude(v, &items[i])) return false;
+    buf_clear(&v->suspects.names);
+    v->suspect_count = 0;
+    return true;
+}
+
+/* Compares at most BATCH keys of the current master and database once, and collects suspects. */
 static bool compare(struct verification *v, const struct bytes *keys, size_t count)
 {
     struct item items[BATCH];
@@ -319,12 +337,12 @@ static bool compare(struct verification *v, const struct bytes *keys, size_t cou
     for (size_t i = 0; i < count; i++) *(b.item[i] = &items[i]) = (struct item){.key = keys[i]};
     if (!read_horizon(v) || !read_source(v, &b, READ_SOURCE) || !in_synod(v, read_synod, &b))
         return false;
-    for (size_t i = 0; i < count; i++)
-        if (items[i].verdict == EQUAL && value_digest_difference(&items[i].source, &items[i].synod))
-            items[i].verdict = SUSPECT;
-    if (!decide(v, &b, SUSPECT)) return false;
-    for (size_t i = 0; i < count; i++)
-        if (!conclude(v, &items[i])) return false;
+    for (struct item *item = items; item < items + count; item++) {
+        if (item->verdict != EQUAL || !value_digest_difference(&item->source, &item->synod))
+            continue;
+        key_list_add(&v->suspects, item->key);
+        if (++v->suspect_count == BATCH && !try_suspects(v)) return false;
+    }
     return true;
 }
 
@@ -355,7 +373,7 @@ static bool compare_source_keys(struct verification *v, unsigned shard)
             progress_update(&v->bar, v->keys, v->expected_keys, "%llu keys",
                             (unsigned long long)v->keys);
     } while (strcmp(cursor, "0") != 0);
-    return true;
+    return try_suspects(v);
 }
 
 /* Keeps only those keys that the current master lacks. */
@@ -394,7 +412,7 @@ static bool compare_synod_keys(struct verification *v)
             for (size_t i = 0; i < all; i++)
                 if (layout->owner[slot_of(keys[i])] == shard) keys[count++] = keys[i];
             if (count && !(use_master(v, shard) && keep_absent(v, keys, &count) &&
-                           compare_all(v, keys, count)))
+                           compare_all(v, keys, count) && try_suspects(v)))
                 return false;
         }
     } while (strcmp(cursor, "0") != 0);
@@ -522,7 +540,7 @@ int migrate_verify(const struct source *source, const char *at, uint32_t timeout
     int status = good ? print_summary(&v) : cli_fail("cannot verify: %s", v.sides->error);
     if (started) digester_close(&v.digester);
     key_copy_deinit(&v.copy);
-    key_list_deinit(&v.page);
+    key_list_deinit(&v.page), key_list_deinit(&v.suspects);
     sides_free(v.sides);
     return status;
 }
