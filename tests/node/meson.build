@@ -113,3 +113,5 @@ test('node_status_aliases', executable('test_status_aliases', 'test_status_alias
   dependencies: [node_dep, cmocka]), suite: 'unit')
 test('node_console_session', executable('test_console_session', 'test_console_session.c', include_directories: test_inc,
   dependencies: [node_dep, cmocka]), suite: 'unit')
+test('node_feed', executable('test_feed', 'test_feed.c', 'cluster.c', mutant_env, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)

@@ -197,6 +197,22 @@ def expect_follow_mode_works(c):
     do(c.nodes[1], "SYNOD", "FOLLOW", "STOP")
 
 
+def expect_feeds_await_the_upgrade(n):
+    for command in (("FEED", "CREATE", "early", "MATCH", "*"), ("FEED", "LIST"), ("ACL", "SETUSER", "operator", "+feed")):
+        reply = n.cluster.execute(*command, node=n)
+        expect(isinstance(reply, Err) and re.search("upgraded|Unknown.* command", reply), reply)
+
+
+def expect_a_feed_reports_old_data(c):
+    def reported():
+        entries = [dict(zip(f[::2], f[1::2])) for _, f in do(c.nodes[1], "XRANGE", "__feed__:all", "-", "+")]
+        return entries and entries[-1].get(b"snapshot") == b"done" and {e.get(b"key") for e in entries}
+    do(c.nodes[0], "FEED", "CREATE", "all", "MATCH", "*step*", "SNAPSHOT")
+    keys = set(do(c.nodes[0], "KEYS", "*step*"))
+    expect(keys and keys <= until(60, "the feed has the initial data", reported))
+    do(c.nodes[1], "FEED", "DROP", "all")
+
+
 def expect_old_data_is_restored(env, n, target, tags):
     """Deletes all keys, including those that the old release wrote, and gets them back."""
     at = f"{n.host}:{n.port}"
@@ -269,6 +285,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                     expect_backup_awaits_the_upgrade(n, target)
                 if args and old_version < 6:
                     expect_follow_mode_awaits_the_upgrade(n)
+                    expect_feeds_await_the_upgrade(n)
                 if old_version >= 1:
                     expect_messages_between_all_nodes(c, tags[-1])
                     expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
@@ -278,6 +295,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     load.check(c.any())
     expect_newer_features(c)
     expect_follow_mode_works(c)
+    expect_a_feed_reports_old_data(c)
     if old_version >= 1:
         expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()

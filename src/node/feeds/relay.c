@@ -166,7 +166,8 @@ static void send_batch(struct feed_queue *q, struct bytes rows)
     feed_stream_key(&key, q->feed->name);
     feed_batch_put_header(&header,
                           &(struct feed_batch_header){q->id, s->slot_lo, s->slot_hi,
-                                                      q->relay.sent_mark ? q->relay.mark.ms : 0});
+                                                      q->relay.sent_mark ? q->relay.mark.ms : 0,
+                                                      s->recovered_ms > q->feed->created_ms});
     struct bytes args[] = {buf_bytes(&key), buf_bytes(&header), rows};
     q->relay.sending = q->id;
     o->references++;

@@ -4,6 +4,7 @@
 #include "node/replica/replica.h"
 #include "redis/encoding/object.h"
 #include "shard/key_sample.h"
+#include "node/replica/feed_outbox.h"
 
 #include <stdlib.h>
 
@@ -393,7 +394,8 @@ static enum shard_result evict_next(struct node *n, struct evictor *e)
 /* Eviction leaves half of each log entry to clients. */
 static bool may_write(struct group *g, size_t batch_before)
 {
-    return group_accepts_commands(g) && group_can_write(g) && !shard_is_following(g->shard) &&
+    return group_accepts_commands(g) && group_can_write(g) && !feed_outbox_delays_changes(g) &&
+           !shard_is_following(g->shard) &&
            g->shard->batch.size - batch_before < g->shard->batch_max / 2;
 }
 

@@ -6,6 +6,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/internal/staged_copy.h"
 #include "shard/key_layout.h"
+#include "node/replica/feed_outbox.h"
 
 #define STEP_NS 500000u /* of estimated work: about 100 keys */
 /* added per command; the cost of expiring a key that is alone in its slot */
@@ -201,7 +202,8 @@ bool expiry_turn(struct node *n)
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
-    if (g && group_can_write(g) && !shard_is_following(g->shard)) run_step(x, g, budget_ns);
+    if (g && group_can_write(g) && !feed_outbox_delays_changes(g) && !shard_is_following(g->shard))
+        run_step(x, g, budget_ns);
     if (!x->prefetch && (g = queue_pop(&x->needs_prefetch))) prefetch_start(x, g);
     return !list_empty(&x->ready);
 }

@@ -85,56 +85,78 @@ bool feed_outbox_has_dropped(const struct feed_outbox *o)
     return false;
 }
 
+static bool is_behind(const struct feed_queue *q)
+{
+    return is_recording(q) &&
+           (q->bytes >= DELAY_BYTES || q->bytes >= q->feed->backlog_bytes_max / 4);
+}
+
+bool feed_outbox_delays_changes(struct group *g)
+{
+    const struct feed_outbox *o = g->leadership.feeds;
+    for (int i = 0; o && i < FEEDS_MAX; i++)
+        if (is_behind(&o->queue[i]) && !group_due(g, o->queue[i].progress_at + STALL_NS))
+            return true;
+    return false;
+}
+
+/* The scan of the initial data can wait for as long as necessary. */
 bool feed_outbox_delays(struct group *g, const struct command *cmd)
 {
     const struct feed_outbox *o = g->leadership.feeds;
-    bool scans = cmd->kind == CMD_IS_FEED_SCAN;
+    if (cmd->kind == CMD_IS_FEED_SCAN) {
+        for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+            if (is_behind(q)) return true;
+        return o->load;
+    }
     bool for_client = !(cmd->flags & CMD_INTERNAL) || cmd->flags & CMD_DENYOOM ||
                       cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
-    if (!(cmd->flags & CMD_WRITE) || !(scans || for_client)) return false;
-    if (scans && o->load) return true;
-    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
-        if (!is_recording(q) ||
-            (q->bytes < DELAY_BYTES && q->bytes < q->feed->backlog_bytes_max / 4))
-            continue;
-        if (scans || !group_due(g, q->progress_at + STALL_NS)) return true;
-    }
-    return false;
+    return cmd->flags & CMD_WRITE && for_client && feed_outbox_delays_changes(g);
 }
 
 /* ---- recording ---- */
 
-static void overflow(struct feed_outbox *o, const struct view *v, const struct feed *f,
-                     const char *cause)
+/* The sets of feeds in this section have one bit for each queue. */
+static uint32_t bit_of(const struct feed_queue *q)
 {
-    feed_builder_overflow(&o->builder, v, f->id);
-    o->node->replicas.feeds.overflows++;
-    node_log(o->node, LOG_LEVEL_ERROR,
-             "group %u: the feed %.*s has stopped, because %s; drop it and create it again",
-             o->group->id, (int)f->name.size, (const char *)f->name.data, cause);
+    return 1u << (q - q->outbox->queue);
 }
 
-/* The events do not fit in the log entry, but the writes cannot be refused. */
-static void overflow_matching(struct feed_outbox *o, const struct view *v)
+/* Writes the builder's rows, except those of the feeds in `skipped`. Returns the feeds that have
+ * lost a row. */
+static uint32_t put_rows(struct feed_outbox *o, struct view *v, uint32_t skipped)
 {
-    struct feed_builder *b = &o->builder;
-    buf_clear(&b->rows);
-    for (uint32_t i = 0; i < b->feeds; i++)
-        overflow(o, v, b->feed[i], "the events of one transaction do not fit in a log entry");
-}
-
-static void put_rows(struct feed_outbox *o, struct view *v)
-{
+    uint32_t lost = 0;
+    v->effects_max = SIZE_MAX;
     for (struct reader r = reader_of(buf_bytes(&o->builder.rows)); reader_remaining(&r);) {
         struct bytes key = reader_blob(&r), value = reader_blob(&r);
         struct feed_event_key k;
         (void)feed_event_key_decode(key, &k);
+        struct feed_queue *q = queue_of(o, k.feed);
         struct feed_item item = item_of(&k, value);
+        lost |= skipped & bit_of(q);
+        if (skipped & bit_of(q)) continue;
         view_put(v, key, value);
-        queue_push(queue_of(o, k.feed), &item);
+        queue_push(q, &item);
         o->node->replicas.feeds.recorded++;
     }
     ASSERT(!v->missed);
+    return lost;
+}
+
+static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, const char *cause)
+{
+    if (!feeds || MUTANT(MUTANT_FEED_OVERFLOWS_SILENTLY)) return;
+    buf_clear(&o->builder.rows);
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!(feeds & bit_of(q))) continue;
+        feed_builder_overflow(&o->builder, v, q->id);
+        o->node->replicas.feeds.overflows++;
+        node_log(o->node, LOG_LEVEL_ERROR,
+                 "group %u: the feed %.*s has stopped, because %s; drop it and create it again",
+                 o->group->id, (int)q->feed->name.size, (const char *)q->feed->name.data, cause);
+    }
+    (void)put_rows(o, v, 0);
 }
 
 /* Adds the events of an evaluation to its effects. This is the function of a shard_recorder. */
@@ -145,23 +167,23 @@ static void record(struct shard_recorder *recorder, struct view *v)
     const struct shard *s = o->group->shard;
     size_t used = v->effects.size - v->overwritten;
     size_t room = used < v->effects_max ? v->effects_max - used : 0;
+    uint32_t recording = 0, full = 0;
     if (b->next.entry != s->objid_base + s->next)
         b->next = (struct feed_position){s->objid_base + s->next};
     b->feeds = 0;
-    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-        if (is_recording(q) && q->bytes <= q->feed->backlog_bytes_max)
-            b->feed[b->feeds++] = q->feed;
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!is_recording(q)) continue;
+        b->feed[b->feeds++] = q->feed;
+        recording |= bit_of(q);
+        if (q->bytes > q->feed->backlog_bytes_max) full |= bit_of(q);
+    }
     feed_builder_run(b, v, room);
     if (b->rows.size > room && v->feed.may_refuse) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
-    if (!v->missed) {
-        if (b->rows.size > room) overflow_matching(o, v);
-        for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-            if (is_recording(q) && q->bytes > q->feed->backlog_bytes_max &&
-                !MUTANT(MUTANT_FEED_OVERFLOWS_SILENTLY))
-                overflow(o, v, q->feed, "its events that await delivery exceed its BACKLOG");
-        v->effects_max = SIZE_MAX;
-        put_rows(o, v);
-    }
+    if (!v->missed && b->rows.size > room)
+        overflow(o, v, recording, "the events of one transaction do not fit in a log entry");
+    else if (!v->missed)
+        overflow(o, v, put_rows(o, v, b->has_changes ? full : 0),
+                 "its events that await delivery exceed its BACKLOG");
     if (b->rows.capacity + b->notes.capacity + b->names.capacity > SCRATCH_BYTES_MAX)
         feed_builder_deinit(b);
 }

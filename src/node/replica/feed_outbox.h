@@ -108,6 +108,8 @@ void feed_outboxes_free(struct node *n);
 /* Returns true if the command must wait, because the relay has fallen behind. Writers wait only
  * while the relay makes progress, so that the outage of the stream's group does not spread. */
 bool feed_outbox_delays(struct group *g, const struct command *cmd);
+/* The same test for expiry and eviction. The group need not have an outbox. */
+bool feed_outbox_delays_changes(struct group *g);
 /* Returns true while the group may have outbox rows of a feed that is being dropped. */
 bool feed_outbox_has_dropped(const struct feed_outbox *o);
 

@@ -183,6 +183,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
     if (g->slot_hi != slot_hi && g->leadership.feeds) feed_outbox_reshaped(g);
+    if (g->leadership.feeds) group_mark_active(g); /* committed events can be relayed */
     /* a merge; after a split the child's creation updates the routes */
     if (g->slot_hi > slot_hi) n->hooks.replica->slots_changed(n);
     node_mark_replies_ready(n);

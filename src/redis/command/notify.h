@@ -76,7 +76,7 @@ static inline void command_run(const struct command *c, struct view *v, const st
     if (!follow_admits(v, c)) return;
     if (v->eviction.full_dbs >> v->db & 1 && command_adds_data(c))
         return view_refuse(v, VIEW_DATA_LIMIT);
-    v->feed.op = c->parent ? c->parent : c->name;
+    v->feed.op = c->flags & CMD_INTERNAL ? NULL : c->parent ? c->parent : c->name;
     contain_run(notify_run, c, v, a, &limited);
     v->feed.op = op;
     v->memory = memory; /* a command frees its working memory before it returns */

@@ -18,6 +18,7 @@
 static void feed_encode(const struct feed *f, struct buf *out)
 {
     buf_varint(out, f->id);
+    buf_varint(out, (uint64_t)f->created_ms);
     buf_u8(out, f->state);
     buf_u8(out, f->snapshot);
     buf_blob(out, f->name);
@@ -35,6 +36,7 @@ static void feed_encode(const struct feed *f, struct buf *out)
 static void feed_decode(struct reader *r, struct feed *f)
 {
     f->id = reader_varint(r);
+    f->created_ms = (int64_t)reader_bounded(r, INT64_MAX);
     f->state = (uint8_t)reader_bounded(r, FEED_DROPPING);
     f->snapshot = reader_bounded(r, 1);
     f->name = reader_blob(r);

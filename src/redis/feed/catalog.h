@@ -35,6 +35,7 @@ struct feed_scan {
 
 struct feed {
     uint64_t id; /* the catalog's version at its creation */
+    int64_t created_ms;
     uint8_t state;
     bool snapshot; /* it starts with the current data */
     struct bytes name, pattern;

@@ -68,6 +68,7 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
                             FEEDS_MAX);
     if (!old) {
         feed.id = e.map.settings.epoch + 1;
+        feed.created_ms = v->now_ms;
         e.catalog.feed[e.catalog.count++] = feed;
         edit_publish(&e);
     }
@@ -213,7 +214,7 @@ const struct command feed_commands[] = {
     INTERNAL("feed-info", 3, CMD_READONLY, 2, feed_sink_info, "Describes a feed", CMD_IS_PLAIN),
     INTERNAL("feed-install", 4, CMD_WRITE, 0, feed_install, "Gives a group the catalog of feeds",
              CMD_IS_FEED_CATALOG),
-    INTERNAL("feed-scan", 5, CMD_WRITE, 0, feed_scan,
+    INTERNAL("feed-scan", 5, CMD_WRITE | CMD_DENYOOM, 0, feed_scan,
              "Records events for one page of a feed's initial data", CMD_IS_FEED_SCAN),
     AT_ORIGINAL("feed-scanned", 6, feed_scanned, "Stores the progress of a feed's initial data"),
     AT_ORIGINAL("feed-settle", 3, feed_settle, "Records that all groups have the catalog"),

@@ -164,13 +164,14 @@ struct field_walk {
     bool any;
 };
 
-/* Fields with the same scan position must be in the same event. */
+/* Fields with the same scan position must be in the same event, and so must all fields of a hash
+ * that is stored inline. */
 static bool walk_field(void *ctx, struct bytes name, struct bytes value)
 {
     struct field_walk *w = ctx;
     struct change *c = w->change;
     uint64_t position = fields_scan_position(&c->object, name);
-    if (w->any && position != w->last_position && event_is_full(c)) {
+    if (c->object.objid && w->any && position != w->last_position && event_is_full(c)) {
         if (!MUTANT(MUTANT_FEED_TRUNCATES_HASH))
             c->rest = (struct feed_hash_rest){c->object.objid, position};
         return false;
@@ -259,6 +260,7 @@ static void report_notes(struct change c, const struct feed_note *first,
         c.replaced |= n->kind == FEED_NOTE_REPLACED || n->kind == FEED_NOTE_SNAPSHOT;
         buf_append_bytes(&b->names, n->fields);
     }
+    b->has_changes |= !first->feed;
     if (!change_open(&c, end - 1)) return;
     for (uint32_t i = 0; i < b->feeds; i++) {
         c.feed = b->feed[i];
@@ -340,6 +342,7 @@ void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
     buf_clear(&b->rows);
     buf_clear(&b->notes);
     b->fields_max = feed_event_fields_max(v);
+    b->has_changes = false;
     for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
         if (feed_note_member(&e)) return report_batch(b, v, bytes_max);
         if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);

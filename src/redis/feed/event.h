@@ -67,6 +67,7 @@ struct feed_builder {
     uint32_t group;            /* input: part of the id of a single-group transaction */
     struct feed_position next; /* input and output: the position of the next event */
     struct buf rows;           /* output: the key and the value of each row, as blobs */
+    bool has_changes; /* output: some events are not initial data or parts of a large hash */
     size_t fields_max;
     struct buf notes, names, fields, value, string, txn;
 };

@@ -127,6 +127,7 @@ void feed_batch_put_header(struct buf *out, const struct feed_batch_header *h)
     buf_u16(out, h->slot_lo);
     buf_u16(out, h->slot_hi);
     buf_u64(out, (uint64_t)h->complete_ms);
+    buf_u8(out, h->recovered);
 }
 
 static bool next_event(struct reader *rows, struct feed_event_key *k, struct feed_event *e)
@@ -144,6 +145,7 @@ static bool batch_decode(const struct cmd_args *a, struct feed_batch_header *h)
     h->slot_lo = reader_u16(&r);
     h->slot_hi = reader_u16(&r);
     h->complete_ms = (int64_t)reader_u64(&r);
+    h->recovered = reader_u8(&r);
     if (r.bad || h->slot_lo >= h->slot_hi || h->slot_hi > SLOT_COUNT) return false;
     for (r = reader_of(a->v[4]); reader_remaining(&r);)
         if (!next_event(&r, &k, &e) || k.slot < h->slot_lo || k.slot >= h->slot_hi) return false;
@@ -202,6 +204,7 @@ void feed_sink_append(struct view *v, const struct cmd_args *a, struct reply *ou
         return reply_error(out, "NOFEED the feed's stream does not exist");
     }
     progress_get(v, a->v[2], h.feed, &p);
+    if (!v->missed && !f.failed && h.recovered) feed_stream_fail(&f);
     if (!v->missed && !f.failed) {
         progress_raise(&p, &h, append_events(&f, &p, a->v[4]));
         if (!f.failed) append_marker(&f, &p, feed->scan);

@@ -1,0 +1,385 @@
+/* The writing side of change feeds (docs/internals/feeds.md). All times are simulated. With GROUPS
+ * groups, the keys {a} and {b} are in different groups. */
+#include "cluster.h"
+#include "node/replica/feed_outbox.h"
+#include "redis/protocol/reply_parse.h"
+
+#define OK     "+OK\r\n"
+#define GROUPS 4
+
+struct fixture {
+    struct cluster c;
+    struct client *k;
+    struct buf reply, events;
+    char last_id[48];
+    uint32_t transactions; /* changes of the txn field in `events` */
+};
+
+static struct parsed_reply next_reply(struct fixture *f, struct client *k)
+{
+    struct buf storage = {0};
+    buf_clear(&f->reply);
+    buf_append_bytes(&f->reply, client_reply(k, &storage));
+    buf_u8(&f->reply, 0);
+    buf_deinit(&storage);
+    return reply_parse(bytes_of(f->reply.data, f->reply.size - 1));
+}
+
+static struct parsed_reply call(struct fixture *f, const char *line)
+{
+    client_sendf(f->k, "%s", line);
+    return next_reply(f, f->k);
+}
+
+/* Runs the commands that semicolons separate. */
+static void run(struct fixture *f, const char *lines)
+{
+    for (const char *at = lines; *at;) {
+        int size = (int)strcspn(at, ";");
+        client_sendf(f->k, "%.*s", size, at);
+        if (next_reply(f, f->k).status) fail_msg("%.*s: %s", size, at, (char *)f->reply.data);
+        at += size + (at[size] == ';');
+    }
+}
+
+static void expect_reply(struct fixture *f, const char *line, const char *part)
+{
+    (void)call(f, line);
+    if (!strstr((char *)f->reply.data, part)) fail_msg("%s: %s", line, (char *)f->reply.data);
+}
+
+static void set_up(struct fixture *f, uint32_t nodes, uint32_t groups, const char *commands)
+{
+    *f = (struct fixture){.last_id = "0"};
+    cluster_init_large(&f->c, nodes, groups, nodes);
+    f->k = client_open(&f->c, nodes - 1);
+    run(f, commands);
+}
+
+static void tear_down(struct fixture *f)
+{
+    cluster_deinit(&f->c);
+    buf_deinit(&f->reply), buf_deinit(&f->events);
+}
+
+/* Appends "op db key type", the value or the fields, and a semicolon. */
+static void describe(struct fixture *f, struct parsed_reply fields, struct buf *txn)
+{
+    struct parsed_reply name, value;
+    while (reply_parse_next(&fields, &name) && reply_parse_next(&fields, &value)) {
+        if (bytes_equal(value.bytes, BYTES("marker"))) return;
+        if (bytes_equal(name.bytes, BYTES("txn"))) {
+            f->transactions += !bytes_equal(buf_bytes(txn), value.bytes);
+            buf_clear(txn), buf_append_bytes(txn, value.bytes);
+        } else if (strchr("+-?", name.bytes.data[0])) {
+            buf_append_bytes(&f->events, name.bytes), buf_u8(&f->events, '=');
+            buf_append_bytes(&f->events, value.bytes), buf_u8(&f->events, ' ');
+        } else if (bytes_equal(name.bytes, BYTES("expire")) ||
+                   bytes_equal(name.bytes, BYTES("omitted"))) {
+            buf_append_bytes(&f->events, name.bytes), buf_u8(&f->events, ' ');
+        } else if (!bytes_equal(name.bytes, BYTES("pos")) &&
+                   !bytes_equal(name.bytes, BYTES("time"))) {
+            buf_append_bytes(&f->events, value.bytes), buf_u8(&f->events, ' ');
+        }
+    }
+    f->events.data[f->events.size - 1] = ';';
+}
+
+/* Returns the new events of the feed f. */
+static const char *events(struct fixture *f)
+{
+    struct parsed_reply entries, entry, id, fields;
+    struct buf txn = {0};
+    cluster_run(&f->c, 300);
+    buf_clear(&f->events);
+    f->transactions = 0;
+    client_sendf(f->k, "XRANGE __feed__:f %s%s +", f->last_id[1] ? "(" : "", f->last_id);
+    entries = next_reply(f, f->k);
+    assert_int_equal(entries.type, REPLY_TYPE_ARRAY);
+    while (reply_parse_next(&entries, &entry) && reply_parse_next(&entry, &id) &&
+           reply_parse_next(&entry, &fields)) {
+        snprintf(f->last_id, sizeof f->last_id, "%.*s", (int)id.bytes.size, id.bytes.data);
+        describe(f, fields, &txn);
+        while (reply_parse_next(&fields, &id)) continue;
+        entries.bytes = fields.bytes;
+    }
+    buf_u8(&f->events, 0);
+    buf_deinit(&txn);
+    return (const char *)f->events.data;
+}
+
+static size_t occurrences(const char *text, const char *part)
+{
+    size_t count = 0;
+    for (; (text = strstr(text, part)); text++) count++;
+    return count;
+}
+
+/* Expects exactly these events, in any order. */
+static void expect_events(struct fixture *f, const char *commands, const char *expected)
+{
+    char one[128];
+    run(f, commands);
+    const char *got = events(f);
+    bool good = strlen(got) == strlen(expected);
+    for (const char *at = expected; *at; at += strlen(one)) {
+        snprintf(one, sizeof one, "%.*s", (int)strcspn(at, ";") + 1, at);
+        good &= strstr(got, one) != NULL;
+    }
+    if (!good) fail_msg("%s\nexpected %s\n     got %s", commands, expected, got);
+}
+
+static void fill_hash(struct fixture *f, const char *key, int fields)
+{
+    struct buf line = {0};
+    for (int i = 0; i < fields; i += 100) {
+        buf_clear(&line);
+        buf_printf(&line, "HSET %s", key);
+        for (int j = i; j < i + 100; j++) buf_printf(&line, " f%d %040d", j, j);
+        buf_append(&line, "\r\n", 2);
+        client_send(f->k, buf_bytes(&line));
+        client_expect(f->k, ":100\r\n");
+    }
+    buf_deinit(&line);
+}
+
+static struct group *group_of_key(struct fixture *f, uint32_t node, const char *key)
+{
+    struct node *n = f->c.member[node].node;
+    for (uint32_t i = 0;; i++)
+        if (n->group[i]->id == n->slot_group[node_slot(n, bytes_str(key))]) return n->group[i];
+}
+
+static bool count_row(void *ctx, struct bytes key, struct bytes value)
+{
+    (void)value;
+    *(size_t *)ctx += key.data[2] == KEYS_FEED_EVENT || key.data[2] == KEYS_FEED_PROGRESS ||
+                      keys_is_hidden_meta(key);
+    return true;
+}
+
+static size_t feed_rows(struct group *g)
+{
+    uint8_t lo[2], hi[2];
+    size_t count = 0;
+    be16_put(lo, g->slot_lo), be16_put(hi, g->slot_hi);
+    (void)layers_range(g->shard->layers, bytes_of(lo, 2), bytes_of(hi, 2), false, true, count_row,
+                       &count);
+    return count;
+}
+
+TEST(commands_report_their_name_and_the_new_value)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH {* MAXVALUE 8");
+    expect_events(&f, "SET {a} 1;SET other 1;INCR {a};GET {a};SETNX {a} 5",
+                  "set 0 {a} string 1;incr 0 {a} string 2;");
+    expect_events(&f, "APPEND {a} 12345678", "append 0 {a} string omitted;");
+    expect_events(&f, "SETRANGE {a} 100000 x;SETRANGE {a} 5 y",
+                  "setrange 0 {a} string omitted;setrange 0 {a} string omitted;");
+    expect_events(&f, "DEL {a};HSET {a} x 1 y 123456789",
+                  "del 0 {a} none;hset 0 {a} hash all +x=1 ?y=;");
+    expect_events(&f, "RENAME {a} {b}", "rename 0 {a} none;rename 0 {b} hash all +x=1 ?y=;");
+    assert_int_equal(f.transactions, 1);
+    expect_events(&f, "MOVE {b} 3", "move 0 {b} none;move 3 {b} hash all +x=1 ?y=;");
+    expect_events(&f, "SWAPDB 0 3", "swapdb 3 {b} none;swapdb 0 {b} hash all +x=1 ?y=;");
+    expect_events(&f, "MULTI;FLUSHDB;EXEC", "flushdb 0 {b} none;");
+    expect_events(&f, "EVAL \"redis.call('set','{a}',1) redis.call('sadd','{b}',1)\" 0",
+                  "set 0 {a} string 1;sadd 0 {b} set;");
+    assert_int_equal(f.transactions, 1);
+    expect_events(&f, "BEGIN;SET {a} 2;ROLLBACK;BEGIN;SET {a} 3;COMMIT", "set 0 {a} string 3;");
+    struct client *blocked = client_open(&f.c, 0);
+    client_sendf(blocked, "BLPOP {a}q 0");
+    cluster_run(&f.c, 50);
+    expect_events(&f, "RPUSH {a}q 1", "rpush 0 {a}q list;blpop 0 {a}q none;");
+    tear_down(&f);
+}
+
+TEST(expiry_and_eviction_are_events)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, "HSET h x 1 y 2;HPEXPIRE h 100 FIELDS 1 x;FEED CREATE f MATCH *");
+    expect_events(&f, "SET s 1 PX 50",
+                  "set 0 s string expire 1;expired 0 s none;hexpired 0 h hash all +y=2;");
+    expect_events(&f, "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1", "evicted 0 h none;");
+    tear_down(&f);
+}
+
+TEST(flushall_reports_every_key_and_keeps_the_feed)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, "SET {a} 1;SELECT 5;SET {b} 1;SELECT 1;FEED CREATE f MATCH *");
+    expect_events(&f, "FLUSHALL;SET c 1", "unlink 0 {a} none;unlink 5 {b} none;set 1 c string 1;");
+    expect_events(&f, "SELECT 0;SET {a} 1;FLUSHDB", "set 0 {a} string 1;unlink 0 {a} none;");
+    tear_down(&f);
+}
+
+TEST(the_writes_of_a_migration_are_events)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, "SYNOD FOLLOW START;SYNOD FOLLOW ATTACH;SET old 1 PXAT 1");
+    expect_events(&f, "FEED CREATE f MATCH * SNAPSHOT DB 0", "snapshot 0 old string expire 1;");
+    expect_events(&f, "MULTI;SYNOD FOLLOW ADVANCE s \"\" 1;PERSIST old;SET {b} 2;EXEC",
+                  "persist 0 old string 1;set 0 {b} string 2;");
+    expect_events(&f, "FLUSHALL", "unlink 0 old none;unlink 0 {b} none;");
+    tear_down(&f);
+}
+
+TEST(a_large_hash_arrives_in_parts_and_then_field_by_field)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "");
+    fill_hash(&f, "{a}", 3000);
+    run(&f, "FEED CREATE f MATCH * SNAPSHOT DB 0");
+    assert_int_equal(occurrences(events(&f), " +f"), 3000);
+    assert_int_equal(occurrences((char *)f.events.data, " hash all "), 1);
+    assert_true(occurrences((char *)f.events.data, " hash changed ") > 1);
+    expect_events(&f, "HSET {a} f7 x;HDEL {a} f8 none",
+                  "hset 0 {a} hash changed +f7=x;hdel 0 {a} hash changed -f8=;");
+    run(&f, "COPY {a} {b}");
+    assert_int_equal(occurrences(events(&f), " +f"), 2999);
+    tear_down(&f);
+}
+
+TEST(transactions_that_commit_as_one_batch_have_their_own_events)
+{
+    struct fixture f;
+    char expected[32];
+    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH {a}");
+    for (int i = 0; i < 20; i++) client_sendf(f.k, "MSET {a} %d {b} %d", i, i);
+    for (int i = 0; i < 20; i++) client_expect(f.k, OK);
+    assert_true(f.c.member[0].node->coordinator.batches.committed > 0);
+    const char *got = events(&f);
+    for (int i = 0; i < 20; i++, got += strlen(expected)) {
+        snprintf(expected, sizeof expected, "mset 0 {a} string %d;", i);
+        assert_memory_equal(got, expected, strlen(expected));
+    }
+    assert_int_equal(f.transactions, 20);
+    tear_down(&f);
+}
+
+TEST(a_transaction_that_began_before_the_feed_is_reported)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "SETRANGE {b}long 100000 x");
+    struct client *early = client_open(&f.c, 0);
+    client_check(early, "BEGIN", OK);
+    client_check(early, "SET {a} 1", OK);
+    client_check(early, "SETRANGE {b}long 5 y", ":100001\r\n");
+    run(&f, "FEED CREATE f MATCH *");
+    client_check(early, "COMMIT", OK);
+    expect_events(&f, "", "write 0 {a} string 1;write 0 {b}long string omitted;");
+    tear_down(&f);
+}
+
+static void write_many(struct fixture *f, int count)
+{
+    for (int i = 0; i < count; i++) client_sendf(f->k, "SET {a}%d 1", i);
+    for (int i = 0; i < count; i++) client_expect(f->k, OK);
+}
+
+TEST(writers_and_expiry_wait_for_a_relay_that_makes_progress)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, "FEED CREATE f MATCH * BACKLOG 16384");
+    write_many(&f, 1000);
+    assert_int_equal(occurrences(events(&f), "set 0 "), 1000);
+    run(&f, "EVAL \"for i=0,999 do redis.call('pexpire','{a}'..i,400) end\" 0");
+    cluster_run(&f.c, 2000);
+    assert_int_equal(occurrences(events(&f), "expired 0 "), 1000);
+    tear_down(&f);
+}
+
+/* Returns a cluster of two nodes without replication, in which {a} and the stream are on
+ * different nodes. */
+static void set_up_apart(struct fixture *f, const char *create)
+{
+    *f = (struct fixture){.last_id = "0"};
+    cluster_init_large(&f->c, 2, 16, 1);
+    uint32_t writer = cluster_leader(&f->c, group_of_key(f, 0, "{a}")->id);
+    assert_int_not_equal(writer, cluster_leader(&f->c, group_of_key(f, 0, "__feed__:f")->id));
+    f->k = client_open(&f->c, writer);
+    run(f, create);
+}
+
+TEST(events_wait_in_the_outbox_while_the_stream_is_unreachable)
+{
+    struct fixture f;
+    set_up_apart(&f, "FEED CREATE f MATCH *");
+    cluster_isolate(&f.c, 0, true);
+    write_many(&f, 100);
+    expect_reply(&f, "INFO feeds", "feed_backlog_events:100\r");
+    cluster_isolate(&f.c, 0, false);
+    cluster_run(&f.c, 12000);
+    assert_int_equal(occurrences(events(&f), "set 0 "), 100);
+    expect_reply(&f, "INFO feeds", "feed_backlog_events:0\r");
+    tear_down(&f);
+}
+
+TEST(a_full_outbox_ends_the_feed_with_an_error_and_writers_continue)
+{
+    struct fixture f;
+    set_up_apart(&f, "FEED CREATE f MATCH * BACKLOG 4096");
+    cluster_isolate(&f.c, 0, true);
+    write_many(&f, 200);
+    expect_reply(&f, "INFO feeds", "feed_backlog_events:34\r");
+    cluster_isolate(&f.c, 0, false);
+    cluster_run(&f.c, 12000);
+    expect_reply(&f, "FEED INFO f", "overflowed");
+    expect_reply(&f, "XREAD STREAMS __feed__:f $", "-FEEDGAP");
+    tear_down(&f);
+}
+
+TEST(dropping_a_feed_leaves_no_rows_and_no_background_work)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH *");
+    struct node *n = f.c.member[0].node;
+    fill_hash(&f, "{a}", 3000);
+    run(&f, "COPY {a} {b};FEED DROP f");
+    cluster_run(&f.c, 1000);
+    for (uint32_t i = 0; i < GROUPS; i++) {
+        assert_int_equal(feed_rows(n->group[i]), 0);
+        assert_null(n->group[i]->leadership.feeds);
+    }
+    uint64_t entries = n->stats.entries;
+    cluster_run(&f.c, 3000);
+    assert_int_equal(n->stats.entries, entries);
+    expect_reply(&f, "INFO feeds", "feeds_enabled:0");
+    expect_events(&f, "FLUSHALL;FEED CREATE f MATCH *;SET {a} 1", "set 0 {a} string 1;");
+    tear_down(&f);
+}
+
+TEST(a_command_whose_events_do_not_fit_in_a_log_entry_is_refused)
+{
+    struct fixture f = {.last_id = "0"};
+    char line[64];
+    cluster_init(&f.c, 1, 1, 1);
+    f.k = client_open(&f.c, 0);
+    run(&f, "FEED CREATE f MATCH * MAXVALUE 1048576");
+    snprintf(line, sizeof line, "SETRANGE k %zu x", f.c.member[0].node->replicas.effects_max);
+    expect_reply(&f, line, "-ERR the command would write more");
+    expect_events(&f, "SETNX k 1", "setnx 0 k string 1;");
+    tear_down(&f);
+}
+
+TEST(definitions_are_checked_and_limited)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, "FEED CREATE f MATCH a*;FEED CREATE f MATCH a*;FEED DROP none");
+    expect_reply(&f, "FEED CREATE f MATCH b*", "-ERR a feed with this name has other options");
+    expect_reply(&f, "FEED CREATE {f} MATCH *", "-ERR invalid feed name");
+    expect_reply(&f, "FEED CREATE g MATCH * MAXLEN 0", "-ERR MAXLEN must be");
+    expect_reply(&f, "FEED CREATE g MATCH * DB", "-ERR syntax");
+    expect_reply(&f, "FEED INFO g", "-NOFEED");
+    for (int i = 1; i < FEEDS_MAX; i++) {
+        client_sendf(f.k, "FEED CREATE f%d MATCH *", i);
+        client_expect(f.k, OK);
+    }
+    expect_reply(&f, "FEED CREATE g MATCH *", "which is the limit");
+    assert_int_equal(call(&f, "FEED LIST").number, FEEDS_MAX);
+    expect_events(&f, "SET a 1;SET b 1", "set 0 a string 1;");
+    tear_down(&f);
+}
+
+TEST_MAIN
