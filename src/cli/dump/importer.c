@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <sys/random.h>
 
-#define WINDOW           256 /* The most steps in flight on one connection. */
-#define CONNECTIONS      2   /* Per node address. */
+#define WINDOW           1024 /* The most steps in flight on one connection. */
+#define CONNECTIONS      2    /* Per node address. */
 #define CONNECT_MS       500
 #define REPLY_TIMEOUT_MS 10000 /* A connection that waits this long for a reply is closed. */
 #define STUCK_MS         60000
