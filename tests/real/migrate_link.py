@@ -7,9 +7,10 @@ import signal
 import socket
 import sys
 import threading
+import time
 
 from authority import Authority
-from harness import Err, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, Err, encode, expect, free_ports, main, refused, run, scenario, until
 from migration import Migration
 from sources import KINDS, REDIS_7, REDIS_8, Replicated, Server, SourceCluster, contents, expect_equal
 
@@ -193,6 +194,67 @@ def data_in_synod_is_never_replaced_by_accident(env):
     expect(node.do("GET", "newer") is None and node.do("SET", "newer", 3).startswith("READONLY"))
     abandon(m)
     expect(node.do("SET", "newer", 3) == b"OK" and not spool_files(env))
+
+
+def scripted_master(env, source, answers):
+    """Returns the URL of a server that answers each PSYNC with the next list of byte strings from
+    `answers`, and then closes the connection unless the list was the last. `source` answers the
+    other commands.
+    """
+    listener = socket.create_server(("127.0.0.1", free_ports(1)))
+    env.cleanup(listener.close)
+
+    def serve(sock):
+        peer = Conn.__new__(Conn)
+        peer.sock, peer.buffer = sock, bytearray()
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with contextlib.suppress(OSError), peer, source.conn() as real:
+            while (command := peer.reply())[0] != b"PSYNC":
+                reply = real.do(*command)
+                peer.raw(f"-{reply}\r\n".encode() if isinstance(reply, Err) else b"$%d\r\n%s\r\n" % (len(reply), reply))
+            for part in answers.pop(0):
+                peer.raw(part)
+                time.sleep(0.002)  # makes it likely that the parts arrive separately
+            if not answers:
+                peer.rest()
+
+    def accept():
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return f"redis://127.0.0.1:{listener.getsockname()[1]}"
+
+
+@scenario()
+def only_a_complete_and_valid_dump_replaces_the_data(env):
+    source, cluster = Server(env, REDIS_7), one_node(env)
+    source.do("SET", "n", 41)
+    source.do("SAVE")
+    dump, mark = (source.dir / "dump.rdb").read_bytes(), b"m" * 40
+    begin = b"\n\n+FULLRESYNC %s 100\r\n\n" % (b"a" * 40)
+    whole = begin + b"$EOF:" + mark + b"\r\n" + dump + mark + encode(["INCR", "n"])
+    m = Migration(env, cluster, scripted_master(env, source, [
+        [b"-LOADING Redis is loading the dataset in memory\r\n"], [b"+CONTINUE\r\n"], [b"x" * 1000],
+        [begin, b"$%d\r\n" % len(dump), dump[:-1]], [bytes([byte]) for byte in whole]])).start()
+    m.wait("the dump and the stream are applied", lambda: cluster.any().do("GET", "n") == b"42")
+    m.kill()
+    m.url = scripted_master(env, source, [[begin, b"$%d\r\n" % len(dump), dump.replace(b"\x01n", b"\x01o")]])
+    expect(m.start().process.wait(60) == 1 and "checksum" in m.output(), m.output())
+    expect(cluster.any().do("GET", "n") == b"42" and not spool_files(env), spool_files(env))
+
+
+@scenario()
+def keys_that_synod_cannot_store_are_reported_until_they_are_gone(env):
+    source, cluster = Server(env, REDIS_8), one_node(env)
+    expect(not isinstance(source.do("ARSET", "array", 0, "x"), Err))
+    m = follow(env, source, cluster)
+    expect("cannot copy the key" in m.output() and "array" in m.output(), m.output())
+    m.kill()
+    wait_output(m.start(), "1 keys differ")
+    source.do("DEL", "array")
+    m.promote()
 
 
 # ---- resuming ----
