@@ -172,6 +172,8 @@ def a_psync_that_acts_as_sync_counts_as_refused(env):
     m = Migration(env, one_node(env), source.url, "--psync-command", "hidden").start()
     wait_output(m, "copying with SCAN")
     expect("as SYNC" in m.output() and full_syncs(source) == 1, m.output())
+    m.process.terminate()
+    expect(m.process.wait(30) == 0, m.output())
 
 
 @scenario()
@@ -355,10 +357,15 @@ def a_node_that_hangs_during_the_copy_cannot_write_old_values_later(env):
     source.do("DEBUG", "POPULATE", len(keys))
     m = Migration(env, cluster, source.url).start()
     until(60, "the copy has begun", lambda: cluster.any().do("DBSIZE"), pause=0.002)
+    m.process.send_signal(signal.SIGSTOP)
+    is_early = cluster.any().do("DBSIZE") < len(keys) // 2
     with frozen(cluster.nodes[2].process):
+        m.process.send_signal(signal.SIGCONT)
         for at in range(0, len(keys), 1000):
             source.do("DEL", *keys[at:at + 1000])
         m.wait_caught_up([source])
+        # Whether the node executes its old requests depends on timing, so the fence is checked too.
+        expect(cluster.execute("SYNOD", "FOLLOW", "STATUS")[3] > 1 or not is_early, "the copy's run has not ended")
     cluster.wait_ready().expect_equal_digests()
     expect_same(m, source)
     cluster.nodes[0].kill()

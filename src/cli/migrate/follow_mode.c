@@ -11,11 +11,17 @@ static const struct client_reply *expect(const struct client_reply *r, const cha
     return NULL;
 }
 
+/* Takes the reply of START or TAKEOVER. */
+static bool take_run(struct control *c, const struct client_reply *r)
+{
+    if (!expect(r, "put synod into follow mode")) return false;
+    c->run = r->integer;
+    return true;
+}
+
 static bool begin_run(struct control *c, const char *verb)
 {
-    const struct client_reply *r = expect(control_follow(c, verb), "put synod into follow mode");
-    if (r) c->run = r->integer;
-    return r != NULL;
+    return take_run(c, control_follow(c, verb));
 }
 
 static const struct client_reply *select_database(struct control *c, unsigned database)
@@ -75,9 +81,13 @@ bool follow_mode_renew(struct control *c, bool *is_over)
     if (!control_status(c, &status)) return false;
     *is_over = status.state == CONTROL_OFF || status.state == CONTROL_STOPPING;
     if (*is_over) return false;
-    if (status.run == c->run) return begin_run(c, "TAKEOVER");
-    (void)cli_fail("another `synod migrate` has taken over or abandoned this migration");
-    return false;
+    if (status.run != c->run) {
+        (void)cli_fail("another `synod migrate` has taken over or abandoned this migration");
+        return false;
+    }
+    const struct client_reply *r = control_follow(c, "TAKEOVER");
+    *is_over = client_reply_failed(r, "NOTFOLLOWING");
+    return !*is_over && take_run(c, r);
 }
 
 bool follow_mode_forget(struct control *c)

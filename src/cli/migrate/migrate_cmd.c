@@ -1,12 +1,16 @@
 /* synod migrate: the command line of a live migration from Redis or Valkey. */
+#include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/migrate/migration.h"
 #include "cli/migrate/promote.h"
 #include "cli/migrate/verify.h"
 #include "cli/request.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
+
+#define SPOOL_LOCK_WAIT_MS 15000
 
 static const char usage[] =
     "usage: synod migrate URL [options]\n"
@@ -82,6 +86,21 @@ static int check(const struct migrate_args *a, const char *command, int urls)
     return EXIT_DONE;
 }
 
+/* A migration that is still running holds the lock until it notices the end. */
+static void delete_spool(const char *path)
+{
+    uint64_t deadline_ms = clock_ms() + SPOOL_LOCK_WAIT_MS;
+    int directory;
+    if (access(path, F_OK) < 0) return;
+    while ((directory = spool_directory_open(path)) < 0 && errno == EWOULDBLOCK &&
+           clock_ms() < deadline_ms)
+        sleep_ms(100);
+    if (directory < 0 || !spool_directory_clear(directory))
+        migrate_log("warning: cannot delete the spool in %s: %s; delete it yourself", path,
+                    errno == EWOULDBLOCK ? "a process is still using it" : strerror(errno));
+    if (directory >= 0) (void)close(directory);
+}
+
 static int abandon(const struct migrate_options *options)
 {
     struct control control = {0};
@@ -89,10 +108,7 @@ static int abandon(const struct migrate_options *options)
         retry_client_open(&control.client, options->at) && follow_mode_abandon(&control);
     control_close(&control);
     if (!abandoned) return EXIT_FAILED;
-    /* A migration that is still running holds the lock, and then deletes its own files. */
-    int directory =
-        access(options->spool_dir, F_OK) ? -1 : spool_directory_open(options->spool_dir);
-    if (directory >= 0) (void)spool_directory_clear(directory), (void)close(directory);
+    delete_spool(options->spool_dir);
     puts("no migration is in progress now; synod accepts writes, and keeps the keys that it has");
     return EXIT_DONE;
 }

@@ -293,26 +293,42 @@ static bool wait_for_resharding(struct supervisor *v)
     return sleep_unless_signalled(v, 0);
 }
 
-static int fall_back(struct supervisor *v, const sigset_t *signals)
+static void log_stop(void)
 {
-    migrate_log("warning: copying with SCAN and keyspace notifications instead of PSYNC; source "
-                "transactions are not atomic in synod, and every interruption causes a new copy");
-    const char *at = control_live_address(&v->control);
-    if (!at || !follow_mode_forget(&v->control) || !clear_spools(v)) return EXIT_FAILED;
-    (void)pthread_sigmask(SIG_UNBLOCK, signals, NULL);
-    return migrate_scan(v->source, at);
+    migrate_log("stopped; synod stays read-only until you run the command again and promote, or "
+                "run `synod migrate --abandon`");
 }
 
-static int run_rounds(struct supervisor *v, const sigset_t *signals)
+/* The SCAN fallback has no state to save, because it starts over after any interruption. */
+static void *exit_on_signal(void *supervisor)
+{
+    while (sleep_unless_signalled(supervisor, -1)) continue;
+    log_stop();
+    _exit(EXIT_DONE);
+}
+
+static int fall_back(struct supervisor *v)
+{
+    pthread_t waiter;
+    migrate_log("warning: copying with SCAN and keyspace notifications instead of PSYNC");
+    const char *at = control_live_address(&v->control);
+    if (!at || !follow_mode_forget(&v->control) || !clear_spools(v)) return EXIT_FAILED;
+    start_thread(&waiter, exit_on_signal, v);
+    int status = migrate_scan(v->source, at);
+    pthread_cancel(waiter), pthread_join(waiter, NULL);
+    return status;
+}
+
+static int run_rounds(struct supervisor *v)
 {
     struct control *c = &v->control;
     if (!follow_mode_enter(c, v->options) || (v->options->recopy && !follow_mode_forget(c)))
         return EXIT_FAILED;
-    if (v->options->scan) return fall_back(v, signals);
+    if (v->options->scan) return fall_back(v);
     for (;;) {
         enum round_end end = run_round(v);
         if (end == ROUND_SIGNALLED || end == ROUND_FAILED) break;
-        if (end == ROUND_PSYNC_REFUSED) return fall_back(v, signals);
+        if (end == ROUND_PSYNC_REFUSED) return fall_back(v);
         if (end == ROUND_SLOTS_MOVED && !(follow_mode_forget(c) && wait_for_resharding(v))) break;
     }
     if (!v->is_over) return EXIT_FAILED;
@@ -331,11 +347,9 @@ static int supervise(struct supervisor *v)
     (void)signal(SIGXFSZ, SIG_IGN); /* A limit on the file size then looks like a full disk. */
     v->control.client.stop_fd = v->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC);
     if (v->signal_fd < 0) return cli_fail("cannot create a signalfd: %s", strerror(errno));
-    int status = run_rounds(v, &signals);
+    int status = run_rounds(v);
     if (status == EXIT_FAILED && !sleep_unless_signalled(v, 0)) {
-        migrate_log(
-            "stopped; synod stays read-only until you run the command again and promote, or "
-            "run `synod migrate --abandon`");
+        log_stop();
         status = EXIT_DONE;
     }
     (void)close(v->signal_fd);
