@@ -1,9 +1,9 @@
 /* The link thread joins a shard's master as a replica, and writes what it receives to the spool.
  * The thread never waits for synod, and reconnects until the round ends.
  *
- * The link must not be mistaken for a replica that could take over. It announces no port, so
- * Sentinel lists it with port 0 as permanently down and never elects it. It always acknowledges
- * offset 0, which keeps the connection alive but never satisfies WAIT or FAILOVER. */
+ * The link must not be mistaken for a replica that could take over. No port is announced, so
+ * Sentinel lists the link as permanently down and never elects it. The acknowledged offset is
+ * always 0, which keeps the connection alive but never satisfies WAIT or FAILOVER. */
 #include "cli/migrate/migration.h"
 
 #include "cli/clock.h"
