@@ -5,6 +5,9 @@ if is_variable('cli_dep')
     suite: 'unit')
   test('cli-redis-conf', executable('test_redis_conf', 'test_redis_conf.c', include_directories: test_inc,
     dependencies: [cli_dep, node_dep, cmocka]), suite: 'unit')
+  test('cli-migrate-stream', executable('test_migrate_stream', 'test_migrate_stream.c',
+    '../../src/cli/migrate/stale_keys.c', '../../src/cli/migrate/stream_parser.c', '../../src/cli/migrate/translate.c',
+    include_directories: test_inc, dependencies: [node_dep, cmocka]), suite: 'unit')
   test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
     include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-migrate-spool', executable('test_migrate_spool', 'test_migrate_spool.c',
