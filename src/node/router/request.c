@@ -17,6 +17,7 @@
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
 #include "redis/command/blocking.h"
+#include "redis/command/database.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/internal/job.h"
@@ -427,12 +428,17 @@ static void request_drop(struct request *r)
 
 static void request_fetched(void *ctx, struct layers_fetch *f);
 
+struct prefetch {
+    struct request *request;
+    uint8_t db;
+};
+
 static void prefetch_key(void *ctx, struct bytes key)
 {
-    struct request *r = ctx;
+    struct prefetch *p = ctx;
     struct buf meta = {0};
-    keys_meta(&meta, node_slot(r->node, key), r->db, key);
-    buf_blob(&r->fetch.extra_keys, buf_bytes(&meta));
+    keys_meta(&meta, node_slot(p->request->node, key), p->db, key);
+    buf_blob(&p->request->fetch.extra_keys, buf_bytes(&meta));
     buf_deinit(&meta);
 }
 
@@ -441,17 +447,28 @@ static void prefetch_lock_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode < LOCK_RECORD) prefetch_key(ctx, key);
 }
 
+static void prefetch_command(void *ctx, const struct command *c, const struct cmd_args *a)
+{
+    struct prefetch *p = ctx;
+    int64_t db = c->kind == CMD_IS_SELECT && a->count == 2 ? database_of_select(a) : -1;
+    if (db >= 0 && db < KEYS_DATABASES) p->db = (uint8_t)db;
+    if (c->first) (void)command_keys(c, a, prefetch_key, p);
+}
+
 /* If one of many keys misses the cache, others probably will too, so fetch all of them at once. */
 static void prefetch_other_keys(struct request *r)
 {
+    struct prefetch p = {r, r->db};
     buf_clear(&r->fetch.extra_keys);
     if (r->misses > 1 || replica_is_offloadable_read(r->command) ||
         (r->args.count < 8 && !txn_is_group_command(r->command)))
         return;
     if (r->command->kind == CMD_IS_LOCK && locks_items_valid(r->args.v[9]))
-        locks_items(r->args.v[9], prefetch_lock_item, r);
-    else if (r->command->first)
-        (void)command_keys(r->command, &r->args, prefetch_key, r);
+        locks_items(r->args.v[9], prefetch_lock_item, &p);
+    else if (r->command->kind == CMD_IS_BATCH)
+        multi_commands(&r->args, prefetch_command, &p);
+    else
+        prefetch_command(&p, r->command, &r->args);
 }
 
 void request_fetch(struct request *r, struct group *g)
