@@ -22,6 +22,8 @@
 #define FETCH_FAILURES_MAX 5
 #define REFUSED_WAIT_MS    2000 /* Limits how often a key that synod refuses is dumped again. */
 
+#define NO_DATABASE "synod lacks the key's database; see `synod server --databases`"
+
 struct fetched_key {
     uint64_t database;
     struct buf name;
@@ -59,6 +61,11 @@ static void enqueue(struct applier *a, enum apply_action action, uint64_t databa
     apply_queue_add(&a->queue, item, action == APPLY_NOTHING ? NULL : command);
 }
 
+static bool has_database(struct applier *a, uint64_t database)
+{
+    return database < batch_sender_databases(&a->queue.sender);
+}
+
 /* ---- stale keys ---- */
 
 static void fetched_key_deinit(struct fetched_key *k)
@@ -87,6 +94,8 @@ static void install(struct applier *a, struct fetched_key *k)
     char error[SOURCE_ERROR_MAX];
     struct bytes argv[KEY_COPY_ARGS_MAX], name = buf_bytes(&k->name);
     const struct applier_options *options = &a->queue.sender.options;
+    if (!has_database(a, k->database))
+        return enqueue_result(a, k, k->copy.payload.size ? NO_DATABASE : NULL);
     if (!key_copy_is_large(&k->copy)) {
         struct cmd_args command = {argv, (uint32_t)key_copy_command(&k->copy, name, argv)};
         return enqueue(a, APPLY_INSTALL, k->database, &command);
@@ -208,11 +217,15 @@ static enum apply_action choose_action(struct applier *a, struct cmd_args *comma
     case TRANSLATE_MULTI: a->in_transaction = true; break;
     case TRANSLATE_EXEC: a->in_transaction = false; break;
     case TRANSLATE_SELECT: take_select(a, command); break;
-    case TRANSLATE_WRITE: return APPLY_WRITE;
-    case TRANSLATE_UNRELIABLE: return APPLY_SKIP;
+    case TRANSLATE_WRITE:
+        return has_database(a, a->database) ? APPLY_WRITE : skip(a, command, NO_DATABASE);
+    case TRANSLATE_UNRELIABLE:
+        strcpy(a->queue.cause, "a SORT or SET had a result that a replica cannot reproduce");
+        return APPLY_SKIP;
     case TRANSLATE_UNKNOWN: return skip(a, command, "synod does not support the command");
     case TRANSLATE_PUBLISH: return APPLY_PUBLISH;
-    case TRANSLATE_FLUSH: return slots || command->count > 2 ? APPLY_FLUSH_BY_SCAN : APPLY_FLUSH;
+    case TRANSLATE_FLUSH:
+        return slots || !has_database(a, a->database) ? APPLY_FLUSH_BY_SCAN : APPLY_FLUSH;
     case TRANSLATE_SWAPDB: return APPLY_SWAPDB;
     case TRANSLATE_FUNCTION: return APPLY_FUNCTION;
     case TRANSLATE_SLOT_MOVE: end_with_slot_move(a, command); break;

@@ -5,7 +5,6 @@
 #include "cli/clock.h"
 #include "cli/migrate/key_copy.h"
 #include "cli/migrate/translate.h"
-#include "shard/key_layout.h"
 
 #include <stdio.h>
 
@@ -160,7 +159,7 @@ static void flush_database(struct batch_sender *s, const struct flush_scope *sco
         const struct client_reply *r = batch_sender_call(
             s, database, 4,
             (struct bytes[]){BYTES("SCAN"), bytes_str(cursor), BYTES("COUNT"), BYTES(SCAN_COUNT)});
-        if (!r || client_reply_failed(r, "ERR DB index")) return;
+        if (!r) return;
         if (r->count != 2)
             return batch_sender_end(s, APPLIER_NEEDS_COPY, "cannot list the keys of a flush: %.*s",
                                     (int)r->text.size, (const char *)r->text.data);
@@ -179,7 +178,7 @@ static struct flush_scope scope_of(struct apply_queue *q, const struct apply_ite
 static void flush_by_scan(struct apply_queue *q, const struct apply_item *item)
 {
     struct flush_scope scope = scope_of(q, item);
-    for (int64_t database = 0; database < KEYS_DATABASES; database++)
+    for (int64_t database = 0; database < (int64_t)batch_sender_databases(&q->sender); database++)
         if (scope.database < 0 || scope.database == database)
             flush_database(&q->sender, &scope, (uint64_t)database);
 }
@@ -234,9 +233,10 @@ static void build(struct attempt *t, size_t first, size_t end)
         if (item->action == APPLY_FUNCTION) run_function(q, item);
         if (item->action == APPLY_FLUSH_BY_SCAN) flush_by_scan(q, item);
         if (!track(q, item, &t->position.stale)) continue;
-        if (item->database != database && item->action != APPLY_PUBLISH) {
+        if (item->database != database && item->action != APPLY_PUBLISH &&
+            item->action != APPLY_SWAPDB) {
             put_select(&t->commands, database = item->database);
-            add_origin(t, item);
+            add_origin(t, NULL);
         }
         buf_append_bytes(&t->commands, request_of(q, item));
         add_origin(t, item);
@@ -250,17 +250,13 @@ static void build(struct attempt *t, size_t first, size_t end)
 static void on_command_failed(void *ctx, uint32_t index, struct bytes error)
 {
     struct attempt *t = ctx;
-    struct apply_item **origins = (struct apply_item **)(void *)t->origins.data;
-    struct apply_item *item = origins[index];
-    if (!item) return;
-    /* After a SELECT that failed, the commands for that database fail too. */
-    bool is_select = index + 1 < t->count && origins[index + 1] == item;
-    for (uint32_t i = index; i < t->count && (is_select || i == index); i++) {
-        if (!origins[i] || origins[i]->database != item->database) continue;
-        fail_item(t->queue, origins[i], error);
-        if (i + 1 < t->count && origins[i + 1] == origins[i]) origins[i++] = NULL;
-        origins[i] = NULL;
-    }
+    struct apply_item *item = ((struct apply_item **)(void *)t->origins.data)[index];
+    if (item)
+        fail_item(t->queue, item, error);
+    else
+        batch_sender_end(&t->queue->sender, APPLIER_FAILED,
+                         "cannot select a database in synod: %.*s", (int)error.size,
+                         (const char *)error.data);
 }
 
 static enum batch_outcome try_commit(struct apply_queue *q, size_t first, size_t end)
@@ -269,8 +265,15 @@ static enum batch_outcome try_commit(struct apply_queue *q, size_t first, size_t
     t->queue = q;
     build(t, first, end);
     struct batch batch = {buf_bytes(&t->commands), t->count, &t->position, on_command_failed, t};
+    bool first_unlisted = t->position.stale.unlisted && !q->sender.position.stale.unlisted;
     enum batch_outcome outcome = batch_sender_commit(&q->sender, &batch);
     if (outcome == BATCH_COMMITTED) q->cause[0] = 0;
+    if (outcome == BATCH_COMMITTED && first_unlisted)
+        batch_sender_warn(
+            &q->sender,
+            "synod differs from the source in a way that fetching keys cannot repair; "
+            "remove the cause, and restart with --recopy (latest cause: %s)",
+            t->position.stale.cause);
     if (outcome == BATCH_REJECTED && !t->count) {
         batch_sender_warn(&q->sender, "%s", q->sender.error);
         batch_sender_end(&q->sender, APPLIER_FAILED, "synod rejects the checkpoint");

@@ -133,29 +133,40 @@ static bool attach(struct batch_sender *s)
     return s->result == APPLIER_OK;
 }
 
-/* Returns the reply of a SELECT that failed, or NULL. The connection may be lost afterwards. */
-static const struct client_reply *select_database(struct batch_sender *s, uint64_t database)
+/* Waits until there is an attached connection in this database, as attach() does. */
+static bool attach_to(struct batch_sender *s, uint64_t database)
 {
-    if (database == s->database) return NULL;
-    client_appendf(s->nodes.client, "SELECT %llu", (unsigned long long)database);
-    const struct client_reply *r = receive(s);
-    if (r && r->type == CLIENT_ERROR) return r;
-    s->database = database;
-    return NULL;
+    while (attach(s) && s->database != database) {
+        client_appendf(s->nodes.client, "SELECT %llu", (unsigned long long)database);
+        const struct client_reply *r = receive(s);
+        if (r && r->type == CLIENT_ERROR)
+            batch_sender_end(s, APPLIER_FAILED, "cannot select a database in synod: %.*s",
+                             (int)r->text.size, (const char *)r->text.data);
+        s->database = database;
+    }
+    return s->result == APPLIER_OK;
 }
 
 const struct client_reply *batch_sender_call(struct batch_sender *s, uint64_t database, size_t argc,
                                              const struct bytes *argv)
 {
-    for (; attach(s); back_off(s)) {
-        const struct client_reply *r = select_database(s, database);
-        if (!r && s->nodes.client) {
-            client_append(s->nodes.client, argc, argv);
-            r = receive(s);
-        }
+    for (; attach_to(s, database); back_off(s)) {
+        client_append(s->nodes.client, argc, argv);
+        const struct client_reply *r = receive(s);
         if (r && (r->type != CLIENT_ERROR || classify(s, r) == BATCH_REJECTED)) return r;
     }
     return NULL;
+}
+
+uint64_t batch_sender_databases(struct batch_sender *s)
+{
+    if (s->databases) return s->databases;
+    const struct bytes argv[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
+    const struct client_reply *r = batch_sender_call(s, 0, 3, argv);
+    int64_t count = 0;
+    if (!r || r->count != 2 || !bytes_to_i64(r->items[1].text, &count) || count < 1)
+        batch_sender_end(s, APPLIER_FAILED, "cannot read synod's number of databases");
+    return s->databases = s->result == APPLIER_OK ? (uint64_t)count : 0;
 }
 
 /* ---- batches ---- */
@@ -256,9 +267,7 @@ static enum batch_outcome settle(struct batch_sender *s, struct bytes sent)
 
 enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batch *b)
 {
-    while (attach(s) && s->database)
-        if (select_database(s, 0) || !s->nodes.client) retry_client_close(&s->nodes);
-    if (s->result != APPLIER_OK) return BATCH_ENDED;
+    if (!attach_to(s, 0)) return BATCH_ENDED;
     struct buf sent = {0};
     s->options.encode(s->options.ctx, b->position, &sent);
     client_appendf(s->nodes.client, "MULTI");

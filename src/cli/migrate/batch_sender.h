@@ -13,6 +13,7 @@
 struct batch_sender {
     struct applier_options options;
     struct retry_client nodes;
+    uint64_t databases;    /* The number of databases in synod, or 0 if not yet known. */
     uint64_t database;     /* The connection's selected database. */
     struct buf checkpoint; /* The committed checkpoint, and the position in it. */
     struct applier_position position;
@@ -44,9 +45,11 @@ void batch_sender_deinit(struct batch_sender *s);
 
 /* Makes one attempt to commit the batch. Pauses before it returns BATCH_BUSY. */
 enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batch *batch);
-/* Runs a command that may safely run twice, outside a transaction. Returns its reply, or
- * that of a SELECT that failed. The reply may be a permanent error and is valid until the next
- * call. Returns NULL if the sender has ended. */
+/* Returns the number of databases in synod, or 0 if the sender has ended. No other database may be
+ * selected, because a node then closes the connection. */
+uint64_t batch_sender_databases(struct batch_sender *s);
+/* Runs a command that may safely run twice, outside a transaction. Returns its reply, which may be
+ * a permanent error and is valid until the next call, or NULL if the sender has ended. */
 const struct client_reply *batch_sender_call(struct batch_sender *s, uint64_t database, size_t argc,
                                              const struct bytes *argv);
 
