@@ -32,7 +32,7 @@ DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
 .PHONY: backup-test console-test helm-test migrate-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
-    canary fuzz bench bench-backup bench-small check format deb deb-test dist dist-test container-test \
+    canary fuzz bench bench-backup bench-migrate bench-small check format deb deb-test dist dist-test container-test \
     install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
@@ -166,6 +166,10 @@ bench-small: program ## Check the disk and memory of --profile small with 1 GB o
 
 bench-backup: program ## Measure the cost of backup and encryption, and the speed of a restore
 	bench/backup --synod $(SYNOD)
+
+bench-migrate: program ## Measure the first copy of a live migration, and its lag under load
+	tools/deps --test
+	bench/migrate --synod $(SYNOD)
 
 bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	tools/deps --test
