@@ -73,6 +73,7 @@ if is_variable('synod')
     'memory': [],
     'migrate_faults': ['--io', 'epoll'],
     'migrate_rdb': ['--io', 'epoll'],
+    'migrate_verify': ['--io', 'epoll', '--only', 'verify_names_each_difference'],
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],

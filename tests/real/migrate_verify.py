@@ -311,10 +311,11 @@ def promotion_survives_the_end_of_the_pause_and_notices_a_failover(env):
 
     def write_late(_):
         master.do("CLIENT", "UNPAUSE")
-        with master.conn() as c:
-            c.pipeline([("INCR", "late")] * 20000)
+        m.process.send_signal(signal.SIGSTOP)
+        master.do("INCR", "late")
+        threading.Timer(1, m.process.send_signal, [signal.SIGCONT]).start()
     status, output = promote_with(m, master, b"SET\r\n", write_late)
-    expect(status == 0 and cluster.any().do("GET", "late") == b"20000", output)
+    expect(status == 0 and cluster.any().do("GET", "late") == b"1", output)
 
 
 @scenario(limit=300)
