@@ -370,6 +370,8 @@ void client_appendf(struct client *c, const char *format, ...)
     va_end(args);
 }
 
+static void explain_no_reply(struct client *c);
+
 bool client_flush(struct client *c)
 {
     uint64_t deadline = clock_ms() + c->timeout_ms;
@@ -383,6 +385,8 @@ bool client_flush(struct client *c)
                 client_failed(c, "cannot send the request: the server accepted no data for %u ms",
                               c->timeout_ms);
         } else if (errno != EINTR) {
+            /* With TLS 1.3, a server rejects a client certificate after the handshake. */
+            if (c->tls && !c->received_any) explain_no_reply(c);
             client_failed(c, "cannot send the request: %s", strerror(errno));
         }
     }

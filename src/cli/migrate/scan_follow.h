@@ -1,5 +1,5 @@
-/* The fallback of `synod migrate` for a source that refuses PSYNC. It empties synod, copies every
- * key with SCAN and DUMP, and then copies keys again as they change (scan_watch.h).
+/* The fallback of `synod migrate` for a source that refuses PSYNC. The fallback empties synod,
+ * copies every key with SCAN and DUMP, and then copies keys again as they change (scan_watch.h).
  *
  * The copying proceeds in rounds. A round copies all keys that changed before it began, and then
  * stores the checkpoint "scan" with the round's number as its offset. Every write is part of a
