@@ -201,6 +201,10 @@ TEST(expiry_and_eviction_are_events)
     set_up(&f, 1, 1, "HSET h x 1 y 2;HPEXPIRE h 100 FIELDS 1 x;FEED CREATE f MATCH *");
     expect_events(&f, "SET s 1 PX 50",
                   "set 0 s string expire 1;expired 0 s none;hexpired 0 h hash all +y=2;");
+    expect_events(&f, "SYNOD FOLLOW START;SYNOD FOLLOW ATTACH;SET s 1 PXAT 1;RESET",
+                  "set 0 s string expire 1;");
+    expect_events(&f, "SYNOD FOLLOW STOP;INCR s;DEL s",
+                  "expired 0 s none;incr 0 s string 1;del 0 s none;");
     expect_events(&f, "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1", "evicted 0 h none;");
     tear_down(&f);
 }
@@ -222,6 +226,17 @@ TEST(the_writes_of_a_migration_are_events)
     expect_events(&f, "MULTI;SYNOD FOLLOW ADVANCE s \"\" 1;PERSIST old;SET {b} 2;EXEC",
                   "persist 0 old string 1;set 0 {b} string 2;");
     expect_events(&f, "FLUSHALL", "unlink 0 old none;unlink 0 {b} none;");
+    tear_down(&f);
+}
+
+TEST(the_initial_data_covers_all_databases)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, "SELECT 2;SET {a} 1;SELECT 15;SET {b} 2;SADD other 1");
+    expect_events(&f, "FEED CREATE f MATCH {* SNAPSHOT",
+                  "snapshot 2 {a} string 1;snapshot 15 {b} string 2;");
+    cluster_run(&f.c, 2000);
+    expect_reply(&f, "FEED INFO f", "snapshot\r\n$4\r\ndone");
     tear_down(&f);
 }
 

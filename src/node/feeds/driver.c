@@ -7,7 +7,7 @@
 
 #define RETRY_NS         (20 * MS)
 #define SAVE_INTERVAL_NS (1000 * MS) /* a new driver repeats this much of a scan */
-#define NUMBERS_MAX      4
+#define NUMBERS_MAX      5
 
 /* Returns the driver, or NULL if the term has ended or the request must be repeated. */
 static struct feed_driver *on_reply(struct feed_outbox *o, struct parsed_reply got)
@@ -42,19 +42,23 @@ static void on_stored(void *ctx, struct parsed_reply got)
     (void)on_reply(ctx, got);
 }
 
+/* The pass over the first database shows which others have keys. Newer keys have events anyway. */
 static void on_scanned(void *ctx, struct parsed_reply got)
 {
     struct feed_outbox *o = ctx;
     struct feed_driver *d = on_reply(o, got);
-    struct parsed_reply cursor, time;
-    if (!d || !reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &time)) return;
+    struct parsed_reply cursor, time, dbs;
+    if (!d || !reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &time) ||
+        !reply_parse_next(&got, &dbs))
+        return;
     const struct feed *f = feed_catalog_find(&o->catalog, d->scanning);
     d->scan.cursor = (uint64_t)cursor.number;
+    d->scan.used_dbs |= (uint64_t)dbs.number;
     if (d->scan.newest_ms < time.number) d->scan.newest_ms = time.number;
     if (!f || d->scan.cursor < scan_slot_cursor(SLOT_COUNT)) return;
     d->scan.cursor = 0;
     do d->scan.db++;
-    while (d->scan.db < KEYS_DATABASES && !(f->databases >> d->scan.db & 1));
+    while (d->scan.db < KEYS_DATABASES && !((f->databases & d->scan.used_dbs) >> d->scan.db & 1));
 }
 
 /* Sends a command whose arguments are `count` numbers and then `last`, if that is not empty. */
@@ -104,8 +108,9 @@ static void scan_step(struct feed_outbox *o, const struct feed *f)
         d->save_at = o->node->now + SAVE_INTERVAL_NS;
     }
     if (d->scan.db == KEYS_DATABASES || o->node->now >= d->save_at) {
-        struct router_command c = {"synod|feed-scanned", .count = 4, .done = on_stored};
-        uint64_t numbers[] = {f->id, d->scan.db, d->scan.cursor, (uint64_t)d->scan.newest_ms};
+        struct router_command c = {"synod|feed-scanned", .count = 5, .done = on_stored};
+        uint64_t numbers[] = {f->id, d->scan.db, d->scan.cursor, (uint64_t)d->scan.newest_ms,
+                              d->scan.used_dbs};
         d->save_at = o->node->now + SAVE_INTERVAL_NS;
         send_command(o, 0, c, numbers, BYTES(""));
     } else {

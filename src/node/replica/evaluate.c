@@ -148,9 +148,7 @@ static void run_command(void *ctx, struct view *v)
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;
     }
-    v->feed.may_refuse = true;
-    if (r->command->kind == CMD_IS_FEED_CATALOG && r->group->leadership.feeds)
-        v->feed.deletes_dropped = feed_outbox_has_dropped(r->group->leadership.feeds);
+    if (v->feed.notes) feed_outbox_prepare_view(r->group, r->command, v);
     v->staged.write_set = r->o->staged_effects;
     if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
     if (r->o->offloaded)
@@ -304,6 +302,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     struct evaluation run = {cmd, a, reply, g, &o, .at_leader = true};
     bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE ||
                     cmd->fanout != CMD_FANOUT_NONE || cmd->kind == CMD_IS_FEED_CATALOG ||
+                    cmd->kind == CMD_IS_FEED_SCAN ||
                     (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
     struct shard_task task = {
         run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};

@@ -77,12 +77,24 @@ static bool is_recording(const struct feed_queue *q)
     return q->feed && q->feed->state != FEED_DROPPING && !q->overflowed;
 }
 
-bool feed_outbox_has_dropped(const struct feed_outbox *o)
+/* Returns true while the group may have outbox rows of a feed that is being dropped. */
+static bool has_dropped(const struct feed_outbox *o)
 {
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
         if (q->feed && q->feed->state == FEED_DROPPING && (o->load || feed_queue_count(q)))
             return true;
     return false;
+}
+
+void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v)
+{
+    v->feed.may_refuse = true;
+    v->feed.deletes_dropped = cmd->kind == CMD_IS_FEED_CATALOG && has_dropped(g->leadership.feeds);
+    v->feed.used_dbs = 0;
+    for (uint8_t db = 0; cmd->kind == CMD_IS_FEED_SCAN && db < KEYS_DATABASES; db++) {
+        struct key_counts_db counted = key_counts_get(&g->shard->key_counts, db);
+        if (counted.keys + counted.pending > 0) v->feed.used_dbs |= 1ull << db;
+    }
 }
 
 static bool is_behind(const struct feed_queue *q)

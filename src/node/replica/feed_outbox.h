@@ -110,8 +110,8 @@ void feed_outboxes_free(struct node *n);
 bool feed_outbox_delays(struct group *g, const struct command *cmd);
 /* The same test for expiry and eviction. The group need not have an outbox. */
 bool feed_outbox_delays_changes(struct group *g);
-/* Returns true while the group may have outbox rows of a feed that is being dropped. */
-bool feed_outbox_has_dropped(const struct feed_outbox *o);
+/* Fills in view.feed for a command at a leader that has an outbox. */
+void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
 
 static inline size_t feed_queue_count(const struct feed_queue *q)
 {

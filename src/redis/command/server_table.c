@@ -296,11 +296,6 @@ const struct command local_commands[] = {
     LOCAL("exec", 1, CMD_UNQUEUED | CMD_NOSCRIPT | CMD_LOADING, "transactions", "1.2.0",
           "Depends on commands in the transaction",
           "Atomically runs the commands queued since MULTI", "", .kind = CMD_IS_EXEC),
-    LOCAL(
-        "hello", -1, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
-        "6.0.0", "O(1)",
-        "Selects the RESP version, optionally authenticates, and returns properties of the server",
-        "[protover [AUTH username password] [SETNAME clientname]]"),
     LOCAL("feed", -2, CMD_CONTAINER, "server", "synod 0.10", "Depends on subcommand",
           "Groups the subcommands that manage change feeds", "",
           .cluster_version = RING_FEEDS_CLUSTER_VERSION),
@@ -321,6 +316,11 @@ const struct command local_commands[] = {
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
         "server", "synod 0.10", "O(1)", "Returns the options, state and lag of a change feed",
         "name", .cluster_version = RING_FEEDS_CLUSTER_VERSION),
+    LOCAL(
+        "hello", -1, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
+        "6.0.0", "O(1)",
+        "Selects the RESP version, optionally authenticates, and returns properties of the server",
+        "[protover [AUTH username password] [SETNAME clientname]]"),
     LOCAL("hotkeys", -2, CMD_CONTAINER | CMD_LOADING, "server", "8.6.0", "Depends on subcommand",
           "Groups the subcommands that find the keys that cost the most CPU time and network bytes",
           ""),

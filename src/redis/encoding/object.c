@@ -162,7 +162,7 @@ static void expire(struct view *v, const struct object *o)
 {
     size_t facts = v->event_facts.size;
     const char *op = v->feed.op;
-    v->feed.op = "expired";
+    v->feed.op = FEED_OP_EXPIRED;
     object_delete(v, o);
     v->feed.op = op;
     v->counts.expired++;

@@ -30,6 +30,7 @@ static void feed_encode(const struct feed *f, struct buf *out)
     buf_varint(out, f->backlog_bytes_max);
     buf_u8(out, f->scan.db);
     buf_varint(out, f->scan.cursor);
+    buf_u64(out, f->scan.used_dbs);
     buf_varint(out, (uint64_t)f->scan.newest_ms);
 }
 
@@ -48,6 +49,7 @@ static void feed_decode(struct reader *r, struct feed *f)
     f->backlog_bytes_max = reader_bounded(r, BACKLOG_BYTES_MAX);
     f->scan.db = (uint8_t)reader_bounded(r, KEYS_DATABASES);
     f->scan.cursor = reader_varint(r);
+    f->scan.used_dbs = reader_u64(r);
     f->scan.newest_ms = (int64_t)reader_bounded(r, INT64_MAX);
     r->bad |= !f->id || f->name.size > FEED_NAME_MAX || f->pattern.size > FEED_PATTERN_MAX;
 }

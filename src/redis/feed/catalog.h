@@ -30,6 +30,7 @@ enum feed_state {
 struct feed_scan {
     uint8_t db; /* KEYS_DATABASES if the scan has ended or the feed has none */
     uint64_t cursor;
+    uint64_t used_dbs; /* the bit set of the databases in which a visited group had keys */
     int64_t newest_ms; /* no event of the scan so far has a later time */
 };
 

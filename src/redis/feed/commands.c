@@ -5,8 +5,9 @@
  *   SYNOD FEED-DROP name                group 0; TRYAGAIN until the feed is gone
  *   SYNOD FEED-INSTALL slot catalog     replies with the next slot that needs the catalog
  *   SYNOD FEED-SETTLE version           group 0; all groups and streams reflect this version
- *   SYNOD FEED-SCAN slot feed cursor    replies with the next cursor and the group's time
- *   SYNOD FEED-SCANNED feed db cursor ms    group 0; stores the progress of the scan */
+ *   SYNOD FEED-SCAN slot feed cursor    replies with the next cursor, the group's time and the
+ *                                       bit set of its databases that have keys
+ *   SYNOD FEED-SCANNED feed db cursor ms dbs   group 0; stores the progress of the scan */
 #include "base/mutant.h"
 #include "redis/command/scan.h"
 #include "redis/feed/sink.h"
@@ -112,11 +113,14 @@ static void feed_scanned(struct view *v, const struct cmd_args *a, struct reply 
 {
     struct edit e;
     uint64_t db = number_at(a, 3);
+    int64_t used_dbs = -1;
+    (void)bytes_to_i64(a->v[6], &used_dbs);
     if (!edit_begin(&e, v, out)) return;
     reply_ok(out);
     struct feed *feed = feed_catalog_find(&e.catalog, number_at(a, 2));
     if (!feed || !feed_is_scanning(feed) || db > KEYS_DATABASES) return;
-    feed->scan = (struct feed_scan){(uint8_t)db, number_at(a, 4), (int64_t)number_at(a, 5)};
+    feed->scan = (struct feed_scan){(uint8_t)db, number_at(a, 4), (uint64_t)used_dbs,
+                                    (int64_t)number_at(a, 5)};
     feed_is_scanning(feed) ? feed_catalog_put(v, 0, &e.catalog) : edit_publish(&e);
 }
 
@@ -187,9 +191,10 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
         for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r);)
             feed_note_snapshot(v, reader_blob(&r), id, (struct feed_hash_rest){0});
         if (p.full && MUTANT(MUTANT_FEED_SCAN_SKIPS_KEY)) p.cursor++;
-        reply_array(out, 2);
+        reply_array(out, 3);
         reply_i64(out, (int64_t)(p.full ? p.cursor : scan_slot_cursor(v->slot_hi)));
         reply_i64(out, v->now_ms);
+        reply_i64(out, (int64_t)v->feed.used_dbs);
     }
     buf_deinit(&p.rows), buf_deinit(&p.row);
 }
@@ -216,7 +221,7 @@ const struct command feed_commands[] = {
              CMD_IS_FEED_CATALOG),
     INTERNAL("feed-scan", 5, CMD_WRITE | CMD_DENYOOM, 0, feed_scan,
              "Records events for one page of a feed's initial data", CMD_IS_FEED_SCAN),
-    AT_ORIGINAL("feed-scanned", 6, feed_scanned, "Stores the progress of a feed's initial data"),
+    AT_ORIGINAL("feed-scanned", 7, feed_scanned, "Stores the progress of a feed's initial data"),
     AT_ORIGINAL("feed-settle", 3, feed_settle, "Records that all groups have the catalog"),
     INTERNAL("feed-stream", 3, CMD_WRITE, 2, feed_sink_update,
              "Creates or deletes the stream of a feed", CMD_IS_PLAIN),

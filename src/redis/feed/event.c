@@ -250,6 +250,14 @@ static bool change_open(struct change *c, const struct feed_note *note)
     return found != VIEW_MISS;
 }
 
+/* A command that finds its key expired deletes it first, which is an event of its own. */
+static void report_expiry(struct change c)
+{
+    c.op = BYTES(FEED_OP_EXPIRED);
+    c.object = (struct object){.slot = c.object.slot, .key = c.object.key, .expire_ms = -1};
+    report(&c);
+}
+
 /* Reports the notes [first, end), which concern one key. */
 static void report_notes(struct change c, const struct feed_note *first,
                          const struct feed_note *end)
@@ -265,6 +273,7 @@ static void report_notes(struct change c, const struct feed_note *first,
     for (uint32_t i = 0; i < b->feeds; i++) {
         c.feed = b->feed[i];
         if ((first->feed && first->feed != c.feed->id) || !feed_matches(c.feed, &c)) continue;
+        if (end - first > 1 && bytes_equal(first->op, BYTES(FEED_OP_EXPIRED))) report_expiry(c);
         first->rest.objid ? report_rest(&c, first->rest) : report(&c);
     }
 }

@@ -18,6 +18,8 @@
 
 #include "redis/encoding/object.h"
 
+#define FEED_OP_EXPIRED "expired"
+
 enum feed_note_kind {
     FEED_NOTE_EDITED,   /* the key changed in place; FIELDS notes name the fields of a hash */
     FEED_NOTE_REPLACED, /* the key was created, deleted or given another value */
