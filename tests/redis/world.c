@@ -232,6 +232,21 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     command_run(c, &w->view, a, &reply);
 }
 
+struct view *world_begin(struct world *w)
+{
+    struct view_source source = {source_get, source_range, w};
+    w->injects_misses = false;
+    view_begin(&w->view, &source, w->now_ms, w->seed, w->position++ << 16, 0, SLOT_COUNT);
+    return &w->view;
+}
+
+void world_commit(struct world *w)
+{
+    assert_false(w->view.missed);
+    world_apply(w, buf_bytes(&w->view.effects));
+    world_check(w);
+}
+
 bool world_try(struct world *w, const struct cmd_args *a, struct world_limits limits,
                struct buf *reply)
 {
@@ -522,7 +537,7 @@ static size_t collection_check(struct world *w, const struct object *o, uint8_t 
 
 void world_check(struct world *w)
 {
-    size_t metas = 0, expiries = 0, elements = 0;
+    size_t metas = 0, hidden = 0, expiries = 0, elements = 0;
     int64_t counted = 0, live_bytes = 0;
     struct buf key = {0};
 
@@ -533,10 +548,11 @@ void world_check(struct world *w)
                         0);
         if (!keys_is_meta(buf_bytes(&w->rows[i].key))) continue;
         uint8_t kind = row_kind(&w->rows[i]), db = kind == KEYS_META ? 0 : kind - KEYS_DB_META;
-        metas++;
         assert_true(object_decode(buf_bytes(&w->rows[i].key), buf_bytes(&w->rows[i].value), &o));
         assert_int_equal(o.slot, slot_of(o.key));
-        live_bytes += (int64_t)o.live_bytes;
+        metas += !o.hidden;
+        hidden += o.hidden;
+        if (!o.hidden) live_bytes += (int64_t)o.live_bytes;
         if (o.expire_ms >= 0) {
             expiries++;
             keys_expiry(&key, o.slot, db, (uint64_t)o.expire_ms, o.key);
@@ -571,7 +587,8 @@ void world_check(struct world *w)
     size_t system =
         world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) + world_rows(w, KEYS_JOB);
     size_t due = due_rows(w, KEYS_FIELD_EXPIRY); /* Some may belong to deleted keys. */
-    assert_int_equal(metas + expiries + elements + due + 2 * idempotency_rows + system, w->count);
+    assert_int_equal(metas + hidden + expiries + elements + due + 2 * idempotency_rows + system,
+                     w->count);
     for (uint32_t s = 0; s < SLOT_COUNT; s++) {
         assert_true(w->keys_of_slot[s] >= 0);
         counted += w->keys_of_slot[s];

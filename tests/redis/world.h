@@ -70,6 +70,10 @@ void world_deinit(struct world *w);
  * version. */
 void world_apply(struct world *w, struct bytes effects);
 
+/* Returns a view for code that is not a command. world_commit applies its writes. */
+struct view *world_begin(struct world *w);
+void world_commit(struct world *w);
+
 /* Runs `line`, which has the syntax of an inline command. Returns the reply as text that is valid
  * until the next call, in this notation:
  *

@@ -200,14 +200,17 @@ bool feed_stream_check_position(struct stream *s, struct stream_id after, struct
     if (order < 0)
         return MUTANT(MUTANT_FEED_READS_PAST_GAP) ||
                reply_trimmed(s, "the events that follow this reader's position", out);
-    if (stream_id_compare(after, s->last) == 0 && has_failed(s)) {
+    /* A replica that serves READONLY clients may lag behind the reader. A later id is therefore
+     * checked only once the stream has passed it, which the next marker brings about. */
+    bool at_end = stream_id_compare(after, s->last) >= 0;
+    if (at_end && has_failed(s)) {
         reply_errorf(out,
                      "FEEDGAP the feed '%.*s' has stopped, because its stream could not receive "
                      "the events in time; " REMEDY,
                      NAME_ARGS(name_of(s->c.o.key)));
         return false;
     }
-    if (stream_find(s, after, &p)) return true;
+    if (at_end || stream_find(s, after, &p)) return !s->c.rows.view->missed;
     reply_errorf(out,
                  "FEEDGAP the feed '%.*s' has no entry " ID_FORMAT
                  ", so it may have been created again or restored from a backup; " REMEDY

@@ -340,8 +340,7 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
 {
     struct stream s;
     struct node n = {0};
-    struct buf reply_bytes = {0};
-    if (!stream_get(v, o->key, &s, &(struct reply){&reply_bytes, 2})) return false;
+    stream_open(v, o, &s);
     uint64_t length = stream_length(&s), each = node_entries(v, o, length), rank = part->from;
     if (!rank) {
         buf_u8(out, type_for(&s, part->target));
@@ -356,7 +355,7 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
         part->next = rank;
     else
         put_rest(&s, type_for(&s, part->target), out);
-    buf_deinit(&n.names), buf_deinit(&n.pack), buf_deinit(&reply_bytes);
+    buf_deinit(&n.names), buf_deinit(&n.pack);
     stream_end(&s);
     return !v->missed;
 }
