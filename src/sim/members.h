@@ -225,6 +225,7 @@ struct sim {
     struct queues *queues;
     struct caches *caches;
     struct follow_workload *follow;
+    struct feeds *feeds;
     struct readers *readers;
     struct visibility_workload *visibility;
     struct pubsub_workload *pubsub;

@@ -13,6 +13,7 @@
 #include "sim/workloads/cache.h"
 #include "sim/workloads/db_snapshot.h"
 #include "sim/workloads/follow.h"
+#include "sim/workloads/feed.h"
 #include "sim/workloads/jobs.h"
 #include "sim/workloads/idempotency.h"
 #include "sim/workloads/queue.h"
@@ -36,13 +37,14 @@
 #define FOLLOW_BOUND (4 * LIVENESS_BOUND)
 /* An upload to a node that has become unreachable must time out first. */
 #define BACKUP_BOUND      (6 * LIVENESS_BOUND)
+#define FEEDS_BOUND       (4 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000
 
 const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
                                       "clocks", "elastic", "batches", "reshape", "replace",
-                                      "backup", "follow",  NULL};
+                                      "backup", "follow",  "feed",    NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -54,6 +56,7 @@ const char *sim_class_name(enum sim_class class)
         [SIM_ISOLATION] = "isolation",
         [SIM_DIVERGED] = "diverged",
         [SIM_BACKUP] = "backup",
+        [SIM_FEED] = "feed",
         [SIM_LIVENESS] = "liveness",
         [SIM_UNEXPECTED_EXIT] = "unexpected-exit",
         [SIM_PROTOCOL] = "protocol",
@@ -102,7 +105,7 @@ static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
     bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES ||
-               s->options.mode == SIM_BACKUPS;
+               s->options.mode == SIM_BACKUPS || s->options.mode == SIM_FEEDS;
     bool replaces = s->options.mode == SIM_REPLACE;
     bool wanted = replaces || s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE ||
                   s->options.mode == SIM_FOLLOW || (may && draw(s, 0, 1));
@@ -349,6 +352,11 @@ static bool backup_done(struct sim *s, char *missing, size_t size)
     return backup_workload_made_progress(s->backup, missing, size);
 }
 
+static bool feeds_done(struct sim *s, char *missing, size_t size)
+{
+    return feeds_made_progress(s->feeds, missing, size);
+}
+
 static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
 {
     return job_workload_is_clean(s->jobs, missing, size);
@@ -428,6 +436,7 @@ static void phase_liveness(struct sim *s)
     retry_workload_stop_requests(s->retries);
     queues_stop_requests(s->queues);
     caches_stop_requests(s->caches);
+    feeds_stop_requests(s->feeds);
     readers_stop_requests(s->readers);
     pubsub_workload_stop_requests(s->pubsub);
     overload_stop_requests(s->overload);
@@ -445,6 +454,7 @@ static void phase_liveness(struct sim *s)
     append_require_final_reads(s->append);
     retry_workload_require_final_reads(s->retries);
     await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
+    await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
     job_workload_start_cleanup(s->jobs);
     await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
     backup_workload_require_progress(s->backup);
@@ -493,6 +503,8 @@ static void workloads_new(struct sim *s)
         s->backup = backup_workload_new(s);
         return;
     }
+    s->feeds = feeds_new(s);
+    if (s->options.mode == SIM_FEEDS) return;
     s->append = append_new(s);
     s->snapshots = snapshot_workload_new(s);
     if (s->options.mode == SIM_BATCHES) return;
@@ -545,7 +557,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
 
     if (!s->stop) phase_liveness(s);
     if (!s->stop) members_check_digests(s);
-    if (!s->stop) check_history(s);
+    if (!s->stop && !feeds_flush_all(s->feeds)) check_history(s);
     if (!s->stop) append_check_history(s->append);
     if (!s->stop) queues_check_losses(s->queues);
     if (!s->stop) backup_workload_check_archive(s->backup);
@@ -561,6 +573,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     queues_free(s->queues);
     caches_free(s->caches);
     follow_workload_free(s->follow);
+    feeds_free(s->feeds);
     readers_free(s->readers);
     pubsub_workload_free(s->pubsub);
     overload_free(s->overload);

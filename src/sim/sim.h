@@ -28,6 +28,7 @@ enum sim_class {
     SIM_ISOLATION,       /* no serial order explains the results of the list transactions */
     SIM_DIVERGED,        /* replicas at the same position hold different data */
     SIM_BACKUP,          /* a restore point is inconsistent, incomplete or cannot be restored */
+    SIM_FEED,            /* a change feed lost, reordered or invented an event */
     SIM_LIVENESS,        /* no progress although a majority is healthy */
     SIM_UNEXPECTED_EXIT, /* a node exited or failed to start, and no injected fault explains it */
     SIM_PROTOCOL,        /* a client received a malformed or unexpected reply */
@@ -59,6 +60,7 @@ enum sim_mode {
     SIM_BACKUPS, /* like SIM_SWARM, but every run has the backup workload */
     /* like SIM_ELASTIC or SIM_RESHAPE, with a live migration in place of the optional workloads */
     SIM_FOLLOW,
+    SIM_FEEDS, /* like SIM_SWARM, but the only optional workload is that of change feeds */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -137,6 +139,9 @@ struct sim_options {
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
     X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \
     X(follow_readonly)                                                                             \
+    /* counters of the change feed workload */                                                     \
+    X(feed_runs) X(feed_events) X(feed_snapshot_events) X(feed_expired) X(feed_evicted)            \
+    X(feed_flushed) X(feed_gaps) X(feed_overflows) X(feed_copies)                                  \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \

@@ -1,5 +1,6 @@
 #include "sim/workloads/cache.h"
 
+#include "sim/checkers/feed_copy.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
@@ -158,7 +159,8 @@ void caches_on_eviction(void *member, const struct node_eviction *key)
     struct member *m = member;
     const char *fault = NULL;
     SIM_COUNT(m->s, evictions);
-    if (key->db != FIRST_DB + CACHE_ALLKEYS && key->db != FIRST_DB + CACHE_VOLATILE)
+    if (key->db != FIRST_DB + CACHE_ALLKEYS && key->db != FIRST_DB + CACHE_VOLATILE &&
+        key->db != FEED_SIM_DB + 1)
         fault = "the database has no policy";
     else if (key->db == FIRST_DB + CACHE_VOLATILE && key->expire_ms < 0)
         fault = "the policy is volatile and the key has no expiry";
