@@ -30,7 +30,7 @@ PREFIX    ?= /usr/local
 RUN       ?=
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
-.PHONY: backup-test console-test helm-test migrate-test
+.PHONY: backup-test feed-test console-test helm-test migrate-test
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
     canary fuzz bench bench-backup bench-migrate bench-small check format deb deb-test dist dist-test container-test \
     install clean deps help
@@ -105,6 +105,11 @@ backup-test: program $(BUILD)/s3-servers ## Test backups against MinIO and Seawe
 $(BUILD)/s3-servers: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
 	    minio-server=2025.01.20.14.49.07 seaweedfs=4.18
+
+feed-test: program simulator ## Test change feeds in the simulator, and on real processes that fail
+	@tools/deps --test
+	$(BUILD)/synod-sim --mode feed --seeds 200 --require 'feed_*'
+	/usr/bin/python3 tests/real/feeds.py $(SYNOD) --long
 
 # Runs each tests/real/migrate*.py, also after one of them has failed.
 migrate-test: program ## Test live migration from Redis 7.0 and 8.8 and Valkey 9.1 (needs micromamba)

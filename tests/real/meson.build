@@ -63,6 +63,7 @@ if is_variable('synod')
     'encrypted_files': [],
     'engines': [],
     'events': [],
+    'feeds': ['--io', 'epoll'],
     'backup_cli': ['--io', 'epoll'],
     'basic_usage': [],
     'jobs': [],
