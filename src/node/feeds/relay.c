@@ -60,9 +60,11 @@ static bool reaches_mark(const struct feed_queue *q, size_t count)
     const struct feed_mark *mark = &q->relay.mark;
     if (!mark->ms || mark->entry > applied_entry(q->outbox->group->shard)) return false;
     if (count < feed_queue_count(q) && feed_queue_at(q, count)->entry <= mark->entry) return false;
-    for (size_t i = 0; q->partial && i < feed_queue_count(q); i++) {
+    /* The later parts of a large hash have the time of its first part, but a later position. */
+    for (size_t i = 0; i < feed_queue_count(q); i++) {
         const struct feed_item *item = feed_queue_at(q, i);
         if (item->kind == FEED_EVENT_PARTIAL && item->time_ms <= mark->made_ms) return false;
+        if (i >= count && item->time_ms < mark->ms) return false;
     }
     return true;
 }
