@@ -134,11 +134,13 @@ static bool trace(struct feed_copy *c, const struct event *e, struct feed_text t
     return true;
 }
 
-/* Checks F3, and stores the new value of a string or field. */
+/* Checks F3, and stores the new value of a string or field. A field may have expired within the
+ * command, or belong to a part of a large hash that is still to come. */
 static bool store(struct feed_copy *c, const struct event *e, struct feed_text *to,
                   struct feed_text t)
 {
-    bool increments = is(e->op, "incr") || (is(e->op, "hincrby") && is(e->fields, "changed"));
+    bool increments = is(e->op, "incr") || (is(e->op, "hincrby") && is(e->fields, "changed") &&
+                                            to->kind && t.value != 1);
     if (increments && c->complete && t.kind == FEED_TEXT_NUMBER && t.value != to->value + 1)
         return fail(c, "F3: the value before the increment was %lld", (long long)to->value);
     *to = t;
@@ -171,7 +173,8 @@ static bool apply_event(struct feed_copy *c, const struct event *e)
     if (e->time_ms < c->marker_ms)
         return fail(c, "F2: a marker with the time %lld precedes it", (long long)c->marker_ms);
     if (e->time_ms > c->newest_event_ms) c->newest_event_ms = e->time_ms;
-    if (type != k->type || is(e->fields, "all")) clear_key(k);
+    bool has_expired = k->expire_ms > 0 && k->expire_ms != e->expire_ms && is(e->op, "incr");
+    if (type != k->type || has_expired || is(e->fields, "all")) clear_key(k);
     k->type = type;
     k->expire_ms = e->expire_ms;
     if (type == FEED_KEY_HASH) return apply_fields(c, k, e);
@@ -195,7 +198,7 @@ bool feed_copy_apply(struct feed_copy *c, struct bytes fields)
     c->snapshots += is(e.op, "snapshot");
     c->expired += is(e.op, "expired") || is(e.op, "hexpired");
     c->evicted += is(e.op, "evicted");
-    c->flushed += is(e.op, "flushdb") || is(e.op, "flushall");
+    c->flushed += is(e.op, "flushdb") || is(e.op, "unlink");
     return apply_event(c, &e);
 }
 
@@ -249,18 +252,22 @@ static bool has_all_writes(struct feed_copy *c)
     return true;
 }
 
-bool feed_copy_matches(struct feed_copy *c, struct bytes contents)
+bool feed_copy_is_whole(struct feed_copy *c)
 {
-    struct bytes item[FEED_SIM_DBS * FEED_SIM_KEYS];
-    if (!reply_items(contents, item, FEED_SIM_DBS * FEED_SIM_KEYS))
-        return fail(c, "the database's contents are malformed");
     if (!c->complete) return fail(c, "no marker has ended the initial data");
-    for (unsigned i = 0; i < FEED_SIM_DBS * FEED_SIM_KEYS; i++) {
-        const char *part = difference(&c->key[i / FEED_SIM_KEYS][i % FEED_SIM_KEYS], item[i]);
-        if (part)
-            return fail(c, "F5: fed:%u in database %u differs from the copy in its %s",
-                        i % FEED_SIM_KEYS, FEED_SIM_DB + i / FEED_SIM_KEYS, part);
-    }
     if (c->marker_ms <= c->newest_event_ms) return fail(c, "no marker covers the last event");
     return has_all_writes(c);
+}
+
+bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents)
+{
+    struct bytes item[FEED_SIM_DBS];
+    if (!reply_items(contents, item, FEED_SIM_DBS)) return fail(c, "the audit is malformed");
+    for (unsigned db = 0; db < FEED_SIM_DBS; db++) {
+        const char *part = difference(&c->key[db][key], item[db]);
+        if (part)
+            return fail(c, "F5: fed:%u in database %u differs from the copy in its %s", key,
+                        FEED_SIM_DB + db, part);
+    }
+    return true;
 }

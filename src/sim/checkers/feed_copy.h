@@ -65,8 +65,11 @@ struct feed_copy {
 void feed_copy_deinit(struct feed_copy *c);
 /* Checks and applies one entry. `fields` is the RESP array of its names and values. */
 bool feed_copy_apply(struct feed_copy *c, struct bytes fields);
-/* Checks F5. `contents` is a RESP array with an item [type, expiry time, value] for each key of
- * each database. The value of a hash is an array of names and values. */
-bool feed_copy_matches(struct feed_copy *c, struct bytes contents);
+/* Checks that the copy has the initial data, the writes that F5 requires, and a marker after them.
+ */
+bool feed_copy_is_whole(struct feed_copy *c);
+/* Compares the key "fed:`key`" with `contents`, a RESP array with an item [type, expiry time,
+ * value] for each database. The value of a hash is an array of names and values. */
+bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents);
 
 #endif

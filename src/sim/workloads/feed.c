@@ -29,6 +29,7 @@ struct consumer {
     bool snapshot, by_group, pauses;
     uint32_t restarts, max_entries, max_value;
     uint32_t backlog_bytes; /* 0 for the default */
+    uint32_t audited;       /* the number of keys that were found equal to the database */
     uint64_t wake_at, audit_at;
     uint64_t last[2];          /* the id of the last entry that was applied */
     struct buf unacknowledged; /* ids, each preceded by a space */
@@ -128,7 +129,8 @@ static void expand(struct writers *w, const char *text, uint32_t serial, struct 
     struct feed_trace *t = &w->all->traces.item[serial];
     for (; *text; text++) {
         unsigned key = strchr("@#%?", *text) ? (unsigned)draw_key(pool, *text) : 0;
-        if (*text == '@' && t->keys && t->key[0] == key) key = (key + 1) % FEED_SIM_KEYS;
+        /* A transaction reports only the final state of a key, which must be the traced value. */
+        while (memchr(t->key, (int)key, t->keys)) key = (key + 1) % FEED_SIM_KEYS;
         if (*text == '@') t->key[t->keys++] = (uint8_t)key;
         switch (*text) {
         case '@':
@@ -206,8 +208,9 @@ static void on_written(void *ctx, struct sim_client *c, enum request_outcome how
 
 static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
-    static const char *const prefixes[] = {"WRONGTYPE", "ERR no such key", "ERR source and dest",
-                                           "ERR value is not", "ERR hash value is not"};
+    static const char *const prefixes[] = {
+        "WRONGTYPE",        "ERR no such key",       "ERR source and dest",
+        "ERR value is not", "ERR hash value is not", "ERR the command would write"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return !((struct writers *)ctx)->serial[c->id]; /* CONFIG SET fails while a cluster forms */
@@ -216,9 +219,9 @@ static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes t
 /* ---- consumers' requests ---- */
 
 #define AUDIT_SCRIPT                                                                               \
-    "local\tall={};for\tdb=13,14\tdo\tredis.call('SELECT',db);for\t_,k\tin\tipairs(KEYS)do\t"      \
+    "local\tall,k={},KEYS[1];for\tdb=13,14\tdo\tredis.call('SELECT',db);"                          \
     "local\tt=redis.call('TYPE',k).ok;all[#all+1]={t,redis.call('PEXPIRETIME',k),"                 \
-    "redis.call(t=='hash'and'HGETALL'or'GET',k)}end\tend\treturn\tall"
+    "redis.call(t=='hash'and'HGETALL'or'GET',k)}end\treturn\tall"
 
 static void describe_step(const struct consumer *r, const char *name, struct buf *text)
 {
@@ -230,7 +233,7 @@ static void describe_step(const struct consumer *r, const char *name, struct buf
         break;
     case STEP_CREATE_GROUP: buf_printf(text, "XGROUP CREATE __feed__:%s g 0", name); break;
     case STEP_READ:
-        buf_printf(text, "%s COUNT %u BLOCK 100 STREAMS __feed__:%s ",
+        buf_printf(text, "%s COUNT %u BLOCK 500 STREAMS __feed__:%s ",
                    r->by_group ? "XREADGROUP GROUP g c" : "XREAD", READ_COUNT, name);
         buf_printf(text, r->by_group ? ">" : "%llu-%llu", (unsigned long long)r->last[0],
                    (unsigned long long)r->last[1]);
@@ -242,10 +245,7 @@ static void describe_step(const struct consumer *r, const char *name, struct buf
         buf_printf(text, "XACK __feed__:%s g", name);
         buf_append_bytes(text, buf_bytes(&r->unacknowledged));
         break;
-    case STEP_AUDIT:
-        buf_printf(text, "EVAL " AUDIT_SCRIPT " %u", FEED_SIM_KEYS);
-        for (unsigned i = 0; i < FEED_SIM_KEYS; i++) buf_printf(text, " fed:%u", i);
-        break;
+    case STEP_AUDIT: buf_printf(text, "EVAL " AUDIT_SCRIPT " 1 fed:%u", r->audited); break;
     case STEP_DROP: buf_printf(text, "FEED DROP %s", name); break;
     case STEP_FINISHED: break;
     }
@@ -333,7 +333,7 @@ static void end_copy(struct sim *s, struct consumer *r)
     cover->feed_overflows += r->copy.overflowed;
     cover->feed_flushed += r->copy.flushed;
     feed_copy_deinit(&r->copy);
-    r->last[0] = r->last[1] = 0;
+    r->last[0] = r->last[1] = r->audited = 0;
 }
 
 static enum consumer_step after_read(struct feeds *w, const struct consumer *r, int64_t entries)
@@ -357,7 +357,9 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
     case STEP_READ_PENDING: return after_read(w, r, on_entries(r, c, raw));
     case STEP_AUDIT:
         r->audit_at = io_now(w->readers.io) + AUDIT_PAUSE;
-        if (!feed_copy_matches(&r->copy, raw)) return STEP_READ;
+        if (!feed_copy_is_whole(&r->copy) || !feed_copy_matches(&r->copy, r->audited, raw))
+            return STEP_READ;
+        if (++r->audited < FEED_SIM_KEYS) return STEP_AUDIT;
         SIM_COUNT(w->readers.s, feed_copies);
         end_copy(w->readers.s, r);
         return STEP_FINISHED;
@@ -373,7 +375,8 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 {
     struct feeds *w = ctx;
     struct consumer *r = &w->consumer[c->id];
-    if (how != OUTCOME_DONE) return;
+    /* The pool takes BUSYGROUP for a rejection with BUSY. */
+    if (how != OUTCOME_DONE && !bytes_starts_with(raw, "BUSYGROUP")) return;
     if (bytes_starts_with(raw, "-FEEDGAP")) {
         SIM_COUNT(w->readers.s, feed_gaps);
         r->step = STEP_DROP;
@@ -385,8 +388,6 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
     const struct consumer *r = &((struct feeds *)ctx)->consumer[c->id];
-    if (r->step == STEP_CREATE_GROUP && bytes_starts_with(text, "BUSYGROUP")) return true;
-    if (r->step == STEP_DROP) return bytes_starts_with(text, "NOFEED");
     return r->pauses && bytes_starts_with(text, "FEEDGAP") &&
            reply_find(text, r->backlog_bytes ? "the feed" : "no longer retains").data;
 }
