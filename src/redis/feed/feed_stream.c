@@ -153,7 +153,7 @@ static bool check_rights(const struct view *v, struct stream *s, struct reply *o
 {
     struct feed_stream f = {0};
     if (v->user) read_settings(s, &f);
-    for (uint8_t db = 0; v->user && db < v->databases; db++) {
+    for (uint8_t db = 0; v->user && db < KEYS_DATABASES; db++) {
         if (!(f.spec.databases >> db & 1) || user_may_read_matching(v->user, db, f.spec.pattern))
             continue;
         reply_errorf(out,
@@ -213,7 +213,7 @@ bool feed_stream_check_position(struct stream *s, struct stream_id after, struct
     if (at_end || stream_find(s, after, &p)) return !s->c.rows.view->missed;
     reply_errorf(out,
                  "FEEDGAP the feed '%.*s' has no entry " ID_FORMAT
-                 ", so it may have been created again or restored from a backup; " REMEDY
+                 ", so it may have been dropped and created again; " REMEDY
                  ", or find an id with XRANGE",
                  NAME_ARGS(name_of(s->c.o.key)), ID_ARGS(after));
     return false;

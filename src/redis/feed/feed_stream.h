@@ -12,7 +12,7 @@
  * - A reader has the right to read every key that the feed can report. Events are not filtered,
  *   because a consumer group would then lose the events that one of its members may not see.
  * - A read continues only from an id that this stream has issued and from which no entry is
- *   missing. That also detects a feed that was created again, or restored from a backup.
+ *   missing. That also detects a feed that was dropped and created again.
  *
  * All functions are pure functions of a view. */
 #ifndef SYNOD_REDIS_FEED_FEED_STREAM_H
