@@ -10,7 +10,6 @@
 #define CONSUMERS     3
 #define RESTARTS_MAX  3 /* after this many gaps, a consumer chooses a long retention */
 #define READ_COUNT    200
-#define AUDIT_PAUSE   (200 * MILLISECOND)
 #define COMMAND_WORDS (READ_COUNT + 3)
 
 enum consumer_step {
@@ -30,7 +29,7 @@ struct consumer {
     uint32_t restarts, max_entries, max_value;
     uint32_t backlog_bytes; /* 0 for the default */
     uint32_t audited;       /* the number of keys that were found equal to the database */
-    uint64_t wake_at, audit_at;
+    uint64_t wake_at;
     uint64_t last[2];          /* the id of the last entry that was applied */
     struct buf unacknowledged; /* ids, each preceded by a space */
     struct feed_copy copy;
@@ -309,18 +308,16 @@ static void on_entry(struct consumer *r, struct sim_client *c, struct bytes entr
     if (!feed_copy_apply(&r->copy, part[1])) fail_entry(c, r->copy.why, entry);
 }
 
-/* Applies the entries of a reply to XREAD or XREADGROUP, and returns their number. */
-static int64_t on_entries(struct consumer *r, struct sim_client *c, struct bytes raw)
+/* Applies the entries of a reply to XREAD or XREADGROUP. */
+static void on_entries(struct consumer *r, struct sim_client *c, struct bytes raw)
 {
     struct bytes stream, part[2], entry[READ_COUNT];
-    buf_clear(&r->unacknowledged);
-    if (reply_parse(raw).type == REPLY_TYPE_NIL) return 0;
+    if (reply_parse(raw).type == REPLY_TYPE_NIL) return;
     bool valid = reply_items(raw, &stream, 1) && reply_items(stream, part, 2);
     int64_t count = valid ? reply_parse(part[1]).number : 0;
     if (!valid || count > READ_COUNT || !reply_items(part[1], entry, (uint32_t)count))
-        return sim_client_fail_protocol(c, raw), 0;
+        return sim_client_fail_protocol(c, raw);
     for (int64_t i = 0; i < count; i++) on_entry(r, c, entry[i]);
-    return count;
 }
 
 static void end_copy(struct sim *s, struct consumer *r)
@@ -336,10 +333,10 @@ static void end_copy(struct sim *s, struct consumer *r)
     r->last[0] = r->last[1] = r->audited = 0;
 }
 
-static enum consumer_step after_read(struct feeds *w, const struct consumer *r, int64_t entries)
+static enum consumer_step after_read(struct feeds *w, struct consumer *r)
 {
-    if (entries && r->by_group) return STEP_ACKNOWLEDGE;
-    return w->quiet && !entries && io_now(w->readers.io) >= r->audit_at ? STEP_AUDIT : STEP_READ;
+    if (r->unacknowledged.size) return STEP_ACKNOWLEDGE;
+    return w->quiet && feed_copy_is_whole(&r->copy) ? STEP_AUDIT : STEP_READ;
 }
 
 /* A group's consumer applies only its pending entries, because an XREADGROUP from a lost connection
@@ -353,12 +350,13 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
         w->writing |= !r->snapshot;
         return r->by_group ? STEP_CREATE_GROUP : STEP_READ;
     case STEP_READ:
-        return r->by_group ? STEP_READ_PENDING : after_read(w, r, on_entries(r, c, raw));
-    case STEP_READ_PENDING: return after_read(w, r, on_entries(r, c, raw));
+    case STEP_READ_PENDING:
+        if (r->by_group && r->step == STEP_READ) return STEP_READ_PENDING;
+        on_entries(r, c, raw);
+        return after_read(w, r);
+    case STEP_ACKNOWLEDGE: buf_clear(&r->unacknowledged); return after_read(w, r);
     case STEP_AUDIT:
-        r->audit_at = io_now(w->readers.io) + AUDIT_PAUSE;
-        if (!feed_copy_is_whole(&r->copy) || !feed_copy_matches(&r->copy, r->audited, raw))
-            return STEP_READ;
+        if (!feed_copy_matches(&r->copy, r->audited, raw)) return STEP_READ;
         if (++r->audited < FEED_SIM_KEYS) return STEP_AUDIT;
         SIM_COUNT(w->readers.s, feed_copies);
         end_copy(w->readers.s, r);
@@ -422,11 +420,10 @@ struct feeds *feeds_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x66656564));
-    bool alone = s->options.mode == SIM_FEEDS;
-    if (!alone && (s->options.mode != SIM_SWARM || prng_below(&random, 8))) return NULL;
+    if (s->options.mode != SIM_FEEDS) return NULL;
     struct feeds *all = mem_zalloc(sizeof *all);
     all->flushes = prng_below(&random, 2);
-    all->flushes_all = all->flushes && alone && prng_below(&random, 2);
+    all->flushes_all = all->flushes && prng_below(&random, 2);
     (void)add_trace(&all->traces, FEED_SIM_DB); /* the serial number 0 is not used */
     for (uint32_t i = 0; i < FEED_SIM_DBS; i++) {
         struct writers *w = &all->writers[i];

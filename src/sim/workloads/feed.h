@@ -1,5 +1,4 @@
-/* The change feed workload, which runs in all seeds of SIM_FEEDS and in an eighth of those of
- * SIM_SWARM.
+/* The change feed workload, which runs in the mode SIM_FEEDS.
  *
  * Writers change strings and hashes in two databases, with plain commands, transactions, scripts,
  * expiry and flushes. The second database is full, so its keys are evicted. Three consumers each
