@@ -331,6 +331,24 @@ TEST(events_wait_in_the_outbox_while_the_stream_is_unreachable)
     tear_down(&f);
 }
 
+TEST(writers_continue_while_a_large_backlog_shrinks)
+{
+    struct fixture f;
+    set_up_apart(&f, "FEED CREATE f MATCH * MAXVALUE 1000000");
+    const struct feed_queue *q = NULL;
+    for (uint32_t i = 0; i < 2; i++)
+        if (group_of_key(&f, i, "{a}")->leading)
+            q = group_of_key(&f, i, "{a}")->leadership.feeds->queue;
+    cluster_isolate(&f.c, 0, true);
+    for (int i = 0; i < 120; i++) run(&f, "SETRANGE {a} 100000 x");
+    uint64_t backlog = q->bytes;
+    cluster_isolate(&f.c, 0, false);
+    for (int ms = 0; ms < 20000 && q->bytes == backlog; ms++) cluster_run(&f.c, 1);
+    run(&f, "SET {a} 1");
+    assert_in_range(q->bytes, backlog / 2, backlog - 1);
+    tear_down(&f);
+}
+
 TEST(a_full_outbox_ends_the_feed_with_an_error_and_writers_continue)
 {
     struct fixture f;

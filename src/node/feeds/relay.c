@@ -4,15 +4,14 @@
 #include "node/replica/replica.h"
 #include "node/router/router.h"
 #include "redis/feed/sink.h"
+#include "base/mem.h"
 
-#define MARK_INTERVAL_MS 1000
-#define RETRY_NS         (50 * MS)
-#define BATCH_BYTES_MAX  (256u << 10)
-/* The event loop waits for the disk at most this often per batch. Rows are on disk only after a
- * backlog or an election. */
-#define BATCH_DISK_READS_MAX 16
-#define BATCH_PARTIAL_MAX    8    /* the deletion of each such row reads a part of a hash */
-#define DELETIONS_MAX        2048 /* per evaluation, for a dropped feed */
+#define MARK_INTERVAL_MS  1000
+#define READ_RETRY_NS     (1000 * MS)
+#define RETRY_NS          (50 * MS)
+#define BATCH_BYTES_MAX   (512u << 10)
+#define BATCH_PARTIAL_MAX 8    /* the deletion of each such row reads a part of a hash */
+#define DELETIONS_MAX     2048 /* per evaluation, for a dropped feed */
 
 static uint64_t applied_entry(const struct shard *s)
 {
@@ -111,31 +110,19 @@ static bool may_end_before(const struct feed_queue *q, size_t i)
                                       feed_item_position(feed_queue_at(q, i))) != 0;
 }
 
-/* Appends the first committed rows to `rows`, and sets relay.sent to their number. Returns false if
- * the storage engine failed. */
-static bool read_batch(struct feed_queue *q, struct buf *rows)
+/* Returns the number of items in the next batch. */
+static size_t batch_count(const struct feed_queue *q)
 {
     const struct shard *s = q->outbox->group->shard;
     size_t bytes_max = s->effects_max / 8 < BATCH_BYTES_MAX ? s->effects_max / 8 : BATCH_BYTES_MAX;
     uint64_t committed = MUTANT(MUTANT_FEED_RELAYS_PENDING) ? UINT64_MAX : applied_entry(s);
-    uint32_t disk_reads = 0, partial = 0;
-    size_t i = 0;
+    size_t i = 0, bytes = 0, partial = 0;
     for (; i < feed_queue_count(q) && feed_queue_at(q, i)->entry <= committed; i++) {
-        uint8_t space[FEED_EVENT_KEY_SIZE];
-        struct bytes key = row_key(q, i, space), value;
-        bool full = rows->size + feed_queue_at(q, i)->bytes > bytes_max ||
-                    disk_reads >= BATCH_DISK_READS_MAX || partial >= BATCH_PARTIAL_MAX;
-        if (full && may_end_before(q, i)) break;
-        enum engine_result result = layers_get(s->layers, key, false, &value);
-        if (result == ENGINE_MISS) disk_reads++, result = layers_get(s->layers, key, true, &value);
-        if (result == ENGINE_E_IO) return false;
-        ASSERT(result == ENGINE_FOUND); /* INV-FEED-2 */
+        bytes += feed_queue_at(q, i)->bytes;
+        if ((bytes > bytes_max || partial >= BATCH_PARTIAL_MAX) && may_end_before(q, i)) break;
         partial += feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL;
-        buf_blob(rows, key);
-        buf_blob(rows, value);
     }
-    q->relay.sent = i;
-    return true;
+    return i;
 }
 
 static void on_appended(void *ctx, struct parsed_reply got)
@@ -156,7 +143,7 @@ static void on_appended(void *ctx, struct parsed_reply got)
     r->delivered = r->sent;
     q->overflowed |= !got.number;
     if (r->sent_mark) r->reported_ms = r->mark.ms, r->mark.ms = 0;
-    if (q->bytes > 2 * BATCH_BYTES_MAX || q->partial || q->bytes > q->feed->backlog_bytes_max / 8)
+    if (q->bytes > BATCH_BYTES_MAX || q->partial || q->bytes > q->feed->backlog_bytes_max / 8)
         timer_set(&n->timers, &q->outbox->group->schedule.tick_timer, n->now);
 }
 
@@ -165,6 +152,7 @@ static void send_batch(struct feed_queue *q, struct bytes rows)
     struct feed_outbox *o = q->outbox;
     const struct shard *s = o->group->shard;
     struct buf key = {0}, header = {0};
+    q->relay.sent_mark = reaches_mark(q, q->relay.sent);
     feed_stream_key(&key, q->feed->name);
     feed_batch_put_header(&header,
                           &(struct feed_batch_header){q->id, s->slot_lo, s->slot_hi,
@@ -178,6 +166,71 @@ static void send_batch(struct feed_queue *q, struct bytes rows)
         &(struct router_command){"synod|feed-append", args, 3, on_appended, q});
     buf_deinit(&key), buf_deinit(&header);
 }
+
+/* ---- reading a batch ---- */
+
+/* Returns false if a row is not in memory. */
+static bool read_from_memory(const struct feed_queue *q, struct buf *rows)
+{
+    for (size_t i = 0; i < q->relay.sent; i++) {
+        uint8_t space[FEED_EVENT_KEY_SIZE];
+        struct bytes key = row_key(q, i, space), value;
+        if (layers_get(q->outbox->group->shard->layers, key, false, &value) != ENGINE_FOUND)
+            return false;
+        buf_blob(rows, key);
+        buf_blob(rows, value);
+    }
+    return true;
+}
+
+static void read_run(void *ctx) /* on a pool thread */
+{
+    struct feed_read *r = ctx;
+    struct buf value = {0};
+    for (size_t at = 0; at < r->keys.size && !r->failed; at += FEED_EVENT_KEY_SIZE) {
+        struct bytes key = bytes_of(r->keys.data + at, FEED_EVENT_KEY_SIZE);
+        buf_clear(&value);
+        enum engine_result result = layers_pin_fetch(r->pin, key, &value);
+        ASSERT(result != ENGINE_ABSENT); /* INV-FEED-2 */
+        r->failed = result != ENGINE_FOUND;
+        buf_blob(&r->rows, key);
+        buf_blob(&r->rows, buf_bytes(&value));
+    }
+    buf_deinit(&value);
+}
+
+static void read_done(void *ctx)
+{
+    struct feed_read *read = ctx;
+    struct feed_queue *q = read->queue;
+    node_begin_event(q->outbox->node);
+    if (!feed_outbox_release(q->outbox)) return;
+    struct group *g = q->outbox->group;
+    bool same_feed = q->relay.sending == q->id, failed = read->failed;
+    q->relay.sending = 0;
+    q->relay.read = NULL;
+    if (same_feed && !failed) send_batch(q, buf_bytes(&read->rows));
+    feed_read_free(read);
+    group_mark_active(g);
+    if (!failed) return;
+    q->relay.retry_at = g->node->now + READ_RETRY_NS;
+    (void)rebuild_on_read_error(g);
+}
+
+static void read_start(struct feed_queue *q)
+{
+    struct feed_read *r = q->relay.read = mem_zalloc(sizeof *r);
+    uint8_t space[FEED_EVENT_KEY_SIZE];
+    r->work = (struct io_work){.run = read_run, .done = read_done, .ctx = r};
+    r->queue = q;
+    r->pin = layers_pin_new(q->outbox->group->shard->layers);
+    for (size_t i = 0; i < q->relay.sent; i++) buf_append_bytes(&r->keys, row_key(q, i, space));
+    q->relay.sending = q->id;
+    q->outbox->references++;
+    io_work(q->outbox->node->io, &r->work);
+}
+
+/* ---- ticks ---- */
 
 static void relay(struct feed_queue *q)
 {
@@ -194,13 +247,9 @@ static void relay(struct feed_queue *q)
     if (r->delivered && !delete_delivered(q)) return group_schedule_tick(g, 0);
     if (dropping) return;
     if (!r->mark.ms && q->outbox->mark.ms > r->reported_ms) r->mark = q->outbox->mark;
-    if (read_batch(q, &rows)) {
-        r->sent_mark = reaches_mark(q, r->sent);
-        if (r->sent || r->sent_mark) send_batch(q, buf_bytes(&rows));
-    } else {
-        r->retry_at = g->node->now + 20 * RETRY_NS;
-        (void)rebuild_on_read_error(g);
-    }
+    r->sent = batch_count(q);
+    if (!r->sent && !reaches_mark(q, 0)) return;
+    read_from_memory(q, &rows) ? send_batch(q, buf_bytes(&rows)) : read_start(q);
     buf_deinit(&rows);
 }
 
@@ -208,8 +257,6 @@ void feed_relay_tick(struct feed_outbox *o)
 {
     if (!feed_outbox_is_loaded(o) || !o->catalog.count) return;
     mark_tick(o);
-    o->references++; /* a read error can end the term */
-    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX && o->group; q++)
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
         if (q->feed) relay(q);
-    (void)feed_outbox_release(o);
 }

@@ -24,6 +24,17 @@ static struct feed_queue *queue_of(struct feed_outbox *o, uint64_t id)
     return NULL;
 }
 
+static bool is_recording(const struct feed_queue *q)
+{
+    return q->feed && q->feed->state != FEED_DROPPING && !q->overflowed;
+}
+
+static bool is_behind(const struct feed_queue *q)
+{
+    return is_recording(q) &&
+           (q->bytes >= DELAY_BYTES || q->bytes >= q->feed->backlog_bytes_max / 4);
+}
+
 static struct feed_item item_of(const struct feed_event_key *k, struct bytes value)
 {
     struct feed_event e;
@@ -39,16 +50,23 @@ static void queue_push(struct feed_queue *q, const struct feed_item *item)
     if (!feed_queue_count(q)) q->progress_at = q->outbox->node->now;
     buf_append(&q->items, item, sizeof *item);
     q->bytes += item->bytes;
+    q->credit_bytes -= item->bytes;
     q->partial += item->kind == FEED_EVENT_PARTIAL;
     q->overflowed |= item->kind == FEED_EVENT_OVERFLOW;
 }
 
+/* Writers may replace half of what the relay removes. They thus continue while a large backlog
+ * shrinks. */
 void feed_queue_pop(struct feed_queue *q, size_t count)
 {
+    uint64_t before = q->bytes;
     for (size_t i = 0; i < count; i++) {
         q->bytes -= feed_queue_at(q, i)->bytes;
         q->partial -= feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL;
     }
+    bool stalled = q->outbox->node->now >= q->progress_at + STALL_NS;
+    if (q->credit_bytes > 0 || stalled || !is_behind(q)) q->credit_bytes = 0;
+    q->credit_bytes += (int64_t)(before - q->bytes) / 2;
     size_t at = (q->head + count) * sizeof(struct feed_item);
     buf_drop_consumed(&q->items, &at);
     q->head = at / sizeof(struct feed_item);
@@ -62,7 +80,8 @@ static void assign_queues(struct feed_outbox *o)
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if ((q->feed = feed_catalog_find(&o->catalog, q->id))) continue;
         buf_deinit(&q->items);
-        *q = (struct feed_queue){.outbox = o, .relay.sending = q->relay.sending};
+        *q = (struct feed_queue){
+            .outbox = o, .relay.sending = q->relay.sending, .relay.read = q->relay.read};
     }
     for (const struct feed *f = o->catalog.feed; f < o->catalog.feed + o->catalog.count; f++) {
         if (queue_of(o, f->id)) continue;
@@ -70,11 +89,6 @@ static void assign_queues(struct feed_outbox *o)
         q->feed = f;
         q->id = f->id;
     }
-}
-
-static bool is_recording(const struct feed_queue *q)
-{
-    return q->feed && q->feed->state != FEED_DROPPING && !q->overflowed;
 }
 
 /* Returns true while the group may have outbox rows of a feed that is being dropped. */
@@ -97,18 +111,15 @@ void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, 
     }
 }
 
-static bool is_behind(const struct feed_queue *q)
-{
-    return is_recording(q) &&
-           (q->bytes >= DELAY_BYTES || q->bytes >= q->feed->backlog_bytes_max / 4);
-}
-
 bool feed_outbox_delays_changes(struct group *g)
 {
     const struct feed_outbox *o = g->leadership.feeds;
-    for (int i = 0; o && i < FEEDS_MAX; i++)
-        if (is_behind(&o->queue[i]) && !group_due(g, o->queue[i].progress_at + STALL_NS))
-            return true;
+    for (int i = 0; o && i < FEEDS_MAX; i++) {
+        const struct feed_queue *q = &o->queue[i];
+        if (!is_behind(q) || (q->credit_bytes > 0 && q->bytes < q->feed->backlog_bytes_max / 2))
+            continue;
+        if (!group_due(g, q->progress_at + STALL_NS)) return true;
+    }
     return false;
 }
 
@@ -318,11 +329,22 @@ bool feed_outbox_is_loaded(struct feed_outbox *o)
 
 /* ---- opening and closing ---- */
 
+void feed_read_free(struct feed_read *r)
+{
+    if (!r) return;
+    layers_pin_free(r->pin);
+    buf_deinit(&r->keys), buf_deinit(&r->rows);
+    mem_free(r);
+}
+
 static void destroy(struct feed_outbox *o)
 {
     list_remove(&o->link);
     load_free(o);
-    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) buf_deinit(&q->items);
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        buf_deinit(&q->items);
+        feed_read_free(q->relay.read);
+    }
     feed_builder_deinit(&o->builder);
     buf_deinit(&o->catalog_row);
     mem_free(o);

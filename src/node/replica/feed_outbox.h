@@ -31,10 +31,21 @@ struct feed_mark {
     uint64_t entry;
 };
 
+/* The reading of a batch's rows on a pool thread. */
+struct feed_read {
+    struct io_work work;
+    struct feed_queue *queue;
+    struct layers_pin *pin;
+    struct buf keys, rows;
+    bool failed;
+};
+void feed_read_free(struct feed_read *r); /* NULL is allowed */
+
 /* The state of node/feeds/relay.c for one queue. */
 struct feed_relay {
-    uint64_t sending; /* the feed of the batch that is in flight; 0: none */
-    size_t sent;      /* the items in that batch */
+    uint64_t sending;       /* the feed of the batch that is in flight; 0: none */
+    size_t sent;            /* the items in that batch */
+    struct feed_read *read; /* NULL unless that batch is still being read */
     bool sent_mark;
     size_t delivered;      /* the first items, which the stream has and which await deletion */
     struct feed_mark mark; /* the next mark to report */
@@ -49,6 +60,7 @@ struct feed_queue {
     struct buf items;        /* an array of struct feed_item */
     size_t head;             /* the number of removed items at its start */
     uint64_t bytes;
+    int64_t credit_bytes; /* how much writers may add although the relay is behind */
     uint64_t partial;     /* items of kind FEED_EVENT_PARTIAL */
     bool overflowed;      /* no more events are recorded */
     uint64_t progress_at; /* when items were last removed, or the queue was last empty */
