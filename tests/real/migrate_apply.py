@@ -16,10 +16,10 @@ from sources import KINDS, REDIS_7, REDIS_8, VALKEY, Server, SourceCluster, cont
 LIBRARY = "#!lua name={0}\nredis.register_function('{1}', function() return 1 end)"
 
 
-def follow(env, source, masters=None, nodes=1, groups="auto", options=()):
+def follow(env, source, masters=None, groups="auto"):
     """Starts a migration into a new cluster, and waits until it follows the source."""
-    cluster = env.cluster(nodes=nodes, groups=groups, log_mib=64).up()
-    migration = Migration(env, cluster, source.url, *options).start()
+    cluster = env.cluster(nodes=1, groups=groups, log_mib=64).up()
+    migration = Migration(env, cluster, source.url).start()
     migration.wait_caught_up(masters or [source])
     return cluster.nodes[0], migration
 
@@ -228,6 +228,32 @@ def values_and_transactions_beyond_the_limits(env):
         c.pipeline([("MULTI",), *(command for i in range(60) for command in [("COPY", "k0", f"copy{i}"), ("INCR", "n")]), ("EXEC",)])
     expect_converged(migration, node, source)
     expect("in parts" in migration.output() and full_copies(source) == 1, migration.output())
+
+
+@scenario(limit=240)
+def a_request_that_makes_a_small_node_close_the_connection_is_fetched(env):
+    source, cluster = Server(env, REDIS_7), env.cluster(nodes=1, groups="auto")
+    cluster.nodes[0].extra = ["--profile", "small"]
+    migration = Migration(env, cluster.up(), source.url).start()
+    migration.wait_caught_up([source])
+    source.do("RPUSH", "list", *[os.urandom(100000)] * 90)
+    source.do("RPUSH", "list", "last")
+    migration.wait("the list is complete", lambda: cluster.nodes[0].do("LINDEX", "list", 90) == b"last" and not has_stale_keys(cluster.nodes[0]))
+    expect(cluster.nodes[0].do("LLEN", "list") == 91)
+
+
+@scenario()
+def failures_that_overflow_the_list_are_counted_until_a_new_copy(env):
+    source = Server(env, REDIS_8)
+    node, migration = follow(env, source)
+    source.do("EVAL", "for i = 1, 400 do redis.call('ARSET', string.rep('k', 100) .. i, 0, 'x') end", 0)
+    source.do("EVAL", "for i = 1, 400 do redis.call('DEL', string.rep('k', 100) .. i) end", 0)
+    migration.wait_caught_up([source])
+    migration.wait("the remedy is shown", lambda: "--recopy" in migration.output())
+    expect(run(migration.command("--promote")).returncode != 0)
+    migration.kill()
+    migration.options = ["--recopy"]
+    expect_converged(migration.start(), node, source)
 
 
 @scenario(limit=240)
