@@ -226,8 +226,10 @@ def values_and_transactions_beyond_the_limits(env):
         c.pipeline([("MULTI",), *(command for i in range(45) for command in [("SET", f"k{i}", mebibyte), ("INCR", "n")]), ("EXEC",)])
         # The next transaction is short, but writes more than one log entry can hold.
         c.pipeline([("MULTI",), *(command for i in range(60) for command in [("COPY", "k0", f"copy{i}"), ("INCR", "n")]), ("EXEC",)])
-    expect_converged(migration, node, source)
-    expect("in parts" in migration.output() and full_copies(source) == 1, migration.output())
+    migration.wait("a part of a transaction is committed", lambda: node.do("EXISTS", "n"))
+    migration.kill()
+    expect_converged(migration.start(), node, source)
+    expect("in parts" in migration.log.read_text() and full_copies(source) == 1, migration.output())
 
 
 @scenario(limit=240)
