@@ -37,8 +37,8 @@
 #define FOLLOW_BOUND (4 * LIVENESS_BOUND)
 /* An upload to a node that has become unreachable must time out first. */
 #define BACKUP_BOUND (6 * LIVENESS_BOUND)
-/* The scan for a feed's initial data takes a round trip for each database of each group. */
-#define FEEDS_BOUND       (30 * LIVENESS_BOUND)
+/* The scans for the feeds' initial data take round trips to each group, one after the other. */
+#define FEEDS_BOUND       (9 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000

@@ -173,8 +173,7 @@ static bool apply_event(struct feed_copy *c, const struct event *e)
     if (e->time_ms < c->marker_ms)
         return fail(c, "F2: a marker with the time %lld precedes it", (long long)c->marker_ms);
     if (e->time_ms > c->newest_event_ms) c->newest_event_ms = e->time_ms;
-    bool has_expired = k->expire_ms > 0 && k->expire_ms != e->expire_ms && is(e->op, "incr");
-    if (type != k->type || has_expired || is(e->fields, "all")) clear_key(k);
+    if (type != k->type || is(e->fields, "all")) clear_key(k);
     k->type = type;
     k->expire_ms = e->expire_ms;
     if (type == FEED_KEY_HASH) return apply_fields(c, k, e);

@@ -405,7 +405,7 @@ static void start_consumers(struct feeds *w, struct sim *s, struct prng *random)
         r->snapshot = i > 0 || w->writing;
         r->by_group = prng_below(random, 2);
         r->pauses = i == 2;
-        r->max_entries = r->pauses ? 50 + (uint32_t)prng_below(random, 300) : 1000000;
+        r->max_entries = r->pauses ? 50 + (uint32_t)prng_below(random, 150) : 1000000;
         if (r->pauses && prng_below(random, 2)) r->backlog_bytes = 4096, r->max_entries *= 20;
         r->max_value = prng_below(random, 2) ? 64 : 4096;
         r->wake_at = r->snapshot ? prng_below(random, i == 1 ? 20000 : 5000) * MILLISECOND : 0;
@@ -413,6 +413,7 @@ static void start_consumers(struct feeds *w, struct sim *s, struct prng *random)
     w->readers = (struct client_pool){.ops = &reader_ops, .ctx = w, .count = CONSUMERS};
     prng_init(&w->readers.random, prng_u64(random));
     client_pool_start(&w->readers, s);
+    w->readers.think_ns += 20 * MILLISECOND;
     w->readers.timeout_ns += SECOND; /* for BLOCK, and for FEED CREATE to reach every group */
 }
 
@@ -433,7 +434,7 @@ struct feeds *feeds_new(struct sim *s)
         w->pool.shares_nodes = w->pool.in_bursts = prng_below(&random, 2);
         prng_init(&w->pool.random, prng_u64(&random));
         client_pool_start(&w->pool, s);
-        w->pool.think_ns += 15 * MILLISECOND; /* keeps a run cheap */
+        w->pool.think_ns += 30 * MILLISECOND; /* keeps a run cheap */
     }
     start_consumers(all, s, &random);
     SIM_COUNT(s, feed_runs);
