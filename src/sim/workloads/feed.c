@@ -189,6 +189,10 @@ static bool next_write(void *ctx, struct sim_client *c)
     world_log(w->pool.s->w, w->pool.s->clients_host, "feed write %u in database %u: %.*s", serial,
               w->pool.db, (int)text.size, (const char *)text.data);
     put_commands(c, &text);
+    if (interactive && !client_pool_draw(&w->pool, 0, 2)) { /* so that a feed may begin meanwhile */
+        c->pause_after = (uint32_t)client_pool_draw(&w->pool, 3, 4);
+        c->pause_ns = client_pool_draw(&w->pool, 1, 1000) * MILLISECOND;
+    }
     return true;
 }
 
