@@ -425,10 +425,13 @@ struct feeds *feeds_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x66656564));
-    if (s->options.mode != SIM_FEEDS) return NULL;
+    bool alone = s->options.mode == SIM_FEEDS;
+    bool mixes = s->options.mode == SIM_BACKUPS || s->options.mode == SIM_SWARM;
+    if (!alone && (!mixes || prng_below(&random, s->options.mode == SIM_BACKUPS ? 4 : 64)))
+        return NULL;
     struct feeds *all = mem_zalloc(sizeof *all);
     all->flushes = prng_below(&random, 2);
-    all->flushes_all = all->flushes && prng_below(&random, 2);
+    all->flushes_all = alone && all->flushes && prng_below(&random, 2);
     (void)add_trace(&all->traces, FEED_SIM_DB); /* the serial number 0 is not used */
     for (uint32_t i = 0; i < FEED_SIM_DBS; i++) {
         struct writers *w = &all->writers[i];

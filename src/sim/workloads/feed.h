@@ -1,4 +1,5 @@
-/* The change feed workload, which runs in the mode SIM_FEEDS.
+/* The change feed workload, which runs in all seeds of SIM_FEEDS, in a quarter of those of
+ * SIM_BACKUPS, and in one of 64 of those of SIM_SWARM.
  *
  * Writers change strings and hashes in two databases, with plain commands, transactions, scripts,
  * expiry and flushes. The second database is full, so its keys are evicted. Three consumers each
