@@ -98,6 +98,8 @@ static const struct {
     {3, "EVAL redis.call('SET',KEYS[1],ARGV[1]);redis.call('SET',ARGV[2],ARGV[1]) 1 @ $ @"},
     {1, "EVAL redis.call('SET',KEYS[1],9);return(redis.call('HSET',KEYS[2],'f1',9)) 2 # %"},
     {1, "EVAL for\ti=0,ARGV[1]-1\tdo\tredis.call('HSET',KEYS[1],'f'..i,i)end 1 % 400"},
+    /* The events of this script exceed a small BACKLOG at once. */
+    {1, "EVAL for\ti=1,4\tdo\tredis.call('SET',KEYS[i],string.rep('x',3000))end 4 # # # #"},
     {5, "HSET % & 3 & ~"},
     {2, "HSETEX % PX ^ FIELDS 2 & 1 & 2"},
     {1, "HPEXPIRE % ^ FIELDS 2 & &"},
@@ -331,7 +333,6 @@ static void end_copy(struct sim *s, struct consumer *r)
     cover->feed_snapshot_events += r->copy.snapshots;
     cover->feed_expired += r->copy.expired;
     cover->feed_evicted += r->copy.evicted;
-    cover->feed_overflows += r->copy.overflowed;
     cover->feed_flushed += r->copy.flushed;
     feed_copy_deinit(&r->copy);
     r->last[0] = r->last[1] = r->audited = 0;
@@ -381,6 +382,7 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
     if (how != OUTCOME_DONE && !bytes_starts_with(raw, "BUSYGROUP")) return;
     if (bytes_starts_with(raw, "-FEEDGAP")) {
         SIM_COUNT(w->readers.s, feed_gaps);
+        if (reply_find(raw, "has stopped").data) SIM_COUNT(w->readers.s, feed_overflows);
         r->step = STEP_DROP;
     } else {
         r->step = next_step(w, c, raw);
