@@ -251,10 +251,13 @@ static bool has_all_writes(struct feed_copy *c)
     return true;
 }
 
-bool feed_copy_is_whole(struct feed_copy *c)
+bool feed_copy_is_whole(struct feed_copy *c, bool needs_markers)
 {
+    if (!needs_markers) return has_all_writes(c);
     if (!c->complete) return fail(c, "no marker has ended the initial data");
-    if (c->marker_ms <= c->newest_event_ms) return fail(c, "no marker covers the last event");
+    if (c->marker_ms <= c->newest_event_ms)
+        return fail(c, "the last marker is %lld ms behind the last event",
+                    (long long)(c->newest_event_ms - c->marker_ms));
     return has_all_writes(c);
 }
 

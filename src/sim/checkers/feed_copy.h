@@ -65,9 +65,9 @@ struct feed_copy {
 void feed_copy_deinit(struct feed_copy *c);
 /* Checks and applies one entry. `fields` is the RESP array of its names and values. */
 bool feed_copy_apply(struct feed_copy *c, struct bytes fields);
-/* Checks that the copy has the initial data, the writes that F5 requires, and a marker after them.
- */
-bool feed_copy_is_whole(struct feed_copy *c);
+/* Checks that the copy has the writes that F5 requires. With `needs_markers`, a marker must also
+ * have ended the initial data, and be later than every event. */
+bool feed_copy_is_whole(struct feed_copy *c, bool needs_markers);
 /* Compares the key "fed:`key`" with `contents`, a RESP array with an item [type, expiry time,
  * value] for each database. The value of a hash is an array of names and values. */
 bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents);

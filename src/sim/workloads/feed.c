@@ -1,16 +1,18 @@
 #include "sim/workloads/feed.h"
 
+#include "sim/checkers/commit_log.h"
 #include "sim/checkers/feed_copy.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define HOT_STRINGS   8 /* the first keys; most writes of strings go to them */
-#define HOT_HASHES    4 /* the next keys */
-#define EVICT_BYTES   1200
-#define CONSUMERS     3
-#define RESTARTS_MAX  3 /* after this many gaps, a consumer chooses a long retention */
-#define READ_COUNT    200
-#define COMMAND_WORDS (READ_COUNT + 3)
+#define HOT_STRINGS        8 /* the first keys; most writes of strings go to them */
+#define HOT_HASHES         4 /* the next keys */
+#define EVICT_BYTES        1200
+#define CONSUMERS          3
+#define RESTARTS_MAX       3 /* after this many gaps, a consumer chooses a long retention */
+#define CLOCK_ERROR_MS_MAX 30000
+#define READ_COUNT         200
+#define COMMAND_WORDS      (READ_COUNT + 3)
 
 enum consumer_step {
     STEP_CREATE,
@@ -341,7 +343,10 @@ static void end_copy(struct sim *s, struct consumer *r)
 static enum consumer_step after_read(struct feeds *w, struct consumer *r)
 {
     if (r->unacknowledged.size) return STEP_ACKNOWLEDGE;
-    return w->quiet && feed_copy_is_whole(&r->copy) ? STEP_AUDIT : STEP_READ;
+    /* A group's time never goes back, so markers lag for as long as the clocks were wrong. */
+    const struct commit_log *log = w->readers.s->commit_log;
+    bool needs_markers = log->ahead_ms + log->behind_ms < CLOCK_ERROR_MS_MAX;
+    return w->quiet && feed_copy_is_whole(&r->copy, needs_markers) ? STEP_AUDIT : STEP_READ;
 }
 
 /* A group's consumer applies only its pending entries, because an XREADGROUP from a lost connection
