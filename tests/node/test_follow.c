@@ -324,6 +324,25 @@ TEST(a_connection_cannot_write_after_its_run)
     tear_down(&f);
 }
 
+TEST(abandoning_deletes_the_checkpoints_without_beginning_a_run)
+{
+    struct fixture f;
+    set_up(&f, 1, 2);
+    client_check(f.tool, "SYNOD FOLLOW ADVANCE s \"\" 1", OK);
+    client_check(f.app, "SYNOD FOLLOW ABANDON", OK);
+    expect_stale(&f, f.tool);
+    expect_in(call(&f, f.app, "SYNOD FOLLOW STATUS"), "sources\r\n*0\r\n");
+    client_check(f.app, "SYNOD FOLLOW START", ":2\r\n");
+    client_check(f.tool, "SYNOD FOLLOW ATTACH", ":2\r\n");
+    client_check(f.tool, "SYNOD FOLLOW ADVANCE s \"\" 1", OK);
+    client_check(f.app, "SYNOD FOLLOW STOP", OK);
+    client_check(f.app, "SYNOD FOLLOW ABANDON", OK);
+    expect_in(call(&f, f.app, "SYNOD FOLLOW STATUS"),
+              "off\r\n$3\r\nrun\r\n:2\r\n$7\r\nsources\r\n*0\r\n");
+    client_check(f.app, "MSET {a} 1 {b} 1", OK);
+    tear_down(&f);
+}
+
 TEST(a_node_that_missed_the_start_expires_nothing_as_leader)
 {
     struct fixture f;

@@ -1,8 +1,8 @@
 /* SYNOD FOLLOW, on the client's node (redis/command/follow.h).
  *
- * START, TAKEOVER and STOP take three steps: group 0 chooses the epoch, each group stores it in the
- * order of the slots, and group 0 records that all have it. Each step may be repeated, so an
- * interrupted command is simply sent again. Splits and merges cannot undo a step, because the
+ * START, TAKEOVER, STOP and ABANDON take three steps: group 0 chooses the epoch, each group stores
+ * it in the order of the slots, and group 0 records that all have it. Each step may be repeated, so
+ * an interrupted command is simply sent again. Splits and merges cannot undo a step, because the
  * groups that they create have the highest epoch of their parents.
  *
  * The progress of a command is kept in its request: fanout.sum is the epoch, fanout.cursor is the
@@ -33,7 +33,7 @@ static void put_locks(struct bytes *out)
     for (uint32_t i = 0; i < FOLLOW_LOCKS; i++) out[i] = follow_lock(i);
 }
 
-/* ---- START, TAKEOVER and STOP ---- */
+/* ---- START, TAKEOVER, STOP and ABANDON ---- */
 
 static void on_step(void *ctx, struct parsed_reply got);
 
@@ -170,7 +170,8 @@ const struct command *follow_resolve(const struct client *c, const struct cmd_ar
 static void local_follow(struct local_context *l)
 {
     struct follow_step step;
-    bool switches = arg_is(l, 2, "start") || arg_is(l, 2, "takeover") || arg_is(l, 2, "stop");
+    bool switches = arg_is(l, 2, "start") || arg_is(l, 2, "takeover") || arg_is(l, 2, "stop") ||
+                    arg_is(l, 2, "abandon");
     if (l->a->count == 3 && switches) return switch_mode(l);
     if (l->a->count == 3 && arg_is(l, 2, "status")) return status(l);
     if (l->a->count <= 4 && arg_is(l, 2, "attach")) return attach(l);

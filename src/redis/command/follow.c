@@ -42,8 +42,8 @@ const char *follow_error(uint8_t refusal)
     switch (refusal) {
     case VIEW_FOLLOWING:
         return "READONLY this cluster is following another server; nothing was changed. Write to "
-               "the source, or end the migration with `synod migrate --promote` (SYNOD FOLLOW "
-               "STOP abandons it)";
+               "the source, or end the migration with `synod migrate --promote` or `synod "
+               "migrate --abandon`";
     case VIEW_NOT_FOLLOWING:
         return "NOTFOLLOWING this connection's run of follow mode is not on; nothing was changed. "
                "Check SYNOD FOLLOW STATUS";
@@ -81,8 +81,9 @@ const struct command *follow_step_parse(const struct cmd_args *a, struct follow_
 {
     bool advance = a->count == 6 && bytes_equal_nocase(a->v[2], "advance");
     if (!advance && !(a->count == 5 && bytes_equal_nocase(a->v[2], "note"))) {
-        reply_error(out, "ERR syntax: SYNOD FOLLOW ADVANCE name old new | NOTE name text, or "
-                         "outside MULTI also START | TAKEOVER | STOP | STATUS | ATTACH [run]");
+        reply_error(out,
+                    "ERR syntax: SYNOD FOLLOW ADVANCE name old new | NOTE name text, or "
+                    "outside MULTI also START | TAKEOVER | STOP | ABANDON | STATUS | ATTACH [run]");
         return NULL;
     }
     if (!a->v[3].size || a->v[3].size > FOLLOW_NAME_MAX ||
@@ -239,14 +240,15 @@ static void delete_sources(struct view *v)
 /* Checkpoints do not outlive a time without the mode, in which keys may have changed. */
 static void follow_switch(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    bool on = !bytes_equal_nocase(a->v[2], "stop"), was_on = view_is_following(v);
+    bool abandon = bytes_equal_nocase(a->v[2], "abandon");
+    bool on = !abandon && !bytes_equal_nocase(a->v[2], "stop"), was_on = view_is_following(v);
     bool takeover = bytes_equal_nocase(a->v[2], "takeover");
     uint64_t epoch = (uint64_t)v->follow.epoch + (takeover ? 2 : on != was_on);
     if (takeover && !was_on) return view_refuse(v, VIEW_NOT_FOLLOWING);
     if (epoch >= UINT32_MAX)
         return reply_error(out, "ERR this cluster has used all its runs of follow mode; migrate "
                                 "into a new cluster");
-    if (on && !was_on) delete_sources(v);
+    if (abandon || (on && !was_on)) delete_sources(v);
     view_raise_follow_epoch(v, (uint32_t)epoch);
     reply_i64(out, (int64_t)epoch);
 }
@@ -325,6 +327,6 @@ const struct command follow_commands[] = {
     STEP("follow-status", -3, CMD_READONLY, 2, -1, follow_status,
          "Returns the state of follow mode and the sources"),
     STEP("follow-switch", -4, CMD_WRITE, 3, -1, follow_switch,
-         "Chooses the follow epoch for START, TAKEOVER or STOP"),
+         "Chooses the follow epoch for START, TAKEOVER, STOP or ABANDON"),
 };
 const size_t follow_command_count = sizeof follow_commands / sizeof *follow_commands;

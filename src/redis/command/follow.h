@@ -18,7 +18,7 @@
  *
  * Internal subcommands of SYNOD. `locks` stands for all lock names, and numbers are decimal.
  *
- *   FOLLOW-SWITCH action locks   gives group 0 the epoch for START, TAKEOVER or STOP; returns it
+ *   FOLLOW-SWITCH action locks   gives group 0 the epoch for an action such as START; returns it
  *   FOLLOW-GROUP slot epoch      gives the slot's group this epoch; replies with the group's end
  *   FOLLOW-SETTLE lock epoch     records that all groups have the epoch
  *   FOLLOW-STATUS locks          replies as SYNOD FOLLOW STATUS does

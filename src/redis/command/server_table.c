@@ -586,8 +586,8 @@ const struct command local_commands[] = {
     SUB("follow", "synod", -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOBEGIN | CMD_FENCE, "cluster",
         "synod 0.10", "O(N) where N is the number of groups or sources",
         "Controls the mode in which only a live migration writes, and stores its checkpoints",
-        "<START | TAKEOVER | STOP | STATUS | ATTACH [run] | ADVANCE name old new | NOTE name "
-        "text>",
+        "<START | TAKEOVER | STOP | ABANDON | STATUS | ATTACH [run] | ADVANCE name old new | NOTE "
+        "name text>",
         .kind = CMD_IS_FOLLOW, .cluster_version = FOLLOW_CLUSTER_VERSION),
     SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
         "O(N) where N is the number of nodes",
