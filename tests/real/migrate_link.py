@@ -237,12 +237,12 @@ def only_a_complete_and_valid_dump_replaces_the_data(env):
     dump, mark = (source.dir / "dump.rdb").read_bytes(), b"m" * 40
     begin = b"\n\n+FULLRESYNC %s 100\r\n\n" % (b"a" * 40)
     whole = begin + b"$EOF:" + mark + b"\r\n" + dump + mark + encode(["INCR", "n"])
-    m = Migration(env, cluster, scripted_master(env, source, [
-        [b"-LOADING Redis is loading the dataset in memory\r\n"], [b"+CONTINUE\r\n"], [b"x" * 1000],
-        [begin, b"$%d\r\n" % len(dump), dump[:-1]], [bytes([byte]) for byte in whole]])).start()
+    answers = [[b"-LOADING Redis is loading the dataset in memory\r\n"], [b"+CONTINUE\r\n"], [b"x" * 1000],
+               [begin, b"$%d\r\n" % len(dump), dump[:-1]], [bytes([byte]) for byte in whole]]
+    m = Migration(env, cluster, scripted_master(env, source, answers)).start()
     m.wait("the dump and the stream are applied", lambda: cluster.any().do("GET", "n") == b"42")
     m.kill()
-    m.url = scripted_master(env, source, [[begin, b"$%d\r\n" % len(dump), dump.replace(b"\x01n", b"\x01o")]])
+    answers.append([begin, b"$%d\r\n" % len(dump), dump.replace(b"\x01n", b"\x01o")])
     expect(m.start().process.wait(60) == 1 and "checksum" in m.output(), m.output())
     expect(cluster.any().do("GET", "n") == b"42" and not spool_files(env), spool_files(env))
 
@@ -365,7 +365,7 @@ def a_node_that_hangs_during_the_copy_cannot_write_old_values_later(env):
             source.do("DEL", *keys[at:at + 1000])
         m.wait_caught_up([source])
         # Whether the node executes its old requests depends on timing, so the fence is checked too.
-        expect(cluster.execute("SYNOD", "FOLLOW", "STATUS")[3] > 1 or not is_early, "the copy's run has not ended")
+        expect(cluster.execute("SYNOD", "FOLLOW", "STATUS")[3] > 2 or not is_early, "the copy's run has not ended")
     cluster.wait_ready().expect_equal_digests()
     expect_same(m, source)
     cluster.nodes[0].kill()

@@ -357,7 +357,7 @@ def the_fallback_survives_restarts_and_failovers(env):
             # Each flush would start a new copy, which would hide a missed change.
             workload.lines = [line for line in workload.lines if "FLUSHDB" not in line and "SWAPDB" not in line]
             workload.wait_progress(200)
-            tool(m, "--verify")
+            expect(run(m.command("--verify"), timeout=300).returncode in (0, 3), "the sides differ")
             cluster.nodes[0].kill()
             workload.wait_progress(2000)
             with Counters(source) as counters:

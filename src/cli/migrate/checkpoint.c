@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define LINE_BYTES_MAX 192
+#define LINE_BYTES_MAX 224
 
 static const char *const phase_name[] = {[CHECKPOINT_COPYING] = "copying",
                                          [CHECKPOINT_FOLLOWING] = "following",
@@ -21,9 +21,9 @@ void checkpoint_encode(const struct checkpoint *c, struct buf *out)
 {
     if (c->phase == CHECKPOINT_NONE) return;
     buf_printf(out,
-               "v1 %s owner=%016" PRIx64 " sequence=%" PRIu64 " replid=%s offset=%" PRId64
-               " database=%" PRIu64,
-               phase_name[c->phase], c->owner, c->sequence,
+               "v1 %s url=%016" PRIx64 " owner=%016" PRIx64 " sequence=%" PRIu64
+               " replid=%s offset=%" PRId64 " database=%" PRIu64,
+               phase_name[c->phase], c->url_hash, c->owner, c->sequence,
                c->replication_id[0] ? c->replication_id : "-", c->position.offset,
                c->position.database);
     if (stale_keys_total(&c->position.stale) == 0) return;
@@ -43,10 +43,10 @@ bool checkpoint_decode(struct checkpoint *c, struct bytes in)
     memcpy(line, in.data, size);
     line[size] = 0;
     if (sscanf(line,
-               "v1 %9s owner=%" SCNx64 " sequence=%" SCNu64 " replid=%40s offset=%" SCNd64
-               " database=%" SCNu64 "%n",
-               phase, &c->owner, &c->sequence, c->replication_id, &c->position.offset,
-               &c->position.database, &used) != 6)
+               "v1 %9s url=%" SCNx64 " owner=%" SCNx64 " sequence=%" SCNu64
+               " replid=%40s offset=%" SCNd64 " database=%" SCNu64 "%n",
+               phase, &c->url_hash, &c->owner, &c->sequence, c->replication_id, &c->position.offset,
+               &c->position.database, &used) != 7)
         return false;
     if (!checkpoint_is_replication_id(bytes_str(c->replication_id))) c->replication_id[0] = 0;
     for (int p = CHECKPOINT_COPYING; p <= CHECKPOINT_SCAN; p++)

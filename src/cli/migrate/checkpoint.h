@@ -1,7 +1,7 @@
 /* The position of one source shard's migration, as stored in synod by SYNOD FOLLOW ADVANCE. The
  * stored form is a line of text, so that SYNOD FOLLOW STATUS is readable:
  *
- *     v1 following owner=5f0c2a9e41d7b388 sequence=912 replid=8d1f... offset=70211 database=0
+ *     v1 following url=c41e... owner=5f0c... sequence=912 replid=8d1f... offset=70211 database=0
  *
  * If there are stale keys, a newline and their encoding (stale_keys.h) follow. Every stored
  * checkpoint differs from all earlier ones, because each writer has its own `owner` and increments
@@ -20,7 +20,8 @@ enum checkpoint_phase {
 
 struct checkpoint {
     enum checkpoint_phase phase;
-    uint64_t owner; /* The random id of the process that stored the checkpoint. */
+    uint64_t url_hash; /* That of the source (source.h). */
+    uint64_t owner;    /* The random id of the process that stored the checkpoint. */
     uint64_t sequence;
     char replication_id[SOURCE_ID_MAX]; /* Empty if there is none. */
     struct applier_position position;

@@ -208,11 +208,14 @@ static bool load(struct copy *c)
                       counts->error);
         if (counts->rejected && strstr(counts->error, ": NOTFOLLOWING"))
             return round_end(s->round, ROUND_RESTART), false;
-        if (counts->rejected)
-            return shard_fail(s,
-                              "synod rejected a write of the copy; remove the cause and run the "
-                              "command again: %s",
-                              counts->error);
+        if (counts->rejected) {
+            (void)shard_fail(s,
+                             "synod rejected a write of the copy; remove the cause and run the "
+                             "command again: %s",
+                             counts->error);
+            s->needs_dump = true; /* The cause may be a key in this dump. */
+            return false;
+        }
         s->dump_bytes_copied = c->dump.command.at;
         s->keys_copied = importer_keys_written(counts);
     }

@@ -19,11 +19,6 @@ static bool take_run(struct control *c, const struct client_reply *r)
     return true;
 }
 
-static bool begin_run(struct control *c, const char *verb)
-{
-    return take_run(c, control_follow(c, verb));
-}
-
 static const struct client_reply *select_database(struct control *c, unsigned database)
 {
     char number[16];
@@ -60,19 +55,68 @@ static bool check_empty(struct control *c)
     return false;
 }
 
-bool follow_mode_enter(struct control *c, const struct migrate_options *options)
+bool follow_mode_may_discard(struct control *c, uint64_t new_keys, uint64_t other_keys)
+{
+    int64_t keys = count_keys(c);
+    if (keys < 0) return false;
+    if ((uint64_t)keys <= other_keys + 2 * new_keys) return true;
+    (void)cli_fail("the source may have restarted or lost data: a new copy would replace %llu keys "
+                   "in synod with %llu. Nothing was deleted, and synod stays read-only. To keep "
+                   "synod's keys and open it for writes, run `synod migrate --abandon`; to copy "
+                   "the source anyway, add --recopy",
+                   (unsigned long long)((uint64_t)keys - other_keys), (unsigned long long)new_keys);
+    return false;
+}
+
+/* Returns true if one of the masters continues the stream that has this replication id. */
+static bool has_stream(const struct source *source, const struct source_layout *layout,
+                       const char *id)
+{
+    char ignored[SOURCE_ERROR_MAX];
+    struct source_info info;
+    for (unsigned i = 0; *id && i < layout->shards; i++)
+        if (source_probe(source, layout->shard[i].address, &info, ignored) &&
+            (strcmp(id, info.replication_id) == 0 || strcmp(id, info.previous_id) == 0))
+            return true;
+    return false;
+}
+
+/* A mistaken URL must neither end the running migration nor replace its data. */
+static bool check_same_source(const struct control_status *status, const struct source *source,
+                              const struct source_layout *layout)
+{
+    struct checkpoint c;
+    for (size_t i = 0; i < status->count; i++)
+        if (checkpoint_decode(&c, status->sources[i].items[1].text) &&
+            (c.url_hash == source->url_hash || has_stream(source, layout, c.replication_id)))
+            return true;
+    (void)cli_fail("synod has a migration from another URL, which %s does not continue; use the "
+                   "same URL, or add --recopy to replace all of synod's keys with this source's",
+                   source->name);
+    return false;
+}
+
+bool follow_mode_enter(struct control *c, const struct migrate_options *options,
+                       const struct source *source, const struct source_layout *layout)
 {
     struct control_status status;
     if (!control_status(c, &status)) return false;
-    if (status.state == CONTROL_ON) return begin_run(c, "TAKEOVER");
-    /* --replace does not override this, because a service manager may repeat the old command. */
-    if (status.state == CONTROL_STOPPING || (status.state == CONTROL_OFF && status.count)) {
+    bool is_off = status.state == CONTROL_OFF || status.state == CONTROL_STOPPING;
+    if (status.count && is_off) {
         (void)cli_fail("this cluster has already been promoted and may have newer data than the "
                        "source; to migrate again, first run `synod migrate --abandon`");
         return false;
     }
-    if (status.state == CONTROL_OFF && !options->replace && !check_empty(c)) return false;
-    return begin_run(c, "START");
+    if (status.count && !options->recopy && !check_same_source(&status, source, layout))
+        return false;
+    if (is_off &&
+        !((options->replace || check_empty(c)) && take_run(c, control_follow(c, "START"))))
+        return false;
+    /* START gives the same run to all processes that send it together, but TAKEOVER does not. */
+    if (!take_run(c, control_follow(c, "TAKEOVER"))) return false;
+    /* A service manager may repeat the old command, so --replace applies only to a new start. */
+    return !(options->recopy || (is_off && options->replace)) ||
+           (follow_mode_forget(c) && follow_mode_empty(c));
 }
 
 bool follow_mode_renew(struct control *c, bool *is_over)
@@ -125,11 +169,5 @@ bool follow_mode_empty(struct control *c)
 bool follow_mode_abandon(struct control *c)
 {
     struct control_status status;
-    if (!control_status(c, &status)) return false;
-    if (status.state == CONTROL_OFF && status.count == 0) return true;
-    if (status.state == CONTROL_STOPPING && !expect(control_follow(c, "STOP"), "end follow mode"))
-        return false;
-    /* Checkpoints can be deleted only in follow mode. */
-    return begin_run(c, status.state == CONTROL_ON ? "TAKEOVER" : "START") &&
-           follow_mode_forget(c) && expect(control_follow(c, "STOP"), "end follow mode");
+    return control_status(c, &status) && expect(control_follow(c, "ABANDON"), "end follow mode");
 }

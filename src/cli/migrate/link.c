@@ -1,5 +1,5 @@
 /* The link thread joins a shard's master as a replica, and writes what it receives to the spool.
- * The thread never waits for synod, and reconnects until the round ends.
+ * The thread never waits for synod while it receives, and reconnects until the round ends.
  *
  * The link must not be mistaken for a replica that could take over. No port is announced, so
  * Sentinel lists the link as permanently down and never elects it. The acknowledged offset is
@@ -29,7 +29,8 @@ struct link {
     struct migrate_shard *shard;
     struct client *client;
     char address[OPTION_ADDRESS_MAX];
-    struct source_info info; /* From the start of this connection. */
+    struct source_info info;     /* From the start of this connection. */
+    char last_id[SOURCE_ID_MAX]; /* The replication id of the last master that was accepted. */
     bool has_replconf, warned_of_min_replicas;
     int pause_ms; /* The time before the next connection. */
     uint64_t received_ms, acked_ms;
@@ -249,6 +250,52 @@ static bool connect_to_master(struct link *l)
     return r || broken(l, "%s", client_error(l->client));
 }
 
+/* Returns true if the master has all writes that synod has applied. */
+static bool has_applied_writes(const struct link *l, const struct spool_state *state)
+{
+    const char *id = state->has_position ? state->replication_id : l->last_id;
+    if (!*id) return l->shard->starts_empty;
+    return strcmp(id, l->info.replication_id) == 0 ||
+           (strcmp(id, l->info.previous_id) == 0 && state->applied < l->info.previous_end);
+}
+
+static bool count_other_keys(struct link *l, uint64_t *keys)
+{
+    struct round *r = l->shard->round;
+    for (struct migrate_shard *other = r->shard; other < r->shard + r->shards; other++) {
+        char address[OPTION_ADDRESS_MAX];
+        struct source_info info;
+        if (other == l->shard) continue;
+        shard_master(other, address);
+        if (!source_probe(r->source, address, &info, l->error)) return false;
+        *keys += info.keys;
+    }
+    return true;
+}
+
+/* If the master has lost its data, synod and the spool may hold the last copy. The worker therefore
+ * applies the spool first, and the migration stops if a new copy would delete most keys. */
+static bool accept_master(struct link *l)
+{
+    struct migrate_shard *s = l->shard;
+    struct spool_state state = spool_state(s->spool);
+    uint64_t other_keys = 0;
+    if (!has_applied_writes(l, &state)) {
+        /* The worker does not use a dump that an earlier process has left. */
+        bool is_applying = state.has_position && (!state.has_dump || s->has_linked);
+        while (is_applying && s->drained_offset != state.end)
+            if (!round_sleep(s->round, FULL_POLL_MS) || !is_still_wanted(l)) return false;
+        if (!count_other_keys(l, &other_keys)) return false;
+        if (!follow_mode_may_discard(&s->link_control, l->info.keys, other_keys)) {
+            if (!s->link_control.client.stopped) round_end(s->round, ROUND_FAILED);
+            return false;
+        }
+        l->received_ms = clock_ms();
+    }
+    memcpy(l->last_id, l->info.replication_id, sizeof l->last_id);
+    return true;
+}
+
 /* Removes the end of the stream that a new master did not receive before the failover. */
 static bool drop_lost_writes(struct link *l)
 {
@@ -304,6 +351,7 @@ static bool take_full_resync(struct link *l, const char *rest, const struct spoo
                           strcmp(state->replication_id, l->info.previous_id) == 0
                       ? "its backlog is too small"
                       : "it has restarted or is another server");
+    memcpy(l->last_id, id, sizeof id); /* A master changes its id when it creates a backlog. */
     return receive_dump(l, id, offset);
 }
 
@@ -328,7 +376,7 @@ static bool take_error(struct link *l, const char *error)
 static bool join(struct link *l)
 {
     char line[LINE_BYTES_MAX];
-    if (!connect_to_master(l) || !drop_lost_writes(l)) return false;
+    if (!connect_to_master(l) || !accept_master(l) || !drop_lost_writes(l)) return false;
     struct spool_state state = spool_state(l->shard->spool);
     /* The master starts its dump before it replies. */
     l->shard->link_state = LINK_RECEIVING_DUMP;

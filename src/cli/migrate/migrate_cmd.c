@@ -38,7 +38,8 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
         {"replace", OPTION_FLAG, &o->replace,
          .help = "Start even if synod has keys or functions, and delete all of them."},
         {"recopy", OPTION_FLAG, &o->recopy,
-         .help = "Discard the progress of the migration, and copy all data again."},
+         .help = "Discard the progress of the migration and delete synod's keys, and copy all data "
+                 "again, even from another source or one that has lost its keys."},
         {"spool-dir", OPTION_TEXT, &o->spool_dir, .value = "DIR",
          .help = "The directory that buffers the source's dump and writes, without encryption. "
                  "Default: ./synod-migrate."},
@@ -53,7 +54,9 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
                  "default this happens only if the source refuses PSYNC."},
         SOURCE_OPTIONS(&a->source),
         {"verify", OPTION_FLAG, &a->verify,
-         .help = "Compare all keys of the source and synod, beside the running migration."},
+         .help = "Compare all keys of the source and synod, beside the running migration. The exit "
+                 "status is 1 if keys differ, and otherwise 3 if some changed too often to be "
+                 "compared."},
         {"repair", OPTION_FLAG, &a->repair, .help = "With --verify, copy differing keys again."},
         {"promote", OPTION_FLAG, &a->promote,
          .help = "Stop writes at the source, wait until the running migration has no lag, and "

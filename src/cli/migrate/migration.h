@@ -46,10 +46,13 @@ struct migrate_shard {
     struct round *round;
     char name[SPOOL_NAME_MAX]; /* The name of the checkpoint and the spool. */
     bool slots[SOURCE_SLOTS];
+    bool starts_empty; /* The supervisor has emptied synod for this round. */
     struct spool *spool;
     pthread_t link_thread, worker_thread;
 
     char master[OPTION_ADDRESS_MAX]; /* Protected by round->lock; see shard_master. */
+
+    struct control link_control; /* Only the link uses this, before some full copies. */
 
     /* Only the worker uses these. */
     struct control control;
@@ -60,6 +63,8 @@ struct migrate_shard {
     _Atomic enum worker_state worker_state;
     atomic_bool has_linked; /* The source has accepted PSYNC in this round. */
     atomic_bool needs_dump; /* The worker requests a full resynchronization from the link. */
+    /* The offset up to which the worker has applied all complete transactions, or -1. */
+    _Atomic int64_t drained_offset;
 
     /* Progress. */
     _Atomic uint64_t dump_bytes, dump_bytes_copied, keys_copied;
@@ -132,8 +137,14 @@ int migrate_run(const struct migrate_options *options, const struct source *sour
 /* The following functions (follow_mode.c) return false if `c` was stopped, or after printing an
  * error. */
 
-/* Turns follow mode on, or takes over a migration that is in progress. Sets c->run. */
-bool follow_mode_enter(struct control *c, const struct migrate_options *options);
+/* Turns follow mode on, or takes over a migration of the same source. Sets c->run to a run that no
+ * other process has. Empties synod if the options ask for that. */
+bool follow_mode_enter(struct control *c, const struct migrate_options *options,
+                       const struct source *source, const struct source_layout *layout);
+/* Call before a copy from masters that may have lost their data, of which synod may have the last
+ * copy. Fails if their `new_keys` are less than half of the keys that the copy would delete.
+ * `other_keys` is the number of keys on the masters that are not copied. */
+bool follow_mode_may_discard(struct control *c, uint64_t new_keys, uint64_t other_keys);
 /* Begins a new run. Fails if another process has taken over. Sets *is_over and returns false
  * without an error if follow mode has ended. */
 bool follow_mode_renew(struct control *c, bool *is_over);

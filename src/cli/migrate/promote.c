@@ -60,7 +60,8 @@ static bool check_complete(struct sides *s)
     for (size_t i = 0; i < s->checkpoints; i++)
         complete &= s->checkpoint[i].phase != CHECKPOINT_COPYING;
     return complete || source_fail(s->error, "the copy of the source is incomplete; wait until "
-                                             "synod migrate prints \"following\"");
+                                             "synod migrate prints \"following\", or if the source "
+                                             "is lost, keep what synod has with --abandon");
 }
 
 static bool check_no_failures(struct promotion *p)
@@ -258,12 +259,25 @@ static void unpause_source(struct promotion *p, bool promoted)
 
 /* ---- the steps ---- */
 
+/* With a mistyped URL, --force would otherwise take a running source for a lost one. */
+static bool check_url(struct sides *s)
+{
+    char cause[SOURCE_ERROR_MAX];
+    for (unsigned i = 0; i < s->layout.shards; i++)
+        if (s->master[i].client) return true; /* Its replication id will identify the source. */
+    strcpy(cause, s->error);
+    return s->checkpoint[0].url_hash == s->source->url_hash ||
+           source_fail(s->error, "%s; the migration was started with another URL, so use that one",
+                       cause);
+}
+
 /* Does everything that needs no pause, so that the pause is short and a refusal costs nothing. */
 static bool prepare(struct promotion *p)
 {
     struct sides *s = p->sides;
     if (!check_complete(s)) return false;
     p->has_all_masters = sides_connect_source(s);
+    if (!check_url(s)) return false;
     if (!p->has_all_masters &&
         !forced(p, "writes that synod has not received from an unreachable master are lost, and "
                    "you must keep that master from restarting"))
@@ -313,6 +327,41 @@ static int open_synod(struct sides *s)
     return EXIT_DONE;
 }
 
+/* Another --promote that failed, or a restart, may have lifted a fence before synod opened. */
+static int check_fences(const struct promotion *p)
+{
+    char error[SOURCE_ERROR_MAX];
+    int status = EXIT_DONE;
+    const struct fence *f = (const struct fence *)p->fences.data;
+    for (size_t n = p->fences.size / sizeof *f; n; n--, f++) {
+        struct client *c = source_connect(p->sides->source, f->address, SOURCE_TIMEOUT_MS, error);
+        int64_t replicas;
+        if (c && read_setting(c, "min-replicas-to-write", &replicas) &&
+            replicas != FENCE_REPLICAS) {
+            (void)set_fence(c, FENCE_REPLICAS, FENCE_LAG_S);
+            status = cli_fail("synod accepts writes, but %s was reopened during the promotion and "
+                              "may have newer data; run --verify before you move any client",
+                              f->address);
+        }
+        client_free(c);
+    }
+    return status;
+}
+
+/* Reopens the source, unless another --promote was faster. --abandon leaves no checkpoints. */
+static int give_up(struct promotion *p)
+{
+    struct sides *s = p->sides;
+    char cause[SOURCE_ERROR_MAX];
+    strcpy(cause, s->error);
+    if (p->fences.size) (void)sides_read_status(s);
+    bool promoted = !sides_is_following(s) && s->checkpoints;
+    if (promoted) warn("another --promote has opened synod, so the source stays closed");
+    if (!promoted) unfence_source(p);
+    unpause_source(p, promoted);
+    return cli_fail("cannot promote: %s", cause);
+}
+
 static int promote(struct promotion *p)
 {
     struct sides *s = p->sides;
@@ -325,18 +374,15 @@ static int promote(struct promotion *p)
     (void)sigprocmask(SIG_BLOCK, &signals, NULL);
     (void)signal(SIGPIPE, SIG_IGN);
     uint64_t began_ms = clock_ms();
-    if (!stop_source(p)) {
-        /* Follow mode has ended if another --promote was faster. */
-        if (sides_is_following(s)) unfence_source(p);
-        unpause_source(p, !sides_is_following(s));
-        return cli_fail("cannot promote: %s", s->error);
-    }
+    if (!stop_source(p)) return give_up(p);
     print_source_state(p);
     int status = open_synod(s);
     unpause_source(p, true);
+    uint64_t stopped_ms = clock_ms() - began_ms;
+    if (status == EXIT_DONE) status = check_fences(p);
     if (status == EXIT_DONE)
         printf("promoted: synod accepts writes; writes were stopped for %llu ms\n",
-               (unsigned long long)(clock_ms() - began_ms));
+               (unsigned long long)stopped_ms);
     return status;
 }
 

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "cli/clock.h"
 #include "cli/migrate/key_copy.h"
+#include "cli/migrate/migration.h"
 #include "cli/migrate/scan_watch.h"
 #include "rdb/read.h"
 #include "ring/slot.h"
@@ -33,6 +34,7 @@ enum outcome {
     DONE,
     AGAIN,    /* Changes may have been missed, so a new copy is needed. */
     PROMOTED, /* Follow mode has ended. */
+    REFUSED,  /* The source may have lost its data. The error is already printed. */
     FAILED
 };
 
@@ -43,6 +45,7 @@ struct fetched {
 
 struct scan {
     struct sides *sides;
+    struct control *control;
     int64_t run;
     struct scan_watch watch;
     struct checkpoint checkpoint; /* The next checkpoint to store. */
@@ -400,11 +403,22 @@ static bool has_new_layout(struct sides *d)
     return changed && !source_fail(d->error, "the source has failed over or moved slots");
 }
 
+/* The fingerprint changes whenever a master restarts or is replaced. */
+static bool may_discard(struct scan *s)
+{
+    const struct sides *d = s->sides;
+    uint64_t keys = 0;
+    for (unsigned i = 0; i < d->layout.shards; i++) keys += d->master[i].info.keys;
+    return strcmp(s->checkpoint.replication_id, d->fingerprint) == 0 ||
+           follow_mode_may_discard(s->control, keys, 0);
+}
+
 /* synod keeps its data until the source is reachable, so that --promote --force can still use it.
  */
 static enum outcome copy_and_follow(struct scan *s)
 {
     if (!sides_connect_source(s->sides)) return AGAIN;
+    if (!may_discard(s)) return REFUSED;
     if (!scan_watch_start(&s->watch)) return s->watch.is_fatal ? FAILED : AGAIN;
     enum outcome o = copy_everything(s);
     for (uint64_t checked_ms = clock_ms(); o == DONE;) {
@@ -441,23 +455,26 @@ static enum outcome run(struct scan *s)
     return o;
 }
 
-int migrate_scan(const struct source *source, const char *at)
+int migrate_scan(const struct source *source, const char *at, struct control *control)
 {
     struct sides *sides = sides_open(source, at);
     if (!sides) return EXIT_FAILED;
     struct scan *s = mem_zalloc(sizeof *s);
     s->sides = sides;
-    s->run = sides->run;
+    s->control = control;
+    s->run = control->run;
+    s->checkpoint.url_hash = source->url_hash;
     if (getrandom(&s->checkpoint.owner, sizeof s->checkpoint.owner, 0) < 0)
         s->checkpoint.owner = clock_ns();
     (void)fputs(limits, stdout);
     (void)fflush(stdout);
-    int status = run(s) == PROMOTED ? EXIT_DONE : cli_fail("%s", sides->error);
-    if (status == EXIT_DONE) printf("follow mode has ended, and so has the migration\n");
+    enum outcome o = run(s);
+    if (o == FAILED) (void)cli_fail("%s", sides->error);
+    if (o == PROMOTED) printf("follow mode has ended, and so has the migration\n");
     for (size_t i = 0; i < BATCH_KEYS; i++) key_copy_deinit(&s->batch[i].copy);
     buf_deinit(&s->stored), buf_deinit(&s->next);
     key_list_deinit(&s->functions);
     mem_free(s);
     sides_free(sides);
-    return status;
+    return o == PROMOTED ? EXIT_DONE : EXIT_FAILED;
 }

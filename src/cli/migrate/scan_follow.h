@@ -8,10 +8,11 @@
 #ifndef SYNOD_CLI_MIGRATE_SCAN_FOLLOW_H
 #define SYNOD_CLI_MIGRATE_SCAN_FOLLOW_H
 
+#include "cli/migrate/control.h"
 #include "cli/migrate/source.h"
 
-/* Runs until follow mode ends, and returns the exit status. Follow mode must be on. `at` is the
- * address of a node of synod. */
-int migrate_scan(const struct source *source, const char *at);
+/* Runs until follow mode ends, and returns the exit status. `at` is the address of a node of synod,
+ * and `control` has the run of this process. */
+int migrate_scan(const struct source *source, const char *at, struct control *control);
 
 #endif

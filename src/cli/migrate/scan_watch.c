@@ -169,6 +169,7 @@ static bool enable_notifications(struct scan_watch *w, unsigned shard)
     if (!client_reply_is(r, CLIENT_STATUS, "OK")) return needs_notifications(w, m);
     printf("changed notify-keyspace-events at %s from \"%s\" to \"%sEA\"\n", m->address, flags,
            flags);
+    (void)fflush(stdout);
     return true;
 }
 

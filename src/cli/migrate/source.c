@@ -1,6 +1,8 @@
 /* The source's URL, connections and INFO. Discovery is in source_layout.c. */
 #include "cli/migrate/source.h"
 
+#include "base/hash.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <stdarg.h>
@@ -15,6 +17,9 @@ bool source_fail(char error[SOURCE_ERROR_MAX], const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(error, SOURCE_ERROR_MAX, format, args);
     va_end(args);
+    /* The message may quote the source, which is not trusted with the terminal. */
+    for (char *c = error; *c; c++)
+        if ((unsigned char)*c < ' ') *c = '?';
     return false;
 }
 
@@ -154,6 +159,9 @@ bool source_open(struct source *s, char *url, const struct source_options *optio
     default_from_variable(s->user, sizeof s->user, "SYNOD_SOURCE_USER");
     default_from_variable(s->password, sizeof s->password, "SYNOD_SOURCE_PASSWORD");
     strcpy(stpcpy(s->name, s->tls ? "rediss://" : "redis://"), s->host[0]);
+    s->url_hash = hash64(bytes_str(s->master_name), 0);
+    for (unsigned i = 0; i < s->hosts; i++)
+        s->url_hash = hash64(bytes_str(s->host[i]), s->url_hash);
     return true;
 }
 
@@ -235,6 +243,7 @@ void source_parse_info(struct bytes text, struct source_info *info)
         .is_valkey = valkey.size > 0,
         .is_cluster = bytes_equal(mode, BYTES("cluster")),
         .is_sentinel = bytes_equal(mode, BYTES("sentinel")),
+        .is_synod = source_info_field(text, "synod_version").size > 0,
         .offset = number_of(source_info_field(text, "master_repl_offset")),
         .previous_end = number_of(source_info_field(text, "second_repl_offset")),
         .backlog_bytes = number_of(source_info_field(text, "repl_backlog_size"))};
@@ -255,4 +264,13 @@ bool source_read_info(struct client *c, struct source_info *info, char error[SOU
         return source_call_failed(c, r, "read the source's INFO", error);
     source_parse_info(r->text, info);
     return true;
+}
+
+bool source_probe(const struct source *s, const char *address, struct source_info *info,
+                  char error[SOURCE_ERROR_MAX])
+{
+    struct client *c = source_connect(s, address, SOURCE_TIMEOUT_MS, error);
+    bool good = c && source_read_info(c, info, error);
+    client_free(c);
+    return good;
 }

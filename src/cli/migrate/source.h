@@ -50,6 +50,7 @@ struct source {
     bool tls;
     struct source_options options;
     char name[OPTION_ADDRESS_MAX + 16]; /* The scheme and the first host, for messages. */
+    uint64_t url_hash; /* A hash of the hosts and the master's name, without the credentials. */
 };
 
 /* Parses `url` and reads the password. Opens no connection. Overwrites a password in `url`, so that
@@ -96,7 +97,7 @@ bool source_layouts_equal(const struct source_layout *a, const struct source_lay
 /* ---- INFO ---- */
 
 struct source_info {
-    bool is_master, is_valkey, is_cluster, is_sentinel;
+    bool is_master, is_valkey, is_cluster, is_sentinel, is_synod;
     char version[32];
     char run_id[SOURCE_ID_MAX];
     char replication_id[SOURCE_ID_MAX];
@@ -112,6 +113,9 @@ struct source_info {
 
 /* Sends INFO and parses the reply. Returns false with a message in `error`. */
 bool source_read_info(struct client *c, struct source_info *info, char error[SOURCE_ERROR_MAX]);
+/* Like source_read_info, on a connection of its own to the data server at `address`. */
+bool source_probe(const struct source *s, const char *address, struct source_info *info,
+                  char error[SOURCE_ERROR_MAX]);
 /* Parses a reply of INFO. Fields that the text lacks are zero. */
 void source_parse_info(struct bytes text, struct source_info *info);
 /* Returns the value of a field in a reply of INFO, or empty bytes. */

@@ -174,7 +174,12 @@ static void ask(struct search *f, const char *address, unsigned hops)
     if (!c && bytes_starts_with(bytes_str(f->error), "cannot log in"))
         c = connect_to_sentinel(f, address);
     if (!c || !source_read_info(c, &info, f->error)) return client_free(c);
-    if (info.is_sentinel)
+    if (info.is_synod)
+        source_fail(f->error,
+                    "%s is a synod node; the URL must name the Redis or Valkey server, and --at "
+                    "names synod",
+                    address);
+    else if (info.is_sentinel)
         ask_sentinel(f, c, address);
     else if (info.is_cluster)
         ask_cluster(f, c, address);

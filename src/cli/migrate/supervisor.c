@@ -120,6 +120,7 @@ static void create_shards(struct supervisor *v)
         struct migrate_shard *s = &r->shard[i];
         s->round = r;
         s->checkpoint.owner = owner;
+        s->drained_offset = -1;
         for (unsigned slot = 0; slot < SOURCE_SLOTS; slot++)
             s->slots[slot] = v->layout.owner[slot] == i;
         if (r->is_cluster)
@@ -137,7 +138,7 @@ static void free_shards(struct round *r)
     for (struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++) {
         if (s->needs_dump) (void)spool_reset(s->spool);
         spool_close(s->spool);
-        control_close(&s->control);
+        control_close(&s->control), control_close(&s->link_control);
         buf_deinit(&s->stored);
     }
     mem_free(r->shard);
@@ -166,6 +167,17 @@ static bool load_checkpoints(struct round *r, const struct control_status *statu
     return status->count == r->shards;
 }
 
+/* A master that is unreachable counts as empty. */
+static uint64_t count_source_keys(const struct supervisor *v)
+{
+    char ignored[SOURCE_ERROR_MAX];
+    struct source_info info;
+    uint64_t keys = 0;
+    for (unsigned i = 0; i < v->layout.shards; i++)
+        if (source_probe(v->source, v->layout.shard[i].address, &info, ignored)) keys += info.keys;
+    return keys;
+}
+
 /* Continues from the checkpoints if they fit the source, and otherwise starts from nothing. */
 static bool prepare_shards(struct supervisor *v)
 {
@@ -175,15 +187,19 @@ static bool prepare_shards(struct supervisor *v)
     if (!control_status(&v->control, &status)) return false;
     if (!load_checkpoints(r, &status)) {
         if (status.count)
-            migrate_log("warning: the source's shards do not match the checkpoints; all data is "
-                        "copied again");
+            migrate_log("warning: the source's shards do not match the checkpoints, so all data "
+                        "must be copied again");
         free_shards(r);
-        if (!follow_mode_forget(&v->control) || !clear_spools(v) || !follow_mode_empty(&v->control))
+        if (!follow_mode_may_discard(&v->control, count_source_keys(v), 0) ||
+            !follow_mode_forget(&v->control) || !clear_spools(v) || !follow_mode_empty(&v->control))
             return false;
         create_shards(v);
     }
     for (struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++) {
         control_clone(&s->control, &v->control, r->stop_fd);
+        control_clone(&s->link_control, &v->control, r->stop_fd);
+        s->checkpoint.url_hash = v->source->url_hash;
+        s->starts_empty = s->checkpoint.phase == CHECKPOINT_NONE;
         s->spool = spool_open(v->spool_directory, s->name, &s->checkpoint);
         if (!s->spool) return shard_spool_failed(s);
     }
@@ -314,7 +330,7 @@ static int fall_back(struct supervisor *v)
     const char *at = control_live_address(&v->control);
     if (!at || !follow_mode_forget(&v->control) || !clear_spools(v)) return EXIT_FAILED;
     start_thread(&waiter, exit_on_signal, v);
-    int status = migrate_scan(v->source, at);
+    int status = migrate_scan(v->source, at, &v->control);
     pthread_cancel(waiter), pthread_join(waiter, NULL);
     return status;
 }
@@ -322,8 +338,7 @@ static int fall_back(struct supervisor *v)
 static int run_rounds(struct supervisor *v)
 {
     struct control *c = &v->control;
-    if (!follow_mode_enter(c, v->options) || (v->options->recopy && !follow_mode_forget(c)))
-        return EXIT_FAILED;
+    if (!follow_mode_enter(c, v->options, v->source, &v->layout)) return EXIT_FAILED;
     if (v->options->scan) return fall_back(v);
     for (;;) {
         enum round_end end = run_round(v);

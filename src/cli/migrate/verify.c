@@ -16,11 +16,12 @@
 
 #include <stdio.h>
 
-#define BATCH          VALUE_DIGEST_WINDOW
-#define TRIALS         6
-#define SYNOD_ATTEMPTS 20
-#define RETRY_MS       250
-#define LISTED_MAX     100 /* The most keys that the report names, of each sort. */
+#define BATCH           VALUE_DIGEST_WINDOW
+#define TRIALS          6
+#define SYNOD_ATTEMPTS  20
+#define EXIT_INCOMPLETE 3 /* Nothing differs, but not everything was compared. */
+#define RETRY_MS        250
+#define LISTED_MAX      100 /* The most keys that the report names, of each sort. */
 /* Data that expires this soon is ignored on both sides, because their clocks differ. */
 #define EXPIRY_MARGIN_MS 2000
 
@@ -64,6 +65,7 @@ struct verification {
     int64_t horizon_ms;
 
     uint64_t keys, expected_keys, libraries, different, repaired, changing;
+    bool functions_change;
 };
 
 static void report(struct verification *v, uint64_t *count, struct bytes key, const char *finding)
@@ -482,7 +484,7 @@ static bool compare_functions(struct verification *v)
         stable = good && bytes_equal(buf_bytes(&source.names), buf_bytes(&again.names));
     }
     if (stable) report_functions(v, &source, &synod);
-    if (good && !stable) printf("functions were not compared, because they change all the time\n");
+    v->functions_change = !stable;
     key_list_deinit(&source), key_list_deinit(&synod), key_list_deinit(&again);
     return good;
 }
@@ -515,17 +517,22 @@ static bool verify(struct verification *v)
 
 static int print_summary(const struct verification *v)
 {
-    printf("compared %llu keys and %llu function libraries: ", (unsigned long long)v->keys,
+    printf("compared %llu keys and %llu function libraries: ",
+           (unsigned long long)(v->keys > v->changing ? v->keys - v->changing : 0),
            (unsigned long long)v->libraries);
     v->different ? printf("%llu differ", (unsigned long long)v->different)
                  : printf("no differences");
     if (v->repaired) printf(", after %llu repairs", (unsigned long long)v->repaired);
     if (v->changing)
-        printf("; %llu keys changed too often to be compared", (unsigned long long)v->changing);
+        printf("; %llu more keys changed too often to be compared",
+               (unsigned long long)v->changing);
+    if (v->functions_change) printf("; the functions changed too often to be compared");
     printf("\n");
     if (v->different > LISTED_MAX || v->repaired > LISTED_MAX || v->changing > LISTED_MAX)
         printf("only the first %d keys of each sort are listed\n", LISTED_MAX);
-    return v->different ? EXIT_FAILED : EXIT_DONE;
+    return v->different                         ? EXIT_FAILED
+           : v->changing || v->functions_change ? EXIT_INCOMPLETE
+                                                : EXIT_DONE;
 }
 
 int migrate_verify(const struct source *source, const char *at, uint32_t timeout_ms, bool repair)

@@ -7,7 +7,7 @@
 
 /* `at` is the address of a node of synod. timeout_ms limits each wait for the running migration.
  * With `repair`, keys that differ are copied again. Prints a report, and returns EXIT_DONE if no
- * difference remains, or EXIT_FAILED. */
+ * difference remains, 3 if none remains but some keys could not be compared, or EXIT_FAILED. */
 int migrate_verify(const struct source *source, const char *at, uint32_t timeout_ms, bool repair);
 
 #endif

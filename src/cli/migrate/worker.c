@@ -144,10 +144,12 @@ static enum applier_result apply_spool(struct follow *f)
         fed += (int64_t)chunk.size;
         if (chunk.size) result = applier_feed(f->applier, buf_bytes(&chunk));
         if (result == APPLIER_OK && fed == spool.end) result = applier_commit(f->applier);
+        if (result == APPLIER_OK && fed == spool.end) s->drained_offset = fed;
         const struct applier_position *committed = applier_position(f->applier);
         spool_release(s->spool, f->generation, committed->offset);
         s->stale_keys = stale_keys_total(&committed->stale);
     }
+    s->drained_offset = -1;
     buf_deinit(&chunk);
     return result;
 }
@@ -201,8 +203,7 @@ void *shard_main(void *shard)
 {
     struct migrate_shard *s = shard;
     uint64_t finished = UINT64_MAX; /* A generation that is of no further use. */
-    /* The supervisor empties synod before it starts shards without a checkpoint. */
-    bool is_empty = s->checkpoint.phase == CHECKPOINT_NONE;
+    bool is_empty = s->starts_empty;
     if (is_empty && !store_copying(s)) return NULL;
     while (round_sleep(s->round, WAIT_MS)) {
         /* A dump that an earlier process has left is used only if the source can continue it. */
