@@ -11,8 +11,8 @@
  * then visible to every get and list. After OBJECT_FAILED or OBJECT_CANCELLED, a put or a delete
  * may have taken effect, or may still take effect later.
  *
- * Every function sets *error unless it returns OBJECT_DONE. The text names the operation, the object
- * and the cause, and never contains a credential. A store retries transient errors for a few
+ * Every function sets *error unless it returns OBJECT_DONE. The text names the operation, the
+ * object and the cause, and never contains a credential. A store retries transient errors for a few
  * seconds before it returns OBJECT_FAILED.
  *
  * Threading: the calls block, so a node makes them on pool threads. Any number of threads may use
@@ -67,9 +67,9 @@ enum object_status object_store_put(struct object_store *store, const char *name
                                     struct object_error *error);
 
 /* Stores `data` unless the name is taken. If concurrent calls differ in data, at most one
- * returns OBJECT_DONE. The result is also OBJECT_DONE if the existing object equals `data`, so a call
- * whose outcome is unknown can be repeated. To use this as a lock, put the writer's identity into
- * the data. */
+ * returns OBJECT_DONE. The result is also OBJECT_DONE if the existing object equals `data`, so a
+ * call whose outcome is unknown can be repeated. To use this as a lock, put the writer's identity
+ * into the data. */
 enum object_status object_store_put_if_absent(struct object_store *store, const char *name,
                                               struct bytes data, struct object_error *error);
 
