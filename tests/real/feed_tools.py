@@ -4,6 +4,7 @@
 Usage: feed_tools.py SYNOD
 """
 import os
+import shutil
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
@@ -97,6 +98,27 @@ def an_unsafe_recovery_ends_a_feed_with_an_error(env):
     run([env.synod, "group", "recover", c.nodes[0].dir, "all", "--yes"], check=True)
     c.wait_ready([c.nodes[0].start()])
     until(60, "readers get an error", lambda: str(c.execute("XREAD", "STREAMS", STREAM, "$")).startswith("FEEDGAP"))
+
+
+@scenario(limit=120)
+def a_start_from_disk_copies_ends_the_old_feeds_with_an_error(env):
+    c = env.cluster(groups=2).up()
+    create(c)
+    c.kill_all()
+    for n in c.nodes:
+        shutil.copytree(n.dir, n.dir + ".copy")
+    c.up().execute("SET", "lost", 1)
+    expect(copy_of(caught_up(c)) == {b"lost": b"1"}, "an ordinary restart must keep the feed")
+    c.kill_all()
+    for n in c.nodes:
+        shutil.rmtree(n.dir)
+        os.rename(n.dir + ".copy", n.dir)
+    c.wait_ready([n.start("--restored-from-backup") for n in c.nodes])
+    until(60, "readers get an error", lambda: str(c.execute("XREAD", "STREAMS", STREAM, "$")).startswith("FEEDGAP"))
+    expect(c.execute("FEED", "DROP", "f") == b"OK")
+    create(c)
+    c.execute("SET", "new", 1)
+    expect(copy_of(caught_up(c)) == {b"new": b"1"})
 
 
 if __name__ == "__main__":

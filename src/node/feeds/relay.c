@@ -147,6 +147,16 @@ static void on_appended(void *ctx, struct parsed_reply got)
         timer_set(&n->timers, &q->outbox->group->schedule.tick_timer, n->now);
 }
 
+/* Returns true if the group may have lost entries since the feed was created. The group then reuses
+ * positions, or has deleted events that the stream no longer has. */
+static bool went_back(const struct feed_queue *q)
+{
+    const struct node *n = q->outbox->node;
+    int64_t started_ms = n->wall_ms - (int64_t)((n->now - n->lifecycle.started_at) / MS);
+    return q->outbox->group->shard->recovered_ms > q->feed->created_ms ||
+           (n->config.restored_from_backup && started_ms > q->feed->created_ms);
+}
+
 static void send_batch(struct feed_queue *q, struct bytes rows)
 {
     struct feed_outbox *o = q->outbox;
@@ -154,10 +164,9 @@ static void send_batch(struct feed_queue *q, struct bytes rows)
     struct buf key = {0}, header = {0};
     q->relay.sent_mark = reaches_mark(q, q->relay.sent);
     feed_stream_key(&key, q->feed->name);
-    feed_batch_put_header(&header,
-                          &(struct feed_batch_header){q->id, s->slot_lo, s->slot_hi,
-                                                      q->relay.sent_mark ? q->relay.mark.ms : 0,
-                                                      s->recovered_ms > q->feed->created_ms});
+    feed_batch_put_header(&header, &(struct feed_batch_header){
+                                       q->id, s->slot_lo, s->slot_hi,
+                                       q->relay.sent_mark ? q->relay.mark.ms : 0, went_back(q)});
     struct bytes args[] = {buf_bytes(&key), buf_bytes(&header), rows};
     q->relay.sending = q->id;
     o->references++;

@@ -205,8 +205,8 @@ bool feed_stream_check_position(struct stream *s, struct stream_id after, struct
     bool at_end = stream_id_compare(after, s->last) >= 0;
     if (at_end && has_failed(s)) {
         reply_errorf(out,
-                     "FEEDGAP the feed '%.*s' has stopped, because its stream could not receive "
-                     "the events in time; " REMEDY,
+                     "FEEDGAP the feed '%.*s' has stopped, because its backlog overflowed or data "
+                     "was recovered from an older state; " REMEDY,
                      NAME_ARGS(name_of(s->c.o.key)));
         return false;
     }

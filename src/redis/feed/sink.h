@@ -18,8 +18,7 @@ struct feed_batch_header {
     uint64_t feed;
     uint16_t slot_lo, slot_hi;
     int64_t complete_ms; /* all later events of the slots have at least this time; 0: unknown */
-    bool
-        recovered; /* an unsafe recovery of the slots may have undone events, which ends the feed */
+    bool recovered;      /* the slots may have gone back to an earlier state, which ends the feed */
 };
 void feed_batch_put_header(struct buf *out, const struct feed_batch_header *h);
 
