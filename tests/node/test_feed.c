@@ -396,6 +396,18 @@ TEST(a_command_whose_events_do_not_fit_in_a_log_entry_is_refused)
     tear_down(&f);
 }
 
+TEST(markers_do_not_displace_the_events_of_a_quiet_feed)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, "FEED CREATE f MATCH * MAXLEN 2;SET a 1;SET b 1");
+    cluster_run(&f.c, 5000);
+    expect_reply(&f, "XREAD STREAMS __feed__:f 0", "$1\r\na\r\n");
+    run(&f, "SET c 1;SET d 1;SET e 1");
+    assert_string_equal(events(&f), "set 0 d string 1;set 0 e string 1;");
+    expect_reply(&f, "XREAD STREAMS __feed__:f 0", "-FEEDGAP");
+    tear_down(&f);
+}
+
 TEST(definitions_are_checked_and_limited)
 {
     struct fixture f;

@@ -1,6 +1,6 @@
 /* A feed's settings are a second entry in map 1 of its stream (redis/encoding/stream_rows.h), under
- * the key "feed": id, databases, max_entries, max_bytes and the retained bytes as LEB128 numbers,
- * followed by the pattern as a blob. */
+ * the key "feed": id, databases, max_entries, max_bytes, and the retained bytes and markers as
+ * LEB128 numbers, followed by the pattern as a blob. */
 #include "redis/feed/feed_stream.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -10,6 +10,7 @@
 #define SETTINGS_KEY    BYTES("feed")
 #define ID_BYTES        16
 #define OVERFLOW_FIELDS BYTES("\2op\10overflow")
+#define MARKER_START    "\2op\6marker"
 
 #define ID_FORMAT   "%llu-%llu"
 #define ID_ARGS(id) (unsigned long long)(id).ms, (unsigned long long)(id).seq
@@ -34,6 +35,7 @@ static void read_settings(struct stream *s, struct feed_stream *f)
     f->spec.max_entries = reader_varint(&r);
     f->spec.max_bytes = reader_varint(&r);
     f->bytes = reader_varint(&r);
+    f->markers = reader_varint(&r);
     f->spec.pattern = reader_blob(&r);
     ASSERT(!r.bad);
 }
@@ -48,6 +50,7 @@ static void write_settings(struct feed_stream *f)
     buf_varint(&value, f->spec.max_entries);
     buf_varint(&value, f->spec.max_bytes);
     buf_varint(&value, f->bytes);
+    buf_varint(&value, f->markers);
     buf_blob(&value, f->spec.pattern);
     if (counted_map_find(map, SETTINGS_KEY, &p))
         (void)counted_map_replace(map, &p, buf_bytes(&value));
@@ -105,6 +108,7 @@ void feed_stream_append(struct feed_stream *f, struct bytes fields)
     if (id.ms <= s->last.ms) id = (struct stream_id){s->last.ms, s->last.seq + 1};
     stream_append(s, id, fields);
     f->bytes += ID_BYTES + fields.size;
+    f->markers += bytes_starts_with(fields, MARKER_START);
     f->appended = true;
 }
 
@@ -114,9 +118,10 @@ void feed_stream_fail(struct feed_stream *f)
     f->failed = true;
 }
 
+/* Markers do not count as entries. Otherwise they would displace the events of a quiet feed. */
 static bool exceeds_retention(const struct feed_stream *f, uint64_t entries)
 {
-    return (f->spec.max_entries && entries > f->spec.max_entries) ||
+    return (f->spec.max_entries && entries - f->markers > f->spec.max_entries) ||
            (f->spec.max_bytes && f->bytes > f->spec.max_bytes);
 }
 
@@ -129,6 +134,7 @@ static void trim(struct feed_stream *f)
            (removed ? counted_map_next(&s->c.map[0], &p) : stream_entry_at(s, 0, &p))) {
         s->max_deleted = stream_entry_id(&p);
         f->bytes -= ID_BYTES + p.value.size;
+        f->markers -= bytes_starts_with(p.value, MARKER_START);
         removed++;
     }
     stream_remove(s, 0, removed);
@@ -138,9 +144,9 @@ void feed_stream_end(struct feed_stream *f)
 {
     if (f->appended) {
         trim(f);
-        uint64_t bytes = f->bytes;
-        read_settings(&f->stream, f); /* because the changes may have moved the pattern */
-        f->bytes = bytes;
+        struct feed_stream stored = {0};
+        read_settings(&f->stream, &stored);
+        f->spec.pattern = stored.spec.pattern; /* because the changes may have moved it */
         if (!f->stream.c.rows.view->missed) write_settings(f);
     }
     stream_end(&f->stream);

@@ -39,6 +39,7 @@ struct feed_stream {
     struct stream stream;         /* stream.exists is false if there is no such feed */
     struct feed_stream_spec spec; /* the pattern is borrowed until the stream changes */
     uint64_t bytes;               /* the size of the retained entries */
+    uint64_t markers;             /* the number of retained entries that are markers */
     bool appended, failed;        /* failed: the stream ends with the entry of feed_stream_fail */
 };
 /* Opens the stream without checking any rights. Returns false after a cache miss. Otherwise the
