@@ -231,7 +231,7 @@ struct view_feed {
     bool may_refuse;       /* The evaluation can be refused if its events are too large. */
     bool deletes_dropped;  /* The leader is still deleting the events of a dropped feed. */
     const char *op;        /* The name of the running operation; NULL if it is unknown. */
-    uint64_t used_dbs;     /* Only for FEED-SCAN: the bit set of the databases that have keys. */
+    uint64_t used_dbs;     /* For FEED-SCAN and FLUSHALL: the set of databases that have keys. */
     uint64_t txn[2];       /* The id of the prepared transaction that commits; otherwise zero. */
     struct buf row, value; /* Scratch space for one note. */
 };

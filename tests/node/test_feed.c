@@ -218,6 +218,31 @@ TEST(flushall_reports_every_key_and_keeps_the_feed)
     tear_down(&f);
 }
 
+TEST(flushall_deletes_every_earlier_key_while_a_writer_adds_more)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH old*");
+    struct client *writer = client_open(&f.c, 0);
+    run(&f, "EVAL \"for i=1,2500 do redis.call('set','old'..i,1) end\" 0");
+    client_sendf(f.k, "FLUSHALL");
+    for (int i = 0; i < 2000; i++) client_sendf(writer, "SET new%d 1", i);
+    client_expect(f.k, OK);
+    expect_reply(&f, "KEYS old*", "*0\r\n");
+    assert_int_equal(occurrences(events(&f), "unlink 0 old"), 2500);
+    tear_down(&f);
+}
+
+TEST(flushall_deletes_the_keys_of_databases_that_can_no_longer_be_selected)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "");
+    f.c.member[0].node->config.databases = KEYS_DATABASES;
+    run(&f, "SELECT 63;SET {a} 1;SELECT 0;FEED CREATE f MATCH *");
+    f.c.member[0].node->config.databases = 2;
+    expect_events(&f, "FLUSHALL", "unlink 63 {a} none;");
+    tear_down(&f);
+}
+
 TEST(the_writes_of_a_migration_are_events)
 {
     struct fixture f;

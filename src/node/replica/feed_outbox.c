@@ -105,7 +105,8 @@ void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, 
     v->feed.may_refuse = true;
     v->feed.deletes_dropped = cmd->kind == CMD_IS_FEED_CATALOG && has_dropped(g->leadership.feeds);
     v->feed.used_dbs = 0;
-    for (uint8_t db = 0; cmd->kind == CMD_IS_FEED_SCAN && db < KEYS_DATABASES; db++) {
+    bool needs_dbs = cmd->kind == CMD_IS_FEED_SCAN || cmd->fanout == CMD_FANOUT_OK;
+    for (uint8_t db = 0; needs_dbs && db < KEYS_DATABASES; db++) {
         struct key_counts_db counted = key_counts_get(&g->shard->key_counts, db);
         if (counted.keys + counted.pending > 0) v->feed.used_dbs |= 1ull << db;
     }

@@ -198,7 +198,6 @@ static void delete_scan(struct request *p)
 static void delete_begin(struct request *p)
 {
     p->fanout.deletes = true;
-    p->fanout.sum = 0;
     buf_clear(&p->reply);
     delete_scan(p);
 }
@@ -214,18 +213,12 @@ static void flush_begin(struct request *p)
         fanout_slots(p, 0, SLOT_COUNT);
 }
 
-static bool flush_continues(const struct request *p)
-{
-    bool all = p->command->fanout == CMD_FANOUT_OK;
-    if (p->fanout.failed || (!all && p->command->fanout != CMD_FANOUT_FLUSH)) return false;
-    return p->fanout.deletes ? all && p->db + 1 < node_databases(p->node) : p->fanout.sum > 0;
-}
-
 /* Deletes a database page by page, because a group could not be wiped. FLUSHALL needs that only
- * while a change feed exists, and then visits every database. */
+ * while a change feed exists. */
 static void flush_next(struct request *p)
 {
-    if (p->command->fanout == CMD_FANOUT_OK) p->db = p->fanout.deletes ? p->db + 1 : 0;
+    p->db = (uint8_t)__builtin_ctzll(p->fanout.dbs);
+    p->fanout.dbs &= p->fanout.dbs - 1;
     delete_begin(p);
 }
 
@@ -338,6 +331,10 @@ static void parent_add(struct request *p, struct bytes reply)
         p->fanout.failed = true;
     } else if (p->wait.replicas) { /* the minimum over all groups */
         if (got.number < p->fanout.sum) p->fanout.sum = got.number;
+    } else if (how == CMD_FANOUT_OK) {
+        p->fanout.dbs |= (uint64_t)got.number;
+    } else if (how == CMD_FANOUT_FLUSH) {
+        p->fanout.dbs |= got.number > 0;
     } else {
         p->fanout.sum += got.number;
         if (got.type == REPLY_TYPE_ARRAY) buf_append_bytes(&p->reply, got.bytes);
@@ -359,7 +356,7 @@ void fanout_child_done(struct request *parent, struct request *child)
         scan_next(parent);
     else if (parent->fanout.deletes && !parent->fanout.failed && parent->fanout.cursor)
         delete_scan(parent);
-    else if (flush_continues(parent))
+    else if (parent->fanout.dbs && !parent->fanout.failed)
         flush_next(parent);
     else
         parent_finish(parent);

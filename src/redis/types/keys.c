@@ -521,11 +521,12 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 /* ---- FLUSHALL and FLUSHDB ---- */
 
 /* FLUSHALL [ASYNC|SYNC]: wipes the whole group with a single effect. In both modes the disk space
- * is reclaimed in the background. */
+ * is reclaimed in the background. Feeds need an event for each key, so a group with feeds replies
+ * with the bit set of its databases that have keys, which are then deleted as for FLUSHDB. */
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!database_flush_parse(a, out)) return;
-    if (v->feed.notes) return reply_i64(out, 1); /* feeds need an event for each key */
+    if (v->feed.notes) return reply_i64(out, (int64_t)v->feed.used_dbs);
     view_wipe(v);
     reply_ok(out);
 }
