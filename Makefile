@@ -111,6 +111,7 @@ feed-test: program simulator ## Test change feeds in the simulator, and on real 
 	$(BUILD)/synod-sim --mode feed --seeds 200 --require 'feed_*'
 	/usr/bin/python3 tests/real/feeds.py $(SYNOD) --long
 	/usr/bin/python3 tests/real/feed_tools.py $(SYNOD) --io epoll
+	/usr/bin/python3 tests/real/feed_commands.py $(SYNOD) --io epoll
 
 # Runs each tests/real/migrate*.py, also after one of them has failed.
 migrate-test: program ## Test live migration from Redis 7.0 and 8.8 and Valkey 9.1 (needs micromamba)

@@ -312,6 +312,22 @@ TEST(a_transaction_that_began_before_the_feed_is_reported)
     tear_down(&f);
 }
 
+TEST(a_change_that_keeps_the_size_of_a_large_collection_is_reported)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, "EVAL \"for i=1000,3000 do redis.call('rpush','{a}',i) end\" 0");
+    fill_hash(&f, "{b}", 300);
+    run(&f, "HSET {b} x 1");
+    struct client *early = client_open(&f.c, 0);
+    client_check(early, "BEGIN", OK);
+    client_check(early, "HSET {b} x 2", ":0\r\n");
+    run(&f, "FEED CREATE f MATCH *");
+    expect_events(&f, "LSET {a} 1000 same", "lset 0 {a} list;");
+    client_check(early, "COMMIT", OK);
+    assert_non_null(strstr(events(&f), " +x=2"));
+    tear_down(&f);
+}
+
 static void write_many(struct fixture *f, int count)
 {
     for (int i = 0; i < count; i++) client_sendf(f->k, "SET {a}%d 1", i);

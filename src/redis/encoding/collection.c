@@ -93,6 +93,8 @@ static void write_heads(struct collection *c)
     if (!bytes_equal(c->o.string, buf_bytes(&c->heads)) ||
         c->o.element_bytes != c->original.element_bytes)
         object_put_collection(c->rows.view, &c->original, &c->o);
+    else
+        object_note_elements(c->rows.view, &c->original, &c->o);
     buf_deinit(&heads);
 }
 

@@ -409,6 +409,14 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     feed_note(v, o, FEED_NOTE_REPLACED);
 }
 
+/* A write set without notes must name the key by its meta record, because a feed may have been
+ * created by the time it is applied (feed_note_unnoted). */
+void object_note_elements(struct view *v, const struct object *original, struct object *o)
+{
+    if (!v->feed.notes && v->objids.next >= WRITE_SET_TEMP_ID_MIN) put_meta(v, original, o);
+    feed_note(v, original, FEED_NOTE_EDITED);
+}
+
 void object_put_collection(struct view *v, const struct object *original, struct object *o)
 {
     ASSERT(o->type != OBJECT_NONE && (o->type != OBJECT_STRING || o->objid) &&
@@ -423,10 +431,7 @@ void object_put_collection(struct view *v, const struct object *original, struct
     bool same = original->type == o->type && original->objid == o->objid &&
                 original->count == o->count && original->expire_ms == o->expire_ms;
     bool in_place = original->type == o->type && original->objid == o->objid;
-    /* If only elements changed, the meta record is needed just in a write set without notes. A feed
-     * may have been created by the time it is applied (feed_note_unnoted). */
-    if (same && o->objid && !o->maps && v->objids.next < WRITE_SET_TEMP_ID_MIN)
-        return feed_note(v, original, FEED_NOTE_EDITED);
+    if (same && o->objid && !o->maps) return object_note_elements(v, original, o);
     put_meta(v, original, o); /* must come first: a write invalidates borrowed packed data */
     if (original->objid != o->objid) trash_elements(v, original);
     index_expiry(v, original, original->expire_ms, o->expire_ms);

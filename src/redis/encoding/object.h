@@ -114,6 +114,8 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
  * the count is 0, deletes only the key itself; the caller must already have deleted the
  * elements. */
 void object_put_collection(struct view *v, const struct object *original, struct object *o);
+/* Call instead if elements have changed but the meta record has not. Feeds need an event anyway. */
+void object_note_elements(struct view *v, const struct object *original, struct object *o);
 /* Changes only the key's expiry. As in Redis, this counts as a write for WATCH even if the expiry
  * is unchanged. Afterwards the key's inline data (o->string) must not be used. */
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms);
