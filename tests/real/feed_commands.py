@@ -12,7 +12,7 @@ from harness import Err, expect, main, scenario, until
 
 LATER = 4000000000  # a Unix time in seconds
 FAR = "x" * 100  # too long for a collection that is stored inline
-# A and B stand for two keys that have the same value at first.
+# A and B stand for two keys that have the same value at first, and C for one that is absent.
 COMMANDS = f"""
 append A x; decr A; decrby A 2; delex A; delifeq A 5; getdel A; getex A ex 9000; getex A persist; getset A 1
 incr A; incrby A 2; incrbyfloat A 1.5; increx A byint 2; mset A 1 B 2; msetex 2 A 1 B 2 ex 9000; msetnx A 1 B 2
@@ -24,17 +24,17 @@ hpexpire A 0 fields 1 b; hpexpireat A {LATER}000 fields 1 a; hsetex A ex 9000 fi
 blmove A B left right 0.001; blmpop 0.001 1 A left; blpop A 0.001; brpop A 0.001; brpoplpush A B 0.001; linsert A before a x
 lmove A B left left; lmovem A B left left; lmpop 1 A right; lpop A; lpush A x; lpushx A x; lrem A 0 a; lset A 0 x; ltrim A 1 0
 rpop A 2; rpoplpush A A; rpush A x; rpushx A x
-sadd A x; sdiffstore A B B; sinterstore A B; smove A B a; spop A; srem A a; sunionstore A B
+sadd A x; sdiffstore A B B; sinterstore C A B; smove A B a; spop A; srem A a; sunionstore C A B
 bzmpop 0.001 1 A min; bzpopmax A 0.001; bzpopmin A 0.001; zadd A 7 a; zincrby A 1 a; zmpop 1 A max; zpopmax A; zpopmin A
 zrem A a; zrangestore A B 0 0; zremrangebylex A - +; zremrangebyrank A 0 0; zremrangebyscore A 1 1; zdiffstore A 1 B
-zinterstore A 2 A B; zunionstore A 2 A B; geoadd A 1 1 a; georadius A 0 0 99999 km store B
-georadiusbymember A a 1 km store B; geosearchstore A B frommember a byradius 1 km
+zinterstore A 2 A B; zunionstore A 2 A B; geoadd A 1 1 a; georadius A 0 0 99999 km store C
+georadiusbymember A a 1 km store C; geosearchstore C B frommember a byradius 1 km
 xadd A * a 1; xcfgset A idmp-maxsize 5; xdel A 1-0; xidmprecord A p i 1-0; xsetid A 9-0; xtrim A maxlen 0
 xreadgroup group g c streams A >; xack A g 1-0; xackdel A g ids 1 1-0; xautoclaim A g d 0 0; xclaim A g d 0 1-0
 xdelex A ids 1 1-0; xgroup create A h 0 mkstream; xgroup createconsumer A g d; xgroup delconsumer A g c
 xgroup destroy A g; xgroup setid A g 0; xnack A g fail ids 1 1-0
-copy A B replace; copy A B db 1; del A B; expire A 8000; expireat A 1; move A 1; persist A; pexpire A 0
-pexpireat A {LATER}000; rename A B; rename A A; renamenx A B; unlink A; sort A alpha store B; restore A 0 DUMP replace
+copy A C; copy A B replace; copy A B db 1; del A B; expire A 8000; expireat A 1; move A 1; persist A; pexpire A 0
+pexpireat A {LATER}000; rename A B; rename A A; renamenx A C; unlink A; sort A alpha store B; restore A 0 DUMP replace
 """.replace("\n", ";")
 # These commands name no key, or have tests of their own.
 NOT_RUN = {"delmatch", "flushall", "flushdb", "function", "idempotent", "job", "migrate", "swapdb", "xrestore"}
@@ -95,17 +95,18 @@ def states(conn, keys):
 
 def run_on_value(conn, copy, way, name):
     """Runs each command on keys of its own. Returns the commands that changed one."""
-    pairs = [(f"k:{name}:{i}:a", f"k:{name}:{i}:b") for i in range(len(parse(COMMANDS)))]
-    keys = [key for pair in pairs for key in pair]
-    replies = conn.pipeline([command for key in keys for command in parse(VALUES[name], A=key)])
+    templates = [text for text in COMMANDS.split(";") if text.strip()]
+    triples = [[f"k:{name}:{i}:{letter}" for letter in "ABC"] for i in range(len(templates))]
+    keys = [key for triple in triples for key in triple]
+    replies = conn.pipeline([command for key in keys if key[-1] != "C" for command in parse(VALUES[name], A=key)])
     expect(not any(isinstance(reply, Err) for reply in replies), replies)
     copy.catch_up()
     before = states(conn, keys)
-    commands = [parse(COMMANDS, A=a, B=b, DUMP=before[a][0] or "")[i] for i, (a, b) in enumerate(pairs)]
+    commands = [parse(text, A=a, B=b, C=c, DUMP=before[a][0] or "")[0] for text, (a, b, c) in zip(templates, triples)]
     conn.pipeline([request for command in commands for request in way(command)])
     reported, after, effective = copy.catch_up(), states(conn, keys), set()
-    for command, pair in zip(commands, pairs):
-        for key in pair:
+    for command, triple in zip(commands, triples):
+        for key in triple:
             got = copy.data.get(key, (b"none", -1, {}))
             expect(got == after[key][1], f"after {command!r:.200}, {key} is {after[key][1]!r:.200}, not {got!r:.200}")
             expect(key in reported or before[key] == after[key], f"{command!r:.200} has no event for {key}")
@@ -123,9 +124,9 @@ def every_change_by_every_write_command_is_an_event(env):
     writes = {name.decode().split("|")[0] for name in conn.do("COMMAND", "LIST", "FILTERBY", "ACLCAT", "write")}
     missing = writes - NOT_RUN - {command[0] for command in parse(COMMANDS)}
     expect(not missing, "add these commands to the test:", missing)
-    for number, way in enumerate(WAYS):
+    for way in WAYS:
         effective = set().union(*(run_on_value(conn, copy, way, name) for name in VALUES))
-        print(f"# way {number}: no effect: {sorted(writes - NOT_RUN - effective)}", flush=True)
+        expect(effective == writes - NOT_RUN, "these commands never changed a key:", writes - NOT_RUN - effective)
 
 
 if __name__ == "__main__":
