@@ -254,6 +254,20 @@ TEST(the_writes_of_a_migration_are_events)
     tear_down(&f);
 }
 
+TEST(a_consumer_group_reads_a_feed_during_a_migration)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, "XGROUP CREATE {__feed__:f}s g 0 MKSTREAM;FEED CREATE f MATCH *");
+    run(&f, "SYNOD FOLLOW START;XGROUP CREATE __feed__:f g $");
+    expect_reply(&f, "XREADGROUP GROUP g c BLOCK 0 STREAMS __feed__:f >", "marker");
+    for (int i = 0; i < 5; i++) client_sendf(f.k, "XACK __feed__:f g 1-%d", i);
+    for (int i = 0; i < 5; i++) client_expect(f.k, ":0\r\n");
+    run(&f, "XAUTOCLAIM __feed__:f g d 0 0");
+    expect_reply(&f, "XREADGROUP GROUP g c STREAMS __feed__:f {__feed__:f}s > >", "-READONLY");
+    expect_reply(&f, "SET __feed__:f 1", "-READONLY");
+    tear_down(&f);
+}
+
 TEST(the_initial_data_covers_all_databases)
 {
     struct fixture f;

@@ -408,7 +408,7 @@ void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
     struct reply out = {reply, r->version};
     t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
            : command_run(r->command, v, &r->args, &out);
-    follow_check_writes(v, r->command);
+    follow_check_writes(v, r->command, &r->args);
     if (reply->size > replica_reply_max(t->node, r->command) && !v->refused)
         v->refused = VIEW_REPLY_TOO_LARGE;
 }

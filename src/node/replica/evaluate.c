@@ -155,7 +155,7 @@ static void run_command(void *ctx, struct view *v)
         apply_write_set(v, r->o->offloaded, r->reply.out);
     else
         command_run(r->command, v, r->args, &r->reply);
-    follow_check_writes(v, r->command);
+    follow_check_writes(v, r->command, r->args);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }

@@ -146,9 +146,10 @@ static void check_item(void *ctx, const struct blocking_item *requested)
     bool first = item.kind < 'a';
     if (first) item.kind += 'a' - 'A';
     if (item.kind >= sizeof types || !types[item.kind]) return;
-    /* A command that consumes data is a write. Running it gives its client the error. */
-    if (item.kind != 's' && !follow_may_write(l->view)) return note_ready(l, item.key, true);
     bool feed = types[item.kind] == OBJECT_STREAM && stream_key_is_feed(item.key);
+    /* A command that consumes data is a write. Running it gives its client the error. */
+    if (item.kind != 's' && !feed && !follow_may_write(l->view))
+        return note_ready(l, item.key, true);
     if (l->view->missed) return;
     if ((feed ? object_get_hidden : object_get)(l->view, item.key, &o) == OBJECT_MISSED) return;
     bool none = o.type == OBJECT_NONE, fits = o.type == types[item.kind];

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "redis/command/tables.h"
+#include "redis/encoding/stream_rows.h"
 #include "shard/key_layout.h"
 
 #define ERR_BAD                                                                                    \
@@ -29,12 +30,23 @@ void follow_refuse(struct view *v)
     view_refuse(v, v->follow.attached ? VIEW_NOT_FOLLOWING : VIEW_FOLLOWING);
 }
 
-void follow_check_writes(struct view *v, const struct command *c)
+static void check_feed_key(void *ctx, struct bytes key)
+{
+    *(bool *)ctx &= stream_key_is_feed(key);
+}
+
+bool follow_exempts(const struct view *v, const struct command *c, const struct cmd_args *a)
+{
+    bool only_feeds = !v->at_coordinator && c->first && strcmp(c->group, "stream") == 0;
+    return only_feeds && command_keys(c, a, check_feed_key, &only_feeds) && only_feeds;
+}
+
+void follow_check_writes(struct view *v, const struct command *c, const struct cmd_args *a)
 {
     if (follow_may_write(v) || v->missed || !view_wrote(v)) return;
     bool for_client = !(c->flags & (CMD_INTERNAL | CMD_SYSTEM)) || c->kind == CMD_IS_BATCH ||
                       c->kind == CMD_IS_ONCE;
-    if (for_client) follow_refuse(v);
+    if (for_client && !follow_exempts(v, c, a)) follow_refuse(v);
 }
 
 const char *follow_error(uint8_t refusal)

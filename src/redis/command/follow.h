@@ -67,18 +67,21 @@ static inline bool follow_may_write(const struct view *v)
  * transaction is judged by the commands that it runs. */
 bool follow_restricts(const struct command *c);
 void follow_refuse(struct view *v);
+/* Returns true for a stream command that names only feeds of one group. Its writes are the state of
+ * consumer groups, which is not part of the migrating data. */
+bool follow_exempts(const struct view *v, const struct command *c, const struct cmd_args *a);
 
 /* Call before a command runs. Returns false, and refuses the view, if the mode forbids it. */
-static inline bool follow_admits(struct view *v, const struct command *c)
+static inline bool follow_admits(struct view *v, const struct command *c, const struct cmd_args *a)
 {
-    if (follow_may_write(v) || !follow_restricts(c)) return true;
+    if (follow_may_write(v) || !follow_restricts(c) || follow_exempts(v, c, a)) return true;
     follow_refuse(v);
     return false;
 }
 
 /* Call after a request has been evaluated. Refuses the view if it has writes that the mode forbids,
  * such as those that another thread computed before the mode began. */
-void follow_check_writes(struct view *v, const struct command *c);
+void follow_check_writes(struct view *v, const struct command *c, const struct cmd_args *a);
 
 /* Returns the error for one of the mode's refusals (enum view_refusal), or NULL for another. */
 const char *follow_error(uint8_t refusal);

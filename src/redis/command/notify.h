@@ -73,7 +73,7 @@ static inline void command_run(const struct command *c, struct view *v, const st
     struct reply limited = {out->out, out->version, v};
     size_t memory = v->memory;
     const char *op = v->feed.op;
-    if (!follow_admits(v, c)) return;
+    if (!follow_admits(v, c, a)) return;
     if (v->eviction.full_dbs >> v->db & 1 && command_adds_data(c))
         return view_refuse(v, VIEW_DATA_LIMIT);
     v->feed.op = c->flags & CMD_INTERNAL ? NULL : c->parent ? c->parent : c->name;

@@ -46,7 +46,7 @@ static inline void command_run_inner(const struct command *c, struct view *v,
 {
     if (!c->fanout)
         command_run(c, v, a, out);
-    else if (follow_admits(v, c))
+    else if (follow_admits(v, c, a))
         contain_run(scan_txn_run, c, v, a, out);
 }
 
