@@ -78,6 +78,7 @@ def cut_off_replica(source, migration, workload):
 
 def survive_failover(env, cluster, source, migration, workload, loses_writes):
     """A failover may lose writes by chance too. The new copy that follows is not atomic."""
+    earlier = len(migration.log.read_text())  # the kill during the first copy may also cause a new one
     with Auditor(cluster, workload) as auditor:
         workload.wait_progress(200)
         if loses_writes:
@@ -89,8 +90,8 @@ def survive_failover(env, cluster, source, migration, workload, loses_writes):
         migration.wait_caught_up(source.masters())
     log = migration.log.read_text()
     expect("cannot apply" not in log, "fetching a key again would hide a wrong value:", log[log.find("cannot apply"):][:500])
-    if "copied again" in log:
-        expect("lost" in log, "the migration copied again although the failover lost nothing:", log[-1500:])
+    if "copied again" in log[earlier:]:
+        expect("lost" in log[earlier:], "the migration copied again although the failover lost nothing:", log[-1500:])
     else:
         auditor.expect_atomic()
 
