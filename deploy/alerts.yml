@@ -110,6 +110,26 @@ groups:
           description: >-
             Later writes are not in the backup. `synod status` shows the backup's last error. Check
             that every node can reach the backup target, and that the target has free space.
+      - alert: SynodFeedBehind
+        expr: max(synod_feed_lag_seconds) > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The events of a change feed do not reach its stream.
+          description: >-
+            Run `synod status`, and repair any group without a leader. The feed stops if its
+            waiting events exceed its BACKLOG.
+      - alert: SynodFeedStopped
+        expr: increase(synod_feed_overflows_total[1h]) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A change feed has overflowed on {{ $labels.instance }} and records no more events.
+          description: >-
+            The node's log names the feed and the cause. Create the feed again with SNAPSHOT, and
+            let its consumers rebuild their copies.
       - alert: SynodClockWrong
         expr: abs(synod_clock_offset_seconds) > 2
         for: 10m

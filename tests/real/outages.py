@@ -255,6 +255,24 @@ def the_alert_about_the_backup_fires_when_its_target_is_lost(env):
 
 
 @long_scenario
+def the_alerts_about_a_feed_fire_when_its_stream_is_unavailable(env):
+    c = with_http(env.cluster(nodes=2, replicas=1, groups=4, log_mib=8)).up()
+
+    def owner(key):
+        slot = c.execute("CLUSTER", "KEYSLOT", key)
+        port = next(node[1] for low, high, node, *_ in c.execute("CLUSTER", "SLOTS") if low <= slot <= high)
+        return next(n for n in c.nodes if n.port == port)
+
+    expect(c.execute("FEED", "CREATE", "f", "MATCH", "*", "BACKLOG", 4096) == b"OK")
+    lost = owner("__feed__:f")
+    key = next(f"key{i}" for i in range(100) if owner(f"key{i}") is not lost)
+    survivor, prometheus = owner(key), Prometheus(env, c.nodes)
+    prometheus.expect_fires("SynodFeedBehind", lambda: (lost.kill(), expect(survivor.do("SET", key, 0) == b"OK")))
+    prometheus.expect_fires("SynodFeedStopped", lambda: [expect(survivor.do("SET", key, i) == b"OK") for i in range(100)])
+    expect("the feed f has stopped" in survivor.log_text(), survivor.log_text()[-300:])
+
+
+@long_scenario
 def the_alert_about_ids_fires_when_replicas_move(env):
     """Using up half of the replica ids would take hours, so the threshold is lowered to just above
     the ids that the three initial nodes use.
