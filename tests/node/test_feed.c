@@ -463,6 +463,22 @@ TEST(markers_do_not_displace_the_events_of_a_quiet_feed)
     tear_down(&f);
 }
 
+TEST(a_cross_group_transaction_whose_events_do_not_fit_is_refused_and_the_feed_continues)
+{
+    struct fixture f = {.last_id = "0"};
+    char line[128];
+    cluster_init(&f.c, 1, GROUPS, 1);
+    f.k = client_open(&f.c, 0);
+    size_t limit = f.c.member[0].node->replicas.effects_max;
+    snprintf(line, sizeof line, "SETRANGE {a} %zu x", limit);
+    run(&f, line);
+    run(&f, "FEED CREATE f MATCH * MAXVALUE 1048576;MULTI;EXPIRE {a} 1000;SET {b} 1");
+    expect_reply(&f, "EXEC", "the command would write more");
+    expect_reply(&f, "TTL {a}", ":-1");
+    expect_events(&f, "MSET {a} 2 {b} 2", "mset 0 {a} string 2;mset 0 {b} string 2;");
+    tear_down(&f);
+}
+
 TEST(definitions_are_checked_and_limited)
 {
     struct fixture f;

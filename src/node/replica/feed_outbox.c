@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/replica/replica.h"
+#include "redis/internal/participant.h"
 #include "shard/effects.h"
 
 #include <stdlib.h>
@@ -183,14 +184,34 @@ static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, cons
     (void)put_rows(o, v, 0);
 }
 
+static size_t room_in(const struct view *v, size_t bytes_max)
+{
+    size_t used = v->effects.size - v->overwritten;
+    return used < bytes_max ? bytes_max - used : 0;
+}
+
+/* A commit cannot be refused, so an evaluation that prepares a transaction is refused if the events
+ * of its commit would not fit. The transaction's locks keep its keys unchanged until then. An
+ * eighth of the limit is left for the transaction's record and for longer positions. */
+static void check_prepared(struct feed_builder *b, struct view *v)
+{
+    struct view commit;
+    if (!txn_preview_commit(v, &commit)) return;
+    struct feed_position next = b->next;
+    size_t room = room_in(&commit, v->effects_max - v->effects_max / 8);
+    feed_builder_run(b, &commit, room);
+    b->next = next;
+    if (commit.missed || b->rows.size > room) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
+    view_deinit(&commit);
+}
+
 /* Adds the events of an evaluation to its effects. This is the function of a shard_recorder. */
 static void record(struct shard_recorder *recorder, struct view *v)
 {
     struct feed_outbox *o = LIST_OF(recorder, struct feed_outbox, recorder);
     struct feed_builder *b = &o->builder;
     const struct shard *s = o->group->shard;
-    size_t used = v->effects.size - v->overwritten;
-    size_t room = used < v->effects_max ? v->effects_max - used : 0;
+    size_t room = room_in(v, v->effects_max);
     uint32_t recording = 0, full = 0;
     if (b->next.entry != s->objid_base + s->next)
         b->next = (struct feed_position){s->objid_base + s->next};
@@ -201,6 +222,7 @@ static void record(struct shard_recorder *recorder, struct view *v)
         recording |= bit_of(q);
         if (q->bytes > q->feed->backlog_bytes_max) full |= bit_of(q);
     }
+    check_prepared(b, v);
     feed_builder_run(b, v, room);
     if (b->rows.size > room && v->feed.may_refuse) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
     if (!v->missed && b->rows.size > room)

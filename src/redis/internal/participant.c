@@ -280,7 +280,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (!follow_permits_commit(v, r.effects)) return;
-    /* The commit also writes the events of change feeds, and cannot be refused. */
+    /* The commit cannot be refused, and also writes the events of change feeds. The leader measures
+     * those of the present feeds (txn_preview_commit), but further feeds may begin meanwhile. */
     if (a->v[4].size * (v->feed.notes ? 3 : 1) + RECORD_SPARE > v->effects_max) {
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;
@@ -300,6 +301,25 @@ static void commit_effects(struct view *v, struct txn_id id, struct bytes effect
     v->feed.txn[0] = id.coordinator, v->feed.txn[1] = id.seq;
     v->objids.exhausted = false;
     (void)write_set_apply(v, effects);
+}
+
+bool txn_preview_commit(const struct view *v, struct view *commit)
+{
+    struct effect e;
+    struct txn_id id;
+    struct txn_record r;
+    for (struct reader at = reader_of(buf_bytes(&v->effects)); effects_next(&at, &e) == 1;) {
+        if (e.op != EFFECT_PUT || !txn_row_id(e.key, &id) || !txn_record_get(e.value, &r) ||
+            r.state != TXN_PREPARED)
+            continue;
+        view_init(commit);
+        view_begin(commit, &v->source, v->now_ms, 0, v->objids.next, v->slot_lo, v->slot_hi);
+        commit->effects_max = v->effects_max;
+        commit->feed.notes = v->feed.notes;
+        commit_effects(commit, id, r.effects);
+        return true;
+    }
+    return false;
 }
 
 /* A transaction can commit here only if it is prepared here, and only once. */

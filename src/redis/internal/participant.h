@@ -118,6 +118,10 @@ bool txn_get_id(struct bytes in, struct txn_id *id);
  * other key. */
 bool txn_row_id(struct bytes engine_key, struct txn_id *id);
 
+/* If the evaluation `v` prepares a transaction, initializes `commit` as a view with the writes that
+ * its commit will make, and returns true. The caller must then call view_deinit. */
+bool txn_preview_commit(const struct view *v, struct view *commit);
+
 /* Returns the transaction's start time from its lock request (SYNOD LOCK). In a lock conflict, the
  * older transaction wins. */
 static inline uint64_t txn_start(const struct cmd_args *lock)
