@@ -285,6 +285,8 @@ const struct paxos_config *members_newest_config(const struct sim *s, uint32_t g
 /* Returns true unless the simulator corrupted this node's stored data and the repair is not yet
  * complete. While this is false, the simulator must not destroy the data of any other node. */
 bool member_store_is_intact(struct member *m);
+/* Undoes the corruption of this node's store if it has come to exceed the fault budget. */
+void member_limit_corruption(struct member *m);
 /* Returns true if the simulator may destroy this node's data permanently, because each of the
  * node's replication groups would still be able to recover. */
 bool members_may_lose(struct sim *s, const struct member *m);

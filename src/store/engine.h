@@ -211,6 +211,8 @@ void engine_mem_set_full(struct engine_mem_disk *d, bool full);
 /* Simulates disk corruption. The records now stored in the key range [lo, hi) become unreadable
  * until they are overwritten or deleted. Returns false if the range is empty. */
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);
+/* Makes all corrupt records readable again. */
+void engine_mem_heal(struct engine_mem_disk *d);
 /* Returns true if any key-value record on the simulated disk is corrupt. */
 bool engine_mem_is_corrupt(struct engine_mem_disk *d);
 

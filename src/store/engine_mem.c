@@ -161,6 +161,13 @@ bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes
     return from < to;
 }
 
+void engine_mem_heal(struct engine_mem_disk *d)
+{
+    pthread_mutex_lock(&d->lock);
+    for (size_t i = 0; i < d->array->count; i++) d->array->item[i]->corrupt = false;
+    pthread_mutex_unlock(&d->lock);
+}
+
 bool engine_mem_is_corrupt(struct engine_mem_disk *d)
 {
     bool corrupt = false;

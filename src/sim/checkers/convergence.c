@@ -121,6 +121,37 @@ bool member_store_is_intact(struct member *m)
     return true;
 }
 
+/* Returns true if `m` has the only usable data of a group with a witness, because the other data
+ * replica was declared dead and the log is no longer retained for it. */
+static bool has_only_copy(const struct sim *s, const struct paxos_config *c, const struct member *m)
+{
+    bool witness = false, in = false;
+    uint32_t others = 0, behind = 0;
+    for (const struct paxos_member *p = c->member; p < c->member + c->count; p++) {
+        witness |= p->role == PAXOS_WITNESS;
+        in |= p->node == m->id && p->role == PAXOS_VOTER;
+        if (p->node == m->id || p->role != PAXOS_VOTER) continue;
+        others++;
+        for (uint32_t i = 0; i < s->nodes; i++)
+            if (s->member[i].id == p->node && s->member[i].behind) behind++;
+    }
+    return witness && in && behind && behind >= others;
+}
+
+/* A node with a corrupt store continues to serve, so the cluster can declare another node dead
+ * after members_may_lose has allowed the corruption. With a witness, these are two failures, and
+ * the group stops (docs/concepts/guarantees.md). */
+void member_limit_corruption(struct member *m)
+{
+    for (uint32_t g = 0; m->store_corrupt && g < m->s->groups; g++) {
+        const struct paxos_config *c = members_newest_config(m->s, g, NULL);
+        if (!c || !has_only_copy(m->s, c, m) || !engine_mem_is_corrupt(m->disk)) continue;
+        world_log(m->s->w, m->host, "the corruption is undone: group %u has no other copy",
+                  m->s->group_id[g]);
+        engine_mem_heal(m->disk);
+    }
+}
+
 /* No data may be lost before bootstrap completes, because bootstrap needs every initial node.
  * Afterwards, each of the member's groups must have at least three voters and no other lost member.
  * This must hold for the newest configuration and for every configuration that a replica still

@@ -597,6 +597,7 @@ static void scrub_until_intact(struct task *t)
 {
     struct sim *s = t->n->s;
     struct member *m = &s->member[t->a];
+    member_limit_corruption(m);
     if (member_store_is_intact(m)) return;
     if (m->state == MEMBER_UP) {
         world_enter(s->w, m->host);
