@@ -344,19 +344,9 @@ static void free_groups(struct node *n)
     }
 }
 
-void node_free(struct node *n)
+/* Disconnects all clients, and frees the commands and transactions that are in progress. */
+static void free_client_work(struct node *n)
 {
-    if (!n) return;
-    command_stats_reset(n);
-    command_log_deinit(n);
-    hot_session_free(n);
-    mem_free(n->frontend.server_commands);
-    trace_use(n->config.trace ? n->config.trace : &n->trace);
-    n->lifecycle.dead = true;
-    n->io->client = (struct io_client){0};
-    shutdown_close_listeners(n);
-    http_free(n);
-    if (n->listeners.peer) io_unlisten(n->io, n->listeners.peer);
     while (!list_empty(&n->clients.all)) {
         struct client *c = LIST_OF(n->clients.all.next, struct client, link);
         client_disconnect(c, false);
@@ -375,6 +365,22 @@ void node_free(struct node *n)
     request_free_all(n);
     sync_free_calls(n);
     job_commands_free(n);
+}
+
+void node_free(struct node *n)
+{
+    if (!n) return;
+    command_stats_reset(n);
+    command_log_deinit(n);
+    hot_session_free(n);
+    mem_free(n->frontend.server_commands);
+    trace_use(n->config.trace ? n->config.trace : &n->trace);
+    n->lifecycle.dead = true;
+    n->io->client = (struct io_client){0};
+    shutdown_close_listeners(n);
+    http_free(n);
+    if (n->listeners.peer) io_unlisten(n->io, n->listeners.peer);
+    free_client_work(n);
     jobs_free(n);
     pubsub_free(n);
     rollback_free(n);

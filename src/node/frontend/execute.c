@@ -146,13 +146,48 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     return true;
 }
 
+/* Evaluates a command in a group that this node leads. Queues the reply, or a request if the
+ * command cannot finish now. */
+static void evaluate_at_leader(struct client *c, const struct command *cmd,
+                               const struct cmd_args *a, struct group *g, int32_t slot,
+                               const struct eval_options *options)
+{
+    struct node *n = c->node;
+    size_t before = c->replies.buf.size;
+    struct reply_barrier barrier;
+    if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
+    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
+    crash_note_push(&note);
+    enum eval_result ran = replica_evaluate(g, cmd, a, *options, &c->replies.buf, &barrier);
+    crash_note_pop(&note);
+    switch (ran) {
+    case EVAL_DONE:
+        if (n->view.messages.size)
+            reply_with_messages(make_request(c, cmd, a, g, slot), barrier, before);
+        else
+            client_queue_evaluated(c, barrier, before, cmd, a, slot);
+        client_note_pending_group(c, g->id);
+        break;
+    case EVAL_CACHE_MISS: (void)dispatch_later(c, cmd, a, g, slot, true); break;
+    case EVAL_RETRY_LATER:
+    case EVAL_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
+    case EVAL_BLOCKED:
+    /* impossible: the reply credit is the maximum, and only nodes send SYNOD AWAIT */
+    case EVAL_NEEDS_CREDIT: break;
+    case EVAL_LONG_RUNNING:
+        (void)dispatch_later(c, cmd, a, g, slot, false);
+        c->pipeline_blocker->offload.long_running = !options->cheap_only;
+        break;
+    case EVAL_CROSS_GROUP: script_note_cross_group(n, cmd, a, true); txn_begin(c, cmd, a, false);
+    }
+}
+
 void dispatch_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     struct group *g, int32_t slot)
 {
     struct node *n = c->node;
     struct reply out = {&c->replies.buf, c->version};
     size_t before = c->replies.buf.size;
-    struct reply_barrier barrier;
     uint64_t ms;
 
     struct eval_options options = options_of(c);
@@ -196,31 +231,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         client_queue_reply(c, BARRIER_NONE, before);
         return;
     }
-    if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
-    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
-    crash_note_push(&note);
-    enum eval_result ran = replica_evaluate(g, cmd, a, options, &c->replies.buf, &barrier);
-    crash_note_pop(&note);
-    switch (ran) {
-    case EVAL_DONE:
-        if (n->view.messages.size)
-            reply_with_messages(make_request(c, cmd, a, g, slot), barrier, before);
-        else
-            client_queue_evaluated(c, barrier, before, cmd, a, slot);
-        client_note_pending_group(c, g->id);
-        break;
-    case EVAL_CACHE_MISS: (void)dispatch_later(c, cmd, a, g, slot, true); break;
-    case EVAL_RETRY_LATER:
-    case EVAL_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
-    case EVAL_BLOCKED:
-    /* impossible: the reply credit is the maximum, and only nodes send SYNOD AWAIT */
-    case EVAL_NEEDS_CREDIT: break;
-    case EVAL_LONG_RUNNING:
-        (void)dispatch_later(c, cmd, a, g, slot, false);
-        c->pipeline_blocker->offload.long_running = !options.cheap_only;
-        break;
-    case EVAL_CROSS_GROUP: script_note_cross_group(n, cmd, a, true); txn_begin(c, cmd, a, false);
-    }
+    evaluate_at_leader(c, cmd, a, g, slot, &options);
 }
 
 /* Returns true, and queues the command, if its messages could overtake those of earlier ones. */
