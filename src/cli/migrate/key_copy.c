@@ -53,6 +53,7 @@ static enum key_copy_result refused(const struct client *c, const struct client_
 static bool is_supported(struct bytes payload, char error[SOURCE_ERROR_MAX])
 {
     if (!payload.size) return true;
+    if (payload.size <= FOOTER_BYTES) return source_fail(error, "the source's DUMP has no value");
     if (!rdb_payload_check(payload))
         return source_fail(error, "the source's DUMP has an unknown version or a wrong checksum");
     return rdb_kind_of_type(payload.data[0]) >= 0 ||
