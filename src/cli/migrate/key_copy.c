@@ -213,13 +213,7 @@ static void put_dump(struct buf *out, const struct key_copy *copy, uint64_t db, 
     buf_printf(out, version >= RDB_VALKEY ? "VALKEY%03u" : "REDIS%04u", version);
     buf_u8(out, RDB_OP_DATABASE);
     rdb_put_length(out, db);
-    if (copy->expire_ms >= 0) {
-        buf_u8(out, RDB_OP_EXPIRE_MS);
-        buf_u64(out, (uint64_t)copy->expire_ms);
-    }
-    buf_u8(out, value.data[0]);
-    rdb_put_string(out, key);
-    buf_append(out, value.data + 1, value.size - 1);
+    rdb_put_key(out, key, copy->expire_ms, value);
     buf_u8(out, RDB_OP_END);
     buf_u64(out, 0);
 }
