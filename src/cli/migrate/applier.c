@@ -15,7 +15,7 @@
 
 #include <stdio.h>
 
-/* One round fetches at most this many keys, and ends once their values have this size. */
+/* One pass over the stale keys ends after this many keys, or once their values have this size. */
 #define FETCH_KEYS_MAX     1024
 #define FETCH_BYTES        (64u << 20)
 #define FETCH_RETRY_MS     1000
@@ -119,7 +119,7 @@ static void install_due(struct applier *a)
     }
 }
 
-/* Returns false if the round must end. */
+/* Returns false if this pass over the stale keys must end. */
 static bool fetch_key(struct applier *a, struct stale_key stale, size_t *bytes)
 {
     char error[SOURCE_ERROR_MAX] = "the source has a new master";

@@ -110,7 +110,7 @@ void shard_master(struct migrate_shard *s, char address[OPTION_ADDRESS_MAX]);
 /* ---- the threads, whose argument is the shard ---- */
 
 void *link_main(void *shard);
-void *shard_main(void *shard);
+void *shard_worker_main(void *shard);
 
 /* ---- for the worker ---- */
 

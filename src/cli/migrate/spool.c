@@ -180,7 +180,7 @@ static bool reset(struct spool *s)
     s->state = (struct spool_state){.generation = s->state.generation + 1};
     s->dump_bytes = 0;
     pthread_cond_broadcast(&s->changed);
-    /* The meta file goes first, because it vouches for the others. */
+    /* Delete the meta file first, because a later process trusts the other files if it exists. */
     return delete_file(s->directory, file_name(s, "meta", name)) &&
            delete_files(s->directory, s->name, INT64_MAX);
 }

@@ -235,7 +235,7 @@ static void run_threads(struct supervisor *v)
     pthread_t source_watcher, synod_watcher;
     for (struct migrate_shard *s = r->shard; s < r->shard + r->shards; s++) {
         start_thread(&s->link_thread, link_main, s);
-        start_thread(&s->worker_thread, shard_main, s);
+        start_thread(&s->worker_thread, shard_worker_main, s);
     }
     start_thread(&source_watcher, watch_source, v);
     start_thread(&synod_watcher, watch_synod, v);

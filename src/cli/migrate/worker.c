@@ -199,7 +199,7 @@ static void follow_stream(struct migrate_shard *s, uint64_t generation)
     applier_free(f.applier);
 }
 
-void *shard_main(void *shard)
+void *shard_worker_main(void *shard)
 {
     struct migrate_shard *s = shard;
     uint64_t finished = UINT64_MAX; /* A generation that is of no further use. */
