@@ -8,6 +8,7 @@
 #define CALL_TIMEOUT_MS 10000
 #define PROBE_MS        1000
 #define RETRY_MS        200
+#define WARNING_MS      10000
 
 void control_clone(struct control *to, const struct control *from, int stop_fd)
 {
@@ -24,14 +25,18 @@ void control_close(struct control *c)
 const char *control_live_address(struct control *c)
 {
     struct pollfd stop = {.fd = c->client.stop_fd, .events = POLLIN};
+    uint64_t warned_ms = clock_ms();
     for (unsigned i = 0; poll(&stop, 1, i ? RETRY_MS : 0) <= 0; i++) {
-        char ignored[64];
+        char error[256] = "no reply to PING";
         if (c->client.addresses == 0) return "";
         const char *address = c->client.address[i % c->client.addresses];
-        struct client *probe = client_connect(address, PROBE_MS, ignored, sizeof ignored);
+        struct client *probe = client_connect(address, PROBE_MS, error, sizeof error);
         bool replies = probe && client_call(probe, "PING");
         client_free(probe);
         if (replies) return address;
+        if (clock_ms() - warned_ms < WARNING_MS) continue;
+        fprintf(stderr, "synod: still looking for a node that replies; %s: %s\n", address, error);
+        warned_ms = clock_ms();
     }
     return NULL;
 }

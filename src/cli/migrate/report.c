@@ -12,7 +12,7 @@
 #define FILE_MS     10000
 
 struct totals {
-    unsigned following, copying, unlinked, full; /* Numbers of shards. */
+    unsigned following, copying, disconnected, full; /* Numbers of shards. */
     uint64_t dump_bytes, dump_bytes_copied, keys, stream_bytes, lag_bytes, stale_keys;
 };
 
@@ -25,7 +25,7 @@ static struct totals add_up(struct round *r)
         enum link_state link = s->link_state;
         t.following += worker == WORKER_FOLLOWING && spool.has_position && !spool.has_dump;
         t.copying += worker == WORKER_COPYING || worker == WORKER_NEEDS_ROUND;
-        t.unlinked += link == LINK_DOWN || (link == LINK_RECEIVING_DUMP && spool.has_position);
+        t.disconnected += link == LINK_DOWN || (link == LINK_RECEIVING_DUMP && spool.has_position);
         t.full += link == LINK_SPOOL_FULL;
         t.dump_bytes += s->dump_bytes, t.dump_bytes_copied += s->dump_bytes_copied;
         t.keys += s->keys_copied, t.stale_keys += s->stale_keys;
@@ -38,7 +38,7 @@ static struct totals add_up(struct round *r)
 static void describe(const struct totals *t, unsigned shards, double bytes_per_second,
                      struct buf *out)
 {
-    if (t->following == shards && !t->unlinked)
+    if (t->following == shards && !t->disconnected)
         buf_printf(out, "following: lag %s%llu bytes, receiving %.2f MB/s", t->full ? "over " : "",
                    (unsigned long long)t->lag_bytes, bytes_per_second / 1e6);
     else if (t->following == shards)
@@ -49,12 +49,12 @@ static void describe(const struct totals *t, unsigned shards, double bytes_per_s
                    100.0 * (double)t->dump_bytes_copied / (double)(t->dump_bytes + 1),
                    (double)t->dump_bytes / 1e6, (unsigned long long)t->keys,
                    (unsigned long long)t->lag_bytes);
-    else if (t->unlinked == shards)
+    else if (t->disconnected == shards)
         buf_printf(out, "connecting to the source");
     else
         buf_printf(out, "receiving the dump: %.1f MB", (double)t->dump_bytes / 1e6);
-    if (t->unlinked && shards > 1)
-        buf_printf(out, ", %u of %u shards unlinked", t->unlinked, shards);
+    if (t->disconnected && shards > 1)
+        buf_printf(out, ", %u of %u shards disconnected", t->disconnected, shards);
     if (t->stale_keys) buf_printf(out, ", %llu keys differ", (unsigned long long)t->stale_keys);
 }
 
@@ -65,7 +65,7 @@ void migrate_report(struct migrate_report *report, struct round *r)
     bool terminal = isatty(STDOUT_FILENO);
     bool settled = t.lag_bytes == 0 && t.stream_bytes == report->seen_bytes;
     unsigned situation = 1u | (t.following == r->shards) << 1 | (t.copying > 0) << 2 |
-                         (t.unlinked > 0) << 3 | (t.stale_keys > 0) << 4 | settled << 5;
+                         (t.disconnected > 0) << 3 | (t.stale_keys > 0) << 4 | settled << 5;
     /* A lag that begins is not worth a line of its own, but one that ends is. */
     bool changed = (situation | (report->situation & 1u << 5)) != report->situation;
     uint64_t now = clock_ms(), elapsed_ms = now - report->printed_ms;

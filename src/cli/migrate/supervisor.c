@@ -294,16 +294,20 @@ static bool wait_for_resharding(struct supervisor *v)
 {
     struct source_layout *before = mem_alloc(sizeof *before);
     char error[SOURCE_ERROR_MAX];
-    uint64_t moved_ms = clock_ms();
+    uint64_t moved_ms = clock_ms(), warned_ms = moved_ms;
     migrate_log(
         "warning: slots are moving inside the source cluster; all data is copied again once "
         "no slot has been open or has moved for %d s",
         SETTLE_MS / 1000);
     while (clock_ms() - moved_ms < SETTLE_MS && sleep_unless_signalled(v, WATCH_MS)) {
         *before = v->layout;
-        if (!source_discover(v->source, &v->layout, error) || !same_slots(before, &v->layout) ||
-            !slots_are_closed(v))
+        bool found = source_discover(v->source, &v->layout, error);
+        if (!found || !same_slots(before, &v->layout) || !slots_are_closed(v))
             moved_ms = clock_ms();
+        if (moved_ms - warned_ms < 2 * SETTLE_MS) continue;
+        migrate_log("still waiting: %s",
+                    found ? "a slot is open or moving, or a master does not reply" : error);
+        warned_ms = moved_ms;
     }
     mem_free(before);
     return sleep_unless_signalled(v, 0);
