@@ -146,11 +146,14 @@ def a_copy_from_a_feed_equals_the_database_after_the_leader_dies(env):
         expect(c.execute("SET", f"k:old:{i}", i) == b"OK")
     create(c, "small", "SNAPSHOT")
     writes = [command for i in range(200) for command in random_write(env.rng, i) if "PEXPIRE" not in command[0] and "PX" not in command]
-    with c.any().conn() as conn:
-        conn.pipeline(writes)
+
+    def most_writes_succeed():  # Some fail because of the key's type, or during an election.
+        with c.any().conn() as conn:
+            return sum(isinstance(reply, Err) for reply in conn.pipeline(writes)) < len(writes) / 2
+    until(40, "most of the random writes succeed", most_writes_succeed)
     c.leader_of("__feed__:small").kill()
     expect(c.execute("SET", "k:last", 1) == b"OK")
-    expect(expect_equal(c, Mirror(env, c, "small")) > 50)
+    expect(expect_equal(c, Mirror(env, c, "small")) > 51, "the random writes left no key")
 
 
 @scenario(limit=200)

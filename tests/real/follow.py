@@ -63,7 +63,8 @@ def jobs_and_imports_cannot_write(env):
         c.execute("JOB", "SUBMIT", name, *query, *output)
         until(40, "the job ends", lambda name=name: c.execute("JOB", "WAIT", name, 1000))
     expect("READONLY" in str(c.execute("JOB", "STATUS", "writes")), c.execute("JOB", "STATUS", "writes"))
-    expect(not isinstance(c.execute("JOB", "RESULT", "returns"), Err), c.execute("JOB", "STATUS", "returns"))
+    result = c.execute("JOB", "RESULT", "returns")
+    expect(result[:2] == [b"rows", [[b"a", b"5"]]], result, c.execute("JOB", "STATUS", "returns"))
     expect(c.execute("DBSIZE") == 1)
 
 
@@ -80,7 +81,7 @@ def a_restored_cluster_is_writable_and_has_no_checkpoints(env):
     delete(c)
     restore(c, target, point)
     expect(c.execute("SYNOD", "FOLLOW", "STATUS") == [b"state", b"off", b"run", 0, b"sources", []])
-    expect(c.execute("INCR", "key") == 2)
+    expect(c.execute("GET", "key") == b"1" and c.execute("SET", "key", 2) == b"OK")
 
 
 sys.exit(main(__doc__))

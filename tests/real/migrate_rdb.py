@@ -69,7 +69,8 @@ def redis_cli_fetches_a_dump_and_a_replica_is_refused(env, kind):
     expect(list(contents(functions)) == [("function", b"lib")])
 
     expect(server.do("SET", "only-here", 1) == b"OK" and server.do("REPLICAOF", *node.address) == b"OK")
-    until(30, "the replica logs the refusal", lambda: "synod cannot be the master" in server.log_text())
+    # After the second refusal, the log shows everything that the replica did about the first.
+    until(30, "the replica logs two refusals", lambda: server.log_text().count("synod cannot be the master") >= 2)
     expect("Retrying with SYNC" not in server.log_text(), server.log_text()[-600:])
     expect(server.info("replication")["master_link_status"] == "down" and len(contents(server)) == len(wanted) + 1)
     expect("synod cannot be the master" in node.do("SYNC"))
