@@ -513,6 +513,7 @@ def a_cluster_is_copied_again_after_a_slot_has_moved(env):
     expect(old.do("MIGRATE", *new.address, "k0", 0, 5000) == b"OK")
     wait_output(m, "slots are moving")
     expect(run(m.command("--promote", "--timeout", "1s")).returncode == 1, "a migration without a valid copy was promoted")
+    wait_output(m, "still waiting: a slot is open")
     for s in (new, *source.masters()):
         expect(not isinstance(s.do("CLUSTER", "SETSLOT", slot, "NODE", new.do("CLUSTER", "MYID")), Err))
     m.wait("the second copy is complete", lambda: m.output().count(": copied ") >= 6)
