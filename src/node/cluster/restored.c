@@ -95,7 +95,7 @@ static void survey_objid(struct survey *s, uint64_t objid)
 static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
 {
     struct object o;
-    uint8_t db = key.data[2] == KEYS_META ? 0 : key.data[2] - KEYS_DB_META;
+    uint8_t db = keys_meta_db(key);
     if (db > KEYS_HIDDEN_DB || !object_decode(key, value, &o)) return false;
     survey_objid(s, o.objid);
     if (o.hidden) return true;

@@ -275,7 +275,7 @@ void object_rewind_except_expiry(struct view *v, struct view_mark to)
     view_rewind(v, to);
     for (r = reader_of(buf_bytes(&deleted)); reader_remaining(&r) && !v->missed;) {
         struct bytes row = reader_blob(&r);
-        v->db = row.data[2] == KEYS_META ? 0 : row.data[2] - KEYS_DB_META;
+        v->db = keys_meta_db(row);
         (void)object_get(v, keys_suffix(row, KEYS_META_HEAD), &o);
     }
     v->db = db;
