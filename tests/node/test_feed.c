@@ -487,6 +487,7 @@ TEST(definitions_are_checked_and_limited)
     expect_reply(&f, "FEED CREATE {f} MATCH *", "-ERR invalid feed name");
     expect_reply(&f, "FEED CREATE g MATCH * MAXLEN 0", "-ERR MAXLEN must be");
     expect_reply(&f, "FEED CREATE g MATCH * DB", "-ERR syntax");
+    expect_reply(&f, "FEED CREATE g MATCH * DB 1 DB 2", "-ERR DB was given twice");
     expect_reply(&f, "FEED INFO g", "-NOFEED");
     for (int i = 1; i < FEEDS_MAX; i++) {
         client_sendf(f.k, "FEED CREATE f%d MATCH *", i);

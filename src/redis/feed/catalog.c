@@ -184,6 +184,10 @@ bool feed_parse(const struct cmd_args *a, uint32_t at, uint8_t databases, struct
         } else if (++i == a->count) {
             return reply_error(out, ERR_SYNTAX), false;
         } else if (bytes_equal_nocase(option, "db")) {
+            if (f->databases != UINT64_MAX)
+                return reply_error(out, "ERR DB was given twice; omit it to cover all databases, "
+                                        "or create one feed for each"),
+                       false;
             if (!database_parse(a->v[i], databases, &db, out)) return false;
             f->databases = 1ull << db;
         } else if (!parse_limit(option, a->v[i], f, out)) {
