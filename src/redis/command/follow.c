@@ -57,8 +57,8 @@ const char *follow_error(uint8_t refusal)
                "the source, or end the migration with `synod migrate --promote` or `synod "
                "migrate --abandon`";
     case VIEW_NOT_FOLLOWING:
-        return "NOTFOLLOWING this connection's run of follow mode is not on; nothing was changed. "
-               "Check SYNOD FOLLOW STATUS";
+        return "NOTFOLLOWING the migration of this connection has ended or was taken over; nothing "
+               "was changed. Check SYNOD FOLLOW STATUS";
     case VIEW_FOLLOW_BEGAN:
         return "TXNLOST follow mode began during the transaction; nothing was changed, retry the "
                "transaction";

@@ -73,7 +73,8 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
         e.catalog.feed[e.catalog.count++] = feed;
         edit_publish(&e);
     }
-    reply_error(out, "TRYAGAIN the feed is being created, but has not reached all groups; check "
+    reply_error(out, "TRYAGAIN the feed is being created, but has not reached all groups, or "
+                     "another client is dropping it; check "
                      "`synod status`, and repeat the command to wait for it");
 }
 
@@ -83,7 +84,8 @@ static void feed_drop(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!edit_begin(&e, v, out)) return;
     struct feed *feed = feed_catalog_find_name(&e.catalog, a->v[2]);
     if (!feed) return reply_done(&e);
-    reply_error(out, "TRYAGAIN the feed is being dropped, but some group still has it; check "
+    reply_error(out, "TRYAGAIN the feed is being dropped, but some group still has it, or another "
+                     "client is creating it; check "
                      "`synod status`, and repeat the command to wait for it");
     if (feed->state == FEED_DROPPING) return;
     feed->state = FEED_DROPPING;
