@@ -326,7 +326,7 @@ static enum archive_result append_index(struct catalog *c, struct index *x, enum
         enum archive_result result = create_at_end(c, &s, x, role, error);
         bool created = result == ARCHIVE_OK, confirmed = false;
         if (created) result = compare_checkpoint(c, &confirmed, error);
-        if (result == ARCHIVE_OK && (confirmed || MUTANT(MUTANT_BACKUP_REUSES_PRUNED_INDEX))) {
+        if (result == ARCHIVE_OK && (confirmed || MUTANT(backup_reuses_pruned_index))) {
             summary_deinit(&c->summary);
             c->summary = s;
             return ARCHIVE_OK;
@@ -418,7 +418,7 @@ static enum archive_result choose_floor(const struct catalog *c, uint32_t expire
 {
     const struct catalog_full *kept = &c->summary.fulls[expired];
     *prune = (struct index_prune){.full = kept->id, .floor = {kept->id, kept->ticket_min}};
-    if (MUTANT(MUTANT_BACKUP_PRUNES_NEEDED_LOG)) return ARCHIVE_OK;
+    if (MUTANT(backup_prunes_needed_log)) return ARCHIVE_OK;
     return index_find_log_start(&c->archive, c->summary.floor.index,
                                 summary_base_ts_min(&c->summary, expired), &prune->floor,
                                 &prune->log_ts, error);
@@ -456,7 +456,7 @@ enum archive_result catalog_prune(struct catalog *c, struct retention retention,
 struct archive_floor catalog_floor(const struct catalog *c)
 {
     struct archive_floor floor = c->floor;
-    if (MUTANT(MUTANT_BACKUP_PRUNES_NEEDED_BASE) && c->summary.full_count && floor.index > 1)
+    if (MUTANT(backup_prunes_needed_base) && c->summary.full_count && floor.index > 1)
         floor.ticket = c->summary.fulls[0].completed_index + 1;
     return floor;
 }

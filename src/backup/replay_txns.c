@@ -109,9 +109,9 @@ static int by_id_and_slot(const void *x, const void *y)
 static bool commits(struct row *const *row, size_t count)
 {
     for (size_t i = 0; i < count; i++)
-        if (row[i]->record.state == TXN_DECIDED) return !MUTANT(MUTANT_REPLAY_DROPS_UNFINISHED);
-    if (MUTANT(MUTANT_REPLAY_ONLY_DECIDED)) return false;
-    return count == row[0]->record.count || MUTANT(MUTANT_REPLAY_HALF_TRANSACTION);
+        if (row[i]->record.state == TXN_DECIDED) return !MUTANT(replay_drops_unfinished);
+    if (MUTANT(replay_only_decided)) return false;
+    return count == row[0]->record.count || MUTANT(replay_half_transaction);
 }
 
 /* All rows belong to one transaction. */

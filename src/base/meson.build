@@ -1,6 +1,6 @@
 base = static_library('synod_base',
   'timer.c', 'base.c', 'buf.c', 'bytes.c', 'crash.c', 'fiber.c', 'glob.c', 'hash.c', 'map.c', 'prng.c',
-  'quantity.c',
+  'mutant.c', 'quantity.c',
   c_args: cc.has_function('XXH3_64bits_withSeed_dispatch', dependencies: xxhash) ? ['-DWITH_XXH_DISPATCH'] : [],
   implicit_include_directories: false, # <assert.h> must not find base/assert.h
   include_directories: inc, dependencies: [xxhash, libm])

@@ -192,6 +192,6 @@ void job_schedule(struct job_step_ctx *t)
     if (j->written_phase < JOB_MAP) return;
     if (j->maps_done < j->maps) schedule_range(t, 0, j->maps, j->maps_done);
     bool known = j->written_phase == JOB_REDUCE && j->maps_done == j->maps;
-    if (j->phase == JOB_REDUCE && (known || MUTANT(MUTANT_JOB_REDUCE_EARLY)))
+    if (j->phase == JOB_REDUCE && (known || MUTANT(job_reduce_early)))
         schedule_range(t, j->maps, j->reduces, j->reduces_done);
 }

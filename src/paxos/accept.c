@@ -68,10 +68,10 @@ static void adopt(struct step_ctx *t, uint64_t position)
     struct paxos_cell *s = log_window_at(px, position);
     struct paxos_entry e = {.position = position, .origin = px->ballot, .kind = PAXOS_NOOP};
     bool own = s->entry.position != 0;
-    if (MUTANT(MUTANT_NOOP_OVER_ACCEPTED)) own = false;
+    if (MUTANT(noop_over_accepted)) own = false;
 
     bool theirs = s->pending.position && (!own || s->pending.ballot > s->entry.ballot);
-    if (MUTANT(MUTANT_LOWEST_BALLOT_WINS))
+    if (MUTANT(lowest_ballot_wins))
         theirs = s->pending.position && (!own || s->pending.ballot < s->entry.ballot);
     if (theirs) {
         e = s->pending;
@@ -119,7 +119,7 @@ static void adopt_all(struct step_ctx *t)
         if (q > top && log_window_at(px, q)->pending.position) top = q;
     while (p < top && !px->config_at) {
         adopt(t, ++p);
-        if (config_follows(px, log_window_entry(px, p)) && !MUTANT(MUTANT_NO_CONFIG_BARRIER))
+        if (config_follows(px, log_window_entry(px, p)) && !MUTANT(no_config_barrier))
             px->config_at = p;
     }
     if (px->config_at) {
@@ -138,7 +138,7 @@ void leader_begin(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     ASSERT(px->role == PAXOS_CANDIDATE && px->promised == px->ballot);
-    ASSERT(px->synced >= px->promise_lsn || MUTANT(MUTANT_SKIP_SYNC_WAIT));
+    ASSERT(px->synced >= px->promise_lsn || MUTANT(skip_sync_wait));
 
     px->role = PAXOS_LEADER;
     px->leader = px->opt.replica;
@@ -166,7 +166,7 @@ void leader_begin(struct step_ctx *t)
     }
     paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_ROLE});
     stream_all(t);
-    if (MUTANT(MUTANT_SERVE_BEFORE_BARRIER)) {
+    if (MUTANT(serve_before_barrier)) {
         px->serving = true;
         px->chain = px->last_valid;
         paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_SERVING});
@@ -219,14 +219,14 @@ void leader_propose(struct step_ctx *t, const struct paxos_event *ev)
     log_window_accept(t, &e, px->chosen);
     px->streamed = px->last;
     stream_all(t);
-    if (MUTANT(MUTANT_OWN_VOTE_EARLY)) leader_advance(t);
+    if (MUTANT(own_vote_early)) leader_advance(t);
 }
 
 /* Returns the highest position up to which the leader's own log is durable at this ballot. */
 static uint64_t own_match(const struct paxos *px)
 {
     uint64_t p = px->streamed;
-    if (MUTANT(MUTANT_OWN_VOTE_EARLY)) return p;
+    if (MUTANT(own_vote_early)) return p;
     while (p > px->chosen && log_window_at(px, p)->lsn > px->synced) p--;
     return p;
 }
@@ -265,7 +265,7 @@ static void leader_reconfigured(struct step_ctx *t, bool adopted)
         config_remind(t, px->remind_wait);
         return;
     }
-    if (adopted && !MUTANT(MUTANT_SKIP_PHASE1)) {
+    if (adopted && !MUTANT(skip_phase1)) {
         /* Another replica may lead, or have led, the new configuration at a lower ballot, so run
          * phase 1 with its members. */
         election_step_down(t, false);
@@ -355,7 +355,7 @@ void follower_commit(struct step_ctx *t, uint64_t chosen)
     if (px->known_chosen < chosen) px->known_chosen = chosen;
     if (px->leader_chosen < chosen) px->leader_chosen = chosen;
     if (px->role == PAXOS_LEADER || px->installing) return;
-    uint64_t limit = MUTANT(MUTANT_COMMIT_OWN_VALUE) ? px->last : px->streamed;
+    uint64_t limit = MUTANT(commit_own_value) ? px->last : px->streamed;
     if (px->chosen < chosen && px->chosen < limit) px->busy_at = t->now;
     while (px->chosen < chosen && px->chosen < limit) log_window_choose(t);
 }
@@ -381,7 +381,7 @@ static void accept_next(struct step_ctx *t, struct paxos_entry *e, uint64_t chos
 
     log_window_accept(t, e, px->chosen);
     px->streamed = position;
-    if (MUTANT(MUTANT_TRUNCATE_SUFFIX)) truncate_suffix(t, position);
+    if (MUTANT(truncate_suffix)) truncate_suffix(t, position);
     follower_commit(t, chosen);
 }
 
@@ -406,7 +406,7 @@ static void accept_entry(struct step_ctx *t, struct paxos_entry *e, uint64_t cho
     if (e->position <= px->streamed || e->position > log_window_limit(px) ||
         !log_window_reserve(t, e->position))
         return;
-    if (MUTANT(MUTANT_GAP_ACCEPT) && e->position <= px->last + 1) px->streamed = e->position - 1;
+    if (MUTANT(gap_accept) && e->position <= px->last + 1) px->streamed = e->position - 1;
     if (e->position == px->streamed + 1)
         accept_next(t, e, chosen);
     else
@@ -426,7 +426,7 @@ static bool follow_ballot(struct step_ctx *t, const struct paxos_message *m)
         px->stats.malformed += 1;
         return false;
     }
-    if (m->ballot < px->promised && !MUTANT(MUTANT_ACCEPT_BELOW_PROMISE)) {
+    if (m->ballot < px->promised && !MUTANT(accept_below_promise)) {
         paxos_send(t, m->from, paxos_reply_lsn(px),
                    (struct paxos_message){.type = PAXOS_NACK,
                                           .ballot = m->ballot,
@@ -496,7 +496,6 @@ void follower_on_commit(struct step_ctx *t, const struct paxos_message *m)
         return;
     }
     if (m->ballot >= px->promised) election_follow(t, m, m->ballot);
-    if (px->followed_ballot == m->ballot || MUTANT(MUTANT_COMMIT_OWN_VALUE))
-        follower_commit(t, m->chosen);
+    if (px->followed_ballot == m->ballot || MUTANT(commit_own_value)) follower_commit(t, m->chosen);
     catchup_note_chosen(t, m->from, m->chosen, px->followed_ballot != m->ballot);
 }

@@ -95,7 +95,7 @@ uint16_t paxos_lease_holder(const struct paxos *px, uint16_t replica)
 uint64_t paxos_mark_for(const struct paxos *px, uint16_t replica)
 {
     uint16_t node = paxos_lease_holder(px, replica);
-    return node || MUTANT(MUTANT_NON_MEMBER_MARK) ? lease_mark(px->opt.leases, node) : 0;
+    return node || MUTANT(non_member_mark) ? lease_mark(px->opt.leases, node) : 0;
 }
 
 bool paxos_is_voter(const struct paxos *px)
@@ -105,7 +105,7 @@ bool paxos_is_voter(const struct paxos *px)
 
 static bool votes(const struct paxos_member *m)
 {
-    return m->role != PAXOS_LEARNER || MUTANT(MUTANT_LEARNER_VOTES);
+    return m->role != PAXOS_LEARNER || MUTANT(learner_votes);
 }
 
 /* Returns true if the vote of member i counts toward a quorum. */
@@ -131,7 +131,7 @@ uint32_t paxos_quorum_prepare(const struct paxos_config *c)
 uint32_t paxos_quorum_accept(const struct paxos_config *c)
 {
     uint32_t quorum = majority(c);
-    return MUTANT(MUTANT_MAJORITY_MINUS_ONE) && quorum > 1 ? quorum - 1 : quorum;
+    return MUTANT(majority_minus_one) && quorum > 1 ? quorum - 1 : quorum;
 }
 
 uint32_t paxos_count_votes(const struct paxos *px, uint8_t members)
@@ -184,7 +184,7 @@ bool config_follows(const struct paxos *px, const struct paxos_entry *e)
 {
     const struct paxos_id *id = &px->opt.config_id;
     if (e->kind != PAXOS_CONFIG || e->position <= id->position) return false;
-    if (MUTANT(MUTANT_CONFIG_BASE_IGNORED)) return true;
+    if (MUTANT(config_base_ignored)) return true;
     return e->base.position == id->position && e->base.origin == id->origin;
 }
 
@@ -196,7 +196,7 @@ static void peers_remap(struct step_ctx *t, const struct paxos_config *from)
     uint64_t wait = px->opt.election_timeout_ns / 8;
     struct paxos_peer old[PAXOS_MEMBERS_MAX];
     memcpy(old, px->peer, sizeof old);
-    if (MUTANT(MUTANT_PEERS_BY_INDEX)) return;
+    if (MUTANT(peers_by_index)) return;
     for (int i = 0; i < px->opt.config.count; i++) {
         int k = index_of(from, px->opt.config.member[i].replica);
         px->peer[i] = k >= 0 ? old[k]

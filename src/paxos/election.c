@@ -121,11 +121,11 @@ static uint64_t retry_delay(struct step_ctx *t)
 void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot released)
 {
     const struct paxos *px = t->px;
-    struct paxos_message m = {
-        .type = PAXOS_RESIGNED,
-        .ballot = px->ballot,
-        .released = released,
-        .chosen = released && !MUTANT(MUTANT_RESIGN_WITH_LATER_CHOSEN) ? 0 : px->chosen};
+    struct paxos_message m = {.type = PAXOS_RESIGNED,
+                              .ballot = px->ballot,
+                              .released = released,
+                              .chosen =
+                                  released && !MUTANT(resign_with_later_chosen) ? 0 : px->chosen};
     for (int i = 0; i < px->opt.config.count; i++)
         if (i != px->self) paxos_send(t, px->opt.config.member[i].replica, after_lsn, m);
 }
@@ -202,8 +202,7 @@ static paxos_ballot next_ballot(const struct paxos *px)
 {
     paxos_ballot top = px->promised > px->highest_seen ? px->promised : px->highest_seen;
     if (px->ballot > top) top = px->ballot;
-    if (px->opt.config_id.origin > top && !MUTANT(MUTANT_LOW_BALLOT))
-        top = px->opt.config_id.origin;
+    if (px->opt.config_id.origin > top && !MUTANT(low_ballot)) top = px->opt.config_id.origin;
     uint64_t round = paxos_ballot_round(top);
     if (round < px->opt.round_start) round = px->opt.round_start;
     return paxos_ballot_make(round + 1, px->opt.replica);
@@ -255,7 +254,7 @@ void election_prepare(struct step_ctx *t)
     px->votes = 0;
     px->stats.campaigns += 1;
     log_window_clear_pending(t);
-    if (MUTANT(MUTANT_REUSE_BALLOT))
+    if (MUTANT(reuse_ballot))
         px->promised = px->highest_seen = px->ballot;
     else
         election_promise(t, px->ballot);
@@ -313,7 +312,7 @@ void election_on_promise(struct step_ctx *t, const struct paxos_message *m)
         if (e->position > px->chosen && !log_window_reserve(t, e->position))
             return; /* a promise counts only if all its entries fit */
     }
-    for (uint32_t k = 0; k < m->entry_count && !MUTANT(MUTANT_NOOP_OVER_ACCEPTED); k++)
+    for (uint32_t k = 0; k < m->entry_count && !MUTANT(noop_over_accepted); k++)
         if (m->entries[k].position > px->chosen) log_window_set_pending(t, &m->entries[k]);
 
     px->votes |= (uint8_t)(1u << i);

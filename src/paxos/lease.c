@@ -54,7 +54,7 @@ void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint
     t->drift_ppm = drift_ppm;
     /* Grants are not persisted, so a restarted node acts as if it had just granted a lease to every
      * node (L4). */
-    if (!fresh && !MUTANT(MUTANT_NO_RESTART_WAIT)) t->no_promise_until = now + duration_ns;
+    if (!fresh && !MUTANT(no_restart_wait)) t->no_promise_until = now + duration_ns;
 }
 
 struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t now)
@@ -66,8 +66,7 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
     /* Sequence numbers include the incarnation, because a reply to a heartbeat from before a
      * restart may refer to a different clock (L5). */
     uint32_t count = (uint32_t)p->seq + 1;
-    p->seq =
-        MUTANT(MUTANT_HEARTBEAT_CARRY) && p->seq >> 32 ? p->seq + 1 : tagged(t->incarnation, count);
+    p->seq = MUTANT(heartbeat_carry) && p->seq >> 32 ? p->seq + 1 : tagged(t->incarnation, count);
     return (struct lease_heartbeat){.incarnation = t->incarnation, .seq = p->seq, .t_send = now};
 }
 
@@ -85,8 +84,8 @@ void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_rep
     bool sent = p->seq && (uint32_t)(p->seq - a->seq) <= INT32_MAX;
     if (!mine || !sent || a->t_send > now) return;
 
-    uint64_t slack = MUTANT(MUTANT_LEASE_NO_DRIFT) ? 0 : t->duration / 1000000 * 2 * t->drift_ppm;
-    uint64_t from = MUTANT(MUTANT_LEASE_FROM_RECEIPT) ? now : a->t_send;
+    uint64_t slack = MUTANT(lease_no_drift) ? 0 : t->duration / 1000000 * 2 * t->drift_ppm;
+    uint64_t from = MUTANT(lease_from_receipt) ? now : a->t_send;
     uint64_t until = from + t->duration - slack;
     p->replied_at = now;
     /* Replies may be reordered. Keep the latest expiry, and for equal expiries the latest mark. */
@@ -100,7 +99,7 @@ void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_rep
 uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint64_t mark)
 {
     const struct lease_peer *p = lease_peer_of(t, peer);
-    if (p->supported_mark != mark && !MUTANT(MUTANT_LEASE_MARK_IGNORED)) return 0;
+    if (p->supported_mark != mark && !MUTANT(lease_mark_ignored)) return 0;
     return p->supported_until;
 }
 
@@ -128,7 +127,7 @@ bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now)
     if (holder == 0 || holder == t->self) return true;
     const struct lease_peer *p = &t->peer[node_position(holder)];
     if (generation_of(holder) < p->generation) return now >= p->former_granted_until;
-    return MUTANT(MUTANT_GRANT_IGNORED) || now >= lease_peer_of(t, holder)->granted_until;
+    return MUTANT(grant_ignored) || now >= lease_peer_of(t, holder)->granted_until;
 }
 
 void lease_note_group_taken(struct lease_table *t, uint16_t holder)

@@ -95,7 +95,7 @@ void log_window_accept(struct step_ctx *t, struct paxos_entry *e, uint64_t chose
         t, (struct paxos_effect){
                .type = PAXOS_FX_APPEND_ENTRY, .lsn = s->lsn, .entry = &s->entry, .chosen = chosen});
     log_window_release(t, old);
-    if (MUTANT(MUTANT_CONFIG_ON_ACCEPT) && config_follows(px, &s->entry))
+    if (MUTANT(config_on_accept) && config_follows(px, &s->entry))
         switch_to(t, &s->entry), px->config_switched = false;
 }
 
@@ -104,8 +104,7 @@ void log_window_set_pending(struct step_ctx *t, struct paxos_entry *e)
     struct paxos_cell *s = log_window_at(t->px, e->position);
     ASSERT(e->position > t->px->chosen);
     bool keep = s->pending.position && s->pending.ballot >= e->ballot;
-    if (MUTANT(MUTANT_LOWEST_BALLOT_WINS))
-        keep = s->pending.position && s->pending.ballot <= e->ballot;
+    if (MUTANT(lowest_ballot_wins)) keep = s->pending.position && s->pending.ballot <= e->ballot;
     if (keep) return; /* the caller releases e */
 
     pending_drop(t, s);
@@ -140,7 +139,7 @@ void log_window_choose(struct step_ctx *t)
     bool follows = config_follows(px, e);
     bool valid = e->kind == PAXOS_DATA && e->base.position == px->last_valid.position &&
                  e->base.origin == px->last_valid.origin;
-    if (MUTANT(MUTANT_IGNORE_BASE)) valid = e->kind == PAXOS_DATA;
+    if (MUTANT(ignore_base)) valid = e->kind == PAXOS_DATA;
     if (valid) px->last_valid = (struct paxos_id){e->position, e->origin};
     px->chosen += 1;
     if (px->streamed < px->chosen) px->streamed = px->chosen;

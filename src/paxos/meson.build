@@ -13,7 +13,7 @@ paxos_mutants_dep = declare_dependency(link_with: paxos_mutants, include_directo
 # The embeddable Paxos library: one archive that includes the parts of base that it needs, headers
 # under include/synod, and a pkg-config file.
 synod_paxos = static_library('synod-paxos', paxos_sources, files('../base/base.c', '../base/buf.c'), include_directories: inc,
-  install: true)
+  c_args: '-USYNOD_MUTANTS', install: true)
 synod_paxos_dep = declare_dependency(link_with: synod_paxos, include_directories: inc)
 install_headers('paxos.h', 'lease.h', 'msg.h', subdir: 'synod/paxos')
 install_headers('../base/bytes.h', '../base/buf.h', subdir: 'synod/base')

@@ -25,7 +25,7 @@ void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxo
     m.from = t->px->opt.replica;
     m.to = to;
     m.config = t->px->opt.config_id.position;
-    if (MUTANT(MUTANT_SKIP_SYNC_WAIT)) after_lsn = 0;
+    if (MUTANT(skip_sync_wait)) after_lsn = 0;
     paxos_emit(t, (struct paxos_effect){
                       .type = PAXOS_FX_SEND, .to = to, .after_lsn = after_lsn, .message = &m});
 }
@@ -154,7 +154,7 @@ void paxos_restore_applied(struct paxos *px, uint64_t position, struct paxos_id 
 void paxos_restore_promise(struct paxos *px, paxos_ballot promised)
 {
     ASSERT(!px->started);
-    if (MUTANT(MUTANT_FORGET_PROMISE)) return;
+    if (MUTANT(forget_promise)) return;
     if (promised > px->promised) px->promised = promised;
     /* A logged ballot of this replica may have been used, so it must never be used again (P3). */
     if (paxos_ballot_replica(promised) == px->opt.replica && promised > px->ballot)
@@ -497,8 +497,8 @@ bool paxos_transferring(const struct paxos *px)
 bool paxos_can_propose(const struct paxos *px, uint32_t size)
 {
     if (!paxos_serving(px) || px->transfer.to) return false;
-    if (px->config_at && !MUTANT(MUTANT_NO_CONFIG_BARRIER)) return false; /* P14 */
-    if (px->last == px->chosen) return true; /* one entry is always allowed */
+    if (px->config_at && !MUTANT(no_config_barrier)) return false; /* P14 */
+    if (px->last == px->chosen) return true;                       /* one entry is always allowed */
     return px->last - px->chosen < px->opt.inflight_entries_max &&
            px->inflight_bytes + size <= px->opt.inflight_bytes_max;
 }
@@ -551,8 +551,8 @@ struct paxos_id paxos_last_valid(const struct paxos *px)
 uint64_t paxos_lease_end(const struct paxos *px)
 {
     if (!paxos_serving(px)) return 0;
-    if (px->transfer.lease_released && !MUTANT(MUTANT_LEASE_KEPT_ON_TRANSFER)) return 0;
-    if (px->config_at && !MUTANT(MUTANT_LEASE_OVER_CONFIG)) return 0; /* P17 */
+    if (px->transfer.lease_released && !MUTANT(lease_kept_on_transfer)) return 0;
+    if (px->config_at && !MUTANT(lease_over_config)) return 0; /* P17 */
     return read_support_end(px);
 }
 
@@ -603,10 +603,10 @@ static void check_window(const struct paxos *px)
         ASSERT(s->lsn <= px->lsn);
         if (p > px->last) continue;
         ASSERT(s->entry.ballot <= px->promised || p <= px->chosen || !px->started ||
-               MUTANT(MUTANT_FORGET_PROMISE)); /* I2: no unchosen entry is above the promise */
+               MUTANT(forget_promise)); /* I2: no unchosen entry is above the promise */
         /* I3: streamed entries have the followed ballot */
         if (p > px->chosen && p <= px->streamed)
-            ASSERT(s->entry.ballot == px->followed_ballot || MUTANT(MUTANT_GAP_ACCEPT));
+            ASSERT(s->entry.ballot == px->followed_ballot || MUTANT(gap_accept));
         if (p <= px->chosen)
             retained += s->entry.size;
         else
@@ -627,7 +627,7 @@ static void check_config(const struct paxos *px)
     if (!px->config_at) return;
     /* I11: proposals end at an unchosen CONFIG entry */
     ASSERT(px->role == PAXOS_LEADER && px->chosen < px->config_at);
-    ASSERT(px->config_at == px->streamed || MUTANT(MUTANT_NO_CONFIG_BARRIER));
+    ASSERT(px->config_at == px->streamed || MUTANT(no_config_barrier));
     ASSERT(log_window_entry(px, px->config_at)->kind == PAXOS_CONFIG);
 }
 
@@ -645,13 +645,12 @@ void paxos_check(const struct paxos *px)
         ASSERT(px->promised == px->ballot && px->leader == px->opt.replica);
         ASSERT(px->followed_ballot == px->ballot && (px->streamed == px->last || px->config_at));
         /* I8: a leader serves exactly when its barrier is chosen */
-        ASSERT(px->serving == (px->chosen >= px->barrier) || MUTANT(MUTANT_SERVE_BEFORE_BARRIER));
+        ASSERT(px->serving == (px->chosen >= px->barrier) || MUTANT(serve_before_barrier));
         for (int i = 0; i < px->opt.config.count; i++)
             ASSERT(i == px->self ||
                    (px->peer[i].match <= px->streamed && px->peer[i].next <= px->streamed + 1));
     }
-    if (px->role == PAXOS_CANDIDATE)
-        ASSERT(px->promised == px->ballot || MUTANT(MUTANT_REUSE_BALLOT));
+    if (px->role == PAXOS_CANDIDATE) ASSERT(px->promised == px->ballot || MUTANT(reuse_ballot));
     check_config(px);
     check_window(px);
 }

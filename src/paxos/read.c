@@ -21,11 +21,11 @@ uint64_t read_support_end(const struct paxos *px)
                                                           px->opt.config.member[i].node, peer->mark)
                                   : 0;
         uint16_t node = px->opt.config.member[i].node;
-        if (MUTANT(MUTANT_UNMARKED_SUPPORT) && i != px->self && !peer->marked)
+        if (MUTANT(unmarked_support) && i != px->self && !peer->marked)
             end[i] = lease_peer_of(px->opt.leases, node)->supported_until;
     }
     uint32_t quorum = paxos_quorum_accept(&px->opt.config);
-    if (MUTANT(MUTANT_LEASE_MINORITY)) quorum -= 1;
+    if (MUTANT(lease_minority)) quorum -= 1;
     return paxos_quorum_value(&px->opt.config, end, quorum);
 }
 
@@ -123,7 +123,7 @@ void read_on_confirmed(struct step_ctx *t, const struct paxos_message *m)
     int i = paxos_member_of(px, m->from);
     px->peer[i].mark = m->mark;
     px->peer[i].marked = px->peer[i].live = true;
-    if (m->seq != px->read.round && !MUTANT(MUTANT_STALE_CONFIRM)) return;
+    if (m->seq != px->read.round && !MUTANT(stale_confirm)) return;
     px->read.confirms |= (uint8_t)(1u << i);
     round_close_if_confirmed(t);
 }

@@ -174,7 +174,7 @@ static void track(uint64_t *since, bool holds, uint64_t now_ms)
 
 static bool has_lasted(const struct decider *d, uint64_t since, uint64_t periods)
 {
-    if (MUTANT(MUTANT_LAYOUT_ACTS_AT_ONCE)) periods = 0;
+    if (MUTANT(layout_acts_at_once)) periods = 0;
     return since && d->in->now_ms - since >= periods * d->limits.period_ms;
 }
 
@@ -185,7 +185,7 @@ static bool may_turn(const struct decider *d, bool to_merge)
     int64_t age_ms = d->in->wall_ms - d->layout->changed_ms;
     return !d->layout->changed_ms || d->layout->merged == to_merge ||
            (uint64_t)(age_ms < 0 ? -age_ms : age_ms) >= REVERSAL_PERIODS * d->limits.period_ms ||
-           MUTANT(MUTANT_LAYOUT_NO_COOLDOWN);
+           MUTANT(layout_no_cooldown);
 }
 
 /* ---- the rules ---- */
@@ -208,7 +208,7 @@ static bool split_for_nodes(struct decider *d)
     uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
     if (d->serving <= d->in->settings->replicas || planned >= LAYOUT_GROUPS || !has_ids_to_shard(d))
         return false;
-    if (d->layout->goal && MUTANT(MUTANT_LAYOUT_MERGE_IGNORES_JOIN)) return false;
+    if (d->layout->goal && MUTANT(layout_merge_ignores_join)) return false;
     d->out->goal = d->groups > LAYOUT_GROUPS ? d->groups : LAYOUT_GROUPS;
     return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_NODES);
 }
@@ -330,7 +330,7 @@ static void step_to_goal(struct decider *d)
 {
     uint32_t goal = d->layout->goal;
     d->out->hold_moves =
-        d->all_led && (d->groups <= goal || d->all_healthy) && !MUTANT(MUTANT_LAYOUT_MOVES_FIRST);
+        d->all_led && (d->groups <= goal || d->all_healthy) && !MUTANT(layout_moves_first);
     if (d->any_resizing) return;
     if (d->groups < goal)
         split_widest(d);
@@ -345,7 +345,7 @@ struct layout_decision layout_decide(const struct layout_input *in, struct layou
     struct layout_decision out = {0};
     struct decider d = {.in = in, .state = state, .out = &out};
     survey(&d);
-    bool automatic = d.layout->automatic || MUTANT(MUTANT_LAYOUT_IGNORES_PIN);
+    bool automatic = d.layout->automatic || MUTANT(layout_ignores_pin);
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
         track(&state->busy_since[i], automatic && load_calls_for_split(&d, i), in->now_ms);
     track(&state->spread_since, automatic && commands_call_for_merge(&d), in->now_ms);

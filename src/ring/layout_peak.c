@@ -27,5 +27,5 @@ struct layout_peak layout_peak_measure(uint16_t lo, uint16_t hi, layout_weigh_fn
 bool layout_peak_is_divisible(const struct layout_peak *p)
 {
     return p->slot_lo < p->split_at && p->split_at < p->slot_hi &&
-           (p->median_percent <= 50 || MUTANT(MUTANT_LAYOUT_SPLITS_ONE_SLOT));
+           (p->median_percent <= 50 || MUTANT(layout_splits_one_slot));
 }

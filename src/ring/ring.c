@@ -17,7 +17,7 @@ bool ring_group_is_target(const struct ring_group *g, uint16_t node)
 
 bool ring_can_add_replica(const struct paxos_config *c)
 {
-    return c->next_replica < RING_REPLICA_ID_END || MUTANT(MUTANT_REPLICA_ID_UNCHECKED);
+    return c->next_replica < RING_REPLICA_ID_END || MUTANT(replica_id_unchecked);
 }
 
 bool ring_group_is_changing(const struct ring_group *g)

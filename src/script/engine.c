@@ -74,7 +74,7 @@ static uint64_t running_ns(const struct script_engine *e)
 static uint64_t limit_clock(const struct script_engine *e, uint64_t now)
 {
     const struct view_pause *p = pause_of(e);
-    if (p && MUTANT(MUTANT_SCRIPT_WAITING_COUNTS)) return now + p->paused_ns;
+    if (p && MUTANT(script_waiting_counts)) return now + p->paused_ns;
     return p ? p->cpu_ns + e->view->work - p->cpu_at_work : now;
 }
 

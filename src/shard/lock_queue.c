@@ -102,7 +102,7 @@ static void search_list(struct search *s, const struct list *head, struct bytes 
                         enum lock_mode mode)
 {
     if (s->found || list_empty(head)) return;
-    bool covers_all = locks_conflict(s->locks, key, mode) || MUTANT(MUTANT_LOCK_STALLED_CLAIMS);
+    bool covers_all = locks_conflict(s->locks, key, mode) || MUTANT(lock_stalled_claims);
     for (const struct list *l = head->next; l != head && !s->found; l = l->next) {
         struct lock_claim *claim = claim_at(l);
         if (!locks_older(&claim->request, s->request)) return;
@@ -125,7 +125,7 @@ struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
                                            const struct lock_request *request, uint64_t now)
 {
     struct search s = {q, locks, request, now, NULL};
-    if (q->claims && !MUTANT(MUTANT_LOCK_OVERTAKES)) locks_items(request->items, search_item, &s);
+    if (q->claims && !MUTANT(lock_overtakes)) locks_items(request->items, search_item, &s);
     return s.found;
 }
 

@@ -144,8 +144,7 @@ static inline struct lock *lock_next(const struct lock_table *l, const struct it
 
 static bool modes_compatible(uint8_t held, enum lock_mode requested)
 {
-    return held == LOCK_SHARED &&
-           (requested == LOCK_SHARED || MUTANT(MUTANT_TXN_SHARED_LOCK_IGNORED));
+    return held == LOCK_SHARED && (requested == LOCK_SHARED || MUTANT(txn_shared_lock_ignored));
 }
 
 /* Like lock_next, but returns only locks that prevent `o` from acquiring the item. `o` is NULL for
@@ -274,7 +273,7 @@ static void group_use_add(struct group_use *use, const struct item *i)
 static bool group_conflict(const struct lock_owner *o, struct group_use use, struct txn_id id)
 {
     bool conflicts = (use.scans && (o->writes || o->scans)) || (use.writes && o->scans);
-    return conflicts && !txn_equal(o->id, id) && !MUTANT(MUTANT_SCAN_PHANTOM_BY_TXN);
+    return conflicts && !txn_equal(o->id, id) && !MUTANT(scan_phantom_by_txn);
 }
 
 bool locks_any_conflict(const struct lock_table *l, const struct lock_request *request)
@@ -342,8 +341,8 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
             bool reader = has_priority(k->owner, request);
             ASSERT(k->owner->state == LOCK_OPEN);
             readers += reader;
-            reader &&MUTANT(MUTANT_LOCK_READER_NOT_ABORTED) ? release_all(l, k->owner)
-                                                            : locks_drop(l, k->owner);
+            reader &&MUTANT(lock_reader_not_aborted) ? release_all(l, k->owner)
+                                                     : locks_drop(l, k->owner);
         }
     }
     for (struct lock_owner *o = l->first, *next; o && (use.scans || l->scanners); o = next) {
@@ -440,7 +439,7 @@ void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state s
     o->state = (uint8_t)state;
     locks_mark_committing(o, now);
     o->committing = state == LOCK_PREPARED;
-    if (state == LOCK_DECIDED || MUTANT(MUTANT_TXN_PREPARE_DROPS_LOCKS)) release_all(l, o);
+    if (state == LOCK_DECIDED || MUTANT(txn_prepare_drops_locks)) release_all(l, o);
 }
 
 void locks_drop(struct lock_table *l, struct lock_owner *o)
@@ -456,8 +455,7 @@ void locks_drop(struct lock_table *l, struct lock_owner *o)
 
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode)
 {
-    if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_SCAN_PHANTOM_BY_COMMAND))
-        return true;
+    if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(scan_phantom_by_command)) return true;
     if (!l->held) return false; /* The common case needs no hashing. */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
@@ -479,7 +477,7 @@ bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */
 bool locks_still_block(const struct lock_table *l, const struct lock_wait *w)
 {
-    if (w->waiter == LOCK_WAITER_NONE || !l->held || MUTANT(MUTANT_WAKE_ALL)) return false;
+    if (w->waiter == LOCK_WAITER_NONE || !l->held || MUTANT(wake_all)) return false;
     const struct lock *k = *bucket_of(l, w->key_hash);
     while (k && k->hash != w->key_hash) k = k->chain;
     if (!k || k->mode == LOCK_SHARED || k->revocable) return false;

@@ -226,7 +226,7 @@ static void check_each(void *ctx, const struct shard_record *old)
         if (new->group != old->group) continue;
         bool used = old->state == SHARD_DEAD &&
                     new->state != SHARD_DEAD &&new->replica == old->replica &&
-                    !MUTANT(MUTANT_TOMBSTONE_IGNORED);
+                    !MUTANT(tombstone_ignored);
         if (new->replica < old->replica || used) c->error = -ESTALE;
         return; /* This record is being replaced, so its range does not count. */
     }
@@ -287,8 +287,7 @@ void shard_write_abandon(struct shard_write *w)
 static bool write_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
     struct shard_write *w = ctx;
-    while (w->at < w->count && MUTANT(MUTANT_NO_TOMBSTONE) &&
-           w->item[w->at].record.state == SHARD_DEAD)
+    while (w->at < w->count && MUTANT(no_tombstone) && w->item[w->at].record.state == SHARD_DEAD)
         w->at++;
     if (w->at == w->count) return false;
     *key = buf_bytes(&w->item[w->at].key);

@@ -90,7 +90,7 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->last_valid = r.last_valid;
     s->now_ms = r.now_ms;
     s->commit_ts = r.commit_ts;
-    s->follow_epoch.applied = MUTANT(MUTANT_FOLLOW_LOST_IN_RESTART) ? 0 : r.follow_epoch;
+    s->follow_epoch.applied = MUTANT(follow_lost_in_restart) ? 0 : r.follow_epoch;
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
     s->installed = r.installed;
@@ -334,7 +334,7 @@ static void child_add(struct shard *s, const struct shard_record *r)
     keys_applied(&key, r->group);
     layers_narrow(s->layers, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
     buf_deinit(&at), buf_deinit(&key);
-    if (MUTANT(MUTANT_SPLIT_CHILD_OPENED_EARLY)) report_children(o, r->applied);
+    if (MUTANT(split_child_opened_early)) report_children(o, r->applied);
 }
 
 /* No writes are pending, because the leader evaluates none after a split. */
@@ -358,7 +358,7 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .config_id = id,
                              .config = split->value};
     ASSERT(s->applied == e->position && s->written_high <= s->applied);
-    if (MUTANT(MUTANT_FOLLOW_LOST_IN_SPLIT)) r.follow_epoch = 0;
+    if (MUTANT(follow_lost_in_split)) r.follow_epoch = 0;
     child_add(s, &r);
     s->keys -= key_counts_sum(&s->key_counts, r.slot_lo, r.slot_hi);
     key_counts_resize(&s->key_counts, split->slot);
@@ -421,7 +421,7 @@ static void slots_grow(struct shard *s, uint16_t slot_hi)
 static void objids_merge(struct shard *s, const struct shard_record *right, bool dense_ids)
 {
     uint64_t used = right->objid_base + right->sealed;
-    uint64_t position = dense_ids && !MUTANT(MUTANT_MERGE_SKIPS_IDS) ? s->applied : 0;
+    uint64_t position = dense_ids && !MUTANT(merge_skips_ids) ? s->applied : 0;
     if (s->objid_base + position < used) s->objid_base = used - position;
 }
 
@@ -542,7 +542,7 @@ static void batch_reset(struct shard *s)
 
 void shard_end_leading(struct shard *s)
 {
-    if (!MUTANT(MUTANT_KEEP_PENDING)) layers_drop_pending(s->layers);
+    if (!MUTANT(keep_pending)) layers_drop_pending(s->layers);
     batch_reset(s);
     sweep_reset(s);
     s->written_high = s->applied;
@@ -564,7 +564,7 @@ static enum view_result view_result_of(struct source *c, enum engine_result r)
     case ENGINE_FOUND: return VIEW_FOUND;
     case ENGINE_ABSENT: return VIEW_ABSENT;
     case ENGINE_E_IO:
-        if (MUTANT(MUTANT_READ_ERROR_AS_ABSENT)) return VIEW_ABSENT;
+        if (MUTANT(read_error_as_absent)) return VIEW_ABSENT;
         c->failed = true;
         return VIEW_MISS;
     case ENGINE_MISS: break;
@@ -679,7 +679,7 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
 
     evaluation_begin(s, v, &source, wall_ms, random);
     *pending_position = 0;
-    if (s->sealed && !task->on_sealed && !MUTANT(MUTANT_SEALED_SERVES)) {
+    if (s->sealed && !task->on_sealed && !MUTANT(sealed_serves)) {
         v->refused = VIEW_SEALED;
         return SHARD_REFUSED;
     }

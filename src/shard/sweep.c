@@ -66,7 +66,7 @@ void sweep_note_put(struct shard *s, struct bytes key)
     uint16_t slot = be16_get(key.data);
     lower(hint_of(s, slot), row_ms(key));
     lower(&s->sweep.first_ms, row_ms(key));
-    if (slot == s->sweep.slot && !MUTANT(MUTANT_SWEEP_FORGETS_NEW_ROW))
+    if (slot == s->sweep.slot && !MUTANT(sweep_forgets_new_row))
         lower(&s->sweep.next_ms, row_ms(key));
 }
 
@@ -153,7 +153,7 @@ static void chunk_delete_rows(struct chunk *c, struct view *v)
         while (c->within_row && c->repeat && !v->missed && !chunk_is_spent(c, v));
         c->cost_ns += ROW_NS;
         if (c->within_row) return key_set(&c->to, row);
-        if (!view_has_written(v, row) && !MUTANT(MUTANT_SWEEP_FORGETS_LOCKED))
+        if (!view_has_written(v, row) && !MUTANT(sweep_forgets_locked))
             lower(&c->next_ms, row_ms(row));
     }
 }
@@ -219,7 +219,7 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
     if (result == SHARD_DONE && view_wrote(v) && step->deleted) step->deleted(step->ctx, v);
     buf_deinit(&c.to);
     if (result == SHARD_MISS) {
-        if (MUTANT(MUTANT_SWEEP_COUNTS_MISSED)) w->pending.keys += v->counts.expired;
+        if (MUTANT(sweep_counts_missed)) w->pending.keys += v->counts.expired;
         /* A prefetch reads the applied state, in which the same hash fields would be next. */
         return w->within_row && w->pending.position > s->applied ? SWEEP_WAIT : SWEEP_MISS;
     }
@@ -316,7 +316,7 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
          slot = next_due_slot(s, slot + 1, now_ms)) {
         p->due[p->due_count].slot = slot;
         p->due[p->due_count++].hint_ms = *hint_of(s, slot);
-        if (MUTANT(MUTANT_SWEEP_PREFETCHES_ONE)) break;
+        if (MUTANT(sweep_prefetches_one)) break;
     }
     return p;
 }

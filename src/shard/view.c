@@ -123,7 +123,7 @@ void view_refuse_locked(struct view *v, struct bytes key, bool writes)
 static bool is_outside_group(const struct view *v, struct bytes key)
 {
     uint16_t slot = key.size >= 2 ? be16_get(key.data) : UINT16_MAX;
-    if (MUTANT(MUTANT_SERVE_SPLIT_OFF_SLOTS)) return false;
+    if (MUTANT(serve_split_off_slots)) return false;
     return slot < v->slot_lo || slot >= v->slot_hi;
 }
 
@@ -160,7 +160,7 @@ bool view_work(struct view *v, uint64_t ns)
 {
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
     if (v->work > v->work_max) view_refuse(v, VIEW_LONG_RUNNING);
-    if (v->miss.pause && v->work > v->miss.pause->yield_at && !MUTANT(MUTANT_SCRIPT_NEVER_YIELDS))
+    if (v->miss.pause && v->work > v->miss.pause->yield_at && !MUTANT(script_never_yields))
         v->miss.pause->yield(v);
     return !v->missed;
 }
@@ -184,7 +184,7 @@ bool view_reply_reserve(struct view *v, const struct buf *out, size_t size)
 bool view_allocates(struct view *v, size_t size)
 {
     v->memory += size;
-    if (MUTANT(MUTANT_MEMORY_UNCHECKED)) return !v->missed;
+    if (MUTANT(memory_unchecked)) return !v->missed;
     /* After a cache miss, a command may compute meaningless sizes, and it runs again anyway. After
      * a denied key, it continues to announce more keys, and that must be bounded too. */
     if (v->memory > v->memory_max && (!v->missed || v->miss.touch_denied)) {
@@ -197,7 +197,7 @@ bool view_allocates(struct view *v, size_t size)
 bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
 {
     if (out != v->reply) return view_allocates(v, size);
-    size_t end = MUTANT(MUTANT_REPLY_UNCHECKED) ? 0 : out->size + size;
+    size_t end = MUTANT(reply_unchecked) ? 0 : out->size + size;
     if (end <= VIEW_REPLY_SLACK || end <= v->reply_max) return true;
     if (!v->missed) view_refuse(v, VIEW_REPLY_TOO_LARGE);
     v->reply_shortfall += size;
@@ -497,7 +497,7 @@ void view_rewind(struct view *v, struct view_mark to)
 
 void view_restart(struct view *v, const struct view_restart *from)
 {
-    view_rewind(v, MUTANT(MUTANT_SCRIPT_REPEATS_WRITES) ? view_mark(v) : from->mark);
+    view_rewind(v, MUTANT(script_repeats_writes) ? view_mark(v) : from->mark);
     v->random = from->random;
     v->objids.next = from->objid;
     v->db = from->db;
@@ -739,7 +739,7 @@ void view_wipe(struct view *v)
     if (v->slot_lo == 0) {
         rows_of_kind(v, KEYS_SYSTEM, &rows);
         rows_of_kind(v, KEYS_SCRIPT, &rows);
-        if (!MUTANT(MUTANT_FOLLOW_WIPED)) rows_of_kind(v, KEYS_FOLLOW, &rows);
+        if (!MUTANT(follow_wiped)) rows_of_kind(v, KEYS_FOLLOW, &rows);
     }
     keep_feed_catalog(v, &rows);
     if (!v->missed) {

@@ -490,7 +490,7 @@ static inline uint16_t view_slot(const struct view *v, struct bytes key)
  * because only its source decides when data expires. */
 static inline int64_t view_expiry_ms(const struct view *v)
 {
-    return v->follow.attached && !MUTANT(MUTANT_FOLLOW_HIDES_EXPIRED) ? 0 : v->now_ms;
+    return v->follow.attached && !MUTANT(follow_hides_expired) ? 0 : v->now_ms;
 }
 static inline bool view_is_following(const struct view *v)
 {

@@ -2,7 +2,6 @@
  * the command that repeats it, and ends with coverage counters. When there are several seeds, they
  * run in child processes, so that a failed assertion fails one seed and the remaining seeds still
  * run. */
-#include "base/mutant.h"
 #include "cli/clock.h"
 #include "cli/options.h"
 #include "sim/sim.h"
@@ -20,16 +19,12 @@
 #define WORKERS_MAX  64
 #define SEED_SECONDS 600 /* seconds of CPU time after which a seed counts as hung */
 
-#ifdef SYNOD_MUTANTS
-int mutant_active;
-#endif
-
 struct settings {
     struct sim_options run;
     uint64_t seed, seeds, ticks, nodes, jobs, soak_hours, drift;
     int mode;
     bool verbose, twice, first, quiet;
-    const char *mutant, *require;
+    const char *require;
 };
 
 /* ---- running one seed ---- */
@@ -60,7 +55,6 @@ static void failure_print(const struct settings *s, uint64_t seed, const struct 
     if (s->nodes) printf(" --nodes %llu", (unsigned long long)s->nodes);
     if (s->mode) printf(" --mode %s", sim_mode_names[s->mode]);
     if (s->drift) printf(" --drift %llu", (unsigned long long)s->drift);
-    if (s->mutant) printf(" --mutant %s", s->mutant);
     if (r->class == SIM_NONDETERMINISM) printf(" --twice");
     printf("\n");
     (void)fflush(stdout);
@@ -284,20 +278,6 @@ static void seeds_run(const struct settings *s, uint64_t end, double deadline, s
 
 /* ---- command line ---- */
 
-static bool mutant_set(const char *name)
-{
-#ifdef SYNOD_MUTANTS
-    char *end;
-    unsigned long number = strtoul(name, &end, 10);
-    if (*end == 0 && number > 0 && number < 1000) {
-        mutant_active = (int)number;
-        return true;
-    }
-#endif
-    (void)name;
-    return false;
-}
-
 static int run_one(const struct settings *s)
 {
     struct sim_result r;
@@ -358,9 +338,6 @@ static int simulate(int argc, char **argv)
          "patterns",
          NULL},
         {"first", OPTION_FLAG, &s.first, 0, 0, NULL, NULL, "stop at the first failure", NULL},
-        {"mutant", OPTION_TEXT, &s.mutant, 0, 0, NULL, "NUMBER",
-         "enable this deliberate bug (needs a build with SYNOD_MUTANTS; see src/base/mutant.h)",
-         NULL},
         {"jobs", OPTION_NUMBER, &s.jobs, 1, WORKERS_MAX, NULL, "N",
          "number of worker processes (default 2)", NULL},
         {"soak-hours", OPTION_NUMBER, &s.soak_hours, 1, 10000, NULL, "H",
@@ -374,9 +351,6 @@ static int simulate(int argc, char **argv)
     const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table};
     int status = options_parse(&options, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
-    if (s.mutant && !mutant_set(s.mutant))
-        return cli_usage(argv[0],
-                         "--mutant needs a number from 1 to 999 and a build with -DSYNOD_MUTANTS");
     s.run = (struct sim_options){.ticks = (uint32_t)s.ticks,
                                  .nodes = (uint32_t)s.nodes,
                                  .mode = (enum sim_mode)s.mode,

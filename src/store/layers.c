@@ -647,7 +647,7 @@ static void flush_run(void *ctx)
 {
     struct layers *s = ctx;
     s->flush.error = engine_ingest(s->engine, &s->flush.source);
-    if (MUTANT(MUTANT_FLUSH_FAILURE_IGNORED)) s->flush.error = 0;
+    if (MUTANT(flush_failure_ignored)) s->flush.error = 0;
 }
 
 /* Drops the immutable memtable after the engine has ingested it and its records. */

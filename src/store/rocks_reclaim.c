@@ -171,7 +171,7 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
     double rewritten = bytes > (double)s->least_rewritten ? bytes : (double)s->least_rewritten;
     double enough = s->share * rewritten > GARBAGE_MIN ? s->share * rewritten : GARBAGE_MIN;
     s->live_bytes += (uint64_t)live;
-    if (MUTANT(MUTANT_RECLAIM_IGNORES_SNAPSHOTS)) pinned = 0;
+    if (MUTANT(reclaim_ignores_snapshots)) pinned = 0;
     if (bytes - live < enough) return;
     if (bytes - live - pinned < enough)
         s->pinned = true;

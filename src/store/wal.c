@@ -102,7 +102,7 @@ static struct wal_block *block_begin(struct wal *l, struct wal_segment *s, uint6
     b->size = 0;
     block_grow(b, b->header_offset + block_prefix_size(s->cipher));
     b->size = b->header_offset + block_prefix_size(s->cipher);
-    if (s->cipher && !MUTANT(MUTANT_WAL_NONCE_REUSED))
+    if (s->cipher && !MUTANT(wal_nonce_reused))
         keyring_random(l->options.keyring, &b->salt, sizeof b->salt);
     return b;
 }
@@ -325,7 +325,7 @@ static void start_write(struct wal *l, struct wal_block *b)
                               .ctx = b};
     l->stats.writes++;
     io_file_write(l->io, b->segment->file, &b->op);
-    if (MUTANT(MUTANT_SKIP_WAL_SYNC) && b->count) report_synced(l, b->lsn + b->count - 1);
+    if (MUTANT(skip_wal_sync) && b->count) report_synced(l, b->lsn + b->count - 1);
 }
 
 /* Breaks a deadlock on a full disk. The block `waiting` needs a new segment, but a retired segment

@@ -304,7 +304,7 @@ static void recycle_retired_segments(struct wal *l, uint64_t now)
         struct wal_segment *s = LIST_OF(i, struct wal_segment, link);
         next = i->next;
         if (s->sequence >= l->oldest_durable || s->pins) continue;
-        if (s->needs_erasing && !MUTANT(MUTANT_WAL_PLAINTEXT_KEPT)) {
+        if (s->needs_erasing && !MUTANT(wal_plaintext_kept)) {
             start_erasing(l, s);
             continue;
         }

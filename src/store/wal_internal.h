@@ -208,7 +208,7 @@ struct wal {
  * because the segments in use have consecutive numbers (L1) and are fewer than 2^32. */
 static inline uint64_t wal_location_sequence(const struct wal *l, const struct wal_location *p)
 {
-    if (MUTANT(MUTANT_WAL_SEQUENCE_32)) return p->segment_tag;
+    if (MUTANT(wal_sequence_32)) return p->segment_tag;
     uint64_t oldest = l->segment[0]->sequence;
     return oldest + (uint32_t)(p->segment_tag - (uint32_t)oldest);
 }

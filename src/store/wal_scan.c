@@ -308,8 +308,7 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
 static enum wal_open_result classify_tail(struct scan *s)
 {
     enum wal_open_result e = scan_beyond_end(s);
-    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN ||
-        MUTANT(MUTANT_WAL_TRUNCATE_CORRUPT))
+    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN || MUTANT(wal_truncate_corrupt))
         return e;
     uint32_t i = find_sequence(s, s->sequence);
     return FAIL(s, WAL_E_CORRUPT,

@@ -46,7 +46,7 @@ static bool covers_all_slots(const struct db_snapshot_attempt *c)
 {
     uint32_t at = 0, i = 0;
     for (; i < c->count && c->part[i].slot_lo == at; i++) at = c->part[i].slot_hi;
-    return (i == c->count && at == SLOT_COUNT) || MUTANT(MUTANT_DB_SNAPSHOT_SLOTS_UNCHECKED);
+    return (i == c->count && at == SLOT_COUNT) || MUTANT(db_snapshot_slots_unchecked);
 }
 
 static void advance(struct step *s)
@@ -124,7 +124,7 @@ static bool txn_included(const struct db_snapshot_txn_row *row, uint32_t count)
     bool all = true;
     for (uint32_t i = 0; i < count; i++)
         if (row[i].decided) return true;
-    if (MUTANT(MUTANT_DB_SNAPSHOT_ONLY_DECIDED)) return false;
+    if (MUTANT(db_snapshot_only_decided)) return false;
     for (uint32_t i = 0; i < row->writers; i++)
         all &= has_row_of(row, count, group_at(row->groups + (size_t)4 * i));
     return all;

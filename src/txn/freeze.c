@@ -24,8 +24,8 @@ bool freeze_is_active(struct freeze *f, uint64_t now)
 bool freeze_delays_reply(struct freeze *f, uint64_t now, bool read)
 {
     if (!freeze_is_active(f, now)) return false;
-    bool early = MUTANT(MUTANT_FREEZE_ENDS_AT_SNAP) && f->snapped;
-    return !early && !(MUTANT(MUTANT_FREEZE_SKIPS_READS) && read);
+    bool early = MUTANT(freeze_ends_at_snap) && f->snapped;
+    return !early && !(MUTANT(freeze_skips_reads) && read);
 }
 
 enum freeze_result freeze_begin(struct freeze *f, uint64_t snapshot_id)
@@ -54,7 +54,7 @@ void freeze_on_snap_applied(struct freeze *f, uint64_t snapshot_id, uint64_t pos
 bool freeze_was_continuous(struct freeze *f, uint64_t snapshot_id)
 {
     bool frozen = freeze_is_active(f, f->now) && f->snapshot_id == snapshot_id && f->snapped;
-    return frozen || MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED);
+    return frozen || MUTANT(freeze_falsely_confirmed);
 }
 
 void freeze_end(struct freeze *f, uint64_t snapshot_id, uint64_t now)

@@ -60,7 +60,7 @@ static void finish(struct step *s, bool commit)
         if (t->part[i].released || (commit && i == t->primary)) continue;
         send_request(s, TXN_FX_FINISH, i, commit && t->part[i].writes);
     }
-    if (commit && MUTANT(MUTANT_TXN_FORGET_EARLY)) forget(s);
+    if (commit && MUTANT(txn_forget_early)) forget(s);
     if (!t->outstanding) done(s);
 }
 
@@ -123,12 +123,11 @@ static void on_voted(struct step *s)
 static void validate(struct step *s, bool writes)
 {
     struct txn *t = s->t;
-    bool enabled =
-        !MUTANT(MUTANT_TXN_SKIP_VALIDATION) && !(MUTANT(MUTANT_TXN_WRITE_SKEW) && count_writers(t));
+    bool enabled = !MUTANT(txn_skip_validation) && !(MUTANT(txn_write_skew) && count_writers(t));
     t->phase = writes ? TXN_VALIDATING_WRITERS : TXN_VALIDATING_READERS;
     for (uint32_t i = 0; i < t->count && enabled; i++) {
         bool releases = t->releases && !t->part[i].writes;
-        if (t->part[i].writes == writes || MUTANT(MUTANT_TXN_RELEASE_IN_PARALLEL))
+        if (t->part[i].writes == writes || MUTANT(txn_release_in_parallel))
             send_request(s, releases ? TXN_FX_RELEASE : TXN_FX_VALIDATE, i, false);
     }
     if (!t->outstanding) on_validated(s);
@@ -161,8 +160,7 @@ static void on_evaluated(struct step *s)
     for (uint32_t i = t->count; i-- > 0 && !t->part[t->primary].writes;)
         if (t->part[i].writes) t->primary = i;
     bool writers_first = count_writers(t) && count_writers(t) < t->count;
-    if (MUTANT(MUTANT_TXN_READERS_NOT_BLOCKED) || MUTANT(MUTANT_TXN_RELEASE_IN_PARALLEL))
-        writers_first = false;
+    if (MUTANT(txn_readers_not_blocked) || MUTANT(txn_release_in_parallel)) writers_first = false;
     validate(s, writers_first);
 }
 
@@ -223,7 +221,7 @@ static void on_resolve_reply(struct step *s, const struct txn_event *ev)
     case TXN_EV_NO_RECORD:
         while (i < t->count && (i == t->primary || !t->part[i].prepared)) i++;
         t->phase = TXN_CONFIRMING_ABORT;
-        if (MUTANT(MUTANT_TXN_UNKNOWN_AS_ABORTED))
+        if (MUTANT(txn_unknown_as_aborted))
             abort_all(s);
         else if (i < t->count)
             send_request(s, TXN_FX_QUERY_PREPARED, i, false);
@@ -266,7 +264,7 @@ static void on_finish_reply(struct step *s, const struct txn_event *ev)
  * cannot abort unilaterally. */
 static void give_up(struct step *s)
 {
-    if (s->t->phase <= (MUTANT(MUTANT_TXN_LATE_RELEASE) ? TXN_VOTING : TXN_VALIDATING_READERS))
+    if (s->t->phase <= (MUTANT(txn_late_release) ? TXN_VOTING : TXN_VALIDATING_READERS))
         abort_all(s);
     else if (s->t->phase != TXN_DONE)
         leave_to_recovery(s);

@@ -23,7 +23,7 @@
  * - It contains every write that was acknowledged before the snapshot was requested.
  *
  *   explorer [--actors 12T345] [--changes N] [--losses N] [--doubles N] [--runouts N]
- *            [--crashes N] [--attempts N] [--early 1] [--mutant N] [--max-states N]
+ *            [--crashes N] [--attempts N] [--early 1] [--max-states N]
  *
  * The options bound the leader changes, lost requests, duplicated requests, expired freezes,
  * crashes and snapshot attempts. With --early, each group gets its SNAP as soon as that group alone
@@ -44,7 +44,6 @@
 #include <time.h>
 #include <xxhash.h>
 
-int mutant_active;
 sigjmp_buf on_assert;
 
 enum { GROUPS = 2, REQUESTS = 14, PENDING = 8, ATTEMPTS = 2, LIST = 200 };
@@ -391,7 +390,7 @@ static void snapshot_step(uint8_t event, uint32_t part)
 static bool has_t(const struct pinned *k, bool in)
 {
     bool done = k->t == T_DECIDED || k->t == T_DONE;
-    return done || (k->t == T_PREPARED && in && !MUTANT(MUTANT_DB_SNAPSHOT_NO_OVERLAY));
+    return done || (k->t == T_PREPARED && in && !MUTANT(db_snapshot_no_overlay));
 }
 
 static void check_snapshot(void)
@@ -719,8 +718,7 @@ static int found(uint32_t at, struct action last)
 {
     static struct action path[1000];
     size_t n = 1000;
-    printf("VIOLATED: %s (mutant %d, after %llu states)\n", violation, mutant_active,
-           (unsigned long long)states);
+    printf("VIOLATED: %s (after %llu states)\n", violation, (unsigned long long)states);
     path[--n] = last;
     for (; at; at = nodes[at].parent) path[--n] = nodes[at].action;
     world_reset();
@@ -786,8 +784,6 @@ int main(int argc, char **argv)
         bool known = true;
         if (!strcmp(a, "--actors"))
             take_actors(v);
-        else if (!strcmp(a, "--mutant"))
-            mutant_active = atoi(v);
         else if (!strcmp(a, "--early"))
             early = atoi(v);
         else if (!strcmp(a, "--max-states"))

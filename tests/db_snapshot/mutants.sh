@@ -10,11 +10,11 @@ explorer=$1 survivors=0
 
 few="--changes 1 --losses 0 --doubles 0 --runouts 1 --crashes 0 --attempts 1"
 
-expect_detected 110 "a freeze does not delay replies to reads" "$explorer" --mutant 110 --actors 12 $few
-expect_detected 111 "a group unfreezes at its own SNAP" "$explorer" --mutant 111 --actors 12 $few
-expect_detected 112 "a leader confirms a freeze that it lacks" "$explorer" --mutant 112 --actors 12 $few
-expect_detected 114 "reads omit included prepared writes" "$explorer" --mutant 114 --actors T3 $few
-expect_detected 115 "only decided transactions are included" "$explorer" --mutant 115 --actors T3 $few
+expect_detected freeze_skips_reads "$explorer" --actors 12 $few
+expect_detected freeze_ends_at_snap "$explorer" --actors 12 $few
+expect_detected freeze_falsely_confirmed "$explorer" --actors 12 $few
+expect_detected db_snapshot_no_overlay "$explorer" --actors T3 $few
+expect_detected db_snapshot_only_decided "$explorer" --actors T3 $few
 
 "$explorer" --actors 12 $few || survivors=$((survivors + 1))
 "$explorer" --actors T3 $few || survivors=$((survivors + 1))

@@ -158,7 +158,7 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
 TEST(frames_of_the_previous_version_are_decoded_and_encoded_identically)
 {
     static uint8_t file[1 << 20];
-    FILE *f = fopen(BEFORE "/frames", "r");
+    FILE *f = fopen(PREVIOUS_VERSION_DIR "/frames", "r");
     assert_non_null(f);
     struct reader r = reader_of(bytes_of(file, fread(file, 1, sizeof file, f)));
     uint32_t types = 0;

@@ -622,7 +622,7 @@ static bool is_ignorable(const struct xmessage *x)
     const struct xreplica *r = &w->r[m->to - 1];
     bool may_crash = w->crashes < bound.crashes;
     int i = paxos_member_of(&r->px, m->from);
-    if (mutant_active || (i < 0 && m->type < PAXOS_MESSAGE_TYPES)) return false;
+    if (*mutant_active || (i < 0 && m->type < PAXOS_MESSAGE_TYPES)) return false;
     switch (m->type) {
     case PAXOS_PROMISE: return r->px.role != PAXOS_CANDIDATE || r->px.ballot != m->ballot;
     case PAXOS_ACCEPTED:

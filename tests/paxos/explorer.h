@@ -4,6 +4,7 @@
 #define SYNOD_TEST_PAXOS_EXPLORER_H
 
 #include "explore.h"
+#include "base/mutant.h"
 #include "paxos/internal.h"
 
 #ifndef EXPLORER_REPLICAS

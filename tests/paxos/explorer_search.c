@@ -2,7 +2,7 @@
  * first, or takes random walks. explorer.c defines the states and the checked properties.
  *
  *    explorer [--ballots N] [--data N] [--crashes N] [--dups N] [--fetches N] [--leases]
- *             [--configs N] [--learners 0] [--mutant N] [--walks N] [--seed S] [--max-states N]
+ *             [--configs N] [--learners 0] [--walks N] [--seed S] [--max-states N]
  *
  * --walks samples random paths, for bounds that are too wide for an exhaustive search. The exit
  * status is 0 if no violation was found, 1 if one was found (its path is printed), and 2 for a
@@ -13,7 +13,6 @@
 
 #include <time.h>
 
-int mutant_active;
 sigjmp_buf on_assert;
 
 /* ---- Search ---- */
@@ -125,8 +124,7 @@ static int search(void)
             bool inside = try_act(list[i]);
             if (violation) {
                 const char *message = violation;
-                printf("VIOLATED: %s (mutant %d, after %llu states)\n", message, mutant_active,
-                       (unsigned long long)states);
+                printf("VIOLATED: %s (after %llu states)\n", message, (unsigned long long)states);
                 print_path((uint32_t)at, list[i]);
                 return 1;
             }
@@ -135,7 +133,7 @@ static int search(void)
                 printf("explorer: more than %llu states within the bounds: not exhaustive (depth "
                        "%llu reached)\n",
                        (unsigned long long)states, (unsigned long long)depth);
-                return mutant_active ? 0 : 2;
+                return *mutant_active ? 0 : 2;
             }
             remember((uint32_t)at, list[i]);
         }
@@ -168,7 +166,7 @@ static int walk(uint64_t walks, uint64_t seed)
             bool inside = try_act(a);
             steps += 1;
             if (violation) {
-                printf("VIOLATED: %s (mutant %d, walk %llu, %u steps)\n", violation, mutant_active,
+                printf("VIOLATED: %s (walk %llu, %u steps)\n", violation,
                        (unsigned long long)(seed + k), length);
                 world_init();
                 verbose = true;
@@ -222,8 +220,6 @@ int main(int argc, char **argv)
             bound.configs = N == 3 ? 0 : (uint32_t)v;
         else if (!strcmp(a, "--learners"))
             bound.learners = (uint32_t)v;
-        else if (!strcmp(a, "--mutant"))
-            mutant_active = (int)v;
         else if (!strcmp(a, "--walks"))
             walks = v;
         else if (!strcmp(a, "--seed"))

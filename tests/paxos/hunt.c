@@ -1,4 +1,4 @@
-/* hunt [--mutant N] [--seeds N] [--seed S] [--reconfigure 1]
+/* hunt [--seeds N] [--seed S] [--reconfigure 1]
  *
  * Enables mutant N, a deliberately planted bug, and runs the randomized lease tests (duel.h) and
  * fault tests (storm.h) until one fails. The exit status is 1 if the mutant was detected and 0 if
@@ -14,8 +14,6 @@
 #include <string.h>
 #include <unistd.h>
 
-int mutant_active;
-
 /* A failed assertion in the consensus core also counts as detecting the mutant. */
 static void on_abort(int sig)
 {
@@ -28,7 +26,6 @@ int main(int argc, char **argv)
     uint64_t seeds = 2000, first = 1;
     int reconfigure = 0;
     for (int i = 1; i + 1 < argc; i += 2) {
-        if (!strcmp(argv[i], "--mutant")) mutant_active = atoi(argv[i + 1]);
         if (!strcmp(argv[i], "--seeds")) seeds = (uint64_t)atoll(argv[i + 1]);
         if (!strcmp(argv[i], "--reconfigure")) reconfigure = atoi(argv[i + 1]);
         if (!strcmp(argv[i], "--seed")) first = (uint64_t)atoll(argv[i + 1]), seeds = 1;
@@ -36,17 +33,14 @@ int main(int argc, char **argv)
     signal(SIGABRT, on_abort);
     for (uint64_t seed = first; seed < first + 10 * seeds; seed++)
         if (lease_duel(seed, 5000))
-            return printf(
-                       "mutant %d: the holder relied on a lease that had expired at the granter\n",
-                       mutant_active),
-                   1;
+            return printf("the holder relied on a lease that had expired at the granter\n"), 1;
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         const char *failure =
             reconfigure ? storm_reconfigure(seed) : storm_run(seed, seed % 4 == 3 ? 5 : 3);
         if (!failure) continue;
-        printf("mutant %d: seed %llu: %s\n", mutant_active, (unsigned long long)seed, failure);
+        printf("seed %llu: %s\n", (unsigned long long)seed, failure);
         return 1;
     }
-    printf("mutant %d: %llu random fault runs passed\n", mutant_active, (unsigned long long)seeds);
+    printf("%llu random fault runs passed\n", (unsigned long long)seeds);
     return 0;
 }

@@ -17,10 +17,10 @@ paxos_explorer_reconfig = executable('paxos_explorer_reconfig', 'explorer.c', 'e
   c_args: '-DEXPLORER_REPLICAS=4', dependencies: [paxos_mutants_dep])
 
 # The trace tests, built to enable the mutant that SYNOD_MUTANT selects.
-paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', 'mutant_env.c', include_directories: paxos_test_incs,
+paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep, cmocka])
 
-paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c', 'mutant_env.c', include_directories: paxos_test_incs,
+paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep, cmocka])
 
 # Exhaustive at the bounds of docs/internals/paxos.md.

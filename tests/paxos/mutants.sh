@@ -13,38 +13,38 @@ wide="--ballots 3 --data 2 --crashes 0 --dups 0 --fetches 0 --walks 400000"
 changes="--ballots 3 --configs 2 --data 1 --crashes 1 --dups 0 --walks 1000000"
 leases="--leases --dups 0 --fetches 0 --walks 1000000"
 
-expect_detected 1 "promise before sync"            "$explorer" --mutant 1 $search
-expect_detected 2 "reused ballot"                  "$explorer" --mutant 2 $search
-expect_detected 3 "base ignored"                   "$explorer" --mutant 3 $wide
-expect_detected 4 "accepted suffix dropped"        env SYNOD_MUTANT=4 "$trace"
-expect_detected 5 "own value on a commit notice"   "$explorer" --mutant 5 $search
-expect_detected 6 "majority minus one"             "$explorer" --mutant 6 $search
-expect_detected 7 "promise forgotten"              "$explorer" --mutant 7 $search
-expect_detected 8 "accept over a gap"              "$explorer" --mutant 8 $search
-expect_detected 9 "no-op over accepted"            "$explorer" --mutant 9 $search
-expect_detected 10 "serving before the barrier"    "$explorer" --mutant 10 $search
-expect_detected 11 "own vote before sync"          "$explorer" --mutant 11 $search
-expect_detected 12 "lowest ballot wins"            "$explorer" --mutant 12 $wide
-expect_detected 13 "accept below the promise"      "$explorer" --mutant 13 $search
-expect_detected 14 "stale confirmation"            env SYNOD_MUTANT=14 "$trace"
-expect_detected 20 "no wait after a restart"       "$hunt" --mutant 20
-expect_detected 21 "drift not counted"             "$hunt" --mutant 21
-expect_detected 22 "lease from receipt"            "$explorer" --mutant 22 $leases
-expect_detected 23 "grant ignored"                 "$explorer" --mutant 23 $leases
-expect_detected 24 "lease mark ignored"            "$explorer" --mutant 24 $leases
-expect_detected 25 "lease of a minority"           "$explorer" --mutant 25 $leases
-expect_detected 26 "lease kept on transfer"        "$explorer" --mutant 26 $leases
-expect_detected 27 "configuration when accepted"   "$members" --mutant 27 $changes
-expect_detected 28 "learner votes"                 "$members" --mutant 28 $changes
-expect_detected 29 "no barrier"                    "$members" --mutant 29 $changes
-expect_detected 30 "no phase 1 after adopting"     "$members" --mutant 30 $changes
-expect_detected 31 "configuration's base ignored"  env SYNOD_MUTANT=31 "$reconfig"
-expect_detected 32 "peers by index"                "$members" --mutant 32 $changes
-expect_detected 33 "lease over a configuration"    env SYNOD_MUTANT=33 "$reconfig"
-expect_detected 34 "ballot below the configuration" env SYNOD_MUTANT=34 "$reconfig"
-expect_detected 35 "support for a non-member"      env SYNOD_MUTANT=35 "$reconfig"
-expect_detected 36 "support before a reply"        "$members" --mutant 36 --leases --ballots 3 --beats 4 --walks 300000
-expect_detected 37 "follower RESIGNED with chosen" "$explorer" --mutant 37 $search --data 0 --handovers 1
+expect_detected skip_sync_wait "$explorer" $search
+expect_detected reuse_ballot "$explorer" $search
+expect_detected ignore_base "$explorer" $wide
+expect_detected truncate_suffix env "$trace"
+expect_detected commit_own_value "$explorer" $search
+expect_detected majority_minus_one "$explorer" $search
+expect_detected forget_promise "$explorer" $search
+expect_detected gap_accept "$explorer" $search
+expect_detected noop_over_accepted "$explorer" $search
+expect_detected serve_before_barrier "$explorer" $search
+expect_detected own_vote_early "$explorer" $search
+expect_detected lowest_ballot_wins "$explorer" $wide
+expect_detected accept_below_promise "$explorer" $search
+expect_detected stale_confirm env "$trace"
+expect_detected no_restart_wait "$hunt"
+expect_detected lease_no_drift "$hunt"
+expect_detected lease_from_receipt "$explorer" $leases
+expect_detected grant_ignored "$explorer" $leases
+expect_detected lease_mark_ignored "$explorer" $leases
+expect_detected lease_minority "$explorer" $leases
+expect_detected lease_kept_on_transfer "$explorer" $leases
+expect_detected config_on_accept "$members" $changes
+expect_detected learner_votes "$members" $changes
+expect_detected no_config_barrier "$members" $changes
+expect_detected skip_phase1 "$members" $changes
+expect_detected config_base_ignored env "$reconfig"
+expect_detected peers_by_index "$members" $changes
+expect_detected lease_over_config env "$reconfig"
+expect_detected low_ballot env "$reconfig"
+expect_detected non_member_mark env "$reconfig"
+expect_detected unmarked_support "$members" --leases --ballots 3 --beats 4 --walks 300000
+expect_detected resign_with_later_chosen "$explorer" $search --data 0 --handovers 1
 
 "$hunt" --seeds 500 || survivors=$((survivors + 1))
 "$hunt" --reconfigure 1 --seeds 500 || survivors=$((survivors + 1))

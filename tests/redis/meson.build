@@ -3,7 +3,7 @@ world_lib = static_library('world', 'world.c', include_directories: test_inc, de
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
 foreach t : ['resp', 'reply', 'table', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo', 'newer', 'feed_stream']
-  test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', mutant_env, dependencies: world_dep), suite: 'unit')
+  test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', dependencies: world_dep), suite: 'unit')
 endforeach
 
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
@@ -25,6 +25,6 @@ test('redis_reference', redis_reference, args: meson.project_source_root() / 'do
 grammar_lib = static_library('grammar', 'grammar.c', include_directories: test_inc, dependencies: redis_dep)
 heap_dep = declare_dependency(sources: files('heap.c'),
   link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
-test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', mutant_env, link_with: grammar_lib,
+test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', link_with: grammar_lib,
   dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit', timeout: 300)
-test('redis_memory', executable('test_memory', 'test_memory.c', mutant_env, dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')
+test('redis_memory', executable('test_memory', 'test_memory.c', dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')

@@ -4,7 +4,7 @@ test('placement', executable('test_placement', 'test_placement.c', include_direc
   dependencies: [ring_dep, cmocka]), suite: 'unit', timeout: 180)
 test('placement_driver', executable('test_driving', 'test_driving.c', include_directories: test_inc,
   dependencies: [ring_dep, cmocka]), suite: 'unit')
-test('layout_rules', executable('test_layout_rules', 'test_layout_rules.c', mutant_env, include_directories: test_inc,
+test('layout_rules', executable('test_layout_rules', 'test_layout_rules.c', include_directories: test_inc,
   dependencies: [ring_dep, cmocka]), suite: 'unit')
 test('shares', executable('test_shares', 'test_shares.c', include_directories: test_inc, dependencies: [ring_dep, cmocka]),
   suite: 'unit')

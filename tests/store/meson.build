@@ -4,5 +4,5 @@ foreach name : ['memtable', 'layers', 'layers_model', 'rocks', 'rocks_fs']
 endforeach
 test('store_rocks_crypt', executable('test_store_rocks_crypt', 'test_rocks_crypt.c', include_directories: test_inc,
   dependencies: [layers_dep, wal_rig_dep]), suite: 'unit', timeout: 300)
-test('store_reclaim', executable('test_store_reclaim', 'test_reclaim.c', mutant_env, include_directories: test_inc,
+test('store_reclaim', executable('test_store_reclaim', 'test_reclaim.c', include_directories: test_inc,
   dependencies: [layers_dep, cmocka]), suite: 'unit', timeout: 300)

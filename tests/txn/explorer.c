@@ -545,9 +545,9 @@ static void was_refused(uint32_t g, uint32_t t, uint32_t primary)
 static void gather(uint32_t g, uint32_t t, const struct txn_record *r)
 {
     struct reader groups = reader_of(r->groups);
-    if (MUTANT(MUTANT_TXN_UNILATERAL_ABORT)) {
+    if (MUTANT(txn_unilateral_abort)) {
         was_refused(g, t, r->primary);
-    } else if (MUTANT(MUTANT_TXN_COMMIT_WITHOUT_PRIMARY)) {
+    } else if (MUTANT(txn_commit_without_primary)) {
         was_decided(g, t);
     } else {
         w->recovery[g][t] = (struct xrecovery){
@@ -593,7 +593,7 @@ static void do_recover(uint32_t g, uint32_t t)
     struct txn_record r;
     bool valid = txn_record_get(pool_bytes(o->record), &r);
     ASSERT(valid);
-    if (o->state == LOCK_DECIDED + 1 && MUTANT(MUTANT_TXN_DECISION_BEFORE_CHOSEN)) {
+    if (o->state == LOCK_DECIDED + 1 && MUTANT(txn_decision_before_chosen)) {
         notify_all(g, t);
     } else if (o->state == LOCK_DECIDED + 1) {
         e->phase = RECOVERY_SWEEP;

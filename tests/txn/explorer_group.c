@@ -182,7 +182,7 @@ static void check_rows(uint32_t g, uint32_t t)
     uint16_t row = cell_now(&w->group[g], 1 + t, &saw);
     struct bytes record = pool_bytes(row);
     /* the mutant must be caught by its consequences */
-    if (MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED)) return;
+    if (MUTANT(txn_locks_not_restored)) return;
     if (row != o->record) violate("the lock table disagrees with the stored record");
     if (row && o->state != (record.data[0] == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED) + 1)
         violate("a lock owner's state disagrees with its record");
@@ -235,7 +235,7 @@ static uint64_t token_of(const struct xrequest *a)
 {
     /* With the mutant, each leader issues the tokens 1, 2 and so on, so a stale token matches a
      * current owner. */
-    if (a->session == SESSION_STALE && !MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) return 1000;
+    if (a->session == SESSION_STALE && !MUTANT(txn_token_unchecked)) return 1000;
     return a->session == SESSION_NONE ? 0 : a->txn + 1u;
 }
 
@@ -396,7 +396,7 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
     if (a->kind < APPEND)
         from.saw = (uint32_t)txn_evaluated(&table, command[a->kind], args, from.saw, 0);
     a->place = (uint8_t)from.saw;
-    a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : REPLIED;
+    a->stage = from.saw && !MUTANT(reply_before_chosen) ? HELD : REPLIED;
 }
 
 void group_deliver(struct xrequest *a)
@@ -406,7 +406,7 @@ void group_deliver(struct xrequest *a)
     table_load(group);
     args_make(&c, a);
     if (kind >= APPEND) args_make_plain(&c, a);
-    bool ignores_locks = kind != LOCK && MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS);
+    bool ignores_locks = kind != LOCK && MUTANT(txn_command_ignores_locks);
     if (ignores_locks || txn_admits(NULL, &table, command[kind], &c.args, 0)) {
         evaluate(a, &c.args);
         if (narrate)
@@ -480,8 +480,7 @@ void group_change(uint32_t g, uint32_t keep)
     memset(x->owner, 0, sizeof x->owner);
     locks_clear(&table);
     table.tokens = TXNS;
-    for (uint32_t t = 0; t < bound.txns && !MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED); t++)
-        restore(g, t);
+    for (uint32_t t = 0; t < bound.txns && !MUTANT(txn_locks_not_restored); t++) restore(g, t);
     table_store(g);
 }
 

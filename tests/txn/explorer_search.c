@@ -3,7 +3,7 @@
  *
  *   explorer [--groups N] [--access WW,RW ...] [--retries 1] [--open 1] [--crashes N]
  *            [--changes N] [--losses N] [--failures N] [--impatience N] [--recoveries N]
- *            [--release 0] [--mutant N] [--walks N] [--seed S] [--max-states N]
+ *            [--release 0] [--walks N] [--seed S] [--max-states N]
  *
  * --access has one word per transaction, with one letter for each group's key: w (write), r (read),
  * u (read, then write) or . (none). With a or g, the word is a single-group APPEND or GET instead
@@ -23,7 +23,6 @@
 #include <time.h>
 #include <xxhash.h>
 
-int mutant_active;
 sigjmp_buf on_assert;
 
 enum { LIST = 4 * REQUESTS + 64, WALK_STEPS = 400 };
@@ -97,8 +96,7 @@ static int found(uint32_t at, const struct action *last)
 {
     static struct action path[10000];
     size_t n = sizeof path / sizeof *path, end = n;
-    printf("VIOLATED: %s (mutant %d, after %llu states)\n", violation, mutant_active,
-           (unsigned long long)states);
+    printf("VIOLATED: %s (after %llu states)\n", violation, (unsigned long long)states);
     if (last) path[--n] = *last;
     for (; at; at = nodes[at].parent) path[--n] = nodes[at].action;
     replay(path + n, end - n);
@@ -211,8 +209,7 @@ static int walk_one(uint64_t seed)
         path[length++] = a;
         try_act(a);
         if (!violation) continue;
-        printf("VIOLATED: %s (mutant %d, walk %llu)\n", violation, mutant_active,
-               (unsigned long long)seed);
+        printf("VIOLATED: %s (walk %llu)\n", violation, (unsigned long long)seed);
         replay(path, length);
         return 1;
     }
@@ -293,8 +290,6 @@ int main(int argc, char **argv)
             bound.keeps = !atoi(v);
         else if (!strcmp(a, "--retries"))
             retries = atoi(v);
-        else if (!strcmp(a, "--mutant"))
-            mutant_active = atoi(v);
         else if (!strcmp(a, "--walks"))
             walks = (uint64_t)atoll(v);
         else if (!strcmp(a, "--seed"))

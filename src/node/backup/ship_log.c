@@ -131,7 +131,7 @@ static bool give_up_diverged(struct log_shipment *s)
 
 static void add_record(struct log_shipment *s, uint64_t position, uint64_t ts, struct bytes value)
 {
-    if (MUTANT(MUTANT_BACKUP_SKIPS_ENTRY) && position % 8 == 0) return;
+    if (MUTANT(backup_skips_entry) && position % 8 == 0) return;
     buf_u64(&s->records, position);
     buf_u64(&s->records, ts);
     buf_blob(&s->records, value);

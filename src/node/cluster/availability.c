@@ -29,7 +29,7 @@ static unsigned long long ms_since(const struct node *n, uint64_t at)
 void availability_record(struct peer *p, uint32_t group, bool leads)
 {
     if ((map_get(&p->watch.leads, group) != NULL) == leads) return;
-    if (!leads && MUTANT(MUTANT_LEADER_NEVER_RETRACTS)) return;
+    if (!leads && MUTANT(leader_never_retracts)) return;
     if (!leads)
         (void)map_remove(&p->watch.leads, group);
     else if (p->watch.leads.count < NODE_GROUPS_MAX)

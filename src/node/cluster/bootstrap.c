@@ -369,7 +369,7 @@ void node_start_participating(struct node *n)
     /* A node in its first incarnation has granted no leases, so it need not wait for forgotten
      * leases to expire. */
     uint64_t start = n->config.age.counters;
-    bool fresh = n->identity.incarnation == start + 1 || MUTANT(MUTANT_NO_RESTART_WAIT);
+    bool fresh = n->identity.incarnation == start + 1 || MUTANT(no_restart_wait);
     lease_init(&n->leases, n->identity.node, n->identity.incarnation,
                n->config.timing.lease_ms * MS, n->config.timing.drift_ppm, io_now(n->io), fresh);
     for (int i = 0; i <= NODE_POSITIONS; i++)

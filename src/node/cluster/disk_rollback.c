@@ -22,10 +22,9 @@
 bool rollback_detect(const struct node *n, const struct peer *p, const struct wire_hello *h)
 {
     if (!h->history.id[0]) return true;
-    if (MUTANT(MUTANT_LOST_DISK_REJOIN)) return false;
+    if (MUTANT(lost_disk_rejoin)) return false;
     struct incarnation known = n->identity.known[node_position(p->id)];
-    if (known.node != p->id && !MUTANT(MUTANT_NODE_INHERITS_HISTORY))
-        known = (struct incarnation){0};
+    if (known.node != p->id && !MUTANT(node_inherits_history)) known = (struct incarnation){0};
     enum identity_verdict w = identity_compare(known, h->incarnation, h->history.id);
     return w == IDENTITY_ROLLED_BACK || (w == IDENTITY_LATER && h->wal_end < p->wal_synced);
 }

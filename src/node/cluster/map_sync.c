@@ -46,7 +46,7 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
 {
     if (group_is_superseded(n, row->id)) return;
     struct group *g = group_get_or_create(n, row->id);
-    if (row->epoch <= g->row.epoch && !MUTANT(MUTANT_MAP_ACCEPTS_OLDER_ROW)) return;
+    if (row->epoch <= g->row.epoch && !MUTANT(map_accepts_older_row)) return;
     map_log_group(n, &g->row, row);
     set_group_row(g, row);
     /* This node may have missed the rows that reported the end of the position's earlier groups. */

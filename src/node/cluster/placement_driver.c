@@ -523,8 +523,7 @@ static void rebalance_groups(struct placement_driver *d)
 
 static bool raise_cluster_version(struct placement_driver *d)
 {
-    uint64_t version =
-        node_cluster_version_common(d->node, !MUTANT(MUTANT_CLUSTER_VERSION_RAISED_EARLY));
+    uint64_t version = node_cluster_version_common(d->node, !MUTANT(cluster_version_raised_early));
     if (version > d->node->ring.cluster_version) send_command(d, "LEVEL", &version, 1);
     return d->command_pending;
 }
@@ -542,8 +541,7 @@ void placement_driver_tick(struct node *n)
         d->leading = true;
         d->master_suspected_at = 0;
         d->layout = (struct layout_state){0};
-        if (MUTANT(MUTANT_LAYOUT_FORGETS_GOAL))
-            send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
+        if (MUTANT(layout_forgets_goal)) send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
     if (d->command_pending || update_node_states(d) || replace_sentinel_master(d) ||

@@ -78,7 +78,7 @@ static bool is_target(const struct group *g, uint16_t node)
 static bool caught_up(const struct group *g, const struct paxos_member *m)
 {
     uint64_t match = paxos_match(g->px, m->replica);
-    if (MUTANT(MUTANT_PROMOTE_LAGGING_LEARNER)) return true;
+    if (MUTANT(promote_lagging_learner)) return true;
     return group_member_is_reachable(g, m->node) && match >= g->config_id.position &&
            match + LEARNER_LAG_MAX >= paxos_chosen(g->px);
 }

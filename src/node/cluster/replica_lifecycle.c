@@ -217,7 +217,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
     }
     if (group_newest_successor(n, w.group)) return;
     struct group *g = group_get_or_create(n, w.group);
-    bool tombstoned = w.replica <= g->lifecycle.tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
+    bool tombstoned = w.replica <= g->lifecycle.tombstone && !MUTANT(tombstone_ignored);
     if (!n->lifecycle.active || g->lifecycle.pending || g->lifecycle.dropping || tombstoned ||
         w.replica <= g->replica)
         return;
@@ -232,7 +232,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
     buf_append_bytes(&b->config, w.config);
     b->record = (struct shard_record){
         .group = w.group,
-        .state = MUTANT(MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT) ? SHARD_LIVE : SHARD_INSTALLING,
+        .state = MUTANT(new_replica_skips_snapshot) ? SHARD_LIVE : SHARD_INSTALLING,
         .replica = w.replica,
         .slot_lo = w.slot_lo,
         .slot_hi = w.slot_hi,
@@ -374,7 +374,7 @@ static void remove_merged(struct group *g)
     shard_free(g->shard);
     g->shard = NULL;
     if (g->lifecycle.merged_into->shard->flushed >= g->lifecycle.merged_at ||
-        MUTANT(MUTANT_MERGED_DROPPED_EARLY))
+        MUTANT(merged_dropped_early))
         finish_removal(g);
 }
 
@@ -428,7 +428,7 @@ static bool is_merge_pending(const struct group *g)
  * lag, so it counts only if it is not behind this replica. */
 static bool is_removed(const struct group *g)
 {
-    if (MUTANT(MUTANT_DROP_BEFORE_MAP)) {
+    if (MUTANT(drop_before_map)) {
         for (int i = 0; i < g->config.count; i++)
             if (g->config.member[i].replica == g->replica) return false;
         return true;
@@ -475,7 +475,7 @@ static void erase_tombstone(struct group *g)
 
 static void forget_superseded(struct group *g)
 {
-    if (g->lifecycle.pending || MUTANT(MUTANT_GROUP_NEVER_FORGOTTEN)) return;
+    if (g->lifecycle.pending || MUTANT(group_never_forgotten)) return;
     if (g->lifecycle.tombstone) {
         if (successor_has_record(g)) erase_tombstone(g);
     } else if (router_uses_group(g->node, g->id) || !group_forget(g)) {

@@ -66,7 +66,7 @@ static bool knows_of_cluster(const struct node *n)
 void seeds_on_contact(struct node *n, struct bytes address)
 {
     struct seeds *s = n->cluster.seeds;
-    if (!s || MUTANT(MUTANT_SEEDS_IGNORE_SURVIVORS)) return;
+    if (!s || MUTANT(seeds_ignore_survivors)) return;
     s->contact_at = n->now;
     snprintf(s->contact, sizeof s->contact, "%.*s", (int)address.size, (const char *)address.data);
 }
@@ -123,7 +123,7 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
     }
     p->disk = answer->disk;
     p->witness = answer->witness;
-    p->member = answer->cluster && !MUTANT(MUTANT_SEEDS_IGNORE_MEMBER);
+    p->member = answer->cluster && !MUTANT(seeds_ignore_member);
     if (p->member)
         seeds_on_contact(n, bytes_str(p->address));
     else if (answer->knows_of_cluster)
@@ -227,7 +227,7 @@ static const struct probe *find_obstacle(const struct seeds *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {
         const struct probe *p = &s->probe[i];
-        bool required = i < s->initial_count && !MUTANT(MUTANT_SEEDS_SKIP_SILENT);
+        bool required = i < s->initial_count && !MUTANT(seeds_skip_silent);
         if (p->obstacle[0] && (required || p->disk)) return p;
     }
     return NULL;
@@ -241,7 +241,7 @@ static bool must_wait(const struct seeds *s, char *why, size_t size)
     const struct probe *p = find_obstacle(s);
     if (n->identity.node || knows_of_cluster(n))
         snprintf(why, size, "this node knows of a cluster, but no seed answers as its member");
-    else if (n->config.seeds.never_bootstrap && !MUTANT(MUTANT_SEEDS_ALWAYS_BOOTSTRAP))
+    else if (n->config.seeds.never_bootstrap && !MUTANT(seeds_always_bootstrap))
         snprintf(why, size,
                  "no seed answers as a member, and --bootstrap no forbids a new cluster; start the "
                  "existing nodes, or use --bootstrap yes if there are none");

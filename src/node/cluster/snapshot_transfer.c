@@ -53,7 +53,7 @@ struct sending {
  * accept the leader's barrier entry, and the leader may need that member's vote. */
 static bool may_send(const struct group *g)
 {
-    if (MUTANT(MUTANT_SNAPSHOT_ONLY_WHEN_SERVING)) return g->leading;
+    if (MUTANT(snapshot_only_when_serving)) return g->leading;
     return g->px && g->shard && paxos_role(g->px) == PAXOS_LEADER;
 }
 

@@ -51,7 +51,7 @@ static bool check_membership(struct node *n, struct stop_verdict *v)
     if (!ring_node_is_live(node_row(n, self)))
         return fail(v, "node %u is %s in the cluster map", self,
                     ring_node_state_name(node_row(n, self)->state));
-    if (n->now < n->leases.no_promise_until && !MUTANT(MUTANT_STOP_IGNORES_LEASE_WAIT))
+    if (n->now < n->leases.no_promise_until && !MUTANT(stop_ignores_lease_wait))
         return fail(v, "node %u has just restarted and does not vote yet", self);
     return true;
 }
@@ -70,7 +70,7 @@ static bool check_replica(struct group *g, struct stop_verdict *v)
     const struct group_peer *gp = group_peer(g, leader);
     if (!gp || !gp->leads || !has_recent_report(n, leader))
         return fail(v, "node %u has no recent report from the leader of group %u", self, g->id);
-    if (g->shard->applied + LAG_ENTRIES_MAX < gp->applied && !MUTANT(MUTANT_STOP_IGNORES_LAG))
+    if (g->shard->applied + LAG_ENTRIES_MAX < gp->applied && !MUTANT(stop_ignores_lag))
         return fail(v, "node %u is %llu log entries behind in group %u", self,
                     (unsigned long long)(gp->applied - g->shard->applied), g->id);
     return true;
@@ -99,7 +99,7 @@ static uint16_t lost_member(const struct group *g)
 static bool check_own_part(struct group *g, struct stop_verdict *v)
 {
     uint16_t self = g->node->identity.node, lost = lost_member(g);
-    if (lost && !MUTANT(MUTANT_STOP_IGNORES_REPLACED))
+    if (lost && !MUTANT(stop_ignores_replaced))
         return fail(v, "node %u replaces node %u, whose replica of group %u is not rebuilt yet",
                     self, lost, g->id);
     if (paxos_config_member(&g->row.config, self) >= 0) return check_replica(g, v);
@@ -135,10 +135,9 @@ static bool check_peer(struct node *n, uint16_t id, struct stop_verdict *v)
     const struct wire_report *r = &node_peer(n, id)->report;
     if (r->stopping) return fail(v, "node %u is shutting down", id);
     if (r->disk_full) return fail(v, "the disk of node %u is full", id);
-    if (r->reachable_nodes < n->cluster.health.reachable_nodes &&
-        !MUTANT(MUTANT_STOP_IGNORES_PARTITION))
+    if (r->reachable_nodes < n->cluster.health.reachable_nodes && !MUTANT(stop_ignores_partition))
         return fail(v, "node %u cannot reach all other nodes", id);
-    if (r->catching_up && !MUTANT(MUTANT_STOP_IGNORES_PEERS))
+    if (r->catching_up && !MUTANT(stop_ignores_peers))
         return fail(v, "node %u has not caught up; its /caught-up gives the reason", id);
     return true;
 }

@@ -21,7 +21,7 @@
 /* Returns the data directory id that is recorded for node `id`, or 0 if there is none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
 {
-    bool mapped = node_row(n, id)->disk && !MUTANT(MUTANT_LOST_DISK_REJOIN);
+    bool mapped = node_row(n, id)->disk && !MUTANT(lost_disk_rejoin);
     if (mapped) return node_row(n, id)->disk;
     return id <= n->identity.node_count ? n->identity.disks[id] : 0;
 }
@@ -92,7 +92,7 @@ static void copy_text(char *to, size_t size, struct bytes from)
 static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 {
     uint64_t known = disk_of(n, h->node);
-    return known == h->disk || !known || MUTANT(MUTANT_LOST_DISK_REJOIN);
+    return known == h->disk || !known || MUTANT(lost_disk_rejoin);
 }
 
 /* A new disk participates only once a majority of the other initial nodes (both others, in a

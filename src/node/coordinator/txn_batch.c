@@ -149,7 +149,7 @@ static void leave(struct txn_batch *b, uint32_t i, enum txn_batch_role role)
     stats_of(m)->left++;
     limit_role(m, role);
     release(b, i);
-    while (++i < b->count && !MUTANT(MUTANT_BATCH_REORDERS))
+    while (++i < b->count && !MUTANT(batch_reorders))
         if (b->member[i] && b->member[i]->r->client == c) release(b, i);
 }
 
@@ -371,7 +371,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);
     buf_move(&m->publishing.messages, &b->view.messages);
-    if (MUTANT(MUTANT_BATCH_EARLY_REPLY) && !m->r->writes) {
+    if (MUTANT(batch_early_reply) && !m->r->writes) {
         b->member[b->next] = m->batching.head = NULL;
         m->begun = m->over = true;
         transaction_reply(m);
@@ -384,7 +384,7 @@ static bool exceeds_reply_limit(const struct transaction *t, const struct transa
 {
     const struct txn_batch *b = t->batching.batch;
     size_t bytes = t->r->client == m->r->client ? b->head_reply.size : 0;
-    if (b->reply_bytes <= IO_OUT_HIGH || MUTANT(MUTANT_BATCH_IGNORES_SLOW_READER)) return false;
+    if (b->reply_bytes <= IO_OUT_HIGH || MUTANT(batch_ignores_slow_reader)) return false;
     for (uint32_t i = 0; i < b->next; i++)
         if (b->member[i] && b->member[i]->r->client == m->r->client)
             bytes += b->member[i]->reply.size;
@@ -413,7 +413,7 @@ static bool run_member(struct transaction *t)
     if (must_run_alone(t, v)) {
         bool large = v->refused == VIEW_EFFECTS_TOO_LARGE;
         report(t, large ? BATCH_MEMBER_TOO_LARGE : BATCH_MEMBER_TOO_LONG, 1 + b->next);
-        view_rewind(v, MUTANT(MUTANT_BATCH_NO_UNDO) ? view_mark(v) : t->eval.mark); /* B3 */
+        view_rewind(v, MUTANT(batch_no_undo) ? view_mark(v) : t->eval.mark); /* B3 */
         leave(b, b->next, TXN_BATCH_HEAD_ONLY);
         return true;
     }
@@ -457,7 +457,7 @@ static void commit(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     buf_clear(&t->reply);
     buf_move(&t->reply, &b->head_reply);
-    if (MUTANT(MUTANT_BATCH_DROPS_READS) && b->has_failed_member)
+    if (MUTANT(batch_drops_reads) && b->has_failed_member)
         t->machine.count = b->head_parts, t->machine.primary = 0;
     start_waiting(t);
     transaction_start_commit(t, &b->view);
@@ -537,7 +537,7 @@ static void run_late_members(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     struct transaction *last = b->member[b->count - 1];
     struct transaction *late = last ? txn_pipeline_next(last) : NULL;
-    if (!MUTANT(MUTANT_BATCH_LATE_JOIN) || !late || late->r->writes || !may_join(t, late)) return;
+    if (!MUTANT(batch_late_join) || !late || late->r->writes || !may_join(t, late)) return;
     buf_move(&b->head_reply, &t->reply);
     join(t, late);
     evaluate_member(t, late);
@@ -551,8 +551,8 @@ void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply
 {
     struct txn_batch *b = t->batching.batch;
     if (!b) return reply(t, t);
-    if (MUTANT(MUTANT_BATCH_LATE_JOIN) && committed) run_late_members(t);
-    if (MUTANT(MUTANT_BATCH_RERUNS) && !committed) release_from(b, 0);
+    if (MUTANT(batch_late_join) && committed) run_late_members(t);
+    if (MUTANT(batch_reruns) && !committed) release_from(b, 0);
     uint32_t size = txn_batch_size(t);
     if (size > 1 && committed) stats_of(t)->committed++, stats_of(t)->members += size;
     stats_of(t)->unknown += size > 1 && !committed;
@@ -595,8 +595,7 @@ static void head_tick(struct transaction *t)
     const struct txn_batch *b = t->batching.batch;
     uint64_t due = b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX : WAIT_MAX);
     bool evaluating = t->machine.phase == TXN_EVALUATING;
-    if (!is_undecided(t) || (evaluating && b->running) || MUTANT(MUTANT_BATCH_NEVER_DISSOLVES))
-        return;
+    if (!is_undecided(t) || (evaluating && b->running) || MUTANT(batch_never_dissolves)) return;
     if (t->node->now < due) return transaction_tick_at(t, due);
     (void)txn_batch_dissolve(t);
     /* A head that is still being evaluated has all its locks, and no other member has run. */

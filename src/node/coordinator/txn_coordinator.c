@@ -139,7 +139,7 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     transaction_stall_on_grant(t);
     uint64_t time = reader_u64(&r);
     p->locked_ms = (int64_t)(time & ~TXN_LOCK_FOLLOWING);
-    t->following |= time & TXN_LOCK_FOLLOWING && !MUTANT(MUTANT_FOLLOW_TXN_UNCHECKED);
+    t->following |= time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked);
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;

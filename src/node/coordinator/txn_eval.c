@@ -76,7 +76,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
 static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
 {
     struct key_count mark = {slot, .exact = v->cluster_version >= EFFECT_COUNT_BYTES_VERSION};
-    if (v->dbs_written == 1 || MUTANT(MUTANT_DB_WRITES_UNREPORTED)) return;
+    if (v->dbs_written == 1 || MUTANT(db_writes_unreported)) return;
     for (uint64_t dbs = v->dbs_written; dbs; dbs &= dbs - 1) {
         mark.db = (uint8_t)__builtin_ctzll(dbs);
         effects_count_change(out, mark);
@@ -103,7 +103,7 @@ static bool split_effects(struct transaction *t, const struct view *v)
         uint16_t slot = e.op == EFFECT_COUNT ? e.slot : be16_get(e.key.data);
         if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;
-        if (i == t->parts && MUTANT(MUTANT_TXN_DROPS_MOVED_WRITE)) continue;
+        if (i == t->parts && MUTANT(txn_drops_moved_write)) continue;
         if (i == t->parts) return false;
         if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
         if (t->part[i].feed_member != member)
@@ -329,7 +329,7 @@ static bool is_overtaken(const struct transaction *t)
 void transaction_start_commit(struct transaction *t, const struct view *v)
 {
     if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
-    if (t->node->hooks.router->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
+    if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
     /* The successor's LOCK travels while this transaction commits. */
     txn_queue_leave_evaluated(t, txn_batch_size(t));
@@ -473,7 +473,7 @@ static void evaluate_script(struct transaction *t)
 
 static bool script_must_pause(struct transaction *t)
 {
-    if (!t->eval.long_running && (t->fetches < SCRIPT_RESTARTS || MUTANT(MUTANT_SCRIPT_RESTARTS)))
+    if (!t->eval.long_running && (t->fetches < SCRIPT_RESTARTS || MUTANT(script_restarts)))
         return false;
     return script_is_contained_in(t->r->command, &t->r->args) &&
            (t->eval.long_running || t->fetches >= SCRIPT_RESTARTS_MAX ||

@@ -16,7 +16,7 @@ bool txn_may_batch(const struct command *cmd, const struct cmd_args *a)
 {
     if (cmd->fanout == CMD_FANOUT_SWAP) return false;
     if (cmd->kind != CMD_IS_BATCH) return !cmd->blocks_on && cmd->kind != CMD_IS_ONCE;
-    return (!a->v[2].size || MUTANT(MUTANT_BATCH_WATCH_JOINS)) && !script_scans_keyspace(cmd, a);
+    return (!a->v[2].size || MUTANT(batch_watch_joins)) && !script_scans_keyspace(cmd, a);
 }
 
 void txn_pipeline_enter(struct transaction *t, bool behind)
@@ -58,7 +58,7 @@ bool txn_pipeline_admit(struct transaction *t)
     if (transaction_must_wait(t)) return false;
     if (!t->batching.pipelined || !c) return true;
     if (n->coordinator.stopping || follows_unsent_failure(c, t->r)) return false;
-    if (!client_can_take_reply(c, t->r) && !MUTANT(MUTANT_BATCH_IGNORES_SLOW_READER)) {
+    if (!client_can_take_reply(c, t->r) && !MUTANT(batch_ignores_slow_reader)) {
         if (io_conn_backlog(c->conn) > IO_OUT_HIGH) io_conn_request_drained(c->conn);
         return false;
     }

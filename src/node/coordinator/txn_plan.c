@@ -65,7 +65,7 @@ static uint32_t part_of_group(const struct transaction *t, uint32_t group)
 uint32_t transaction_part_of_slot(const struct transaction *t, uint16_t slot)
 {
     uintptr_t i = (uintptr_t)map_get(&t->item_index.by_slot, slot);
-    if (i && !MUTANT(MUTANT_TXN_DROPS_MOVED_WRITE)) return (uint32_t)i - 1;
+    if (i && !MUTANT(txn_drops_moved_write)) return (uint32_t)i - 1;
     return part_of_group(t, t->node->slot_group[slot]);
 }
 

@@ -145,9 +145,9 @@ static void recover_prepared(struct group *g, struct lock_owner *o)
     o->at = n->now;
     e->primary = r.primary;
     e->in_flight = 1;
-    if (MUTANT(MUTANT_TXN_COMMIT_WITHOUT_PRIMARY))
+    if (MUTANT(txn_commit_without_primary))
         on_prepared_reply(e, local_result(1));
-    else if (MUTANT(MUTANT_TXN_UNILATERAL_ABORT))
+    else if (MUTANT(txn_unilateral_abort))
         on_prepared_reply(e, local_result(0));
     else
         poll_participants(e, &groups);
@@ -204,7 +204,7 @@ static void recover_decided(struct group *g, struct lock_owner *o)
 {
     struct txn_recovery *e = recovery_new(g, o->id);
     o->at = g->node->now;
-    if (MUTANT(MUTANT_TXN_DECISION_BEFORE_CHOSEN))
+    if (MUTANT(txn_decision_before_chosen))
         finish_participants(e);
     else
         send_step(g->node, g->id, "synod|prepared", o->id, -1, on_decision_confirmed, e);

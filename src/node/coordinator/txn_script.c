@@ -98,7 +98,7 @@ bool transaction_script_reserve(struct transaction *t)
 {
     struct script_pool *pool = &t->node->coordinator.scripts;
     if (t->eval.script) return true;
-    if (pool->running >= TXN_SCRIPTS_MAX && !MUTANT(MUTANT_SCRIPTS_UNBOUNDED)) return false;
+    if (pool->running >= TXN_SCRIPTS_MAX && !MUTANT(scripts_unbounded)) return false;
     struct list *spare = list_pop(&pool->spares);
     struct txn_script *s = spare ? LIST_OF(spare, struct txn_script, link) : script_new(t->node);
     if (!s) return false;
@@ -207,7 +207,7 @@ static void run_once(struct txn_script *s, struct view *v)
  * have been reported as expired to other clients, so the run must not have seen it alive. */
 static bool saw_expired_data(const struct txn_script *s)
 {
-    return s->expires_ms < s->t->now_ms && !MUTANT(MUTANT_SCRIPT_SEES_EXPIRED);
+    return s->expires_ms < s->t->now_ms && !MUTANT(script_sees_expired);
 }
 
 /* A repeated run finds its locks and rows present, so the time does not move again. */
@@ -437,7 +437,7 @@ void txn_from_leader(struct request *r)
     struct group *g = group_of(n, r->group);
     if (!r->offload.age) r->offload.age = r->lock.claim ? r->lock.claim->request.start : txn_age(n);
     lock_order_leave(&r->lock.claim);
-    if (MUTANT(MUTANT_SCRIPT_OVERTAKEN)) order_advance(r);
+    if (MUTANT(script_overtaken)) order_advance(r);
     list_remove(&r->link);
     r->state = REQUEST_RUNNING;
     request_claim_parent(r);

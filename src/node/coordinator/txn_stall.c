@@ -25,7 +25,7 @@ static bool may_stall(const struct transaction *t)
     uint8_t phase = t->machine.phase;
     bool waits =
         phase == TXN_LOCKING || phase == TXN_VALIDATING_WRITERS || phase == TXN_VALIDATING_READERS;
-    return waits && t->stall.locked_since && !t->over && !MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS);
+    return waits && t->stall.locked_since && !t->over && !MUTANT(lock_stalled_keeps_locks);
 }
 
 /* A large transaction also waits for as long as it has worked, because an abort loses that work. */
@@ -149,8 +149,7 @@ static void find_unreachable(struct transaction *t)
     struct node *n = t->node;
     for (uint32_t i = 0; i < t->parts && t->parts > 1 && !t->stall.locks_first; i++) {
         const struct group *g = group_find(n, t->part[i].group);
-        if (!g || node_is_reachable(n, group_leader_node(g)) ||
-            MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS))
+        if (!g || node_is_reachable(n, group_leader_node(g)) || MUTANT(lock_stalled_keeps_locks))
             continue;
         t->stall.locks_first = true;
         t->stall.group = g->id;

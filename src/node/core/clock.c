@@ -13,7 +13,7 @@ static bool near(int64_t a, int64_t b)
 
 static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
-    if (near(offset_ms, c->offset_ms) || MUTANT(MUTANT_WALL_CLOCK)) {
+    if (near(offset_ms, c->offset_ms) || MUTANT(wall_clock)) {
         c->offset_ms = offset_ms;
         c->jumped = false;
         return;
@@ -31,7 +31,7 @@ static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
 int64_t clock_correction_ms(const struct clock *c)
 {
     int64_t ahead_ms = c->offset_ms - c->median_offset_ms;
-    if (!c->has_median || MUTANT(MUTANT_WALL_CLOCK)) return 0;
+    if (!c->has_median || MUTANT(wall_clock)) return 0;
     if (ahead_ms > CLOCK_SKEW_MAX_MS) return ahead_ms - CLOCK_SKEW_MAX_MS;
     return ahead_ms < -CLOCK_SKEW_MAX_MS ? ahead_ms + CLOCK_SKEW_MAX_MS : 0;
 }

@@ -30,8 +30,7 @@ static uint64_t admission_limit(const struct node *n)
 
 static bool is_enforced(const struct node *n)
 {
-    return n->config.budget_bytes && n->config.callbacks.resident_bytes &&
-           !MUTANT(MUTANT_BUDGET_IGNORED);
+    return n->config.budget_bytes && n->config.callbacks.resident_bytes && !MUTANT(budget_ignored);
 }
 
 void budget_refresh(struct node *n)

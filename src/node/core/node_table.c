@@ -28,7 +28,7 @@ static uint16_t newest_at(const struct node *n, uint16_t position)
 uint16_t node_successor(const struct node *n, uint16_t id)
 {
     uint16_t newest = newest_at(n, node_position(id));
-    return newest > id && !MUTANT(MUTANT_NODE_SUCCESSOR_IGNORED) ? newest : 0;
+    return newest > id && !MUTANT(node_successor_ignored) ? newest : 0;
 }
 
 uint32_t node_id_floor(const struct node *n)

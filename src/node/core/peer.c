@@ -60,7 +60,7 @@ static void frames_send(struct io_conn *c, struct chunker *b, struct buf *frames
 static void clock_send(const struct node *n, struct io_conn *c, int64_t *sent_ms)
 {
     uint64_t commit_ts = n->commit_clock.latest;
-    if (commit_ts_ms(commit_ts) <= *sent_ms || MUTANT(MUTANT_COMMIT_CLOCK_NOT_SENT)) return;
+    if (commit_ts_ms(commit_ts) <= *sent_ms || MUTANT(commit_clock_not_sent)) return;
     *sent_ms = commit_ts_ms(commit_ts);
     struct buf *out = io_conn_out(c);
     size_t begun = wire_begin(out, WIRE_CLOCK);

@@ -115,7 +115,7 @@ static size_t batch_count(const struct feed_queue *q)
 {
     const struct shard *s = q->outbox->group->shard;
     size_t bytes_max = s->effects_max / 8 < BATCH_BYTES_MAX ? s->effects_max / 8 : BATCH_BYTES_MAX;
-    uint64_t committed = MUTANT(MUTANT_FEED_RELAYS_PENDING) ? UINT64_MAX : applied_entry(s);
+    uint64_t committed = MUTANT(feed_relays_pending) ? UINT64_MAX : applied_entry(s);
     size_t i = 0, bytes = 0, partial = 0;
     for (; i < feed_queue_count(q) && feed_queue_at(q, i)->entry <= committed; i++) {
         bytes += feed_queue_at(q, i)->bytes;

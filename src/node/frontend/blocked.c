@@ -109,7 +109,7 @@ bool blocked_is_abandoned(const struct request *r)
  * client.c). */
 static void close_without_reply(struct request *r)
 {
-    if (MUTANT(MUTANT_BLOCK_PIPELINE)) return;
+    if (MUTANT(block_pipeline)) return;
     r->failure.gave_up = true;
     r->client->closing = true;
 }
@@ -269,7 +269,7 @@ static void cancel_await(struct request *q)
 
 static void pass_wakeup(struct request *r, uint32_t group)
 {
-    if (!MUTANT(MUTANT_WAKEUP_NOT_PASSED_ON))
+    if (!MUTANT(wakeup_not_passed_on))
         (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
 }
 
@@ -401,7 +401,7 @@ static void end_probe(struct blocked *b)
         b->first_try &= !all_probes_replied(b);
         stop_waiting(b);
         send_awaits(b);
-    } else if (all_probes_replied(b) || MUTANT(MUTANT_BLOCK_TIMEOUT_EARLY) ||
+    } else if (all_probes_replied(b) || MUTANT(block_timeout_early) ||
                now > b->r->arrived_at + REQUEST_DEADLINE) {
         finish(b);
     } else {
@@ -628,7 +628,7 @@ static void on_timer(struct timer *a)
 {
     struct blocked *b = LIST_OF(a, struct blocked, timer);
     if (!b->wait_count) { /* set by cancel_if_ended while the command itself is in flight */
-        if (b->r->state == REQUEST_FORWARDED && !MUTANT(MUTANT_BLOCK_AT_LEADER))
+        if (b->r->state == REQUEST_FORWARDED && !MUTANT(block_at_leader))
             credit_cancel(b->r, false);
     } else if (b->probing) {
         end_probe(b);

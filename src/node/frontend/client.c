@@ -377,7 +377,7 @@ static void client_ended(void *ctx, struct io_conn *conn)
     struct client *c = conn->user;
     node_begin_event(ctx);
     if (!c) return;
-    if (!MUTANT(MUTANT_POP_FOR_CLOSED_CLIENT)) blocked_client_ended(c);
+    if (!MUTANT(pop_for_closed_client)) blocked_client_ended(c);
     client_update_pause(c);
 }
 

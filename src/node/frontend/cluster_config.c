@@ -49,7 +49,7 @@ void cluster_config_send(struct local_context *l, const char *name, struct bytes
 
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 {
-    if (MUTANT(MUTANT_CLUSTER_SETTING_EARLY_REPLY)) return true;
+    if (MUTANT(cluster_setting_early_reply)) return true;
     NODE_FOR_EACH (n, i)
         if (node_peer(n, i) && node_peer(n, i)->epoch < epoch && node_is_reachable(n, i))
             return false;

@@ -134,7 +134,7 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
     /* During a snapshot freeze, the leader may be withholding writes that this replica already
      * has. */
-    if (c->node->now < g->follower.reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS))
+    if (c->node->now < g->follower.reads_after && !MUTANT(freeze_allows_follower_reads))
         return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);

@@ -90,7 +90,7 @@ static void on_step(void *ctx, struct parsed_reply got)
         r->fanout.sum = got.number;
     else
         r->fanout.cursor = (uint64_t)got.number;
-    if (MUTANT(MUTANT_FOLLOW_SKIPS_GROUP) && r->fanout.cursor &&
+    if (MUTANT(follow_skips_group) && r->fanout.cursor &&
         r->node->slot_group[r->fanout.cursor % SLOT_COUNT] == r->node->slot_group[SLOT_COUNT - 1])
         r->fanout.cursor = SLOT_COUNT;
     r->fanout.items = 0;

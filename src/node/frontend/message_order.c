@@ -41,7 +41,7 @@ bool message_order_admit(struct pubsub_bus *bus, struct bytes stamps)
     struct message_stamp s;
     if (!stamps.size) return true;
     if (!bus->key_stamps) bus->key_stamps = mem_zalloc(CELLS * sizeof *bus->key_stamps);
-    if (is_late(bus->key_stamps, stamps) && !MUTANT(MUTANT_MESSAGES_LATE)) return false;
+    if (is_late(bus->key_stamps, stamps) && !MUTANT(messages_late)) return false;
     for (struct reader all = reader_of(stamps); message_stamp_next(&all, &s);)
         for (struct reader keys = reader_of(s.keys); reader_remaining(&keys);) {
             uint64_t hash = reader_u64(&keys);

@@ -416,7 +416,7 @@ static bool may_exec(struct client *c, bool wrapped, struct reply *out)
                     "EXECABORT Transaction discarded because TRACE and IDEMPOTENT cannot cover "
                     "commands that run after the commit; send those outside MULTI");
     else
-        return !c->user_id || MUTANT(MUTANT_EXEC_SKIPS_ACL_CHECK) || is_still_allowed(c, out);
+        return !c->user_id || MUTANT(exec_skips_acl_check) || is_still_allowed(c, out);
     return false;
 }
 

@@ -59,7 +59,7 @@ static void unsubscribe(struct local_context *l)
         confirm(l, r, &t->name);
     }
     if (!r->reply.size) confirm(l, r, NULL);
-    if (MUTANT(MUTANT_MESSAGES_UNSUBSCRIBED_EARLY)) subscriber_finish_leaving(l->c);
+    if (MUTANT(messages_unsubscribed_early)) subscriber_finish_leaving(l->c);
 }
 
 /* Returns the number of subscribers of a topic, or 0 if the user may not see it. With --redirect

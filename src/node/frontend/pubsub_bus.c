@@ -97,8 +97,7 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
-    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(MUTANT_SUBSCRIPTIONS_NOT_RESENT);
-         kind++)
+    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(subscriptions_not_resent); kind++)
         for (struct list *l = bus->topics[kind].next; l != &bus->topics[kind]; l = l->next)
             if (LIST_OF(l, struct topic, link)->local_count)
                 send_count(p, LIST_OF(l, struct topic, link));
@@ -232,7 +231,7 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
     buf_deinit(&bus->peer[0].messages);
     for (uint64_t left = sent; left; left &= left - 1)
         send_stamped(n->nodes.peer[__builtin_ctzll(left)], stamps);
-    if (sent && !MUTANT(MUTANT_MESSAGES_UNCONFIRMED))
+    if (sent && !MUTANT(messages_unconfirmed))
         *receipt = (struct message_receipt){receipt->nodes | sent, ++n->pubsub.round,
                                             n->now + CONFIRM_TIMEOUT_NS};
     return count;
@@ -438,7 +437,7 @@ struct request *pubsub_reply_after_sync(struct client *c, const struct command *
 
 void pubsub_kill_scripts(struct node *n, const struct request *r)
 {
-    if (node_cluster_version(n) < KILL_CLUSTER_VERSION || MUTANT(MUTANT_SCRIPT_KILL_LOCAL)) return;
+    if (node_cluster_version(n) < KILL_CLUSTER_VERSION || MUTANT(script_kill_local)) return;
     NODE_FOR_EACH (n, i)
         if (connected_peer(n, i))
             buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->fanout.cursor : 0);
@@ -448,7 +447,7 @@ void pubsub_kill_scripts(struct node *n, const struct request *r)
  * counts when it reconnects. */
 static bool all_acked(struct node *n, uint64_t round)
 {
-    if (MUTANT(MUTANT_SUBSCRIBED_EARLY)) return true;
+    if (MUTANT(subscribed_early)) return true;
     NODE_FOR_EACH (n, i) {
         bool counts = connected_peer(n, i) ? node_is_reachable(n, i)
                                            : node_peer(n, i) && n->now < n->lifecycle.started_at +

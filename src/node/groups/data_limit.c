@@ -80,7 +80,7 @@ static void load_database(struct node *n, struct data_limits *l, uint8_t db)
     int64_t policy = setting_number(n, SETTING_MAXMEMORY_POLICY);
     l->pool_of[db] = setting_of_database(n, SETTING_MAXMEMORY, db, &limit) ? db : SHARED_POOL;
     (void)setting_of_database(n, SETTING_MAXMEMORY_POLICY, db, &policy);
-    if (MUTANT(MUTANT_EVICTS_WITHOUT_POLICY) && limit && !policy) policy = EVICT_ALLKEYS_LRU;
+    if (MUTANT(evicts_without_policy) && limit && !policy) policy = EVICT_ALLKEYS_LRU;
     l->policy[db] = (uint8_t)policy;
     l->pool[l->pool_of[db]].dbs |= 1ull << db;
     l->pool[l->pool_of[db]].limit = limit < (1ll << 62) ? limit : 1ll << 62;
@@ -198,7 +198,7 @@ static void send_report(struct node *n, struct data_limits *l)
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_USAGE);
         buf_blob(out, buf_bytes(&rows));
-        if (!MUTANT(MUTANT_ACCESS_NOT_SHARED)) buf_append_bytes(out, buf_bytes(&l->access.hints));
+        if (!MUTANT(access_not_shared)) buf_append_bytes(out, buf_bytes(&l->access.hints));
         wire_end(out, begun);
     }
     buf_clear(&l->access.hints);
@@ -275,7 +275,7 @@ static void update_flags(struct node *n, const struct pool *p)
 {
     struct limit_flags *flags = &n->replicas.limits;
     bool full = p->used > p->limit && !p->evictable;
-    bool throttled = !full && p->allowance <= 0 && !MUTANT(MUTANT_EVICTION_NO_THROTTLE);
+    bool throttled = !full && p->allowance <= 0 && !MUTANT(eviction_no_throttle);
     flags->full_dbs = full ? flags->full_dbs | p->dbs : flags->full_dbs & ~p->dbs;
     flags->throttled_dbs =
         throttled ? flags->throttled_dbs | p->dbs : flags->throttled_dbs & ~p->dbs;

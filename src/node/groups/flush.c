@@ -56,7 +56,7 @@ static void reclaim_disk_space(struct node *n, struct group *largest)
 static bool must_stall(struct node *n, size_t total)
 {
     if (total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes) return true;
-    return total > n->config.memtable_bytes && !MUTANT(MUTANT_STALL_IGNORES_BUDGET) &&
+    return total > n->config.memtable_bytes && !MUTANT(stall_ignores_budget) &&
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 

@@ -95,7 +95,7 @@ struct group *group_newest_successor(const struct node *n, uint32_t id)
 bool group_is_superseded(const struct node *n, uint32_t id)
 {
     for (const struct group *g = group_newest_successor(n, id); g && g->id > id; g = g->older)
-        if (g->row.epoch) return !MUTANT(MUTANT_GROUP_OUTLIVES_SUCCESSOR);
+        if (g->row.epoch) return !MUTANT(group_outlives_successor);
     return false;
 }
 

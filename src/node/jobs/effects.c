@@ -97,7 +97,7 @@ static void on_snapshot_ranges(struct owned_job *o, int32_t count)
     uint64_t snapshot = o->new_snapshot;
     bool own = !o->spec.snapshot;
     o->new_snapshot = 0;
-    bool kept = MUTANT(MUTANT_JOB_NEW_DB_SNAPSHOT) && (uint32_t)count == o->state.maps;
+    bool kept = MUTANT(job_new_db_snapshot) && (uint32_t)count == o->state.maps;
     if (count > 0 && (kept || job_set_maps(&o->state, (uint32_t)count))) {
         ranges_set_holders(o);
         owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_CREATED, .snapshot = snapshot});

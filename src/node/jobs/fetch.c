@@ -99,10 +99,10 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
         bool same = f->open && f->in_flight && f->input.node == from && f->map == m->task &&
                     winner->epoch == m->epoch && winner->number == m->number &&
                     partition_of(a) == m->partition &&
-                    (f->offset == m->offset || MUTANT(MUTANT_JOB_PIECE_TWICE));
+                    (f->offset == m->offset || MUTANT(job_piece_twice));
         if (!same) continue;
         bool gone = m->status == JOB_PIECE_LOST;
-        if (gone && !MUTANT(MUTANT_JOB_LOST_OUTPUT_AS_EMPTY)) {
+        if (gone && !MUTANT(job_lost_output_as_empty)) {
             lost(a, f);
             return;
         }

@@ -457,7 +457,7 @@ void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m)
                                          .epoch = m->epoch,
                                          .task = m->task,
                                          .number = m->number});
-    if (m->epoch == o->state.epoch || MUTANT(MUTANT_JOB_ANY_ATTEMPT)) report_event(o, from, m);
+    if (m->epoch == o->state.epoch || MUTANT(job_any_attempt)) report_event(o, from, m);
 }
 
 /* ---- periodic work ---- */

@@ -23,7 +23,7 @@ static void divide(struct owned_job *o, const struct db_snapshot_meta *s)
         for (uint32_t k = 0; k < pieces; k++) {
             uint16_t lo, hi;
             snapshot_range(&p, pieces, k, &lo, &hi);
-            if (MUTANT(MUTANT_JOB_RANGES_OVERLAP) && o->state.maps && k)
+            if (MUTANT(job_ranges_overlap) && o->state.maps && k)
                 lo = (uint16_t)(lo - (hi - lo) / 2);
             range_add(o, p.group, lo, hi);
         }

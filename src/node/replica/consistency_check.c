@@ -59,7 +59,7 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
     compare(g, gp, gp->checkpoint_position, gp->checkpoint_checksum);
     compare(g, gp, s->applied, s->checksum);
     if (gp->consistency != CONSISTENCY_DIFFERENT || !is_outlier(g) ||
-        MUTANT(MUTANT_CHECKSUM_MISMATCH_IGNORED))
+        MUTANT(checksum_mismatch_ignored))
         return;
     group_notify_checker(g, NODE_REPLICA_DIVERGED);
     group_rebuild(g, "this replica's state checksum differs from the other replicas'");

@@ -117,7 +117,7 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     if (m->view->refused) return view_refuse(v, m->view->refused);
     (void)write_set_apply(v, m->effects);
     buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
-    if (!MUTANT(MUTANT_WRITE_SET_DBS_UNREPORTED)) v->dbs_written |= m->view->dbs_written;
+    if (!MUTANT(write_set_dbs_unreported)) v->dbs_written |= m->view->dbs_written;
     v->counts.hits = m->view->counts.hits, v->counts.keys_absent = m->view->counts.keys_absent,
     v->counts.expired = m->view->counts.expired;
 }

@@ -118,7 +118,7 @@ static struct evictor *evictors_of(const struct group *g)
 
 static bool is_volatile(enum eviction_policy p)
 {
-    return p >= EVICT_VOLATILE_LRU && !MUTANT(MUTANT_EVICTS_PERSISTENT);
+    return p >= EVICT_VOLATILE_LRU && !MUTANT(evicts_persistent);
 }
 
 static bool is_exhausted(const struct evictor *e)
@@ -194,7 +194,7 @@ static bool is_locked(const struct evictor *e, struct bytes meta_key)
 {
     return locks_conflict(&e->group->locks, keys_suffix(meta_key, KEYS_META_HEAD),
                           LOCK_EXCLUSIVE) &&
-           !MUTANT(MUTANT_EVICTS_LOCKED);
+           !MUTANT(evicts_locked);
 }
 
 static uint64_t rank_of(struct node *n, enum eviction_policy policy, struct access_info used,

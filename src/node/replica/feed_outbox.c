@@ -171,7 +171,7 @@ static uint32_t put_rows(struct feed_outbox *o, struct view *v, uint32_t skipped
 
 static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, const char *cause)
 {
-    if (!feeds || MUTANT(MUTANT_FEED_OVERFLOWS_SILENTLY)) return;
+    if (!feeds || MUTANT(feed_overflows_silently)) return;
     buf_clear(&o->builder.rows);
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!(feeds & bit_of(q))) continue;
@@ -324,7 +324,7 @@ static void load_done(void *ctx)
         return;
     }
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-        if (q->feed && !MUTANT(MUTANT_FEED_FORGETS_OUTBOX)) queue_prepend(q, &o->load->items);
+        if (q->feed && !MUTANT(feed_forgets_outbox)) queue_prepend(q, &o->load->items);
     load_free(o);
     group_mark_active(g);
 }
@@ -459,8 +459,7 @@ void feed_outbox_note_catalog(struct group *g, const struct view *v)
 static void copy_catalog(void *ctx, struct view *v)
 {
     uint16_t at = *(const uint16_t *)ctx;
-    if (at > v->slot_lo && at < v->slot_hi && !MUTANT(MUTANT_FEED_LOST_IN_SPLIT))
-        feed_catalog_copy(v, at);
+    if (at > v->slot_lo && at < v->slot_hi && !MUTANT(feed_lost_in_split)) feed_catalog_copy(v, at);
 }
 
 bool feed_outbox_prepare_split(struct group *g, uint16_t at)

@@ -101,7 +101,7 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     if (!node || node == g->node->identity.node || !fits_frame(g, fx->message)) return;
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
-    if (fx->after_lsn <= g->wal.lsn_synced || MUTANT(MUTANT_SKIP_SYNC_WAIT)) {
+    if (fx->after_lsn <= g->wal.lsn_synced || MUTANT(skip_sync_wait)) {
         (may_send_lazily(g, fx->message) ? peer_put_paxos_lazy
                                          : peer_put_paxos)(g->node, node, g->id, fx->message);
         return;
@@ -140,7 +140,7 @@ static void fx_append(struct group *g, const struct paxos_effect *fx)
     case PAXOS_FX_APPEND_PROMISE:
         r.type = WAL_PROMISE;
         r.promised = fx->promised;
-        if (MUTANT(MUTANT_FORGET_PROMISE)) r.promised = 0;
+        if (MUTANT(forget_promise)) r.promised = 0;
         break;
     case PAXOS_FX_APPEND_ENTRY:
         r.type = WAL_ENTRY;
@@ -176,7 +176,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
                    "corrupt memory; the node stops. Restart it, and report a bug if this repeats",
                    g->id, (unsigned long long)e->position);
     }
-    if (!MUTANT(MUTANT_COMMIT_CLOCK_IGNORES_LOG))
+    if (!MUTANT(commit_clock_ignores_log))
         commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
     if (n->config.callbacks.on_applied)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
@@ -528,7 +528,7 @@ static void reconfigure(struct group *g)
 static void confirm_reads(struct group *g)
 {
     struct node *n = g->node;
-    uint64_t now = MUTANT(MUTANT_LEASE_BEFORE_READ) ? n->loop.last_iteration_at : io_now(n->io);
+    uint64_t now = MUTANT(lease_before_read) ? n->loop.last_iteration_at : io_now(n->io);
     g->leadership.has_unconfirmed_reads = false;
     if (setting_number(n, SETTING_READ_MODE) == NODE_READ_LEASE && now < paxos_lease_end(g->px)) {
         g->leadership.read_confirmed = g->leadership.read_open;

@@ -37,8 +37,7 @@ void handoff_wake(struct group *g, struct bytes key)
     struct handoffs *all = handoffs_of(g);
     struct handoff h = {.id = ++all->last_id, .chain = all->current};
     waits_written(&g->waits, key, g->node->hooks.replica->wake, &h);
-    if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(MUTANT_WAITER_OVERTAKEN))
-        return;
+    if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(waiter_overtaken)) return;
     if (all->count == all->capacity) {
         all->capacity = all->capacity ? 2 * all->capacity : 4;
         all->item = mem_realloc(all->item, all->capacity * sizeof *all->item);

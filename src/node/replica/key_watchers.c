@@ -59,7 +59,7 @@ void replica_wrote(struct group *g, const struct command *cmd, const struct cmd_
         wake_deleted(g, &g->node->view);
     if (!observed || replayed || !(cmd->flags & CMD_WRITE)) return;
     cmd = idempotency_unwrap(cmd, a, &request);
-    if (cmd->kind == CMD_IS_BATCH && MUTANT(MUTANT_WATCH_MISSES_EXEC)) return;
+    if (cmd->kind == CMD_IS_BATCH && MUTANT(watch_misses_exec)) return;
     if (txn_is_group_command(cmd))
         txn_written(&g->locks, cmd, &request, note_key, g);
     else if (cmd->kind == CMD_IS_BATCH)
@@ -103,7 +103,7 @@ static bool visit_effects(struct key_visitor *v, struct bytes effects)
         if (keys_is_meta(e.key)) v->each(v->ctx, keys_suffix(e.key, KEYS_META_HEAD));
         elements |= e.key.size > 2 && e.key.data[2] == KEYS_SUB;
     }
-    return elements && !MUTANT(MUTANT_INVALIDATION_SKIPS_ELEMENTS);
+    return elements && !MUTANT(invalidation_skips_elements);
 }
 
 /* Visits at least the keys that the command which has just run writes, some of them repeatedly. A
@@ -140,7 +140,7 @@ void replica_publish(struct group *g, const struct command *cmd, const struct cm
 {
     struct node *n = g->node;
     struct buf keys = {0};
-    if (node_cluster_version(n) < OUTBOX_CLUSTER_VERSION || MUTANT(MUTANT_MESSAGES_FROM_ORIGIN) ||
+    if (node_cluster_version(n) < OUTBOX_CLUSTER_VERSION || MUTANT(messages_from_origin) ||
         !(cmd->flags & CMD_WRITE || view_wrote(&n->view)))
         return;
     visit_written(&(struct key_visitor){stamp_key, &keys}, n, cmd, a, touched);
@@ -154,7 +154,7 @@ void replica_publish_deletions(struct group *g, struct view *v)
     struct reply_barrier barrier = {.group = g->id, .term = g->term, .position = g->shard->next};
     wake_deleted(g, v);
     if (!v->messages.size) return;
-    if (MUTANT(MUTANT_EXPIRED_EARLY)) barrier.position = g->shard->applied;
+    if (MUTANT(expired_early)) barrier.position = g->shard->applied;
     (void)visit_effects(&(struct key_visitor){stamp_key, &keys}, buf_bytes(&v->effects));
     outbox_add(g, &v->messages, buf_bytes(&keys), NULL, &barrier);
     buf_deinit(&keys);
@@ -189,7 +189,6 @@ uint64_t replica_invalidate(struct group *g, const struct command *cmd, const st
     size_t before = n->invalidation.keys.size;
     visit_written(&v, n, cmd, a, touched);
     if (v.wiped) buf_u64(&n->invalidation.keys, INVALIDATE_ALL);
-    return n->invalidation.keys.size > before && !MUTANT(MUTANT_INVALIDATION_LATE)
-               ? n->pubsub.round + 1
-               : 0;
+    return n->invalidation.keys.size > before && !MUTANT(invalidation_late) ? n->pubsub.round + 1
+                                                                            : 0;
 }

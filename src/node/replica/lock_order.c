@@ -33,7 +33,7 @@ void lock_order_granted(struct lock_claim **claim)
 /* The value of lock_request.aborts_readers_before for a request that waits since `since`. */
 static uint64_t reader_cutoff(uint64_t since, uint64_t now)
 {
-    if (MUTANT(MUTANT_LOCK_READER_STAYS)) return 0;
+    if (MUTANT(lock_reader_stays)) return 0;
     if (now - since >= ACTIVE_READER_WAIT) return UINT64_MAX;
     return now - since >= IDLE_READER_WAIT && now > READER_IDLE ? now - READER_IDLE : 0;
 }
@@ -100,7 +100,7 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
     struct buf items = {0};
     txn_items(&g->node->identity.colocation, cmd, a, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
-    if (MUTANT(MUTANT_LOCK_WRITER_OLDEST)) request.start = 0;
+    if (MUTANT(lock_writer_oldest)) request.start = 0;
     struct lock_claim *claim =
         claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
     buf_deinit(&items);
@@ -152,7 +152,7 @@ void lock_order_check(const struct group *g, const struct lock_claim *claim)
 static void pop_defer(void *ctx, struct lock_claim *claim)
 {
     struct group *g = ctx;
-    if (claim->deferred_until || MUTANT(MUTANT_LOCK_POP_OVERTAKES)) return;
+    if (claim->deferred_until || MUTANT(lock_pop_overtakes)) return;
     claim->deferred_until = g->node->now + POP_DEFER_MAX;
     claim->deferred_by = g->load.total;
     claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE across groups */

@@ -100,7 +100,7 @@ bool group_may_serve_soon(const struct group *g)
 
 bool group_accepts_commands(const struct group *g)
 {
-    bool sealed = group_serves(g) && g->shard->sealed && !MUTANT(MUTANT_SEALED_SERVES);
+    bool sealed = group_serves(g) && g->shard->sealed && !MUTANT(sealed_serves);
     return group_serves(g) && !paxos_transferring(g->px) && !sealed && !group_should_step_down(g);
 }
 

@@ -52,7 +52,7 @@ void outbox_resolve_next(struct group *g, bool chosen)
 {
     struct outbox_entry *e = g->leadership.outbox.unsent;
     g->leadership.outbox.unsent = e->next;
-    if (chosen || MUTANT(MUTANT_PUBLISH_UNCOMMITTED))
+    if (chosen || MUTANT(publish_uncommitted))
         (void)g->node->hooks.replica->publish(g->node, buf_bytes(&e->messages),
                                               buf_bytes(&e->stamps), &e->receipt);
     buf_deinit(&e->messages), buf_deinit(&e->stamps);

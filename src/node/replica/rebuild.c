@@ -29,7 +29,7 @@ void rebuild_reset(struct group *g)
 /* Returns true if another replica has healthy data and could lead. */
 static bool has_successor(struct group *g)
 {
-    if (MUTANT(MUTANT_LAST_COPY_REBUILT)) return true;
+    if (MUTANT(last_copy_rebuilt)) return true;
     if (g->rebuild.ahead_leader_node && node_is_reachable(g->node, g->rebuild.ahead_leader_node))
         return true;
     for (int i = 0; i < g->config.count; i++) {

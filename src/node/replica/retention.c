@@ -146,7 +146,7 @@ void group_update_wal_floor(struct group *g)
     uint64_t all_durable = has_witness(g) ? group_all_durable(g, true) : UINT64_MAX;
     if (needed < floor) floor = needed;
     if (known < floor) floor = known + 1;
-    if (all_durable < floor && !MUTANT(MUTANT_WITNESS_FORGETS)) floor = all_durable + 1;
+    if (all_durable < floor && !MUTANT(witness_forgets)) floor = all_durable + 1;
     for (int i = 0; i < g->config.count && within_quota; i++) {
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
         if (gp && !gp->sending && gp->chosen + 1 < floor) floor = gp->chosen + 1;

@@ -127,9 +127,9 @@ void pins_apply_leases(struct group *g, struct bytes leases, uint64_t requested_
         if (lease_find(leases, p->snapshot_id, &remaining_ms)) {
             if (remaining_ms > DB_SNAPSHOT_TTL_MAX_MS) remaining_ms = DB_SNAPSHOT_TTL_MAX_MS;
             uint64_t until = g->node->now + (remaining_ms + PIN_GRACE_MS) * MS;
-            if (p->expires_at < until && !MUTANT(MUTANT_PIN_NOT_RENEWED)) p->expires_at = until;
+            if (p->expires_at < until && !MUTANT(pin_not_renewed)) p->expires_at = until;
             p->listed_by = 0;
-        } else if (requested_at >= p->listed_by && !MUTANT(MUTANT_PIN_ORPHANED)) {
+        } else if (requested_at >= p->listed_by && !MUTANT(pin_orphaned)) {
             pin_release(p);
         }
     }

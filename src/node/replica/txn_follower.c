@@ -40,7 +40,7 @@ void txn_prepared_reset(struct group *g)
 
 bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
-    if (MUTANT(MUTANT_FOLLOWER_READ_IGNORES_PREPARED)) return true;
+    if (MUTANT(follower_read_ignores_prepared)) return true;
     if (!g->follower.prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
         txn_prepared_reset(g);
         return false;

@@ -56,7 +56,7 @@ static bool items_are_here(const struct group *g, struct bytes items)
  * It does not wait for later ones, and it blocks none. */
 static bool may_scan(struct group *g, uint64_t arrived_at)
 {
-    return MUTANT(MUTANT_SCAN_IGNORES_PREPARED) || !locks_any_committing_by(&g->locks, arrived_at);
+    return MUTANT(scan_ignores_prepared) || !locks_any_committing_by(&g->locks, arrived_at);
 }
 
 /* Pauses younger transactions, because a request for all keys would starve while transactions
@@ -127,7 +127,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
             return false; /* (seed 35000739) */
     } else if (claim && *claim && !lock_order_retry(g, *claim)) {
         return false;
-    } else if (!g->locks.owners || MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS)) {
+    } else if (!g->locks.owners || MUTANT(txn_command_ignores_locks)) {
         return true;
     }
     if (g->locks.newest > g->node->replicas.txn_clock)
@@ -173,7 +173,7 @@ bool txn_drain(struct group *g)
         next = o->next;
         if (o->state == LOCK_OPEN) locks_drop(&g->locks, o);
     }
-    return !g->locks.owners || MUTANT(MUTANT_TXN_SPLIT_IGNORES_PREPARED);
+    return !g->locks.owners || MUTANT(txn_split_ignores_prepared);
 }
 
 /* A transaction that one split aborts keeps its age, so every later split waits for it. */
@@ -186,7 +186,7 @@ bool txn_drain_for_reshape(struct group *g)
         *w = (struct reshape_wait){.age = txn_age(n), .since = n->now};
     }
     w->requested_at = n->now;
-    bool waits = n->now - w->since < RESHAPE_WAIT_MAX && !MUTANT(MUTANT_LOCK_SPLIT_FIRST);
+    bool waits = n->now - w->since < RESHAPE_WAIT_MAX && !MUTANT(lock_split_first);
     for (const struct lock_owner *o = g->locks.first; o && waits; o = o->next)
         if (o->state == LOCK_OPEN && o->start < w->age) return false;
     return txn_drain(g);
@@ -194,7 +194,7 @@ bool txn_drain_for_reshape(struct group *g)
 
 void txn_drain_end(struct group *g)
 {
-    if (MUTANT(MUTANT_LOCK_SPLIT_FIRST)) return;
+    if (MUTANT(lock_split_first)) return;
     g->reshape.age = 0;
     g->txn_pause.until = 0;
     group_signal(g, WAIT_LOCK);
@@ -227,9 +227,9 @@ bool txn_term_begin(struct group *g)
 {
     locks_clear(&g->locks);
     txn_prepared_reset(g);
-    if (!MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) g->locks.tokens = hash_mix(g->leadership.ballot) >> 1;
+    if (!MUTANT(txn_token_unchecked)) g->locks.tokens = hash_mix(g->leadership.ballot) >> 1;
     txn_drain_end(g);
-    return MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED) || shard_txns_each(g->shard, restore, g);
+    return MUTANT(txn_locks_not_restored) || shard_txns_each(g->shard, restore, g);
 }
 
 void txn_term_end(struct group *g)

@@ -206,7 +206,7 @@ struct request *client_queue_request(struct client *c)
  * later cross-group or blocking command has started without waiting for them. */
 static uint32_t first_resendable(const struct client *c)
 {
-    for (uint32_t i = c->replies.count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
+    for (uint32_t i = c->replies.count; i && !MUTANT(resent_late); i--) {
         const struct request *r = client_reply_at(c, i - 1)->request;
         if (!r || r->command->flags & CMD_PUBLISH) continue;
         if (r->group == UINT32_MAX || r->command->blocks_on) return i;
@@ -230,7 +230,7 @@ void client_requeue_lost(struct client *c)
             request_set_command(r, a->evaluated_command, &args, a->version);
             buf_append(&r->reply, c->replies.buf.data + reply_buf_at, a->size);
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
-            if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
+            if (!MUTANT(db_resent)) r->db = a->db;
             r->user_id = a->user_id;
             r->follow_epoch = a->follow_epoch;
             r->group = a->barrier.group;
@@ -328,7 +328,7 @@ bool client_can_take_reply(const struct client *c, const struct request *r)
 void client_update_pause(struct client *c)
 {
     /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
-    bool lingers = c->conn->ended && c->replies.count && !MUTANT(MUTANT_BLOCK_HALF_CLOSE);
+    bool lingers = c->conn->ended && c->replies.count && !MUTANT(block_half_close);
     bool pause = lingers || client_must_pause(c);
     if (pause == c->paused) return;
     c->paused = pause;
@@ -387,6 +387,6 @@ void client_note_pending_group(struct client *c, uint32_t group)
 bool client_may_follower_read(struct client *c, const struct group *g)
 {
     const struct read_floor *s = read_floor_of(c, g);
-    return MUTANT(MUTANT_FOLLOWER_READ_IGNORES_SESSION) ||
+    return MUTANT(follower_read_ignores_session) ||
            (s->after_reply_seq <= c->replies.seq && s->position <= g->shard->applied);
 }

@@ -93,7 +93,7 @@ void credit_refuse(struct peer *p, uint64_t id)
 size_t credit_available(const struct request *r)
 {
     if (!r->origin.node) return REPLY_MAX; /* the requester is on this node */
-    if (MUTANT(MUTANT_REPLY_CREDIT_IGNORED)) return REPLY_MAX;
+    if (MUTANT(reply_credit_ignored)) return REPLY_MAX;
     if (!r->origin.conn || r->credit.needed || r->credit.bytes == REPLY_MAX) return r->credit.bytes;
     bool busy = io_conn_backlog(r->origin.conn) > IO_OUT_HIGH;
     return busy && r->credit.bytes > BUSY_PEER_CREDIT ? BUSY_PEER_CREDIT : r->credit.bytes;

@@ -6,7 +6,7 @@
 
 void key_wait_set_age(struct request *q)
 {
-    if (!q->key_wait.blocked_since || MUTANT(MUTANT_WAITER_AGE_LOST)) return;
+    if (!q->key_wait.blocked_since || MUTANT(waiter_age_lost)) return;
     struct buf waited = {0};
     buf_u64(&waited, q->node->now - q->key_wait.blocked_since);
     memcpy((void *)q->args.v[2].data, waited.data, waited.size); /* the request's own copy */
@@ -33,8 +33,7 @@ struct key_wait_items {
 static void add_item(void *ctx, const struct blocking_item *item)
 {
     struct key_wait_items *p = ctx;
-    struct waits_item i = {item->key,
-                           class_of(item, MUTANT(MUTANT_DB_SHARED_WAIT_QUEUE) ? 0 : p->db)};
+    struct waits_item i = {item->key, class_of(item, MUTANT(db_shared_wait_queue) ? 0 : p->db)};
     buf_append(&p->items, &i, sizeof i);
 }
 

@@ -118,7 +118,7 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     /* The copies live until the whole request ends, even an EXEC, so they are counted
      * separately. */
     size_t needed = a->copies.bytes + found.size + a->view.memory;
-    if (needed > a->view.memory_max && !MUTANT(MUTANT_OFFLOAD_ROWS_UNCHECKED)) {
+    if (needed > a->view.memory_max && !MUTANT(offload_rows_unchecked)) {
         view_refuse(&a->view, VIEW_MEMORY);
         return VIEW_MISS;
     }
@@ -144,8 +144,7 @@ static bool is_lock_blocked(struct offload *a)
     const struct request *r = a->r;
     struct lock_table prepared = {0};
     struct buf lo = {0}, hi = {0};
-    if (a->id.seq || r->command->flags & CMD_SCANS_KEYSPACE ||
-        MUTANT(MUTANT_OFFLOAD_IGNORES_PREPARED))
+    if (a->id.seq || r->command->flags & CMD_SCANS_KEYSPACE || MUTANT(offload_ignores_prepared))
         return false;
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
@@ -165,7 +164,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     (void)writes;
     uint16_t slot = view_slot(v, key);
     if (slot < v->slot_lo || slot >= v->slot_hi) v->refused = VIEW_CROSS_GROUP;
-    if (locks_conflict(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(MUTANT_WRITE_SET_UNDECLARED_KEYS))
+    if (locks_conflict(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(write_set_undeclared_keys))
         return !v->refused;
     locks_put_item(&a->missing_locks, LOCK_EXCLUSIVE, key);
     return false;
@@ -329,14 +328,14 @@ bool offload_lock(struct request *r, struct group *g)
     a->job.holds_locks = true;
     a->now_ms = o->since_ms = g->node->view.now_ms;
     a->watches_valid = g->node->view.watches_unchanged;
-    if (MUTANT(MUTANT_WRITE_SET_EARLY)) a->after_position = 0;
+    if (MUTANT(write_set_early)) a->after_position = 0;
     return true;
 }
 
 bool offload_has_locks(struct request *r, struct group *g)
 {
     const struct offload *a = r->offload.state;
-    bool locks = owner_of(a) || MUTANT(MUTANT_WRITE_SET_UNLOCKED);
+    bool locks = owner_of(a) || MUTANT(write_set_unlocked);
     if (a->group != g || a->term != g->term || (a->id.seq && !locks)) offload_free(r);
     return r->offload.state && a->id.seq;
 }

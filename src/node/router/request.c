@@ -659,7 +659,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 static bool script_must_pause(const struct request *r)
 {
     return r->misses > SCRIPT_RESTARTS_MAX && script_is_contained_in(r->command, &r->args) &&
-           !MUTANT(MUTANT_SCRIPT_RESTARTS);
+           !MUTANT(script_restarts);
 }
 
 /* The trace of a transaction has another format, and is made on the client's node. */
@@ -829,7 +829,7 @@ bool request_forward(struct request *r, struct group *g)
                              .slot_hi = r->slot_hi,
                              .version = r->version,
                              .db = r->db,
-                             .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
+                             .user_id = MUTANT(user_id_lost) ? 0 : r->user_id,
                              .follow_epoch = r->follow_epoch,
                              .traced = r->trace.enabled,
                              .no_touch = r->frontend.no_touch &&
@@ -947,8 +947,7 @@ static void request_try(struct request *r, struct group *g)
         request_drop(r);
         return;
     }
-    if (r->command->blocks_on && g->node->hooks.router->abandoned(r) &&
-        !MUTANT(MUTANT_BLOCK_UNPROBED)) {
+    if (r->command->blocks_on && g->node->hooks.router->abandoned(r) && !MUTANT(block_unprobed)) {
         request_error(r, ERR_CLIENT_DISCONNECTED);
         return;
     }

@@ -112,7 +112,7 @@ void chunker_flush(struct chunker *b, struct io_conn *c)
 {
     if (list_empty(&b->lanes)) return;
     while (!list_empty(&b->lanes) &&
-           (io_conn_backlog(c) < CHUNKER_BACKLOG_MAX || MUTANT(MUTANT_LARGE_FRAME_FIRST)))
+           (io_conn_backlog(c) < CHUNKER_BACKLOG_MAX || MUTANT(large_frame_first)))
         lane_send(b, LIST_OF(b->lanes.next, struct lane, link), io_conn_out(c));
     if (!list_empty(&b->lanes)) io_conn_request_drained(c);
 }

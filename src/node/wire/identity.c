@@ -201,8 +201,7 @@ enum identity_verdict identity_compare(struct incarnation known, uint64_t incarn
     if (!known.id) return IDENTITY_LATER;
     if (known.number > incarnation) return IDENTITY_ROLLED_BACK;
     uint64_t ago = incarnation - known.number;
-    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id &&
-        !MUTANT(MUTANT_INCARNATION_ID_IGNORED))
+    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id && !MUTANT(incarnation_id_ignored))
         return IDENTITY_ROLLED_BACK;
     return ago ? IDENTITY_LATER : IDENTITY_SAME;
 }

@@ -225,7 +225,7 @@ void follow_advance(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct source s;
     if (!source_open(v, a->v[3], &s)) return;
-    if (!bytes_equal(s.checkpoint, a->v[4]) && !MUTANT(MUTANT_FOLLOW_ADVANCE_UNCHECKED))
+    if (!bytes_equal(s.checkpoint, a->v[4]) && !MUTANT(follow_advance_unchecked))
         return view_refuse(v, VIEW_CHECKPOINT_DIFFERS);
     source_put(v, a->v[3], a->v[5].size ? (struct source){a->v[5], s.note} : (struct source){0});
     reply_ok(out);

@@ -60,7 +60,7 @@ static inline void follow_prepare_view(struct view *v, uint32_t epoch, uint32_t 
 static inline bool follow_may_write(const struct view *v)
 {
     if (!v->follow.attached) return !view_is_following(v);
-    return v->follow.attached == v->follow.epoch || MUTANT(MUTANT_FOLLOW_STALE_WRITES);
+    return v->follow.attached == v->follow.epoch || MUTANT(follow_stale_writes);
 }
 
 /* Returns true for a command that clients use to change keys or functions. A script or a

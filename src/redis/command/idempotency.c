@@ -169,7 +169,7 @@ static void completion_put(struct view *v, struct bytes row, const struct comple
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
-    if (v->cluster_version >= DATABASE_CLUSTER_VERSION && !MUTANT(MUTANT_IDEMPOTENCY_FLUSHED))
+    if (v->cluster_version >= DATABASE_CLUSTER_VERSION && !MUTANT(idempotency_flushed))
         view_prevent_wipe(v, be16_get(row.data));
     buf_deinit(&value), buf_deinit(&index);
 }
@@ -178,8 +178,7 @@ static void completion_put(struct view *v, struct bytes row, const struct comple
  * hash has no key, so a client can construct a request for any fingerprint. */
 static bool completion_matches(const struct completion *k, const struct view *v, uint64_t hash)
 {
-    bool other_owner =
-        k->has_owner && k->owner != owner_of(v) && !MUTANT(MUTANT_IDEMPOTENCY_ANY_USER);
+    bool other_owner = k->has_owner && k->owner != owner_of(v) && !MUTANT(idempotency_any_user);
     return !other_owner && k->fingerprint == hash;
 }
 
@@ -205,7 +204,7 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
         reply_nil_array(out);
     else
         command_run(c, v, request, out);
-    if (v->missed || MUTANT(MUTANT_IDEMPOTENCY_NOT_STORED)) return;
+    if (v->missed || MUTANT(idempotency_not_stored)) return;
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
     if (reply.size > IDEMPOTENCY_REPLY_MAX)
         v->refused = VIEW_STORED_REPLY_TOO_LARGE;
@@ -231,7 +230,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     }
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
 
-    bool blind = !v->leader.locks && MUTANT(MUTANT_IDEMPOTENCY_NOT_CHECKED);
+    bool blind = !v->leader.locks && MUTANT(idempotency_not_checked);
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* do not offload before multi_exec has checked the watched keys */
     enum view_result found = blind ? VIEW_ABSENT : completion_get(v, buf_bytes(&row), &stored);
@@ -267,7 +266,7 @@ enum view_result idempotency_commit(struct view *v, struct bytes row, struct rep
         reply_error(out, ERR_TOKEN_REUSED);
     else if (found != VIEW_MISS)
         reply_ok(out);
-    if (found == VIEW_ABSENT && !MUTANT(MUTANT_IDEMPOTENCY_NOT_STORED)) {
+    if (found == VIEW_ABSENT && !MUTANT(idempotency_not_stored)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
         uint64_t expire_ms = (uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS);
         completion_put(

@@ -201,7 +201,7 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
             advance_from = from, advance_to = out->out->size;
     }
     buf_deinit(&storage);
-    if (!failed || !advance_to || v->missed || MUTANT(MUTANT_FOLLOW_NO_ROLLBACK)) return;
+    if (!failed || !advance_to || v->missed || MUTANT(follow_no_rollback)) return;
     view_rewind(v, start);
     replace_reply(out, advance_from, advance_to, ERR_ROLLED_BACK);
 }

@@ -103,8 +103,7 @@ static void write_heads(struct collection *c)
 static bool ids_are_writable(const struct counted_map_rows *rows)
 {
     return rows->last_id <= COUNTED_MAP_SHORT_ID_MAX ||
-           rows->view->cluster_version >= COUNTED_MAP_LONG_ID_VERSION ||
-           MUTANT(MUTANT_RUN_ID_UNGATED);
+           rows->view->cluster_version >= COUNTED_MAP_LONG_ID_VERSION || MUTANT(run_id_ungated);
 }
 
 void collection_end(struct collection *c)

@@ -50,7 +50,7 @@ static inline struct child_ref child_ref_read(struct bytes value)
 {
     struct reader r = reader_of(value);
     struct child_ref b = {.id = reader_varint(&r)};
-    if (MUTANT(MUTANT_RUN_ID_32)) b.id = (uint32_t)b.id;
+    if (MUTANT(run_id_32)) b.id = (uint32_t)b.id;
     b.count = reader_varint(&r);
     ASSERT(!r.bad && b.id != ROOT && b.count);
     return b;
@@ -387,7 +387,7 @@ bool counted_map_seek(struct counted_map *e, struct bytes key, struct counted_ma
 {
     if (!search(e, key, p)) return false;
     if (load_entry(e, p)) return true;
-    p->rank += MUTANT(MUTANT_RUN_RANK);
+    p->rank += MUTANT(run_rank);
     return next_run(e, p);
 }
 
@@ -642,8 +642,7 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
      * instead. */
     if (l < e->depth) {
         struct entry first = entry_read(run, 0);
-        child_ref_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key,
-                      child_ref_read(first.value));
+        child_ref_put(&one, MUTANT(run_key) ? first.key : right.key, child_ref_read(first.value));
         run = bytes_of(run.data + first.end, run.size - first.end);
     }
     buf_append_bytes(&one, run);
@@ -651,7 +650,7 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     buf_deinit(copy);
     *copy = one;
     run_drop(e, b.id);
-    if (MUTANT(MUTANT_RUN_UNCOUNTED)) b.count = 0;
+    if (MUTANT(run_uncounted)) b.count = 0;
     child_ref_put(&entry, left.key, (struct child_ref){a.id, a.count + b.count});
     p->level[l - 1].at = at;
     splice(e, p, l - 1, right.end - at, buf_bytes(&entry));

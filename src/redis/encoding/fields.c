@@ -242,7 +242,7 @@ bool fields_open(struct view *v, struct bytes key, struct object *o, struct repl
     maps_of(v, o, &m);
     bool expired = is_expired(v, earliest_expiry(&m.due));
     if (v->missed) return false;
-    if (!expired || MUTANT(MUTANT_EXPIRED_FIELD_REAPPEARS)) return true;
+    if (!expired || MUTANT(expired_field_reappears)) return true;
     fields_sweep(v, key);
     return !v->missed && object_get(v, key, o) == OBJECT_OK;
 }
@@ -360,7 +360,7 @@ static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, st
     struct counted_map *due = &e->maps.map[1];
     struct counted_map_cursor p;
     struct buf key = {0};
-    if (from_ms == to_ms || (!to_ms && MUTANT(MUTANT_FIELD_KEEPS_OLD_EXPIRY))) return;
+    if (from_ms == to_ms || (!to_ms && MUTANT(field_keeps_old_expiry))) return;
     if (from_ms && counted_map_find(due, due_key(&key, from_ms, field), &p))
         (void)counted_map_remove(due, p.rank, 1);
     if (to_ms && !counted_map_find(due, due_key(&key, to_ms, field), &p))

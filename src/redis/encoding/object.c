@@ -176,8 +176,8 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
     bool locked = v->leader.locks && locks_conflict(v->leader.locks, key, LOCK_EXCLUSIVE);
     bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, key, ms);
     assert_resume(scope);
-    if (read_while_live && !MUTANT(MUTANT_EXPIRED_LOCKED)) view_refuse_locked(v, key, true);
-    return !locked && (!view_is_following(v) || MUTANT(MUTANT_FOLLOW_READ_EXPIRES));
+    if (read_while_live && !MUTANT(expired_locked)) view_refuse_locked(v, key, true);
+    return !locked && (!view_is_following(v) || MUTANT(follow_read_expires));
 }
 
 enum object_result object_get(struct view *v, struct bytes key, struct object *o)
@@ -350,7 +350,7 @@ static void count_change(struct view *v, const struct object *was, uint64_t live
     bool existed = was->type != OBJECT_NONE;
     int64_t keys = (live_bytes > 0) - existed;
     int64_t bytes = (int64_t)(live_bytes - (existed ? was->live_bytes : 0));
-    if (MUTANT(MUTANT_LIVE_BYTES_DRIFT) && !keys && bytes < 0) return;
+    if (MUTANT(live_bytes_drift) && !keys && bytes < 0) return;
     if ((keys || bytes) && !was->hidden)
         view_count(v,
                    (struct key_count){was->slot, v->db, keys, bytes, !existed || was->live_bytes});

@@ -619,7 +619,7 @@ void stream_pending_drop(struct stream *s, const struct stream_group *g,
 {
     key_pending(s, g->number, p->id);
     drop(s);
-    if (!p->consumer || MUTANT(MUTANT_STREAM_ACKED)) return;
+    if (!p->consumer || MUTANT(stream_acked)) return;
     key_pending(s, p->consumer, p->id);
     drop(s);
 }

@@ -294,7 +294,7 @@ void staged_string_open(struct view *v, struct staged_string *a)
     struct bytes none;
     staging_row(a, &row);
     a->used = false;
-    if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND || MUTANT(MUTANT_STAGED_STRING_UNCHECKED))
+    if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND || MUTANT(staged_string_unchecked))
         v->staged.value = a;
     buf_deinit(&row);
 }

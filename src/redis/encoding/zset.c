@@ -294,7 +294,7 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
     if (e->rows->view->missed) return false;
     zset_prefetch_hint(c, count);
     if (count > e->count / 2) return remove_most(c, from, count);
-    bool more = c->map[1].count && !MUTANT(MUTANT_ZSET_INDEX) && counted_map_at(e, from, &p);
+    bool more = c->map[1].count && !MUTANT(zset_index) && counted_map_at(e, from, &p);
     for (uint64_t n = count; more && n; more = counted_map_next(e, &p), n--)
         if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));
     struct reader r = reader_of(buf_bytes(&members));

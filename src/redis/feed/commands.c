@@ -192,7 +192,7 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (scan_slots(v, from, v->slot_hi, page_add, &p)) {
         for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r);)
             feed_note_snapshot(v, reader_blob(&r), id, (struct feed_hash_rest){0});
-        if (p.full && MUTANT(MUTANT_FEED_SCAN_SKIPS_KEY)) p.cursor++;
+        if (p.full && MUTANT(feed_scan_skips_key)) p.cursor++;
         reply_array(out, 3);
         reply_i64(out, (int64_t)(p.full ? p.cursor : scan_slot_cursor(v->slot_hi)));
         reply_i64(out, v->now_ms);

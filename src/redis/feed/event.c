@@ -172,7 +172,7 @@ static bool walk_field(void *ctx, struct bytes name, struct bytes value)
     struct change *c = w->change;
     uint64_t position = fields_scan_position(&c->object, name);
     if (c->object.objid && w->any && position != w->last_position && event_is_full(c)) {
-        if (!MUTANT(MUTANT_FEED_TRUNCATES_HASH))
+        if (!MUTANT(feed_truncates_hash))
             c->rest = (struct feed_hash_rest){c->object.objid, position};
         return false;
     }

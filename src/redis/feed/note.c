@@ -37,7 +37,7 @@ void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct 
 void feed_note_unnoted(struct view *v, struct bytes write_set)
 {
     struct effect e;
-    if (MUTANT(MUTANT_FEED_TRUSTS_COORDINATOR)) return;
+    if (MUTANT(feed_trusts_coordinator)) return;
     for (struct reader r = reader_of(write_set); effects_next(&r, &e) == 1;)
         if (e.op == EFFECT_NOTE) return;
     for (struct reader r = reader_of(write_set); effects_next(&r, &e) == 1;)

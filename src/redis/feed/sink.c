@@ -160,7 +160,7 @@ static struct feed_position append_events(struct feed_stream *f, const struct pr
     struct feed_event e;
     for (struct reader r = reader_of(rows); reader_remaining(&r) && next_event(&r, &k, &e);) {
         bool is_new = feed_position_compare(k.position, range_of(p, k.slot)->appended) > 0;
-        if (!is_new && !MUTANT(MUTANT_FEED_KEEPS_DUPLICATES)) continue;
+        if (!is_new && !MUTANT(feed_keeps_duplicates)) continue;
         e.kind == FEED_EVENT_OVERFLOW ? feed_stream_fail(f) : feed_stream_append(f, e.fields);
     }
     return k.position;
@@ -178,7 +178,7 @@ static void append_marker(struct feed_stream *f, struct progress *p, struct feed
     int64_t ms = INT64_MAX;
     for (const struct range *r = ranges_begin(p); r < ranges_end(p); r++)
         if (r->complete_ms < ms) ms = r->complete_ms;
-    if (MUTANT(MUTANT_FEED_MARKER_OF_ONE_GROUP)) ms = ranges_begin(p)->complete_ms;
+    if (MUTANT(feed_marker_of_one_group)) ms = ranges_begin(p)->complete_ms;
     if (ms <= p->marker_ms) return;
     p->marker_ms = ms;
     const struct bytes words[] = {

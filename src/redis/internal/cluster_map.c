@@ -72,7 +72,7 @@ static void join_visit(void *ctx, const struct ring_node *n)
     j->holder[node_position(n->id)] = n->id;
     if (n->state != RING_NODE_REMOVED) j->occupied |= node_bit(n->id);
     bool claimed = n->disk || strcmp(n->peer, j->joining->peer) != 0;
-    if ((n->disk == j->joining->disk && !MUTANT(MUTANT_DISK_TWO_IDS)) || !claimed)
+    if ((n->disk == j->joining->disk && !MUTANT(disk_two_ids)) || !claimed)
         j->same_disk = *n;
     else if (n->state != RING_NODE_REMOVED && strcmp(n->peer, j->joining->peer) == 0)
         j->same_address = *n;
@@ -87,8 +87,8 @@ static bool join_choose_id(struct map_change *c, const struct join_search *j, st
     for (int64_t id = first; id <= last && id < first + NODE_POSITIONS; id++) {
         n->id = (uint16_t)id;
         uint16_t former = j->holder[node_position(n->id)];
-        if (j->occupied & node_bit(n->id) && !MUTANT(MUTANT_NODE_POSITION_STOLEN)) continue;
-        if (MUTANT(MUTANT_NODE_ID_REUSED) && former) n->id = former;
+        if (j->occupied & node_bit(n->id) && !MUTANT(node_position_stolen)) continue;
+        if (MUTANT(node_id_reused) && former) n->id = former;
         return true;
     }
     if (!reuses)

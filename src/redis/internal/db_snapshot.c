@@ -162,7 +162,7 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
     bool frozen = freeze_is_active(v->leader.freeze, v->leader.freeze->now) &&
                   v->leader.freeze->snapshot_id == id;
     bool same = v->leader.leadership == number_of(a->v[3]);
-    if (!(frozen && same) && !MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED)) {
+    if (!(frozen && same) && !MUTANT(freeze_falsely_confirmed)) {
         reply_error(out, TEXT_LOST);
         return;
     }
@@ -171,7 +171,7 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
     for (struct lock_owner *o = v->leader.locks ? v->leader.locks->first : NULL, *next; o;
          o = next) {
         next = o->next;
-        if (o->committing && o->state == LOCK_OPEN && !MUTANT(MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED))
+        if (o->committing && o->state == LOCK_OPEN && !MUTANT(db_snapshot_ignores_validated))
             locks_drop(v->leader.locks, o);
     }
     view_db_snapshot(v, id, ttl_ms);
@@ -183,8 +183,7 @@ void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct rep
     uint64_t id;
     if (!parse_id(v, a, &id, out)) return;
     struct freeze *h = v->leader.freeze;
-    bool same =
-        v->leader.leadership == number_of(a->v[3]) || MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED);
+    bool same = v->leader.leadership == number_of(a->v[3]) || MUTANT(freeze_falsely_confirmed);
     if (freeze_was_continuous(h, id) && same) {
         struct buf b = {0};
         buf_u64(&b, h->position);
@@ -304,7 +303,7 @@ static void snapshot_orphans(struct view *v, struct reply *out)
     if (list_rows(v, &l)) {
         struct reader r = reader_of(buf_bytes(&l.rows));
         struct db_snapshot_meta s;
-        while (reader_remaining(&r) && !MUTANT(MUTANT_JOB_ORPHANS))
+        while (reader_remaining(&r) && !MUTANT(job_orphans))
             if (db_snapshot_meta_get(reader_blob(&r), &s) && s.job &&
                 !job_uses_snapshot(v, s.job, s.id))
                 buf_u64(&cuts, s.id);

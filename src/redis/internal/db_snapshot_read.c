@@ -50,7 +50,7 @@ bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns)
 {
     struct prepared p = {.committed_txns = committed_txns};
     struct buf lo = {0}, hi = {0};
-    if (!committed_txns.size || MUTANT(MUTANT_DB_SNAPSHOT_NO_OVERLAY)) return true;
+    if (!committed_txns.size || MUTANT(db_snapshot_no_overlay)) return true;
     keys_kind(&lo, v->slot_lo, KEYS_TXN);
     keys_kind(&hi, v->slot_lo, KEYS_TXN + 1);
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &p);

@@ -325,7 +325,7 @@ bool job_delete(struct view *v, uint64_t job)
         (void)reader_u64(&r);
         job_key_named(&key, reader_take(&r, reader_remaining(&r)));
     }
-    if (!v->missed && (MUTANT(MUTANT_JOB_FORGET_PART) || job_unstage_all(v, job))) {
+    if (!v->missed && (MUTANT(job_forget_part) || job_unstage_all(v, job))) {
         if (key.size) view_del(v, buf_bytes(&key));
         for (const char *kind = kinds; *kind; kind++) job_del(v, (uint8_t)*kind, job);
     }

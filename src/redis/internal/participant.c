@@ -103,7 +103,7 @@ static struct lock_owner *owner_of(struct view *v, const struct cmd_args *a)
 static struct lock_owner *open_owner(const struct lock_table *l, struct txn_id id, uint64_t token)
 {
     struct lock_owner *o = l ? locks_find(l, id) : NULL;
-    if (MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) return o && o->state == LOCK_OPEN ? o : NULL;
+    if (MUTANT(txn_token_unchecked)) return o && o->state == LOCK_OPEN ? o : NULL;
     return o && o->state == LOCK_OPEN && o->token == token ? o : NULL;
 }
 
@@ -221,7 +221,7 @@ void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
  * lost its locks. The two cannot be distinguished, so the transaction must abort. */
 void txn_release(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (MUTANT(MUTANT_TXN_RELEASE_UNCHECKED))
+    if (MUTANT(txn_release_unchecked))
         reply_ok(out);
     else
         txn_validate(v, a, out);
@@ -247,7 +247,7 @@ static bool writes_only_job_rows(struct bytes effects)
  * retried, because it may have only deleted expired keys that it read. */
 static bool follow_permits_commit(struct view *v, struct bytes effects)
 {
-    if (follow_may_write(v) || writes_only_job_rows(effects) || MUTANT(MUTANT_FOLLOW_TXN_UNCHECKED))
+    if (follow_may_write(v) || writes_only_job_rows(effects) || MUTANT(follow_txn_unchecked))
         return true;
     view_refuse(v, v->follow.attached ? VIEW_NOT_FOLLOWING : VIEW_FOLLOW_BEGAN);
     return false;
@@ -508,7 +508,7 @@ void txn_items(const struct colocation *rules, const struct command *c, const st
 static void check_key(void *ctx, struct bytes key)
 {
     struct lock_check *b = ctx;
-    if (MUTANT(MUTANT_TXN_READ_IGNORES_PREPARED) && b->mode == LOCK_SHARED) return;
+    if (MUTANT(txn_read_ignores_prepared) && b->mode == LOCK_SHARED) return;
     b->blocked |= locks_conflict(b->locks, key, b->mode);
 }
 
@@ -602,7 +602,7 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     } else if (c->fn == txn_apply || c->fn == txn_release) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3])) locks_drop(l, o);
     } else if (c->fn == txn_prepared) {
-        if (o->state == LOCK_OPEN && !MUTANT(MUTANT_TXN_PREPARE_AFTER_DENIAL)) locks_drop(l, o);
+        if (o->state == LOCK_OPEN && !MUTANT(txn_prepare_after_denial)) locks_drop(l, o);
     } else if (c->fn == txn_finish || c->fn == txn_resolve) {
         if (o->state != LOCK_DECIDED) locks_drop(l, o);
     }
@@ -613,7 +613,7 @@ static uint64_t reply_position(struct lock_owner *o, const struct command *c, ui
 {
     if (c->fn != txn_lock && c->fn != txn_validate && c->fn != txn_release) return position;
     if (position > o->read_position) o->read_position = position;
-    return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY_READ) ? 0 : o->read_position;
+    return c->fn == txn_lock || MUTANT(txn_dirty_read) ? 0 : o->read_position;
 }
 
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
@@ -662,7 +662,7 @@ void txn_written(const struct lock_table *l, const struct command *c, const stru
     struct txn_record r;
     struct lock_owner *o = locks_find(l, id_of(a));
     bool done = c->fn == txn_decide || (c->fn == txn_finish && number_of(a->v[3]));
-    if (MUTANT(MUTANT_WAKEUP_ON_PREPARE)) done = c->fn == txn_prepare;
+    if (MUTANT(wakeup_on_prepare)) done = c->fn == txn_prepare;
     if (c->fn == txn_apply && locks_items_valid(a->v[5])) locks_items(a->v[5], written_item, &w);
     if (done && o && o->state == LOCK_PREPARED && txn_record_get(o->record, &r))
         locks_items(r.items, written_item, &w);

@@ -77,8 +77,7 @@ bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marke
 bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker)
 {
     struct bytes value;
-    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size ||
-        MUTANT(MUTANT_STAGED_COPY_SWEPT))
+    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size || MUTANT(staged_copy_swept))
         return false;
     struct reader r = reader_of(value);
     return locks_conflict(l, reader_blob(&r), LOCK_EXCLUSIVE);

@@ -157,7 +157,7 @@ static bool staging_claim(struct view *v, const struct write_set_staging *a)
 {
     struct bytes none;
     for (struct reader r = reader_of(buf_bytes(&a->markers)); reader_remaining(&r);)
-        if (view_get(v, reader_blob(&r), &none) != VIEW_FOUND && !MUTANT(MUTANT_WRITE_SET_SWEPT))
+        if (view_get(v, reader_blob(&r), &none) != VIEW_FOUND && !MUTANT(write_set_swept))
             return false;
     for (struct reader r = reader_of(buf_bytes(&a->markers)); reader_remaining(&r);)
         view_del(v, reader_blob(&r));

@@ -333,7 +333,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
 
 static bool is_sortable(uint8_t type)
 {
-    if (MUTANT(MUTANT_SORT_HASH) && type == OBJECT_HASH) return true;
+    if (MUTANT(sort_hash) && type == OBJECT_HASH) return true;
     return type == OBJECT_NONE || type == OBJECT_LIST || type == OBJECT_SET || type == OBJECT_ZSET;
 }
 

@@ -289,7 +289,7 @@ static void deliver_new(const struct read *r, struct stream *s, struct stream_gr
             stream_pending_put(s, g,
                                &(struct stream_pending){id, consumer, s->c.rows.view->now_ms, 1});
     }
-    if (span.count && !MUTANT(MUTANT_STREAM_LAST)) stream_group_put(s, g);
+    if (span.count && !MUTANT(stream_last)) stream_group_put(s, g);
 }
 
 /* Serves the id ">": first the idle entries if CLAIM is given, and then new entries. Returns false
