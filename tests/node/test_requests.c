@@ -571,6 +571,92 @@ TEST(a_command_that_is_rejected_late_is_rerouted_immediately)
     cluster_deinit(&c);
 }
 
+/* Each script is forwarded to another group, and returns because of its undeclared key. */
+TEST(pipelined_scripts_that_reach_other_groups_are_answered_promptly)
+{
+    enum { GROUPS = 16, COUNT = 40 };
+    for (uint32_t node = 0; node < 3; node++) {
+        struct cluster c;
+        struct buf text = {0}, reply = {0};
+        cluster_init(&c, 3, GROUPS, 0);
+        cluster_run(&c, 5000); /* leaderships have stopped moving */
+        struct client *a = client_open(&c, node);
+        int count = 0;
+        uint32_t used = 1u << slot_of(BYTES("total")) * GROUPS / SLOT_COUNT;
+        for (int i = 0; i < COUNT; i++) {
+            char key[16];
+            snprintf(key, sizeof key, "user:%d", i);
+            uint32_t group = slot_of(bytes_str(key)) * GROUPS / SLOT_COUNT;
+            if (used >> group & 1 || cluster_leader(&c, group) != 1) continue;
+            used |= 1u << group;
+            count++;
+            buf_printf(&text, "EVAL \"return redis.call('INCR', 'total')\" 1 %s\r\n", key);
+        }
+        assert_true(count >= 3);
+        uint64_t began = world_now(c.w);
+        client_send(a, buf_bytes(&text));
+        for (int i = 1; i <= count; i++) {
+            buf_clear(&text);
+            buf_printf(&text, ":%d\r\n", i);
+            assert_true(bytes_equal(client_reply(a, &reply), buf_bytes(&text)));
+        }
+        assert_true(world_now(c.w) - began < 500 * MILLISECOND);
+        buf_deinit(&text), buf_deinit(&reply);
+        cluster_deinit(&c);
+    }
+}
+
+/* Appends a request of a random kind, and returns the number of its replies. `id` makes tokens and
+ * scripts unique, so that the node does not yet know that a script spans groups. */
+static int put_mixed_request(struct buf *text, struct prng *random, int id)
+{
+    unsigned k = (unsigned)prng_below(random, 12), other = (unsigned)prng_below(random, 12);
+    uint64_t kind = prng_below(random, 10);
+    if (kind == 0) buf_printf(text, "INCR k%u\r\n", k);
+    if (kind == 1) buf_printf(text, "MSET k%u 1 k%u 2\r\n", k, other);
+    if (kind == 2) buf_printf(text, "IDEMPOTENT t%d INCR k%u\r\n", id, k);
+    if (kind == 3) buf_printf(text, "DBSIZE\r\n");
+    if (kind == 4) buf_printf(text, "EVAL \"for i = 1, 300000 do end return %d\" 1 k%u\r\n", id, k);
+    if (kind <= 4) return 1;
+    if (kind == 5) buf_printf(text, "MULTI\r\n");
+    if (kind == 6) buf_printf(text, "IDEMPOTENT t%d ", id);
+    buf_printf(text, "EVAL \"return redis.call('INCR', 'k%u') + %d\" 1 k%u\r\n", other, id, k);
+    if (kind == 5) buf_printf(text, "EXEC\r\n");
+    return kind == 5 ? 3 : 1;
+}
+
+/* G6 allows TRYAGAIN for a script that later commands have overtaken. */
+TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
+{
+    enum { CLIENTS = 3, ROUNDS = 150, DEPTH = 8 };
+    struct cluster c;
+    struct client *a[CLIENTS];
+    struct buf text = {0}, reply = {0};
+    struct prng random;
+    prng_init(&random, 1);
+    cluster_init(&c, 3, 8, 0);
+    cluster_run(&c, 5000); /* leaderships have stopped moving */
+    for (uint32_t i = 0; i < CLIENTS; i++) a[i] = client_open(&c, i);
+    for (int round = 0, id = 0; round < ROUNDS; round++) {
+        int replies[CLIENTS] = {0}, clients = 1 + round % CLIENTS;
+        uint64_t began = world_now(c.w);
+        for (int i = 0; i < clients; i++) {
+            buf_clear(&text);
+            for (int k = 0; k < DEPTH; k++) replies[i] += put_mixed_request(&text, &random, id++);
+            client_send(a[i], buf_bytes(&text));
+        }
+        for (int i = 0; i < clients; i++) {
+            while (replies[i]--) {
+                struct bytes r = client_reply(a[i], &reply);
+                assert_true(!starts(r, "-") || starts(r, "-TRYAGAIN this command turned out"));
+            }
+        }
+        assert_in_range(world_now(c.w) - began, 0, 500 * MILLISECOND);
+    }
+    buf_deinit(&text), buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 /* ---- WAIT ---- */
 
 TEST(wait_counts_the_replicas_that_have_the_writes_on_disk)

@@ -21,6 +21,8 @@
 /* SCRIPT KILL spares a younger script unless it is known to be long. */
 #define KILL_AFTER   (100 * MS)
 #define RESEND_AFTER (20 * MS)
+/* An overdue request that still waits for its turn in a pipeline checks this often. */
+#define TURN_CHECK_INTERVAL (1000 * MS)
 /* Locks per LOCK request; the leader handles them in one loop iteration. */
 #define LOCK_ITEMS_MAX 1000
 
@@ -715,6 +717,8 @@ static void transaction_tick(struct timer *a)
     transaction_stall_tick(t);
     if (t->deadline > deadline)
         deadline = t->deadline; /* it starts when the request's turn comes */
+    if (!t->begun && n->now > deadline && !MUTANT(pipeline_forgets_transaction))
+        transaction_tick_at(t, n->now + TURN_CHECK_INTERVAL);
     const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
                               t->interactive.wait_until + 1, t->interactive.keepalive_at};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)

@@ -226,14 +226,23 @@ void request_wake_pipeline(const struct client *c)
     }
 }
 
-/* The client's pipeline blocker is done. Its next waiting request becomes the blocker, so that new
- * commands cannot overtake it. */
+/* Returns true for an unfinished request that new commands could overtake: it waits, or it has
+ * become a cross-group transaction. */
+static bool blocks_pipeline(const struct request *r)
+{
+    if (r->state == REQUEST_WAITING) return true;
+    if (MUTANT(pipeline_forgets_transaction)) return false;
+    return r->state == REQUEST_FETCHING || (r->state == REQUEST_RUNNING && r->fanout.children);
+}
+
+/* The client's pipeline blocker is done, and the next such request takes its place. Only a client
+ * with a blocker has its requests woken (request_wake_pipeline). */
 static void next_pipeline_blocker(struct client *c)
 {
     struct request *next = NULL;
     for (uint32_t i = 0; c->requests.count > 1 && i < c->replies.count && !next; i++) {
         struct request *o = client_reply_at(c, i)->request;
-        if (o && o->state == REQUEST_WAITING) next = o;
+        if (o && blocks_pipeline(o)) next = o;
     }
     if (next)
         c->pipeline_blocker = next;
@@ -556,12 +565,15 @@ void request_become_cross_group(struct request *r)
         return;
     }
     script_note_cross_group(r->node, r->command, &r->args, true);
-    if (r->abandoned)
+    if (r->abandoned) {
         request_free(r);
-    else if (later_command_started(r))
-        r->forward.cross_group = true, requeue(r);
-    else
+    } else if (later_command_started(r)) {
+        r->forward.cross_group = true;
+        requeue(r);
+    } else {
         r->node->hooks.router->cross_group(r);
+        request_wake_pipeline(r->client); /* an earlier request may have waited for its return */
+    }
 }
 
 void request_evaluated(struct request *r)
