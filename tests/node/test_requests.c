@@ -657,6 +657,53 @@ TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
     cluster_deinit(&c);
 }
 
+/* The pipeline reaches its leader after a hand-over, and returns. The leadership then moves again
+ * after `again_ms`, unless that is negative. */
+static void resend_run(bool local, int again_ms)
+{
+    enum { COUNT = 800 };
+    struct cluster c;
+    struct buf text = {0}, expected = {0};
+    cluster_init(&c, 3, 1, 0);
+    cluster_run(&c, 4000); /* leaderships have stopped moving */
+    uint32_t leader = cluster_leader(&c, 0), own = (leader + 1) % 3, third = (leader + 2) % 3;
+    uint32_t successor = local ? own : third;
+    struct client *a = client_open(&c, own);
+    client_check(a, "SET n 0", "+OK\r\n");
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 5 * MILLISECOND;
+    for (int i = 1; i <= COUNT; i++) {
+        buf_printf(&text, "INCR n\r\n");
+        buf_printf(&expected, ":%d\r\n", i);
+    }
+    uint64_t began = world_now(c.w);
+    world_link(c.w, own, leader)->latency_ns = 10 * MILLISECOND;
+    client_send(a, buf_bytes(&text));
+    cluster_run(&c, 2);
+    internal_hand_over(c.member[leader].node, 0, node_id(c.member[successor].node));
+    for (int i = 0; i < 1000 && cluster_leader(&c, 0) != successor; i++) cluster_run(&c, 1);
+    if (again_ms >= 0) {
+        cluster_run(&c, (uint64_t)again_ms);
+        internal_hand_over(c.member[successor].node, 0,
+                           node_id(c.member[local ? third : own].node));
+    }
+    client_await(a, expected.size);
+    assert_true(bytes_equal(buf_bytes(&a->got), buf_bytes(&expected)));
+    assert_true(world_now(c.w) - began < 1000 * MILLISECOND); /* 4 s with one commit each */
+    buf_deinit(&text), buf_deinit(&expected);
+    cluster_deinit(&c);
+}
+
+TEST(a_returned_pipeline_is_resent_as_a_pipeline)
+{
+    resend_run(false, -1);
+    resend_run(true, -1);
+}
+
+TEST(a_resent_pipeline_keeps_its_order_through_a_second_leader_change)
+{
+    for (int ms = 0; ms <= 12; ms += 3) resend_run(false, ms), resend_run(true, ms);
+}
+
 /* ---- WAIT ---- */
 
 TEST(wait_counts_the_replicas_that_have_the_writes_on_disk)

@@ -6,8 +6,8 @@
  * - Forwarded commands use one connection and are evaluated as they arrive.
  * - A command that must wait blocks the client's later ones: by client->pipeline_blocker on the
  *   client's node, and by the group's queue at the leader.
- * - Commands that return after a leader change are resent one at a time, and only after all of the
- *   client's commands in flight to that group have returned.
+ * - Commands that return after a leader change are resent together (resend_pipeline), but only
+ *   after all of the client's commands in flight to that group have returned.
  * - A leader that returns a command because its keys are in other groups also returns the client's
  *   commands behind it (order_fence_set). */
 #include "node/router/request.h"
@@ -950,6 +950,50 @@ static void resume_cross_group(struct request *r)
         request_error(r, ERR_OVERTAKEN);
 }
 
+/* Returns true if the request's keys may be in other groups than that of its slot. */
+static bool may_span_groups(const struct request *r)
+{
+    return !r->keyed || r->forward.cross_group || r->forward.moved ||
+           script_known_cross_group(r->node, r->command, &r->args);
+}
+
+/* Returns true for a returned request that may be in flight together with others. */
+static bool may_resend_together(const struct request *r)
+{
+    return r->sent && !may_span_groups(r) && !r->order.after_replies && !r->command->blocks_on &&
+           !r->trace.enabled && !r->offload.long_running;
+}
+
+/* Returns true if the next command of the request's client cannot overtake it in its group, and
+ * the request's reply fits into the space that is reserved for it. */
+static bool is_under_way(const struct request *r)
+{
+    if (r->state == REQUEST_FORWARDED) return true;
+    return r->state == REQUEST_RUNNING && !r->fanout.children &&
+           r->reply.size <= r->charge.reply_bytes;
+}
+
+/* Resends the returned requests of one client and group that follow `first`, which has just been
+ * resent. The order checks for `first` cover them too: no later command for the group is in flight
+ * or has run. They take the same route as `first`, so the leader receives an ordinary pipeline. */
+static void resend_pipeline(const struct request *first, struct group *g)
+{
+    const struct client *c = first->client;
+    if (!is_under_way(first) || MUTANT(pipeline_resent_singly)) return;
+    for (uint32_t i = (uint32_t)(first->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
+        struct request *r = client_reply_at(c, i)->request;
+        if (!r || r->state == REQUEST_DONE) continue;
+        if (may_span_groups(r)) return;
+        if (!same_group(r, first)) continue;
+        if (r->state != REQUEST_WAITING || r->group != g->id || !may_resend_together(r)) return;
+        if (first->state == REQUEST_FORWARDED)
+            (void)request_forward(r, g);
+        else
+            (void)request_evaluate(r, g);
+        if (!is_under_way(r)) return;
+    }
+}
+
 /* Makes one attempt at a waiting request: evaluates it, forwards it, fails it, or leaves it
  * waiting. */
 static void request_try(struct request *r, struct group *g)
@@ -993,11 +1037,15 @@ static void request_try(struct request *r, struct group *g)
     if (r->parent) r->parent->fanout.begun = true;
     if (r->forward.cross_group) return resume_cross_group(r);
     if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
+    /* Without a leader change, the requests were returned by a fence, which may stop them again. */
+    bool resends =
+        r->client && r->client->requests.epoch != g->node->leader_epoch && may_resend_together(r);
     if (group_serves(g)) {
         bool unread = r->credit.awaited || (r->client && !client_can_take_reply(r->client, r));
         /* do not hold locks while waiting for a slow client */
         if (unread && r->offload.age) offload_free(r);
         (void)(unread ? waits_for(r, g, WAIT_REPLY_CREDIT) : request_evaluate(r, g));
+        if (resends) resend_pipeline(r, g);
         return;
     }
     lock_order_leave(&r->lock.claim);
@@ -1008,6 +1056,7 @@ static void request_try(struct request *r, struct group *g)
     }
     if (request_forward(r, g)) {
         r->sent = true;
+        if (resends) resend_pipeline(r, g);
         return;
     }
     (void)waits_for(r, g, WAIT_LEADER);
@@ -1042,6 +1091,11 @@ static bool is_still_lock_blocked(const struct request *r, const struct group *g
            locks_still_block(&g->locks, &r->lock.wait);
 }
 
+static bool is_in_group_queue(const struct request *r)
+{
+    return r->state == REQUEST_WAITING || r->state == REQUEST_FETCHING;
+}
+
 void request_retry_group(struct group *g)
 {
     struct list *before = &g->queue.waiting;
@@ -1052,7 +1106,11 @@ void request_retry_group(struct group *g)
         if (r->wait_reason & (over | g->queue.signalled) && !is_still_lock_blocked(r, g))
             request_try(r, g);
         if (g->node->lifecycle.dead) return;
-        if (before->next == l) before = l; /* otherwise the next request has taken its place */
+        if (before != &g->queue.waiting &&
+            !is_in_group_queue(LIST_OF(before, struct request, link)))
+            before = &g->queue.waiting; /* resend_pipeline has taken it out of the queue */
+        else if (before->next == l)
+            before = l; /* otherwise the next request has taken its place */
     }
     if (list_empty(&g->queue.waiting)) g->queue.wait_reasons = 0;
 }
