@@ -1,6 +1,7 @@
 /* Database snapshots on a cluster of real nodes: their contents under concurrent and later writes,
  * and the cleanup after a coordinator or a leader crashes. */
 #include "cluster.h"
+#include "base/hash.h"
 
 #include "base/prng.h"
 #include "ring/ring.h"
@@ -822,3 +823,29 @@ TEST(no_read_bypasses_a_transaction_that_has_validated_its_read_only_groups)
 }
 
 TEST_MAIN
+
+/* When a client catches up with its output, the node looks for a transaction to wake. */
+TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    struct buf value = {0};
+    for (uint64_t i = 0; i < 50000; i++) buf_u64(&value, hash_mix(i)); /* incompressible */
+    for (int i = 0; i < 16; i++) {
+        client_sendf(k, "*3\r\n$3\r\nSET\r\n$1\r\n%c\r\n$%zu", 'a' + i, value.size);
+        client_send(k, buf_bytes(&value));
+        client_send(k, BYTES("\r\n"));
+        client_expect(k, "+OK\r\n");
+    }
+    buf_deinit(&value);
+    client_check(k, "REPLCONF capa eof rdb-only 1", "+OK\r\n");
+    client_pause_reads(k, true);
+    client_sendf(k, "SYNC");
+    cluster_run(&c, 2000);
+    client_pause_reads(k, false);
+    for (int i = 0; i < 1000 && k->conn; i++) cluster_run(&c, 10);
+    assert_null(k->conn);
+    assert_memory_equal(k->got.data + strlen("$EOF:"), k->got.data + k->got.size - 40, 40);
+    cluster_deinit(&c);
+}

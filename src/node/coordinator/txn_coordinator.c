@@ -50,7 +50,7 @@ static void transaction_free(struct transaction *t)
     txn_batch_detach(t);
     txn_queue_leave(t);
     if (t->trace) txn_trace_end(t);
-    if (t->r) t->r->owner_timer = NULL;
+    if (t->r) t->r->owner = (struct request_owner){0};
     timer_cancel(&t->node->timers, &t->timer);
     transaction_offload_free(t);
     remote_rows_free(t->rows);
@@ -72,7 +72,7 @@ static void transaction_free(struct transaction *t)
 void transaction_attach_request(struct transaction *t, struct request *r)
 {
     t->r = r;
-    if (r) r->owner_timer = &t->timer;
+    if (r) r->owner = (struct request_owner){&t->timer, t};
     transaction_tick_at(t, t->node->now);
 }
 
@@ -366,7 +366,7 @@ void transaction_reply(struct transaction *t)
     txn_queue_leave(t);
     t->r = NULL;
     t->interactive.wait_until = 0;
-    r->owner_timer = NULL;
+    r->owner = (struct request_owner){0};
     if (t->view) transaction_tick_at(t, t->interactive.keepalive_at);
     buf_clear(&r->reply);
     buf_move(&r->reply, &t->reply);
@@ -817,7 +817,7 @@ void txn_free_all(struct node *n)
         struct transaction *t = LIST_OF(l, struct transaction, link);
         t->over = true;
         transaction_script_end(t);
-        if (t->r) t->r->owner_timer = NULL;
+        if (t->r) t->r->owner = (struct request_owner){0};
         t->r = NULL;
         if (t->interactive.session)
             txn_session_aborted(t->interactive.session,

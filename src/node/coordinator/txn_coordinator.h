@@ -12,6 +12,8 @@
 #ifndef SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
 #define SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
 
+#include "base/assert.h"
+#include "base/mutant.h"
 #include "node/coordinator/coordinator.h"
 #include "node/coordinator/txn_batch.h"
 #include "node/coordinator/txn_queue.h"
@@ -218,7 +220,11 @@ struct transaction {
 /* Returns the transaction that executes the request, or NULL if there is none. */
 static inline struct transaction *transaction_of(const struct request *r)
 {
-    return r->owner_timer ? LIST_OF(r->owner_timer, struct transaction, timer) : NULL;
+    struct transaction *t = r->owner.transaction;
+    if (MUTANT(sync_read_as_transaction) && r->owner.timer)
+        t = LIST_OF(r->owner.timer, struct transaction, timer);
+    ASSERT(!t || t->r == r);
+    return t;
 }
 
 /* Returns true for an interactive transaction that is waiting for its client's next command. */

@@ -460,7 +460,7 @@ static struct request *give_back(struct transaction *t)
     struct request *r = t->r;
     transaction_script_end(t);
     t->r = NULL;
-    r->owner_timer = NULL;
+    r->owner = (struct request_owner){0};
     request_release_parent(r);
     request_wait(r, t->eval.at_leader.group);
     return r;

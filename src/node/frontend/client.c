@@ -109,8 +109,8 @@ static bool send_next_reply(struct client *c)
 static bool is_dormant(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    bool in_transaction = c->replies.count == 1 && r && r == c->pipeline_blocker && r->owner_timer;
-    return c->replies.count == 0 || in_transaction || blocked_is_waiting(r);
+    bool has_owner = c->replies.count == 1 && r && r == c->pipeline_blocker && r->owner.timer;
+    return c->replies.count == 0 || has_owner || blocked_is_waiting(r);
 }
 
 /* A pipelined transaction does not start while its client has too many unread replies, or while an

@@ -396,7 +396,7 @@ static void send_step(struct dump *d)
 
 static void dump_free(struct dump *d)
 {
-    d->request->owner_timer = NULL;
+    d->request->owner = (struct request_owner){0};
     timer_cancel(&d->node->timers, &d->timer);
     list_remove(&d->link);
     buf_deinit(&d->meta), buf_deinit(&d->at.large), buf_deinit(&d->out);
@@ -522,7 +522,7 @@ static void local_sync(struct local_context *l)
                        .has_keys = !(l->c->labels.replconf & REPLCONF_NO_KEYS),
                        .progress_at = l->n->now};
     request_claim_parent(d->request);
-    d->request->owner_timer = &d->timer;
+    d->request->owner.timer = &d->timer;
     l->c->pushes_after = d->request->seq + 1; /* no push may appear inside the dump */
     list_push(&l->n->frontend.dumps, &d->link);
     timer_set(&l->n->timers, &d->timer, l->n->now);

@@ -211,7 +211,7 @@ void request_free(struct request *r)
 void request_wake(struct request *r)
 {
     struct node *n = r->node;
-    if (r->owner_timer) return timer_set(&n->timers, r->owner_timer, n->now);
+    if (r->owner.timer) return timer_set(&n->timers, r->owner.timer, n->now);
     struct group *own = group_find(n, r->group);
     if (own) group_signal(own, r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
     for (uint32_t g = 0; r->fanout.children && g < n->group_count; g++)

@@ -82,10 +82,7 @@ struct request {
     /* the request's wait for CPU time on the event loop; it stays in its group's queue meanwhile */
     struct slice_waiter slice;
     struct layers_fetch fetch;
-    /* The timer of the transaction coordinator that executes the request, or NULL. The router fires
-     * it to wake the coordinator when the client's earlier commands may have finished, or the
-     * client has disconnected. */
-    struct timer *owner_timer;
+    struct request_owner owner;
     /* The state of replicating a large value in pieces before the command that stores it runs; NULL
      * if there is none (staged_write.c). */
     struct staged_write *staged;

@@ -45,6 +45,15 @@ struct request_callback {
     uint64_t *visible_position_out;
 };
 
+/* The module that executes the request instead of the router: a transaction
+ * (coordinator/txn_coordinator.c) or a dump (frontend/sync.c). */
+struct request_owner {
+    /* The router fires this timer to wake the owner when the client's earlier commands may have
+     * finished, or the client has disconnected. NULL if the request has no owner. */
+    struct timer *timer;
+    struct transaction *transaction; /* NULL unless the owner is a transaction */
+};
+
 /* The state of a request that this node has forwarded to the node that leads its group
  * (request.c). */
 struct request_forwarding {
