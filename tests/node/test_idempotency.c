@@ -438,3 +438,65 @@ TEST(flushdb_keeps_a_token_that_a_split_has_moved)
 }
 
 TEST_MAIN
+
+TEST(a_commit_keeps_its_token_if_its_first_command_declares_no_key)
+{
+    static const char *const rest[] = {"PING", "SET b 1", "SET c 1"};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct client *k = client_open(&c, i);
+        client_check(k, "BEGIN", "+OK\r\n");
+        client_check(k, "EVAL \"redis.call('INCR', 'a') return 0\" 0", ":0\r\n");
+        client_check(k, rest[i], i ? "+OK\r\n" : "+PONG\r\n");
+        client_check(k, "IDEMPOTENT t COMMIT", "+OK\r\n");
+        client_check(k, "MGET a b c", "*3\r\n$1\r\n1\r\n$-1\r\n$-1\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_commit_keeps_its_token_if_its_write_commands_changed_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "BEGIN\r\nDEL a\r\nIDEMPOTENT t COMMIT", "+OK\r\n:0\r\n+OK\r\n");
+    client_check(k, "SET a 1", "+OK\r\n");
+    client_check(k, "BEGIN\r\nDEL a\r\nIDEMPOTENT t COMMIT", "+OK\r\n:1\r\n+OK\r\n");
+    client_check(k, "EXISTS a", ":1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_transaction_that_only_publishes_keeps_its_token)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *listener = client_open(&c, 1);
+    client_check(listener, "SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
+    for (int i = 0; i < 2; i++) {
+        client_check(k, "BEGIN\r\nPUBLISH c 1\r\nIDEMPOTENT t COMMIT", "+OK\r\n:1\r\n+OK\r\n");
+        client_check(k, "MULTI\r\nEXISTS a\r\nPUBLISH c 2\r\nIDEMPOTENT u EXEC",
+                     "+OK\r\n" QUEUED QUEUED "*2\r\n:0\r\n:1\r\n");
+    }
+    client_check(k, "MULTI\r\nPUBLISH c 3\r\nIDEMPOTENT v EXEC",
+                 "+OK\r\n" QUEUED "-ERR a request sent with IDEMPOTENT must have at least one key, "
+                 "because its reply is stored in that key's slot\r\n");
+    client_check(k, "PUBLISH c 4", ":1\r\n");
+#define MESSAGE(text) "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\n" text "\r\n"
+    client_expect(listener, MESSAGE("1") MESSAGE("2") MESSAGE("4"));
+    cluster_deinit(&c);
+}
+
+TEST(a_blocking_command_keeps_its_token)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "RPUSH a x y z", ":3\r\n");
+    for (int i = 0; i < 2; i++) {
+        client_check(k, "IDEMPOTENT t BLPOP a 0", "*2\r\n$1\r\na\r\n$1\r\nx\r\n");
+        client_check(k, "IDEMPOTENT u BLMOVE a b LEFT LEFT 0", "$1\r\ny\r\n");
+    }
+    client_check(k, "LLEN a", ":1\r\n");
+    cluster_deinit(&c);
+}

@@ -59,6 +59,7 @@ static void transaction_free(struct transaction *t)
     buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
         buf_deinit(&t->copy.staged);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
+    for (int i = 0; i < TXN_TOKEN_ROWS_MAX; i++) buf_deinit(&t->interactive.token_rows[i]);
     transaction_free_items(t);
     if (t->view) view_deinit(t->view);
     mem_free(t->view);

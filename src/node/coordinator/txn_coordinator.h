@@ -137,6 +137,8 @@ struct txn_copy {
     uint32_t from, to;
 };
 
+#define TXN_TOKEN_ROWS_MAX 2
+
 /* The state that connects an interactive transaction (opened by BEGIN) to its client
  * (txn_interactive.c). */
 struct txn_interactive {
@@ -146,6 +148,8 @@ struct txn_interactive {
     /* the current command is waiting for the client's earlier commands to finish */
     bool command_waiting;
     uint64_t wait_until, keepalive_at;
+    /* The storage keys of the token of IDEMPOTENT COMMIT. The unused ones are empty and last. */
+    struct buf token_rows[TXN_TOKEN_ROWS_MAX];
 };
 
 /* The pub/sub messages of a transaction (txn_publish.c). */
@@ -253,9 +257,9 @@ uint32_t transaction_plan_scan(struct transaction *t, struct bytes page);
 /* Returns the index of the group in the transaction's array of participating groups. Adds the
  * group, without any keys, if it does not participate yet. */
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group);
-/* For `IDEMPOTENT token COMMIT`: makes the transaction also lock the stored record of that token,
- * which detects a resent COMMIT. */
-void transaction_plan_token(struct transaction *t);
+/* For `IDEMPOTENT token COMMIT`: makes the transaction also lock the stored records of that token,
+ * which detect a resent COMMIT. */
+void transaction_plan_tokens(struct transaction *t);
 /* Builds the key list for the next LOCK request to the participating group with index `part`. The
  * list has the locks that the transaction newly needs there, and is stored in that participant's
  * `items` buffer. */

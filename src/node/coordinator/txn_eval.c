@@ -523,21 +523,31 @@ void transaction_offload_done(struct transaction *t, struct view *v)
     evaluate(t, false); /* run on the event loop up to the keys that are not locked */
 }
 
+/* Checks and stores the token of a COMMIT, if it has one, and writes the reply. Returns the same as
+ * idempotency_commit. */
+static enum view_result commit_token(struct transaction *t)
+{
+    const struct buf *row = t->interactive.token_rows;
+    struct reply out = {&t->reply, t->r->version};
+    enum view_result done = VIEW_ABSENT;
+    buf_clear(&t->reply);
+    reply_ok(&out);
+    for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size && done == VIEW_ABSENT; i++) {
+        buf_clear(&t->reply);
+        done = idempotency_commit(t->view, buf_bytes(&row[i]), &out);
+    }
+    return done;
+}
+
 static void commit(struct transaction *t)
 {
     struct view *v = t->view;
-    struct reply out = {&t->reply, t->r->version};
     struct view_mark before = view_mark(v);
-    enum view_result done = VIEW_ABSENT;
-    buf_clear(&t->reply);
     v->reply = NULL;
     v->work_max = UINT64_MAX;
     v->db = t->r->db;
     node_prepare_view(t->node, t->r->user_id, v);
-    if (t->token.size)
-        done = idempotency_commit(v, buf_bytes(&t->token), &out);
-    else
-        reply_ok(&out);
+    enum view_result done = commit_token(t);
     /* VIEW_FOUND: the token was committed before, so the new writes are discarded */
     if (v->refused || done == VIEW_FOUND) {
         if (v->refused) reply_refused(t, v);

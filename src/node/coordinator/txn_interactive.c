@@ -33,7 +33,9 @@ struct session {
     struct client *client;
     struct transaction *t; /* NULL once the server has aborted it */
     bool read_only;
-    bool keyed; /* a command had keys, and `slot` is the slot of the first one */
+    bool may_change;     /* it has run a command that may write or publish */
+    bool begins_keyless; /* its first command declared no key */
+    bool keyed;          /* a command had keys, and `slot` is the slot of the first one */
     uint16_t slot;
     char *abort_error; /* the error for further commands after an abort */
     struct savepoint *savepoint;
@@ -179,8 +181,8 @@ static void command_start(struct transaction *t)
     map_deinit(&t->missed);
     if (t->r->command->fn)
         transaction_plan_command(t);
-    else if (t->token.size)
-        transaction_plan_token(t);
+    else
+        transaction_plan_tokens(t);
     if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) transaction_evaluate(t);
 }
 
@@ -229,11 +231,13 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
         reply_error(out, ERR_DISK_FULL);
         return;
     }
-    if (!s->keyed && cmd->first) {
-        slot = route_slot(c->node, cmd, a);
+    if (!s->keyed) {
+        slot = cmd->first ? route_slot(c->node, cmd, a) : -1;
         s->keyed = slot >= 0;
+        s->begins_keyless |= !s->keyed;
         s->slot = (uint16_t)slot;
     }
+    s->may_change |= (cmd->flags & (CMD_WRITE | CMD_PUBLISH)) != 0;
     (void)session_request(c, cmd, a);
 }
 
@@ -264,6 +268,18 @@ static bool reply_if_no_session(struct client *c, const char *command, struct re
     return true;
 }
 
+/* A repeated transaction must find its token, although it may read other values and then use other
+ * keys. Only its first command is certain to be the same. If that command has no key, the token is
+ * therefore also stored in the slot to which the token itself hashes. */
+static void place_token(const struct session *s, struct bytes token)
+{
+    struct buf *row = s->t->interactive.token_rows;
+    uint16_t own = colocation_slot(NULL, token);
+    if (s->keyed) keys_idempotency(row++, s->slot, token);
+    if (s->begins_keyless && !(s->keyed && s->slot == own) && !MUTANT(commit_drops_token))
+        keys_idempotency(row, own, token);
+}
+
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
                         struct bytes token, struct reply *out)
 {
@@ -272,8 +288,9 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
     if (!reply_if_aborted(c, out)) {
         struct transaction *t = s->t;
         struct request *r = session_request(c, cmd, a);
-        r->writes = view_wrote(t->view);
-        if (token.size && s->keyed && r->writes) keys_idempotency(&t->token, s->slot, token);
+        bool stores = MUTANT(commit_token_needs_write) ? view_wrote(t->view) : s->may_change;
+        if (token.size && stores) place_token(s, token);
+        r->writes = view_wrote(t->view) || t->interactive.token_rows[0].size;
         t->deadline = c->node->now + REQUEST_DEADLINE;
     }
     session_detach(c);

@@ -284,9 +284,11 @@ uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)
     return i;
 }
 
-void transaction_plan_token(struct transaction *t)
+void transaction_plan_tokens(struct transaction *t)
 {
-    (void)item_append(t, buf_bytes(&t->token), LOCK_RECORD);
+    const struct buf *row = t->interactive.token_rows;
+    for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size; i++)
+        (void)item_append(t, buf_bytes(&row[i]), LOCK_RECORD);
 }
 
 static void put_item(struct transaction *t, const struct txn_lock_item *item)

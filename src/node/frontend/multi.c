@@ -440,7 +440,8 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     *m = (struct multi){0};
     c->exec_tail = take_tail(&whole);
     /* arguments for SYNOD ONCE token */
-    uint32_t head = token.size && whole.flags & CMD_WRITE ? 3 : 0;
+    uint32_t changes = MUTANT(exec_drops_token) ? CMD_WRITE : CMD_WRITE | CMD_PUBLISH;
+    uint32_t head = token.size && whole.flags & changes ? 3 : 0;
     struct cmd_args all = {mem_alloc((head + 3 + whole.count) * sizeof(struct bytes)),
                            head + 3 + whole.count};
     struct cmd_args a = {all.v + head, 3 + whole.count};
