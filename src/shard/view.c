@@ -52,6 +52,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
 {
     v->source = *source;
     v->now_ms = now_ms;
+    v->lifetime = (struct view_lifetime){.until_ms = INT64_MAX};
     v->keys = 0;
     v->db = 0;
     v->databases = KEYS_DATABASES;

@@ -236,9 +236,17 @@ struct view_feed {
     struct buf row, value; /* Scratch space for one note. */
 };
 
+/* Records for how long the stored data that a transaction has read stays live. Locks do not stop
+ * that data from expiring. */
+struct view_lifetime {
+    bool tracked;     /* Set by the runner; false after view_begin. */
+    int64_t until_ms; /* The earliest expiry time of the live keys and fields; else INT64_MAX. */
+};
+
 struct view {
     struct view_source source;
     int64_t now_ms;
+    struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases; /* The number of databases; the maximum after view_begin. */
     /* At a leader: FLUSHDB must not erase all of the group's data, because the group has held keys
@@ -491,6 +499,11 @@ static inline uint16_t view_slot(const struct view *v, struct bytes key)
 static inline int64_t view_expiry_ms(const struct view *v)
 {
     return v->follow.attached && !MUTANT(follow_hides_expired) ? 0 : v->now_ms;
+}
+/* Records that the evaluation has read data that is live until Unix time `ms`. */
+static inline void view_note_lifetime(struct view *v, int64_t ms)
+{
+    if (ms < v->lifetime.until_ms) v->lifetime.until_ms = ms;
 }
 static inline bool view_is_following(const struct view *v)
 {

@@ -245,7 +245,7 @@ TEST(a_leadership_transfer_aborts_the_transaction)
     cluster_deinit(&c);
 }
 
-TEST(an_expired_key_that_is_only_read_is_deleted_by_commit)
+TEST(a_key_that_is_only_read_expires_after_the_commit)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -255,8 +255,7 @@ TEST(an_expired_key_that_is_only_read_is_deleted_by_commit)
     client_check(k, "SET b 1", "+OK\r\n");
     client_check(k, "GET a", "$1\r\n1\r\n");
     cluster_run(&c, 310);
-    client_check(k, "GET a", NIL);
-    client_check(k, "GET a", NIL);
+    client_check(k, "GET a", "$1\r\n1\r\n");
     /* waits for the transaction that read the key before it expired */
     client_sendf(other, "GET a");
     client_check(k, "COMMIT", "+OK\r\n");
@@ -332,3 +331,73 @@ TEST(an_idle_transaction_is_listed_with_its_client_and_times_out)
 }
 
 TEST_MAIN
+
+/* ---- time ---- */
+
+TEST(time_stands_still_from_the_first_command_on)
+{
+    struct cluster c;
+    struct buf ttl = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a 5 PX 1500\r\nHSET b f 5", "+OK\r\n:1\r\n");
+    client_check(k, "HPEXPIRE b 1500 FIELDS 1 f", "*1\r\n:1\r\n");
+    client_check(k, "BEGIN\r\nGET a\r\nHGET b f", "+OK\r\n$1\r\n5\r\n$1\r\n5\r\n");
+    client_sendf(k, "PTTL a");
+    (void)client_reply(k, &ttl);
+    buf_u8(&ttl, 0);
+    cluster_run(&c, 1700);
+    client_check(k, "PTTL a", (const char *)ttl.data);
+    client_check(k, "INCR a\r\nHINCRBY b f 1\r\nCOMMIT", ":6\r\n:6\r\n+OK\r\n");
+    client_check(k, "GET a\r\nHGET b f", NIL NIL);
+    buf_deinit(&ttl);
+    cluster_deinit(&c);
+}
+
+/* Otherwise the transaction would see only one of two keys that expire together. */
+TEST(a_transaction_is_aborted_if_its_data_expires_before_its_last_lock)
+{
+    static const char *const reads[] = {"EXISTS a", "HLEN b",
+                                        "EVAL \"return redis.call('HLEN', "
+                                        "'b')\" 0"};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+        client_check(k, "SET a 1 PX 500\r\nSET c 1 PX 500\r\nHSET b f 1", "+OK\r\n+OK\r\n:1\r\n");
+        client_check(k, "HPEXPIRE b 500 FIELDS 1 f\r\nBEGIN", "*1\r\n:1\r\n+OK\r\n");
+        client_check(k, reads[i], ":1\r\n");
+        cluster_run(&c, 100);
+        client_check(k, "GET d", NIL);
+        cluster_run(&c, 600);
+        client_sendf(k, "GET c\r\nCOMMIT");
+        (void)aborted(k), (void)aborted(k);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(an_expiry_time_that_the_transaction_has_set_does_not_abort_it)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "BEGIN\r\nSET a 1 PX 10", "+OK\r\n+OK\r\n");
+    cluster_run(&c, 100);
+    client_check(k, "PTTL a\r\nSET b 1\r\nCOMMIT", ":10\r\n+OK\r\n+OK\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_key_that_was_seen_as_expired_stays_deleted_after_rollback_to)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint32_t ahead = cluster_other(&c, 3);
+    world_wall_jump(c.w, ahead, 900);
+    cluster_run(&c, 70000); /* a jump takes effect after a minute */
+    assert_int_not_equal(cluster_leader(&c, 3), ahead);
+    struct client *k = client_open(&c, ahead);
+    client_check(k, "SET a 1 PX 500", "+OK\r\n");
+    client_check(k, "BEGIN\r\nSAVEPOINT s\r\nGET a", "+OK\r\n+OK\r\n" NIL);
+    client_check(k, "ROLLBACK TO s\r\nCOMMIT\r\nGET a", "+OK\r\n+OK\r\n" NIL);
+    cluster_deinit(&c);
+}

@@ -148,6 +148,12 @@ struct txn_interactive {
     /* the current command is waiting for the client's earlier commands to finish */
     bool command_waiting;
     uint64_t wait_until, keepalive_at;
+    /* A command has been answered, so all later ones run at the same time, t->view->now_ms. */
+    bool time_fixed;
+    /* The number of keys that were locked when the last command ended, and the Unix time in ms by
+     * which the last of them was locked. */
+    uint32_t items_locked;
+    int64_t locked_ms;
     /* The storage keys of the token of IDEMPOTENT COMMIT. The unused ones are empty and last. */
     struct buf token_rows[TXN_TOKEN_ROWS_MAX];
 };
@@ -200,7 +206,7 @@ struct transaction {
      * the record that detects a resent IDEMPOTENT request (txn_row_key); empty if there is none. */
     struct buf token;
     struct remote_rows *rows;
-    int64_t now_ms;
+    int64_t now_ms;       /* the latest Unix time that this node or a participant has reported */
     bool following;       /* a group was in follow mode during this attempt or an earlier one */
     uint64_t seed;        /* random seed, the same for every evaluation of this attempt */
     bool undeclared_keys; /* a script or a scan accessed keys that the command did not declare */
@@ -300,6 +306,8 @@ void transaction_open_view(struct transaction *t);
  * on the event loop. A transaction opened by BEGIN passes its own view, t->view; any other passes a
  * new one. */
 void transaction_prepare_view(struct transaction *t, struct view *v);
+/* Sets the time at which the next run on `v` takes place. */
+void transaction_set_view_time(const struct transaction *t, struct view *v);
 /* Sets the state of follow mode in a view. Call it after node_prepare_view. */
 void transaction_prepare_follow(const struct transaction *t, struct view *v);
 void transaction_run(struct transaction *t, struct view *v, struct buf *reply);
@@ -457,6 +465,9 @@ const struct client *txn_session_client(const struct session *s);
 /* Marks an interactive transaction as aborted by the server. The error text `why` is copied, and
  * the client's commands receive it until COMMIT or ROLLBACK. */
 void txn_session_aborted(struct session *s, const char *why);
+/* Sends the reply of an interactive transaction's command, which is in t->reply. Aborts the
+ * transaction instead if data that it has read expired before it had locked all its keys. */
+void txn_session_reply(struct transaction *t);
 /* For an interactive transaction: starts the waiting command once the client's earlier commands
  * have finished. While the transaction is idle, periodically confirms that its locks are still
  * held. */

@@ -376,13 +376,21 @@ void transaction_prepare_follow(const struct transaction *t, struct view *v)
     follow_prepare_view(v, attached ? attached : t->following, attached);
 }
 
+void transaction_set_view_time(const struct transaction *t, struct view *v)
+{
+    if (t->interactive.time_fixed) return;
+    v->now_ms = t->now_ms;
+    v->lifetime.until_ms = INT64_MAX;
+    v->lifetime.tracked = t->view || t->eval.script;
+}
+
 void transaction_prepare_view(struct transaction *t, struct view *v)
 {
     if (!t->view && !txn_batch_is_running(t)) view_open(t, v);
     t->eval.mark = view_mark(v);
     t->eval.random = v->random;
     buf_clear(&t->reply);
-    v->now_ms = t->now_ms;
+    transaction_set_view_time(t, v);
     v->effects_max = node_size_limit(t->node, WRITES_MAX);
     v->work = 0;
     v->meters = (struct view_meters){0};
@@ -432,13 +440,13 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
         /* also aborts an interactive transaction */
         if (v->refused == VIEW_INTERNAL_ERROR) return transaction_reject(t);
         undo_command(t, false);
-        return t->view ? transaction_reply(t) : transaction_reject(t);
+        return t->view ? txn_session_reply(t) : transaction_reject(t);
     }
     if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
     hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
-    if (t->view) return transaction_reply(t);
+    if (t->view) return txn_session_reply(t);
     if (t->eval.at_leader.group && !transaction_reply_has_credit(t, v)) return;
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
     if (!txn_batch_extend(t, v)) transaction_start_commit(t, v);
@@ -530,12 +538,15 @@ static enum view_result commit_token(struct transaction *t)
     const struct buf *row = t->interactive.token_rows;
     struct reply out = {&t->reply, t->r->version};
     enum view_result done = VIEW_ABSENT;
+    int64_t fixed_ms = t->view->now_ms;
+    t->view->now_ms = t->now_ms; /* the token's lifetime starts at the commit */
     buf_clear(&t->reply);
     reply_ok(&out);
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size && done == VIEW_ABSENT; i++) {
         buf_clear(&t->reply);
         done = idempotency_commit(t->view, buf_bytes(&row[i]), &out);
     }
+    t->view->now_ms = fixed_ms;
     return done;
 }
 

@@ -5,6 +5,8 @@
  * incrementally. Each command locks its keys and is then evaluated on this node. COMMIT commits all
  * writes atomically.
  *
+ * All commands run at the time of the first one, so that no key expires between two of them.
+ *
  * The server may abort the transaction, because an older transaction needs its keys, a leader
  * changes, or it times out. The connection then rejects commands until COMMIT or ROLLBACK, so that
  * the rest of a pipeline does not run outside the transaction. */
@@ -13,8 +15,11 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
 #include "redis/command/tables.h"
+#include "redis/encoding/object.h"
 #include "shard/key_layout.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <strings.h>
 
 #define TIMEOUT_MS 10000 /* default for BEGIN without TIMEOUT */
@@ -186,6 +191,27 @@ static void command_start(struct transaction *t)
     if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) transaction_evaluate(t);
 }
 
+/* The transaction is ordered after everything that happened to a key before it locked that key, so
+ * the data that it finds live must last until then. Other clients may already have seen a key as
+ * expired that was not locked when it expired (G9). */
+void txn_session_reply(struct transaction *t)
+{
+    struct txn_interactive *x = &t->interactive;
+    char error[256];
+    if (x->items_locked != t->items) x->locked_ms = t->now_ms;
+    x->items_locked = t->items;
+    x->time_fixed = !MUTANT(begin_sees_expiry);
+    if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired))
+        return transaction_reply(t);
+    snprintf(error, sizeof error,
+             "TXNABORT a key or hash field of this transaction expired before all its keys were "
+             "locked; nothing was changed; to keep its priority, start over with BEGIN RETRY "
+             "%" PRIu64 " and resend its commands",
+             t->start);
+    t->node->stats.txn_aborted++;
+    transaction_reject_with(t, error);
+}
+
 /* The command starts when the client's earlier commands have finished (txn_session_tick). */
 static struct request *session_request(struct client *c, const struct command *cmd,
                                        const struct cmd_args *a)
@@ -329,7 +355,11 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
         reply_error(out, "ERR no such savepoint in this transaction");
         return;
     }
-    view_rewind(s->t->view, s->savepoint[i - 1].mark);
+    struct view *v = s->t->view;
+    v->reply = NULL;
+    node_prepare_view(s->t->node, s->client->user_id, v);
+    if (!MUTANT(rollback_revives_expired)) object_rewind_except_expiry(v, s->savepoint[i - 1].mark);
+    if (v->missed || MUTANT(rollback_revives_expired)) view_rewind(v, s->savepoint[i - 1].mark);
     savepoints_truncate(s, i);
     reply_ok(out);
 }

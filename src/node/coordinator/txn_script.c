@@ -21,8 +21,6 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/router/last_reply.h"
 #include "redis/command/scan_txn.h"
-#include "redis/encoding/fields.h"
-#include "shard/key_layout.h"
 
 #define SPARES_MAX       8u         /* idle stacks and Lua states that are kept for reuse */
 #define SPARE_LUA_BYTES  (4u << 20) /* a larger Lua state is not kept */
@@ -62,8 +60,6 @@ struct txn_script {
     bool cancelled; /* the run must unwind without pausing again */
     uint32_t upgrade_part;
     uint64_t paused_at;
-    /* The earliest expiry time, in Unix ms, of the unexpired data that the run has read. */
-    int64_t expires_ms;
     struct slice_waiter slice;
     struct users *users; /* a counted reference, because the users may be replaced meanwhile */
     struct view own;     /* unused by an interactive transaction, which has its own view */
@@ -163,23 +159,14 @@ static void on_miss(struct view *v)
     (void)view_work(v, WAIT_WORK_NS);
 }
 
-/* Returns the Unix time in ms after which a row may read differently, although it is locked. */
-static int64_t row_expiry_ms(struct view *v, struct bytes key, struct bytes value)
-{
-    struct object o;
-    if (scan_txn_is_page(key)) return v->now_ms;
-    if (!keys_is_meta(key) || !object_decode(key, value, &o)) return INT64_MAX;
-    if (fields_may_expire(v, &o)) return v->now_ms;
-    return o.expire_ms < v->now_ms ? INT64_MAX : o.expire_ms;
-}
-
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct txn_script *s = ctx;
     struct view_source rows = remote_rows_source(s->t->rows);
     enum view_result result = rows.get(rows.ctx, key, value);
-    int64_t ms = result == VIEW_FOUND ? row_expiry_ms(view_of(s), key, *value) : INT64_MAX;
-    if (ms < s->expires_ms) s->expires_ms = ms;
+    /* A page of a scan may list keys that expire at any time. */
+    if (result == VIEW_FOUND && scan_txn_is_page(key))
+        view_note_lifetime(view_of(s), view_of(s)->now_ms);
     return result;
 }
 
@@ -192,7 +179,6 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 
 static void run_once(struct txn_script *s, struct view *v)
 {
-    s->expires_ms = INT64_MAX;
     transaction_run(s->t, v, &s->reply);
     while (!v->missed && !v->refused &&
            (s->upgrade_part = transaction_upgrade_locks(s->t, v, s->t->eval.mark.effects)) !=
@@ -204,10 +190,12 @@ static void run_once(struct txn_script *s, struct view *v)
 }
 
 /* Time stands still during a run, but locks are granted later. A key that expired in between may
- * have been reported as expired to other clients, so the run must not have seen it alive. */
-static bool saw_expired_data(const struct txn_script *s)
+ * have been reported as expired to other clients, so the run must not have seen it alive. A
+ * transaction whose time is fixed cannot run again at a later time, and is aborted instead. */
+static bool must_run_later(const struct transaction *t, const struct view *v)
 {
-    return s->expires_ms < s->t->now_ms && !MUTANT(script_sees_expired);
+    return v->lifetime.until_ms < t->now_ms && !t->interactive.time_fixed &&
+           !MUTANT(script_sees_expired);
 }
 
 /* A repeated run finds its locks and rows present, so the time does not move again. */
@@ -219,10 +207,10 @@ static void run(void *ctx)
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = s->t->r};
     crash_note_push(&note);
     run_once(s, v);
-    while (!v->missed && !v->refused && saw_expired_data(s)) {
+    while (!v->missed && !v->refused && must_run_later(s->t, v)) {
         view_restart(v, &start);
         buf_clear(&s->reply);
-        v->now_ms = s->t->now_ms;
+        transaction_set_view_time(s->t, v);
         v->meters = (struct view_meters){0};
         run_once(s, v);
     }

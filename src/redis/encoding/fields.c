@@ -193,6 +193,18 @@ static bool count_expired(struct maps *m, uint64_t *expired)
     return !m->rows.view->missed;
 }
 
+int64_t fields_next_expiry(struct view *v, const struct object *o)
+{
+    struct maps m;
+    struct counted_map_cursor p;
+    uint8_t now[8];
+    if (o->type != OBJECT_HASH || !o->maps) return INT64_MAX;
+    maps_of(v, o, &m);
+    be64_put(now, (uint64_t)view_expiry_ms(v));
+    bool found = m.due.count && counted_map_seek(&m.due, bytes_of(now, sizeof now), &p);
+    return found ? (int64_t)be64_get(p.key.data) : INT64_MAX;
+}
+
 static uint64_t earliest_expiry(struct counted_map *due)
 {
     struct counted_map_cursor p;

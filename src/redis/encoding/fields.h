@@ -114,6 +114,9 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* Returns true if `o` is a hash in which some field has an expiry. Reads no rows. */
 bool fields_may_expire(struct view *v, const struct object *o);
+/* Returns the earliest expiry time among the unexpired fields of `o`, in Unix ms, or INT64_MAX if
+ * there is none. `o` may be of any type. May leave the view with a miss. */
+int64_t fields_next_expiry(struct view *v, const struct object *o);
 
 /* Deletes a bounded number of the expired fields of the hash at `key`, if it has any. */
 void fields_sweep(struct view *v, struct bytes key);

@@ -1,4 +1,5 @@
 #include "redis/encoding/object.h"
+#include "redis/encoding/fields.h"
 #include "base/mutant.h"
 #include "base/assert.h"
 #include "base/assert_scope.h"
@@ -180,6 +181,13 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
     return !locked && (!view_is_following(v) || MUTANT(follow_read_expires));
 }
 
+void object_note_lifetime(struct view *v, const struct object *o)
+{
+    if (v->follow.attached || (o->expire_ms >= 0 && o->expire_ms < v->now_ms)) return;
+    if (o->expire_ms >= 0) view_note_lifetime(v, o->expire_ms);
+    view_note_lifetime(v, fields_next_expiry(v, o));
+}
+
 enum object_result object_get(struct view *v, struct bytes key, struct object *o)
 {
     struct scratch s;
@@ -192,6 +200,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     enum view_result r = view_get(v, buf_bytes(meta), &value);
     if (r == VIEW_FOUND && v->eviction.access && !v->eviction.no_touch)
         access_touch(v->eviction.access, buf_bytes(meta), v->now_ms);
+    bool tracked = v->lifetime.tracked && !view_has_written(v, buf_bytes(meta));
     scratch_deinit(&s, size);
 
     if (r == VIEW_MISS) return OBJECT_MISSED;
@@ -199,6 +208,8 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     if (r == VIEW_ABSENT) return notify_record(v, EVENT_ABSENT, key), OBJECT_OK;
     bool valid = decode_value(value, o);
     ASSERT(valid); /* the storage engine verifies checksums, so the record is intact */
+    if (tracked) object_note_lifetime(v, o);
+    if (tracked && v->missed) return OBJECT_MISSED;
     bool live = o->expire_ms < 0 || view_expiry_ms(v) <= o->expire_ms;
     v->counts.hits += live;
     if (live) return OBJECT_OK;

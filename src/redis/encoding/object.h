@@ -90,6 +90,9 @@ void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, 
  * were found expired. The client may learn that such a key was absent, so a node with a slower
  * clock must not find it again (guarantee G9). May leave the view with a miss. */
 void object_rewind_except_expiry(struct view *v, struct view_mark to);
+/* Lowers v->lifetime to the time at which the key or one of its fields expires. Ignores those that
+ * have already expired. May leave the view with a miss. */
+void object_note_lifetime(struct view *v, const struct object *o);
 /* Returns true if the key, or a hash field of it, that expired at Unix time `ms` may be deleted
  * now. Returns false while a transaction has the key locked, because that transaction may have seen
  * the key before it expired and may extend its life. No client may then observe the key as expired,

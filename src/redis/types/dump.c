@@ -47,16 +47,8 @@ static int64_t loadable_expiry(int64_t ms)
 /* Returns the earliest expiry among the unexpired fields, or 0 if none has an expiry. */
 static int64_t first_expiry(struct view *v, const struct object *o)
 {
-    struct collection c;
-    struct counted_map_cursor p;
-    uint8_t now[8];
-    if (!o->maps) return 0;
-    be64_put(now, (uint64_t)view_expiry_ms(v));
-    collection_open(v, o, &c);
-    bool found = counted_map_seek(&c.map[1], bytes_of(now, sizeof now), &p);
-    int64_t ms = found ? (int64_t)be64_get(p.key.data) : 0;
-    collection_end(&c);
-    return loadable_expiry(ms);
+    int64_t ms = fields_next_expiry(v, o);
+    return ms == INT64_MAX ? 0 : loadable_expiry(ms);
 }
 
 /* Fields with the same scan position must stay in one part, because the next part resumes at a
