@@ -105,6 +105,7 @@ static struct lock_owner *owner_begin(struct lock_table *l, struct txn_id id, ui
     l->owners++;
     o->hash_next = map_get(&l->ids, id_hash(id));
     map_put(&l->ids, id_hash(id), o);
+    o->live_until_ms = INT64_MAX;
     return o;
 }
 
@@ -403,6 +404,7 @@ struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_
     ASSERT(state == LOCK_PREPARED || (state == LOCK_DECIDED && !items.size));
     struct lock_owner *o = owner_begin(l, id, start, state);
     struct reader r = reader_of(items);
+    o->live_until_ms = 0;
     for (struct item i; item_next(&r, &i);) {
         ASSERT(!conflict(l, &i, o, NULL));
         lock_grant(l, o, &i);

@@ -61,6 +61,10 @@ struct lock_owner {
      * writes. It is 0 if the transaction was restored after a leader change. */
     uint64_t committing_at;
     int64_t since_ms; /* The group's clock when the transaction first read here; 0 if unknown. */
+    /* The earliest expiry time of the live keys and hash fields that its LOCK requests have read;
+     * INT64_MAX if there is none, and 0 if the transaction was restored after a leader change. */
+    int64_t live_until_ms;
+    int64_t snapshot_ms; /* The time of the latest database snapshot since it took its locks. */
     /* The highest log position whose writes the transaction has read, or 0. The caller maintains it
      * until the transaction is prepared (two-phase commit). */
     uint64_t read_position;

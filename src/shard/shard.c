@@ -605,8 +605,18 @@ static uint64_t objid_first(const struct shard *s)
 /* The header's commit timestamp is a placeholder until the batch is proposed. */
 static void batch_open(struct shard *s)
 {
-    if (s->batch.size == 0) entry_value_put_header(&s->batch, s->now_ms, s->commit_ts);
+    if (s->batch.size == 0) {
+        entry_value_put_header(&s->batch, s->now_ms, s->commit_ts);
+        s->batch_pins = false;
+    }
     s->written_high = s->next;
+}
+
+/* A database snapshot expires keys by the time of its entry. That time stands still until the entry
+ * is proposed, because SNAP has checked the transactions against it. */
+static int64_t next_time_ms(const struct shard *s, int64_t wall_ms)
+{
+    return wall_ms > s->now_ms && !(s->batch.size && s->batch_pins) ? wall_ms : s->now_ms;
 }
 
 static void batch_add(struct shard *s, struct view *v)
@@ -625,6 +635,7 @@ static void batch_add(struct shard *s, struct view *v)
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
         if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.written, e.follow_epoch);
+        if (e.op == EFFECT_DB_SNAPSHOT) s->batch_pins = true;
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }
     s->objects = (uint32_t)(v->objids.next - objid_first(s));
@@ -636,8 +647,8 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
 {
     struct view_source src = {source_get, source_range, source};
     ASSERT(s->next > 0);
-    view_begin(v, &src, wall_ms > s->now_ms ? wall_ms : s->now_ms, random,
-               objid_first(s) | s->objects, s->slot_lo, s->slot_hi);
+    view_begin(v, &src, next_time_ms(s, wall_ms), random, objid_first(s) | s->objects, s->slot_lo,
+               s->slot_hi);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->feed.notes = s->recorder;
     v->mixed = key_counts_is_mixed(&s->key_counts) || s->recorder;
@@ -737,7 +748,7 @@ bool shard_mark(struct shard *s)
 
 bool shard_mark_time(struct shard *s, int64_t now_ms)
 {
-    if (!shard_mark(s)) return false;
+    if (next_time_ms(s, now_ms) < now_ms || !shard_mark(s)) return false;
     if (now_ms > s->now_ms) s->now_ms = now_ms;
     entry_value_set_now(&s->batch, s->now_ms);
     return true;

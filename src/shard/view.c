@@ -94,6 +94,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->audience = NULL;
     v->events = 0;
     v->scripted = v->at_coordinator = v->interactive = v->locking = v->reports_reads = false;
+    v->at_follower = false;
     v->user = NULL;
     buf_clear(&v->event_facts);
     buf_clear(&v->messages);

@@ -297,6 +297,7 @@ struct view {
      * tracked for client-side caching. */
     bool reports_reads;
     bool interactive; /* The command is part of an interactive transaction (BEGIN). */
+    bool at_follower; /* The command is a READONLY read, and does not see the leader's locks. */
     bool locking;     /* The evaluation is a transaction's LOCK request at a leader. */
     /* The command runs at the coordinator of a cross-group transaction, on data fetched from the
      * participating groups. */

@@ -849,3 +849,78 @@ TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
     assert_memory_equal(k->got.data + strlen("$EOF:"), k->got.data + k->got.size - 40, 40);
     cluster_deinit(&c);
 }
+
+/* ---- expiry ---- */
+
+TEST(a_snapshot_aborts_a_transaction_that_would_revive_data_that_it_omits)
+{
+    static const struct {
+        const char *setup, *extend, *reply, *snapshot;
+    } cases[] = {{"SET a x PX 500", "PERSIST a", ":1\r\n", ""},
+                 {"SELECT 1\r\nSET a x PX 500",
+                  "EVAL \"redis.call('SELECT', 1) return redis.call('PERSIST', 'a')\" 0", ":1\r\n",
+                  ""},
+                 {"HSET a f x g x\r\nHPEXPIRE a 500 FIELDS 1 f", "HPERSIST a FIELDS 1 f",
+                  "*1\r\n:1\r\n", "a:hash:2 "}};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct client *k = client_open(&c, 0), *setup = client_open(&c, 1);
+        client_sendf(setup, "%s", cases[i].setup);
+        cluster_run(&c, 100);
+        client_check(k, "BEGIN", "+OK\r\n");
+        client_check(k, cases[i].extend, cases[i].reply);
+        cluster_run(&c, 600);
+        struct snapshot s = create(client_open(&c, 2));
+        expect_all(&c, &s, 0, 1, cases[i].snapshot);
+        client_check(k, "COMMIT", "-TXNABORT ");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_snapshot_spares_a_transaction_whose_data_has_not_expired)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a x EX 60\r\nHSET b f x", "+OK\r\n:1\r\n");
+    client_check(k, "HEXPIRE b 60 FIELDS 1 f", "*1\r\n:1\r\n");
+    client_check(k, "BEGIN\r\nPERSIST a\r\nHLEN b", "+OK\r\n:1\r\n:1\r\n");
+    cluster_run(&c, 100);
+    (void)create(client_open(&c, 1));
+    client_check(k, "COMMIT", "+OK\r\n");
+    cluster_deinit(&c);
+}
+
+/* Slow links let the snapshot meet the commit at each of its steps. */
+TEST(a_snapshot_during_a_commit_has_the_key_unless_the_commit_fails)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    int committed = 0;
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t a = 0; a < 3; a++)
+        for (uint32_t b = 0; b < 3; b++) world_link(c.w, a, b)->latency_ns = 5 * MILLISECOND;
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    for (uint64_t delay_ms = 0; delay_ms < 24; delay_ms += 2) {
+        struct snapshot s = {0};
+        struct buf got = {0};
+        client_check(k, "SET a x PX 500\r\nBEGIN\r\nPERSIST a\r\nSET b x",
+                     "+OK\r\n+OK\r\n:1\r\n+OK\r\n");
+        cluster_run(&c, 1200);
+        client_sendf(other, "SNAPSHOT CREATE");
+        cluster_run(&c, delay_ms);
+        client_sendf(k, "COMMIT");
+        bool commits = client_reply(k, &reply).data[0] == '+';
+        (void)snprintf(s.id, sizeof s.id, "%.16s", client_reply(other, &reply).data + 5);
+        scan_all(&c, &s, 0, 1, print_record, &got);
+        assert_int_equal(got.size && memmem(got.data, got.size, "a:", 2), commits);
+        committed += commits;
+        client_sendf(other, "SNAPSHOT DROP %s", s.id);
+        (void)client_reply(other, &reply);
+        buf_deinit(&got);
+    }
+    assert_in_range(committed, 1, 11);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}

@@ -419,3 +419,20 @@ TEST(scripts_that_wait_for_a_lock_do_not_starve_its_holder)
     for (int i = 0; i < WAITERS; i++) assert_in_range(number_of(k[i], NULL), 1, WAITERS);
     cluster_deinit(&c);
 }
+
+/* The key expires, and the snapshot is created, while the pieces of the EXEC are replicated. */
+TEST(an_offloaded_exec_does_not_revive_a_key_that_a_snapshot_has_omitted)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    slow_disks(&c, 40);
+    struct client *k = client_open(&c, cluster_leader(&c, 3)), *other = client_open(&c, 1);
+    client_check(k, "MULTI\r\nPERSIST a", OK QUEUED);
+    send_many(k, "{a}s"), client_expect(k, QUEUED);
+    client_check(other, "SET a x PX 100", OK);
+    client_sendf(k, "EXEC");
+    cluster_run(&c, 65);
+    client_check(other, "SNAPSHOT CREATE", "$16\r\n");
+    client_expect(k, "*2\r\n:0\r\n");
+    cluster_deinit(&c);
+}

@@ -401,3 +401,27 @@ TEST(a_key_that_was_seen_as_expired_stays_deleted_after_rollback_to)
     client_check(k, "ROLLBACK TO s\r\nCOMMIT\r\nGET a", "+OK\r\n+OK\r\n" NIL);
     cluster_deinit(&c);
 }
+
+TEST(dump_and_follower_reads_wait_for_a_transaction_that_extends_an_expiry)
+{
+    static const char *const reads[][2] = {
+        {"GET a", "$1\r\nx\r\n"}, {"HGET {a}h f", "$1\r\nx\r\n"}, {"DUMP {a}h", "$16\r\n"}};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+        struct client *k = client_open(&c, 0), *reader = client_open(&c, cluster_other(&c, 3));
+        struct client *writer = client_open(&c, 0);
+        client_check(k, "SET a x PX 500\r\nHSETEX {a}h PX 500 FIELDS 1 f x", "+OK\r\n:1\r\n");
+        client_check(k, "BEGIN\r\nPERSIST a\r\nHPERSIST {a}h FIELDS 1 f",
+                     "+OK\r\n:1\r\n*1\r\n:1\r\n");
+        client_check(reader, "READONLY", "+OK\r\n");
+        cluster_run(&c, 600);
+        client_check(writer, "SET {a}other 1", "+OK\r\n"); /* advances the followers' time */
+        cluster_run(&c, 200);
+        client_sendf(reader, "%s", reads[i][0]);
+        cluster_run(&c, 100);
+        client_check(k, "COMMIT", "+OK\r\n");
+        client_expect(reader, reads[i][1]);
+    }
+    cluster_deinit(&c);
+}

@@ -471,7 +471,8 @@ static void on_aborted(struct transaction *t)
     else if (t->view)
         buf_printf(&text,
                    "TXNABORT the transaction was aborted by a lock conflict, by a writer that "
-                   "needed keys which it had only read, by a leader change, or by its timeout; "
+                   "needed keys which it had only read, by a leader change, by a snapshot, or by "
+                   "its timeout; "
                    "nothing was changed; to keep its priority, start over with BEGIN RETRY %" PRIu64
                    " and resend its commands",
                    t->start);

@@ -133,6 +133,7 @@ static void run_command(void *ctx, struct view *v)
     node_prepare_view(r->group->node, r->o->user_id, v);
     follow_prepare_view(v, v->follow.epoch, r->o->follow_epoch);
     v->reports_reads &= r->at_leader;
+    v->at_follower = !r->at_leader && !MUTANT(follower_expires_locked);
     v->eviction.access = r->group->node->replicas.limits.access;
     v->eviction.no_touch = r->o->no_touch;
     v->touch = touch;

@@ -332,10 +332,19 @@ bool offload_lock(struct request *r, struct group *g)
     return true;
 }
 
+/* Returns true if the finished command found data live that a database snapshot has omitted as
+ * expired meanwhile. Its writes could revive that data (G9). */
+static bool is_outdated(const struct offload *a, const struct lock_owner *o)
+{
+    return a->result.view && a->view.lifetime.until_ms < o->snapshot_ms &&
+           !MUTANT(db_snapshot_omits_extended);
+}
+
 bool offload_has_locks(struct request *r, struct group *g)
 {
     const struct offload *a = r->offload.state;
-    bool locks = owner_of(a) || MUTANT(write_set_unlocked);
+    const struct lock_owner *o = owner_of(a);
+    bool locks = o ? !is_outdated(a, o) : MUTANT(write_set_unlocked);
     if (a->group != g || a->term != g->term || (a->id.seq && !locks)) offload_free(r);
     return r->offload.state && a->id.seq;
 }
@@ -369,6 +378,7 @@ static void pin_state(struct offload *a, struct group *g)
     if (a->id.seq) {
         v->touch = touch, v->touch_ctx = a;
         v->watches_unchanged = a->watches_valid;
+        v->lifetime.tracked = true;
         v->effects_max = s->effects_max;
         v->feed.notes = s->recorder;
     } else {

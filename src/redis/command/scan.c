@@ -82,7 +82,7 @@ void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *it
 /* ---- iteration ---- */
 
 struct walk {
-    const struct view *view;
+    struct view *view;
     scan_each *each;
     void *ctx;
     /* the cursor to seek to, after reaching a row that is not a key's meta record */
@@ -92,9 +92,11 @@ struct walk {
 
 /* Returns true if a transaction has read this expired key while it was still live. That transaction
  * may yet extend its life, so a scan still lists the key. A command that names the key waits for
- * the transaction instead. */
-static bool is_read_locked(const struct view *v, const struct object *o)
+ * the transaction instead. A follower does not know the locks, and leaves the scan to the
+ * leader. */
+static bool is_read_locked(struct view *v, const struct object *o)
 {
+    if (v->at_follower) view_refuse(v, VIEW_RETRY_LATER);
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
     bool held =
         v->leader.locks && !v->locking && locks_read_by(v->leader.locks, o->key, o->expire_ms);

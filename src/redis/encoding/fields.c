@@ -248,9 +248,14 @@ static bool maps_each(struct view *v, const struct object *o, uint64_t from, fie
 
 bool fields_open(struct view *v, struct bytes key, struct object *o, struct reply *out)
 {
-    struct maps m;
     if (object_get_typed(v, key, OBJECT_HASH, o, out) == OBJECT_MISSED) return false;
-    if (o->type == OBJECT_NONE || !o->maps) return true;
+    return fields_drop_expired(v, key, o);
+}
+
+bool fields_drop_expired(struct view *v, struct bytes key, struct object *o)
+{
+    struct maps m;
+    if (o->type != OBJECT_HASH || !o->maps) return true;
     maps_of(v, o, &m);
     bool expired = is_expired(v, earliest_expiry(&m.due));
     if (v->missed) return false;

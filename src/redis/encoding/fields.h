@@ -37,6 +37,10 @@ static inline bool fields_packed(const struct object *o)
  * key is not an error. Returns false after a WRONGTYPE reply, or if data must first be loaded from
  * disk. */
 bool fields_open(struct view *v, struct bytes key, struct object *o, struct reply *out);
+/* The second half of fields_open, for a command that accepts any type and has looked up `o` itself.
+ * Deletes expired fields, or waits for a transaction that may extend their life, and updates `o`.
+ * Returns false if the command must stop. */
+bool fields_drop_expired(struct view *v, struct bytes key, struct object *o);
 
 /* Sets *count to the number of unexpired fields of a hash. Returns false if data must first be
  * loaded from disk. */

@@ -173,6 +173,7 @@ static void expire(struct view *v, const struct object *o)
 
 bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
 {
+    if (v->at_follower) return view_refuse(v, VIEW_RETRY_LATER), false;
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
     bool locked = v->leader.locks && locks_conflict(v->leader.locks, key, LOCK_EXCLUSIVE);
     bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, key, ms);

@@ -96,7 +96,8 @@ void object_note_lifetime(struct view *v, const struct object *o);
 /* Returns true if the key, or a hash field of it, that expired at Unix time `ms` may be deleted
  * now. Returns false while a transaction has the key locked, because that transaction may have seen
  * the key before it expired and may extend its life. No client may then observe the key as expired,
- * so the current command is also stopped (VIEW_LOCKED) and waits for the lock. */
+ * so the current command is also stopped (VIEW_LOCKED) and waits for the lock. A follower does not
+ * know the locks, so it stops the command and leaves it to the leader. */
 bool object_may_expire(struct view *v, struct bytes key, int64_t ms);
 /* Looks up a Redis key as object_get does, but in database `db` instead of the command's selected
  * database. */

@@ -155,6 +155,29 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
     "CUTLOST the group is no longer frozen for this snapshot attempt, so the attempt must be "     \
     "repeated"
 
+/* Returns true if the transaction has read a key or field that the snapshot would omit as expired.
+ * The transaction may extend its life, so it must not commit after the snapshot. */
+static bool may_revive(const struct lock_owner *o, int64_t now_ms)
+{
+    return o->live_until_ms < now_ms && !MUTANT(db_snapshot_omits_extended);
+}
+
+/* Like any reader, the snapshot must not be ordered before a validated transaction (G8), nor before
+ * one that may revive expired data. It cannot wait, so those transactions lose their locks. Returns
+ * false, changing nothing, if one that may revive data is already prepared. */
+static bool order_transactions(struct lock_table *l, int64_t now_ms)
+{
+    for (const struct lock_owner *o = l->first; o; o = o->next)
+        if (o->state == LOCK_PREPARED && may_revive(o, now_ms)) return false;
+    for (struct lock_owner *o = l->first, *next; o; o = next) {
+        bool validated = o->committing && !MUTANT(db_snapshot_ignores_validated);
+        next = o->next;
+        o->snapshot_ms = now_ms;
+        if (o->state == LOCK_OPEN && (validated || may_revive(o, now_ms))) locks_drop(l, o);
+    }
+    return true;
+}
+
 void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t id, ttl_ms = number_of(a->v[4]);
@@ -166,13 +189,10 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
         reply_error(out, TEXT_LOST);
         return;
     }
-    /* G8: like any reader, the snapshot must not be ordered before a validated transaction. It
-     * cannot wait, so those transactions lose their locks and retry. */
-    for (struct lock_owner *o = v->leader.locks ? v->leader.locks->first : NULL, *next; o;
-         o = next) {
-        next = o->next;
-        if (o->committing && o->state == LOCK_OPEN && !MUTANT(db_snapshot_ignores_validated))
-            locks_drop(v->leader.locks, o);
+    if (v->leader.locks && !order_transactions(v->leader.locks, v->now_ms)) {
+        reply_error(out, "TRYAGAIN a prepared transaction may extend the life of a key that has "
+                         "just expired, so no snapshot can be created; retry shortly");
+        return;
     }
     view_db_snapshot(v, id, ttl_ms);
     reply_ok(out);

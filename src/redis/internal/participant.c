@@ -153,6 +153,17 @@ struct reading {
     struct buf meta; /* the storage key of the current item */
 };
 
+/* Lowers v->lifetime if the row is the meta row of a key. Returns false after a cache miss. */
+static bool note_lifetime(struct view *v, struct bytes row)
+{
+    struct bytes value;
+    struct object o;
+    if (keys_is_meta(row) && view_get(v, row, &value) == VIEW_FOUND &&
+        object_decode(row, value, &o))
+        object_note_lifetime(v, &o);
+    return !v->missed;
+}
+
 static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct reading *r = ctx;
@@ -170,7 +181,8 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
         if (r->v->eviction.access) access_touch(r->v->eviction.access, key, r->v->now_ms);
     }
     r->failed =
-        !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out);
+        !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out) ||
+        !note_lifetime(r->v, key);
 }
 
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -199,12 +211,15 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);
     else if (a->v[5].size)
-        r.failed = !remote_rows_encode(
-            v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
-            TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2,
-            &payload);
+        r.failed =
+            !remote_rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
+                                TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES
+                                                                          : v->effects_max / 2,
+                                &payload) ||
+            !note_lifetime(v, a->v[5]);
     else
         locks_items(a->v[9], read_item, &r);
+    if (v->lifetime.until_ms < o->live_until_ms) o->live_until_ms = v->lifetime.until_ms;
     if (!r.failed) reply_bulk(out, buf_bytes(&payload));
     buf_deinit(&payload), buf_deinit(&r.meta);
 }

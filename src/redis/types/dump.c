@@ -1,5 +1,6 @@
 #include "redis/types/dump.h"
 
+#include "base/mutant.h"
 #include "redis/encoding/collection.h"
 #include "redis/encoding/string_value.h"
 #include "redis/encoding/fields.h"
@@ -158,6 +159,7 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
     struct buf payload = {0};
     struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
+    if (!MUTANT(dump_omits_locked_field) && !fields_drop_expired(v, a->v[1], &o)) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
     bool read = dump_put(v, &o, &all, &payload);
     if (read && all.next) {
