@@ -8,6 +8,71 @@ struct step {
     void *ctx;
 };
 
+/* ---- invariants ---- */
+
+#define PHASE(p)     (1u << (p))
+#define VALIDATED_TO (PHASE(TXN_VOTING) | PHASE(TXN_APPLYING) | PHASE(TXN_FINISHING))
+
+/* The phases that may follow each phase. */
+static const uint32_t successors[] = {
+    [TXN_LOCKING] = PHASE(TXN_LOCKING) | PHASE(TXN_EVALUATING) | PHASE(TXN_FINISHING),
+    [TXN_EVALUATING] = PHASE(TXN_LOCKING) | PHASE(TXN_VALIDATING_WRITERS) |
+                       PHASE(TXN_VALIDATING_READERS) | PHASE(TXN_FINISHING),
+    [TXN_VALIDATING_WRITERS] = PHASE(TXN_VALIDATING_READERS) | VALIDATED_TO,
+    [TXN_VALIDATING_READERS] = VALIDATED_TO,
+    [TXN_VOTING] =
+        PHASE(TXN_RESOLVING) | PHASE(TXN_DECIDING) | PHASE(TXN_FINISHING) | PHASE(TXN_DONE),
+    [TXN_RESOLVING] = PHASE(TXN_CONFIRMING_ABORT) | PHASE(TXN_FINISHING) | PHASE(TXN_DONE),
+    [TXN_CONFIRMING_ABORT] = PHASE(TXN_FINISHING) | PHASE(TXN_DONE),
+    [TXN_APPLYING] = PHASE(TXN_FINISHING) | PHASE(TXN_DONE),
+    [TXN_DECIDING] = PHASE(TXN_FINISHING) | PHASE(TXN_DONE),
+    [TXN_FINISHING] = PHASE(TXN_DONE),
+    [TXN_DONE] = 0,
+};
+
+/* The phases in which each request may be sent. */
+static const uint32_t sent_in[] = {
+    [TXN_FX_LOCK] = PHASE(TXN_LOCKING),
+    [TXN_FX_VALIDATE] = PHASE(TXN_VALIDATING_WRITERS) | PHASE(TXN_VALIDATING_READERS),
+    [TXN_FX_RELEASE] = PHASE(TXN_VALIDATING_READERS),
+    [TXN_FX_PREPARE] = PHASE(TXN_VOTING),
+    [TXN_FX_QUERY_PREPARED] = PHASE(TXN_VOTING) | PHASE(TXN_CONFIRMING_ABORT),
+    [TXN_FX_RESOLVE] = PHASE(TXN_RESOLVING),
+    [TXN_FX_APPLY] = PHASE(TXN_APPLYING),
+    [TXN_FX_DECIDE] = PHASE(TXN_DECIDING),
+    [TXN_FX_FINISH] = PHASE(TXN_FINISHING),
+    [TXN_FX_RETRY] = PHASE(TXN_VOTING) | PHASE(TXN_RESOLVING) | PHASE(TXN_CONFIRMING_ABORT) |
+                     PHASE(TXN_DECIDING) | PHASE(TXN_FINISHING),
+};
+
+static void check_parts(const struct txn *t)
+{
+    uint32_t outstanding = 0;
+    for (uint32_t i = 0; i < t->count; i++) {
+        const struct txn_part *p = &t->part[i];
+        outstanding += p->outstanding;
+        ASSERT(p->writes ? !p->released : !p->prepared && !p->reply_lost);
+        if (t->phase < TXN_VOTING) ASSERT(!p->prepared && !p->reply_lost);
+        if (t->phase == TXN_DECIDING) ASSERT(p->prepared == p->writes);
+    }
+    ASSERT(outstanding == t->outstanding);
+}
+
+/* Every change of phase goes through this function. */
+static void enter(struct txn *t, enum txn_phase phase)
+{
+    bool ends = phase == TXN_FINISHING || phase == TXN_DONE;
+    ASSERT(successors[t->phase] & PHASE(phase));
+    if (t->phase == phase) return;
+    t->phase = (uint8_t)phase;
+    ASSERT(t->replied == (ends || phase == TXN_DECIDING));
+    ASSERT(ends || !t->outstanding); /* only an abort or a timeout overtakes a request */
+    if (phase >= TXN_VOTING && !ends) ASSERT(t->part[t->primary].writes);
+    if (phase > TXN_EVALUATING) check_parts(t); /* the earlier phases may repeat many times */
+}
+
+/* ---- steps ---- */
+
 static void emit(struct step *s, struct txn_effect fx)
 {
     s->sink(s->ctx, &fx);
@@ -17,6 +82,7 @@ static void emit(struct step *s, struct txn_effect fx)
  * request. */
 static void send_request(struct step *s, uint8_t type, uint32_t i, bool commit)
 {
+    ASSERT(i < s->t->count && !s->t->part[i].released && sent_in[type] & PHASE(s->t->phase));
     s->t->outstanding += !s->t->part[i].outstanding;
     s->t->part[i].outstanding = true;
     emit(s, (struct txn_effect){.type = type, .part = i, .commit = commit});
@@ -31,7 +97,7 @@ static void reply_once(struct step *s, enum txn_outcome outcome)
 
 static void done(struct step *s)
 {
-    s->t->phase = TXN_DONE;
+    enter(s->t, TXN_DONE);
     emit(s, (struct txn_effect){.type = TXN_FX_DONE});
 }
 
@@ -54,7 +120,7 @@ static void forget(struct step *s)
 static void finish(struct step *s, bool commit)
 {
     struct txn *t = s->t;
-    t->phase = TXN_FINISHING;
+    enter(t, TXN_FINISHING);
     t->commits = commit;
     for (uint32_t i = 0; i < t->count; i++) {
         if (t->part[i].released || (commit && i == t->primary)) continue;
@@ -83,13 +149,13 @@ static void leave_to_recovery(struct step *s)
 
 static void decide(struct step *s)
 {
-    s->t->phase = TXN_DECIDING;
+    enter(s->t, TXN_DECIDING);
     send_request(s, TXN_FX_DECIDE, s->t->primary, true);
 }
 
 static void prepare_all(struct step *s)
 {
-    s->t->phase = TXN_VOTING;
+    enter(s->t, TXN_VOTING);
     for (uint32_t i = 0; i < s->t->count; i++)
         if (s->t->part[i].writes) send_request(s, TXN_FX_PREPARE, i, true);
 }
@@ -101,7 +167,7 @@ static void on_validated(struct step *s)
     if (count_writers(t) > (t->always_prepares ? 0 : 1)) {
         prepare_all(s);
     } else if (count_writers(t) == 1) {
-        t->phase = TXN_APPLYING;
+        enter(t, TXN_APPLYING);
         send_request(s, TXN_FX_APPLY, t->primary, true);
     } else {
         reply_once(s, TXN_COMMITTED);
@@ -112,7 +178,7 @@ static void on_validated(struct step *s)
 static void on_voted(struct step *s)
 {
     if (s->t->in_doubt) {
-        s->t->phase = TXN_RESOLVING;
+        enter(s->t, TXN_RESOLVING);
         send_request(s, TXN_FX_RESOLVE, s->t->primary, false);
     } else {
         reply_once(s, TXN_COMMITTED);
@@ -124,7 +190,7 @@ static void validate(struct step *s, bool writes)
 {
     struct txn *t = s->t;
     bool enabled = !MUTANT(txn_skip_validation) && !(MUTANT(txn_write_skew) && count_writers(t));
-    t->phase = writes ? TXN_VALIDATING_WRITERS : TXN_VALIDATING_READERS;
+    enter(t, writes ? TXN_VALIDATING_WRITERS : TXN_VALIDATING_READERS);
     for (uint32_t i = 0; i < t->count && enabled; i++) {
         bool releases = t->releases && !t->part[i].writes;
         if (t->part[i].writes == writes || MUTANT(txn_release_in_parallel))
@@ -139,7 +205,7 @@ static void advance(struct step *s)
     struct txn *t = s->t;
     switch (t->phase) {
     case TXN_LOCKING:
-        t->phase = TXN_EVALUATING;
+        enter(t, TXN_EVALUATING);
         emit(s, (struct txn_effect){.type = TXN_FX_EVALUATE});
         break;
     case TXN_VALIDATING_WRITERS: validate(s, false); break;
@@ -170,7 +236,7 @@ static void on_applied(struct step *s, enum txn_outcome outcome)
 {
     struct txn *t = s->t;
     reply_once(s, outcome);
-    t->phase = TXN_FINISHING;
+    enter(t, TXN_FINISHING);
     for (uint32_t i = 0; i < t->count; i++)
         if (i != t->primary && !t->part[i].released) send_request(s, TXN_FX_FINISH, i, false);
     if (!t->outstanding) done(s);
@@ -220,7 +286,7 @@ static void on_resolve_reply(struct step *s, const struct txn_event *ev)
     case TXN_EV_NO: abort_all(s); break;
     case TXN_EV_NO_RECORD:
         while (i < t->count && (i == t->primary || !t->part[i].prepared)) i++;
-        t->phase = TXN_CONFIRMING_ABORT;
+        enter(t, TXN_CONFIRMING_ABORT);
         if (MUTANT(txn_unknown_as_aborted))
             abort_all(s);
         else if (i < t->count)
@@ -323,15 +389,17 @@ void txn_step(struct txn *t, const struct txn_event *ev, txn_sink *sink, void *c
     struct step s = {t, sink, ctx};
     switch (ev->type) {
     case TXN_EV_BEGIN:
+        ASSERT(t->phase == TXN_LOCKING && !t->outstanding);
         for (uint32_t i = 0; i < t->count; i++) send_request(&s, TXN_FX_LOCK, i, false);
         break;
     case TXN_EV_LOCK_MORE:
         ASSERT(t->phase <= TXN_EVALUATING && !t->part[ev->part].outstanding);
-        t->phase = TXN_LOCKING;
+        enter(t, TXN_LOCKING);
         send_request(&s, TXN_FX_LOCK, ev->part, false);
         break;
     case TXN_EV_EVALUATED: on_evaluated(&s); break;
     case TXN_EV_REJECTED:
+        ASSERT(t->phase <= TXN_VALIDATING_READERS); /* G2 */
         t->replied = true;
         finish(&s, false);
         break;

@@ -1,10 +1,12 @@
 /* Cross-group transactions on a cluster of real nodes: the semantics of commands on arbitrary keys,
  * and recovery after a coordinator or a leader crashes. */
 #include "cluster.h"
+#include "internal_requests.h"
 
 #include "base/prng.h"
 #include "node/core/core.h"
 #include "redis/encoding/fields.h"
+#include "redis/internal/participant.h"
 #include "ring/ring.h"
 
 /* Keys a, b, c and d are in slots 15495, 3300, 7365 and 11298, in four different groups. */
@@ -734,3 +736,36 @@ TEST(a_forwarded_write_that_waits_for_a_lock_is_dropped_with_its_connection)
 }
 
 TEST_MAIN
+
+static void keep_reply(void *ctx, struct parsed_reply got)
+{
+    buf_clear(ctx);
+    buf_append_bytes(ctx, got.bytes);
+}
+
+static void send_to_group_0(struct cluster *c, const char *name, struct cmd_args a, struct buf *got)
+{
+    world_enter(c->w, 0);
+    internal_send(c->member[0].node, name, &a, keep_reply, got);
+    world_leave(c->w, 0);
+    cluster_run(c, 50);
+}
+
+TEST(a_malformed_prepare_leaves_its_transaction_open)
+{
+    struct cluster c;
+    struct buf id = {0}, lock = {0}, got = {0};
+    struct txn_state state;
+    cluster_init(&c, 1, 1, 1);
+    txn_put_id(&id, internal_txn_id(c.member[0].node, 1000));
+    struct bytes zero = BYTES("\0\0\0\0\0\0\0\0"), v[8] = {buf_bytes(&id), zero, zero};
+    send_to_group_0(&c, "synod|lock", (struct cmd_args){v, 8}, &lock);
+    v[1] = bytes_of(lock.data, 8), v[2] = BYTES("not a record");
+    send_to_group_0(&c, "synod|prepare", (struct cmd_args){v, 3}, &got);
+    assert_memory_equal(got.data, "ERR malformed", 13);
+    send_to_group_0(&c, "synod|state", (struct cmd_args){v, 1}, &got);
+    assert_true(txn_state_get(buf_bytes(&got), &state));
+    assert_int_equal(state.state, LOCK_OPEN);
+    buf_deinit(&id), buf_deinit(&lock), buf_deinit(&got);
+    cluster_deinit(&c);
+}

@@ -362,6 +362,7 @@ static void send_part(struct transaction *t, uint32_t i)
 void transaction_reply(struct transaction *t)
 {
     struct request *r = t->r;
+    ASSERT(r && transaction_of(r) == t);
     transaction_script_end(t);
     txn_batch_detach(t);
     txn_queue_leave(t);
@@ -624,6 +625,7 @@ static void resend_pending(struct transaction *t)
 
 void transaction_begin(struct transaction *t)
 {
+    ASSERT(!t->over && !t->view && !t->machine.outstanding);
     t->begun = true;
     t->tried_at = t->node->now;
     t->r->fanout.begun = true;

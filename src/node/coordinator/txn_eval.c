@@ -328,6 +328,7 @@ static bool is_overtaken(const struct transaction *t)
 
 void transaction_start_commit(struct transaction *t, const struct view *v)
 {
+    ASSERT(t->machine.phase == TXN_EVALUATING && !v->missed && !v->refused);
     if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);

@@ -179,6 +179,7 @@ static bool reply_if_aborted(struct client *c, struct reply *out)
  * idle gets no further reply. */
 static void command_start(struct transaction *t)
 {
+    ASSERT(t->machine.phase == TXN_EVALUATING && !t->machine.outstanding);
     uint64_t now = t->node->now;
     bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
     t->round++;

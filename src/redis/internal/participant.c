@@ -283,6 +283,20 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
+static bool prepared_record_get(struct bytes in, struct txn_record *r)
+{
+    return txn_record_get(in, r) && r->state == TXN_PREPARED && write_set_valid(r->effects);
+}
+
+/* Decodes the record of a prepared or decided transaction. It was checked before it was stored. */
+static struct txn_record record_of(const struct lock_owner *o)
+{
+    struct txn_record r;
+    bool valid = o->state != LOCK_OPEN && txn_record_get(o->record, &r);
+    ASSERT(valid && r.state == (o->state == LOCK_PREPARED ? TXN_PREPARED : TXN_DECIDED));
+    return r;
+}
+
 void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct txn_record r;
@@ -290,7 +304,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!txn_record_get(a->v[4], &r) || r.state != TXN_PREPARED || !write_set_valid(r.effects)) {
+    if (!prepared_record_get(a->v[4], &r)) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -346,8 +360,7 @@ void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
     depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_PREPARED) {
-        bool valid = txn_record_get(o->record, &r);
-        ASSERT(valid);
+        r = record_of(o);
         struct txn_record decided = r;
         decided.state = TXN_DECIDED;
         txn_record_put(&record, &decided);
@@ -370,8 +383,7 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (o && o->state == LOCK_PREPARED) {
-        bool valid = txn_record_get(o->record, &r);
-        ASSERT(valid);
+        r = record_of(o);
         if (commit) commit_effects(v, o->id, r.effects);
         row_del(v, o->id);
     }
@@ -438,8 +450,7 @@ void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_u8(&state, o->state);
     buf_u64(&state, o->start);
     if (o->state != LOCK_OPEN) {
-        bool valid = txn_record_get(o->record, &r);
-        ASSERT(valid);
+        r = record_of(o);
         buf_u32(&state, r.primary);
         buf_append_bytes(&state, r.groups);
     }
@@ -606,10 +617,12 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     } else if (c->fn == txn_validate) {
         if (open_owner(l, o->id, number_of(a->v[3]))) locks_mark_committing(o, now);
     } else if (c->fn == txn_prepare) {
-        if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]))
+        if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]) &&
+            prepared_record_get(a->v[4], &r))
             locks_advance(l, o, LOCK_PREPARED, a->v[4], now);
     } else if (c->fn == txn_decide) {
-        if (o->state != LOCK_PREPARED || !txn_record_get(o->record, &r)) return;
+        if (o->state != LOCK_PREPARED) return;
+        r = record_of(o);
         r.state = TXN_DECIDED;
         txn_record_put(&record, &r);
         locks_advance(l, o, LOCK_DECIDED, buf_bytes(&record), now);
@@ -638,6 +651,8 @@ uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const stru
     if (c->fn == txn_forget) drop_decided(l, a);
     struct lock_owner *o = txn_get_id(a->v[2], &id) ? locks_find(l, id) : NULL;
     if (!o) return read_position;
+    ASSERT((o->state == LOCK_OPEN) == !o->record.size);
+    ASSERT(o->state != LOCK_DECIDED || (!o->locks && !o->scans));
     uint64_t position = reply_position(o, c, read_position);
     update_owner(l, o, c, a, now);
     return position;
