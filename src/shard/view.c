@@ -7,6 +7,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lock_table.h"
+#include "shard/shard.h"
 
 #include <stdlib.h>
 
@@ -326,6 +327,12 @@ void view_reserve_effects(struct view *v, size_t bytes)
 {
     if (bytes > v->work_max / WRITE_NS && !v->missed) view_refuse(v, VIEW_LONG_RUNNING);
     if (bytes <= v->effects_max && !v->refused) (void)buf_reserve(&v->effects, bytes);
+}
+
+void view_lift_effects_max(struct view *v)
+{
+    if (v->effects_max < SHARD_EFFECTS_MAX && !MUTANT(small_leader_refuses_accepted))
+        v->effects_max = SHARD_EFFECTS_MAX;
 }
 
 void view_put(struct view *v, struct bytes key, struct bytes value)
@@ -744,6 +751,7 @@ void view_wipe(struct view *v)
         if (!MUTANT(follow_wiped)) rows_of_kind(v, KEYS_FOLLOW, &rows);
     }
     keep_feed_catalog(v, &rows);
+    view_lift_effects_max(v); /* The kept rows may exceed this node's limit. */
     if (!v->missed) {
         effects_wipe(&v->effects);
         writes_clear(v);

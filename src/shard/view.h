@@ -449,6 +449,10 @@ void view_put(struct view *v, struct bytes key, struct bytes value);
 /* Call before a command writes about `bytes` bytes in many small writes. Preallocates its write
  * buffer, or aborts the command early if the writes would exceed its CPU limit. */
 void view_reserve_effects(struct view *v, size_t bytes);
+/* Raises effects_max to the highest limit that any node has. Call it for writes that another leader
+ * has accepted, and that the client cannot make smaller. Every node can store such a log entry,
+ * even if it exceeds the node's WAL segments. */
+void view_lift_effects_max(struct view *v);
 void view_del(struct view *v, struct bytes key);
 /* Adds a note about the key whose meta row is `row`, which may be empty (redis/feed/note.h). */
 void view_note(struct view *v, struct bytes row, struct bytes value);

@@ -45,6 +45,7 @@ foreach name : [
   'membership',
   'message_order',
   'migrate',
+  'mixed_limits',
   'multi',
   'node_ids',
   'offload',

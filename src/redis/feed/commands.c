@@ -189,6 +189,7 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!p.feed || !v->feed.notes) return reply_error(out, "NOFEED the group has no such feed");
     if (p.bytes_max > v->effects_max / 8) p.bytes_max = v->effects_max / 8;
     if (p.bytes_max > p.feed->backlog_bytes_max / 4) p.bytes_max = p.feed->backlog_bytes_max / 4;
+    view_lift_effects_max(v); /* a page has at least one key, however large its event is */
     if (scan_slots(v, from, v->slot_hi, page_add, &p)) {
         for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r);)
             feed_note_snapshot(v, reader_blob(&r), id, (struct feed_hash_rest){0});

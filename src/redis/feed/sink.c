@@ -203,6 +203,7 @@ void feed_sink_append(struct view *v, const struct cmd_args *a, struct reply *ou
         feed_stream_end(&f);
         return reply_error(out, "NOFEED the feed's stream does not exist");
     }
+    view_lift_effects_max(v); /* the sender has sized the batch by its own limit */
     progress_get(v, a->v[2], h.feed, &p);
     if (!v->missed && !f.failed && h.recovered) feed_stream_fail(&f);
     if (!v->missed && !f.failed) {

@@ -361,6 +361,7 @@ static void put_piece(struct view *v, const struct job_stage *s, uint32_t piece,
                       struct bytes pairs)
 {
     struct buf key = {0}, row = {0};
+    view_lift_effects_max(v); /* the attempt resends this piece until it is stored */
     if (piece >= pieces) {
         buf_u32(&row, piece + 1);
         job_key_staged(&key, s);

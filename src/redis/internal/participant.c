@@ -323,9 +323,11 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
-/* A prepared transaction must be able to commit, so it may use the reserve of object ids. */
+/* A prepared transaction must be able to commit, so it may use the reserve of object ids. The
+ * leader that prepared it may have had a higher limit on writes than this one. */
 static void commit_effects(struct view *v, struct txn_id id, struct bytes effects)
 {
+    view_lift_effects_max(v);
     v->feed.may_refuse = false;
     v->feed.txn[0] = id.coordinator, v->feed.txn[1] = id.seq;
     v->objids.exhausted = false;
