@@ -208,7 +208,7 @@ int admin_remove_node(struct client **c, const char *at, int64_t node)
         status_free(&o);
         const struct client_reply *r = client_call(*c, "SYNOD NODE REMOVE %lld", (long long)node);
         if (!r) return cli_fail("%s", client_error(*c));
-        bool retry = client_reply_failed(r, "TRYAGAIN");
+        bool retry = client_reply_failed(r, "TRYAGAIN") || client_reply_failed(r, "UNKNOWN");
         if (!retry && !(unreachable && client_reply_failed(r, "REFUSED"))) {
             if (r->type != CLIENT_ERROR && e.first) drain_progress_show(&e, 0);
             progress_end(&e.bar, true);

@@ -51,6 +51,7 @@ foreach name : [
   'offload',
   'outage',
   'overload',
+  'partial',
   'pubsub',
   'readonly',
   'rebuild',

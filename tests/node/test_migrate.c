@@ -90,7 +90,8 @@ TEST(a_key_is_deleted_only_after_the_target_has_acknowledged_it)
     client_check(r.other, "GET a", ONE("1"));
     client_send(&r.target, BYTES("-BUSYKEY Target key name already exists.\r\n"));
     target_answers(&r, ONE("b"), OK);
-    expect_with(r.mover, "-ERR Target instance replied with error: BUSYKEY");
+    expect_with(r.mover, "-UNKNOWN MIGRATE may have moved some of the keys; check which are left. "
+                         "A step failed with: ERR Target instance replied with error: BUSYKEY");
     client_check(r.other, "MGET a b", "*2\r\n" ONE("1") NIL);
 
     migrate_until_restore(&r, "a 0 200");

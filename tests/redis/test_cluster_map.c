@@ -285,6 +285,7 @@ TEST(a_node_that_a_group_needs_for_its_majority_is_not_drained)
                   "REFUSED draining node 1 would leave group 0 without a live majority");
     EXPECT_BEGINS(&w, "synod node drain 2", "REFUSED node 2 is down");
     EXPECT_BEGINS(&w, "synod node remove 1", "REFUSED node 1 still holds 2 replicas");
+    EXPECT_BEGINS(&w, "synod node remove 2", "UNKNOWN node 2 is marked as dead");
     EXPECT_BEGINS(&w, "synod node remove 2",
                   "TRYAGAIN node 2 is marked as dead, and its 2 replicas");
     assert_int_equal(node_of(&w, 2).state, RING_NODE_DEAD);

@@ -59,15 +59,9 @@ static void on_step_failed(struct request *r, struct parsed_reply got)
 {
     bool transient = got.status == REPLY_STATUS_UNKNOWN || got.status == REPLY_STATUS_TRYAGAIN;
     if (transient && r->client && ++r->fanout.items < ATTEMPTS_MAX) return send_step(r);
-    struct reply out = {&r->reply, r->version};
-    if (follow_is_refusal(got.bytes))
-        reply_error_bytes(&out, got.bytes);
-    else
-        reply_errorf(
-            &out,
-            "UNKNOWN the mode may have changed in only some groups; send the command again. "
-            "The last step failed with: %.*s",
-            (int)got.bytes.size, (const char *)got.bytes.data);
+    reply_error_bytes(&(struct reply){&r->reply, r->version}, got.bytes);
+    fanout_report_partial(r,
+                          "the mode may have changed in only some groups; send the command again");
     finish(r);
 }
 
@@ -84,6 +78,7 @@ static void on_settled(struct request *r)
 static void on_step(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
+    r->fanout.changed |= got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
     if (got.status != REPLY_STATUS_OK) return on_step_failed(r, got);
     if (r->fanout.cursor == SLOT_COUNT) return on_settled(r);
     if (r->fanout.sum == UNCHOSEN)

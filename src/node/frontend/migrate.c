@@ -88,6 +88,7 @@ static void finish(struct migration *m)
 {
     struct request *r = m->request;
     if (!r->reply.size) reply_simple(&(struct reply){&r->reply, 2}, m->found_key ? "OK" : "NOKEY");
+    fanout_report_partial(r, "MIGRATE may have moved some of the keys; check which are left");
     migration_free(m);
     request_release_parent(r);
     request_done(r);
@@ -188,6 +189,8 @@ static void on_deleted(void *ctx, struct parsed_reply got)
 {
     struct migration *m = ctx;
     struct client *c = m->request->client;
+    m->request->fanout.changed |=
+        got.type == REPLY_TYPE_ARRAY || got.status == REPLY_STATUS_UNKNOWN;
     if (failed_here(m, got)) return;
     if (got.type == REPLY_TYPE_ARRAY) {
         uint32_t group = m->node->slot_group[node_slot(m->node, current_key(m))];

@@ -7,7 +7,6 @@
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/command/follow.h"
 #include "redis/command/scan.h"
 
 #include <stdio.h>
@@ -236,15 +235,6 @@ static void delete_add(struct request *p, struct parsed_reply got)
         while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
         if (count > 1) delete_send(p, "unlink", v, count, node_slot(p->node, v[1]));
         mem_free(v);
-    } else if (!p->fanout.sum && follow_is_refusal(got.bytes)) {
-        reply_error_bytes(&(struct reply){&p->reply, p->version}, got.bytes);
-        p->fanout.failed = true;
-    } else {
-        reply_errorf(&(struct reply){&p->reply, p->version},
-                     "UNKNOWN at least %lld keys were deleted, but not all; send the command "
-                     "again. The last step failed with: %.*s",
-                     (long long)p->fanout.sum, (int)got.bytes.size, (const char *)got.bytes.data);
-        p->fanout.failed = true;
     }
 }
 
@@ -282,11 +272,27 @@ void request_fanout(struct client *c, const struct command *cmd, const struct cm
     }
 }
 
+void fanout_report_partial(struct request *r, const char *state)
+{
+    static const char claim[] = "; nothing was changed";
+    struct buf unknown = {0};
+    struct parsed_reply got = request_outcome(r);
+    if (!r->fanout.changed || got.status == REPLY_STATUS_OK || MUTANT(partial_change_denied))
+        return;
+    const uint8_t *end = memmem(got.bytes.data, got.bytes.size, claim, sizeof claim - 1);
+    reply_errorf(&(struct reply){&unknown, r->version}, "UNKNOWN %s. A step failed with: %.*s",
+                 state, (int)(end ? (size_t)(end - got.bytes.data) : got.bytes.size),
+                 (const char *)got.bytes.data);
+    buf_deinit(&r->reply);
+    r->reply = unknown;
+}
+
 static void parent_finish(struct request *p)
 {
     struct buf combined = {0};
     struct reply out = {&combined, p->version};
     if (p->fanout.failed) {
+        fanout_report_partial(p, "some of the keys may have been deleted; send the command again");
         request_done(p);
         return;
     }
@@ -320,7 +326,7 @@ static void parent_add(struct request *p, struct bytes reply)
     enum cmd_fanout how = p->command->fanout;
     bool error = got.status != REPLY_STATUS_OK;
     if (p->fanout.failed) return;
-    if (p->fanout.deletes) {
+    if (p->fanout.deletes && !error) {
         delete_add(p, got);
     } else if (how == CMD_FANOUT_CURSOR && (!error || p->fanout.sum)) {
         scan_add(p, got);
@@ -341,8 +347,18 @@ static void parent_add(struct request *p, struct bytes reply)
     }
 }
 
+/* A group that cannot be wiped replies to a flush with an integer, and changes nothing. */
+static bool may_have_deleted(const struct request *child)
+{
+    struct parsed_reply got = request_outcome(child);
+    if (!child->writes) return false;
+    if (got.type == REPLY_TYPE_INTEGER) return child->parent->fanout.deletes && got.number > 0;
+    return got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
+}
+
 void fanout_child_done(struct request *parent, struct request *child)
 {
+    parent->fanout.changed |= may_have_deleted(child);
     parent_add(parent, buf_bytes(&child->reply));
     if (--parent->fanout.children) return;
     if (parent->abandoned)

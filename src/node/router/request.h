@@ -324,6 +324,10 @@ void fanout_adjust(struct request *child);
  * because the group currently serves slots. */
 bool fanout_includes(const struct group *g);
 void fanout_child_done(struct request *parent, struct request *child);
+/* For a command that works in steps: if its reply is an error although fanout.changed is set,
+ * replaces the reply by an UNKNOWN error (guarantee G5). That error consists of `state`, which
+ * describes the partial effect and the remedy, and of the failed step's error. */
+void fanout_report_partial(struct request *r, const char *state);
 
 /* ---- wait_replicas.c ---- */
 struct request *request_wait_replicas(struct client *c, const struct command *cmd,

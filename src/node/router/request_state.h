@@ -103,6 +103,7 @@ struct request_fanout {
     bool begun;    /* a child was forwarded or evaluated */
     bool failed;   /* the reply is final */
     bool deletes;  /* it deletes keys page by page */
+    bool changed;  /* a step has, or may have, taken effect, so only UNKNOWN may report a failure */
     bool overlaps; /* a merge has made the children's ranges overlap, so the read starts again */
     /* The request is a cross-group transaction that, as its client's pipeline blocker, does not
      * stop the parser yet (coordinator/txn_pipeline.c). */

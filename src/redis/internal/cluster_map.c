@@ -575,16 +575,17 @@ static void node_remove(struct map_change *c, struct ring_node *n)
         return;
     }
     if (leaving_refused(c, &l, "removing")) return;
-    if (n->state != RING_NODE_DEAD) {
+    bool marks = n->state != RING_NODE_DEAD; /* only UNKNOWN may follow a change (G5) */
+    if (marks) {
         n->state = RING_NODE_DEAD;
         n->since_ms = c->v->now_ms;
         map_put_node(c, n);
         map_change_end(c);
     }
     reply_errorf(c->out,
-                 "TRYAGAIN node %u is marked as dead, and its %u replicas are being rebuilt on "
+                 "%s node %u is marked as dead, and its %u replicas are being rebuilt on "
                  "other nodes; repeat the removal when none is left",
-                 n->id, l.replica_count);
+                 marks ? "UNKNOWN" : "TRYAGAIN", n->id, l.replica_count);
 }
 
 /* SYNOD NODE DRAIN|UNDRAIN|REMOVE id, SYNOD NODE CAPACITY id n */

@@ -1,0 +1,69 @@
+/* Commands that work group by group: only UNKNOWN may report a failure after a change (G5). Each
+ * group has one replica, so some groups are down while the second node is. */
+#include "cluster.h"
+#include "node/replica/replica.h"
+
+#define OK   "+OK\r\n"
+#define KEYS 32
+
+static struct client *begin(struct cluster *c)
+{
+    cluster_init(c, 2, 16, 1);
+    cluster_run(c, 2000);
+    assert_int_equal(cluster_leader(c, 0), 0);
+    struct client *k = client_open(c, 0);
+    for (int i = 0; i < KEYS; i++) client_sendf(k, "SET key%d 1", i), client_expect(k, OK);
+    return k;
+}
+
+static void stop_second_node(struct cluster *c)
+{
+    cluster_kill(c, 1);
+    cluster_run(c, 1000);
+}
+
+static void start_second_node(struct cluster *c)
+{
+    cluster_start(c, 1);
+    cluster_settle(c);
+    cluster_run(c, 12000); /* requests to its groups have timed out or arrived */
+}
+
+static void expect_error(struct client *k, const char *line, const char *start)
+{
+    struct buf storage = {0};
+    client_sendf(k, "%s", line);
+    for (int s = 0; s < 40 && !k->got.size; s++) cluster_run(k->cluster, 1000);
+    struct bytes reply = client_reply(k, &storage);
+    bool denies = memmem(reply.data, reply.size, "nothing was changed", 19);
+    if (!bytes_starts_with(reply, start) || (denies && bytes_starts_with(reply, "-UNKNOWN")))
+        fail_msg("%s: %.*s", line, (int)reply.size, reply.data);
+    buf_deinit(&storage);
+}
+
+TEST(a_command_that_reaches_only_some_groups_replies_unknown)
+{
+    static const char *const lines[] = {"FLUSHALL", "FLUSHDB", "SYNOD FOLLOW START"};
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        struct cluster c;
+        struct client *k = begin(&c);
+        stop_second_node(&c);
+        expect_error(k, lines[i], "-UNKNOWN");
+        cluster_deinit(&c);
+    }
+}
+
+/* While a feed exists, the first round of a flush only finds the databases that have keys. */
+TEST(a_flush_that_fails_before_its_first_deletion_changes_nothing)
+{
+    struct cluster c;
+    struct client *k = begin(&c);
+    client_check(k, "FEED CREATE f MATCH *", OK);
+    stop_second_node(&c);
+    expect_error(k, "FLUSHALL", "-CLUSTERDOWN");
+    start_second_node(&c);
+    client_check(k, "DBSIZE", ":32\r\n");
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
