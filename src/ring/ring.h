@@ -35,7 +35,7 @@
  * log or disk format is used only once the cluster version has reached the version that introduced
  * the format. The cluster version rises when every node reports support for the higher version, and
  * it never falls. docs/internals/formats.md lists the features of each version. */
-#define CLUSTER_VERSION 6 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION 7 /* the highest cluster version that this build supports */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */

@@ -66,4 +66,40 @@ TEST(a_flush_that_fails_before_its_first_deletion_changes_nothing)
     cluster_deinit(&c);
 }
 
+TEST(an_incomplete_change_of_a_feed_replies_unknown_and_a_rejected_one_never_happens)
+{
+    struct cluster c;
+    struct client *k = begin(&c);
+    stop_second_node(&c);
+    expect_error(k, "FEED CREATE f MATCH *", "-UNKNOWN");
+    expect_error(k, "FEED DROP f", "-UNKNOWN");
+    expect_error(k, "FEED CREATE f MATCH *", "-TRYAGAIN");
+    start_second_node(&c);
+    client_check(k, "FEED LIST", "*0\r\n");
+    cluster_deinit(&c);
+}
+
+/* The later command arrives while the earlier one is incomplete, and decides the final state. */
+static void race(const char *setup, const char *earlier, const char *later, const char *feeds)
+{
+    struct cluster c;
+    struct client *k = begin(&c), *other = client_open(&c, 0);
+    client_check(k, setup, OK);
+    world_link(c.w, 0, 1)->latency_ns = 10 * MILLISECOND;
+    client_sendf(k, "%s", earlier);
+    cluster_run(&c, 30);
+    assert_int_equal(k->got.size, 0);
+    client_check(other, later, OK);
+    client_expect(k, OK);
+    cluster_run(&c, 2000);
+    client_check(k, "FEED LIST", feeds);
+    cluster_deinit(&c);
+}
+
+TEST(concurrent_changes_of_a_feed_each_take_effect_once)
+{
+    race("FEED DROP f", "FEED CREATE f MATCH *", "FEED DROP f", "*0\r\n");
+    race("FEED CREATE f MATCH *", "FEED DROP f", "FEED CREATE f MATCH *", "*1\r\n$1\r\nf\r\n");
+}
+
 TEST_MAIN

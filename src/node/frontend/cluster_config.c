@@ -5,8 +5,12 @@
  *
  * The arguments of a pending request are those of the command for group 0. Its `cursor`
  * field holds the map epoch that it waits for. While that is 0, the command must still be sent, no
- * earlier than the time in `began`. */
+ * earlier than `retry_at`.
+ *
+ * FEED CREATE and FEED DROP take effect in steps. Group 0 accepts them with the id of the feed,
+ * which is kept in `sum`. The request then only polls that feed, and never repeats its change. */
 #include "node/frontend/server_commands.h"
+#include "redis/feed/catalog.h"
 
 #define RETRY_DELAY_NS (20 * MS)
 
@@ -14,6 +18,14 @@ static void finish(struct request *r)
 {
     request_release_parent(r);
     request_done(r);
+}
+
+/* Below FEED_AWAIT_CLUSTER_VERSION, a TRYAGAIN of a feed command may follow a change. */
+static bool may_hide_change(const struct request *r, struct parsed_reply got)
+{
+    return got.status == REPLY_STATUS_TRYAGAIN &&
+           node_cluster_version(r->node) < FEED_AWAIT_CLUSTER_VERSION &&
+           bytes_starts_with(bytes_str(r->frontend.setting_command), "synod|feed-");
 }
 
 static void on_reply(void *ctx, struct parsed_reply got)
@@ -24,12 +36,28 @@ static void on_reply(void *ctx, struct parsed_reply got)
     r->fanout.cursor = (uint64_t)epoch.number;
     r->frontend.retry_at = r->node->now + RETRY_DELAY_NS;
     list_push(&r->node->frontend.setting_changes, &r->link);
+    r->fanout.changed |= got.type == REPLY_TYPE_INTEGER || may_hide_change(r, got);
     if (done) {
         buf_append_bytes(&r->reply, got.bytes);
+    } else if (got.type == REPLY_TYPE_INTEGER) {
+        r->fanout.sum = got.number;
     } else if (!reply_is_retryable(got) || r->node->now > r->deadline) {
         reply_error_bytes(&(struct reply){&r->reply, 2}, got.bytes);
+        fanout_report_partial(r, "the change may still take effect; check `synod status`, and "
+                                 "repeat the command to wait for it");
         finish(r);
     }
+}
+
+static void send_step(struct request *r)
+{
+    char text[REPLY_I64_MAX];
+    struct bytes id = bytes_of(text, reply_format_i64(text, r->fanout.sum));
+    if (r->fanout.sum)
+        router_send_args(r->node, 0, "synod|feed-await", &id, 1, on_reply, r);
+    else
+        router_send_args(r->node, 0, r->frontend.setting_command, r->args.v, r->args.count,
+                         on_reply, r);
 }
 
 void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
@@ -67,8 +95,7 @@ void cluster_config_end_iteration(struct node *n)
                 (r->client && client_first_request(r->client) != r))
                 continue;
             list_remove(l);
-            router_send_args(n, 0, r->frontend.setting_command, r->args.v, r->args.count, on_reply,
-                             r);
+            send_step(r);
         } else if (all_nodes_have_epoch(n, r->fanout.cursor)) {
             finish(r);
         } else if (node_due(n, r->deadline)) {

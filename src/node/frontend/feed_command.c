@@ -27,7 +27,7 @@ void feed_put_info(struct node *n, struct buf *out)
                n->ring.has_feeds, t->recorded, t->relayed, events, bytes, lag_ms, t->overflows);
 }
 
-/* FEED CREATE and FEED DROP run in group 0, which replies TRYAGAIN until all groups are done. */
+/* FEED CREATE and FEED DROP run in group 0, and then wait until all groups are done. */
 static void local_feed_change(struct local_context *l)
 {
     cluster_config_send(l, l->handler->text, l->a->v + 2, l->a->count - 2);

@@ -1,8 +1,9 @@
 /* FEED LIST, and the internal commands that create and drop feeds and scan their initial data.
  * node/feeds/driver.c sends most of them. Each may be repeated. Numbers are decimal.
  *
- *   SYNOD FEED-CREATE name MATCH ...    group 0; TRYAGAIN until the feed is active
- *   SYNOD FEED-DROP name                group 0; TRYAGAIN until the feed is gone
+ *   SYNOD FEED-CREATE name MATCH ...    group 0; replies with the feed's id unless it is active
+ *   SYNOD FEED-DROP name                group 0; replies with the feed's id unless it is gone
+ *   SYNOD FEED-AWAIT id                 group 0; TRYAGAIN until that feed is active or gone
  *   SYNOD FEED-INSTALL slot catalog     replies with the next slot that needs the catalog
  *   SYNOD FEED-SETTLE version           group 0; all groups and streams reflect this version
  *   SYNOD FEED-SCAN slot feed cursor    replies with the next cursor, the group's time and the
@@ -16,6 +17,8 @@
 #define SCAN_KEYS_MAX  1000         /* visited by one FEED-SCAN */
 #define SCAN_BYTES_MAX (256u << 10) /* of its events */
 #define EVENT_BYTES    160          /* an estimate, without the key and the value */
+
+#define ERR_IN_PROGRESS "TRYAGAIN the change of the feed has not reached all groups yet"
 
 static uint64_t number_at(const struct cmd_args *a, uint32_t i)
 {
@@ -52,6 +55,17 @@ static void reply_done(struct edit *e)
     reply_ok(e->map.out);
 }
 
+/* The sender must now wait with FEED-AWAIT. A repeated FEED-CREATE or FEED-DROP could undo the
+ * command of another client, but older nodes know no other way to wait. */
+static void reply_in_progress(struct edit *e, uint64_t id)
+{
+    if (e->map.settings.cluster_version >= FEED_AWAIT_CLUSTER_VERSION &&
+        !MUTANT(feed_change_repeated))
+        reply_i64(e->map.out, (int64_t)id);
+    else
+        reply_error(e->map.out, ERR_IN_PROGRESS);
+}
+
 static void feed_create(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct edit e;
@@ -67,15 +81,15 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
     if (!old && e.catalog.count == FEEDS_MAX)
         return reply_errorf(out, "ERR the cluster has %d feeds, which is the limit; drop one first",
                             FEEDS_MAX);
-    if (!old) {
-        feed.id = e.map.settings.epoch + 1;
-        feed.created_ms = v->now_ms;
-        e.catalog.feed[e.catalog.count++] = feed;
-        edit_publish(&e);
-    }
-    reply_error(out, "TRYAGAIN the feed is being created, but has not reached all groups, or "
-                     "another client is dropping it; check "
-                     "`synod status`, and repeat the command to wait for it");
+    if (old && old->state == FEED_DROPPING)
+        return reply_error(out, "TRYAGAIN a feed with this name is still being dropped; nothing "
+                                "was changed, check `synod status` and repeat the command");
+    if (old) return reply_in_progress(&e, old->id);
+    feed.id = e.map.settings.epoch + 1;
+    feed.created_ms = v->now_ms;
+    e.catalog.feed[e.catalog.count++] = feed;
+    edit_publish(&e);
+    reply_in_progress(&e, feed.id);
 }
 
 static void feed_drop(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -84,12 +98,19 @@ static void feed_drop(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!edit_begin(&e, v, out)) return;
     struct feed *feed = feed_catalog_find_name(&e.catalog, a->v[2]);
     if (!feed) return reply_done(&e);
-    reply_error(out, "TRYAGAIN the feed is being dropped, but some group still has it, or another "
-                     "client is creating it; check "
-                     "`synod status`, and repeat the command to wait for it");
+    reply_in_progress(&e, feed->id);
     if (feed->state == FEED_DROPPING) return;
     feed->state = FEED_DROPPING;
     edit_publish(&e);
+}
+
+/* A feed that is being dropped never becomes active again, so one condition serves both changes. */
+static void feed_await(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct edit e;
+    if (!edit_begin(&e, v, out)) return;
+    const struct feed *feed = feed_catalog_find(&e.catalog, number_at(a, 2));
+    !feed || feed->state == FEED_ACTIVE ? reply_done(&e) : reply_error(out, ERR_IN_PROGRESS);
 }
 
 static void feed_settle(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -217,6 +238,8 @@ const struct command feed_commands[] = {
      .cluster_version = RING_FEEDS_CLUSTER_VERSION},
     INTERNAL("feed-append", 5, CMD_WRITE, 2, feed_sink_append,
              "Appends a group's events to the stream of a feed", CMD_IS_PLAIN),
+    INTERNAL("feed-await", 3, CMD_READONLY | CMD_SYSTEM, 0, feed_await,
+             "Checks whether a feed is active or gone", CMD_IS_PLAIN),
     AT_ORIGINAL("feed-create", -5, feed_create, "Adds a feed to the catalog"),
     AT_ORIGINAL("feed-drop", 3, feed_drop, "Begins to drop a feed"),
     INTERNAL("feed-info", 3, CMD_READONLY, 2, feed_sink_info, "Describes a feed", CMD_IS_PLAIN),
