@@ -185,10 +185,32 @@ TEST(a_lost_node_is_left_out_and_a_caller_may_disconnect_while_it_waits)
     cluster_run(&c, 10);
     assert_int_equal(k[1]->got.size, 0);
     uint64_t began = c.member[0].node->now;
-    client_check(k[0], "CLIENT KILL NAME b", ":1\r\n");
+    assert_memory_equal(ask(k[0], "CLIENT KILL NAME b"), "-UNKNOWN node 3", 15);
     assert_true(c.member[0].node->now - began < 2100 * MS);
     assert_string_equal(names(k[0], ""), "a");
     assert_string_equal(names(k[2], ""), "c");
+    cluster_deinit(&c);
+}
+
+TEST(a_command_that_a_stalled_node_runs_later_replies_unknown)
+{
+    struct cluster c;
+    struct client *k[3];
+    begin(&c, k);
+    long long id = id_of(k[2]);
+    client_sendf(k[2], "BLPOP q 0");
+    cluster_run(&c, 100);
+    world_pause(c.w, 2, 60000 * MILLISECOND);
+    client_sendf(k[1], "CLIENT UNBLOCK %lld", id);
+    assert_memory_equal(ask(k[0], "CLIENT KILL 10.9.9.9:1"), "-UNKNOWN node 3", 15);
+    client_expect(k[1], "-UNKNOWN node 3");
+    cluster_run(&c, 500); /* from now on, node 3 is sent nothing */
+    client_check(k[0], "CLIENT KILL 10.9.9.9:1", "-ERR No such client\r\n");
+    assert_memory_equal(ask(k[0], "CLIENT PAUSE 1 WRITE"), "-UNKNOWN node 3", 15);
+    world_resume(c.w, 2);
+    cluster_run(&c, 2000);
+    client_check(k[0], "CLIENT UNPAUSE", OK);
+    client_check(k[0], "MULTI\r\nCLIENT KILL 10.9.9.9:1\r\nEXEC", OK QUEUED "*1\r\n-UNKNOWN");
     cluster_deinit(&c);
 }
 

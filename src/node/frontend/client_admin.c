@@ -164,17 +164,48 @@ static bool kill_run(struct local_context *l, uint16_t from, struct client_resul
     return valid;
 }
 
-static bool count_reply(struct local_context *l, const struct client_result *sum, struct request *r)
+/* Replies UNKNOWN and returns true unless `node` is 0. */
+static bool reply_unconfirmed(struct local_context *l, uint16_t node)
 {
-    (void)r;
-    reply_i64(l->out, (int64_t)sum->count);
+    if (!node || MUTANT(client_call_hides_silent_node)) return false;
+    reply_errorf(l->out,
+                 "UNKNOWN node %u did not confirm the command; the nodes that replied have applied "
+                 "it. Repeat it when `synod status` shows that node as up",
+                 node);
     return true;
 }
 
+/* A node that was never sent the call closes no connection, so the count is still true. */
 static bool kill_reply(struct local_context *l, const struct client_result *sum, struct request *r)
 {
-    if (l->a->count > 3) return count_reply(l, sum, r);
-    sum->count ? reply_ok(l->out) : reply_error(l->out, "ERR No such client");
+    (void)r;
+    bool by_address = l->a->count == 3;
+    if (by_address && sum->count) return reply_ok(l->out), true;
+    if (reply_unconfirmed(l, sum->unanswered)) return true;
+    if (!by_address)
+        reply_i64(l->out, (int64_t)sum->count);
+    else if (sum->unawaited)
+        reply_error(l->out, "UNKNOWN this node has no such client, and a transaction cannot wait "
+                            "for the other nodes; send the command outside MULTI");
+    else
+        reply_error(l->out, "ERR No such client");
+    return true;
+}
+
+static bool unblock_reply(struct local_context *l, const struct client_result *sum,
+                          struct request *r)
+{
+    (void)r;
+    if (sum->count || !reply_unconfirmed(l, sum->unanswered))
+        reply_i64(l->out, (int64_t)sum->count);
+    return true;
+}
+
+/* OK promises that the clients of every node are paused, or resumed. */
+static bool pause_reply(struct local_context *l, const struct client_result *sum, struct request *r)
+{
+    (void)r;
+    if (!reply_unconfirmed(l, sum->unanswered ? sum->unanswered : sum->unreached)) reply_ok(l->out);
     return true;
 }
 
@@ -223,11 +254,11 @@ static bool unpause_run(struct local_context *l, uint16_t from, struct client_re
 const struct client_call_type client_call_list = {CLIENT_CALL_LIST, 2, true, list_run, list_reply};
 const struct client_call_type client_call_kill = {CLIENT_CALL_KILL, 3, true, kill_run, kill_reply};
 const struct client_call_type client_call_unblock = {CLIENT_CALL_UNBLOCK, 3, false, unblock_run,
-                                                     count_reply};
+                                                     unblock_reply};
 const struct client_call_type client_call_pause = {CLIENT_CALL_PAUSE, 3, true, pause_run,
-                                                   client_call_reply_ok};
+                                                   pause_reply};
 const struct client_call_type client_call_unpause = {CLIENT_CALL_UNPAUSE, 2, true, unpause_run,
-                                                     client_call_reply_ok};
+                                                     pause_reply};
 
 static void local_client_list(struct local_context *l)
 {

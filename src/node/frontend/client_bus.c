@@ -66,6 +66,16 @@ bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, st
 
 /* ---- the caller's node ---- */
 
+static void leave_out(struct node *n, struct call *call, uint16_t id)
+{
+    uint8_t *progress = &call->progress[node_position(id)];
+    bool may_have_clients =
+        node_peer(n, id) && node_is_member(n, id) && node_row(n, id)->state != RING_NODE_DEAD;
+    if (*progress == NODE_SENT) call->sum.unanswered = id;
+    if (*progress == NODE_UNSENT && may_have_clients) call->sum.unreached = id;
+    *progress = NODE_DONE;
+}
+
 /* Sends the call to the nodes that lack it. Returns true if some node may still answer. */
 static bool call_advance(struct node *n, struct call *call)
 {
@@ -75,7 +85,7 @@ static bool call_advance(struct node *n, struct call *call)
         if (*progress == NODE_UNSENT &&
             client_bus_notify(n, i, call->type->message, buf_bytes(&call->message), BYTES("")))
             *progress = NODE_SENT;
-        if (!client_bus_reaches(n, i) && !(starting && node_peer(n, i))) *progress = NODE_DONE;
+        if (!client_bus_reaches(n, i) && !(starting && node_peer(n, i))) leave_out(n, call, i);
         waits |= *progress != NODE_DONE;
     }
     return waits;
@@ -94,6 +104,7 @@ static void call_finish(struct node *n, struct call *call)
     struct request *r = call->request;
     struct reply out = {&r->reply, r->version};
     struct local_context l = {r->client, n, r->command, &r->args, &out};
+    NODE_FOR_EACH (n, i) leave_out(n, call, i);
     if (!r->client || call->type->reply(&l, &call->sum, r)) {
         request_release_parent(r);
         request_done(r);
@@ -137,7 +148,9 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
     bool alone = node_cluster_version(n) < CLIENT_BUS_CLUSTER_VERSION ||
                  (call->type->per_node ? n->config.redirect && !call->type->ignores_redirect
                                        : call->sum.count > 0);
-    if (alone || !call_advance(n, call) || !local_may_wait(l)) {
+    bool waits = !alone && call_advance(n, call);
+    if (!waits || !local_may_wait(l)) {
+        call->sum.unawaited = waits;
         (void)call->type->reply(l, &call->sum, NULL);
         return call_free(call);
     }

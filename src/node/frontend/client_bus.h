@@ -4,7 +4,7 @@
  * becomes a call: the caller's node runs it on its own clients, sends it to every reachable node,
  * and adds up the results. No leader or majority is involved, so an operator can use these commands
  * during an outage. A node that is unreachable, or does not answer within two seconds, is left out
- * of the result.
+ * of the result, which records that.
  *
  *   client_bus.c          calls and notices between nodes
  *   client_frames.c       passes each received message to its handler
@@ -56,8 +56,11 @@ enum client_call_failure { CLIENT_CALL_OK, CLIENT_CALL_BUSY, CLIENT_CALL_TOO_LAR
 
 /* The result of a call on one node, or the sum of several. */
 struct client_result {
-    uint64_t count; /* clients that the call found */
-    uint16_t node;  /* a node whose count is not 0 */
+    uint64_t count;      /* clients that the call found */
+    uint16_t node;       /* a node whose count is not 0 */
+    uint16_t unanswered; /* a node that was sent the call, and may run it at any time; or 0 */
+    uint16_t unreached;  /* a node that was not sent the call, and is not known to be dead; or 0 */
+    bool unawaited;      /* other nodes run the call, but the reply cannot wait for them */
     enum client_call_failure failure;
     struct buf text;
 };
