@@ -5,6 +5,10 @@
 
 #include <jansson.h>
 
+/* From node/frontend/frontend.h, whose struct client clashes with that of the harness. */
+uint32_t cluster_leaderless_groups(struct node *n);
+bool cluster_has_any_leader(struct node *n);
+
 #define GROUPS 16
 
 static struct buf logs[CLUSTER_MAX]; /* lines "LEVEL message" */
@@ -206,6 +210,63 @@ TEST(a_hand_over_is_logged_and_never_reported_as_an_outage)
                             cluster_leader(&c, 0) + 1),
                      1);
     for (uint32_t i = 0; i < 5; i++) assert_int_equal(logged(i, "WARN") + logged(i, "ERROR"), 0);
+    end(&c);
+}
+
+/* Checks after every millisecond that the nodes other than `skipped` report no outage. This count
+ * decides /readyz and the cluster state. */
+static void expect_no_outage_for(struct cluster *c, int ms, uint32_t skipped)
+{
+    for (int at = 0; at < ms; at++) {
+        cluster_run(c, 1);
+        for (uint32_t i = 0; i < c->nodes; i++)
+            if (i != skipped && cluster_leaderless_groups(c->member[i].node))
+                fail_msg("node %u reports an outage after %d ms", i + 1, at);
+    }
+}
+
+TEST(a_short_pause_or_a_failover_is_not_an_outage)
+{
+    struct cluster c;
+    begin(&c, 3, 1);
+    uint32_t leader = cluster_leader(&c, 0);
+    world_pause(c.w, leader, 400 * MILLISECOND);
+    expect_no_outage_for(&c, 3000, UINT32_MAX);
+    leader = cluster_leader(&c, 0);
+    cluster_kill(&c, leader);
+    expect_no_outage_for(&c, 3000, leader);
+    end(&c);
+}
+
+TEST(planned_changes_are_not_an_outage)
+{
+    static const char *const changes[][2] = {{"SPLIT 1", ":4\r\n"},       {"MERGE 1", ":4\r\n"},
+                                             {"SPLIT 0", ":16388\r\n"},   {"MERGE 0", ":16388\r\n"},
+                                             {"TRANSFER 0 2", "+OK\r\n"}, {"MOVE 0 2 4", "+OK\r\n"},
+                                             {"MERGE 2", ":3\r\n"}};
+    struct cluster c;
+    begin(&c, 5, 4);
+    for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) {
+        client_sendf(clients[0], "SYNOD GROUP %s", changes[i][0]);
+        expect_no_outage_for(&c, 6000, UINT32_MAX);
+        client_expect(clients[0], changes[i][1]);
+    }
+    end(&c);
+}
+
+TEST(a_lost_majority_shows_after_a_second_and_at_once_after_a_restart)
+{
+    struct cluster c;
+    begin(&c, 3, 1);
+    uint32_t survivor = cluster_other(&c, 0);
+    for (uint32_t i = 0; i < 3; i++)
+        if (i != survivor) cluster_kill(&c, i);
+    cluster_run(&c, 1050);
+    assert_false(cluster_has_any_leader(c.member[survivor].node));
+    cluster_kill(&c, survivor);
+    cluster_start(&c, survivor);
+    for (int ms = 0; ms < 2000; ms += 10, cluster_run(&c, 10))
+        assert_false(cluster_has_any_leader(c.member[survivor].node));
     end(&c);
 }
 

@@ -75,6 +75,17 @@ static bool has_slots(const struct group *g)
     return g->slot_lo < g->slot_hi && g->node->slot_group[g->slot_lo] == g->id;
 }
 
+bool availability_is_outage(const struct group *g)
+{
+    const struct group_availability *a = &g->availability;
+    uint64_t first_served_at = g->node->cluster.availability.first_served_at;
+    if (MUTANT(short_gap_is_outage)) return !availability_leader(g);
+    if (availability_serving_node(g)) return false;
+    if (!a->lost_at) return !first_served_at || !has_slots(g); /* the next scan notices the gap */
+    bool split_off = first_served_at && a->lost_at > first_served_at;
+    return !(a->leader || split_off) || g->node->now >= a->lost_at + HANDOVER_GRACE;
+}
+
 /* ---- groups ---- */
 
 static void log_new_leader(struct group *g, uint16_t leader)
@@ -152,6 +163,8 @@ static uint64_t scan_group(struct group *g)
     }
     uint16_t leader = availability_serving_node(g);
     if (leader) {
+        struct availability *all = &g->node->cluster.availability;
+        if (!all->first_served_at) all->first_served_at = g->node->now;
         log_new_leader(g, leader);
         *a = (struct group_availability){.leader = leader};
         return UINT64_MAX;

@@ -53,6 +53,9 @@ uint16_t availability_serving_node(const struct group *g);
  * unavailable. For up to a second during a leader change it still returns the previous leader,
  * provided that the previous leader is reachable. */
 uint16_t availability_leader(const struct group *g);
+/* Returns true if the group has had no leader for a second, or none since this node started. A
+ * shorter gap, as in a failover, a split or a merge, only delays requests. */
+bool availability_is_outage(const struct group *g);
 /* Logs changes in the reachability of peers and in the leaders and availability of groups. */
 void availability_tick(struct node *n);
 

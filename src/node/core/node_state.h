@@ -29,6 +29,7 @@ struct availability { /* cluster/availability.c; times are node times in ns */
     uint64_t leader_epoch, scanned_at; /* both as of the last scan of the groups */
     uint64_t scan_at;                  /* the next scan, if nothing changes; UINT64_MAX: none */
     uint64_t ticked_at;                /* the last tick while the node was active; 0: none */
+    uint64_t first_served_at;          /* the first scan that found a leader; 0: none yet */
     uint64_t remind_at; /* next warning about peers that never connected; UINT64_MAX: none */
 };
 

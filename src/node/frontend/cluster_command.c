@@ -89,7 +89,7 @@ static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each 
 static void count_leaderless(void *ctx, struct group *g, int lo, int hi)
 {
     uint32_t *leaderless = ctx;
-    if (availability_leader(g)) return;
+    if (!availability_is_outage(g)) return;
     leaderless[0]++;
     leaderless[1] += (uint32_t)(hi - lo + 1);
 }
