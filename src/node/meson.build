@@ -13,7 +13,7 @@ node_sources = files(
   'groups/inspect.c', 'groups/flush.c', 'groups/groups.c', 'groups/scrub.c', 'groups/shadow.c',
   'router/staged_write.c', 'router/offload.c', 'router/router.c', 'router/last_reply.c', 'router/client_queue.c',
   'router/key_wait.c', 'router/request.c', 'router/flow_control.c', 'router/route.c', 'router/fanout.c',
-  'router/timeout.c', 'router/wait_replicas.c', 'router/publish_order.c',
+  'router/timeout.c', 'router/transition.c', 'router/wait_replicas.c', 'router/publish_order.c',
   'coordinator/db_snapshot.c', 'coordinator/snapshot_lease.c', 'coordinator/read_ahead.c', 'coordinator/txn_interactive.c',
   'coordinator/snapshot_stream.c', 'coordinator/txn_coordinator.c', 'coordinator/txn_offload.c', 'coordinator/txn_copy.c',
   'coordinator/txn_eval.c', 'coordinator/txn_gc.c', 'coordinator/txn_inspect.c', 'coordinator/txn_list.c', 'coordinator/txn_plan.c',

@@ -766,7 +766,7 @@ void txn_from_request(struct request *r)
     r->trace.enabled = r->keyed = false;
     r->group = UINT32_MAX;
     r->barrier = BARRIER_NONE;
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     r->sent = false;
     r->order.after_replies = r->order.publisher.epoch > 0; /* its messages get another sender */
     if (r->client && !r->client->pipeline_blocker) client_block_pipeline(r->client, r);

@@ -427,7 +427,7 @@ void txn_from_leader(struct request *r)
     lock_order_leave(&r->lock.claim);
     if (MUTANT(script_overtaken)) order_advance(r);
     list_remove(&r->link);
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     request_claim_parent(r);
     struct transaction *t = transaction_new(n, r);
     t->start = r->offload.age;

@@ -458,7 +458,7 @@ static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
     r->frontend.blocked->needs_probe = needs_probe;
     r->client->expects_to_block = true;
     r->frontend.blocked->deadline = until;
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     r->deadline = UINT64_MAX;
     request_set_parked(r, true);
     if (!r->client->pipeline_blocker) client_block_pipeline(r->client, r);

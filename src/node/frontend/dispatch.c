@@ -280,7 +280,7 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
     struct request *r = client_queue_request(c);
     request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     r->frontend.purpose = PURPOSE_SLEEP;
     request_set_deadline(r, c->node->now + ns);
     client_block_pipeline(c, r);

@@ -176,7 +176,7 @@ bool order_queue_behind(struct request *r)
     struct request *first =
         n->router.order_heads.count ? map_get(&n->router.order_heads, key_of(r)) : NULL;
     if (!first) return false;
-    r->state = REQUEST_WAITING;
+    request_set_state(r, REQUEST_WAITING);
     r->order.role = ORDER_FOLLOWER;
     list_push(&first->order.followers, &r->link);
     return true;

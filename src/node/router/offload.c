@@ -245,7 +245,7 @@ static void done(void *ctx)
     struct reply out = {&r->reply, r->version};
     node_begin_event(n);
     io_set_activity(n->io, r->command->name, r->group);
-    r->state = REQUEST_WAITING;
+    request_set_state(r, REQUEST_WAITING);
     if (r->abandoned) {
         request_free(r);
         return;
@@ -405,7 +405,7 @@ bool offload_step(struct request *r, struct group *g)
     if (g->shard->applied < a->after_position) return true;
     pin_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
-    r->state = REQUEST_FETCHING;
+    request_set_state(r, REQUEST_FETCHING);
     g->node->stats.offloaded++;
     budget_work_submit(g->node, &a->job);
     return true;

@@ -139,7 +139,7 @@ struct request *request_new_parent(struct client *c, const struct command *cmd,
     client_note_request_epoch(c);
     request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     c->pipeline_blocker = r;
     return r;
 }
@@ -315,17 +315,16 @@ static void keep_outcome_unknown(struct request *r)
 void request_done(struct request *r)
 {
     struct node *n = r->node;
-    ASSERT(r->state != REQUEST_FETCHING && r->state != REQUEST_DONE);
     if (r->failure.maybe_executed) keep_outcome_unknown(r);
     if (r->command->flags & CMD_LIBRARY && r->writes) n->scripts.changed_at = n->now;
     if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
-    r->state = REQUEST_DONE;
     if (r->offload.state) offload_free(r);
     lock_order_leave(&r->lock.claim);
     order_advance(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
+    request_set_state(r, REQUEST_DONE);
     if (r->client && n->hooks.router->intercept_reply(r)) return;
     request_wake(r);
     if (r->callback.visible_position_out)
@@ -484,7 +483,7 @@ void request_fetch(struct request *r, struct group *g)
 {
     struct view *v = &r->node->view;
     prefetch_other_keys(r);
-    r->state = REQUEST_FETCHING;
+    request_set_state(r, REQUEST_FETCHING);
     buf_clear(&r->fetch.lo);
     buf_clear(&r->fetch.hi);
     buf_append_bytes(&r->fetch.lo, buf_bytes(&v->miss.lo));
@@ -522,7 +521,7 @@ void request_wait(struct request *r, struct group *g)
 {
     struct list *before = &g->queue.waiting;
     list_remove(&r->link);
-    r->state = REQUEST_WAITING;
+    request_set_state(r, REQUEST_WAITING);
     while (before->prev != &g->queue.waiting &&
            is_older_lock(r, LIST_OF(before->prev, struct request, link)))
         before = before->prev;
@@ -584,7 +583,7 @@ void request_evaluated(struct request *r)
     order_advance(r);
     list_remove(&r->link);
     list_push(&n->router.evaluated, &r->link);
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     node_mark_replies_ready(n);
 }
 
@@ -795,7 +794,7 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
     struct request *r = ctx;
     struct node *n = r->node;
     node_begin_event(n);
-    r->state = REQUEST_WAITING;
+    request_set_state(r, REQUEST_WAITING);
     if (f->result == ENGINE_E_IO && !rebuild_on_read_error(group_of(n, r->group))) {
         buf_clear(&r->reply);
         replica_reply_io_error(&(struct reply){&r->reply, r->version});
@@ -862,7 +861,7 @@ bool request_forward(struct request *r, struct group *g)
     map_put(&n->router.by_id, r->id, r);
     r->forward.mapped = true;
     r->forward.to = leader;
-    r->state = REQUEST_FORWARDED;
+    request_set_state(r, REQUEST_FORWARDED);
     n->stats.forwarded++;
     return true;
 }
@@ -1299,7 +1298,7 @@ void request_peer_lost(struct peer *p)
     while ((l = list_pop(&p->forwarded))) {
         struct request *r = LIST_OF(l, struct request, link);
         unmap(r);
-        r->state = REQUEST_WAITING;
+        request_set_state(r, REQUEST_WAITING);
         if (r->writes) {
             request_fail(r, WIRE_UNKNOWN);
         } else {

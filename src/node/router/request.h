@@ -26,12 +26,14 @@ struct router_hooks {
     bool (*abandoned)(const struct request *r);
 };
 
+/* transition.c lists the legal transitions and the invariants of each state. */
 enum request_state {
-    REQUEST_WAITING,
-    REQUEST_FETCHING,
-    REQUEST_FORWARDED,
-    REQUEST_RUNNING,
-    REQUEST_DONE
+    REQUEST_NEW,       /* its creator is still filling it in */
+    REQUEST_WAITING,   /* for another attempt, at the leader or at forwarding */
+    REQUEST_FETCHING,  /* a pool thread reads from disk for it, or evaluates it */
+    REQUEST_FORWARDED, /* it awaits the reply of a remote leader */
+    REQUEST_RUNNING,   /* it awaits its reply barrier, its children, or another module */
+    REQUEST_DONE       /* it has its reply */
 };
 
 struct request {
@@ -101,6 +103,11 @@ struct request {
     struct buf messages;
     struct buf bytes, reply; /* must be last: a recycled request keeps their memory */
 };
+
+/* ---- transition.c ---- */
+/* Every change of r->state goes through this function, which asserts that the change is legal and
+ * that the invariants of the new state hold. */
+void request_set_state(struct request *r, enum request_state state);
 
 /* ---- request.c ---- */
 /* Handles a command that peer `p` forwarded on `conn`. If `frame` is not NULL, it contains the

@@ -76,7 +76,7 @@ struct request *router_new_local(struct node *n, const struct router_command *c)
 {
     struct request *r = request_of(n, c);
     r->group = UINT32_MAX;
-    r->state = REQUEST_RUNNING;
+    request_set_state(r, REQUEST_RUNNING);
     r->fanout.children = 1; /* keeps the deadline check from ending it */
     return r;
 }
