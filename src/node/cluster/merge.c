@@ -80,7 +80,9 @@ static void reconcile_seal(struct group *g)
     const struct group *left = NULL;
     for (uint32_t i = 0; i < g->node->group_count && !left; i++)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
+    /* a sealed group serves again only with the help of group 0 */
     bool may = left && all_live(g) && group_leader_node(left) &&
+               group_leader_is_reachable(g->node->group[0]) &&
                ring_same_nodes(&left->row.config, &g->config);
     if (may && (g->reconcile.reshape_position || txn_drain_for_reshape(g)))
         reconcile_propose_exclusive(g, run_seal);

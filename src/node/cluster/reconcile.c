@@ -271,6 +271,8 @@ static void run_split(void *ctx, struct view *v)
  * refer to groups by id (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
 {
+    /* nodes without a replica find the new group only through group 0 */
+    if (!group_leader_is_reachable(g->node->group[0])) return;
     if (g->reconcile.reshape_position || !txn_drain_for_reshape(g)) return;
     if (feed_outbox_prepare_split(g, g->row.split_at)) reconcile_propose_exclusive(g, run_split);
 }

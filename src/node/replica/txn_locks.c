@@ -12,6 +12,7 @@
     (200 * MS) /* for all keys of a group; other groups' writers wait meanwhile */
 #define TXN_PAUSE_DURATION (500 * MS)
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
+#define COMMIT_STUCK_AFTER (1000 * MS)  /* a commit takes a few log writes */
 #define RESHAPE_LAPSE      (2000 * MS)  /* a split or merge idle for this long was cancelled */
 
 struct txn_id txn_new_id(struct node *n)
@@ -161,11 +162,24 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     return position;
 }
 
+/* Returns true if a prepared or decided transaction is overdue, usually because another of its
+ * groups is down. Pausing other transactions would not end it. */
+static bool has_stuck_commit(const struct group *g)
+{
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
+        uint64_t since = o->committing_at > o->began_at ? o->committing_at : o->began_at;
+        if (o->state != LOCK_OPEN && g->node->now - since >= COMMIT_STUCK_AFTER)
+            return !MUTANT(drain_pauses_behind_stuck_commit);
+    }
+    return false;
+}
+
 /* Unprepared transactions are aborted, because they may be waiting for one that the pause
  * blocks. */
 bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
+    if (has_stuck_commit(g)) return false;
     g->txn_pause.until = g->node->now + TXN_PAUSE_DURATION;
     g->txn_pause.age = 0;
     group_mark_active(g);
