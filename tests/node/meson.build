@@ -56,6 +56,7 @@ foreach name : [
   'readonly',
   'rebuild',
   'requests',
+  'reshape',
   'restored',
   'script_pause',
   'seeds',

@@ -240,18 +240,21 @@ static void delete_add(struct request *p, struct parsed_reply got)
 
 /* ---- all fan-out commands ---- */
 
-/* Tries the groups in order, from a random one, until one returns a value or all have returned
- * nil. */
+/* Visits ranges of slots in order, from a random slot, until one returns a value or all have
+ * returned nil. `cursor` is the next slot, and `items` counts the visited slots. */
 static void fanout_next_group(struct request *parent)
 {
-    const struct node *n = parent->node;
-    while (parent->fanout.items++ < n->group_count) {
-        const struct group *g = n->group[parent->fanout.next_group++ % n->group_count];
-        if (!fanout_includes(g) || belongs_to_other_master(parent, g->id)) continue;
-        (void)fanout_child(parent, g->id, 0, 0);
-        return;
+    struct request_fanout *f = &parent->fanout;
+    while (f->items < SLOT_COUNT && !f->children) {
+        uint16_t lo = (uint16_t)f->cursor, hi = range_end(parent->node, lo, SLOT_COUNT);
+        f->items += hi - lo;
+        f->cursor = hi % SLOT_COUNT;
+        if (MUTANT(randomkey_names_group))
+            (void)fanout_child(parent, parent->node->slot_group[lo], 0, 0);
+        else
+            fanout_slots(parent, lo, hi);
     }
-    parent_finish(parent);
+    if (!f->children) parent_finish(parent);
 }
 
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -265,7 +268,7 @@ void request_fanout(struct client *c, const struct command *cmd, const struct cm
     } else if (cmd->fanout == CMD_FANOUT_FLUSH) {
         flush_begin(r);
     } else if (cmd->fanout == CMD_FANOUT_ANY) {
-        r->fanout.next_group = (uint32_t)prng_below(&n->random, n->group_count);
+        r->fanout.cursor = prng_below(&n->random, SLOT_COUNT);
         fanout_next_group(r);
     } else {
         fanout_all_slots(r);
@@ -363,10 +366,10 @@ void fanout_child_done(struct request *parent, struct request *child)
     if (--parent->fanout.children) return;
     if (parent->abandoned)
         request_free(parent);
-    else if (parent->fanout.overlaps && !parent->fanout.failed)
-        fanout_all_slots(parent);
     else if (parent->command->fanout == CMD_FANOUT_ANY && !parent->fanout.failed)
         fanout_next_group(parent);
+    else if (parent->fanout.overlaps && !parent->fanout.failed)
+        fanout_all_slots(parent);
     else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->fanout.failed &&
              parent->fanout.items && parent->fanout.cursor)
         scan_next(parent);

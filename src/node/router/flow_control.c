@@ -228,20 +228,29 @@ void order_advance(struct request *r)
 #define FENCE_DURATION (5000 * MS)
 #define FENCES_MAX     65536
 
-static void fence_put(const struct request *r, uint64_t stopped_id)
+static void fence_put(struct node *n, uint64_t key, uint64_t stopped_id)
 {
-    struct router_state *router = &r->node->router;
-    map_put(&router->order_fences, key_of(r), (void *)(uintptr_t)(stopped_id + 1));
-    router->order_fences_until = r->node->now + FENCE_DURATION;
+    map_put(&n->router.order_fences, key, (void *)(uintptr_t)(stopped_id + 1));
+    n->router.order_fences_until = n->now + FENCE_DURATION;
 }
 
 /* Only a client's requests share an order id (request_order_id). */
+static void fence_begin(struct node *n, uint64_t client, uint64_t key, uint64_t stopped_id)
+{
+    if (!client || client >> 63 || node_cluster_version(n) < 3) return;
+    if (n->router.order_fences.count >= FENCES_MAX) map_deinit(&n->router.order_fences);
+    fence_put(n, key, stopped_id);
+}
+
 void order_fence_set(const struct request *r)
 {
-    struct node *n = r->node;
-    if (!r->origin.client || r->origin.client >> 63 || node_cluster_version(n) < 3) return;
-    if (n->router.order_fences.count >= FENCES_MAX) map_deinit(&n->router.order_fences);
-    fence_put(r, 0);
+    fence_begin(r->node, r->origin.client, key_of(r), 0);
+}
+
+void order_fence_set_rejected(struct peer *p, const struct wire_command *w)
+{
+    if (MUTANT(new_leader_unfenced)) return;
+    fence_begin(p->node, w->client, order_key(p->id, w->client, w->group), w->id);
 }
 
 bool order_fence_stops(const struct request *r)
@@ -253,6 +262,6 @@ bool order_fence_stops(const struct request *r)
     if (r->origin.id < next_id)
         (void)map_remove(fences, key_of(r));
     else
-        fence_put(r, r->origin.id);
+        fence_put(r->node, key_of(r), r->origin.id);
     return r->origin.id >= next_id;
 }

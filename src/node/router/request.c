@@ -539,6 +539,22 @@ void request_start(struct request *r, uint32_t group)
     group_signal(g, WAIT_ANY_REASON);
 }
 
+static void note_attempt(struct request *r)
+{
+    r->forward.sent_at = r->node->now;
+    r->forward.group = r->group;
+}
+
+/* Returns true if the client's command `later` went to the same group as the latest attempt at `r`,
+ * and after it. Commands that went to different groups have no order (G6), even if a merge has
+ * since joined those groups. */
+static bool was_sent_behind(const struct request *later, const struct request *r)
+{
+    if (MUTANT(merge_orders_past_commands)) return true;
+    return later->group == r->forward.group &&
+           (!later->forward.sent_at || later->forward.sent_at >= r->forward.sent_at);
+}
+
 /* Returns true if a later command of the same client has run, or may have run, in the request's
  * group. */
 static bool later_command_started(const struct request *r)
@@ -580,6 +596,7 @@ void request_evaluated(struct request *r)
     struct node *n = r->node;
     if (r->trace.timeline)
         trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
+    r->forward.group = r->group;
     order_advance(r);
     list_remove(&r->link);
     list_push(&n->router.evaluated, &r->link);
@@ -684,6 +701,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     bool cheap_only = slice_is_over(n) && is_time_sliced(r);
+    note_attempt(r);
     enum eval_result result = run(r, g, cheap_only);
     if (result != EVAL_CACHE_MISS && result != EVAL_LONG_RUNNING && result != EVAL_LOCKED)
         lock_order_leave(&r->lock.claim);
@@ -862,6 +880,7 @@ bool request_forward(struct request *r, struct group *g)
     r->forward.mapped = true;
     r->forward.to = leader;
     request_set_state(r, REQUEST_FORWARDED);
+    note_attempt(r);
     n->stats.forwarded++;
     return true;
 }
@@ -907,7 +926,7 @@ static bool may_resend_in_order(const struct request *r)
     for (int requeue_reads = 0; requeue_reads < 2; requeue_reads++) {
         for (uint32_t i = (uint32_t)(r->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
             struct request *o = client_reply_at(c, i)->request;
-            if (!o || !same_group(o, r) ||
+            if (!o || !same_group(o, r) || !was_sent_behind(o, r) ||
                 !(o->state == REQUEST_DONE ? !o->failure.refused : o->credit.needed > 0))
                 continue;
             if (o->state != REQUEST_DONE || !is_plain_read(o)) return false;
@@ -918,7 +937,7 @@ static bool may_resend_in_order(const struct request *r)
 }
 
 /* The group was merged into another, which happens only after all its members have everything on
- * disk. A fan-out must fail, because it may have visited the absorbing group before the merge. */
+ * disk. Other requests that name a group are internal, and their senders retry. */
 static void group_was_merged(struct request *r)
 {
     if (r->wait.replicas)
@@ -1165,6 +1184,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
                    timeout >= 0;
     if (!admitted || !g || !(group_serves(g) || group_may_serve_soon(g))) {
+        if (admitted) order_fence_set_rejected(p, w);
         peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
         return;
     }

@@ -313,6 +313,9 @@ void order_advance(struct request *r);     /* lets the next request of its clien
  * client's commands that are already on their way must not overtake that request, so
  * order_fence_stops returns true for them, and the caller returns them with WIRE_FENCED. */
 void order_fence_set(const struct request *r);
+/* Like order_fence_set, for a command that is returned because this node does not lead its group.
+ * The node may have become the leader by the time that the client's next command arrives. */
+void order_fence_set_rejected(struct peer *p, const struct wire_command *w);
 bool order_fence_stops(const struct request *r);
 
 /* ---- fanout.c ---- */

@@ -57,6 +57,10 @@ struct request_owner {
 /* The state of a request that this node has forwarded to the node that leads its group
  * (request.c). */
 struct request_forwarding {
+    /* The time and the group of the latest attempt, also if this node evaluated it as the leader.
+     * The time is 0 if the command was evaluated before it had a request. */
+    uint64_t sent_at;
+    uint32_t group;
     uint16_t to; /* the leader's node */
     /* the leader replied that the slot has moved, but this node's cluster map does not show it
      * yet */
@@ -108,7 +112,7 @@ struct request_fanout {
     /* The request is a cross-group transaction that, as its client's pipeline blocker, does not
      * stop the parser yet (coordinator/txn_pipeline.c). */
     bool passable;
-    uint32_t children, next_group;
+    uint32_t children;
     int64_t sum;
     uint64_t items;
     uint64_t dbs;    /* a flush: the bit set of the databases to delete page by page */

@@ -1,0 +1,206 @@
+/* Splits, merges, replica moves and leader transfers in a healthy cluster must be invisible to
+ * clients: no error, no closed connection, no long stall, and no change of a pipeline's order.
+ * RESHAPE_RUNS sets the number of random schedules, and RESHAPE_SEED selects one. */
+#include "cluster.h"
+
+#include "redis/protocol/reply_parse.h"
+#include "ring/ring.h"
+
+#define NODES        4 /* with three replicas, so that one node has no replica of a group */
+#define KEYS         6 /* per client */
+#define PIPELINE_MAX 16
+#define STALL_MAX    (3 * SECOND)
+#define ANY          INT64_MIN
+
+struct expected {
+    int64_t number; /* the integer reply, or ANY for every reply but an error */
+    char command[160];
+};
+
+/* A client with its own counters. It knows their values, so every INCR checks the order. */
+struct pipeliner {
+    struct client *client;
+    struct prng *random;
+    uint64_t seed, progress_at;
+    uint32_t id, sent, received, tokens;
+    uint32_t script_key; /* the key of the pipeline's scripts; KEYS: it has none yet */
+    int64_t value[KEYS];
+    struct expected reply[4 * PIPELINE_MAX];
+};
+
+#define SEND(p, expected_number, ...)                                                              \
+    do {                                                                                           \
+        struct expected *e = &(p)->reply[(p)->sent++];                                             \
+        snprintf(e->command, sizeof e->command, __VA_ARGS__);                                      \
+        e->number = (expected_number);                                                             \
+        client_sendf((p)->client, "%s", e->command);                                               \
+    } while (0)
+
+/* The first `kinds` kinds of commands are used. The earlier ones do not stop the parser. */
+static void send_random(struct pipeliner *p, uint32_t kinds)
+{
+    static const char *const scans[] = {"DBSIZE", "KEYS *", "SCAN 0 COUNT 100", "RANDOMKEY"};
+    uint32_t a = (uint32_t)prng_below(p->random, KEYS), b = (a + 1) % KEYS, id = p->id;
+    int64_t *v = p->value;
+    uint64_t kind = prng_below(p->random, kinds);
+    /* A script may fail even without a change if a later command runs in another group (G6). */
+    if (p->script_key < KEYS) a = p->script_key, kind = kind < 3 ? kind : 5;
+    switch (kind) {
+    case 0: SEND(p, ++v[a], "INCR %u:%u", id, a); break;
+    case 1: SEND(p, ANY, "GET %u:%u", id, a); break;
+    case 2: SEND(p, ++v[a], "IDEMPOTENT t%u-%u INCR %u:%u", id, p->tokens++, id, a); break;
+    case 3:
+        v[a] += 100, v[b] += 100;
+        SEND(p, ANY, "MSET %u:%u %lld %u:%u %lld", id, a, (long long)v[a], id, b, (long long)v[b]);
+        break;
+    case 4:
+        v[a]++, v[b]++;
+        SEND(p, ANY, "MULTI");
+        SEND(p, ANY, "INCR %u:%u", id, a);
+        SEND(p, ANY, "INCR %u:%u", id, b);
+        SEND(p, ANY, "EXEC");
+        break;
+    case 5: /* the undeclared key is shared, because G6 does not order it with other commands */
+        p->script_key = a;
+        SEND(p, ++v[a],
+             "EVAL \"redis.call('INCR',ARGV[1]) return redis.call('INCR',KEYS[1])\" 1 %u:%u s%u",
+             id, a, b);
+        break;
+    case 6:
+        SEND(p, 1, "RPUSH list%u:%u x", id, a);
+        SEND(p, ANY, "BLPOP list%u:%u list%u:%u 0", id, b, id, a);
+        break;
+    default: SEND(p, ANY, "%s", scans[prng_below(p->random, 4)]);
+    }
+}
+
+static void receive(struct pipeliner *p, uint64_t now)
+{
+    struct buf *got = &p->client->got;
+    for (int64_t size; (size = reply_parse_size(buf_bytes(got))) > 0; p->progress_at = now) {
+        const struct expected *e = &p->reply[p->received++];
+        struct parsed_reply r = reply_parse(bytes_of(got->data, (size_t)size));
+        if (r.status != REPLY_STATUS_OK || (e->number != ANY && r.number != e->number))
+            fail_msg("seed %llu: %s replied %.*s, expected %lld", (unsigned long long)p->seed,
+                     e->command, (int)size, (const char *)got->data, (long long)e->number);
+        buf_drop_front(got, (size_t)size);
+    }
+    if (p->received < p->sent && (!p->client->conn || now - p->progress_at > STALL_MAX))
+        fail_msg("seed %llu: %s %s", (unsigned long long)p->seed, p->reply[p->received].command,
+                 p->client->conn ? "stalled" : "closed the connection");
+}
+
+static void step(struct pipeliner *p, uint32_t kinds)
+{
+    uint64_t now = world_now(p->client->cluster->w);
+    receive(p, now);
+    if (p->received < p->sent) return;
+    p->sent = p->received = 0;
+    p->script_key = KEYS;
+    p->progress_at = now;
+    for (uint64_t i = 1 + prng_below(p->random, PIPELINE_MAX); i; i--) send_random(p, kinds);
+}
+
+/* Requests a random change, and returns the number of groups. The change may be rejected. */
+static uint32_t request_change(struct client *admin, struct prng *random)
+{
+    const struct node *n = admin->cluster->member[0].node;
+    uint32_t id[64], count = 0;
+    struct ring_row row;
+    for (uint32_t i = 0; i < node_group_count(n); i++)
+        if (node_ring_row(n, RING_ROW_GROUP, node_group_id(n, i), &row) &&
+            row.group.state == RING_GROUP_SERVING)
+            id[count++] = row.group.id;
+    uint32_t group = id[prng_below(random, count)], kind = (uint32_t)prng_below(random, 8);
+    uint32_t from = 1 + (uint32_t)prng_below(random, NODES);
+    if (kind == 0)
+        client_sendf(admin, "SYNOD GROUP TRANSFER %u %u", group, from);
+    else if (kind == 1)
+        client_sendf(admin, "SYNOD GROUP MOVE %u %u %u", group, from, from % NODES + 1);
+    else
+        client_sendf(admin, "SYNOD GROUP %s %u", count > 2 + kind % 2 ? "MERGE" : "SPLIT", group);
+    return count;
+}
+
+static void run_schedule(uint64_t seed)
+{
+    struct cluster c;
+    struct prng random;
+    struct pipeliner p[NODES];
+    uint32_t splits = 0, merges = 0, groups = 2;
+    prng_init(&random, seed);
+    cluster_init(&c, NODES, groups, 3);
+    for (uint32_t i = 0; i < NODES; i++) {
+        world_disk(c.w, i)->write_ns = (1 + prng_below(&random, 4)) * MILLISECOND;
+        for (uint32_t to = 0; to < NODES; to++)
+            world_link(c.w, i, to)->latency_ns = 50 * MICROSECOND << prng_below(&random, 7);
+        p[i] = (struct pipeliner){client_open(&c, i), &random, seed, .id = i};
+    }
+    struct client *admin = client_open(&c, 0);
+    for (uint32_t tick = 0; splits < 4 || merges < 4; tick++) {
+        assert_true(tick < 20000);
+        for (uint32_t i = 0; i < NODES; i++) step(&p[i], 3 + (uint32_t)(seed + i) % 6);
+        cluster_run(&c, 5);
+        if (tick % 30) continue;
+        uint32_t count = request_change(admin, &random);
+        splits += count > groups, merges += count < groups;
+        groups = count;
+    }
+    for (uint32_t i = 0; i < NODES; i++)
+        for (; p[i].received < p[i].sent; cluster_run(&c, 5)) receive(&p[i], world_now(c.w));
+    cluster_deinit(&c);
+}
+
+TEST(random_pipelines_do_not_notice_changes_of_the_layout)
+{
+    const char *runs = getenv("RESHAPE_RUNS");
+    const char *seed = getenv("RESHAPE_SEED");
+    if (seed) return run_schedule(strtoull(seed, NULL, 10));
+    for (uint64_t i = 1; i <= (runs ? strtoull(runs, NULL, 10) : 6); i++) run_schedule(i);
+}
+
+/* The database is empty, so each RANDOMKEY visits all groups. */
+TEST(randomkey_does_not_fail_when_a_group_is_merged_away)
+{
+    struct cluster c;
+    struct ring_row row = {0};
+    cluster_init(&c, 3, 3, 3);
+    cluster_run(&c, 2000);
+    struct client *k = client_open(&c, 0);
+    client_sendf(client_open(&c, 0), "SYNOD GROUP MERGE 1");
+    for (int i = 0; !ring_is_merged_away(&row.group); i++) {
+        assert_true(i < 5000);
+        client_check(k, "RANDOMKEY", "$-1\r\n");
+        assert_true(node_ring_row(c.member[0].node, RING_ROW_GROUP, 2, &row));
+    }
+    cluster_deinit(&c);
+}
+
+/* Group 2 loses its majority while a transaction is prepared in group 1. */
+TEST(a_pending_split_does_not_stop_transactions_while_another_group_is_down)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 5, 5, 3); /* group i is on the nodes i, i + 1 and i + 2 */
+    cluster_run(&c, 3000);
+    uint32_t leader = cluster_leader(&c, 1);
+    struct client *k = client_open(&c, leader), *other = client_open(&c, leader);
+    client_check(k, "BEGIN", "+OK\r\n");
+    client_check(k, "MSET {b}1 1 {c}1 1 {d}1 1 {a}1 1", "+OK\r\n");
+    cluster_kill(&c, 3), cluster_kill(&c, 4);
+    client_sendf(k, "COMMIT");
+    cluster_run(&c, 4000);
+    client_sendf(other, "TXN LIST");
+    struct bytes list = client_reply(other, &reply);
+    assert_non_null(memmem(list.data, list.size, "prepared", 8));
+    client_sendf(other, "SYNOD GROUP SPLIT 1");
+    assert_int_equal(client_reply(other, &reply).data[0], ':');
+    cluster_run(&c, 2000);
+    client_sendf(other, "BEGIN\r\nINCR {b}free\r\nCOMMIT");
+    cluster_run(&c, 200);
+    EXPECT_BYTES(buf_bytes(&other->got), "+OK\r\n:1\r\n+OK\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
