@@ -241,7 +241,7 @@ TEST(a_short_pause_or_a_failover_is_not_an_outage)
 TEST(planned_changes_are_not_an_outage)
 {
     static const char *const changes[][2] = {{"SPLIT 1", ":4\r\n"},       {"MERGE 1", ":4\r\n"},
-                                             {"SPLIT 0", ":16388\r\n"},   {"MERGE 0", ":16388\r\n"},
+                                             {"SPLIT 2", ":16388\r\n"},   {"MERGE 2", ":16388\r\n"},
                                              {"TRANSFER 0 2", "+OK\r\n"}, {"MOVE 0 2 4", "+OK\r\n"},
                                              {"MERGE 2", ":3\r\n"}};
     struct cluster c;
