@@ -2,8 +2,8 @@
 # Usage: mutants.sh EXPLORER
 #
 # Checks that the explorer detects each deliberate snapshot bug (mutant), and finds no violation
-# without one. Prints one line per mutant, and fails if any survives. Mutants 116 (slot coverage)
-# and 117 (READONLY) are omitted, because the explorer does not model those features.
+# without one. Prints one line per mutant, and fails if any survives. The explorer does not model
+# slot coverage (db_snapshot_slots_unchecked) or READONLY (freeze_allows_follower_reads).
 explorer=$1 survivors=0
 
 . "$(dirname "$0")/../expect_detected.sh"

@@ -1,8 +1,8 @@
 /* hunt [--seeds N] [--seed S] [--reconfigure 1]
  *
- * Enables mutant N, a deliberately planted bug, and runs the randomized lease tests (duel.h) and
- * fault tests (storm.h) until one fails. The exit status is 1 if the mutant was detected and 0 if
- * it survived. With mutant 0, all runs must pass. */
+ * Runs the randomized lease tests (duel.h) and fault tests (storm.h) until one fails, with the
+ * planted bug that SYNOD_MUTANT names. The exit status is 1 if the bug was detected and 0 if it
+ * survived. Without a planted bug, all runs must pass. */
 #include "base/mutant.h"
 #include "duel.h"
 #include "storm.h"
