@@ -30,6 +30,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/lsan_interface.h>
+#endif
+
 #define SMALL_MEMORY  (512u << 20)
 #define JOB_SLOTS_MAX 8
 #define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
@@ -461,5 +465,8 @@ int server_run(const struct server_options *options)
     log_line(NULL, LOG_LEVEL_INFO, "stopped");
     /* Every acknowledged write is in the WAL, and the kernel reclaims memory and files. */
     fflush(NULL);
+#ifdef __SANITIZE_ADDRESS__
+    __lsan_do_leak_check(); /* _exit skips the check that ends a sanitized program */
+#endif
     _exit(EXIT_DONE);
 }
