@@ -8,6 +8,7 @@ name (backend): reason". All processes that it started are stopped when it ends.
 """
 import argparse
 import ctypes
+import hashlib
 import inspect
 import json
 import os
@@ -758,6 +759,8 @@ def options_parse(description):
     parser.add_argument("--hiredis", help="the hiredis test program (tests/clients)")
     parser.add_argument("--node-modules", help="directory for the npm packages (default: a temporary directory)")
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
+    parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the commit, "
+                        "unless SYNOD_TEST_BOTH_BACKENDS is set")
     parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
     parser.add_argument("--at-once", action="store_true", help="run both backends in parallel")
     parser.add_argument("--long", action="store_true", help="run the longer variants, for make soak")
@@ -834,6 +837,13 @@ def run_in_parallel(backends):
     return 0 if results <= {0, SKIPPED} else 1
 
 
+def backend_for(name):
+    """Returns one backend for a scenario. The choice is fixed for a commit and varies between commits."""
+    git = shutil.which("git")
+    commit = run([git, "-C", os.path.dirname(os.path.abspath(__file__)), "rev-parse", "HEAD"]).stdout if git else ""
+    return BACKENDS[hashlib.sha256((name + commit).encode()).digest()[0] % len(BACKENDS)]
+
+
 def main(description=None):
     options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
     signal.signal(signal.SIGALRM, on_timeout)
@@ -841,13 +851,16 @@ def main(description=None):
     if options.at_once and options.io == "both":
         return run_in_parallel(backends)
     forbidden = None
-    if "uring" in backends:
+    if "uring" in backends or options.one_backend:
         good, output = uring_works(options.synod)
         forbidden = None if good else output
+    one_backend = options.one_backend and not forbidden and not os.environ.get("SYNOD_TEST_BOTH_BACKENDS")
     results = []
     for fn, limit, supported in SCENARIOS:
         if options.only and options.only not in fn.__name__:
             continue
+        if one_backend and len(supported) > 1:
+            supported = (backend_for(fn.__name__),)
         for io in supported:
             if io in BACKENDS and io not in backends or not io and options.at_once and options.io != BACKENDS[0]:
                 continue
