@@ -30,7 +30,7 @@ PREFIX    ?= /usr/local
 RUN       ?=
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
-.PHONY: backup-test feed-test console-test helm-test migrate-test
+.PHONY: backup-test feed-test console-test helm-test migrate-test verify verify-full
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
     canary fuzz bench bench-backup bench-migrate bench-small check format deb deb-test dist dist-test container-test \
     install clean deps help
@@ -159,8 +159,16 @@ upgrade-test: program ## Test a rolling upgrade from earlier versions
 	    tests/real/encryption.py $(SYNOD) --before $$before/build/synod --only previous; \
 	done
 
-canary: all ## Check that the tests detect each deliberately planted bug
+canary: deps ## Check that the tests detect each deliberately planted bug
 	tools/canary
+
+verify: ## Run new simulator seeds, sanitizers and some planted bugs; record it in tests/verified.tsv
+	@tools/deps --test
+	tools/verify
+
+verify-full: ## Run all planted bugs, 2,000 seeds and the long targets; continues an interrupted run
+	@tools/deps --test
+	tools/verify --full
 
 fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
 	tools/deps --test

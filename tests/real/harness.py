@@ -13,6 +13,7 @@ import inspect
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -25,6 +26,7 @@ import traceback
 
 os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # every failed assertion must stop a server under test
 
+SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/verify
 SKIPPED = 77
 BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU
 BACKENDS = ("uring", "epoll")
@@ -504,6 +506,21 @@ class Cluster:
             status = n.ended(15)
             expect(status == 0, f"node {n.number} exited with {status}: {n.log_text()[-400:]}")
 
+    def check_sanitizers(self):
+        """Stops the running nodes in order, which starts their leak check. Fails if the log of any
+        node has a sanitizer's report, because a scenario may tolerate the death of a node.
+        """
+        running = [n for n in self.nodes if n.alive()]
+        for n in running:
+            n.resume()
+            n.signal(signal.SIGTERM)
+        for n in running:
+            n.ended(60)
+        for n in self.nodes:
+            log = n.log_text()
+            if report := re.search(r".*(: runtime error: |Sanitizer: |Sanitizer has encountered)", log):
+                raise AssertionError(f"node {n.number}: {log[report.start():][:4000]}")
+
     def destroy(self):
         for p in self.processes:
             if p.poll() is None:
@@ -790,6 +807,8 @@ def run_scenario(fn, limit, options, io):
     signal.alarm(limit)
     try:
         fn(env)
+        for cluster in env.clusters if SANITIZED else ():
+            cluster.check_sanitizers()
     except Skip as reason:
         result, why = "skip", f": {reason}"
     except ScenarioTimeout:
