@@ -861,7 +861,9 @@ TEST(a_snapshot_aborts_a_transaction_that_would_revive_data_that_it_omits)
                   "EVAL \"redis.call('SELECT', 1) return redis.call('PERSIST', 'a')\" 0", ":1\r\n",
                   ""},
                  {"HSET a f x g x\r\nHPEXPIRE a 500 FIELDS 1 f", "HPERSIST a FIELDS 1 f",
-                  "*1\r\n:1\r\n", "a:hash:2 "}};
+                  "*1\r\n:1\r\n", "a:hash:2 "},
+                 {"DEL a\r\nHSET a f x\r\nHPEXPIRE a 500 FIELDS 1 f", "HPERSIST a FIELDS 1 f",
+                  "*1\r\n:1\r\n", ""}};
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {

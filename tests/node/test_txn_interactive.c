@@ -387,7 +387,7 @@ TEST(an_expiry_time_that_the_transaction_has_set_does_not_abort_it)
     cluster_deinit(&c);
 }
 
-TEST(a_key_that_was_seen_as_expired_stays_deleted_after_rollback_to)
+TEST(data_that_was_seen_as_expired_stays_deleted_after_rollback_to)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -399,6 +399,11 @@ TEST(a_key_that_was_seen_as_expired_stays_deleted_after_rollback_to)
     client_check(k, "SET a 1 PX 500", "+OK\r\n");
     client_check(k, "BEGIN\r\nSAVEPOINT s\r\nGET a", "+OK\r\n+OK\r\n" NIL);
     client_check(k, "ROLLBACK TO s\r\nCOMMIT\r\nGET a", "+OK\r\n+OK\r\n" NIL);
+
+    client_check(k, "HSET a f 1 g 1\r\nHPEXPIRE a 500 FIELDS 1 f", ":2\r\n*1\r\n:1\r\n");
+    client_check(k, "BEGIN\r\nSAVEPOINT s\r\nHGET a f", "+OK\r\n+OK\r\n" NIL);
+    client_check(k, "HSET a h 1\r\nROLLBACK TO s\r\nCOMMIT", ":1\r\n+OK\r\n+OK\r\n");
+    client_check(k, "HKEYS a", "*1\r\n$1\r\ng\r\n");
     cluster_deinit(&c);
 }
 

@@ -359,8 +359,10 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
     struct view *v = s->t->view;
     v->reply = NULL;
     node_prepare_view(s->t->node, s->client->user_id, v);
-    if (!MUTANT(rollback_revives_expired)) object_rewind_except_expiry(v, s->savepoint[i - 1].mark);
-    if (v->missed || MUTANT(rollback_revives_expired)) view_rewind(v, s->savepoint[i - 1].mark);
+    if (MUTANT(rollback_revives_expired))
+        view_rewind(v, s->savepoint[i - 1].mark);
+    else
+        object_rewind_except_expiry(v, s->savepoint[i - 1].mark);
     savepoints_truncate(s, i);
     reply_ok(out);
 }

@@ -271,28 +271,41 @@ void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, 
 }
 
 /* Looks up every key that was deleted since the mark, which deletes the expired ones again. */
+/* Deletes the key of a meta row if it has expired, or else its expired fields. A miss shows that
+ * the evaluation has not read that data, so no client can have seen it as expired. */
+static void expire_again(struct view *v, struct bytes row)
+{
+    struct view_mark before = view_mark(v);
+    struct bytes key = keys_suffix(row, KEYS_META_HEAD);
+    struct object o;
+    v->db = keys_meta_db(row);
+    if (object_get(v, key, &o) == OBJECT_OK && !MUTANT(rollback_revives_field))
+        (void)fields_drop_expired(v, key, &o);
+    if (v->missed) view_rewind(v, before);
+}
+
 void object_rewind_except_expiry(struct view *v, struct view_mark to)
 {
-    if (v->counts.expired == to.expired) return view_rewind(v, to);
+    if (v->effects.size == to.effects) return view_rewind(v, to);
     struct reader r =
         reader_of(bytes_of(v->effects.data + to.effects, v->effects.size - to.effects));
-    struct buf deleted = {0};
+    struct buf written = {0};
     struct effect e;
-    struct object o;
+    struct view_counts counts = v->counts;
     uint8_t db = v->db;
     size_t facts = v->event_facts.size;
     while (effects_next(&r, &e) == 1)
-        if (e.op == EFFECT_DEL && keys_is_meta(e.key) && !keys_is_hidden_meta(e.key))
-            buf_blob(&deleted, e.key);
+        if ((e.op == EFFECT_DEL || e.op == EFFECT_PUT) && keys_is_meta(e.key) &&
+            !keys_is_hidden_meta(e.key))
+            buf_blob(&written, e.key);
     view_rewind(v, to);
-    for (r = reader_of(buf_bytes(&deleted)); reader_remaining(&r) && !v->missed;) {
-        struct bytes row = reader_blob(&r);
-        v->db = keys_meta_db(row);
-        (void)object_get(v, keys_suffix(row, KEYS_META_HEAD), &o);
-    }
+    for (r = reader_of(buf_bytes(&written)); reader_remaining(&r);)
+        expire_again(v, reader_blob(&r));
     v->db = db;
     v->event_facts.size = facts;
-    buf_deinit(&deleted);
+    v->counts.hits = counts.hits;
+    v->counts.keys_absent = counts.keys_absent;
+    buf_deinit(&written);
 }
 
 enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o)

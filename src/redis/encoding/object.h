@@ -86,9 +86,9 @@ enum object_result object_get_hidden(struct view *v, struct bytes key, struct ob
 struct access_info object_access(const struct view *v, const struct object *o);
 /* Replaces that history of the existing key `o`. */
 void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, uint8_t frequency);
-/* Undoes the writes since the savepoint, as view_rewind does, but keeps the deletion of keys that
- * were found expired. The client may learn that such a key was absent, so a node with a slower
- * clock must not find it again (guarantee G9). May leave the view with a miss. */
+/* Undoes the writes since the savepoint, as view_rewind does, but keeps the deletion of keys and
+ * hash fields that were found expired. The client may learn that they were absent, so a node with a
+ * slower clock must not find them again (guarantee G9). */
 void object_rewind_except_expiry(struct view *v, struct view_mark to);
 /* Lowers v->lifetime to the time at which the key or one of its fields expires. Ignores those that
  * have already expired. May leave the view with a miss. */

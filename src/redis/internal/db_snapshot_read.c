@@ -164,6 +164,15 @@ static void put_record(struct reading *r, const struct object *o)
     }
 }
 
+/* A hash whose fields have all expired keeps its record until it is swept. */
+static bool exists(struct view *v, const struct object *o)
+{
+    uint64_t count;
+    if (o->type != OBJECT_HASH || MUTANT(db_snapshot_lists_empty_hash))
+        return o->type != OBJECT_NONE;
+    return fields_count(v, o, &count) && count > 0;
+}
+
 static bool read_key(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct reading *r = ctx;
@@ -175,8 +184,7 @@ static bool read_key(void *ctx, uint64_t cursor, const struct object *o)
     }
     r->visited++;
     r->cursor = cursor;
-    if (o->type != OBJECT_NONE &&
-        (!options->filter || options->filter(options->ctx, o->key, o->type)))
+    if (exists(r->view, o) && (!options->filter || options->filter(options->ctx, o->key, o->type)))
         put_record(r, o);
     return !r->too_large && !r->view->missed;
 }
