@@ -70,6 +70,10 @@ static void send_random(struct pipeliner *p, uint32_t kinds)
         SEND(p, 1, "RPUSH list%u:%u x", id, a);
         SEND(p, ANY, "BLPOP list%u:%u list%u:%u 0", id, b, id, a);
         break;
+    case 7: /* the pattern names a key that a later command may write */
+        SEND(p, ANY, "SADD set%u:%u %u", id, a, b);
+        SEND(p, ANY, "SORT set%u:%u BY %u:*", id, a, id);
+        break;
     default: SEND(p, ANY, "%s", scans[prng_below(p->random, 4)]);
     }
 }
@@ -139,7 +143,7 @@ static void run_schedule(uint64_t seed)
     struct client *admin = client_open(&c, 0);
     for (uint32_t tick = 0; splits < 4 || merges < 4; tick++) {
         assert_true(tick < 20000);
-        for (uint32_t i = 0; i < NODES; i++) step(&p[i], 3 + (uint32_t)(seed + i) % 6);
+        for (uint32_t i = 0; i < NODES; i++) step(&p[i], 3 + (uint32_t)(seed + i) % 7);
         cluster_run(&c, 5);
         if (tick % 30) continue;
         uint32_t count = request_change(admin, &random);
@@ -157,6 +161,61 @@ TEST(random_pipelines_do_not_notice_changes_of_the_layout)
     const char *seed = getenv("RESHAPE_SEED");
     if (seed) return run_schedule(strtoull(seed, NULL, 10));
     for (uint64_t i = 1; i <= (runs ? strtoull(runs, NULL, 10) : 6); i++) run_schedule(i);
+}
+
+#define SPLIT      "SYNOD GROUP SPLIT 1" /* separates {a} from {d} */
+#define UNDECLARED "EVAL \"return redis.call('INCR', 'b')\" 1 {a}"
+
+/* Sends `first` and then 500 commands through a slow link, so that they reach the leader of {a}
+ * after `change`. A command is `before`, its number, and `after`. One commit takes 25 ms. Expects
+ * no error and the commands' order, and returns the time until the last reply in ms. */
+static uint64_t run_long_pipeline(const char *change, const char *first, const char *before,
+                                  const char *after)
+{
+    enum { COUNT = 500 };
+    struct cluster c;
+    struct buf text = {0}, reply = {0};
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 4000); /* leaderships have stopped moving */
+    uint32_t leader = cluster_leader(&c, 1), own = (leader + 1) % 3;
+    struct client *k = client_open(&c, own), *admin = client_open(&c, leader);
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 25 * MILLISECOND;
+    world_link(c.w, own, leader)->latency_ns = 250 * MILLISECOND;
+    buf_printf(&text, "%s\r\n", first);
+    for (int i = 1; i <= COUNT; i++) buf_printf(&text, "%s%d%s\r\n", before, i, after);
+    uint64_t began = world_now(c.w);
+    client_send(k, buf_bytes(&text));
+    cluster_run(&c, 1);
+    world_link(c.w, own, leader)->latency_ns = 100 * MICROSECOND;
+    client_sendf(admin, "%s", change);
+    for (int i = 0; i <= COUNT; i++) {
+        struct parsed_reply got = reply_parse(client_reply(k, &reply));
+        if (got.status != REPLY_STATUS_OK ||
+            (i && got.type == REPLY_TYPE_INTEGER && got.number != i))
+            fail_msg("%s%d%s replied %.*s", before, i, after, (int)reply.size, reply.data);
+    }
+    uint64_t ms = (world_now(c.w) - began) / MILLISECOND;
+    buf_deinit(&text), buf_deinit(&reply);
+    cluster_deinit(&c);
+    return ms;
+}
+
+TEST(pipelined_commands_that_return_as_transactions_share_commits)
+{
+    assert_in_range(run_long_pipeline(SPLIT, "PING", "MSET {a} 1 {d} ", ""), 250, 2000);
+    assert_in_range(run_long_pipeline("PING", "PING", UNDECLARED, ""), 250, 2000);
+}
+
+TEST(commands_that_return_behind_a_script_share_commits)
+{
+    assert_in_range(run_long_pipeline("PING", UNDECLARED, "RPUSH {a} ", ""), 250, 2000);
+    assert_in_range(run_long_pipeline("PING", UNDECLARED, "IDEMPOTENT t", " INCR {a}"), 250, 2000);
+}
+
+/* Transactions with tokens commit one by one. */
+TEST(a_returned_pipeline_does_not_time_out_while_it_makes_progress)
+{
+    assert_true(run_long_pipeline(SPLIT, "PING", "IDEMPOTENT t", " MSET {a} 1 {d} 1") > 10000);
 }
 
 /* The database is empty, so each RANDOMKEY visits all groups. */

@@ -5,7 +5,10 @@
  * Any other command stops the parser until all of them are done (frontend/dispatch.c).
  *
  * A pipelined request runs either in the batch of its predecessor, or after the predecessor is
- * done. The order of the connection is therefore kept. */
+ * done. The order of the connection is therefore kept.
+ *
+ * A forwarded pipeline returns if one of its commands turns out to span groups, as after a split.
+ * That command then takes the returned ones behind it into such a pipeline of transactions. */
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/script.h"
 
@@ -49,6 +52,53 @@ static bool follows_unsent_messages(const struct client *c, const struct request
     return false;
 }
 
+static bool is_unstarted(const struct queued_reply *entry)
+{
+    const struct request *r = entry->request;
+    if (!r) return !entry->evaluated_command;
+    return r->state == REQUEST_WAITING ||
+           (r->state == REQUEST_RUNNING && r->fanout.children && !r->fanout.begun);
+}
+
+/* Returns true for a command on keys that was sent to a leader, has returned, and may be batched.
+ */
+static bool is_returned(const struct request *r)
+{
+    const struct command *cmd = r->command;
+    const struct transaction *t = transaction_of(r);
+    bool plain = cmd->kind == CMD_IS_BATCH || !(cmd->flags & (CMD_INTERNAL | CMD_GROUP));
+    if (!plain || !r->forward.sent_at || !txn_may_batch(cmd, &r->args)) return false;
+    if (r->order.publisher.epoch) return false; /* it would wait for all earlier replies */
+    if (t)
+        return t->batching.role == TXN_BATCH_INELIGIBLE && !t->tries && !t->trace &&
+               !txn_queue_is_waiting(t);
+    return r->keyed && !r->trace.enabled && !r->offload.long_running && !r->staged &&
+           !r->frontend.purpose && !r->frontend.no_touch;
+}
+
+/* `head` is its client's oldest request. If none of the later ones has started, the returned ones
+ * among them keep their order as transactions, and share commits. */
+static void adopt_returned(struct transaction *head)
+{
+    const struct client *c = head->r->client;
+    uint32_t first = (uint32_t)(head->r->seq - c->replies.seq) + 1;
+    if (!is_returned(head->r) || head->node->config.no_txn_batching ||
+        MUTANT(returned_pipeline_not_batched))
+        return;
+    for (uint32_t i = first; i < c->replies.count; i++)
+        if (!is_unstarted(client_reply_at(c, i))) return;
+    for (uint32_t i = first, count = 0; i < c->replies.count && count < PIPELINED_MAX; i++) {
+        struct request *r = client_reply_at(c, i)->request;
+        if (!r) continue;
+        if (!is_returned(r)) return;
+        r->forward.cross_group = false;
+        if (!transaction_of(r)) txn_from_request(r);
+        head->batching.role = transaction_of(r)->batching.role = TXN_BATCH_ANY;
+        transaction_of(r)->batching.pipelined = true;
+        count++;
+    }
+}
+
 bool txn_pipeline_admit(struct transaction *t)
 {
     struct node *n = t->node;
@@ -56,6 +106,11 @@ bool txn_pipeline_admit(struct transaction *t)
     if (c && t->r->order.publisher.epoch && follows_unsent_messages(c, t->r))
         t->r->order.after_replies = true;
     if (transaction_must_wait(t)) return false;
+    if (c && !t->tries) {
+        request_renew_deadline(t->r, c);
+        if (t->deadline < t->r->deadline) t->deadline = t->r->deadline;
+        adopt_returned(t);
+    }
     if (!t->batching.pipelined || !c) return true;
     if (n->coordinator.stopping || follows_unsent_failure(c, t->r)) return false;
     if (!client_can_take_reply(c, t->r) && !MUTANT(batch_ignores_slow_reader)) {

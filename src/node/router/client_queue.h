@@ -98,6 +98,7 @@ struct client_requests {
     size_t reply_expected; /* expected size of their next reply, from earlier ones */
     /* the node's count of leader changes when the client's oldest request was created */
     uint64_t epoch;
+    uint64_t progress_at; /* when one of the requests was last executed */
 };
 
 /* State for detecting a client that has stopped reading its replies (frontend/client.c). */
@@ -310,6 +311,8 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
  * Returns NULL if there are no keys or they span groups. */
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
                          uint16_t *slot);
+/* Returns true if the command is or contains a SORT whose patterns may name keys of any group. */
+bool route_has_key_pattern(const struct command *cmd, const struct cmd_args *a);
 /* Returns true if a colocation rule gives one of the command's keys another slot than the one that
  * a Redis Cluster client computes. */
 bool route_has_colocated_key(const struct node *n, const struct command *cmd,

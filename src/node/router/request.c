@@ -34,6 +34,7 @@
     12 /* then read synchronously: a value larger than the cache would miss forever */
 /* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
 #define SCRIPT_RESTARTS_MAX     2
+#define FENCED_RESENDS_MAX      64u
 #define FETCH_KEYS              1024u
 #define FETCH_BYTES_PER_KEY     128u
 #define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
@@ -346,6 +347,8 @@ void request_done(struct request *r)
         r->callback.done(r->callback.ctx, request_outcome(r));
         request_free(r);
     } else if (r->client) {
+        if (!r->failure.gave_up && !r->failure.unknown && !r->failure.refused)
+            r->client->requests.progress_at = n->now;
         if (list_empty(&r->client->waiting))
             list_push(&n->clients.with_replies, &r->client->waiting);
         node_mark_replies_ready(n);
@@ -997,6 +1000,9 @@ static bool is_under_way(const struct request *r)
 static void resend_pipeline(const struct request *first, struct group *g)
 {
     const struct client *c = first->client;
+    /* Without a leader change, a fence has returned the requests, and the next may follow soon. */
+    uint32_t left = c->requests.epoch == g->node->leader_epoch ? FENCED_RESENDS_MAX : UINT32_MAX;
+    if (left < UINT32_MAX && MUTANT(fenced_pipeline_resent_singly)) return;
     if (!is_under_way(first) || MUTANT(pipeline_resent_singly)) return;
     for (uint32_t i = (uint32_t)(first->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
@@ -1008,7 +1014,7 @@ static void resend_pipeline(const struct request *first, struct group *g)
             (void)request_forward(r, g);
         else
             (void)request_evaluate(r, g);
-        if (!is_under_way(r)) return;
+        if (!is_under_way(r) || !--left) return;
     }
 }
 
@@ -1055,9 +1061,7 @@ static void request_try(struct request *r, struct group *g)
     if (r->parent) r->parent->fanout.begun = true;
     if (r->forward.cross_group) return resume_cross_group(r);
     if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
-    /* Without a leader change, the requests were returned by a fence, which may stop them again. */
-    bool resends =
-        r->client && r->client->requests.epoch != g->node->leader_epoch && may_resend_together(r);
+    bool resends = r->client && may_resend_together(r);
     if (group_serves(g)) {
         bool unread = r->credit.awaited || (r->client && !client_can_take_reply(r->client, r));
         /* do not hold locks while waiting for a slow client */
@@ -1421,6 +1425,12 @@ static bool deadline_is_paused(const struct request *r)
                           : c && client_is_slow_reader(c);
 }
 
+void request_renew_deadline(struct request *r, const struct client *c)
+{
+    uint64_t deadline = c->requests.progress_at + REQUEST_DEADLINE;
+    if (deadline > r->deadline && !MUTANT(pipeline_tail_times_out)) r->deadline = deadline;
+}
+
 /* All requests share one timer, because nearly all finish long before their deadline. */
 void request_check_deadlines(struct timer *timer)
 {
@@ -1436,6 +1446,10 @@ void request_check_deadlines(struct timer *timer)
         uint64_t passed =
             n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);
         bool paused = deadline_is_paused(r) && r->deadline < UINT64_MAX - passed;
+        const struct client *c = r->parent ? r->parent->client : r->client;
+        if (c && r->state == REQUEST_WAITING && r->wait_reason == WAIT_PIPELINE &&
+            !r->wait.replicas)
+            request_renew_deadline(r, c);
         request_set_deadline(r, r->deadline + (paused ? passed : 0));
         if (is_refused_early(r))
             time_out(r);

@@ -130,6 +130,9 @@ void request_release_evaluated(struct node *n);
  * another request of that client that has now returned. `c` may be NULL. */
 void request_wake_pipeline(const struct client *c);
 void request_set_deadline(struct request *r, uint64_t deadline);
+/* For a request that waits for its turn in the pipeline of `c`: counts its deadline from when the
+ * client's latest request was executed. A long pipeline then times out only if it stands still. */
+void request_renew_deadline(struct request *r, const struct client *c);
 void request_check_deadlines(struct timer *timer);
 void request_client_gone(struct node *n, struct client *c);
 void request_free(struct request *r);

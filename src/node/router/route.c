@@ -104,6 +104,24 @@ bool route_has_colocated_key(const struct node *n, const struct command *cmd,
     return s.found;
 }
 
+static void note_pattern(void *ctx, const struct command *cmd, const struct cmd_args *a)
+{
+    for (uint32_t i = 2; cmd->flags & CMD_UNDECLARED_KEYS && i < a->count; i++)
+        *(bool *)ctx |= a->v[i].size && memchr(a->v[i].data, '*', a->v[i].size);
+}
+
+bool route_has_key_pattern(const struct command *cmd, const struct cmd_args *a)
+{
+    struct cmd_args request;
+    bool found = false;
+    cmd = idempotency_unwrap(cmd, a, &request);
+    if (cmd->kind == CMD_IS_BATCH)
+        multi_commands(&request, note_pattern, &found);
+    else
+        note_pattern(&found, cmd, &request);
+    return found;
+}
+
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
