@@ -79,6 +79,23 @@ TEST(an_incomplete_change_of_a_feed_replies_unknown_and_a_rejected_one_never_hap
     cluster_deinit(&c);
 }
 
+TEST(a_change_of_a_feed_keeps_its_deadline_if_group_0_fails_meanwhile)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 16, 1);
+    cluster_run(&c, 2000);
+    assert_int_equal(cluster_leader(&c, 0), 0);
+    struct client *k = client_open(&c, 2);
+    stop_second_node(&c);
+    client_sendf(k, "FEED CREATE f MATCH *");
+    cluster_run(&c, 8000);
+    assert_int_equal(k->got.size, 0);
+    cluster_kill(&c, 0);
+    cluster_run(&c, 2600);
+    assert_true(bytes_starts_with(buf_bytes(&k->got), "-UNKNOWN"));
+    cluster_deinit(&c);
+}
+
 /* The later command arrives while the earlier one is incomplete, and decides the final state. */
 static void race(const char *setup, const char *earlier, const char *later, const char *feeds)
 {

@@ -12,7 +12,8 @@
 #include "node/frontend/server_commands.h"
 #include "redis/feed/catalog.h"
 
-#define RETRY_DELAY_NS (20 * MS)
+#define RETRY_DELAY_NS      (20 * MS)
+#define STEP_TIMEOUT_MIN_NS (500 * MS)
 
 static void finish(struct request *r)
 {
@@ -53,11 +54,15 @@ static void send_step(struct request *r)
 {
     char text[REPLY_I64_MAX];
     struct bytes id = bytes_of(text, reply_format_i64(text, r->fanout.sum));
-    if (r->fanout.sum)
-        router_send_args(r->node, 0, "synod|feed-await", &id, 1, on_reply, r);
-    else
-        router_send_args(r->node, 0, r->frontend.setting_command, r->args.v, r->args.count,
-                         on_reply, r);
+    uint64_t now = r->node->now;
+    if (r->client) request_renew_deadline(r, r->client);
+    uint64_t timeout =
+        r->deadline > now + STEP_TIMEOUT_MIN_NS ? r->deadline - now : STEP_TIMEOUT_MIN_NS;
+    struct router_command step = {
+        r->frontend.setting_command, r->args.v, r->args.count, on_reply, r, NULL, NULL, timeout};
+    if (r->fanout.sum) step.name = "synod|feed-await", step.arg = &id, step.count = 1;
+    if (MUTANT(setting_outlives_deadline)) step.timeout_ns = 0;
+    router_send(r->node, 0, &step);
 }
 
 void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
