@@ -166,9 +166,10 @@ TEST(random_pipelines_do_not_notice_changes_of_the_layout)
 #define SPLIT      "SYNOD GROUP SPLIT 1" /* separates {a} from {d} */
 #define UNDECLARED "EVAL \"return redis.call('INCR', 'b')\" 1 {a}"
 
-/* Sends `first` and then 500 commands through a slow link, so that they reach the leader of {a}
- * after `change`. A command is `before`, its number, and `after`. One commit takes 25 ms. Expects
- * no error and the commands' order, and returns the time until the last reply in ms. */
+/* Sends the one or two commands in `first`, and then 500 commands through a slow link, so that they
+ * reach the leader of {a} after `change`. A command is `before`, its number, and `after`. One
+ * commit takes 25 ms. Expects no error and the commands' order, and returns the time until the last
+ * reply in ms. */
 static uint64_t run_long_pipeline(const char *change, const char *first, const char *before,
                                   const char *after)
 {
@@ -188,6 +189,7 @@ static uint64_t run_long_pipeline(const char *change, const char *first, const c
     cluster_run(&c, 1);
     world_link(c.w, own, leader)->latency_ns = 100 * MICROSECOND;
     client_sendf(admin, "%s", change);
+    if (strchr(first, '\n')) client_expect(k, "+OK\r\n");
     for (int i = 0; i <= COUNT; i++) {
         struct parsed_reply got = reply_parse(client_reply(k, &reply));
         if (got.status != REPLY_STATUS_OK ||
@@ -210,6 +212,12 @@ TEST(commands_that_return_behind_a_script_share_commits)
 {
     assert_in_range(run_long_pipeline("PING", UNDECLARED, "RPUSH {a} ", ""), 250, 2000);
     assert_in_range(run_long_pipeline("PING", UNDECLARED, "IDEMPOTENT t", " INCR {a}"), 250, 2000);
+}
+
+/* The MSET is routed by {d}, which stays in its group, but it also writes {a}, which moves. */
+TEST(resent_commands_do_not_pass_a_command_whose_keys_a_split_has_separated)
+{
+    (void)run_long_pipeline(SPLIT, "SET {a} 1000\r\nMSET {d} 1 {a} 0", "IDEMPOTENT t", " INCR {a}");
 }
 
 /* Transactions with tokens commit one by one. */

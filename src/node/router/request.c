@@ -974,8 +974,14 @@ static void resume_cross_group(struct request *r)
 /* Returns true if the request's keys may be in other groups than that of its slot. */
 static bool may_span_groups(const struct request *r)
 {
-    return !r->keyed || r->forward.cross_group || r->forward.moved ||
-           script_known_cross_group(r->node, r->command, &r->args);
+    struct cmd_args inner;
+    uint16_t slot;
+    if (!r->keyed || r->forward.cross_group || r->forward.moved ||
+        script_known_cross_group(r->node, r->command, &r->args))
+        return true;
+    /* A split may have separated the keys since the request was routed. */
+    const struct command *cmd = idempotency_unwrap(r->command, &r->args, &inner);
+    return !route_keys(r->node, cmd, &inner, &slot) && !MUTANT(resend_passes_split_command);
 }
 
 /* Returns true for a returned request that may be in flight together with others. */
