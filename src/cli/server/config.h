@@ -99,8 +99,8 @@ struct server_options {
 int server_options_parse(struct server_options *options, struct options_text *text, int argc,
                          char **argv);
 
-/* Runs the node until SIGTERM or SIGINT, and then exits the process. Returns an exit status only if
- * startup fails. Defined in run.c. */
-int server_run(const struct server_options *options);
+/* Runs the node until SIGTERM or SIGINT, or until its startup fails, and then exits the process.
+ * Defined in run.c. */
+_Noreturn void server_run(const struct server_options *options);
 
 #endif

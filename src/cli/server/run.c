@@ -422,7 +422,18 @@ static void notify_systemd(void)
     close(fd);
 }
 
-int server_run(const struct server_options *options)
+/* Ends the process without closing the server, whose threads may still run. Every acknowledged
+ * write is in the WAL, and the kernel reclaims memory and files. */
+static _Noreturn void server_exit(int status)
+{
+    fflush(NULL);
+#ifdef __SANITIZE_ADDRESS__
+    __lsan_do_leak_check(); /* _exit skips the check that ends a sanitized program */
+#endif
+    _exit(status);
+}
+
+void server_run(const struct server_options *options)
 {
     struct server s = {.security = {options, log_line},
                        .encryption = {options, log_line, &s.security}};
@@ -440,10 +451,10 @@ int server_run(const struct server_options *options)
     int status = security_init(&s.security);
     if (status == EXIT_DONE) status = open_backup_store(&s, options);
     if (status == EXIT_DONE) status = redis_files_open(options, log_line);
-    if (status != EXIT_DONE) return status;
+    if (status != EXIT_DONE) server_exit(status);
     log_find(&s);
-    if (!server_open(&s, options, error, sizeof error)) return cli_fail("%s", error);
-    if (redis_files_publish(options, log_line) != EXIT_DONE) return EXIT_FAILED;
+    if (!server_open(&s, options, error, sizeof error)) server_exit(cli_fail("%s", error));
+    if (redis_files_publish(options, log_line) != EXIT_DONE) server_exit(EXIT_FAILED);
 
     s.inner = host_io(s.host)->client;
     host_io(s.host)->client = (struct io_client){server_end_iteration, &s};
@@ -463,10 +474,5 @@ int server_run(const struct server_options *options)
     }
     redis_files_remove(options);
     log_line(NULL, LOG_LEVEL_INFO, "stopped");
-    /* Every acknowledged write is in the WAL, and the kernel reclaims memory and files. */
-    fflush(NULL);
-#ifdef __SANITIZE_ADDRESS__
-    __lsan_do_leak_check(); /* _exit skips the check that ends a sanitized program */
-#endif
-    _exit(EXIT_DONE);
+    server_exit(EXIT_DONE);
 }

@@ -7,7 +7,7 @@ int cmd_server(int argc, char **argv)
     struct server_options options;
     struct options_text text = {0};
     int status = server_options_parse(&options, &text, argc, argv);
-    if (status == EXIT_DONE) status = server_run(&options);
+    if (status == EXIT_DONE) server_run(&options);
     options_text_free(&text);
     return status;
 }
