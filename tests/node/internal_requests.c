@@ -1,5 +1,6 @@
 /* Implements internal_requests.h. */
 #include "internal_requests.h"
+#include "node/cluster/cluster.h"
 #include "node/jobs/internal.h"
 #include "node/frontend/frontend.h"
 
@@ -53,4 +54,15 @@ uint64_t internal_next_tick(const struct node *n, uint32_t group)
 uint32_t internal_pin_count(const struct node *n)
 {
     return n->replicas.pin_count;
+}
+
+void internal_apply_row(struct node *n, const struct ring_row *row)
+{
+    ring_apply_row(n, row);
+}
+
+bool internal_has_replica(const struct node *n, uint32_t group)
+{
+    const struct group *g = group_find(n, group);
+    return g && g->replica;
 }

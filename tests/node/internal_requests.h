@@ -32,5 +32,9 @@ void internal_disable_job_owner(struct node *n);
 uint32_t internal_pin_count(const struct node *n);
 /* Returns the time for which the group's next tick is scheduled. */
 uint64_t internal_next_tick(const struct node *n, uint32_t group);
+/* Returns true if the node has a replica of the group, even one that it is removing. */
+bool internal_has_replica(const struct node *n, uint32_t group);
+/* Gives the node a row of the cluster map, as a peer's message would. */
+void internal_apply_row(struct node *n, const struct ring_row *row);
 
 #endif

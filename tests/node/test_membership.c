@@ -303,6 +303,43 @@ TEST(two_groups_merge_without_losing_keys)
     cluster_deinit(&c);
 }
 
+/* Until the merge is flushed, a restart needs the absorbed replica and its log. */
+TEST(an_absorbed_replica_is_kept_until_the_merge_is_flushed)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    fill(k, 0, 100);
+    merge(k);
+    struct node_group_view v;
+    for (int i = 0; i < 100000 && node_group(c.member[0].node, 2, &v); i++)
+        world_run(c.w, world_now(c.w) + 50000, NULL);
+    engine_mem_set_full(c.member[0].disk, true);
+    cluster_run(&c, 3000);
+    assert_true(internal_has_replica(c.member[0].node, 2));
+
+    engine_mem_set_full(c.member[0].disk, false);
+    cluster_run(&c, 5000);
+    assert_false(internal_has_replica(c.member[0].node, 2));
+    expect_all(k, 100);
+    cluster_deinit(&c);
+}
+
+/* A lagging peer or replica can deliver a row after its successor. */
+TEST(an_older_row_of_the_cluster_map_is_ignored)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 3);
+    await_booted(&c);
+    struct ring_row old = {RING_ROW_GROUP, .group = row_of(&c, 0, 1)};
+    merge(client_open(&c, 0));
+    await_merged(&c);
+    internal_apply_row(c.member[0].node, &old);
+    assert_int_equal(row_of(&c, 0, 1).slot_hi, SLOT_COUNT);
+    cluster_deinit(&c);
+}
+
 /* Both groups continue unchanged. */
 TEST(a_merge_is_cancelled_while_a_member_is_down)
 {

@@ -114,4 +114,27 @@ TEST(a_readonly_client_never_goes_back_in_time)
     cluster_deinit(&c);
 }
 
+/* A follower cannot know when its leader stops withholding replies, so it waits for the longest
+ * freeze (FREEZE_MAX_NS). */
+TEST(followers_serve_no_reads_while_a_snapshot_may_freeze_their_leader)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    struct client *k = lagging(&c, "READONLY MAXLAG 5000"), *other = client_open(&c, 1);
+    for (int i = 0; i < 4; i++) client_sendf(other, "SET %s 1", key[i]);
+    for (int i = 0; i < 4; i++) client_expect(other, "+OK\r\n");
+    client_sendf(other, "SNAPSHOT CREATE");
+    assert_int_equal(client_reply(other, &reply).data[0], '$');
+    cluster_run(&c, 50);
+    int64_t before = read_at_replicas(k);
+    for (int i = 0; i < 4; i++) assert_int_equal(read_number(k, key[i]), 1);
+    assert_int_equal(read_at_replicas(k), before);
+
+    cluster_run(&c, 500);
+    for (int i = 0; i < 4; i++) assert_int_equal(read_number(k, key[i]), 1);
+    assert_true(read_at_replicas(k) > before);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

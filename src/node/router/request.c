@@ -792,7 +792,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     r->lock.blocked = false;
     r->lock.wait = (struct lock_wait){0};
     /* An offloaded read starts again, because its state must also include this lock's end. */
-    if (obstacle == OBSTACLE_LOCKED && r->offload.state) offload_free(r);
+    if (obstacle == OBSTACLE_LOCKED && r->offload.state && !MUTANT(offload_ignores_prepared))
+        offload_free(r);
     if (obstacle != OBSTACLE_NONE) return wait_or_reject(r, g, obstacle);
     (void)waits_for(r, g, r->wait.replicas ? WAIT_REPLICAS : WAIT_APPLY);
     if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
