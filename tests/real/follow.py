@@ -76,7 +76,8 @@ def a_restored_cluster_is_writable_and_has_no_checkpoints(env):
     wait_point(c)
     expect(c.execute("SYNOD", "FOLLOW", "START") == 1)
     with attached(c.any()) as tool:
-        expect(tool.pipeline([("SET", "key", 1), ("SYNOD", "FOLLOW", "ADVANCE", "source", "", "1")]) == [b"OK"] * 2)
+        replies = tool.pipeline([("SET", "key", 1), ("SYNOD", "FOLLOW", "ADVANCE", "source", "", "1")])
+        expect(replies == [b"OK"] * 2, replies)
     point = wait_point(c)
     delete(c)
     restore(c, target, point)
