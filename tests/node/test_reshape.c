@@ -208,6 +208,12 @@ TEST(pipelined_commands_that_return_as_transactions_share_commits)
     assert_in_range(run_long_pipeline("PING", "PING", UNDECLARED, ""), 250, 2000);
 }
 
+/* About half of the commands span the two groups. */
+TEST(pipelined_msets_share_commits_even_if_some_have_only_one_group)
+{
+    assert_in_range(run_long_pipeline("PING", "PING", "MSET {a} 1 k", " 1"), 250, 2000);
+}
+
 TEST(commands_that_return_behind_a_script_share_commits)
 {
     assert_in_range(run_long_pipeline("PING", UNDECLARED, "RPUSH {a} ", ""), 250, 2000);

@@ -254,7 +254,7 @@ static bool waits_to_publish(struct client *c, const struct command *cmd, const 
 
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    return txn_may_batch(cmd, a) && route_is_cross_group(c, cmd, a);
+    return txn_may_batch(cmd, a) && route_is_multi_slot(c, cmd, a);
 }
 
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -263,8 +263,8 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);
     if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
-    /* A script that has passed a transaction must stay behind it, even if the script cache has just
-     * forgotten that the script spans groups. */
+    /* A command that has passed a transaction must stay behind it, even if it has only one group.
+     */
     if (slot == SLOT_CROSS_GROUP || (g && c->pipeline_blocker))
         txn_begin(c, cmd, a, traced);
     else if (g && (traced || !waits_to_publish(c, cmd, a, g, slot)))

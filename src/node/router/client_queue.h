@@ -302,8 +302,9 @@ bool script_known_cross_group(struct node *n, const struct command *cmd, const s
  * the command in the statistics from which the number of groups is chosen. */
 struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           int32_t *slot, struct reply *out);
-/* Returns true if route_group would report SLOT_CROSS_GROUP. Does not count the command. */
-bool route_is_cross_group(struct client *c, const struct command *cmd, const struct cmd_args *a);
+/* Returns true if the command's keys are in several slots, or route_group would report
+ * SLOT_CROSS_GROUP. Does not count the command. */
+bool route_is_multi_slot(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Returns the slot of the command's first key, or the slot that it names explicitly; -1 if there is
  * none. */
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a);

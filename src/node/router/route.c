@@ -132,9 +132,10 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
     return keys_of(cmd, &request, &k) ? k.slot : -1;
 }
 
+/* With `multi_slot`, only reports whether the command uses several slots, and does not count it. */
 static struct group *find_group(struct client *c, const struct command *cmd,
                                 const struct cmd_args *a, int32_t *slot, struct reply *out,
-                                bool counted)
+                                bool *multi_slot)
 {
     struct node *n = c->node;
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
@@ -165,7 +166,9 @@ static struct group *find_group(struct client *c, const struct command *cmd,
     bool cross_group = k.group == -2 || keyless || k.count > SINGLE_COMMAND_KEYS_MAX ||
                        (cmd->kind == CMD_IS_BATCH && script_scans_keyspace(cmd, &request)) ||
                        script_known_cross_group(n, cmd, &request);
-    if (counted) {
+    if (multi_slot) {
+        *multi_slot = cross_group || (k.multi_slot && !MUTANT(one_group_command_ends_batch));
+    } else {
         n->stats.keyed++;
         n->stats.multi_slot += k.multi_slot || cross_group || c->session;
     }
@@ -177,16 +180,17 @@ static struct group *find_group(struct client *c, const struct command *cmd,
 struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           int32_t *slot, struct reply *out)
 {
-    return find_group(c, cmd, a, slot, out, true);
+    return find_group(c, cmd, a, slot, out, NULL);
 }
 
-bool route_is_cross_group(struct client *c, const struct command *cmd, const struct cmd_args *a)
+bool route_is_multi_slot(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct buf error = {0};
     int32_t slot;
-    (void)find_group(c, cmd, a, &slot, &(struct reply){&error, 2}, false);
+    bool multi_slot = false;
+    (void)find_group(c, cmd, a, &slot, &(struct reply){&error, 2}, &multi_slot);
     buf_deinit(&error);
-    return slot == SLOT_CROSS_GROUP;
+    return multi_slot;
 }
 
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
