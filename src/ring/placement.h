@@ -23,8 +23,9 @@
  * R6. Each node's weight should equal its fair share. A node is rebalanced only if it deviates by
  *     more than the tolerance, and then to within half the tolerance if possible. A small drift
  *     therefore moves nothing, and a rebalanced node stays stable. Two voters are exchanged only if
- *     the net weight shifted is at least an eighth of the weight copied. This rule moves no voter
- *     of a group that has a voter on a down node.
+ *     the net weight shifted is at least an eighth of the weight copied. Every move or exchange
+ *     must also improve the balance by that much. This rule moves no voter of a group that has a
+ *     voter on a down node.
  * R7. A group's leader is on an active node if the group has a voter on one. For balance, a leader
  *     moves only from or to a node whose leader load deviates by more than the tolerance. One plan
  *     changes the known leaders of at most a quarter of the groups, apart from leaders that may no

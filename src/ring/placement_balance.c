@@ -11,6 +11,8 @@
  * unequal weight, which copies both in order to shift their difference. */
 #include "ring/placement_impl.h"
 
+#include "base/mutant.h"
+
 /* Maximum number of partners examined per step: once in the whole cluster, and once more in the
  * node's own zone. */
 #define PARTNERS_MAX 16
@@ -19,6 +21,8 @@
 /* An exchange may copy at most this many times the weight that it shifts. Otherwise two groups of
  * nearly equal size would swap nodes whenever one outgrows the other (seed 70413). */
 #define EXCHANGE_COPY_FACTOR_MAX 8
+/* Any step may copy at most this many times the weight by which it improves the balance. */
+#define GAIN_COPY_FACTOR_MAX 8
 
 static uint64_t larger(uint64_t a, uint64_t b)
 {
@@ -118,6 +122,23 @@ static bool leads_now(const struct plan *pl, uint32_t replica)
     return pl->in->groups[plan_replica_group(replica)].leader == node->id;
 }
 
+/* With few groups, a node may be beyond the tolerance in every placement. A step can then hand its
+ * excess to the partner for a tiny gain, and the next written key makes it worth handing back. */
+static bool is_worth_copying(const struct plan *pl, uint16_t subject, uint16_t partner,
+                             const struct step *step)
+{
+    const struct plan_outcome *o = &step->outcome;
+    uint64_t target = pl->shares.target[subject];
+    if (!target || MUTANT(placement_moves_for_any_gain)) return true;
+    uint64_t before = deviation(pl, subject), after = larger(o->subject, o->partner);
+    if (o->verdict == PLAN_GOOD) {
+        uint64_t partner_was = deviation(pl, partner);
+        before += partner_was > o->partner ? partner_was - o->partner : 0;
+        after = o->subject;
+    }
+    return (before - after) * GAIN_COPY_FACTOR_MAX >= shares_fill(step->copied, target);
+}
+
 static void consider_single(const struct plan *pl, uint16_t subject, uint16_t partner,
                             struct step *best)
 {
@@ -128,6 +149,7 @@ static void consider_single(const struct plan *pl, uint16_t subject, uint16_t pa
         step.outcome = plan_evaluate_shift(pl, subject, partner, weight_of(pl, s));
         if (step.outcome.verdict == PLAN_WORSE) continue;
         step.copied = copied_of(pl, s);
+        if (!is_worth_copying(pl, subject, partner, &step)) continue;
         step.leads = leads_now(pl, s);
         if (step_is_better(pl, &step, best) && may_move(pl, s) && may_go(pl, s, to)) *best = step;
     }
@@ -149,6 +171,7 @@ static void consider_exchange(const struct plan *pl, uint16_t subject, uint16_t 
             step.copied = copied_of(pl, s) + copied_of(pl, b);
             if ((weight_of(pl, s) - weight_of(pl, b)) * EXCHANGE_COPY_FACTOR_MAX < step.copied)
                 continue;
+            if (!is_worth_copying(pl, subject, partner, &step)) continue;
             step.leads = leads_now(pl, s) || leads_now(pl, b);
             if (step_is_better(pl, &step, best) && may_move(pl, b) && may_go(pl, b, from))
                 *best = step;

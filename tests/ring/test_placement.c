@@ -753,6 +753,27 @@ TEST(groups_of_nearly_equal_size_are_not_exchanged)
     free(w);
 }
 
+/* No placement of these groups is within the tolerance, and their sizes vary by a few keys. */
+TEST(replicas_settle_although_no_placement_is_balanced_and_sizes_fluctuate)
+{
+    static const uint32_t capacity[] = {338, 100, 100, 100, 54, 100};
+    static const uint64_t size_min[] = {0, 16, 21, 21, 20};
+    struct world *w = world_new(6, 5, 3);
+    struct prng random;
+    size_t moved = 0;
+    prng_init(&random, 1);
+    w->in.options.count_part = 3;
+    for (size_t i = 0; i < 6; i++) w->node[i].capacity = capacity[i], w->node[i].zone = 0;
+    for (int round = 0; round < 1000; round++) {
+        for (size_t g = 0; g < 5; g++) w->group[g].size = size_min[g] + prng_below(&random, 5);
+        plan(w);
+        adopt(w);
+        if (round >= 100) moved += w->sum.replicas_moved;
+    }
+    assert_int_equal(moved, 0);
+    free(w);
+}
+
 TEST(rebalancing_prefers_newly_placed_replicas_to_existing_ones)
 {
     struct world *w = world_new(2, 101, 1);
