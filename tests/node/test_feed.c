@@ -463,6 +463,30 @@ TEST(markers_do_not_displace_the_events_of_a_quiet_feed)
     tear_down(&f);
 }
 
+#define LARGE_MULTI "MULTI;EVAL \"redis.call('SET',KEYS[1],('x'):rep(%zu))\" 1 {a};SET {b} 1"
+
+TEST(a_cross_group_transaction_that_is_too_large_for_a_feed_is_told_the_limit_that_applies)
+{
+    struct fixture f = {.last_id = "0"};
+    char line[128], error[160];
+    cluster_init(&f.c, 1, GROUPS, 1);
+    f.k = client_open(&f.c, 0);
+    size_t limit_kib = (f.c.member[0].node->replicas.effects_max - 4096) / 3 >> 10;
+    run(&f, "FEED CREATE f MATCH other");
+    snprintf(line, sizeof line, LARGE_MULTI, (limit_kib + 1) << 10);
+    run(&f, line);
+    snprintf(error, sizeof error,
+             "more than %zu KiB in one group, the limit for a cross-group or BEGIN transaction "
+             "while a change feed exists",
+             limit_kib);
+    expect_reply(&f, "EXEC", error);
+    expect_reply(&f, "EXISTS {a} {b}", ":0");
+    snprintf(line, sizeof line, LARGE_MULTI, (limit_kib - 1) << 10);
+    run(&f, line);
+    expect_reply(&f, "EXEC", "+OK");
+    tear_down(&f);
+}
+
 TEST(a_cross_group_transaction_whose_events_do_not_fit_is_refused_and_the_feed_continues)
 {
     struct fixture f = {.last_id = "0"};

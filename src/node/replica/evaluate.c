@@ -176,10 +176,11 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
             out, "ERR the reply is larger than %zu MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
             node_size_limit(n, REPLY_MAX) >> 20);
     else if (v->refused == VIEW_EFFECTS_TOO_LARGE)
-        reply_errorf(out,
-                     "ERR the command would write more than %zu KiB at once; nothing was changed, "
-                     "do it in parts",
-                     effects_max >> 10);
+        reply_errorf(
+            out,
+            "ERR the command would write more than %zu KiB at once%s; nothing was changed, "
+            "do it in parts",
+            effects_max >> 10, v->feed.notes ? ", including change feed events" : "");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_error(out, ERR_DATA_LIMIT);
     else if (follow_error(v->refused))

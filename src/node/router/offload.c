@@ -289,7 +289,7 @@ static void done(void *ctx)
         else if (a->failed)
             replica_reply_io_error(&out);
         else
-            replica_reply_refused(n, &out, &a->view, 0);
+            replica_reply_refused(n, &out, &a->view, a->view.effects_max);
     } else if (!delete_expired(a)) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */

@@ -311,8 +311,13 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!follow_permits_commit(v, r.effects)) return;
     /* The commit cannot be refused, and also writes the events of change feeds. The leader measures
      * those of the present feeds (txn_preview_commit), but further feeds may begin meanwhile. */
-    if (a->v[4].size * (v->feed.notes ? 3 : 1) + RECORD_SPARE > v->effects_max) {
-        v->refused = VIEW_EFFECTS_TOO_LARGE;
+    size_t room = v->effects_max > RECORD_SPARE ? v->effects_max - RECORD_SPARE : 0;
+    size_t record_max = v->feed.notes ? room / 3 : room;
+    if (a->v[4].size > record_max) {
+        reply_errorf(out,
+                     "ERR the command would write more than %zu KiB in one group, the limit for a "
+                     "cross-group or BEGIN transaction%s; nothing was changed, do it in parts",
+                     record_max >> 10, v->feed.notes ? " while a change feed exists" : "");
         return;
     }
     if (v->objids.exhausted && write_set_needs_objids(r.effects)) {

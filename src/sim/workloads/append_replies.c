@@ -271,8 +271,13 @@ static void note_progress(struct append_workload *a, struct list_client *t,
     if (!t->final_in_other_db) t->final_key_count = 0;
 }
 
+/* While a change feed exists, a prepared transaction may fill only a third of a log entry. Every
+ * ballast exceeds that. */
 static bool is_size_error(const struct list_request *r, struct bytes text)
 {
+    bool has_ballast = false;
+    for (uint32_t i = 0; i < r->ops; i++) has_ballast |= r->op[i].kind == OP_BALLAST;
+    if (has_ballast && reply_find(text, "while a change feed exists").data) return true;
     return r->oversized && reply_find(text, "would write").data;
 }
 
