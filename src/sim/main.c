@@ -16,8 +16,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define WORKERS_MAX  64
-#define SEED_SECONDS 600 /* seconds of CPU time after which a seed counts as hung */
+#define WORKERS_MAX         64
+#define SEED_SECONDS        600 /* seconds of CPU time after which a seed counts as hung */
+#define UNDECIDED_ALLOWANCE 2   /* seeds per batch; see total_is_decided */
 
 struct settings {
     struct sim_options run;
@@ -103,6 +104,19 @@ static void total_print(const struct total *t, double seconds)
                    (unsigned long long)t->by_class[c]);
     printf("%llu seeds passed, %llu failed\n", (unsigned long long)t->passed,
            (unsigned long long)t->failed);
+}
+
+/* Prints the number of seeds whose linearizability check ran out of steps. Returns false if it
+ * exceeds both 1 % of the seeds and the allowance for small batches. */
+static bool total_is_decided(const struct total *t, bool quiet)
+{
+    uint64_t undecided = t->seeds.checks_undecided, seeds = t->passed + t->failed;
+    bool good = undecided <= UNDECIDED_ALLOWANCE || undecided * 100 <= seeds;
+    if (undecided || !quiet)
+        printf("%slinearizability is undecided in %llu of %llu seeds\n",
+               good ? "" : "FAILED coverage: ", (unsigned long long)undecided,
+               (unsigned long long)seeds);
+    return good;
 }
 
 /* Returns true if some counters match the shell pattern and none of them is 0. Otherwise prints the
@@ -299,6 +313,7 @@ static int run_many(const struct settings *s)
     uint64_t end = s->soak_hours ? UINT64_MAX - WORKERS_MAX : s->seed + s->seeds;
     seeds_run(s, end, s->soak_hours ? start + 3600.0 * (double)s->soak_hours : 0, &t);
     bool covered = total_covers(&t, s->require);
+    covered &= total_is_decided(&t, s->quiet);
     if (!s->quiet)
         total_print(&t, seconds_now() - start);
     else

@@ -474,20 +474,38 @@ static void linearize_forced(struct search *s)
     }
 }
 
-/* Linearizes the first operation at or after `e` that is allowed next and leads to an unvisited
- * state. Returns false if there is none before the first return. */
-static bool linearize_next(struct search *s, struct event *e)
+/* Returns true if the operation's new value does not depend on the old one. */
+static bool overwrites(const struct item *op)
 {
+    return op->kind != CHECK_CREATE && op->kind != CHECK_CAS && op->kind != CHECK_ADD;
+}
+
+/* Linearizes the first completed (`known`) or unknown operation at or after `e` that is allowed
+ * next and leads to an unvisited state. Returns false if there is none before the first return. */
+static bool linearize_first(struct search *s, struct event *e, bool known)
+{
+    bool follows_unknown = s->depth && !s->ops[s->stack[s->depth - 1].call->op].known;
     for (; e && e->is_call; e = e->next) {
         struct value now;
         const struct op *op = &s->ops[e->op];
-        if (op->no_change || !model_step(op->item, !op->known, s->value, &now)) continue;
+        if (op->known != known || op->no_change) continue;
+        if (!known && follows_unknown && overwrites(op->item)) continue; /* rule C3 */
+        if (!model_step(op->item, !known, s->value, &now)) continue;
         if (!op->known && same(now, s->value)) continue; /* rule C2 */
         if (!cache_add(s, op, now)) continue;
         linearize(s, e, now, false);
         return true;
     }
     return false;
+}
+
+/* Linearizes the candidate that follows `tried`, or the first one if that is NULL. Completed
+ * operations come first, because most unknown ones never took effect. */
+static bool linearize_next(struct search *s, const struct event *tried)
+{
+    if (tried && !s->ops[tried->op].known) return linearize_first(s, tried->next, false);
+    return linearize_first(s, tried ? tried->next : s->head.next, true) ||
+           linearize_first(s, s->head.next, false);
 }
 
 static void note_best(struct search *s)
@@ -501,18 +519,17 @@ static void note_best(struct search *s)
 
 static enum check_verdict search_run(struct search *s)
 {
-    struct event *from;
     do {
+        const struct event *tried = NULL;
         linearize_forced(s);
-        from = s->head.next;
-        while (s->done < s->known && !linearize_next(s, from)) {
+        while (s->done < s->known && !linearize_next(s, tried)) {
             struct frame f;
             note_best(s);
             do {
                 if (s->depth == 0) return CHECK_VIOLATION;
                 f = undo(s);
             } while (f.forced);
-            from = f.call->next;
+            tried = f.call;
         }
         if (s->steps > s->budget || s->keys.size > CACHE_BYTES_MAX) return CHECK_TOO_HARD;
     } while (s->done < s->known);

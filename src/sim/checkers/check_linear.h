@@ -10,7 +10,7 @@
  * The search is that of Wing and Gong with Lowe's cache ("Testing for linearizability", 2017), as
  * in Porcupine. It linearizes any operation whose call precedes all remaining returns, applies it
  * to the model, and continues. It backtracks on reaching the return of an operation that is not
- * linearized yet. It never visits the same pair (set of linearized operations, state) twice. Two
+ * linearized yet. It never visits the same pair (set of linearized operations, state) twice. Three
  * rules prune the search without changing the verdict:
  *
  * C1. If a reply shows that an operation changed nothing (a read or a failed CAS) and is correct
@@ -19,6 +19,8 @@
  *     does not qualify, because it could change the state at a later point.
  * C2. An operation with an unknown outcome is linearized only where it changes the state. Anywhere
  *     else it can be postponed or omitted.
+ * C3. An unknown operation that overwrites any value never directly follows another unknown
+ *     operation, because that one can be omitted.
  *
  * The problem is NP-complete, so `budget` bounds the work. The verdict CHECK_TOO_HARD proves
  * neither correctness nor a violation. */

@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define HISTORY_OBJECTS_MAX 32
+#define HISTORY_OBJECTS_MAX 160
 #define HISTORY_PENDING     UINT64_MAX
 
 enum history_kind {

@@ -2,7 +2,10 @@
  * a random node, operate on a few objects (history.h) whose history is checked for linearizability.
  * They also send a mix of other commands for coverage. A broken connection, a timeout or an UNKNOWN
  * error is recorded as an unknown outcome. Each value consists of a unique number and padding
- * derived from it, so that a corrupted value is detected. */
+ * derived from it, so that a corrupted value is detected.
+ *
+ * The checker's work is exponential in an object's writes with an unknown outcome. An object with
+ * many of them is therefore retired: clients still read it, but write to a new one instead. */
 #include "ring/ring.h"
 #include "sim/members.h"
 #include "sim/workloads/reply.h"
@@ -14,13 +17,15 @@
 #define REPLIES_MAX  5 /* replies to one request: MULTI, three commands and EXEC */
 #define OBJECTS_MAX  HISTORY_OBJECTS_MAX
 /* number of slot ranges, each of which must accept a write after the fault phase */
-#define RANGES       16
-#define REQUIRED_MAX (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
-#define NO_OP        SIZE_MAX
+#define RANGES             16
+#define REQUIRED_MAX       (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
+#define UNKNOWN_WRITES_MAX 10 /* an object is retired after this many */
+#define NO_OP              SIZE_MAX
 
 struct object {
     char key[16], field[8]; /* field: the hash field, or empty if the key is a string */
     bool counter;
+    uint32_t unknown_writes;
 };
 
 /* An operation that must succeed after the fault phase. */
@@ -65,6 +70,7 @@ struct registers {
     struct client client[CLIENTS_MAX];
     uint32_t clients, objects, breadth_ppm, pipeline_ppm, multi_ppm;
     struct object object[OBJECTS_MAX];
+    uint32_t active[OBJECTS_MAX], active_count; /* the objects that are not retired */
     uint64_t think_ns, timeout_ns;
     int64_t next_value;
     bool quiet, avoid[SIM_NODES_MAX];
@@ -76,6 +82,44 @@ struct registers {
 static uint64_t draw(struct registers *l, uint64_t min, uint64_t max)
 {
     return min + prng_below(&l->random, max - min + 1);
+}
+
+/* ---- objects ---- */
+
+static void object_add(struct registers *l, bool counter, const char *field, const char *format,
+                       uint32_t i)
+{
+    ASSERT(l->objects < OBJECTS_MAX);
+    struct object o = {.counter = counter};
+    snprintf(o.field, sizeof o.field, "%s", field);
+    snprintf(o.key, sizeof o.key, format, i);
+    snprintf(l->s->history.name[l->objects], sizeof *l->s->history.name, "%s%s%s", o.key,
+             o.field[0] ? "." : "", o.field);
+    l->object[l->objects++] = o;
+}
+
+/* The successor of a hash field is another field of the same hash. No object is added after the
+ * fault phase, because it would miss the final reads. */
+static void object_note_unknown_write(struct registers *l, uint32_t object)
+{
+    struct object *o = &l->object[object];
+    if (++o->unknown_writes != UNKNOWN_WRITES_MAX) return;
+    if (l->objects == OBJECTS_MAX || l->s->faults_ended) return;
+    char field[sizeof o->field] = "";
+    if (o->field[0]) snprintf(field, sizeof field, "%c%u", o->field[0], (uint8_t)l->objects);
+    for (uint32_t i = 0; i < l->active_count; i++)
+        if (l->active[i] == object) l->active[i] = l->objects;
+    object_add(l, o->counter, field, o->field[0] ? o->key : o->counter ? "c%u" : "r%u", l->objects);
+}
+
+static bool is_retired(const struct object *o)
+{
+    return o->unknown_writes >= UNKNOWN_WRITES_MAX;
+}
+
+static uint32_t draw_active_object(struct registers *l)
+{
+    return l->active[draw(l, 0, l->active_count - 1)];
 }
 
 /* ---- values ---- */
@@ -456,6 +500,8 @@ static void op_unknown(struct client *c, const struct pending *p)
     if (p->op != NO_OP) {
         history_return(&c->l->s->history, p->op, HISTORY_UNKNOWN, false, 0);
         SIM_COUNT(c->l->s, ops_unknown);
+        const struct history_op *op = &c->l->s->history.op[p->op];
+        if (op->kind != HISTORY_READ) object_note_unknown_write(c->l, op->object);
     }
     if (p->required && p->required->state == REQUIRED_SENT) p->required->state = REQUIRED_OPEN;
 }
@@ -660,7 +706,7 @@ static void client_send_next(struct client *c)
         return;
     }
     if (!c->reader && prng_chance(&l->random, l->multi_ppm / 2)) {
-        uint32_t object = (uint32_t)draw(l, 0, l->objects - 1);
+        uint32_t object = draw_active_object(l);
         if (!l->object[object].counter && !l->object[object].field[0]) {
             send_watch(c, object);
             return;
@@ -674,8 +720,10 @@ static void client_send_next(struct client *c)
             client_send_breadth(c);
             continue;
         }
-        uint32_t object = (uint32_t)draw(l, 0, l->objects - 1);
-        client_send_object(c, object, draw_kind(c, object), NULL);
+        uint32_t object = draw_active_object(l);
+        uint8_t kind = draw_kind(c, object);
+        if (kind == HISTORY_READ && !draw(l, 0, 3)) object = (uint32_t)draw(l, 0, l->objects - 1);
+        client_send_object(c, object, kind, NULL);
     }
 }
 
@@ -722,16 +770,6 @@ static uint64_t registers_poll(void *ctx, uint64_t now)
 
 /* ---- setup and progress ---- */
 
-static void object_add(struct registers *l, bool counter, const char *field, const char *format,
-                       uint32_t i)
-{
-    struct object *o = &l->object[l->objects++];
-    ASSERT(l->objects <= OBJECTS_MAX);
-    o->counter = counter;
-    snprintf(o->field, sizeof o->field, "%s", field);
-    snprintf(o->key, sizeof o->key, format, i);
-}
-
 static void objects_draw(struct registers *l)
 {
     uint32_t registers = (uint32_t)draw(l, 1, 6), counters = (uint32_t)draw(l, 1, 3),
@@ -743,11 +781,7 @@ static void objects_draw(struct registers *l)
         object_add(l, false, "f1", "h%u", i);
         object_add(l, true, "n0", "h%u", i);
     }
-    for (uint32_t i = 0; i < l->objects; i++) {
-        const struct object *o = &l->object[i];
-        snprintf(l->s->history.name[i], sizeof l->s->history.name[i], "%s%s%s", o->key,
-                 o->field[0] ? "." : "", o->field);
-    }
+    for (uint32_t i = 0; i < l->objects; i++) l->active[l->active_count++] = i;
 }
 
 struct registers *registers_new(struct sim *s)
@@ -825,7 +859,7 @@ void registers_require_writes(struct registers *l)
 void registers_require_reads(struct registers *l)
 {
     for (uint32_t o = 0; o < l->objects; o++)
-        for (uint32_t twice = 0; twice < 2; twice++)
+        for (uint32_t twice = 0; twice < (is_retired(&l->object[o]) ? 1u : 2u); twice++)
             *required_add(l) = (struct required_op){.read = true, .number = o};
     io_wake(l->io);
 }
