@@ -37,7 +37,12 @@ struct backup_workload {
     struct faulty_store *store;
     struct restore_points points;
     struct buf settings;
-    bool small_log_limit, lost_former_log, released_for_space, quiet;
+    bool small_log_limit, released_for_space, quiet;
+    /* A lost log can explain a gap only until the archive has passed `lost_until_ms`, the newest
+     * commit at the time of the loss. */
+    bool has_lost_log;
+    int64_t lost_until_ms;
+    uint64_t disk_losses, gaps; /* the numbers at the last look */
     uint64_t point_interval_ms;
     uint64_t inspect_at, upgrade_at; /* upgrade_at is 0 if the run needs no upgrade */
     int64_t required_ms;             /* the restore point that W4 requires */
@@ -111,13 +116,11 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     all[count - 1].acked_by_ms = commit_log_true_ms(s) + s->commit_log->ahead_ms;
 }
 
-/* A node rejects SYNOD BACKUP CREATE before the upgrade, and while it knows no coordinator. A
- * failed CONFIG SET is sent again. */
+/* A node rejects SYNOD BACKUP CREATE and CONFIG SET before the upgrade. */
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
     const struct backup_workload *b = ctx;
-    (void)text;
-    return b->pair[c->id].sent != SENT_INCREMENT;
+    return b->pair[c->id].sent != SENT_INCREMENT && reply_needs_upgrade(text);
 }
 
 /* ---- the rules ---- */
@@ -170,10 +173,34 @@ static void on_restored(void *ctx, struct engine *restored, int64_t point_ms)
     for (uint32_t i = 0; i < CLIENTS; i++) check_pair(b->pool.s, &b->pair[i], restored, point_ms);
 }
 
-static bool has_lost_data(const struct sim *s)
+static void note_lost_log(struct backup_workload *b)
 {
+    b->has_lost_log = true;
+    b->lost_until_ms = commit_ts_ms(b->pool.s->commit_log->newest_ts);
+}
+
+/* A corrupt store loses its log later, when a snapshot replaces its replicas. */
+static void note_disk_losses(struct backup_workload *b)
+{
+    const struct sim *s = b->pool.s;
     const struct sim_cover *c = &s->result->cover;
-    return c->damage || c->format || c->disk_rollback || c->store_corruption || c->wipes;
+    uint64_t losses = c->damage + c->format + c->disk_rollback + c->store_corruption + c->wipes;
+    if (losses > b->disk_losses) note_lost_log(b);
+    b->disk_losses = losses;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->member[i].store_corrupt) note_lost_log(b);
+}
+
+static void check_gaps(struct backup_workload *b)
+{
+    const struct catalog_status *status = &b->points.status;
+    note_disk_losses(b);
+    if (status->gaps > b->gaps && !b->small_log_limit && !b->released_for_space && !b->has_lost_log)
+        sim_fail(b->pool.s, SIM_BACKUP,
+                 "the archive has a new gap, although the log was within its limit and no node "
+                 "lost entries that the archive lacked");
+    b->pool.s->result->cover.backup_gaps = b->gaps = status->gaps;
+    if (status->restorable_ms > b->lost_until_ms) b->has_lost_log = false;
 }
 
 static void check_status(struct sim *s, const struct member *m, int64_t restorable_ms)
@@ -197,12 +224,7 @@ static void load(struct backup_workload *b)
         check_status(s, &s->member[i], b->points.status.restorable_ms);
         if (s->member[i].node) note_released_log(b, s->member[i].node);
     }
-    s->result->cover.backup_gaps = b->points.status.gaps;
-    bool may_have_gap =
-        b->small_log_limit || b->lost_former_log || b->released_for_space || has_lost_data(s);
-    if (b->points.status.gaps && !may_have_gap)
-        sim_fail(s, SIM_BACKUP,
-                 "the archive has a gap, although the log was within its limit and no disk failed");
+    check_gaps(b);
 }
 
 /* A former replica's log is durable only once the replica's removal is complete. */
@@ -211,7 +233,7 @@ void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
     if (!b || !n) return;
     note_released_log(b, n);
     for (uint32_t i = 0; i < n->group_count; i++)
-        b->lost_former_log |= n->group[i]->replica && backup_keeps_log(n, n->group[i]->id);
+        if (n->group[i]->replica && backup_keeps_log(n, n->group[i]->id)) note_lost_log(b);
 }
 
 /* ---- the schedule ---- */
@@ -233,6 +255,7 @@ static void poll_archive(void *ctx)
     struct sim *s = b->pool.s;
     uint64_t now = world_now(s->w);
     if (b->upgrade_at && now >= b->upgrade_at) continue_upgrade(s);
+    note_disk_losses(b);
     bool inspects = now >= b->inspect_at;
     if (inspects || b->points.status.restorable_ms < b->required_ms) load(b);
     if (inspects) {

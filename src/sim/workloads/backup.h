@@ -10,10 +10,10 @@
  *     sent after it, up to the largest error of any node's clock.
  * W3. The archive has no gap, unless the log limit is small, a disk has lost data, a nearly full
  *     disk needed the log's space (docs/internals/backup.md), or a node has exited while it was
- *     removing a replica that was moved or merged away.
- * W4. Without faults, every entry soon has a restore point. With a small log limit, this is
- *     required only after the clients have stopped.
- * W5. No node reports a newer restore point than the archive has. */
+ *     removing a replica that was moved or merged away. A loss of data or of a replica's log
+ * excuses no further gap once the archive has a restore point after it. W4. Without faults, every
+ * entry soon has a restore point. With a small log limit, this is required only after the clients
+ * have stopped. W5. No node reports a newer restore point than the archive has. */
 #ifndef SYNOD_SIM_WORKLOADS_BACKUP_H
 #define SYNOD_SIM_WORKLOADS_BACKUP_H
 

@@ -151,7 +151,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
     const struct cache *w = ctx;
-    return w->sent[c->id].kind == SENT_CONFIG || bytes_starts_with(text, "ERR source and dest");
+    if (w->sent[c->id].kind == SENT_CONFIG) return reply_needs_upgrade(text);
+    return bytes_starts_with(text, "ERR source and dest");
 }
 
 void caches_on_eviction(void *member, const struct node_eviction *key)

@@ -220,7 +220,8 @@ static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes t
         "ERR value is not", "ERR hash value is not", "ERR the command would write"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
-    return !((struct writers *)ctx)->serial[c->id]; /* CONFIG SET fails while a cluster forms */
+    /* CONFIG SET fails while a cluster forms. */
+    return !((struct writers *)ctx)->serial[c->id] && reply_needs_upgrade(text);
 }
 
 /* ---- consumers' requests ---- */

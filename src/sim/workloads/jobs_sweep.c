@@ -132,7 +132,6 @@ static void check_key(struct job_workload *k, struct bytes key)
     job_workload_fail(k, b ? b->prefix : "none", why);
 }
 
-/* While two groups merge, KEYS may return a key twice (docs/concepts/guarantees.md; seed 62). */
 static bool is_named_again(const struct bytes *item, uint32_t i)
 {
     for (uint32_t j = 0; j < i; j++)
@@ -147,8 +146,10 @@ static bool take_published(struct job_workload *k, struct bytes raw)
     struct bytes *item = items_of(raw, &count);
     if (!item) return false;
     for (uint32_t i = 0; i < k->outputs; i++) k->output[i].found = 0;
-    for (uint32_t i = 0; i < count; i++)
-        if (!is_named_again(item, i)) check_key(k, reply_parse(item[i]).bytes);
+    for (uint32_t i = 0; i < count; i++) {
+        if (is_named_again(item, i)) job_workload_fail(k, "none", "KEYS returned a key twice");
+        check_key(k, reply_parse(item[i]).bytes);
+    }
     for (uint32_t i = 0; i < k->outputs; i++) {
         const struct job_output_keys *b = &k->output[i];
         bool all = b->found == b->rows.count;

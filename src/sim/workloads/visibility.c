@@ -187,13 +187,29 @@ static bool reply_has_key(struct bytes raw, const char *key)
     return memmem(raw.data, raw.size, item, (size_t)size);
 }
 
-/* Checks that the reply lists all of the client's keys if they exist, and none otherwise. It counts
- * distinct keys, because KEYS may return a key twice while two groups merge
- * (docs/concepts/guarantees.md). */
+/* Returns true if the array reply has two equal items. */
+static bool has_duplicate(struct bytes raw)
+{
+    uint32_t count = (uint32_t)reply_parse(raw).number;
+    struct bytes *item = mem_alloc((count + 1) * sizeof *item);
+    bool found = false;
+    if (reply_items(raw, item, count))
+        for (uint32_t i = 0; i < count; i++)
+            for (uint32_t j = 0; j < i; j++) found |= bytes_equal(item[i], item[j]);
+    mem_free(item);
+    return found;
+}
+
+/* Checks that the reply lists all of the client's keys if they exist, and none otherwise. Only SCAN
+ * may return a key twice, as in Redis. */
 static void check_keys(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
     const struct visibility_client *l = &o->client[c->id];
     int64_t keys = l->keys.value ? KEYS : 0, found = 0;
+    if (l->kind != REQ_SCAN && has_duplicate(raw))
+        return sim_fail(o->pool.s, SIM_LINEARIZABILITY,
+                        "visibility client %u, node %u: %s returned a key twice", c->id,
+                        c->node + 1, request_names[l->kind]);
     for (uint32_t k = 0; k < KEYS; k++) found += reply_has_key(raw, l->keys.key[k]);
     if (found == keys) return;
     sim_fail(o->pool.s, SIM_LINEARIZABILITY,
