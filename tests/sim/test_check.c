@@ -508,6 +508,16 @@ TEST(an_explanation_names_the_key_and_the_operations_that_cannot_be_ordered)
     buf_deinit(&text);
 }
 
+TEST(a_violation_is_found_despite_many_unknown_writes)
+{
+    struct buf text = {0};
+    for (int i = 0; i < 60; i++) buf_printf(&text, "%d - 1 write k v%d -> ?\n", i, i);
+    buf_printf(&text, "100 101 2 read k -> unwritten\n");
+    buf_u8(&text, 0);
+    assert_int_equal(check_text((const char *)text.data, NULL), CHECK_VIOLATION);
+    buf_deinit(&text);
+}
+
 TEST(an_exhausted_budget_is_reported_unless_another_key_has_a_violation)
 {
     struct check_history *h = check_new();
