@@ -226,6 +226,12 @@ TEST(resent_commands_do_not_pass_a_command_whose_keys_a_split_has_separated)
     (void)run_long_pipeline(SPLIT, "SET {a} 1000\r\nMSET {d} 1 {a} 0", "IDEMPOTENT t", " INCR {a}");
 }
 
+/* DBSIZE stops the parser, so the other commands are read after the leaders have changed. */
+TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
+{
+    assert_in_range(run_long_pipeline(SPLIT, "DBSIZE", "RPUSH {d} ", ""), 250, 2000);
+}
+
 /* Transactions with tokens commit one by one. */
 TEST(a_returned_pipeline_does_not_time_out_while_it_makes_progress)
 {

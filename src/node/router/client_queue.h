@@ -96,7 +96,7 @@ struct client_requests {
      * requests: each reply's maximum size, or its actual size once known. */
     size_t reserved_bytes;
     size_t reply_expected; /* expected size of their next reply, from earlier ones */
-    /* the node's count of leader changes when the client's oldest request was created */
+    /* the node's count of leader changes when its oldest unfinished request was created */
     uint64_t epoch;
     uint64_t progress_at; /* when one of the requests was last executed */
 };

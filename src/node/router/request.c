@@ -236,6 +236,16 @@ static bool blocks_pipeline(const struct request *r)
     return r->state == REQUEST_FETCHING || (r->state == REQUEST_RUNNING && r->fanout.children);
 }
 
+/* Returns true if none of the client's commands can still return from a former leader. */
+static bool is_settled(const struct client *c)
+{
+    for (uint32_t i = 0; i < c->replies.count; i++) {
+        const struct queued_reply *e = client_reply_at(c, i);
+        if (e->request ? e->request->state != REQUEST_DONE : !!e->evaluated_command) return false;
+    }
+    return true;
+}
+
 /* The client's pipeline blocker is done, and the next such request takes its place. Only a client
  * with a blocker has its requests woken (request_wake_pipeline). */
 static void next_pipeline_blocker(struct client *c)
@@ -245,10 +255,15 @@ static void next_pipeline_blocker(struct client *c)
         struct request *o = client_reply_at(c, i)->request;
         if (o && blocks_pipeline(o)) next = o;
     }
-    if (next)
+    if (next) {
         c->pipeline_blocker = next;
-    else
-        client_resume_pipeline(c);
+        return;
+    }
+    /* The parser may go on before the replies are sent, so the queue may never become empty. */
+    if (c->requests.epoch != c->node->leader_epoch && is_settled(c) &&
+        !MUTANT(pipeline_keeps_old_epoch))
+        c->requests.epoch = c->node->leader_epoch;
+    client_resume_pipeline(c);
 }
 
 /* Unpacks a traced reply; trace.c describes the format of `wire`. A client gets an array of the
