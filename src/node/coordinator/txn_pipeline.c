@@ -92,7 +92,7 @@ static void adopt_returned(struct transaction *head)
         if (!r) continue;
         if (!is_returned(r)) return;
         r->forward.cross_group = false;
-        if (!transaction_of(r)) txn_from_request(r);
+        if (!transaction_of(r)) r->node->hooks.router->cross_group(r);
         head->batching.role = transaction_of(r)->batching.role = TXN_BATCH_ANY;
         transaction_of(r)->batching.pipelined = true;
         count++;
