@@ -205,6 +205,9 @@ struct node_config {
     /* Keeps the cluster at its present wire and disk format version after a software upgrade, so
      * that a downgrade to the previous release stays possible. */
     bool hold_cluster_version;
+    /* For tests: the node offers at most this cluster version, as an earlier release does; 0:
+     * CLUSTER_VERSION. */
+    uint8_t cluster_version_max;
     bool scripting_disabled;    /* reject all Lua: scripts, functions and jobs */
     const char *http_hosts;     /* further host names of the console, separated by commas */
     bool protected_mode;        /* without a password, serve only local clients */

@@ -67,7 +67,8 @@ struct total {
     uint64_t passed, failed, events, virtual_ms;
     uint64_t by_class[SIM_CLASSES];
     struct sim_cover sum;
-    struct sim_cover seeds; /* number of seeds in which each counter was nonzero */
+    struct sim_cover seeds;          /* number of seeds in which each counter was nonzero */
+    uint32_t together[SIM_FEATURES]; /* for each feature, the set of those that shared a run */
 };
 
 static void total_add(struct total *t, const struct sim_result *r)
@@ -79,6 +80,8 @@ static void total_add(struct total *t, const struct sim_result *r)
     t->by_class[r->class]++;
     t->events += r->events;
     t->virtual_ms += r->virtual_ms;
+    for (uint32_t f = 0; f < SIM_FEATURES; f++)
+        if (r->features >> f & 1) t->together[f] |= r->features;
 #define ADD(name)                                                                                  \
     t->sum.name += r->cover.name;                                                                  \
     t->seeds.name += r->cover.name > 0;
@@ -104,6 +107,23 @@ static void total_print(const struct total *t, double seconds)
                    (unsigned long long)t->by_class[c]);
     printf("%llu seeds passed, %llu failed\n", (unsigned long long)t->passed,
            (unsigned long long)t->failed);
+}
+
+/* Prints each pair of features that no seed had together. A feature that no seed had at all, for
+ * example because the mode excludes it, is printed once instead of in all its pairs. */
+static void total_print_missing_pairs(const struct total *t)
+{
+    uint32_t missing = 0;
+    for (enum sim_feature a = 0; a < SIM_FEATURES; a++) {
+        if (!t->together[a]) printf("no seed had %s\n", sim_feature_name(a));
+        for (enum sim_feature b = a + 1; b < SIM_FEATURES; b++) {
+            if (t->together[a] >> b & 1) continue;
+            missing++;
+            if (t->together[a] && t->together[b])
+                printf("no seed had both %s and %s\n", sim_feature_name(a), sim_feature_name(b));
+        }
+    }
+    if (!missing) printf("every pair of features occurred together\n");
 }
 
 /* Prints the number of seeds whose linearizability check ran out of steps. Returns false if it
@@ -314,6 +334,7 @@ static int run_many(const struct settings *s)
     seeds_run(s, end, s->soak_hours ? start + 3600.0 * (double)s->soak_hours : 0, &t);
     bool covered = total_covers(&t, s->require);
     covered &= total_is_decided(&t, s->quiet);
+    if (!s->quiet) total_print_missing_pairs(&t);
     if (!s->quiet)
         total_print(&t, seconds_now() - start);
     else

@@ -183,8 +183,9 @@ struct sim {
     struct prng random;
     bool stop;         /* a check has failed, so the run ends */
     bool faults_ended; /* the fault phase is over */
-    bool upgrades;     /* the cluster begins at the first cluster version (workloads/backup.h) */
-    bool elastic;      /* nodes join and leave in this run */
+    /* The run injects no fault, and no node is drained or removed. Nodes may still join, groups may
+     * split, merge and move, and SIM_WITH_UPGRADE restarts each node gracefully, one at a time. */
+    bool fault_free;
     /* Hosts with an index below `initial_nodes` form the initial cluster. The other hosts with an
      * index below `nodes` are spares that may join later. */
     uint32_t initial_nodes, nodes;
@@ -200,6 +201,7 @@ struct sim {
     bool skips_ids; /* joining nodes get the positions of removed nodes as soon as possible */
     uint32_t disks_made;
     char initial_cluster[SIM_NODES_MAX * 32];
+    /* With SIM_WITH_PROFILES, some nodes have other sizes, but none has smaller WAL segments. */
     struct node_config knobs;
     int32_t drift_ppm;
     /* network latency and disk write time in the absence of faults */
@@ -239,6 +241,18 @@ struct sim {
  * printf-style description. Only the first failure of a run is recorded. */
 void sim_fail(struct sim *s, enum sim_class class, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* ---- The optional features of a run (features.c) ---- */
+static inline bool sim_has(const struct sim *s, enum sim_feature feature)
+{
+    return s->result->features >> feature & 1;
+}
+/* Draws the run's features from the seed and the mode. */
+void features_draw(struct sim *s);
+/* Draws a node's sizes and inline limits into `c`. Never reduces c->wal_segment_bytes. */
+void features_draw_sizes(struct prng *random, struct node_config *c);
+/* Gives the members their profiles and schedules the upgrade. Call it before any node starts. */
+void features_start(struct sim *s, uint64_t fault_phase_ns);
 
 /* ---- Starting, stopping and checking simulated nodes (members.c, checkers/convergence.c) ---- */
 /* Prepares a node configuration and empty storage for every simulated host. Starts no node. */

@@ -33,7 +33,7 @@
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
 /* A node that missed the end of a job keeps the job's outputs for one minute. */
 #define CLEANUP_BOUND (9 * LIVENESS_BOUND)
-/* A lost SYNOD FOLLOW START delays the end of the mode by 12 s. */
+/* The migration's clients take several steps in turn, and each may first have to time out. */
 #define FOLLOW_BOUND (4 * LIVENESS_BOUND)
 /* An upload to a node that has become unreachable must time out first. */
 #define BACKUP_BOUND (6 * LIVENESS_BOUND)
@@ -101,18 +101,12 @@ static void draw_witness(struct sim *s, uint64_t spares)
     SIM_COUNT(s, witnesses);
 }
 
-/* Decides whether the run is elastic: nodes join and leave, and groups move and split. */
+/* Adds spare nodes, which may join later. */
 static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
-    bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES ||
-               s->options.mode == SIM_BACKUPS || s->options.mode == SIM_FEEDS;
     bool replaces = s->options.mode == SIM_REPLACE;
-    bool wanted = replaces || s->options.mode == SIM_ELASTIC || s->options.mode == SIM_RESHAPE ||
-                  s->options.mode == SIM_FOLLOW || (may && draw(s, 0, 1));
     uint64_t spares = draw(s, replaces ? 2 : 0, 3);
-    if (!wanted) return;
-    s->elastic = true;
     s->skips_ids = replaces || hash_mix(s->options.seed ^ 0x696473) % 2;
     s->nodes += (uint32_t)spares;
     if (s->nodes > SIM_NODES_MAX) s->nodes = SIM_NODES_MAX;
@@ -153,27 +147,14 @@ static void draw_colocation(struct sim *s)
     SIM_COUNT(s, colocation);
 }
 
-/* Most runs fix their number of groups. One in four elastic runs, and one in sixteen others, starts
- * with the default instead, and with a period so short that the number changes during the run. Like
- * draw_counter_start, this does not change the other runs. */
+/* Starts with the default number of groups, and with a period so short that the number changes
+ * during the run. */
 static void draw_layout(struct sim *s)
 {
-    uint64_t roll = hash_mix(s->options.seed ^ 0x6c61796f7574);
-    if (roll % (s->elastic ? 4 : 16) || s->options.mode == SIM_RESHAPE) return;
     s->initial_groups = 0;
     s->groups = s->knobs.replicas && s->knobs.replicas < s->initial_nodes ? LAYOUT_GROUPS : 1;
-    s->knobs.layout_period_ms = roll / 16 % 2 ? 100 : 200;
+    s->knobs.layout_period_ms = (uint32_t)PICK(s, 100, 200);
     SIM_COUNT(s, layout_runs);
-}
-
-/* Some runs begin at the first cluster version, with the backup workload. They omit the features of
- * later versions. The upgrade must end before the faults do. */
-static void draw_upgrade(struct sim *s)
-{
-    uint64_t roll = hash_mix(s->options.seed ^ 0x75706772616465);
-    if (s->options.ticks && s->options.ticks < TICKS_DEFAULT) return;
-    s->upgrades = s->options.mode == SIM_BACKUPS ? roll % 8 == 0
-                                                 : s->options.mode == SIM_SWARM && roll % 32 == 0;
 }
 
 static void draw_knobs(struct sim *s)
@@ -183,20 +164,17 @@ static void draw_knobs(struct sim *s)
     s->initial_groups = s->groups = (uint32_t)PICK(s, 1, 1, 2, 3, 4, 8);
     if (s->options.mode == SIM_BATCHES && s->groups == 1) s->initial_groups = s->groups = 6;
     s->nodes = s->initial_nodes;
-    draw_elastic(s);
-    draw_upgrade(s);
-    if (!s->upgrades) draw_counter_start(s), draw_colocation(s), draw_layout(s);
+    if (sim_has(s, SIM_WITH_ELASTIC)) draw_elastic(s);
+    if (sim_has(s, SIM_WITH_LAYOUT)) draw_layout(s);
+    draw_counter_start(s);
+    draw_colocation(s);
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
     /* The nonzero rates are slow enough for faults to interrupt a transfer. */
     c->snapshot_rate = PICK(s, 0, 0, 50000, 200000);
     c->read_mode = draw(s, 0, 9) < 6 ? NODE_READ_LEASE : NODE_READ_QUORUM;
-    c->wal_segment_bytes =
-        PICK(s, SIM_SEGMENT_SHORT, SIM_SEGMENT_SHORT, 256u << 10, 1u << 20, 4u << 20);
-    c->wal_quota_bytes = c->wal_segment_bytes * PICK(s, 4, 4, 6, 16);
-    c->memtable_bytes = (size_t)PICK(s, 16u << 10, 64u << 10, 256u << 10, 4u << 20);
-    c->cache_bytes = (size_t)PICK(s, 4u << 10, 64u << 10, 4u << 20);
+    features_draw_sizes(&s->random, c);
     /* Leases that last much longer than an election test that lease grants are respected. Large
      * clock drift, with the nodes configured to expect it, tests the drift margin. */
     c->timing.lease_ms = (uint32_t)PICK(s, 100, 200, 400, 400, 1000, 2000);
@@ -216,11 +194,6 @@ static void draw_knobs(struct sim *s)
                       : draw(s, 1, c->timing.election_ms < 640 ? c->timing.election_ms / 16 : 40) *
                             MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
-    /* A value of 1 offloads every command to another thread. */
-    c->inline_read_ns = PICK(s, 0, 0, 1, 1000);
-    /* This limit lets short scripts run on the event loop and in batches, and pauses longer ones.
-     */
-    if (!c->inline_read_ns && draw(s, 0, 1)) c->inline_write_ns = 100 * MICROSECOND;
     /* Without batches, the overload workload fills the queue of transactions much sooner. */
     c->no_txn_batching = c->txn_queue_ms && s->options.mode != SIM_BATCHES && draw(s, 0, 1);
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
@@ -313,7 +286,7 @@ static uint32_t draw_isolated_host(struct sim *s)
 {
     uint32_t host = (uint32_t)draw(s, 0, s->nodes - 1);
     const struct member *m = &s->member[host];
-    if (s->options.mode == SIM_CALM || draw(s, 0, 1)) return UINT32_MAX;
+    if (s->fault_free || draw(s, 0, 1)) return UINT32_MAX;
     if (m->damaged || m->state == MEMBER_IDLE || !members_may_lose(s, m) ||
         any_replica_installing(s))
         return UINT32_MAX;
@@ -492,42 +465,36 @@ static void cover_world(struct sim *s)
     s->result->virtual_ms = world_now(s->w) / MILLISECOND;
 }
 
-static void workloads_new(struct sim *s)
+static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
 {
     s->registers = registers_new(s);
-    if (s->options.mode == SIM_FOLLOW) {
-        s->follow = follow_workload_new(s);
-        return;
-    }
-    if (s->upgrades) {
-        s->bank = bank_new(s);
-        s->backup = backup_workload_new(s);
-        return;
-    }
-    s->feeds = feeds_new(s);
-    if (s->options.mode == SIM_FEEDS) return;
+    if (sim_has(s, SIM_WITH_FOLLOW)) s->follow = follow_workload_new(s, fault_phase_ns);
+    if (sim_has(s, SIM_WITH_FEEDS)) s->feeds = feeds_new(s);
+    if (sim_has(s, SIM_WITH_SNAPSHOTS)) s->snapshots = snapshot_workload_new(s);
+    if (sim_has(s, SIM_WITH_EVICTION)) s->caches = caches_new(s);
+    if (sim_has(s, SIM_WITH_JOBS)) s->jobs = job_workload_new(s);
+    if (sim_has(s, SIM_WITH_BACKUP)) s->backup = backup_workload_new(s);
+    if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS) return;
     s->append = append_new(s);
-    s->snapshots = snapshot_workload_new(s);
     if (s->options.mode == SIM_BATCHES) return;
     s->bank = bank_new(s);
     s->retries = retry_workload_new(s);
     s->queues = queues_new(s);
-    s->caches = caches_new(s);
     s->readers = readers_new(s);
     s->visibility = visibility_new(s);
     s->pubsub = pubsub_workload_new(s);
     s->overload = overload_new(s);
-    s->jobs = job_workload_new(s);
-    s->backup = backup_workload_new(s);
 }
 
 void sim_run(const struct sim_options *options, struct sim_result *result)
 {
     struct sim *s = mem_zalloc(sizeof *s);
+    uint64_t fault_phase_ns = (options->ticks ? options->ticks : TICKS_DEFAULT) * MILLISECOND;
     memset(result, 0, sizeof *result);
     s->options = *options;
     s->result = result;
     prng_init(&s->random, hash_mix(options->seed ^ 0x73796e6f64));
+    features_draw(s);
     draw_knobs(s);
     s->w = world_make(s);
     members_init(s);
@@ -535,7 +502,8 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->commit_log = commit_log_new(s);
     s->nemesis = nemesis_new(s);
     s->operator= operator_new(s);
-    workloads_new(s);
+    features_start(s, fault_phase_ns);
+    workloads_new(s, fault_phase_ns);
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
     if (s->witness)
@@ -554,7 +522,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
                   (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);
     if (s->knobs.colocate) world_log(s->w, s->clients_host, "--colocate %s", s->knobs.colocate);
     nemesis_start(s->nemesis);
-    run_for(s, (options->ticks ? options->ticks : TICKS_DEFAULT) * MILLISECOND);
+    run_for(s, fault_phase_ns);
 
     if (!s->stop) phase_liveness(s);
     if (!s->stop) members_check_digests(s);

@@ -58,12 +58,31 @@ enum sim_mode {
     /* like SIM_ELASTIC, but nodes are removed and replaced as fast as possible */
     SIM_REPLACE,
     SIM_BACKUPS, /* like SIM_SWARM, but every run has the backup workload */
-    /* like SIM_ELASTIC or SIM_RESHAPE, with a live migration in place of the optional workloads */
+    /* like SIM_ELASTIC, with a live migration for the whole run and no other optional workload */
     SIM_FOLLOW,
     SIM_FEEDS, /* like SIM_SWARM, but the only optional workload is that of change feeds */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
+
+/* The optional features of a run. In SIM_SWARM, a seed draws each one independently of the others.
+ * The other modes force or exclude some (features.c). */
+enum sim_feature {
+    SIM_WITH_BACKUP,
+    SIM_WITH_FEEDS,
+    SIM_WITH_EVICTION,
+    SIM_WITH_FOLLOW,
+    SIM_WITH_JOBS,
+    SIM_WITH_SNAPSHOTS,
+    SIM_WITH_LAYOUT,    /* the cluster chooses its number of groups */
+    SIM_WITH_RESHAPE,   /* the operator splits and merges groups in quick succession */
+    SIM_WITH_ELASTIC,   /* nodes join and leave, and the operator sends all kinds of commands */
+    SIM_WITH_UPGRADE,   /* the nodes restart one by one, to upgrade from cluster version 6 */
+    SIM_WITH_PROFILES,  /* the nodes have different sizes and limits */
+    SIM_WITH_NO_FAULTS, /* see sim.fault_free */
+    SIM_FEATURES
+};
+const char *sim_feature_name(enum sim_feature feature);
 
 struct sim_options {
     uint64_t seed;
@@ -101,6 +120,8 @@ struct sim_options {
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \
     X(colocation)                                                                                  \
+    /* rolling upgrades that raised the cluster version */                                         \
+    X(upgrades)                                                                                    \
     /* starts of nodes with encryption; restarts that turned it on, or changed the master key */   \
     X(encrypted_starts) X(encryption_turned_on) X(key_rotations)                                   \
     /* groups and nodes that took the position of one that was merged away or removed */           \
@@ -132,7 +153,7 @@ struct sim_options {
     X(paused_scripts) X(paused_script_waits) X(paused_script_yields) X(paused_script_death)        \
     X(paused_script_failover) X(killed_scripts)                                                    \
     /* counters of the backup workload, its store's faults and the checked restore points */       \
-    X(backup_runs) X(backup_upgrades) X(store_outages) X(store_slow) X(store_unreliable)           \
+    X(backup_runs) X(store_outages) X(store_slow) X(store_unreliable)           \
     X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
     X(restored_commits) X(restored_aborts)                                                         \
     /* counters of the follow mode workload */                                                     \
@@ -169,6 +190,7 @@ struct sim_result {
     char why[2000];
     uint64_t hash; /* hash over all events of the run; equal seeds and options give equal hashes */
     uint64_t events, iterations, virtual_ms;
+    uint32_t features; /* the run has feature f if bit f is set (enum sim_feature) */
     struct sim_cover cover;
 };
 

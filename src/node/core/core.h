@@ -203,6 +203,7 @@ static inline void node_recheck_availability(struct node *n)
  * cluster does not upgrade its formats. */
 static inline uint8_t node_cluster_version_max(const struct node *n)
 {
+    if (n->config.cluster_version_max) return n->config.cluster_version_max;
     if (!n->config.hold_cluster_version) return CLUSTER_VERSION;
     /* A cluster uses its colocation rules even before its first map is chosen. */
     bool forming_with_rules = !n->ring.epoch && n->identity.colocation.text[0];

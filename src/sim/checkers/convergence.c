@@ -369,7 +369,7 @@ static bool sentinel_converged(struct convergence *t)
 {
     uint16_t master = t->settings.sentinel.master ? t->settings.sentinel.master : 1;
     uint8_t state = state_of(t, master);
-    if (t->settings.cluster_version < RING_SENTINEL_CLUSTER_VERSION || !t->serving) return true;
+    if (!t->serving) return true;
     if (!is_witness(t, master) && (state == RING_NODE_SERVING || state == RING_NODE_DRAINING))
         return true;
     return NOT_CONVERGED(t, "Sentinel's master is node id %u, which is %s", master,

@@ -181,15 +181,15 @@ static bool resolve_txns(struct model *m, const struct commit_log *log, uint64_t
 
 /* ---- the comparison ---- */
 
-/* A restore leaves out the change feeds and their streams. */
-static void drop_feeds(struct model *m)
+/* A restore leaves out the change feeds, their streams, and the checkpoints of a migration. */
+static void drop_unrestored_rows(struct model *m)
 {
     struct buf prefix = {0};
     struct object o;
     for (size_t i = 0; i < m->count; i++) {
         struct row row = m->row[i];
         uint8_t kind = row.key.data[2];
-        if (!keys_is_hidden_meta(row.key) &&
+        if (!keys_is_hidden_meta(row.key) && kind != KEYS_FOLLOW &&
             (kind < KEYS_FEED_CATALOG || kind > KEYS_FEED_PROGRESS))
             continue;
         erase(m, i, i + 1);
@@ -233,7 +233,7 @@ bool cut_model_matches(const struct commit_log *log, int64_t point_ms, struct en
     for (const struct logged_entry *e = log->entry; e < log->entry + log->count; e++)
         if (e->commit_ts <= cut_ts) apply(&m, buf_bytes(&e->effects), e->slot_lo, e->slot_hi);
     bool same = resolve_txns(&m, log, cut_ts);
-    drop_feeds(&m);
+    drop_unrestored_rows(&m);
     same = same && compare(&m);
     struct buf *copy = (struct buf *)(void *)m.copies.data;
     for (size_t i = 0; i < m.copies.size / sizeof *copy; i++) buf_deinit(&copy[i]);

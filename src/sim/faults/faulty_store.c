@@ -149,7 +149,7 @@ struct faulty_store *faulty_store_new(struct sim *s, uint64_t seed)
         s->member[i].config.backup_store = &c->base;
     }
     end_faults(f);
-    if (s->options.mode != SIM_CALM && draw(f, 0, 3))
+    if (!s->fault_free && draw(f, 0, 3))
         world_after(s->w, draw(f, 0, 6000) * MILLISECOND, begin_fault, f);
     return f;
 }

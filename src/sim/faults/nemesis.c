@@ -147,7 +147,7 @@ void nemesis_on_node_exit(struct nemesis *n, struct member *m)
 {
     bool rolled_back = strstr(m->exit_message, "starts again, and waits"),
          quarantined = strstr(m->exit_message, "set aside");
-    if (quarantined && n->s->elastic) member_wipe(m);
+    if (quarantined && sim_has(n->s, SIM_WITH_ELASTIC)) member_wipe(m);
     if (m->damaged && !rolled_back && !m->killed_in_write && !m->may_exit)
         m->state = MEMBER_LOST;
     else
@@ -786,10 +786,10 @@ static void schedule_fire(void *ctx)
     world_after(n->s->w, draw(n, 1, 2 * c->mean_ns), schedule_fire, c);
 }
 
-static bool mode_allows(enum sim_mode mode, uint8_t family)
+static bool run_allows(const struct sim *s, uint8_t family)
 {
-    switch (mode) {
-    case SIM_CALM: return false;
+    if (s->fault_free) return false;
+    switch (s->options.mode) {
     case SIM_CRASHES: return family == FAMILY_CRASH;
     case SIM_NETWORK: return family == FAMILY_NET;
     case SIM_DISKS: return family == FAMILY_DISK || family == FAMILY_CRASH;
@@ -816,9 +816,10 @@ struct nemesis *nemesis_new(struct sim *s)
             has = replaces || (has && draw(n, 0, 1));
             if (replaces) mean /= 6;
         }
-        if (!mode_allows(s->options.mode, kinds[f].family) || s->nodes < kinds[f].nodes_min)
-            has = false;
-        if (kinds[f].family == FAMILY_MEMBERSHIP && !s->elastic) has = false;
+        /* A join is no fault, and replicas can move only if there are further nodes. */
+        if (f != FAULT_JOIN && !run_allows(s, kinds[f].family)) has = false;
+        if (s->nodes < kinds[f].nodes_min) has = false;
+        if (kinds[f].family == FAMILY_MEMBERSHIP && !sim_has(s, SIM_WITH_ELASTIC)) has = false;
         n->schedule[f] = (struct fault_schedule){n, f, has ? mean : 0};
         if (f == FAULT_LAST_COPY) others = n->random;
     }
@@ -833,7 +834,7 @@ static void set_background_faults(struct nemesis *n)
     for (uint32_t i = 0; i < s->nodes; i++) disk_reset_latency(s, i);
     for (uint32_t i = 0; i <= s->clients_host; i++)
         for (uint32_t j = 0; j <= s->clients_host; j++) link_reset(s, i, j);
-    if (!mode_allows(s->options.mode, FAMILY_NET)) return;
+    if (!run_allows(s, FAMILY_NET)) return;
     uint32_t split = draw(n, 0, 1) ? (uint32_t)draw(n, 0, 300000) : 0,
              refuse = draw(n, 0, 3) ? 0 : 200000;
     uint32_t reset = draw(n, 0, 3) ? 0 : (uint32_t)draw(n, 1, 500);
@@ -853,7 +854,7 @@ void nemesis_start(struct nemesis *n)
         if (n->schedule[f].mean_ns)
             world_after(n->s->w, draw(n, 1, 2 * n->schedule[f].mean_ns), schedule_fire,
                         &n->schedule[f]);
-    if (mode_allows(n->s->options.mode, FAMILY_CLOCK))
+    if (run_allows(n->s, FAMILY_CLOCK))
         for (uint32_t i = 0; i < n->s->nodes; i++) inject_clock_drift(n);
 }
 

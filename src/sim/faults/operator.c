@@ -39,7 +39,6 @@ struct operator
     bool open, awaits_reply, moves_enabled;
     bool switch_node; /* this node cannot serve the request, so connect to another one */
     bool enabling_moves;
-    bool reshapes; /* most commands are splits and merges, in quick succession */
     uint64_t next_at, sent_at;
     char command[120];
 };
@@ -260,7 +259,7 @@ static void send_next_command(struct operator* o)
     }
     if (o->s->options.mode == SIM_REPLACE && draw(o, 0, 7))
         return send_node_command(o, draw(o, 0, 3) ? VERB_REMOVE : VERB_DRAIN);
-    if (o->reshapes && draw(o, 0, 31)) return send_reshape(o);
+    if (sim_has(o->s, SIM_WITH_RESHAPE) && draw(o, 0, 31)) return send_reshape(o);
     if (!o->s->initial_groups && draw(o, 0, 3) == 0) return send_layout(o);
     for (int v = 0; v < VERBS; v++) all += o->chance[v];
     roll = draw(o, 0, all - 1);
@@ -370,7 +369,7 @@ static void connect_to_node(struct operator* o)
 
 uint64_t operator_poll(struct operator* o, uint64_t now)
 {
-    if (!o->s->elastic) return UINT64_MAX;
+    if (!sim_has(o->s, SIM_WITH_ELASTIC) && !sim_has(o->s, SIM_WITH_RESHAPE)) return UINT64_MAX;
     if (!o->conn) {
         if (now < o->next_at) return o->next_at;
         connect_to_node(o);
@@ -399,12 +398,12 @@ struct operator* operator_new(struct sim *s)
     o->s = s;
     o->io = world_io(s->w, s->clients_host);
     prng_init(&o->random, hash_mix(s->options.seed ^ 0x6f706572));
-    for (int v = 0; v < VERBS; v++) all += o->chance[v] = draw(o, 0, 2) ? weight[v] : 0;
+    bool nodes_leave = sim_has(s, SIM_WITH_ELASTIC) && !s->fault_free;
+    for (int v = nodes_leave ? 0 : VERB_WEIGH; v < VERBS; v++)
+        all += o->chance[v] = draw(o, 0, 2) ? weight[v] : 0;
     if (!all) o->chance[VERB_MOVE] = 1;
     o->mean_ns = draw(o, 100, 2000) * MILLISECOND;
-    o->reshapes = s->options.mode == SIM_RESHAPE ||
-                  (s->initial_groups && draw(o, 0, s->options.mode == SIM_FOLLOW ? 1 : 3) == 0);
-    if (o->reshapes) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
+    if (sim_has(s, SIM_WITH_RESHAPE)) o->mean_ns = draw(o, 20, 100) * MILLISECOND;
     if (s->options.mode == SIM_REPLACE) o->mean_ns = draw(o, 50, 300) * MILLISECOND;
     o->next_at = 0;
     return o;

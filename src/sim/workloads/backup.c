@@ -44,8 +44,8 @@ struct backup_workload {
     int64_t lost_until_ms;
     uint64_t disk_losses, gaps; /* the numbers at the last look */
     uint64_t point_interval_ms;
-    uint64_t inspect_at, upgrade_at; /* upgrade_at is 0 if the run needs no upgrade */
-    int64_t required_ms;             /* the restore point that W4 requires */
+    uint64_t inspect_at;
+    int64_t required_ms; /* the restore point that W4 requires */
 };
 
 static uint64_t draw(struct backup_workload *b, uint64_t min, uint64_t max)
@@ -107,20 +107,12 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct bytes item[2];
     size_t count;
     if (how != OUTCOME_DONE) return;
-    if (b->pair[c->id].sent == SENT_CONFIG && reply_parse(raw).type != REPLY_TYPE_ERROR)
-        b->point_interval_ms = QUIET_INTERVAL_MS;
+    if (b->pair[c->id].sent == SENT_CONFIG) b->point_interval_ms = QUIET_INTERVAL_MS;
     if (b->pair[c->id].sent != SENT_INCREMENT) return;
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
     struct increment *all = increments_of(&b->pair[c->id], &count);
     all[count - 1].value = reply_parse(item[0]).number;
     all[count - 1].acked_by_ms = commit_log_true_ms(s) + s->commit_log->ahead_ms;
-}
-
-/* A node rejects SYNOD BACKUP CREATE and CONFIG SET before the upgrade. */
-static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
-{
-    const struct backup_workload *b = ctx;
-    return b->pair[c->id].sent != SENT_INCREMENT && reply_needs_upgrade(text);
 }
 
 /* ---- the rules ---- */
@@ -238,23 +230,11 @@ void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
 
 /* ---- the schedule ---- */
 
-/* Restarts one node that still holds the cluster at its previous version. */
-static void continue_upgrade(struct sim *s)
-{
-    for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.hold_cluster_version = false;
-    for (uint32_t i = 0; i < s->nodes; i++) {
-        struct member *m = &s->member[i];
-        if (m->state == MEMBER_UP && !m->stopping && m->node->config.hold_cluster_version)
-            return nemesis_graceful_restart(s->nemesis, m);
-    }
-}
-
 static void poll_archive(void *ctx)
 {
     struct backup_workload *b = ctx;
     struct sim *s = b->pool.s;
     uint64_t now = world_now(s->w);
-    if (b->upgrade_at && now >= b->upgrade_at) continue_upgrade(s);
     note_disk_losses(b);
     bool inspects = now >= b->inspect_at;
     if (inspects || b->points.status.restorable_ms < b->required_ms) load(b);
@@ -290,24 +270,16 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     add_setting(b, "backup-full-interval-seconds", full_interval_s[draw(b, 0, 3)]);
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
     if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
-    if (s->upgrades) {
-        b->upgrade_at = draw(b, 1000, 5000) * MILLISECOND;
-        SIM_COUNT(s, backup_upgrades);
-    }
-    for (uint32_t i = 0; i < s->nodes; i++) {
+    for (uint32_t i = 0; i < s->nodes; i++)
         s->member[i].config.startup_settings = buf_bytes(&b->settings);
-        s->member[i].config.hold_cluster_version = b->upgrade_at != 0;
-    }
 }
 
-static const struct client_ops ops_table = {"backup client", 'K', next_request, on_result,
-                                            accepts_error};
+static const struct client_ops ops_table = {"backup client", 'K', next_request, on_result};
 
 struct backup_workload *backup_workload_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6261636b7570));
-    if (prng_below(&random, 4) && s->options.mode != SIM_BACKUPS && !s->upgrades) return NULL;
     struct backup_workload *b = mem_zalloc(sizeof *b);
     b->pool = (struct client_pool){.ops = &ops_table, .ctx = b, .random = random, .count = CLIENTS};
     client_pool_start(&b->pool, s);
@@ -345,10 +317,9 @@ void backup_workload_require_progress(struct backup_workload *b)
     if (!b) return;
     faulty_store_heal(b->store);
     client_pool_extend_timeout(&b->pool);
-    /* The clients may exceed a small limit within one interval. There are no timestamps yet if an
-     * unreachable node has prevented the upgrade. */
+    /* The clients may exceed a small limit within one interval. */
     uint64_t newest_ts = b->pool.s->commit_log->newest_ts;
-    if (newest_ts && (b->quiet || !b->small_log_limit)) b->required_ms = commit_ts_ms(newest_ts);
+    if (b->quiet || !b->small_log_limit) b->required_ms = commit_ts_ms(newest_ts);
 }
 
 bool backup_workload_made_progress(const struct backup_workload *b, char *missing, size_t size)

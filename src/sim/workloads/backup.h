@@ -1,6 +1,5 @@
-/* The backup workload, which runs in a quarter of the seeds and in all seeds of SIM_BACKUPS. The
- * cluster backs itself up to a store with faults (faults/faulty_store.h), with short intervals and
- * a short retention. Some runs begin at the first cluster version and upgrade node by node.
+/* The backup workload (SIM_WITH_BACKUP). The cluster backs itself up to a store with faults
+ * (faults/faulty_store.h), with short intervals and a short retention.
  *
  * Each client increments two counters in different slot ranges in one transaction. The workload
  * inspects the archive every few seconds (checkers/restore_points.h), and adds these rules:
@@ -25,8 +24,7 @@ struct sim;
 struct backup_workload;
 
 /* Configures the members for backup and starts the clients. Call it after registers_new and before
- * any node starts. Returns NULL if this run's seed does not select the workload; the other
- * functions in this header accept NULL. */
+ * any node starts. The other functions in this header accept NULL. */
 struct backup_workload *backup_workload_new(struct sim *s);
 /* Call it after members_deinit and registers_free. */
 void backup_workload_free(struct backup_workload *b);

@@ -185,7 +185,6 @@ struct caches *caches_new(struct sim *s)
         {"noeviction", "noeviction", "noeviction", "noeviction"}};
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6361636865));
-    if (prng_below(&random, 3)) return NULL;
     struct caches *all = mem_zalloc(sizeof *all);
     for (enum cache_kind kind = 0; kind < CACHE_KINDS; kind++) {
         struct cache *w = &all->cache[kind];

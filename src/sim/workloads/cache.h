@@ -1,4 +1,4 @@
-/* The cache workload, which runs in a third of the seeds. Its clients overfill three databases that
+/* The cache workload (SIM_WITH_EVICTION). Its clients overfill three databases that
  * have small limits: one with an allkeys-* policy, one with a volatile-* policy, and one with
  * noeviction. They use plain commands, cross-group transactions and interactive transactions that
  * hold their locks for a while.
@@ -22,7 +22,7 @@ struct caches;
 struct node_eviction;
 
 /* Creates the workload's clients. Call it after registers_new, which boots the clients' host.
- * Returns NULL if this run's seed does not select the workload; the other functions accept NULL. */
+ * The other functions accept NULL. */
 struct caches *caches_new(struct sim *s);
 void caches_free(struct caches *w); /* Call it after registers_free. */
 /* Stops the writes. One client then polls the size of the first database. */

@@ -308,7 +308,6 @@ struct snapshot_workload *snapshot_workload_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x63757473));
-    if (prng_below(&random, 2)) return NULL;
     struct snapshot_workload *k = mem_zalloc(sizeof *k);
     k->pool = (struct client_pool){.ops = &ops_table, .ctx = k, .random = random};
     k->pool.count = 1 + CHAINS;

@@ -1,4 +1,4 @@
-/* The database snapshot workload, which runs in half of the seeds and does not affect the others.
+/* The database snapshot workload (SIM_WITH_SNAPSHOTS), which does not affect the others.
  * One client repeatedly creates a snapshot of the whole database and reads it from any nodes that
  * have it. Two more clients write causal chains. Each increments a key x and, after the reply,
  * copies the new value to a key y in another group. It also reads x and copies that value to a key
@@ -21,9 +21,8 @@
 struct sim;
 struct snapshot_workload;
 
-/* Creates the simulated clients that take and check database snapshots. Call it after creating the
- * bank workload (bank_new), whose keys they check. Returns NULL if this run's seed does not select
- * the workload; the other functions in this header accept NULL. */
+/* Creates the simulated clients that take and check database snapshots. They also check the keys
+ * of the bank workload, if the run has one. The other functions in this header accept NULL. */
 struct snapshot_workload *snapshot_workload_new(struct sim *s);
 /* Frees the database snapshot workload. Call it after freeing the main client workload
  * (registers_free) and before freeing the bank workload (bank_free). */

@@ -434,9 +434,6 @@ struct feeds *feeds_new(struct sim *s)
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x66656564));
     bool alone = s->options.mode == SIM_FEEDS;
-    bool mixes = s->options.mode == SIM_BACKUPS || s->options.mode == SIM_SWARM;
-    if (!alone && (!mixes || prng_below(&random, s->options.mode == SIM_BACKUPS ? 4 : 64)))
-        return NULL;
     struct feeds *all = mem_zalloc(sizeof *all);
     all->flushes = prng_below(&random, 2);
     all->flushes_all = alone && all->flushes && prng_below(&random, 2);

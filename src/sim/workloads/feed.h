@@ -1,5 +1,4 @@
-/* The change feed workload, which runs in all seeds of SIM_FEEDS, in a quarter of those of
- * SIM_BACKUPS, and in one of 64 of those of SIM_SWARM.
+/* The change feed workload (SIM_WITH_FEEDS).
  *
  * Writers change strings and hashes in two databases, with plain commands, transactions, scripts,
  * expiry and flushes. The second database is full, so its keys are evicted. Three consumers each
@@ -20,7 +19,7 @@ struct sim;
 struct feeds;
 
 /* Creates the workload's clients. Call it after registers_new, which boots the clients' host.
- * Returns NULL if this run's seed does not select the workload; the other functions accept NULL. */
+ * The other functions accept NULL. */
 struct feeds *feeds_new(struct sim *s);
 void feeds_free(struct feeds *w); /* Call it after registers_free. */
 /* Returns true if the writers send FLUSHALL, which invalidates the other workloads' histories. */

@@ -9,10 +9,24 @@
 #define COUNTERS      8
 #define STRINGS       6 /* the other counters are hash fields */
 #define FINAL_BATCHES 3 /* must be applied after the faults */
-/* A START without a reply may take effect until its deadline, and would undo an earlier STOP. */
-#define LATE_START_NS (12 * SECOND)
+/* A START without a reply may take effect until its deadline, and would undo an earlier STOP. The
+ * STOP is therefore repeated until LATE_START_NS after the faults. */
+#define LATE_START_NS    (12 * SECOND)
+#define STOP_INTERVAL_NS SECOND
 
-enum kind { START, TAKEOVER, STOP, STATUS, ATTACH, BATCH, FAILING_BATCH, WRITE, READ, COUNT_KEYS };
+enum kind {
+    START,
+    TAKEOVER,
+    STOP,
+    REPEATED_STOP,
+    STATUS,
+    ATTACH,
+    BATCH,
+    FAILING_BATCH,
+    WRITE,
+    READ,
+    COUNT_KEYS
+};
 
 /* The source's data after some number of batches. */
 struct state {
@@ -42,8 +56,10 @@ struct follow_workload {
     struct buf states;    /* a struct state for each batch that was sent, and for batch 0 */
     int64_t applied, run; /* the highest that any reply has shown */
     uint32_t starts_in_flight;
-    uint64_t start_lost_at; /* 0 if every START got its reply */
-    int64_t stop_after;     /* the last batch that is required; 0 during the faults */
+    uint64_t begin_at, end_at; /* of the migration */
+    uint64_t start_lost_at;    /* 0 if every START got its reply */
+    uint64_t repeat_stop_at;
+    int64_t stop_after; /* the last batch that is required; 0 before `end_at` */
     enum { FOLLOWING, STOP_SENT, STOPPED, POSITION_KNOWN, FINISHED } phase;
 };
 
@@ -159,10 +175,13 @@ static void put_write(struct follow_workload *w, struct sim_client *c)
 
 static bool may_stop(const struct follow_workload *w)
 {
-    bool start_may_arrive =
-        w->starts_in_flight ||
-        (w->start_lost_at && world_now(w->tools.s->w) < w->start_lost_at + LATE_START_NS);
-    return w->stop_after && w->applied >= w->stop_after && !start_may_arrive;
+    return w->stop_after && w->applied >= w->stop_after && !w->starts_in_flight;
+}
+
+static bool must_repeat_stop(const struct follow_workload *w, uint64_t now)
+{
+    return w->phase > STOPPED && w->start_lost_at && now >= w->repeat_stop_at &&
+           (!w->tools.s->faults_ended || w->repeat_stop_at < w->start_lost_at + LATE_START_NS);
 }
 
 static bool next_for_tool(void *ctx, struct sim_client *c)
@@ -171,6 +190,11 @@ static bool next_for_tool(void *ctx, struct sim_client *c)
     struct follow_client *f = client_of(w, c);
     bool attached = f->attached_connection == c->connection_count;
     uint64_t roll = client_pool_draw(c->pool, 0, 99);
+    uint64_t now = world_now(c->pool->s->w);
+    if (now < w->begin_at) return false;
+    if (now >= w->end_at && !w->stop_after) w->stop_after = w->applied + FINAL_BATCHES;
+    if (c->id == 0 && must_repeat_stop(w, now))
+        return send_line(w, c, REPEATED_STOP, "SYNOD FOLLOW STOP");
     if (w->phase == FOLLOWING && may_stop(w)) w->phase = STOP_SENT;
     if (w->phase == STOP_SENT && c->id == 0) return send_line(w, c, STOP, "SYNOD FOLLOW STOP");
     if (w->phase == STOPPED && c->id == 0) return send_line(w, c, STATUS, "SYNOD FOLLOW STATUS");
@@ -328,7 +352,11 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     case TAKEOVER: SIM_COUNT(c->pool->s, follow_takeovers); /* fall through */
     case START: raise_to(&w->run, got.number), f->must_start = false; break;
     case STOP: w->phase = STOPPED; break;
-    case ATTACH: f->run = got.number, f->attached_connection = c->connection_count; break;
+    case REPEATED_STOP: w->repeat_stop_at = world_now(c->pool->s->w) + STOP_INTERVAL_NS; break;
+    case ATTACH: /* After STOP, the run would be that of a late START. */
+        if (w->phase == FOLLOWING)
+            f->run = got.number, f->attached_connection = c->connection_count;
+        break;
     case STATUS: on_status(w, c, raw); break;
     case BATCH:
     case FAILING_BATCH: on_batch(w, c, raw); break;
@@ -352,7 +380,7 @@ static const struct client_ops tool_ops = {"migration client", 'F', next_for_too
                                            accepts_error};
 static const struct client_ops other_ops = {"ordinary client", 'f', next_for_other, on_result};
 
-struct follow_workload *follow_workload_new(struct sim *s)
+struct follow_workload *follow_workload_new(struct sim *s, uint64_t fault_phase_ns)
 {
     struct follow_workload *w = mem_zalloc(sizeof *w);
     for (uint32_t i = 0; i < COUNTERS; i++) {
@@ -366,6 +394,10 @@ struct follow_workload *follow_workload_new(struct sim *s)
     prng_init(&w->others.random, prng_u64(&w->tools.random));
     client_pool_start(&w->tools, s);
     client_pool_start(&w->others, s);
+    w->end_at = fault_phase_ns;
+    if (s->options.mode == SIM_FOLLOW) return w;
+    w->begin_at = client_pool_draw(&w->tools, 0, fault_phase_ns / 2);
+    w->end_at = w->begin_at + client_pool_draw(&w->tools, fault_phase_ns / 20, fault_phase_ns / 5);
     return w;
 }
 
@@ -381,7 +413,6 @@ void follow_workload_free(struct follow_workload *w)
 /* A node that was paused receives a lost START only now. */
 void follow_workload_finish(struct follow_workload *w)
 {
-    w->stop_after = w->applied + FINAL_BATCHES;
     if (w->start_lost_at) w->start_lost_at = world_now(w->tools.s->w);
     client_pool_extend_timeout(&w->tools);
     client_pool_extend_timeout(&w->others);

@@ -1,4 +1,5 @@
-/* The follow mode workload, which runs in the seeds of SIM_FOLLOW (redis/command/follow.h).
+/* The follow mode workload (redis/command/follow.h). With SIM_FOLLOW the migration lasts until the
+ * faults end. Otherwise it takes a few seconds, during which other workloads' writes are rejected.
  *
  * Three rival migration clients apply one stream of numbered batches. A batch increments counters,
  * gives them expiry times in the past or removes those, and advances the checkpoint. The clients
@@ -17,15 +18,17 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct sim;
 struct follow_workload;
 
 /* Creates the workload's clients. Call it after registers_new, which boots the clients' host. */
-struct follow_workload *follow_workload_new(struct sim *s);
+struct follow_workload *follow_workload_new(struct sim *s, uint64_t fault_phase_ns);
 /* Call it after registers_free. `w` may be NULL. */
 void follow_workload_free(struct follow_workload *w);
-/* Makes the clients apply a few more batches and then end the mode. Call it when the faults end. */
+/* Call it when the faults end. If the mode is still on, a few more batches follow before it ends.
+ */
 void follow_workload_finish(struct follow_workload *w);
 /* Returns false, and describes the problem in `missing`, until the workload has finished. */
 bool follow_workload_is_finished(const struct follow_workload *w, char *missing, size_t size);

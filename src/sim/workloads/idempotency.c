@@ -191,7 +191,7 @@ static void report_mismatch(struct retry_client *k, struct bytes raw)
 static bool is_retryable(struct bytes text)
 {
     static const char *const words[] = {"UNKNOWN",  "TRYAGAIN",  "CLUSTERDOWN", "OOM",
-                                        "TXNABORT", "EXECABORT", "IOERR"};
+                                        "TXNABORT", "EXECABORT", "IOERR",       "READONLY"};
     for (size_t i = 0; i < sizeof words / sizeof *words; i++)
         if (text.size >= strlen(words[i]) && memcmp(text.data, words[i], strlen(words[i])) == 0)
             return true;

@@ -305,7 +305,6 @@ struct job_workload *job_workload_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6a6f6273));
-    if (prng_below(&random, 3)) return NULL;
     struct job_workload *k = mem_zalloc(sizeof *k);
     k->pool = (struct client_pool){.ops = &ops_table, .ctx = k, .random = random};
     k->pool.count = JOB_CLIENTS;

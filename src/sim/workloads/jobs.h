@@ -1,4 +1,4 @@
-/* The job workload, which runs in a third of the seeds and does not affect the others. Two clients
+/* The job workload (SIM_WITH_JOBS), which does not affect the others. Two clients
  * submit MapReduce jobs whose results they can predict. In each round a client does one of two
  * things. It may create a snapshot, read it, and submit up to three jobs over it. Or it submits
  * jobs that create their own snapshot, which it checks against the bank's rules, or that read no
@@ -26,9 +26,8 @@
 struct sim;
 struct job_workload;
 
-/* Creates the simulated clients that submit MapReduce jobs. Call it after creating the bank
- * workload (bank_new), whose keys the jobs read. Returns NULL if this run's seed does not select
- * the workload; the other functions in this header accept NULL. */
+/* Creates the simulated clients that submit MapReduce jobs. The jobs read the keys of the bank
+ * workload, if the run has one. The other functions in this header accept NULL. */
 struct job_workload *job_workload_new(struct sim *s);
 /* Frees the MapReduce job workload. Call it after freeing the main client workload (registers_free)
  * and before freeing the bank workload (bank_free). */

@@ -200,7 +200,8 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     const struct sim *s = k->pool.s;
     char why[300];
     uint32_t world = 0;
-    if (s->options.mode != SIM_CALM || s->latency_ns > LATENCY_MAX) world |= JOBS_FAULTS;
+    if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE) || s->latency_ns > LATENCY_MAX)
+        world |= JOBS_FAULTS;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;
     if (e->plan.kind == JOBS_FAILING && (!e->known || e->fails)) world |= JOBS_HIT_FAILING_KEY;
     SIM_COUNT(k->pool.s, jobs_failed);

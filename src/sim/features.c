@@ -1,0 +1,135 @@
+/* Draws the optional features of a run, and implements the two that have no workload: different
+ * profiles per node, and the rolling upgrade. */
+#include "node/core/core.h"
+#include "sim/members.h"
+
+#define UPGRADE_FROM_VERSION  6 /* the oldest cluster version from which an upgrade is simulated */
+#define UPGRADE_STEP_INTERVAL (400 * MILLISECOND)
+#define SMALL_BUDGET_BYTES    (128u << 20) /* as with --profile small */
+#define DEFAULT_BUDGET_BYTES  (1u << 30)
+
+#define MODE(name) (1u << SIM_##name)
+/* Modes that concentrate on one workload, and therefore omit most others. */
+#define FOCUSED (MODE(BATCHES) | MODE(FOLLOW) | MODE(FEEDS))
+/* Modes that promise to inject only some kinds of faults, or none. */
+#define RESTRICTED (MODE(CALM) | MODE(CRASHES) | MODE(NETWORK) | MODE(DISKS) | MODE(CLOCKS))
+
+static const struct {
+    const char *name;
+    uint32_t one_in;        /* the feature occurs in one of this many runs */
+    uint32_t always, never; /* sets of modes that override the draw; `always` has priority */
+} features[SIM_FEATURES] = {
+    [SIM_WITH_BACKUP] = {"backup", 4, MODE(BACKUPS), FOCUSED},
+    [SIM_WITH_FEEDS] = {"feeds", 6, MODE(FEEDS), FOCUSED},
+    [SIM_WITH_EVICTION] = {"eviction", 4, 0, FOCUSED},
+    [SIM_WITH_FOLLOW] = {"follow", 6, MODE(FOLLOW), FOCUSED},
+    [SIM_WITH_JOBS] = {"jobs", 3, 0, FOCUSED},
+    [SIM_WITH_SNAPSHOTS] = {"snapshots", 2, 0, MODE(FOLLOW) | MODE(FEEDS)},
+    [SIM_WITH_LAYOUT] = {"layout", 6, 0, MODE(RESHAPE)},
+    [SIM_WITH_RESHAPE] = {"reshape", 6, MODE(RESHAPE), RESTRICTED | MODE(REPLACE)},
+    [SIM_WITH_ELASTIC] = {"elastic", 2,
+                          MODE(ELASTIC) | MODE(RESHAPE) | MODE(REPLACE) | MODE(FOLLOW), RESTRICTED},
+    [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED},
+    [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
+    [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM), ~MODE(SWARM)},
+};
+
+const char *sim_feature_name(enum sim_feature feature)
+{
+    return features[feature].name;
+}
+
+void features_draw(struct sim *s)
+{
+    struct prng random;
+    uint32_t mode = 1u << s->options.mode;
+    prng_init(&random, hash_mix(s->options.seed ^ 0x6665617475726573));
+    for (uint32_t f = 0; f < SIM_FEATURES; f++) {
+        bool drawn = prng_below(&random, features[f].one_in) == 0;
+        if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
+            s->result->features |= 1u << f;
+    }
+    s->fault_free = sim_has(s, SIM_WITH_NO_FAULTS);
+}
+
+/* ---- profiles ---- */
+
+void features_draw_sizes(struct prng *random, struct node_config *c)
+{
+    static const uint32_t segment_kib[] = {SIM_SEGMENT_SHORT >> 10, SIM_SEGMENT_SHORT >> 10, 256,
+                                           1024, 4096};
+    static const uint32_t quota_segments[] = {4, 4, 6, 16};
+    static const uint32_t memtable_kib[] = {16, 64, 256, 4096}, cache_kib[] = {4, 64, 4096};
+    /* A value of 1 offloads every command to another thread. */
+    static const uint32_t inline_read_ns[] = {0, 0, 1, 1000};
+    uint64_t segment_bytes = (uint64_t)segment_kib[prng_below(random, 5)] << 10;
+    if (c->wal_segment_bytes < segment_bytes) c->wal_segment_bytes = segment_bytes;
+    c->wal_quota_bytes = c->wal_segment_bytes * quota_segments[prng_below(random, 4)];
+    c->memtable_bytes = (size_t)memtable_kib[prng_below(random, 4)] << 10;
+    c->cache_bytes = (size_t)cache_kib[prng_below(random, 3)] << 10;
+    c->inline_read_ns = inline_read_ns[prng_below(random, 4)];
+    /* This limit runs short scripts on the event loop and in batches, and pauses longer ones. */
+    c->inline_write_ns = !c->inline_read_ns && prng_below(random, 2) ? 100 * MICROSECOND : 0;
+}
+
+/* A small node keeps the run's sizes, and every other node draws its own. */
+static void draw_profiles(struct sim *s)
+{
+    uint64_t first_small = prng_below(&s->random, s->initial_nodes);
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        struct node_config *c = &s->member[i].config;
+        bool small = i == first_small || prng_below(&s->random, 3) == 0;
+        c->budget_bytes = small ? SMALL_BUDGET_BYTES : DEFAULT_BUDGET_BYTES;
+        if (!small) features_draw_sizes(&s->random, c);
+        world_log(s->w, i, "%s profile: WAL segment %u KiB, memtable %u KiB, cache %u KiB",
+                  small ? "small" : "default", (unsigned)(c->wal_segment_bytes >> 10),
+                  (unsigned)(c->memtable_bytes >> 10), (unsigned)(c->cache_bytes >> 10));
+    }
+}
+
+/* ---- the rolling upgrade ---- */
+
+static bool all_nodes_are_active(const struct sim *s)
+{
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        const struct member *m = &s->member[i];
+        if (m->state == MEMBER_IDLE) continue;
+        if (m->state != MEMBER_UP || m->stopping || !node_is_active(m->node)) return false;
+    }
+    return true;
+}
+
+/* Restarts one node that still runs the previous release. A run without faults waits for the
+ * previous node to return, as a careful operator does. */
+static void continue_upgrade(void *ctx)
+{
+    struct sim *s = ctx;
+    const struct node *newest = members_newest_map(s);
+    if (newest && node_cluster_version(newest) == CLUSTER_VERSION)
+        return (void)SIM_COUNT(s, upgrades);
+    if (s->faults_ended) return;
+    world_after(s->w, UPGRADE_STEP_INTERVAL, continue_upgrade, s);
+    for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.cluster_version_max = 0;
+    if (s->fault_free && !all_nodes_are_active(s)) return;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        struct member *m = &s->member[i];
+        if (m->state == MEMBER_UP && !m->stopping && m->node->config.cluster_version_max)
+            return nemesis_graceful_restart(s->nemesis, m);
+    }
+}
+
+void features_start(struct sim *s, uint64_t fault_phase_ns)
+{
+    struct buf names = {0};
+    for (enum sim_feature f = 0; f < SIM_FEATURES; f++)
+        if (sim_has(s, f)) buf_printf(&names, " %s", features[f].name);
+    if (names.size)
+        world_log(s->w, s->clients_host, "features:%.*s", (int)names.size, (char *)names.data);
+    buf_deinit(&names);
+    if (sim_has(s, SIM_WITH_PROFILES)) draw_profiles(s);
+    if (!sim_has(s, SIM_WITH_UPGRADE)) return;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        s->member[i].config.cluster_version_max = UPGRADE_FROM_VERSION;
+    uint64_t delay_ns = fault_phase_ns / 20 + prng_below(&s->random, fault_phase_ns / 2);
+    world_after(s->w, delay_ns, continue_upgrade, s);
+}
