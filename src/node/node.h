@@ -56,9 +56,10 @@ struct node_settings {
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
-struct batch_event;  /* node/coordinator/txn_inspect.h */
-struct containment;  /* redis/command/contain.h */
-struct object_store; /* backup/object_store.h */
+struct batch_event;     /* node/coordinator/txn_inspect.h */
+struct node_evaluation; /* node/core/evaluation.h */
+struct containment;     /* redis/command/contain.h */
+struct object_store;    /* backup/object_store.h */
 
 /* The timing settings for leader leases, heartbeats and elections. */
 struct node_timing {
@@ -124,6 +125,8 @@ struct node_callbacks {
     void (*on_batch_event)(void *ctx, const struct batch_event *event);
     /* Hook for the simulator's correctness checks: this node is evicting a key. May be NULL. */
     void (*on_eviction)(void *ctx, const struct node_eviction *key);
+    /* Hook for the simulator's correctness checks: this node has run a command. May be NULL. */
+    void (*on_evaluation)(void *ctx, const struct node_evaluation *evaluation);
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
      * free memory to the kernel. May be NULL. */
     uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);

@@ -1,6 +1,7 @@
 /* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
  * inspecting their state. */
 #include "ring/ring.h"
+#include "sim/checkers/serial_history.h"
 #include "sim/members.h"
 #include "sim/workloads/backup.h"
 #include "sim/workloads/cache.h"
@@ -24,6 +25,20 @@ static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entr
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
     agreement_on_applied(m, sim_group_index(m->s, group), entry, valid, effects_hash);
+    if (valid) serial_history_on_applied(m->s->serial, group, entry);
+}
+
+static void on_evaluation(void *ctx, const struct node_evaluation *e)
+{
+    struct member *m = ctx;
+    if (!world_dead(m->s->w, m->host)) serial_history_on_evaluation(m->s->serial, e);
+}
+
+static void on_eviction(void *ctx, const struct node_eviction *key)
+{
+    struct member *m = ctx;
+    caches_on_eviction(m, key);
+    if (!world_dead(m->s->w, m->host)) serial_history_on_eviction(m->s->serial, key);
 }
 
 static void on_replica(void *ctx, enum node_replica_event event, uint32_t group, uint16_t replica,
@@ -263,7 +278,8 @@ void members_init(struct sim *s)
         m->config.callbacks.on_applied = on_applied;
         m->config.callbacks.on_replica_event = on_replica;
         m->config.callbacks.on_batch_event = batch_cases_on_event;
-        m->config.callbacks.on_eviction = caches_on_eviction;
+        m->config.callbacks.on_eviction = on_eviction;
+        m->config.callbacks.on_evaluation = on_evaluation;
         m->config.callbacks.ctx = m;
         if (i >= s->initial_nodes) m->state = MEMBER_IDLE;
         m->config.witness = s->witness && i == s->initial_nodes;

@@ -224,6 +224,8 @@ struct sim {
     struct job_workload *jobs;
     struct append_workload *append;
     struct retry_workload *retries;
+    struct general *general;
+    struct serial_history *serial; /* of the general workload */
     struct queues *queues;
     struct caches *caches;
     struct follow_workload *follow;

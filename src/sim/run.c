@@ -1,6 +1,7 @@
 /* Drives one simulated run: derives the configuration from the seed, runs the fault phase and the
  * liveness phase, and then checks the recorded histories. */
 #include "sim/checkers/commit_log.h"
+#include "sim/checkers/serial_history.h"
 #include "sim/members.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
@@ -14,6 +15,7 @@
 #include "sim/workloads/db_snapshot.h"
 #include "sim/workloads/follow.h"
 #include "sim/workloads/feed.h"
+#include "sim/workloads/general.h"
 #include "sim/workloads/jobs.h"
 #include "sim/workloads/idempotency.h"
 #include "sim/workloads/queue.h"
@@ -55,6 +57,7 @@ const char *sim_class_name(enum sim_class class)
         [SIM_LINEARIZABILITY] = "linearizability",
         [SIM_ATOMICITY] = "atomicity",
         [SIM_ISOLATION] = "isolation",
+        [SIM_MODEL] = "model",
         [SIM_DIVERGED] = "diverged",
         [SIM_BACKUP] = "backup",
         [SIM_FEED] = "feed",
@@ -305,6 +308,7 @@ static bool clients_done(struct sim *s, char *missing, size_t size)
            append_made_progress(s->append, missing, size) &&
            retry_workload_made_progress(s->retries, missing, size) &&
            snapshot_workload_made_progress(s->snapshots, missing, size) &&
+           general_made_progress(s->general, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
            caches_made_progress(s->caches, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
@@ -408,6 +412,7 @@ static void phase_liveness(struct sim *s)
     bank_stop_requests(s->bank);
     append_stop_requests(s->append);
     retry_workload_stop_requests(s->retries);
+    general_stop_requests(s->general);
     queues_stop_requests(s->queues);
     caches_stop_requests(s->caches);
     feeds_stop_requests(s->feeds);
@@ -426,6 +431,7 @@ static void phase_liveness(struct sim *s)
         }
     await_convergence(s);
     append_require_final_reads(s->append);
+    general_require_final_reads(s->general);
     retry_workload_require_final_reads(s->retries);
     await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
     await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
@@ -480,6 +486,7 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     s->bank = bank_new(s);
     s->retries = retry_workload_new(s);
     s->queues = queues_new(s);
+    s->general = general_new(s);
     s->readers = readers_new(s);
     s->visibility = visibility_new(s);
     s->pubsub = pubsub_workload_new(s);
@@ -528,6 +535,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     if (!s->stop) members_check_digests(s);
     if (!s->stop && !feeds_flush_all(s->feeds)) check_history(s);
     if (!s->stop) append_check_history(s->append);
+    if (!s->stop && s->serial) serial_history_check(s->serial);
     if (!s->stop) queues_check_losses(s->queues);
     if (!s->stop) backup_workload_check_archive(s->backup);
     cover_world(s);
@@ -539,6 +547,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     bank_free(s->bank);
     append_free(s->append);
     retry_workload_free(s->retries);
+    general_free(s->general);
     queues_free(s->queues);
     caches_free(s->caches);
     follow_workload_free(s->follow);

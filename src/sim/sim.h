@@ -26,6 +26,7 @@ enum sim_class {
      * one was lost. */
     SIM_ATOMICITY,
     SIM_ISOLATION,       /* no serial order explains the results of the list transactions */
+    SIM_MODEL,           /* the general workload differs from the sequential model */
     SIM_DIVERGED,        /* replicas at the same position hold different data */
     SIM_BACKUP,          /* a restore point is inconsistent, incomplete or cannot be restored */
     SIM_FEED,            /* a change feed lost, reordered or invented an event */
@@ -156,6 +157,9 @@ struct sim_options {
     X(backup_runs) X(store_outages) X(store_slow) X(store_unreliable)           \
     X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
     X(restored_commits) X(restored_aborts)                                                         \
+    /* counters of the general workload */                                                         \
+    X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
+    X(general_deletions) X(general_healthy)                                                        \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
     X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \

@@ -7,7 +7,7 @@
 #include "cluster.h"
 
 #include "base/prng.h"
-#include "redis/grammar.h"
+#include "sim/workloads/grammar.h"
 #include "redis/protocol/reply_parse.h"
 
 #define SEEDS            40

@@ -22,7 +22,6 @@ redis_reference = executable('redis_reference', 'reference.c', dependencies: red
 test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs/reference/commands.md', suite: 'unit')
 
 # Requests from the grammar of the command table. tools/fuzz runs the same sessions under libFuzzer.
-grammar_lib = static_library('grammar', 'grammar.c', include_directories: test_inc, dependencies: redis_dep)
 heap_dep = declare_dependency(sources: files('heap.c'),
   link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
 test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', link_with: grammar_lib,

@@ -8,7 +8,7 @@
 #ifndef SYNOD_TESTS_REDIS_SESSION_H
 #define SYNOD_TESTS_REDIS_SESSION_H
 
-#include "redis/grammar.h"
+#include "sim/workloads/grammar.h"
 
 /* Totals over all sessions. The arrays are indexed by command_index. */
 struct session_stats {

@@ -2,6 +2,7 @@
  * (READONLY) sees only applied entries. */
 #include "node/replica/hot_session.h"
 #include "base/assert.h"
+#include "node/core/evaluation.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
@@ -295,6 +296,37 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     waits->invalidation_round = replica_invalidate(g, cmd, run->args, touched, writer);
 }
 
+void replica_report(const struct group *g, struct node_evaluation *e, uint64_t seed)
+{
+    const struct node_callbacks *callbacks = &g->node->config.callbacks;
+    if (!callbacks->on_evaluation) return;
+    e->group = g->id;
+    e->ballot = g->leadership.ballot;
+    if (e->site == EVALUATION_AT_LEADER) e->position = g->shard->next;
+    prng_init(&e->random, seed);
+    callbacks->on_evaluation(callbacks->ctx, e);
+}
+
+void replica_report_deletions(const struct group *g, const struct view *v)
+{
+    replica_report(g, &(struct node_evaluation){.view = v, .effects = buf_bytes(&v->effects)}, 0);
+}
+
+/* The reply starts at the offset `reply_at`. */
+static void report_command(const struct evaluation *run, size_t reply_at, uint64_t seed)
+{
+    const struct view *v = &run->group->node->view;
+    const struct offload_result *offloaded = run->o->offloaded;
+    const struct buf *out = run->reply.out;
+    struct node_evaluation e = {.command = run->command,
+                                .args = run->args,
+                                .db = run->o->db,
+                                .view = offloaded ? offloaded->view : v,
+                                .effects = buf_bytes(&v->effects),
+                                .reply = bytes_of(out->data + reply_at, out->size - reply_at)};
+    replica_report(run->group, &e, offloaded ? offloaded->seed : seed);
+}
+
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                                   const struct cmd_args *a, struct eval_options o, struct buf *out,
                                   struct reply_barrier *barrier)
@@ -318,6 +350,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
     replica_charge_slice(n, cmd, &n->view);
+    if (result == SHARD_DONE && n->config.callbacks.on_evaluation)
+        report_command(&run, before, random);
     if (result == SHARD_DONE && n->replicas.limits.limited_dbs)
         n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};

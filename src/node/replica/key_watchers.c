@@ -152,6 +152,7 @@ void replica_publish_deletions(struct group *g, struct view *v)
 {
     struct buf keys = {0};
     struct reply_barrier barrier = {.group = g->id, .term = g->term, .position = g->shard->next};
+    replica_report_deletions(g, v);
     wake_deleted(g, v);
     if (!v->messages.size) return;
     if (MUTANT(expired_early)) barrier.position = g->shard->applied;

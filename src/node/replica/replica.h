@@ -190,6 +190,12 @@ void replica_publish(struct group *g, const struct command *cmd, const struct cm
 /* Call after an evaluation on `v` that has deleted keys outside a command, such as expired ones.
  * Publishes its messages once the deletions are chosen, and wakes the keys' blocked clients. */
 void replica_publish_deletions(struct group *g, struct view *v);
+struct node_evaluation;
+/* Passes an evaluation at this leader to node_callbacks.on_evaluation. Fills in its group, its
+ * ballot and, unless it is of a pinned state, its position. `seed` is that of its view. */
+void replica_report(const struct group *g, struct node_evaluation *e, uint64_t seed);
+/* Like replica_report, for the leader's own deletion of expired or evicted data. */
+void replica_report_deletions(const struct group *g, const struct view *v);
 
 /* ---- open.c ---- */
 /* Opens a replica from its metadata record `r` in the storage engine. The replica takes part in
@@ -303,6 +309,7 @@ struct offload_result {
     const struct view *view;
     struct bytes effects; /* the encoded changes; empty if the command was rejected */
     struct buf *reply;    /* replica_evaluate takes over its memory */
+    uint64_t seed;        /* of the random numbers that the command used */
 };
 struct eval_options {
     uint8_t version; /* RESP version */

@@ -16,6 +16,7 @@
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/core/evaluation.h"
 #include "node/replica/hot_session.h"
 #include "base/mutant.h"
 #include "redis/command/notify.h"
@@ -225,6 +226,7 @@ static bool delete_expired(struct offload *a)
         SHARD_DONE)
         return false;
     if (!view_wrote(&n->view)) return true;
+    replica_report_deletions(g, &n->view);
     a->view.counts.expired = n->view.counts.expired;
     if (n->invalidation.enabled)
         (void)replica_invalidate(g, r->command, &r->args, (struct bytes){0}, 0);
@@ -268,7 +270,8 @@ static void done(void *ctx)
     if (a->id.seq && !a->job.over_budget && !a->failed) {
         if (a->view.refused) a->missing_locks.size = a->view.effects.size = 0;
         if (!a->missing_locks.size)
-            a->result = (struct offload_result){&a->view, buf_bytes(&a->view.effects), &a->reply};
+            a->result =
+                (struct offload_result){&a->view, buf_bytes(&a->view.effects), &a->reply, a->seed};
         a->needs_more_locks = a->missing_locks.size;
         state_free(a);
         group_signal(g, WAIT_ANY_REASON);
@@ -384,6 +387,10 @@ static void pin_state(struct offload *a, struct group *g)
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;
+        struct node_evaluation e = {
+            EVALUATION_OF_PINNED_STATE, a->r->command, &a->r->args, v->db, v,
+            .position = s->applied};
+        replica_report(g, &e, a->seed);
     }
 }
 

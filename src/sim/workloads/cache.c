@@ -1,6 +1,7 @@
 #include "sim/workloads/cache.h"
 
 #include "sim/checkers/feed_copy.h"
+#include "sim/checkers/serial_history.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
@@ -161,7 +162,7 @@ void caches_on_eviction(void *member, const struct node_eviction *key)
     const char *fault = NULL;
     SIM_COUNT(m->s, evictions);
     if (key->db != FIRST_DB + CACHE_ALLKEYS && key->db != FIRST_DB + CACHE_VOLATILE &&
-        key->db != FEED_SIM_DB + 1)
+        key->db != FEED_SIM_DB + 1 && key->db != SERIAL_DB)
         fault = "the database has no policy";
     else if (key->db == FIRST_DB + CACHE_VOLATILE && key->expire_ms < 0)
         fault = "the policy is volatile and the key has no expiry";

@@ -1,4 +1,4 @@
-#include "redis/grammar.h"
+#include "sim/workloads/grammar.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -101,6 +101,16 @@ static const struct kind {
     {"replicas dead-node-timeout-ms grace-ms moves-max split-keys split-ops merge-keys groups "
      "layout-period-ms split-bytes split-busy-percent",
      NULL, "m#2", STRINGS},
+};
+
+/* In tame mode, these kinds take precedence. Data expires within a simulated run. */
+static const struct kind tame_kinds[] = {
+    {"db destination-db index1 index2", NULL, GRAMMAR_TAME_DATABASES},
+    {"seconds", NULL, "1 1 2 #200"},
+    {"milliseconds ttl", NULL, "#50 #200 #200 #2000 #60000"},
+    {"unix-time-seconds", NULL, "+1s +2s +100s 1"},
+    {"unix-time-milliseconds", NULL, "+0 +30 +100 +400 +2000 +100000 1"},
+    {"cursor", NULL, "0"},
 };
 
 #define KEY_PLACEHOLDERS   "key key1 key2 newkey source sourcekey destination destkey"
@@ -217,19 +227,26 @@ static const struct type *type_of(struct grammar *g, const char *group)
     return &types[grammar_choose(g, TYPES)];
 }
 
-/* Appends one of the type's three keys. Two share a slot, and the third is in another slot. */
+/* Each type has three keys. Two share a slot, and the third is in another slot. */
+void grammar_key(uint32_t index, struct buf *out)
+{
+    _Static_assert(GRAMMAR_KEYS == 3 * TYPES, "three keys per type");
+    buf_printf(out, "%s%s%u", index % 3 < 2 ? "{a}" : "", types[index / 3].key, index % 3);
+}
+
 static void add_key(struct grammar *g, const struct type *t)
 {
-    uint32_t which = grammar_choose(g, 5) / 2;
-    buf_printf(add_word(g), "%s%s%u", which < 2 ? "{a}" : "", t->key, which);
+    grammar_key(3 * (uint32_t)(t - types) + grammar_choose(g, 5) / 2, add_word(g));
 }
 
 static void add_argument(struct grammar *g, struct bytes placeholder)
 {
     const struct kind *kind = kind_of(g->command, placeholder);
+    for (size_t i = 0; g->tame && i < sizeof tame_kinds / sizeof *tame_kinds; i++)
+        if (has_word(tame_kinds[i].placeholders, placeholder)) kind = &tame_kinds[i];
     g->counted += has_word("key field id", placeholder);
     if (kind) {
-        add_from_pool(g, grammar_one_in(g, 8) ? kind->extreme : kind->usual);
+        add_from_pool(g, !g->tame && grammar_one_in(g, 8) ? kind->extreme : kind->usual);
     } else if (has_word(KEY_PLACEHOLDERS, placeholder)) {
         add_key(g, type_of(g, grammar_one_in(g, 24) ? "" : g->command->group));
     } else if (has_word(COUNT_PLACEHOLDERS, placeholder)) {
@@ -355,16 +372,20 @@ static void add_script(struct grammar *g, struct bytes script, const char *keys)
 
 static void add_command(struct grammar *g)
 {
-    if (grammar_one_in(g, 10))
-        add_script(g, any_word(g, SCRIPT_CALL " " SCRIPT_PCALL " " SCRIPT_UNDO), "0");
+    if (grammar_one_in(g, g->tame ? 5 : 10)) {
+        bool declares = g->tame && grammar_choose(g, 4); /* a key that it may not use */
+        add_script(g, any_word(g, SCRIPT_CALL " " SCRIPT_PCALL " " SCRIPT_UNDO),
+                   declares ? "1" : "0");
+        if (declares) add_key(g, type_of(g, ""));
+    }
     if (g->command->parent) add_text(g, bytes_str(g->command->parent));
     uint32_t name = g->words;
     add_text(g, bytes_str(g->command->name));
-    g->repeats = grammar_one_in(g, 100) ? MANY : grammar_choose(g, 4);
+    g->repeats = !g->tame && grammar_one_in(g, 100) ? MANY : grammar_choose(g, 4);
     g->count_at = 0;
     add_sequence(g, g->command->syntax);
     if (g->count_at) buf_printf(&g->word[g->count_at], "%u", g->counted);
-    if (grammar_one_in(g, 12)) damage(g, name);
+    if (!g->tame && grammar_one_in(g, 12)) damage(g, name);
 }
 
 static void add_fill(struct grammar *g)

@@ -1,18 +1,23 @@
-/* Generates requests for the fuzzers from the `syntax` column of the command table. Each
- * placeholder in a syntax (`key`, `count`, `score`) maps to a kind of argument in grammar.c. Most
- * arguments are valid and come from small pools, so that commands share keys, members and ids. Some
- * arguments are extreme or long, some requests have thousands of arguments, and some are malformed.
- * All choices come from a byte string, so that libFuzzer can steer them. */
-#ifndef SYNOD_TESTS_REDIS_GRAMMAR_H
-#define SYNOD_TESTS_REDIS_GRAMMAR_H
+/* Generates requests for the fuzzers and the simulator from the `syntax` column of the command
+ * table. Each placeholder in a syntax (`key`, `count`, `score`) maps to a kind of argument in
+ * grammar.c. Most arguments are valid and come from small pools, so that commands share keys,
+ * members and ids. Some arguments are extreme or long, some requests have thousands of arguments,
+ * and some are malformed. All choices come from a byte string, so that libFuzzer can steer them. */
+#ifndef SYNOD_SIM_WORKLOADS_GRAMMAR_H
+#define SYNOD_SIM_WORKLOADS_GRAMMAR_H
 
 #include "redis/command/command.h"
 
-#define GRAMMAR_ROWS_MAX 1024
+#define GRAMMAR_ROWS_MAX       1024
+#define GRAMMAR_KEYS           27
+#define GRAMMAR_TAME_DATABASES "6 7"
 
 struct grammar {
     struct reader choices; /* Once exhausted, every choice is the first alternative. */
     int64_t now_ms;        /* The caller updates this. Deadlines are generated near it. */
+    /* The caller may set this. Requests then have no extreme or malformed arguments, expiry times
+     * are short, and only GRAMMAR_TAME_DATABASES are named. */
+    bool tame;
     const struct command *row[GRAMMAR_ROWS_MAX];
     uint32_t rows;
     const char *group; /* The command group that most requests currently come from. */
@@ -42,6 +47,8 @@ static inline bool grammar_one_in(struct grammar *g, uint32_t n)
 /* Returns the next request, which is valid until the next call. The request may be a script that
  * calls a command, or a script that fills a key with a large value. */
 struct cmd_args grammar_request(struct grammar *g);
+/* Appends the name of one of the GRAMMAR_KEYS keys that requests use. */
+void grammar_key(uint32_t index, struct buf *out);
 /* Prints a request to stderr, truncating long arguments and long argument lists. */
 void grammar_print(const struct cmd_args *a);
 /* Passes the raw reply to the last request, so that later requests can use it. */

@@ -1,0 +1,231 @@
+#include "sim/checkers/sequential.h"
+
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "job/restore_worker.h"
+#include "rdb/read.h"
+#include "redis/command/scan_txn.h"
+#include "redis/encoding/fields.h"
+#include "redis/encoding/object.h"
+#include "redis/types/dump.h"
+#include "script/engine.h"
+#include "shard/effects.h"
+#include "shard/remote_rows.h"
+
+struct row {
+    struct buf key, value;
+};
+
+struct sequential {
+    struct row *row; /* sorted by key */
+    size_t count, capacity;
+    uint64_t objid_next;
+    struct colocation rules;
+    struct script_engine *scripts;
+    struct view view;
+    struct remote_rows *pages; /* the pages of the transaction's key space scans */
+};
+
+/* ---- rows ---- */
+
+static size_t lower_bound(const struct sequential *m, struct bytes key)
+{
+    size_t low = 0, high = m->count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (bytes_compare(buf_bytes(&m->row[middle].key), key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static bool has_prefix(const struct sequential *m, size_t at, struct bytes prefix)
+{
+    return at < m->count && m->row[at].key.size >= prefix.size &&
+           memcmp(m->row[at].key.data, prefix.data, prefix.size) == 0;
+}
+
+static bool has_key(const struct sequential *m, size_t at, struct bytes key)
+{
+    return has_prefix(m, at, key) && m->row[at].key.size == key.size;
+}
+
+static void erase(struct sequential *m, size_t at)
+{
+    buf_deinit(&m->row[at].key), buf_deinit(&m->row[at].value);
+    memmove(m->row + at, m->row + at + 1, (--m->count - at) * sizeof *m->row);
+}
+
+static void insert(struct sequential *m, size_t at, struct bytes key, struct bytes value)
+{
+    if (m->count == m->capacity) {
+        m->capacity = m->capacity ? 2 * m->capacity : 256;
+        m->row = mem_realloc(m->row, m->capacity * sizeof *m->row);
+    }
+    memmove(m->row + at + 1, m->row + at, (m->count++ - at) * sizeof *m->row);
+    m->row[at] = (struct row){buf_copy(key), buf_copy(value)};
+}
+
+void sequential_commit(struct sequential *m)
+{
+    struct effect e;
+    ASSERT(!m->view.wiped);
+    for (struct reader r = reader_of(buf_bytes(&m->view.effects)); effects_next(&r, &e) == 1;) {
+        if (e.op > EFFECT_TRASH) continue;
+        size_t at = lower_bound(m, e.key);
+        while ((e.op == EFFECT_TRASH ? has_prefix : has_key)(m, at, e.key)) erase(m, at);
+        if (e.op == EFFECT_PUT) insert(m, at, e.key, e.value);
+    }
+    m->objid_next = m->view.objids.next;
+}
+
+/* ---- the source of the views ---- */
+
+static void view_open(struct sequential *m, struct view *v, uint8_t db, int64_t now_ms);
+
+/* Computes a page of a scan, as a leader does for a coordinator. */
+static enum view_result get_page(struct sequential *m, struct bytes key, struct bytes *value)
+{
+    struct view_source pages = remote_rows_source(m->pages);
+    if (pages.get(pages.ctx, key, value) == VIEW_FOUND) return VIEW_FOUND;
+    struct view v;
+    struct buf page = {0};
+    view_init(&v);
+    view_open(m, &v, scan_txn_page_db(key), 0);
+    v.mixed = true;
+    for (size_t i = 0; i < m->count; i++) {
+        struct bytes row = buf_bytes(&m->row[i].key);
+        v.keys += keys_is_meta(row) && keys_meta_db(row) == v.db;
+    }
+    bool built = scan_txn_build_page(&v, key, &page);
+    struct reader r = reader_of(buf_bytes(&page));
+    built = built && remote_rows_add(m->pages, &r, false);
+    ASSERT(built);
+    buf_deinit(&page);
+    view_deinit(&v);
+    return pages.get(pages.ctx, key, value);
+}
+
+static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
+{
+    struct sequential *m = ctx;
+    if (scan_txn_is_page(key)) return get_page(m, key, value);
+    size_t at = lower_bound(m, key);
+    if (!has_key(m, at, key)) return VIEW_ABSENT;
+    *value = buf_bytes(&m->row[at].value);
+    return VIEW_FOUND;
+}
+
+static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                     view_each *each, void *each_ctx)
+{
+    const struct sequential *m = ctx;
+    for (size_t from = lower_bound(m, lo), to = lower_bound(m, hi); from < to;) {
+        const struct row *row = &m->row[reverse ? --to : from++];
+        if (!each(each_ctx, buf_bytes(&row->key), buf_bytes(&row->value))) return VIEW_FOUND;
+    }
+    return VIEW_ABSENT;
+}
+
+static void view_open(struct sequential *m, struct view *v, uint8_t db, int64_t now_ms)
+{
+    view_begin(v, &(struct view_source){source_get, source_range, m}, now_ms, 0, m->objid_next, 0,
+               SLOT_COUNT);
+    v->colocation = &m->rules;
+    v->db = db;
+}
+
+/* ---- commands ---- */
+
+/* Converts a payload of RESTORE as a node does (node/frontend/restore.c). */
+static void decode_payload(void *ctx, struct view *v, struct bytes payload, struct buf *out)
+{
+    char error[RDB_ERROR_MAX];
+    (void)ctx;
+    buf_u8(out, RESTORE_COMMANDS);
+    bool good = rdb_payload_commands(payload, (struct rdb_options){v->now_ms, true},
+                                     RESTORE_WORKER_OUTPUT_MAX, out, error);
+    ASSERT(good); /* the workload restores only what it has dumped */
+}
+
+struct view *sequential_begin(struct sequential *m, uint8_t db, const struct circumstances *at)
+{
+    struct view *v = &m->view;
+    remote_rows_clear(m->pages);
+    view_open(m, v, db, at->now_ms);
+    v->random = at->random;
+    v->eviction.full_dbs = at->full_dbs;
+    v->cluster_version = at->cluster_version;
+    v->scripts = script_engine_runner(m->scripts);
+    v->at_coordinator = true;
+    return v;
+}
+
+void sequential_run(struct sequential *m, const struct cmd_args *a, bool queued, struct buf *reply)
+{
+    const struct command *c = command_find(a, NULL);
+    struct cmd_args resolved = {mem_dup(a->v, a->count * sizeof *a->v), a->count};
+    struct buf decoded = {0};
+    if (c->kind == CMD_IS_RESTORE) {
+        decode_payload(m, &m->view, a->v[3], &decoded);
+        resolved.v[3] = buf_bytes(&decoded);
+    }
+    (queued ? command_run_inner : command_run)(c, &m->view, &resolved, &(struct reply){reply, 2});
+    buf_deinit(&decoded);
+    mem_free(resolved.v);
+}
+
+void sequential_expire(struct sequential *m, struct bytes key)
+{
+    struct object o;
+    (void)object_get(&m->view, key, &o);
+    for (size_t size = SIZE_MAX; size != m->view.effects.size;) {
+        size = m->view.effects.size;
+        fields_sweep(&m->view, key);
+    }
+}
+
+struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key)
+{
+    struct key_state state = {0};
+    struct view v;
+    struct object o;
+    struct buf dump = {0};
+    view_init(&v);
+    view_open(m, &v, db, 0);
+    (void)object_get(&v, key, &o);
+    if (o.type != OBJECT_NONE) {
+        struct bytes args[] = {BYTES("dump"), key};
+        state.expires = o.expire_ms >= 0 || fields_next_expiry(&v, &o) != INT64_MAX;
+        command_run(command_named("dump"), &v, &(struct cmd_args){args, 2},
+                    &(struct reply){&dump, 2});
+        state.digest = hash64(buf_bytes(&dump), (uint64_t)o.expire_ms) | 1;
+    }
+    buf_deinit(&dump);
+    view_deinit(&v);
+    return state;
+}
+
+struct sequential *sequential_new(const struct colocation *rules)
+{
+    struct sequential *m = mem_zalloc(sizeof *m);
+    if (rules) m->rules = *rules;
+    m->objid_next = 1;
+    m->scripts = script_engine_new(&(struct script_host){.decode_payload = decode_payload});
+    m->pages = remote_rows_new();
+    view_init(&m->view);
+    return m;
+}
+
+void sequential_free(struct sequential *m)
+{
+    while (m->count) erase(m, m->count - 1);
+    mem_free(m->row);
+    view_deinit(&m->view);
+    remote_rows_free(m->pages);
+    script_engine_free(m->scripts);
+    mem_free(m);
+}

@@ -1,0 +1,42 @@
+/* The sequential model of the database: synod's own command code on one in-memory view of all
+ * slots. It has no groups, locks, logs or caches. The differential tests tie that code to Redis. */
+#ifndef SYNOD_SIM_CHECKERS_SEQUENTIAL_H
+#define SYNOD_SIM_CHECKERS_SEQUENTIAL_H
+
+#include "redis/command/command.h"
+
+/* What a command's result depends on besides the data and its arguments. */
+struct circumstances {
+    int64_t now_ms;
+    struct prng random;
+    uint64_t full_dbs; /* the bit set of the databases that accept no more data */
+    uint8_t cluster_version;
+    uint64_t work_max; /* a command with a cursor ends its page at half of this */
+};
+
+/* A key as it is stored, even if it has expired. */
+struct key_state {
+    uint64_t digest; /* of the value and the expiry times; 0 if the key does not exist */
+    bool expires;    /* the key or one of its fields has an expiry time */
+};
+
+struct sequential;
+
+/* Copies `rules`, which may be NULL. */
+struct sequential *sequential_new(const struct colocation *rules);
+void sequential_free(struct sequential *m);
+
+/* Starts a transaction in database `db`, and discards the writes of the previous one unless they
+ * were committed. The view belongs to the model, and is valid until the next call. */
+struct view *sequential_begin(struct sequential *m, uint8_t db, const struct circumstances *at);
+/* Runs a data command in the transaction, and appends its RESP2 reply. `queued` is true inside
+ * MULTI or BEGIN. */
+void sequential_run(struct sequential *m, const struct cmd_args *a, bool queued, struct buf *reply);
+/* Deletes the key if it has expired, or else its expired fields. */
+void sequential_expire(struct sequential *m, struct bytes key);
+void sequential_commit(struct sequential *m);
+
+/* Returns the committed state of a key. Does not disturb the transaction. */
+struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key);
+
+#endif

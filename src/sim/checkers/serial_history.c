@@ -1,0 +1,333 @@
+/* Records the requests of the general workload, and matches the nodes' evaluations to them. */
+#include "sim/checkers/serial_history.h"
+
+#include "node/core/evaluation.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/multi.h"
+#include "redis/internal/participant.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
+
+#define ARG_BYTES_SHOWN 48
+/* A pinned state is behind the leader's pending writes by fewer entries than this. */
+#define PENDING_ENTRIES_MAX 256
+
+static uint64_t proposal_key(struct proposal p)
+{
+    return hash_mix(hash_mix(hash_mix(p.group + 1) + p.ballot) + p.position);
+}
+
+static struct serial_event *event_new(struct serial_history *h, enum serial_event_type type)
+{
+    struct serial_event *e = mem_zalloc(sizeof *e);
+    e->type = type;
+    e->moment = e->reported = e->settled = ++h->clock;
+    buf_append(&h->events, &e, sizeof e);
+    return e;
+}
+
+/* ---- fingerprints ---- */
+
+/* The client's node replaces the payload of RESTORE. */
+uint64_t serial_fingerprint(const struct command *c, const struct cmd_args *a)
+{
+    uint64_t hash = a->count;
+    for (uint32_t i = 0; i < a->count; i++)
+        if (c->kind != CMD_IS_RESTORE || i != 3) hash = hash64(a->v[i], hash);
+    return hash;
+}
+
+static void fold_command(void *ctx, const struct command *c, const struct cmd_args *a)
+{
+    uint64_t *hash = ctx;
+    *hash = hash_mix(*hash + serial_fingerprint(c, a));
+}
+
+/* Writes the keys under which the request is registered, and returns their number. A node reports
+ * the commands after BEGIN one by one, so each of them identifies the request. */
+static uint32_t request_keys(const struct serial_request *r, uint64_t key[SERIAL_STEPS_MAX])
+{
+    uint32_t count = 0;
+    if (r->kind == SERIAL_KEYSPACE || r->kind == SERIAL_WATCH) return 0;
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++) {
+        if (!s->command->fn) continue;
+        if (!count || r->kind == SERIAL_BEGIN) key[count++] = r->kind;
+        fold_command(&key[count - 1], s->command, &s->args);
+    }
+    return count;
+}
+
+static struct serial_request *request_of(struct serial_history *h, const struct node_evaluation *e)
+{
+    struct cmd_args a;
+    if (!e->command || e->db != SERIAL_DB) return NULL;
+    const struct command *c = idempotency_unwrap(e->command, e->args, &a);
+    uint64_t key = c->kind == CMD_IS_BATCH ? SERIAL_MULTI
+                   : e->view->interactive  ? SERIAL_BEGIN
+                                           : SERIAL_SINGLE;
+    c->kind == CMD_IS_BATCH ? multi_commands(&a, fold_command, &key) : fold_command(&key, c, &a);
+    return map_get(&h->by_fingerprint, key);
+}
+
+/* ---- the clients' side ---- */
+
+struct serial_request *serial_request_new(struct serial_history *h, enum serial_kind kind)
+{
+    struct serial_request *r = mem_zalloc(sizeof *r);
+    r->id = (uint32_t)(h->requests.size / sizeof r);
+    r->kind = kind;
+    buf_append(&h->requests, &r, sizeof r);
+    return r;
+}
+
+void serial_request_add(struct serial_request *r, const struct cmd_args *a)
+{
+    ASSERT(r->steps < SERIAL_STEPS_MAX);
+    struct serial_step *s = &r->step[r->steps++];
+    multi_put_command(&s->item, a);
+    bool good = multi_get_command(buf_bytes(&s->item), &s->args, &s->slices);
+    s->command = command_find(a, NULL);
+    ASSERT(good && s->command);
+    r->writes |= (s->command->flags & CMD_WRITE) != 0;
+}
+
+bool serial_request_register(struct serial_history *h, struct serial_request *r)
+{
+    uint64_t key[SERIAL_STEPS_MAX];
+    uint32_t count = request_keys(r, key);
+    for (uint32_t i = 0; i < count; i++)
+        if (map_get(&h->by_fingerprint, key[i])) return false;
+    for (uint32_t i = 0; i < count; i++)
+        if (!map_get(&h->by_fingerprint, key[i])) map_put(&h->by_fingerprint, key[i], r);
+    return true;
+}
+
+struct serial_attempt *serial_attempt_begin(struct serial_history *h, struct serial_request *r,
+                                            struct serial_attempt *pipelined)
+{
+    struct serial_event *e = event_new(h, EVENT_SENT);
+    ASSERT(!r->latest || r->latest->ended != UINT64_MAX);
+    e->attempt = mem_alloc(sizeof *e->attempt);
+    *e->attempt =
+        (struct serial_attempt){r, r->latest, pipelined, e->moment, UINT64_MAX, OUTCOME_UNKNOWN};
+    return r->latest = e->attempt;
+}
+
+/* A write with an unknown outcome may run at any later time, so it stays registered. */
+void serial_attempt_end(struct serial_history *h, struct serial_attempt *a,
+                        enum request_outcome outcome, struct bytes reply)
+{
+    uint64_t key[SERIAL_STEPS_MAX];
+    struct serial_event *e = event_new(h, EVENT_ENDED);
+    e->attempt = a;
+    a->ended = e->moment;
+    a->outcome = outcome;
+    a->reply = buf_copy(reply);
+    if (a->request->has_token || (a->request->writes && outcome != OUTCOME_DONE)) return;
+    for (uint32_t i = request_keys(a->request, key); i--;)
+        (void)map_remove(&h->by_fingerprint, key[i]);
+}
+
+void serial_request_print(const struct serial_request *r, struct buf *out)
+{
+    buf_printf(out, "request %u%s%s:", r->id, r->has_token ? " with a token" : "",
+               r->kind == SERIAL_MULTI   ? " in MULTI"
+               : r->kind == SERIAL_BEGIN ? " in BEGIN"
+                                         : "");
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++) {
+        for (const struct bytes *arg = s->args.v; arg < s->args.v + s->args.count; arg++) {
+            buf_u8(out, ' ');
+            for (size_t i = 0; i < arg->size && i < ARG_BYTES_SHOWN; i++)
+                buf_u8(out, arg->data[i] >= ' ' && arg->data[i] < 0x7f ? arg->data[i] : '?');
+        }
+        buf_u8(out, ';');
+    }
+}
+
+/* ---- the nodes' side ---- */
+
+static struct circumstances circumstances_of(const struct node_evaluation *e)
+{
+    return (struct circumstances){e->view->now_ms, e->random, e->view->eviction.full_dbs,
+                                  e->view->cluster_version, e->view->work_max};
+}
+
+static struct proposal proposal_of(const struct node_evaluation *e)
+{
+    return (struct proposal){e->group, e->ballot, e->position};
+}
+
+static uint64_t txn_key(struct txn_id id)
+{
+    return hash_mix(hash_mix(id.coordinator) + id.seq);
+}
+
+static void note_write(struct serial_history *h, struct proposal p)
+{
+    if (!map_get(&h->first_write, proposal_key(p)))
+        map_put(&h->first_write, proposal_key(p), (void *)(uintptr_t)h->clock);
+}
+
+/* Returns the moment before the leader's first write that the pinned state lacks. */
+static uint64_t moment_of_pinned_state(const struct serial_history *h, struct proposal p)
+{
+    for (uint32_t i = 0; i < PENDING_ENTRIES_MAX; i++) {
+        p.position++;
+        uintptr_t moment = (uintptr_t)map_get(&h->first_write, proposal_key(p));
+        if (moment) return moment - 1;
+    }
+    return h->clock;
+}
+
+static struct serial_event *evaluation_new(struct serial_history *h, struct serial_request *r,
+                                           const struct node_evaluation *e)
+{
+    struct serial_event *event = event_new(h, EVENT_EVALUATION);
+    event->request = r;
+    event->at = circumstances_of(e);
+    event->proposal = proposal_of(e);
+    event->wrote = e->effects.size;
+    event->watch_failed = r->kind == SERIAL_MULTI && bytes_equal(e->reply, BYTES("*-1\r\n"));
+    if (e->view->colocation) h->rules = *e->view->colocation;
+    return event;
+}
+
+static void on_coordinator_run(struct serial_history *h, const struct node_evaluation *e)
+{
+    struct serial_txn *t = map_get(&h->txns, txn_key(e->txn));
+    struct serial_request *r = t && t->session ? t->session->request : request_of(h, e);
+    if (!r) return;
+    if (!t) map_put(&h->txns, txn_key(e->txn), t = mem_zalloc(sizeof *t));
+    struct serial_event *event = t->session ? t->session : evaluation_new(h, r, e);
+    event->txn = t;
+    if (r->kind != SERIAL_BEGIN) return;
+    struct serial_run run = {serial_fingerprint(e->command, e->args), circumstances_of(e)};
+    buf_append(&event->runs, &run, sizeof run);
+    t->session = event;
+}
+
+static void on_txn_end(struct serial_history *h, const struct node_evaluation *e)
+{
+    struct serial_txn *t = map_get(&h->txns, txn_key(e->txn));
+    if (!t) return;
+    t->ended = ++h->clock;
+    t->wrote = e->effects.size;
+    if (t->session) t->session->wrote = t->wrote;
+}
+
+/* Returns false if the command does not commit one of the workload's transactions. */
+static bool on_participant_step(struct serial_history *h, const struct node_evaluation *e)
+{
+    struct txn_id id;
+    cmd_fn *fn = e->command ? e->command->fn : NULL;
+    bool votes = fn == txn_prepare || fn == txn_apply, releases = fn == txn_release;
+    if (!votes && !releases && fn != txn_decide && fn != txn_finish) return false;
+    struct serial_txn *t = txn_get_id(e->args->v[2], &id) ? map_get(&h->txns, txn_key(id)) : NULL;
+    if (!t || !(releases || e->effects.size)) return t;
+    struct serial_txn_step step = {releases ? STEP_RELEASE
+                                   : votes  ? STEP_VOTE
+                                            : STEP_FINISH,
+                                   fn == txn_apply || fn == txn_decide, ++h->clock, proposal_of(e)};
+    buf_append(&t->steps, &step, sizeof step);
+    if (!releases) note_write(h, step.proposal);
+    return true;
+}
+
+/* Records the keys that an evaluation may have found expired. `deletes` is false if a request
+ * explains any other change of them. */
+static void on_deletions(struct serial_history *h, const struct node_evaluation *e, bool deletes)
+{
+    struct effect effect;
+    for (struct reader r = reader_of(e->effects); effects_next(&r, &effect) == 1;) {
+        if (effect.op > EFFECT_DEL || !keys_is_meta(effect.key)) continue;
+        uint8_t db = keys_meta_db(effect.key);
+        if (db < SERIAL_DB || db >= SERIAL_DB + SERIAL_DATABASES) continue;
+        struct serial_event *event = event_new(h, EVENT_DELETION);
+        event->at = circumstances_of(e);
+        event->proposal = proposal_of(e);
+        event->wrote = true;
+        event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
+        event->db = db;
+        event->whole_key = deletes && effect.op == EFFECT_DEL;
+        note_write(h, event->proposal);
+    }
+}
+
+void serial_history_on_evaluation(struct serial_history *h, const struct node_evaluation *e)
+{
+    if (!h) return;
+    if (e->site == EVALUATION_AT_COORDINATOR) return on_coordinator_run(h, e);
+    if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
+    if (on_participant_step(h, e)) return;
+    struct serial_request *r = request_of(h, e);
+    if (!r) return on_deletions(h, e, true);
+    if (r->kind == SERIAL_MULTI) on_deletions(h, e, false); /* it also reads its watched keys */
+    struct serial_event *event = evaluation_new(h, r, e);
+    if (event->wrote) note_write(h, event->proposal);
+    if (e->site == EVALUATION_OF_PINNED_STATE)
+        event->moment = moment_of_pinned_state(h, event->proposal);
+}
+
+void serial_history_on_eviction(struct serial_history *h, const struct node_eviction *key)
+{
+    if (!h || key->db < SERIAL_DB || key->db >= SERIAL_DB + SERIAL_DATABASES) return;
+    struct serial_event *last;
+    memcpy(&last, h->events.data + h->events.size - sizeof last, sizeof last);
+    ASSERT(last->type == EVENT_DELETION && bytes_equal(buf_bytes(&last->key), key->name));
+    last->evicted = true;
+}
+
+void serial_history_on_applied(struct serial_history *h, uint32_t group,
+                               const struct paxos_entry *entry)
+{
+    uint64_t key = proposal_key((struct proposal){group, entry->origin, entry->position});
+    if (h && !map_get(&h->committed, key)) map_put(&h->committed, key, h);
+}
+
+bool serial_history_is_committed(const struct serial_history *h, struct proposal p)
+{
+    return map_get(&h->committed, proposal_key(p));
+}
+
+/* ---- lifecycle ---- */
+
+struct serial_history *serial_history_new(struct sim *s)
+{
+    struct serial_history *h = mem_zalloc(sizeof *h);
+    h->s = s;
+    return h;
+}
+
+static void event_free(struct serial_event *e)
+{
+    if (e->type == EVENT_SENT) {
+        buf_deinit(&e->attempt->reply), buf_deinit(&e->attempt->expected);
+        mem_free(e->attempt);
+    }
+    buf_deinit(&e->runs), buf_deinit(&e->key);
+    mem_free(e);
+}
+
+static void request_free(struct serial_request *r)
+{
+    for (uint32_t i = 0; i < r->steps; i++)
+        buf_deinit(&r->step[i].item), buf_deinit(&r->step[i].slices);
+    buf_deinit(&r->completion);
+    mem_free(r);
+}
+
+void serial_history_free(struct serial_history *h)
+{
+    struct serial_event **event = (void *)h->events.data;
+    struct serial_request **request = (void *)h->requests.data;
+    uint64_t key;
+    void *txn;
+    for (size_t i = 0; i < h->events.size / sizeof *event; i++) event_free(event[i]);
+    for (size_t i = 0; i < h->requests.size / sizeof *request; i++) request_free(request[i]);
+    for (size_t at = 0; map_next(&h->txns, &at, &key, &txn); mem_free(txn))
+        buf_deinit(&((struct serial_txn *)txn)->steps);
+    buf_deinit(&h->events), buf_deinit(&h->requests);
+    map_deinit(&h->by_fingerprint), map_deinit(&h->txns);
+    map_deinit(&h->committed), map_deinit(&h->first_write);
+    mem_free(h);
+}

@@ -1,0 +1,165 @@
+/* Checks the general workload (workloads/general.h) against the sequential model (sequential.h).
+ *
+ * The nodes report every evaluation of a request, with its time and its random numbers
+ * (node/core/evaluation.h). The replicated logs show which evaluations took effect. After the run,
+ * the model repeats those evaluations in the servers' order, with the arguments that the clients
+ * sent. The order is not trusted, because these rules verify it. A violation is SIM_MODEL.
+ *
+ * M1. A reply equals the model's reply for an evaluation between the request and the reply.
+ * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
+ * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
+ * M4. An EXEC runs only if its watched keys have not changed (G3).
+ * M5. The pipelined requests of a connection to one key run in order (G6).
+ * M6. A leader deletes a key on its own only if the key has expired or is evicted.
+ * M7. A command that runs group by group is exact for each key that does not change meanwhile.
+ *
+ * A *request* is what a client wants done, and an *attempt* is one sending of it. Only requests
+ * with a token have several attempts. Moments are values of one counter over all events. */
+#ifndef SYNOD_SIM_CHECKERS_SERIAL_HISTORY_H
+#define SYNOD_SIM_CHECKERS_SERIAL_HISTORY_H
+
+#include "base/map.h"
+#include "sim/checkers/sequential.h"
+#include "sim/workloads/client.h"
+
+#define SERIAL_DB        6 /* the clients select it; they reach the next one with MOVE and COPY */
+#define SERIAL_DATABASES 2
+#define SERIAL_STEPS_MAX 8
+
+enum serial_kind {
+    SERIAL_SINGLE,   /* one command with keys, or a script */
+    SERIAL_MULTI,    /* the commands between MULTI and EXEC */
+    SERIAL_BEGIN,    /* the commands between BEGIN and COMMIT */
+    SERIAL_KEYSPACE, /* one command that runs group by group */
+    SERIAL_WATCH,
+};
+
+struct serial_step {
+    const struct command *command;
+    struct cmd_args args; /* point into `item` and `slices` */
+    struct buf item, slices;
+};
+
+struct serial_request {
+    uint32_t id;
+    enum serial_kind kind;
+    struct serial_step step[SERIAL_STEPS_MAX];
+    uint32_t steps;
+    bool writes, has_token;
+    struct serial_attempt *latest; /* NULL until it is sent */
+    /* Set by the replay: the request has been executed with its token, and got this reply. */
+    bool completed;
+    struct buf completion;
+};
+
+struct serial_attempt {
+    struct serial_request *request;
+    struct serial_attempt *earlier;   /* of the same request */
+    struct serial_attempt *pipelined; /* the previous one of its pipeline, or NULL */
+    uint64_t sent, ended;             /* moments; `ended` is UINT64_MAX while it is open */
+    enum request_outcome outcome;
+    struct buf reply;
+    /* Set by the replay. `first` and `last` number the evaluations that explain the attempt. */
+    uint64_t first, last;
+    bool took_effect;
+    struct buf expected; /* the model's latest reply, for failure messages */
+};
+
+/* A log entry of one group, as one leader proposed it. */
+struct proposal {
+    uint32_t group;
+    paxos_ballot ballot;
+    uint64_t position;
+};
+
+/* One command that a coordinator ran after BEGIN. */
+struct serial_run {
+    uint64_t fingerprint;
+    struct circumstances at;
+};
+
+enum serial_event_type { EVENT_EVALUATION, EVENT_DELETION, EVENT_SENT, EVENT_ENDED };
+
+struct serial_event {
+    enum serial_event_type type;
+    /* Events are replayed by `moment`, and then by `reported`. An evaluation's moment is its
+     * serialization point. Its writes are visible to every command from `settled` on. */
+    uint64_t moment, reported, settled;
+    struct circumstances at;
+    bool wrote;
+    struct proposal proposal; /* for an evaluation at a leader */
+    struct serial_txn *txn;   /* for an evaluation at a coordinator; otherwise NULL */
+
+    struct serial_attempt *attempt; /* EVENT_SENT and EVENT_ENDED */
+    struct serial_request *request; /* EVENT_EVALUATION */
+    bool watch_failed;
+    struct buf runs; /* for SERIAL_BEGIN: an array of struct serial_run */
+
+    /* EVENT_DELETION: a leader has removed a key, or some of its fields, outside any request. */
+    struct buf key;
+    uint8_t db;
+    bool whole_key, evicted;
+};
+
+/* A write or a RELEASE by a participant of a transaction. */
+struct serial_txn_step {
+    enum { STEP_RELEASE, STEP_VOTE, STEP_FINISH } type; /* APPLY is a vote too */
+    bool decides; /* the transaction has committed if this step took effect */
+    uint64_t moment;
+    struct proposal proposal;
+};
+
+struct serial_txn {
+    uint64_t ended; /* the moment at which it ran no further commands; 0: never */
+    bool wrote;
+    struct serial_event *session; /* its evaluation if it began with BEGIN */
+    struct buf steps;             /* an array of struct serial_txn_step */
+};
+
+struct serial_history {
+    struct sim *s;
+    uint64_t clock;
+    struct buf requests, events; /* arrays of pointers */
+    struct map by_fingerprint;   /* the requests that a node may still evaluate */
+    struct map txns, committed;
+    /* For each proposal with writes that matter here: the moment of the first of them. */
+    struct map first_write;
+    struct colocation rules;
+};
+
+struct serial_history *serial_history_new(struct sim *s);
+void serial_history_free(struct serial_history *h);
+
+/* ---- the clients' side ---- */
+
+/* Returns a request without steps, which the history owns. */
+struct serial_request *serial_request_new(struct serial_history *h, enum serial_kind kind);
+/* Appends a copy of a command. The command must be in the command table. */
+void serial_request_add(struct serial_request *r, const struct cmd_args *a);
+/* Returns false if the nodes' reports could confuse the complete request with another one that may
+ * still run. The request must then not be sent. */
+bool serial_request_register(struct serial_history *h, struct serial_request *r);
+/* Records that a request is sent. Its previous attempt must have ended. */
+struct serial_attempt *serial_attempt_begin(struct serial_history *h, struct serial_request *r,
+                                            struct serial_attempt *pipelined);
+void serial_attempt_end(struct serial_history *h, struct serial_attempt *a,
+                        enum request_outcome outcome, struct bytes reply);
+/* Appends a readable form of the request. */
+void serial_request_print(const struct serial_request *r, struct buf *out);
+/* Returns a hash of a command's arguments that is the same on the client and on the nodes. */
+uint64_t serial_fingerprint(const struct command *c, const struct cmd_args *a);
+
+/* ---- the nodes' side; `h` may be NULL ---- */
+
+void serial_history_on_evaluation(struct serial_history *h, const struct node_evaluation *e);
+/* Call it directly after the evaluation that evicted the key. */
+void serial_history_on_eviction(struct serial_history *h, const struct node_eviction *key);
+/* Call it when a replica applies a valid entry. */
+void serial_history_on_applied(struct serial_history *h, uint32_t group,
+                               const struct paxos_entry *entry);
+bool serial_history_is_committed(const struct serial_history *h, struct proposal p);
+
+/* Checks the rules (serial_replay.c). Call it once, after the cluster has converged. */
+void serial_history_check(struct serial_history *h);
+
+#endif

@@ -1,0 +1,471 @@
+/* Replays a recorded history on the sequential model, and checks the rules of serial_history.h. */
+#include "sim/checkers/serial_history.h"
+
+#include "redis/encoding/object.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
+#include "sim/workloads/reply.h"
+
+#include <stdlib.h>
+
+#define KEYS_MAX          256
+#define REPLY_BYTES_SHOWN 300
+
+struct tracked_key {
+    struct buf name;
+    uint8_t db;
+    struct key_state state;
+    uint64_t settled; /* the moment from which every command sees its last change */
+    uint64_t written; /* the moment of its last change that WATCH must see */
+};
+
+struct replay {
+    struct serial_history *h;
+    struct sequential *model;
+    struct tracked_key key[KEYS_MAX];
+    uint32_t keys;
+    uint64_t evaluations;
+    struct buf flushes; /* an array of pointers to the attempts that delete group by group */
+    struct buf reply;
+};
+
+/* ---- failures ---- */
+
+static void print_reply(struct buf *out, const char *label, struct bytes reply, size_t from)
+{
+    buf_printf(out, " %s (%zu bytes): %s", label, reply.size, from ? "..." : "");
+    for (size_t i = from; i < reply.size && i < from + REPLY_BYTES_SHOWN; i++)
+        if (reply.data[i] != '\r')
+            buf_u8(out, reply.data[i] >= ' ' && reply.data[i] < 0x7f ? reply.data[i] : ' ');
+}
+
+static void fail(struct replay *p, const struct serial_attempt *a, const char *problem)
+{
+    struct buf text = {0};
+    size_t same = 0;
+    while (same < a->reply.size && same < a->expected.size &&
+           a->reply.data[same] == a->expected.data[same])
+        same++;
+    size_t from = same > REPLY_BYTES_SHOWN / 2 ? same - REPLY_BYTES_SHOWN / 2 : 0;
+    serial_request_print(a->request, &text);
+    print_reply(&text, "reply", buf_bytes(&a->reply), from);
+    if (a->expected.size) print_reply(&text, "model", buf_bytes(&a->expected), from);
+    sim_fail(p->h->s, SIM_MODEL, "%s: %.*s", problem, (int)text.size, (const char *)text.data);
+    buf_deinit(&text);
+}
+
+/* ---- the state of the keys ---- */
+
+static struct tracked_key *key_find(struct replay *p, uint8_t db, struct bytes name)
+{
+    for (struct tracked_key *k = p->key; k < p->key + p->keys; k++)
+        if (k->db == db && bytes_equal(buf_bytes(&k->name), name)) return k;
+    return NULL;
+}
+
+/* WATCH misses the expiry of a hash field (an exception of G3), so only a write request or a change
+ * of the key's existence counts for it. */
+static void key_refresh(struct replay *p, struct tracked_key *k, const struct serial_event *e)
+{
+    struct key_state state = sequential_key_state(p->model, k->db, buf_bytes(&k->name));
+    if (state.digest == k->state.digest) return;
+    if (!state.digest || !k->state.digest || (e->request && e->request->writes && e->wrote))
+        k->written = e->moment;
+    if (k->settled < e->settled) k->settled = e->settled;
+    k->state = state;
+}
+
+static bool names_key(const struct serial_request *r, struct bytes name)
+{
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
+        for (uint32_t i = 1; i < s->args.count; i++)
+            if (bytes_equal(s->args.v[i], name)) return true;
+    return false;
+}
+
+/* An element of a collection may change while the key's meta row does not. */
+static void commit(struct replay *p, const struct view *v, const struct serial_event *e)
+{
+    bool changed[KEYS_MAX] = {0};
+    struct effect effect;
+    if (!view_wrote(v)) return;
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &effect) == 1;) {
+        if (effect.op > EFFECT_DEL || !keys_is_meta(effect.key)) continue;
+        struct bytes name = keys_suffix(effect.key, KEYS_META_HEAD);
+        struct tracked_key *k = key_find(p, keys_meta_db(effect.key), name);
+        ASSERT(k || p->keys < KEYS_MAX);
+        if (!k)
+            *(k = &p->key[p->keys++]) =
+                (struct tracked_key){buf_copy(name), keys_meta_db(effect.key)};
+        changed[k - p->key] = true;
+    }
+    sequential_commit(p->model);
+    for (uint32_t i = 0; i < p->keys; i++)
+        if (changed[i] || (e->request && names_key(e->request, buf_bytes(&p->key[i].name))))
+            key_refresh(p, &p->key[i], e);
+}
+
+/* ---- running a request on the model ---- */
+
+/* Returns the attempt that was sent last before the moment, or NULL. */
+static struct serial_attempt *attempt_before(const struct serial_request *r, uint64_t moment)
+{
+    struct serial_attempt *a = r->latest;
+    while (a && a->sent > moment) a = a->earlier;
+    return a;
+}
+
+/* All commands run at the time of the first one. A command that the coordinator rejected did not
+ * run, and its error is copied from the reply. */
+static void run_interactive(struct replay *p, struct view *v, const struct serial_event *e)
+{
+    const struct serial_request *r = e->request;
+    const struct serial_run *run = (void *)e->runs.data, *end = run + e->runs.size / sizeof *run;
+    const struct serial_attempt *a = attempt_before(r, e->reported);
+    struct bytes got[SERIAL_STEPS_MAX];
+    struct view_mark savepoint = {0};
+    bool answered =
+        a && a->outcome == OUTCOME_DONE && reply_items(buf_bytes(&a->reply), got, r->steps);
+    v->interactive = true;
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++) {
+        if (!s->command->fn) {
+            if (s->command == command_named("savepoint"))
+                savepoint = view_mark(v);
+            else
+                object_rewind_except_expiry(v, savepoint);
+            buf_append_bytes(&p->reply, BYTES("+OK\r\n"));
+        } else if (run < end && run->fingerprint == serial_fingerprint(s->command, &s->args)) {
+            v->random = run->at.random;
+            v->eviction.full_dbs = run++->at.full_dbs;
+            v->db = SERIAL_DB;
+            sequential_run(p->model, &s->args, true, &p->reply);
+        } else if (answered && reply_is_error(got[s - r->step])) {
+            buf_append_bytes(&p->reply, got[s - r->step]);
+        }
+    }
+}
+
+/* Leaves the model's reply in p->reply. */
+static struct view *run_request(struct replay *p, const struct serial_event *e)
+{
+    const struct serial_request *r = e->request;
+    struct view *v = sequential_begin(p->model, SERIAL_DB, &e->at);
+    struct reply out = {&p->reply, 2};
+    buf_clear(&p->reply);
+    if (r->completed) {
+        buf_append_bytes(&p->reply, buf_bytes(&r->completion));
+    } else if (e->watch_failed) {
+        reply_nil_array(&out);
+    } else {
+        if (strstr(r->step[0].command->syntax, "cursor")) v->work_max = e->at.work_max;
+        if (r->kind != SERIAL_SINGLE) reply_array(&out, r->steps);
+        if (r->kind == SERIAL_BEGIN) run_interactive(p, v, e);
+        for (uint32_t i = 0; r->kind != SERIAL_BEGIN && i < r->steps; i++)
+            sequential_run(p->model, &r->step[i].args, r->kind == SERIAL_MULTI, &p->reply);
+    }
+    return v;
+}
+
+/* ---- evaluations ---- */
+
+static bool is_watched(const struct serial_attempt *a)
+{
+    return a->pipelined && a->pipelined->request->kind == SERIAL_WATCH;
+}
+
+/* M4. An EXEC may also fail because the leader has changed, but not without a WATCH. */
+static void check_watch(struct replay *p, const struct serial_attempt *a,
+                        const struct serial_event *e)
+{
+    const struct serial_attempt *watch = a->pipelined;
+    bool watches = is_watched(a);
+    if (a->request->kind != SERIAL_MULTI || a->request->has_token) return;
+    if (e->watch_failed && !watches) fail(p, a, "EXEC failed without a WATCH");
+    if (e->watch_failed || !watches || watch->outcome != OUTCOME_DONE) return;
+    const struct cmd_args *keys = &watch->request->step[0].args;
+    for (uint32_t i = 1; i < keys->count; i++) {
+        const struct tracked_key *k = key_find(p, SERIAL_DB, keys->v[i]);
+        if (k && k->written > watch->ended) fail(p, a, "EXEC ran although a watched key changed");
+    }
+}
+
+/* The commands of a repeated BEGIN transaction run again, and only its COMMIT does nothing. */
+static bool is_reply_to(const struct replay *p, const struct serial_attempt *a,
+                        const struct serial_event *e)
+{
+    if (!a || a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment) return false;
+    if (a->request->kind == SERIAL_BEGIN && a->request->completed)
+        return a->outcome == OUTCOME_DONE;
+    return bytes_equal(buf_bytes(&a->reply), buf_bytes(&p->reply));
+}
+
+/* M2 and M3, for an evaluation whose writes were committed. A read may delete expired data. */
+static void check_effect(struct replay *p, const struct serial_event *e, struct serial_attempt *a,
+                         bool answered)
+{
+    const struct serial_request *r = e->request;
+    if (!r->writes) return;
+    struct serial_attempt *open = a;
+    while (!answered && open && open->outcome != OUTCOME_UNKNOWN) open = open->earlier;
+    if (r->completed)
+        fail(p, a, "a repeated token took effect again");
+    else if (!open && a->outcome == OUTCOME_REJECTED)
+        fail(p, a, "a rejected request took effect");
+    else if (!open && a->ended < e->moment)
+        fail(p, a, "a request took effect after its reply");
+    else if (!open)
+        fail(p, a, "a reply differs from the model's");
+    else if (open->took_effect)
+        fail(p, a, "a request took effect twice");
+    else
+        open->took_effect = true, open->first = open->last = p->evaluations;
+}
+
+/* An evaluation without writes counts only if it explains a reply, because a deposed leader may
+ * have made it. The model then keeps its own writes, so that it notices if the server lost them. */
+static void on_evaluation(struct replay *p, const struct serial_event *e)
+{
+    struct serial_request *r = e->request;
+    struct serial_attempt *a = attempt_before(r, e->moment > e->reported ? e->moment : e->reported);
+    if (!a || (!e->wrote && (a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment))) return;
+    struct view *v = run_request(p, e);
+    if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
+    bool answered = is_reply_to(p, a, e), is_first = answered && !a->first;
+    p->evaluations++;
+    buf_clear(&a->expected);
+    buf_append_bytes(&a->expected, buf_bytes(&p->reply));
+    if (is_first) a->first = p->evaluations;
+    if (answered && !a->took_effect) a->last = p->evaluations;
+    if (e->wrote) check_effect(p, e, a, answered);
+    if (!e->wrote && !is_first) return;
+    check_watch(p, a, e);
+    if (r->has_token && !r->completed)
+        r->completed = true, r->completion = buf_copy(buf_bytes(&p->reply));
+    commit(p, v, e);
+    SIM_COUNT(p->h->s, general_replayed);
+}
+
+/* ---- deletions ---- */
+
+static bool name_matches(struct bytes pattern, struct bytes name)
+{
+    return glob_metered(&(struct glob_meter){0}, pattern, name, false);
+}
+
+static bool flush_covers(const struct replay *p, const struct serial_event *e)
+{
+    struct serial_attempt **flush = (void *)p->flushes.data;
+    for (size_t i = 0; e->db == SERIAL_DB && i < p->flushes.size / sizeof *flush; i++) {
+        const struct serial_attempt *a = flush[i];
+        const struct serial_step *s = a->request->step;
+        bool may_run = a->outcome == OUTCOME_UNKNOWN ||
+                       (a->ended > e->moment && !reply_is_error(buf_bytes(&a->reply)));
+        if (may_run && (s->command->fanout != CMD_FANOUT_DELETE ||
+                        name_matches(s->args.v[1], buf_bytes(&e->key))))
+            return true;
+    }
+    return false;
+}
+
+/* M6 */
+static void on_deletion(struct replay *p, const struct serial_event *e)
+{
+    struct view *v = sequential_begin(p->model, e->db, &e->at);
+    struct object o;
+    sequential_expire(p->model, buf_bytes(&e->key));
+    (void)object_get(v, buf_bytes(&e->key), &o);
+    if (e->whole_key && o.type != OBJECT_NONE) {
+        if (!e->evicted && !flush_covers(p, e))
+            sim_fail(p->h->s, SIM_MODEL,
+                     "the key %.*s of database %u was deleted, but it had not expired, and no "
+                     "accepted request deletes it",
+                     (int)e->key.size, (const char *)e->key.data, e->db);
+        object_delete(v, &o);
+    }
+    commit(p, v, e);
+    SIM_COUNT(p->h->s, general_deletions);
+}
+
+/* ---- commands that run group by group (M7) ---- */
+
+static uint32_t count_in(struct parsed_reply list, struct bytes name)
+{
+    uint32_t count = 0;
+    if (list.type == REPLY_TYPE_STRING) return bytes_equal(list.bytes, name);
+    for (struct parsed_reply item; list.type == REPLY_TYPE_ARRAY && reply_parse_next(&list, &item);)
+        count += bytes_equal(item.bytes, name);
+    return count;
+}
+
+static void check_keyspace(struct replay *p, const struct serial_attempt *a)
+{
+    const struct serial_step *s = a->request->step;
+    uint8_t how = s->command->fanout;
+    bool has_pattern = how == CMD_FANOUT_CONCAT || how == CMD_FANOUT_DELETE;
+    struct parsed_reply got = reply_parse(buf_bytes(&a->reply)), list = got;
+    int64_t certain = 0, possible = 0, listed = 0;
+    if (how == CMD_FANOUT_CURSOR)
+        (void)(reply_parse_next(&got, &list) && reply_parse_next(&got, &list));
+    for (const struct tracked_key *k = p->key; k < p->key + p->keys; k++) {
+        if (k->db != SERIAL_DB) continue;
+        bool steady = k->settled < a->sent, exists = k->state.digest;
+        bool matches = !has_pattern || name_matches(s->args.v[1], buf_bytes(&k->name));
+        bool must = steady && exists && matches && !k->state.expires;
+        bool may = matches && (exists || !steady);
+        uint32_t count = count_in(list, buf_bytes(&k->name));
+        certain += must, possible += may, listed += count;
+        if (count > may) fail(p, a, "a key is listed twice, or does not exist");
+        if (must && how == CMD_FANOUT_CONCAT && !count) fail(p, a, "a key is not listed");
+        if (must && a->request->writes) fail(p, a, "a key was not deleted");
+    }
+    if (how == CMD_FANOUT_SUM && (got.number < certain || got.number > possible))
+        fail(p, a, "the number of keys is wrong");
+    if (how == CMD_FANOUT_ANY && certain && !listed) fail(p, a, "no key was found");
+}
+
+/* ---- replies ---- */
+
+/* Returns true if the client's node may send this reply without an evaluation: a watched key
+ * has changed, the request exceeds a limit, or its arguments are invalid regardless of the data. */
+static bool is_early_reply(struct replay *p, struct serial_attempt *a)
+{
+    struct bytes reply = buf_bytes(&a->reply);
+    if (!reply_is_error(reply))
+        return is_watched(a) && !a->request->has_token && bytes_equal(reply, BYTES("*-1\r\n"));
+    if (reply_find(reply, "nothing was changed").data) return true;
+    if (a->request->kind != SERIAL_SINGLE || a->expected.size) return false;
+    (void)sequential_begin(p->model, SERIAL_DB, &(struct circumstances){.cluster_version = 0xff});
+    sequential_run(p->model, &a->request->step[0].args, false, &a->expected);
+    return bytes_equal(reply, buf_bytes(&a->expected));
+}
+
+struct shared_key {
+    const struct serial_request *other;
+    struct bytes key;
+    bool found;
+};
+
+static void compare_key(void *ctx, struct bytes key)
+{
+    struct shared_key *k = ctx;
+    k->found |= bytes_equal(key, k->key);
+}
+
+static void search_key(void *ctx, struct bytes key)
+{
+    struct shared_key *k = ctx;
+    k->key = key;
+    for (const struct serial_step *s = k->other->step; s < k->other->step + k->other->steps; s++)
+        (void)command_keys(s->command, &s->args, compare_key, k);
+}
+
+/* M5. Two reads may swap, because that cannot be observed. A late copy of a repeated request
+ * may run at any time. */
+static void check_order(struct replay *p, const struct serial_attempt *a)
+{
+    const struct serial_request *r = a->request;
+    for (const struct serial_attempt *b = a->pipelined; b && a->first; b = b->pipelined) {
+        struct shared_key k = {b->request};
+        if (b->first < a->last || b->outcome != OUTCOME_DONE || a->earlier || b->earlier ||
+            !(a->took_effect || b->took_effect))
+            continue;
+        for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
+            (void)command_keys(s->command, &s->args, search_key, &k);
+        if (k.found) fail(p, a, "a request overtook an earlier one of its pipeline");
+    }
+}
+
+/* M1 */
+static void on_ended(struct replay *p, struct serial_attempt *a)
+{
+    enum serial_kind kind = a->request->kind;
+    if (a->outcome != OUTCOME_DONE || kind == SERIAL_WATCH) return;
+    if (kind == SERIAL_KEYSPACE && !reply_is_error(buf_bytes(&a->reply))) check_keyspace(p, a);
+    if (kind == SERIAL_KEYSPACE) return;
+    if (!a->first && !is_early_reply(p, a))
+        fail(p, a,
+             a->expected.size ? "a reply differs from the model's"
+                              : "a reply has no committed evaluation before it");
+    check_order(p, a);
+}
+
+/* ---- the order ---- */
+
+/* Finds the serialization point of a transaction, at which it holds all its locks and blocks the
+ * readers of its writes. That is the case before it releases the groups that it only read, or else
+ * at its last vote. Returns false if it did not commit. */
+static bool place_txn(const struct serial_history *h, struct serial_event *e)
+{
+    const struct serial_txn_step *step = (void *)e->txn->steps.data;
+    uint64_t released = 0, voted = 0;
+    bool committed = false;
+    e->moment = e->settled = e->txn->ended;
+    if (!e->txn->wrote) return e->txn->ended;
+    for (size_t i = 0; i < e->txn->steps.size / sizeof *step; i++) {
+        if (step[i].type == STEP_RELEASE && !released && !voted) released = step[i].moment;
+        if (step[i].type == STEP_RELEASE || !serial_history_is_committed(h, step[i].proposal))
+            continue;
+        if (step[i].type == STEP_VOTE) voted = step[i].moment;
+        committed |= step[i].decides;
+    }
+    e->moment = released ? released : voted;
+    e->settled = voted;
+    return committed;
+}
+
+static int compare_events(const void *a, const void *b)
+{
+    const struct serial_event *x = *(struct serial_event *const *)a,
+                              *y = *(struct serial_event *const *)b;
+    if (x->moment != y->moment) return x->moment < y->moment ? -1 : 1;
+    return x->reported < y->reported ? -1 : x->reported > y->reported;
+}
+
+static void trace_event(const struct serial_event *e)
+{
+    static const char *const names[] = {"evaluated", "deleted", "sent", "ended"};
+    struct buf text = {0};
+    if (e->request || e->attempt)
+        serial_request_print(e->request ? e->request : e->attempt->request, &text);
+    if (e->type == EVENT_DELETION)
+        buf_printf(&text, "%.*s in database %u", (int)e->key.size, (const char *)e->key.data,
+                   e->db);
+    if (e->type == EVENT_ENDED) print_reply(&text, "reply", buf_bytes(&e->attempt->reply), 0);
+    printf("replay %llu at %lld ms: %s%s%s %.*s\n", (unsigned long long)e->moment,
+           (long long)(e->at.now_ms ? e->at.now_ms - WORLD_EPOCH_MS : 0), names[e->type],
+           e->txn ? " in a transaction" : "", e->wrote ? " with writes" : "", (int)text.size,
+           (const char *)text.data);
+    buf_deinit(&text);
+}
+
+static void replay_event(struct replay *p, const struct serial_event *e)
+{
+    if (p->h->s->options.verbose) trace_event(e);
+    switch (e->type) {
+    case EVENT_EVALUATION: return on_evaluation(p, e);
+    case EVENT_DELETION: return on_deletion(p, e);
+    case EVENT_ENDED: return on_ended(p, e->attempt);
+    case EVENT_SENT:
+        if (e->attempt->request->kind == SERIAL_KEYSPACE && e->attempt->request->writes)
+            buf_append(&p->flushes, &e->attempt, sizeof e->attempt);
+    }
+}
+
+void serial_history_check(struct serial_history *h)
+{
+    struct replay *p = mem_zalloc(sizeof *p);
+    struct serial_event **all = (void *)h->events.data, **event = mem_alloc(h->events.size + 1);
+    size_t count = 0;
+    *p = (struct replay){h, sequential_new(&h->rules)};
+    for (size_t i = 0; i < h->events.size / sizeof *all; i++)
+        if (all[i]->txn ? place_txn(h, all[i])
+                        : !all[i]->wrote || serial_history_is_committed(h, all[i]->proposal))
+            event[count++] = all[i];
+    qsort(event, count, sizeof *event, compare_events);
+    for (size_t i = 0; i < count && !h->s->stop; i++) replay_event(p, event[i]);
+    for (uint32_t i = 0; i < p->keys; i++) buf_deinit(&p->key[i].name);
+    buf_deinit(&p->flushes), buf_deinit(&p->reply);
+    sequential_free(p->model);
+    mem_free(p);
+    mem_free(event);
+}

@@ -1,0 +1,405 @@
+#include "sim/workloads/general.h"
+
+#include "redis/command/multi.h"
+#include "redis/command/scan_txn.h"
+#include "sim/checkers/commit_log.h"
+#include "sim/checkers/serial_history.h"
+#include "sim/workloads/grammar.h"
+#include "sim/workloads/reply.h"
+
+#include <ctype.h>
+
+#define CHOICE_BYTES     512 /* random bytes for one command */
+#define TOKENS_KEPT      8   /* recent requests with a token, which may be repeated */
+#define DUMP_BYTES_MAX   4096
+#define LIMIT_BYTES      "20000"      /* maxmemory of the database, in runs with eviction */
+#define HEALTHY_WAIT_MAX (8 * SECOND) /* for one reply in a run without faults */
+/* Reads a key in both databases. */
+#define FINAL_READ                                                                                 \
+    "local r = {} for db = 6, 7 do redis.call('select', db) "                                      \
+    "r[db - 5] = {redis.call('dump', KEYS[1]), redis.call('pexpiretime', KEYS[1])} end return r"
+
+/* The requests of a client's current pipeline. NULL stands for CONFIG SET. */
+struct pipeline {
+    struct serial_request *request[SIM_PIPELINE_MAX];
+    struct serial_attempt *attempt[SIM_PIPELINE_MAX];
+    uint64_t began_at;
+    uint32_t final_read; /* the index of the key plus 1, if the request is a final read */
+};
+
+struct general {
+    struct client_pool pool;
+    struct serial_history *history;
+    struct grammar grammar;
+    struct pipeline pipeline[POOL_CLIENTS_MAX];
+    struct serial_request *with_token[TOKENS_KEPT];
+    const char *policy; /* the eviction policy that has yet to be set, or NULL */
+    bool quiet;
+    uint32_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
+    /* Each run has its own mix. These are the chances in percent. */
+    uint32_t pipelines, multis, begins, tokens;
+};
+
+static uint32_t draw(struct general *w, uint32_t min, uint32_t max)
+{
+    return (uint32_t)client_pool_draw(&w->pool, min, max);
+}
+
+static bool chance(struct general *w, uint32_t percent)
+{
+    return draw(w, 0, 99) < percent;
+}
+
+/* ---- commands ---- */
+
+/* FLUSHALL would delete the keys of other workloads. The other omitted commands describe one
+ * leader's memory or the stored form of a value. The grammar adds scripts by itself. */
+static bool is_data_command(const struct command *c)
+{
+    static const char *const omitted[] = {"flushall", "object|idletime", "object|freq",
+                                          "debug|object", "memory|usage"};
+    for (size_t i = 0; i < sizeof omitted / sizeof *omitted; i++)
+        if (c == command_named(omitted[i])) return false;
+    return (multi_accepts(c) || scan_txn_accepts(c)) &&
+           !(c->flags & (CMD_SCRIPT | CMD_PUBLISH | CMD_LOCAL | CMD_GROUP));
+}
+
+static void note_key(void *ctx, struct bytes key)
+{
+    (void)key;
+    *(bool *)ctx = true;
+}
+
+static bool declares_key(const struct serial_request *r)
+{
+    bool any = false;
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
+        (void)command_keys(s->command, &s->args, note_key, &any);
+    return any;
+}
+
+/* The queue workload covers commands that really block. Inside a transaction, the model cannot
+ * predict RANDOMKEY, the end of a cursor's page, or the order of KEYS after a write, which depend
+ * on the layout and the load. */
+static bool suits(struct general *w, const struct serial_request *r, const struct cmd_args *a)
+{
+    enum serial_kind kind = r->kind;
+    const struct command *c = command_find(a, NULL), *inner = w->grammar.command;
+    bool any, alone = kind == SERIAL_SINGLE && c == inner;
+    if (!command_arity_fits(c, a) || (c->first && !command_keys(c, a, note_key, &any)))
+        return false;
+    for (uint32_t i = 1; c->blocks_on && kind != SERIAL_MULTI && i < a->count; i++)
+        if (c->timeout || bytes_equal(a->v[i], BYTES("BLOCK"))) return false;
+    if (inner->fanout && inner->flags & CMD_WRITE && !chance(w, 10)) return false;
+    if (c->fanout && kind == SERIAL_BEGIN) return false;
+    if (inner->fanout == CMD_FANOUT_CONCAT && r->writes) return false;
+    return alone || (!strstr(inner->syntax, "cursor") && inner->fanout != CMD_FANOUT_ANY);
+}
+
+/* The random case of the name keeps equal requests apart (serial_request_register). Its first
+ * letter is a capital, unlike in the commands that nodes generate. */
+static void add_command(struct general *w, struct serial_request *r)
+{
+    uint64_t choices[CHOICE_BYTES / sizeof(uint64_t)];
+    struct cmd_args a;
+    do {
+        for (size_t i = 0; i < sizeof choices / sizeof *choices; i++)
+            choices[i] = prng_u64(&w->pool.random);
+        w->grammar.choices = reader_of(bytes_of(choices, sizeof choices));
+        w->grammar.now_ms = commit_log_true_ms(w->pool.s);
+        a = grammar_request(&w->grammar);
+    } while (!suits(w, r, &a));
+    struct buf *name = &w->grammar.word[0];
+    for (size_t i = 0; i < name->size; i++)
+        if (!i || chance(w, 50)) name->data[i] = (uint8_t)toupper(name->data[i]);
+    serial_request_add(r, &a);
+}
+
+static void add_words(struct serial_request *r, const char *name, const char *a, const char *b)
+{
+    struct bytes v[] = {bytes_str(name), bytes_str(a), bytes_str(b ? b : "")};
+    serial_request_add(r, &(struct cmd_args){v, b ? 3 : 2});
+}
+
+/* ---- requests ---- */
+
+static void add_interactive(struct general *w, struct serial_request *r)
+{
+    bool saved = false;
+    for (uint32_t left = draw(w, 1, 3); left; left--) {
+        if (!saved && chance(w, 15)) add_words(r, "SAVEPOINT", "s", NULL), saved = true;
+        add_command(w, r);
+        if (saved && chance(w, 40)) add_words(r, "ROLLBACK", "TO", "s");
+    }
+}
+
+static struct serial_request *request_generate(struct general *w, enum serial_kind kind)
+{
+    for (;;) {
+        struct serial_request *r = serial_request_new(w->history, kind);
+        if (kind == SERIAL_BEGIN) add_interactive(w, r);
+        for (uint32_t n = kind == SERIAL_MULTI ? draw(w, 1, 4) : kind == SERIAL_SINGLE; n; n--)
+            add_command(w, r);
+        uint8_t fanout = r->step[0].command->fanout;
+        if (kind == SERIAL_SINGLE && fanout && fanout != CMD_FANOUT_SWAP) r->kind = SERIAL_KEYSPACE;
+        r->has_token =
+            r->writes && (kind == SERIAL_BEGIN || declares_key(r)) && chance(w, w->tokens);
+        if (serial_request_register(w->history, r)) return r;
+    }
+}
+
+/* Returns a request with a token that is not in flight, or a new request. */
+static struct serial_request *request_choose(struct general *w, enum serial_kind kind)
+{
+    struct serial_request **kept = &w->with_token[draw(w, 0, TOKENS_KEPT - 1)], *r = *kept;
+    if (!r || r->kind != kind || !chance(w, 50)) return request_generate(w, kind);
+    *kept = NULL; /* on_result may keep it again */
+    SIM_COUNT(w->pool.s, general_repeats);
+    return r;
+}
+
+static struct serial_request *watch_generate(struct general *w)
+{
+    struct serial_request *r = serial_request_new(w->history, SERIAL_WATCH);
+    struct buf key[3] = {0};
+    struct bytes v[4] = {BYTES("WATCH")};
+    uint32_t count = draw(w, 1, 3);
+    for (uint32_t i = 0; i < count; i++) {
+        grammar_key(draw(w, 0, GRAMMAR_KEYS - 1), &key[i]);
+        v[1 + i] = buf_bytes(&key[i]);
+    }
+    serial_request_add(r, &(struct cmd_args){v, 1 + count});
+    for (uint32_t i = 0; i < count; i++) buf_deinit(&key[i]);
+    return r;
+}
+
+/* ---- sending ---- */
+
+/* `tokened` is the request whose token precedes the command, or NULL. */
+static void put_command(struct sim_client *c, const struct cmd_args *a,
+                        const struct serial_request *tokened)
+{
+    char token[24];
+    sim_client_put_head(c, a->count + (tokened ? 2 : 0));
+    if (tokened) {
+        snprintf(token, sizeof token, "general%u", tokened->id);
+        sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token);
+    }
+    for (uint32_t i = 0; i < a->count; i++) reply_bulk(&(struct reply){&c->text, 2}, a->v[i]);
+    sim_client_put_end(c);
+}
+
+static void put_request(struct general *w, struct sim_client *c, struct serial_request *r)
+{
+    const char *name = r->kind == SERIAL_MULTI ? "MULTI" : r->kind == SERIAL_BEGIN ? "BEGIN" : NULL;
+    const struct serial_request *tokened = r->has_token ? r : NULL;
+    (c->request_name           ? sim_client_pipeline
+     : r->kind == SERIAL_BEGIN ? sim_client_begin_interactive
+                               : sim_client_begin)(c, name ? name : r->step[0].command->name);
+    w->pipeline[c->id].request[c->requests - 1] = r;
+    w->pipeline[c->id].attempt[c->requests - 1] = NULL;
+    if (!name) return put_command(c, &r->step[0].args, tokened);
+    struct bytes end = r->kind == SERIAL_MULTI ? BYTES("EXEC") : BYTES("COMMIT");
+    sim_client_put(c, name, NULL, NULL);
+    for (uint32_t i = 0; i < r->steps; i++) put_command(c, &r->step[i].args, NULL);
+    put_command(c, &(struct cmd_args){&end, 1}, tokened);
+}
+
+static void put_pipeline(struct general *w, struct sim_client *c)
+{
+    uint32_t length = chance(w, w->pipelines) ? draw(w, 2, SIM_PIPELINE_MAX - 1) : 1;
+    do {
+        bool multi = chance(w, w->multis), watches = multi && chance(w, 40);
+        if (watches) put_request(w, c, watch_generate(w));
+        put_request(w, c, request_choose(w, multi ? SERIAL_MULTI : SERIAL_SINGLE));
+        if (watches && length == 1) c->request[1].gap_ns = draw(w, 1, 100) * MILLISECOND;
+    } while (c->requests < length);
+    if (!w->pool.s->fault_free && chance(w, 1)) sim_client_hang_up_soon(c);
+}
+
+static void put_interactive(struct general *w, struct sim_client *c)
+{
+    struct serial_request *r = request_choose(w, SERIAL_BEGIN);
+    put_request(w, c, r);
+    if (!chance(w, 40)) return;
+    c->pause_after = draw(w, 1, r->steps + 1);
+    c->pause_ns = draw(w, 1, 300) * MILLISECOND;
+}
+
+static bool put_final_read(struct general *w, struct sim_client *c)
+{
+    uint32_t due = w->unread & ~w->reading;
+    if (!due) return false;
+    uint32_t index = (uint32_t)__builtin_ctz(due);
+    struct serial_request *r = serial_request_new(w->history, SERIAL_SINGLE);
+    struct buf key = {0}, id = {0};
+    grammar_key(index, &key);
+    buf_printf(&id, "%u", r->id);
+    struct bytes v[] = {BYTES("EVAL"), BYTES(FINAL_READ), BYTES("1"), buf_bytes(&key),
+                        buf_bytes(&id)};
+    serial_request_add(r, &(struct cmd_args){v, 5});
+    bool unique = serial_request_register(w->history, r);
+    ASSERT(unique);
+    put_request(w, c, r);
+    w->reading |= 1u << index;
+    w->pipeline[c->id].final_read = index + 1;
+    buf_deinit(&key), buf_deinit(&id);
+    return true;
+}
+
+static void put_limit(struct general *w, struct sim_client *c)
+{
+    struct bytes v[] = {BYTES("CONFIG"),
+                        BYTES("SET"),
+                        BYTES("maxmemory-db6"),
+                        BYTES(LIMIT_BYTES),
+                        BYTES("maxmemory-policy-db6"),
+                        bytes_str(w->policy)};
+    sim_client_begin(c, "CONFIG SET");
+    put_command(c, &(struct cmd_args){v, 6}, NULL);
+    w->pipeline[c->id].request[0] = NULL;
+}
+
+static bool next_request(void *ctx, struct sim_client *c)
+{
+    struct general *w = ctx;
+    w->pipeline[c->id].final_read = 0;
+    w->pipeline[c->id].began_at = world_now(w->pool.s->w);
+    if (w->quiet) return put_final_read(w, c);
+    if (w->policy && c->id == 0)
+        put_limit(w, c);
+    else
+        chance(w, w->begins) ? put_interactive(w, c) : put_pipeline(w, c);
+    return true;
+}
+
+static void on_send(void *ctx, struct sim_client *c, uint32_t index)
+{
+    struct general *w = ctx;
+    struct pipeline *p = &w->pipeline[c->id];
+    if (p->request[index] && !p->attempt[index])
+        p->attempt[index] = serial_attempt_begin(w->history, p->request[index],
+                                                 index ? p->attempt[index - 1] : NULL);
+}
+
+/* ---- replies ---- */
+
+static bool has_script(const struct serial_request *r)
+{
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
+        if (s->command->flags & CMD_SCRIPT) return true;
+    return false;
+}
+
+/* A healthy cluster causes no error when it changes its layout. Only BEGIN may have to retry, and a
+ * pipelined script with undeclared keys (the exception of G6). Upgrades restart nodes, and a node
+ * that joins is not ready at once. */
+static void check_healthy(struct general *w, const struct sim_client *c,
+                          const struct serial_request *r, enum request_outcome how,
+                          struct bytes raw)
+{
+    struct sim *s = w->pool.s;
+    struct buf text = {0};
+    uint64_t started_ms = 2000 + 2 * (s->knobs.timing.lease_ms + s->knobs.timing.election_ms);
+    if (!s->fault_free || s->overload || sim_has(s, SIM_WITH_UPGRADE) ||
+        c->node >= s->initial_nodes || w->pipeline[c->id].began_at < started_ms * MILLISECOND)
+        return;
+    bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
+                   (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
+    bool overtaken = c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
+    SIM_COUNT(s, general_healthy);
+    if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && (!retries || overtaken)))
+        return;
+    serial_request_print(r, &text);
+    sim_fail(s, SIM_LIVENESS, "node %u failed a request in a run without faults (%.*s): %.*s",
+             c->node + 1, raw.size ? (int)raw.size : 22,
+             raw.size ? (const char *)raw.data : "no reply, or \"UNKNOWN\"", (int)text.size,
+             (const char *)text.data);
+    buf_deinit(&text);
+}
+
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
+{
+    struct general *w = ctx;
+    struct pipeline *p = &w->pipeline[c->id];
+    struct serial_request *r = p->request[c->current];
+    struct buf error = {0};
+    bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
+    if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
+    check_healthy(w, c, r, how, raw);
+    on_send(w, c, c->current); /* the connection may have closed before the request was sent */
+    if (how == OUTCOME_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
+    serial_attempt_end(w->history, p->attempt[c->current], how,
+                       error.size ? buf_bytes(&error) : raw);
+    buf_deinit(&error);
+    if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
+    if (p->final_read) w->reading &= ~(1u << (p->final_read - 1));
+    if (p->final_read && succeeded) w->unread &= ~(1u << (p->final_read - 1));
+    if (succeeded && r->step[0].command == command_named("dump") && raw.size < DUMP_BYTES_MAX) {
+        w->grammar.command = r->step[0].command;
+        grammar_note_reply(&w->grammar, raw);
+    }
+    w->pool.s->result->cover.general_done += how == OUTCOME_DONE;
+    w->pool.s->result->cover.general_rejected += how == OUTCOME_REJECTED;
+    w->pool.s->result->cover.general_unknown += how == OUTCOME_UNKNOWN;
+}
+
+/* The model decides whether an error is the right reply. */
+static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
+{
+    (void)ctx, (void)c, (void)text;
+    return true;
+}
+
+/* ---- setup and progress ---- */
+
+static const struct client_ops ops_table = {"general client", 'G',           next_request,
+                                            on_result,        accepts_error, .on_send = on_send};
+
+struct general *general_new(struct sim *s)
+{
+    static const char *const policies[] = {"allkeys-lru", "allkeys-random", "volatile-lfu"};
+    struct general *w = mem_zalloc(sizeof *w);
+    w->history = s->serial = serial_history_new(s);
+    w->pool = (struct client_pool){.ops = &ops_table, .ctx = w, .db = SERIAL_DB};
+    prng_init(&w->pool.random, hash_mix(s->options.seed ^ 0x67656e6572616c));
+    w->pool.count = draw(w, 3, POOL_CLIENTS_MAX);
+    w->pool.shares_nodes = chance(w, 30);
+    w->pipelines = draw(w, 0, 40), w->multis = draw(w, 5, 40);
+    w->begins = draw(w, 0, 30), w->tokens = draw(w, 5, 40);
+    if (s->caches) w->policy = policies[draw(w, 0, 2)];
+    grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
+    w->grammar.tame = true;
+    client_pool_start(&w->pool, s);
+    if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
+    return w;
+}
+
+void general_free(struct general *w)
+{
+    if (!w) return;
+    client_pool_deinit(&w->pool);
+    grammar_deinit(&w->grammar);
+    serial_history_free(w->history);
+    mem_free(w);
+}
+
+void general_stop_requests(struct general *w)
+{
+    if (!w) return;
+    w->quiet = true;
+    client_pool_extend_timeout(&w->pool);
+}
+
+void general_require_final_reads(struct general *w)
+{
+    if (w) w->unread = (1u << GRAMMAR_KEYS) - 1;
+}
+
+bool general_made_progress(const struct general *w, char *missing, size_t size)
+{
+    if (!w || !w->unread) return true;
+    snprintf(missing, size, "the general workload has not read %d keys",
+             __builtin_popcount(w->unread));
+    return false;
+}
