@@ -441,6 +441,22 @@ TEST(only_administrators_control_the_mode)
     tear_down(&f);
 }
 
+TEST(a_change_of_users_detaches_only_a_connection_that_may_no_longer_attach)
+{
+    struct fixture f;
+    set_up(&f, 1, 2);
+    client_check(f.app, "ACL SETUSER tool on nopass ~* +@all", OK);
+    client_check(f.tool, "AUTH tool x", OK);
+    client_check(f.tool, "SYNOD FOLLOW ATTACH", ONE);
+
+    client_check(f.app, "ACL SETUSER other on nopass", OK);
+    client_check(f.tool, "INCR data", ONE);
+
+    client_check(f.app, "ACL SETUSER tool -@admin", OK);
+    expect_in(call(&f, f.tool, "INCR data"), READONLY);
+    tear_down(&f);
+}
+
 TEST(invalid_requests_change_nothing)
 {
     struct fixture f;

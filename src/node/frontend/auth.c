@@ -248,6 +248,15 @@ static bool may_stay_connected(const struct client *c, const struct user *old_us
            !user_check_command(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;
 }
 
+/* Returns true if the client's user may still attach to a migration. */
+static bool may_stay_attached(const struct client *c)
+{
+    struct bytes words[] = {BYTES("synod"), BYTES("follow"), BYTES("attach")};
+    struct cmd_args a = {words, 3};
+    return !c->needs_auth && !MUTANT(follow_detached_by_acl) &&
+           !user_check_command(c->user, command_find(&a, NULL), &a, c->db).kind;
+}
+
 static void on_denied(void *ctx, const struct user *u, const struct denial *d, const char *context)
 {
     struct node *n = ctx;
@@ -292,7 +301,9 @@ void auth_apply_users(struct node *n, struct bytes row)
         /* such a client still gets the reply to its change */
         bool changes_config =
             c->pipeline_blocker && c->pipeline_blocker->frontend.purpose == PURPOSE_SETTING;
+        uint32_t follow_epoch = c->follow_epoch;
         set_user(c, u ? u : &all->unknown_user, c->authenticated || changes_config);
+        if (u && follow_epoch && may_stay_attached(c)) c->follow_epoch = follow_epoch;
         if (u && may_stay_connected(c, old_user)) continue;
         c->closing = true;
         if (!changes_config)
