@@ -352,7 +352,7 @@ static int simulate(int argc, char **argv)
         {"seeds", OPTION_NUMBER, &s.seeds, 1, 1000000000, NULL, "N", "run N consecutive seeds",
          NULL},
         {"ticks", OPTION_NUMBER, &s.ticks, 100, 10000000, NULL, "MS",
-         "length of the fault phase in virtual milliseconds (default 20000).",
+         "length of the fault phase in virtual milliseconds (default: up to 20000).",
          .unit = QUANTITY_MILLISECONDS},
         {"nodes", OPTION_NUMBER, &s.nodes, 1, 5, NULL, "N",
          "initial number of nodes (default: chosen by the seed)", NULL},

@@ -44,6 +44,7 @@
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000
+#define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
                                       "clocks", "elastic", "batches", "reshape", "replace",
@@ -205,6 +206,17 @@ static void draw_knobs(struct sim *s)
 }
 
 /* ---- phases of a run ---- */
+
+/* Each feature adds work, and a cluster without faults serves many more requests. Such runs are
+ * shorter by default, so that seeds take similar amounts of CPU time. */
+static uint64_t fault_phase_ms(const struct sim *s)
+{
+    if (s->options.ticks) return s->options.ticks;
+    if (s->options.mode != SIM_SWARM) return TICKS_DEFAULT;
+    int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
+    if (s->fault_free) ms /= 2;
+    return (uint64_t)(ms > TICKS_DEFAULT / 4 ? ms : TICKS_DEFAULT / 4);
+}
 
 static void on_line(void *ctx, uint32_t host, const char *text)
 {
@@ -496,12 +508,12 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
 void sim_run(const struct sim_options *options, struct sim_result *result)
 {
     struct sim *s = mem_zalloc(sizeof *s);
-    uint64_t fault_phase_ns = (options->ticks ? options->ticks : TICKS_DEFAULT) * MILLISECOND;
     memset(result, 0, sizeof *result);
     s->options = *options;
     s->result = result;
     prng_init(&s->random, hash_mix(options->seed ^ 0x73796e6f64));
     features_draw(s);
+    uint64_t fault_phase_ns = fault_phase_ms(s) * MILLISECOND;
     draw_knobs(s);
     s->w = world_make(s);
     members_init(s);

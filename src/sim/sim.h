@@ -87,7 +87,7 @@ const char *sim_feature_name(enum sim_feature feature);
 
 struct sim_options {
     uint64_t seed;
-    uint32_t ticks; /* length of the fault phase in virtual milliseconds; 0 selects 20000 */
+    uint32_t ticks; /* length of the fault phase in virtual milliseconds; 0 selects up to 20000 */
     uint32_t nodes; /* initial number of nodes; 0 lets the seed choose, usually 3 */
     enum sim_mode mode;
     /* Maximum deviation of a simulated clock's rate from true time, in parts per million. 0 selects

@@ -237,6 +237,7 @@ bool jobs_may_fail(uint32_t conditions, struct bytes reason)
         {JOBS_FAULTS, "CLUSTERDOWN"},
         {JOBS_FAULTS, "TXNABORT"},
         {JOBS_FAULTS, "OOM"},
+        {JOBS_FOLLOWING, "READONLY this cluster is following"},
     };
     for (size_t i = 0; i < sizeof may / sizeof *may; i++)
         if ((may[i].conditions & conditions) && has(reason, may[i].text)) return true;

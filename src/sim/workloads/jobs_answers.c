@@ -202,6 +202,7 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     uint32_t world = 0;
     if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE) || s->latency_ns > LATENCY_MAX)
         world |= JOBS_FAULTS;
+    if (e->into && sim_has(s, SIM_WITH_FOLLOW)) world |= JOBS_FOLLOWING;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;
     if (e->plan.kind == JOBS_FAILING && (!e->known || e->fails)) world |= JOBS_HIT_FAILING_KEY;
     SIM_COUNT(k->pool.s, jobs_failed);
