@@ -159,6 +159,7 @@ struct view *sequential_begin(struct sequential *m, uint8_t db, const struct cir
     v->random = at->random;
     v->eviction.full_dbs = at->full_dbs;
     v->cluster_version = at->cluster_version;
+    v->follow.epoch = at->follow_epoch;
     v->scripts = script_engine_runner(m->scripts);
     v->at_coordinator = true;
     return v;

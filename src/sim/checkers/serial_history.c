@@ -149,7 +149,7 @@ void serial_request_print(const struct serial_request *r, struct buf *out)
 static struct circumstances circumstances_of(const struct node_evaluation *e)
 {
     return (struct circumstances){e->view->now_ms, e->random, e->view->eviction.full_dbs,
-                                  e->view->cluster_version, e->view->work_max};
+                                  e->view->cluster_version, e->view->follow.epoch, e->view->work_max};
 }
 
 static struct proposal proposal_of(const struct node_evaluation *e)

@@ -16,6 +16,7 @@ struct tracked_key {
     uint8_t db;
     struct key_state state;
     uint64_t settled; /* the moment from which every command sees its last change */
+    bool lingers; /* the key has expired, but its leader may still count it */
     uint64_t written; /* the moment of its last change that WATCH must see */
 };
 
@@ -72,6 +73,7 @@ static void key_refresh(struct replay *p, struct tracked_key *k, const struct se
     if (!state.digest || !k->state.digest || (e->request && e->request->writes && e->wrote))
         k->written = e->moment;
     if (k->settled < e->settled) k->settled = e->settled;
+    k->lingers = !e->wrote;
     k->state = state;
 }
 
@@ -221,8 +223,24 @@ static void check_effect(struct replay *p, const struct serial_event *e, struct 
         open->took_effect = true, open->first = open->last = p->evaluations;
 }
 
-/* An evaluation without writes counts only if it explains a reply, because a deposed leader may
- * have made it. The model then keeps its own writes, so that it notices if the server lost them. */
+/* Returns true if the model has changed at most keys that may have expired. */
+static bool wrote_only_expiry(struct replay *p, const struct view *v)
+{
+    struct effect e;
+    bool any = !view_wrote(v);
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        if (e.op > EFFECT_DEL || !keys_is_meta(e.key)) continue;
+        const struct tracked_key *k =
+            key_find(p, keys_meta_db(e.key), keys_suffix(e.key, KEYS_META_HEAD));
+        if (!k || !k->state.expires) return false;
+        any = true;
+    }
+    return any;
+}
+
+/* An evaluation without writes counts only if it explains a reply, because a deposed leader or a
+ * transaction without locks may have made it. It cannot explain a request that must write. If it
+ * explains a read, the model deletes what the read found expired, even if the server did not (G9). */
 static void on_evaluation(struct replay *p, const struct serial_event *e)
 {
     struct serial_request *r = e->request;
@@ -230,7 +248,8 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     if (!a || (!e->wrote && (a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment))) return;
     struct view *v = run_request(p, e);
     if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
-    bool answered = is_reply_to(p, a, e), is_first = answered && !a->first;
+    bool must_write = r->writes && ((r->has_token && !r->completed) || !wrote_only_expiry(p, v));
+    bool answered = is_reply_to(p, a, e) && (e->wrote || !must_write), is_first = answered && !a->first;
     p->evaluations++;
     buf_clear(&a->expected);
     buf_append_bytes(&a->expected, buf_bytes(&p->reply));
@@ -241,7 +260,7 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     check_watch(p, a, e);
     if (r->has_token && !r->completed)
         r->completed = true, r->completion = buf_copy(buf_bytes(&p->reply));
-    commit(p, v, e);
+    if (e->wrote || !r->writes) commit(p, v, e);
     SIM_COUNT(p->h->s, general_replayed);
 }
 
@@ -283,6 +302,8 @@ static void on_deletion(struct replay *p, const struct serial_event *e)
         object_delete(v, &o);
     }
     commit(p, v, e);
+    struct tracked_key *k = key_find(p, e->db, buf_bytes(&e->key));
+    if (k && k->lingers) k->lingers = false, k->settled = e->moment;
     SIM_COUNT(p->h->s, general_deletions);
 }
 
@@ -313,7 +334,7 @@ static void check_keyspace(struct replay *p, const struct serial_attempt *a)
         bool must = steady && exists && matches && !k->state.expires;
         bool may = matches && (exists || !steady);
         uint32_t count = count_in(list, buf_bytes(&k->name));
-        certain += must, possible += may, listed += count;
+        certain += must, possible += may || k->lingers, listed += count;
         if (count > may) fail(p, a, "a key is listed twice, or does not exist");
         if (must && how == CMD_FANOUT_CONCAT && !count) fail(p, a, "a key is not listed");
         if (must && a->request->writes) fail(p, a, "a key was not deleted");
