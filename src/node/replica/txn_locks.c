@@ -155,6 +155,9 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
     bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||
                        cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET;
+    /* An offloaded read that waits for the log must notice that these locks now block it. Its
+     * state could otherwise lack the transaction, and include a write that depends on it. */
+    if (cmd->kind == CMD_IS_HOLDS) group_signal(g, WAIT_APPLY);
     if (keeps_locks || !txn_get_id(a->v[2], &id)) return position;
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE)
         g->node->hooks.replica->txn_ended(g, id);
