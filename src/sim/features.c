@@ -31,7 +31,7 @@ static const struct {
                           MODE(ELASTIC) | MODE(RESHAPE) | MODE(REPLACE) | MODE(FOLLOW), RESTRICTED},
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
-    [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM), ~MODE(SWARM)},
+    [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM), ~(MODE(SWARM) | MODE(GENERAL))},
 };
 
 const char *sim_feature_name(enum sim_feature feature)
@@ -45,7 +45,8 @@ void features_draw(struct sim *s)
     uint32_t mode = 1u << s->options.mode;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6665617475726573));
     for (uint32_t f = 0; f < SIM_FEATURES; f++) {
-        bool drawn = prng_below(&random, features[f].one_in) == 0;
+        bool often = mode == MODE(GENERAL) && (f == SIM_WITH_RESHAPE || f == SIM_WITH_NO_FAULTS);
+        bool drawn = prng_below(&random, often ? 2 : features[f].one_in) == 0;
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
             s->result->features |= 1u << f;
     }

@@ -150,7 +150,6 @@ struct agreement {
 #define SIM_SEGMENT_SHORT (64u << 10)
 
 struct append_workload;
-struct retry_workload;
 struct queues;
 struct readers;
 struct backup_workload;
@@ -223,7 +222,6 @@ struct sim {
     struct snapshot_workload *snapshots;
     struct job_workload *jobs;
     struct append_workload *append;
-    struct retry_workload *retries;
     struct general *general;
     struct serial_history *serial; /* of the general workload */
     struct queues *queues;

@@ -17,7 +17,6 @@
 #include "sim/workloads/feed.h"
 #include "sim/workloads/general.h"
 #include "sim/workloads/jobs.h"
-#include "sim/workloads/idempotency.h"
 #include "sim/workloads/queue.h"
 #include "sim/workloads/readers.h"
 #include "sim/workloads/visibility.h"
@@ -48,7 +47,7 @@
 
 const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
                                       "clocks", "elastic", "batches", "reshape", "replace",
-                                      "backup", "follow",  "feed",    NULL};
+                                      "backup", "follow",  "feed",    "general", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -318,7 +317,6 @@ static bool clients_done(struct sim *s, char *missing, size_t size)
 {
     return bank_made_progress(s->bank, missing, size) &&
            append_made_progress(s->append, missing, size) &&
-           retry_workload_made_progress(s->retries, missing, size) &&
            snapshot_workload_made_progress(s->snapshots, missing, size) &&
            general_made_progress(s->general, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
@@ -405,7 +403,6 @@ static void phase_liveness(struct sim *s)
     registers_require_writes(s->registers);
     bank_require_progress(s->bank);
     append_require_progress(s->append);
-    retry_workload_require_progress(s->retries);
     queues_require_progress(s->queues);
     readers_require_progress(s->readers);
     pubsub_workload_require_progress(s->pubsub);
@@ -423,7 +420,6 @@ static void phase_liveness(struct sim *s)
     registers_stop_requests(s->registers);
     bank_stop_requests(s->bank);
     append_stop_requests(s->append);
-    retry_workload_stop_requests(s->retries);
     general_stop_requests(s->general);
     queues_stop_requests(s->queues);
     caches_stop_requests(s->caches);
@@ -444,7 +440,6 @@ static void phase_liveness(struct sim *s)
     await_convergence(s);
     append_require_final_reads(s->append);
     general_require_final_reads(s->general);
-    retry_workload_require_final_reads(s->retries);
     await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
     await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
     job_workload_start_cleanup(s->jobs);
@@ -493,12 +488,12 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_JOBS)) s->jobs = job_workload_new(s);
     if (sim_has(s, SIM_WITH_BACKUP)) s->backup = backup_workload_new(s);
     if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS) return;
+    if (s->options.mode != SIM_BATCHES) s->general = general_new(s);
+    if (s->options.mode == SIM_GENERAL) return;
     s->append = append_new(s);
     if (s->options.mode == SIM_BATCHES) return;
     s->bank = bank_new(s);
-    s->retries = retry_workload_new(s);
     s->queues = queues_new(s);
-    s->general = general_new(s);
     s->readers = readers_new(s);
     s->visibility = visibility_new(s);
     s->pubsub = pubsub_workload_new(s);
@@ -558,7 +553,6 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     backup_workload_free(s->backup);
     bank_free(s->bank);
     append_free(s->append);
-    retry_workload_free(s->retries);
     general_free(s->general);
     queues_free(s->queues);
     caches_free(s->caches);

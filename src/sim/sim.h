@@ -62,6 +62,9 @@ enum sim_mode {
     /* like SIM_ELASTIC, with a live migration for the whole run and no other optional workload */
     SIM_FOLLOW,
     SIM_FEEDS, /* like SIM_SWARM, but the only optional workload is that of change feeds */
+    /* like SIM_SWARM, but the general workload has only those of the run's features beside it, and
+     * more runs have splits and merges, or no faults */
+    SIM_GENERAL,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -178,7 +181,7 @@ struct sim_options {
     X(invalidated) X(overload_runs) X(overload_done) X(overload_rejected) X(queue_runs)            \
     X(queue_pushed) X(queue_popped) X(queue_unknown) X(queue_lost) X(reader_runs)                  \
     X(readers_committed) X(readers_overlapped) X(idle_readers_aborted) X(writes_beside_readers)    \
-    X(writes_past_idle_readers) X(idempotent_sent) X(idempotent_done) X(idempotent_retries)        \
+    X(writes_past_idle_readers)                                                                    \
     X(db_snapshot_runs) X(db_snapshots) X(db_snapshots_read) X(db_snapshots_failed)                \
     X(db_snapshots_unread) X(causal_chain_ops) X(job_runs) X(jobs) X(jobs_ended) X(jobs_checked)   \
     X(jobs_into) X(jobs_failed) X(jobs_cancelled) X(jobs_duplicated) X(jobs_unread)

@@ -148,8 +148,12 @@ void serial_request_print(const struct serial_request *r, struct buf *out)
 
 static struct circumstances circumstances_of(const struct node_evaluation *e)
 {
-    return (struct circumstances){e->view->now_ms, e->random, e->view->eviction.full_dbs,
-                                  e->view->cluster_version, e->view->follow.epoch, e->view->work_max};
+    return (struct circumstances){e->view->now_ms,
+                                  e->random,
+                                  e->view->eviction.full_dbs,
+                                  e->view->cluster_version,
+                                  e->view->follow.epoch,
+                                  e->view->work_max};
 }
 
 static struct proposal proposal_of(const struct node_evaluation *e)
@@ -184,6 +188,7 @@ static struct serial_event *evaluation_new(struct serial_history *h, struct seri
 {
     struct serial_event *event = event_new(h, EVENT_EVALUATION);
     event->request = r;
+    if (r->latest && r->latest->ended == UINT64_MAX) r->latest->evaluated = event->reported;
     event->at = circumstances_of(e);
     event->proposal = proposal_of(e);
     event->wrote = e->effects.size;

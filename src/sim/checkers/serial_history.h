@@ -59,6 +59,7 @@ struct serial_attempt {
     uint64_t sent, ended;             /* moments; `ended` is UINT64_MAX while it is open */
     enum request_outcome outcome;
     struct buf reply;
+    uint64_t evaluated; /* the moment at which a node reported its latest evaluation */
     /* Set by the replay. `first` and `last` number the evaluations that explain the attempt. */
     uint64_t first, last;
     bool took_effect;

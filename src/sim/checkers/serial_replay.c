@@ -16,7 +16,7 @@ struct tracked_key {
     uint8_t db;
     struct key_state state;
     uint64_t settled; /* the moment from which every command sees its last change */
-    bool lingers; /* the key has expired, but its leader may still count it */
+    bool lingers;     /* the key has expired, but its leader may still count it */
     uint64_t written; /* the moment of its last change that WATCH must see */
 };
 
@@ -240,7 +240,8 @@ static bool wrote_only_expiry(struct replay *p, const struct view *v)
 
 /* An evaluation without writes counts only if it explains a reply, because a deposed leader or a
  * transaction without locks may have made it. It cannot explain a request that must write. If it
- * explains a read, the model deletes what the read found expired, even if the server did not (G9). */
+ * explains a read, the model deletes what the read found expired, even if the server did not (G9).
+ */
 static void on_evaluation(struct replay *p, const struct serial_event *e)
 {
     struct serial_request *r = e->request;
@@ -249,14 +250,15 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     struct view *v = run_request(p, e);
     if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
     bool must_write = r->writes && ((r->has_token && !r->completed) || !wrote_only_expiry(p, v));
-    bool answered = is_reply_to(p, a, e) && (e->wrote || !must_write), is_first = answered && !a->first;
+    bool answered = is_reply_to(p, a, e) && (e->wrote || !must_write),
+         is_first = answered && !a->first;
     p->evaluations++;
     buf_clear(&a->expected);
     buf_append_bytes(&a->expected, buf_bytes(&p->reply));
     if (is_first) a->first = p->evaluations;
     if (answered && !a->took_effect) a->last = p->evaluations;
     if (e->wrote) check_effect(p, e, a, answered);
-    if (!e->wrote && !is_first) return;
+    if (!e->wrote && !(answered && e->reported == a->evaluated)) return;
     check_watch(p, a, e);
     if (r->has_token && !r->completed)
         r->completed = true, r->completion = buf_copy(buf_bytes(&p->reply));

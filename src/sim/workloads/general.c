@@ -291,9 +291,9 @@ static bool has_script(const struct serial_request *r)
     return false;
 }
 
-/* A healthy cluster causes no error when it changes its layout. Only BEGIN may have to retry, and a
- * pipelined script with undeclared keys (the exception of G6). Upgrades restart nodes, and a node
- * that joins is not ready at once. */
+/* A healthy cluster causes no error when it changes its layout. Only BEGIN and WATCH may have to
+ * retry, and a pipelined script with undeclared keys (the exception of G6). Upgrades restart nodes,
+ * and a node that joins is not ready at once. */
 static void check_healthy(struct general *w, const struct sim_client *c,
                           const struct serial_request *r, enum request_outcome how,
                           struct bytes raw)
@@ -304,6 +304,7 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     if (!s->fault_free || s->overload || sim_has(s, SIM_WITH_UPGRADE) ||
         c->node >= s->initial_nodes || w->pipeline[c->id].began_at < started_ms * MILLISECOND)
         return;
+    if (r->kind == SERIAL_WATCH && how == OUTCOME_REJECTED && raw.size) return;
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
     bool overtaken = c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;

@@ -248,7 +248,8 @@ static void add_argument(struct grammar *g, struct bytes placeholder)
     if (kind) {
         add_from_pool(g, !g->tame && grammar_one_in(g, 8) ? kind->extreme : kind->usual);
     } else if (has_word(KEY_PLACEHOLDERS, placeholder)) {
-        add_key(g, type_of(g, grammar_one_in(g, 24) ? "" : g->command->group));
+        bool generic = g->tame && strcmp(g->command->group, "generic") == 0;
+        add_key(g, type_of(g, grammar_one_in(g, 24) ? "" : generic ? g->group : g->command->group));
     } else if (has_word(COUNT_PLACEHOLDERS, placeholder)) {
         g->count_at = g->words;
         g->counted = 0;
@@ -357,6 +358,7 @@ static const struct command *choose_command(struct grammar *g)
     const struct command *c = g->row[grammar_choose(g, g->rows)];
     if (!g->group || grammar_one_in(g, 48)) g->group = c->group;
     if (grammar_one_in(g, 4)) return c;
+    if (g->tame && grammar_one_in(g, 10)) return command_named("pexpire");
     uint32_t count = 0;
     for (uint32_t i = 0; i < g->rows; i++) count += strcmp(g->row[i]->group, g->group) == 0;
     for (uint32_t i = 0, skip = grammar_choose(g, count);; i++)
