@@ -7,9 +7,9 @@ check_lib = static_library('synod_check_lib', files('checkers/check_linear.c', '
 check_dep = declare_dependency(link_with: check_lib, dependencies: [base_dep])
 synod_check = executable('synod-check', files('checkers/check_main.c'), include_directories: inc, dependencies: [check_dep])
 
-# Reference models of the collection types.
-sim_model_lib = static_library('synod_sim_model', files('workloads/model.c', 'workloads/reply.c'), include_directories: inc, dependencies: [redis_dep])
-sim_model_dep = declare_dependency(link_with: sim_model_lib, dependencies: [redis_dep])
+# Helpers that examine replies.
+sim_reply_lib = static_library('synod_sim_reply', files('workloads/reply.c'), include_directories: inc, dependencies: [redis_dep])
+sim_reply_dep = declare_dependency(link_with: sim_reply_lib, dependencies: [redis_dep])
 
 # Requests from the syntax column of the command table, also for the fuzzers.
 grammar_lib = static_library('grammar', 'workloads/grammar.c', include_directories: inc, dependencies: redis_dep)
@@ -19,5 +19,5 @@ sim_lib = static_library('synod_sim',
   files('run.c', 'members.c', 'encryption.c', 'checkers/agreement.c', 'checkers/commit_log.c', 'checkers/cut_model.c', 'checkers/restore_points.c', 'faults/faulty_store.c', 'workloads/backup.c', 'faults/nemesis.c', 'faults/scenarios.c', 'faults/aimed.c', 'checkers/batch_cases.c', 'workloads/registers.c', 'workloads/client.c', 'workloads/bank.c', 'workloads/db_snapshot.c', 'workloads/append.c', 'workloads/append_requests.c', 'workloads/append_replies.c', 'workloads/queue.c', 'workloads/cache.c', 'workloads/follow.c', 'workloads/readers.c', 'workloads/visibility.c', 'workloads/pubsub.c', 'workloads/overload.c', 'workloads/jobs.c', 'workloads/jobs_answers.c', 'workloads/jobs_sweep.c', 'faults/operator.c', 'checkers/convergence.c', 'checkers/group_index.c', 'checkers/layout_cover.c', 'faults/faulty_engine.c', 'checkers/history.c'),
   files('workloads/general.c', 'checkers/sequential.c', 'checkers/serial_history.c', 'checkers/serial_replay.c'),
   files('workloads/feed.c', 'checkers/feed_copy.c', 'features.c'),
-  link_with: grammar_lib, include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_model_dep, node_dep, layers_dep])
-sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, sim_model_dep, node_dep, layers_dep])
+  link_with: grammar_lib, include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])
+sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])

@@ -9,7 +9,7 @@ test('check', executable('test_check', 'test_check.c', include_directories: test
   suite: 'unit')
 test('bank', executable('test_bank', 'test_bank.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
   suite: 'unit')
-test('model', executable('test_model', 'test_model.c', dependencies: [world_dep, sim_model_dep]), suite: 'unit')
+test('model', executable('test_model', 'test_model.c', 'model.c', include_directories: test_inc, dependencies: [world_dep, sim_reply_dep]), suite: 'unit')
 test('jobs_check', executable('test_jobs_check', 'test_jobs.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
   suite: 'unit')
 test('cycles', executable('test_cycles', 'test_cycles.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),

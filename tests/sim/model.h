@@ -5,8 +5,8 @@
  * The maximum number of members and the length of their names are random. Only a few long names fit
  * into one storage row (redis/encoding/counted_map.h), so a few hundred members already produce a
  * tree with several levels. */
-#ifndef SYNOD_SIM_WORKLOADS_MODEL_H
-#define SYNOD_SIM_WORKLOADS_MODEL_H
+#ifndef SYNOD_TESTS_SIM_MODEL_H
+#define SYNOD_TESTS_SIM_MODEL_H
 
 #include "base/buf.h"
 #include "base/prng.h"

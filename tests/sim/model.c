@@ -1,4 +1,4 @@
-#include "sim/workloads/model.h"
+#include "sim/model.h"
 
 #include "base/mem.h"
 #include "redis/protocol/reply.h"
