@@ -367,7 +367,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     stats_of(t)->failed += failed;
     hot_session_charge(t->node, m->r->command, &m->r->args, t->eval.loop_ns, t->reply.size);
     report_run(t, m->r, 1 + b->next);
-    txn_inspect_report_run(t, m->r, &b->view);
+    txn_report_run(t, m->r, &b->view);
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);

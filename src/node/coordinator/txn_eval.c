@@ -330,7 +330,7 @@ static bool is_overtaken(const struct transaction *t)
 void transaction_start_commit(struct transaction *t, const struct view *v)
 {
     ASSERT(t->machine.phase == TXN_EVALUATING && !v->missed && !v->refused);
-    txn_inspect_report_end(t, buf_bytes(&v->effects));
+    txn_report_end(t, buf_bytes(&v->effects));
     if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
@@ -449,7 +449,7 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
     hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
-    txn_inspect_report_run(t, t->r, v);
+    txn_report_run(t, t->r, v);
     if (t->view) return txn_session_reply(t);
     if (t->eval.at_leader.group && !transaction_reply_has_credit(t, v)) return;
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
@@ -565,7 +565,7 @@ static void commit(struct transaction *t)
     enum view_result done = commit_token(t);
     /* VIEW_FOUND: the token was committed before, so the new writes are discarded */
     if (v->refused || done == VIEW_FOUND) {
-        v->refused ? reply_refused(t, v) : txn_inspect_report_end(t, (struct bytes){0});
+        v->refused ? reply_refused(t, v) : txn_report_end(t, (struct bytes){0});
         transaction_reply(t);
         transaction_event(t, TXN_EV_REJECTED, 0);
     } else if (done == VIEW_MISS) {

@@ -190,6 +190,9 @@ void replica_publish(struct group *g, const struct command *cmd, const struct cm
 /* Call after an evaluation on `v` that has deleted keys outside a command, such as expired ones.
  * Publishes its messages once the deletions are chosen, and wakes the keys' blocked clients. */
 void replica_publish_deletions(struct group *g, struct view *v);
+
+/* ---- report.c ---- */
+
 struct node_evaluation;
 /* Passes an evaluation at this leader to node_callbacks.on_evaluation. Fills in its group, its
  * ballot and, unless it is of a pinned state, its position. `seed` is that of its view. */

@@ -238,13 +238,26 @@ static bool delete_expired(struct offload *a)
     return true;
 }
 
+/* Replies with the reason why the work has no result. */
+static void reply_failure(struct offload *a)
+{
+    struct node *n = a->r->node;
+    struct reply out = {&a->r->reply, a->r->version};
+    n->stats.refused_memory += a->job.over_budget;
+    if (a->job.over_budget)
+        reply_error(&out, ERR_MEMORY_BUDGET);
+    else if (a->failed)
+        replica_reply_io_error(&out);
+    else
+        replica_reply_refused(n, &out, &a->view, a->view.effects_max);
+}
+
 static void done(void *ctx)
 {
     struct offload *a = ctx;
     struct request *r = a->r;
     struct node *n = r->node;
     struct group *g = group_of(n, r->group);
-    struct reply out = {&r->reply, r->version};
     node_begin_event(n);
     io_set_activity(n->io, r->command->name, r->group);
     request_set_state(r, REQUEST_WAITING);
@@ -286,13 +299,7 @@ static void done(void *ctx)
     }
     buf_clear(&r->reply);
     if (a->job.over_budget || a->failed || a->view.refused) {
-        n->stats.refused_memory += a->job.over_budget;
-        if (a->job.over_budget)
-            reply_error(&out, ERR_MEMORY_BUDGET);
-        else if (a->failed)
-            replica_reply_io_error(&out);
-        else
-            replica_reply_refused(n, &out, &a->view, a->view.effects_max);
+        reply_failure(a);
     } else if (!delete_expired(a)) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */
