@@ -130,6 +130,23 @@ void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot
         if (i != px->self) paxos_send(t, px->opt.config.member[i].replica, after_lsn, m);
 }
 
+/* A pre-vote or a rejection may show that its sender is still bound by an old ballot of this
+ * replica. The `released` field has room for one ballot only, so if that field does not cover the
+ * old ballot, RESIGNED releases it (P9). Otherwise this node's heartbeats would renew the lease,
+ * and the sender could never vote for another candidate. */
+void election_release_old_ballot(struct step_ctx *t, const struct paxos_message *m)
+{
+    const struct paxos *px = t->px;
+    paxos_ballot old = m->promised, reported = released_ballot(px);
+    if (m->type != PAXOS_PREVOTE && m->type != PAXOS_NACK) return;
+    if (px->role == PAXOS_LEADER || px->role == PAXOS_CANDIDATE) return;
+    if (paxos_ballot_replica(old) != px->opt.replica || old >= px->promised) return;
+    if (m->released == old || MUTANT(old_ballot_never_released)) return;
+    if (paxos_ballot_replica(reported) == px->opt.replica && reported >= old) return;
+    paxos_send(t, m->from, paxos_reply_lsn(px),
+               (struct paxos_message){.type = PAXOS_RESIGNED, .ballot = old, .released = old});
+}
+
 /* Returns to the follower role. If `announce` is set, a leader or candidate notifies the other
  * members that its ballot is released. */
 void election_step_down(struct step_ctx *t, bool announce)

@@ -228,6 +228,7 @@ void election_leaderless(struct step_ctx *t, uint64_t delay);
 /* Records that no leader is known, and schedules this replica's first attempt to be elected. */
 void election_restart(struct step_ctx *t);
 void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot released);
+void election_release_old_ballot(struct step_ctx *t, const struct paxos_message *m);
 void election_step_down(struct step_ctx *t, bool announce);
 void election_reject(struct step_ctx *t, const struct paxos_message *m, uint8_t flags);
 void election_prevote(struct step_ctx *t);

@@ -397,6 +397,7 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
     if (m->released >= px->promised && paxos_ballot_replica(m->released) == holder &&
         holder != px->opt.replica)
         px->released = px->promised;
+    election_release_old_ballot(t, m);
     switch (m->type) {
     case PAXOS_PREVOTE: election_on_prevote(t, m); break;
     case PAXOS_PREVOTE_OK: election_on_prevote_ok(t, m); break;

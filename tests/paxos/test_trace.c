@@ -344,6 +344,35 @@ TEST(a_follower_that_resigns_sends_no_chosen_position)
     node_end(&n);
 }
 
+/* Replica 2 promised 1.1 and missed its end. Replica 1 has since promised 4.3, which was released
+ * too, so its messages report only that ballot. Unless it also releases 1.1, its node's heartbeats
+ * bind replica 2 forever, and a majority that needs replica 2 elects no leader (P9). */
+TEST(an_old_ballot_is_released_to_a_replica_that_is_still_bound_by_it)
+{
+    NODE(n, .id = 1, .replicas = 5);
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
+    node_recv(&n, PREVOTE_OK(.from = 2, .ballot = B(1, 1)));
+    node_recv(&n, PREVOTE_OK(.from = 3, .ballot = B(1, 1)));
+    node_sync(&n);
+    node_clear_trace(&n);
+    /* A candidate must not release the ballot at which it campaigns. */
+    node_recv(&n, NACK(.from = 2, .ballot = B(1, 1), .promised = B(1, 1)));
+    EXPECT_TRACE(&n, "");
+    node_recv(&n, PREPARE(.from = 3, .ballot = B(4, 3)));
+    node_recv(&n, RESIGNED(.from = 3, .ballot = B(4, 3)));
+    node_sync(&n);
+    node_clear_trace(&n);
+
+    node_recv(&n, NACK(.from = 2, .ballot = B(5, 1), .promised = B(1, 1)));
+    EXPECT_TRACE(&n, "send 1->2 resigned b=1.1 released=1.1\n");
+    node_recv(&n, PREVOTE(.from = 2, .ballot = B(5, 2), .promised = B(1, 1)));
+    EXPECT_TRACE(&n, "send 1->2 resigned b=1.1 released=1.1\n"
+                     "send 1->2 prevote_ok b=5.2 promised=4.3 released=4.3\n");
+    node_recv(&n, NACK(.from = 2, .ballot = B(5, 1), .promised = B(1, 1), .released = B(1, 1)));
+    EXPECT_TRACE(&n, "");
+    node_end(&n);
+}
+
 TEST(a_leader_that_resigns_frees_the_others_from_its_lease_immediately)
 {
     NODE(n, .id = 1, .replicas = 3);
