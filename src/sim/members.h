@@ -107,6 +107,9 @@ struct member {
     bool may_exit;
     bool stopping;        /* a graceful shutdown was requested */
     bool killed_in_write; /* the simulator killed the process in the middle of a blocking write */
+    /* The total time for which the node was paused or stalled, or its link to the clients was
+     * blocked or slow. That time does not count towards the deadline of a reply. */
+    uint64_t unresponsive_ns;
     char exit_message[200];
     struct replica_observation observed[SIM_GROUPS_MAX];
     struct batch_notes batch_notes[SIM_BATCHES_MAX]; /* a cache, indexed by the batch's id */
@@ -215,6 +218,8 @@ struct sim {
     struct history history;
     struct nemesis *nemesis;
     struct registers *registers;
+    struct client_pool *pools; /* all client pools, linked by client_pool.next */
+    struct progress *progress;
     /* The optional client workloads of the simulation. Each pointer is NULL if this run's random
      * seed does not select that workload. */
     struct backup_workload *backup;
@@ -337,7 +342,7 @@ void agreement_deinit(struct agreement *a);
 /* ---- The nemesis, which injects faults (faults/nemesis.c) ---- */
 struct nemesis *nemesis_new(struct sim *s);
 void nemesis_free(struct nemesis *n);
-void nemesis_start(struct nemesis *n);
+void nemesis_start(struct nemesis *n, uint64_t fault_phase_ns);
 /* Handles a simulated node that exited by itself. Schedules a restart, unless the disk is damaged,
  * in which case the node is marked as lost and can return only with an empty disk. */
 void nemesis_on_node_exit(struct nemesis *n, struct member *m);

@@ -2,6 +2,7 @@
  * liveness phase, and then checks the recorded histories. */
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
+#include "sim/checkers/progress.h"
 #include "sim/members.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
@@ -430,6 +431,7 @@ static void phase_liveness(struct sim *s)
     visibility_stop_requests(s->visibility);
     snapshot_workload_stop_requests(s->snapshots);
     backup_workload_stop_requests(s->backup);
+    progress_await_replies(s);
     registers_require_reads(s->registers);
     await(s, world_now(s->w), LIVENESS_BOUND, registers_done);
     for (uint32_t i = 0; i < s->nodes; i++) /* Reconnects the isolated host. */
@@ -518,6 +520,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->operator= operator_new(s);
     features_start(s, fault_phase_ns);
     workloads_new(s, fault_phase_ns);
+    s->progress = progress_new(s);
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
     if (s->witness)
@@ -535,7 +538,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
         world_log(s->w, s->clients_host, "counters start at %llu, replica ids at %u",
                   (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);
     if (s->knobs.colocate) world_log(s->w, s->clients_host, "--colocate %s", s->knobs.colocate);
-    nemesis_start(s->nemesis);
+    nemesis_start(s->nemesis, fault_phase_ns);
     run_for(s, fault_phase_ns);
 
     if (!s->stop) phase_liveness(s);
@@ -563,6 +566,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     overload_free(s->overload);
     visibility_free(s->visibility);
     operator_free(s->operator);
+    progress_free(s->progress);
     result->hash = world_hash(s->w);
     world_free(s->w);
     nemesis_free(s->nemesis);

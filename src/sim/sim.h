@@ -118,6 +118,9 @@ struct sim_options {
     /* counters of client operations on single values (register workload) */                       \
     X(ops_done) X(ops_rejected) X(ops_oom) X(ops_unknown) X(reads) X(writes) X(swaps) X(adds)      \
     X(other_commands) X(pipelined) X(reconnects) X(checks_undecided)                               \
+    /* counters of the checks of deadlines and of progress during faults (checkers/progress.h) */  \
+    X(patient_clients) X(late_replies) X(lasting_outage) X(progress) X(progress_during_faults)     \
+    X(progress_through_outage) X(progress_beside_lost_group)                                       \
     /* counters of storage engine faults and repairs */                                            \
     X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
     /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \

@@ -61,8 +61,9 @@ void nemesis_after_iteration(struct nemesis *n, uint32_t host)
 {
     struct sim *s = n->s;
     struct batch_view batch[SIM_BATCHES_MAX];
-    if (!n->aim.armed || s->faults_ended || host >= s->nodes || s->member[host].state != MEMBER_UP)
-        return;
+    if (s->faults_ended || host >= s->nodes || s->member[host].state != MEMBER_UP) return;
+    outage_after_iteration(n, host);
+    if (!n->aim.armed) return;
     for (uint32_t i = txn_inspect_batches(s->member[host].node, batch, SIM_BATCHES_MAX); i--;) {
         if (batch[i].step != n->aim.step) continue;
         /* A delay lets the batch's requests arrive first. */

@@ -780,9 +780,11 @@ static void schedule_fire(void *ctx)
     struct fault_schedule *c = ctx;
     struct nemesis *n = c->n;
     if (n->s->faults_ended || n->s->stop) return;
-    world_hash_event(n->s->w, 'N', c->fault, 0);
-    world_log(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
-    kinds[c->fault].inject(n);
+    if (!n->outage.active) {
+        world_hash_event(n->s->w, 'N', c->fault, 0);
+        world_log(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
+        kinds[c->fault].inject(n);
+    }
     world_after(n->s->w, draw(n, 1, 2 * c->mean_ns), schedule_fire, c);
 }
 
@@ -847,7 +849,7 @@ static void set_background_faults(struct nemesis *n)
         }
 }
 
-void nemesis_start(struct nemesis *n)
+void nemesis_start(struct nemesis *n, uint64_t fault_phase_ns)
 {
     set_background_faults(n);
     for (uint32_t f = 0; f < FAULTS; f++)
@@ -856,6 +858,7 @@ void nemesis_start(struct nemesis *n)
                         &n->schedule[f]);
     if (run_allows(n->s, FAMILY_CLOCK))
         for (uint32_t i = 0; i < n->s->nodes; i++) inject_clock_drift(n);
+    if (run_allows(n->s, FAMILY_NET)) outage_schedule(n, fault_phase_ns);
 }
 
 static void links_heal(struct sim *s, uint32_t keep_down)

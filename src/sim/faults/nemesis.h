@@ -84,6 +84,12 @@ struct batch_aim {
     enum batch_step step;
 };
 
+/* An outage during which no other fault begins (outage.c). */
+struct lasting_outage {
+    bool armed;  /* it begins when a batch of transactions commits */
+    bool active; /* it is armed or has begun */
+};
+
 struct nemesis {
     struct sim *s;
     struct prng random;
@@ -95,6 +101,7 @@ struct nemesis {
     bool restart[SIM_NODES_MAX]; /* a restart is already scheduled for this host */
     struct stale_log_scenario stale;
     struct batch_aim aim;
+    struct lasting_outage outage;
 };
 
 static inline uint64_t draw(struct nemesis *n, uint64_t min, uint64_t max)
@@ -142,5 +149,11 @@ void inject_last_copy(struct nemesis *n);
 
 /* ---- A fault that is aimed at a batch of transactions (aimed.c) ---- */
 void inject_batch_fault(struct nemesis *n);
+
+/* ---- An outage that outlasts the bound of the progress check (outage.c) ---- */
+/* Schedules the outage in some of the seeds. Call it when the fault phase begins. */
+void outage_schedule(struct nemesis *n, uint64_t phase_ns);
+/* Call after each event loop iteration of a running node. */
+void outage_after_iteration(struct nemesis *n, uint32_t host);
 
 #endif

@@ -3,6 +3,12 @@
 #include "ring/slot.h"
 #include "sim/workloads/reply.h"
 
+/* The server's deadline for a request is 10 s, and a commit that has begun may take 2 s longer. */
+#define REPLY_DEADLINE (12 * SECOND)
+/* For data that is still in flight after a slow link has recovered, and for the server's timers. */
+#define REPLY_MARGIN       SECOND
+#define KEEPALIVE_INTERVAL (500 * MILLISECOND)
+
 uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max)
 {
     return min + prng_below(&pool->random, max - min + 1);
@@ -16,9 +22,23 @@ void sim_client_put_head(struct sim_client *c, uint32_t args)
     buf_printf(&c->text, "*%u\r\n", args);
 }
 
+static bool is_one_of(const char *word, const char *const *list)
+{
+    while (*list && !bytes_equal_nocase(bytes_str(word), *list)) list++;
+    return *list != NULL;
+}
+
 void sim_client_put_arg(struct sim_client *c, const char *arg)
 {
-    c->request[c->requests - 1].has_script |= bytes_starts_with(bytes_str(arg), "EVAL");
+    static const char *const blocking[] = {"BLPOP",      "BRPOP",  "BLMPOP",   "BLMOVE",
+                                           "BRPOPLPUSH", "BZMPOP", "BZPOPMIN", "BZPOPMAX",
+                                           "BLOCK",      "WAIT",   "WAITAOF",  NULL};
+    static const char *const stepwise[] = {"SCAN",    "KEYS",     "DBSIZE",   "RANDOMKEY",
+                                           "FLUSHDB", "FLUSHALL", "DELMATCH", NULL};
+    struct sim_request *r = &c->request[c->requests - 1];
+    r->has_script |= bytes_starts_with(bytes_str(arg), "EVAL");
+    r->may_block |= is_one_of(arg, blocking);
+    r->has_steps |= is_one_of(arg, stepwise);
     buf_printf(&c->text, "$%zu\r\n%s\r\n", strlen(arg), arg);
 }
 
@@ -73,6 +93,12 @@ void sim_client_begin_interactive(struct sim_client *c, const char *request_name
     c->step_by_step = c->interactive = true;
 }
 
+static void sim_client_start_waiting(struct sim_client *c)
+{
+    c->sent_at = io_now(c->pool->io);
+    c->node_unresponsive_ns = c->pool->s->member[c->node].unresponsive_ns;
+}
+
 /* Sends the next commands of the request. */
 static void sim_client_send(struct sim_client *c)
 {
@@ -90,7 +116,7 @@ static void sim_client_send(struct sim_client *c)
     ASSERT(c->sent < until && until <= c->commands);
     buf_append(io_conn_out(c->conn), c->text.data + start, c->end[until - 1] - start);
     c->sent = until;
-    c->sent_at = io_now(pool->io);
+    sim_client_start_waiting(c);
     c->gap_ends_at = gap_ns ? c->sent_at + gap_ns : 0;
 }
 
@@ -99,11 +125,10 @@ static void sim_client_send(struct sim_client *c)
 /* Returns true for errors that guarantee that the request had no effect. */
 static bool is_rejection(struct bytes text)
 {
-    static const char *const prefixes[] = {"TRYAGAIN",         "CLUSTERDOWN", "OOM",
-                                           "LOADING",          "BUSY",        "MASTERDOWN",
-                                           "READONLY",         "INUSE",       "TXNABORT",
-                                           "EXECABORT",        "NOSNAPSHOT",  "ERR there are 32",
-                                           "ERR there are 16", "IOERR",       "ERR RETRY"};
+    static const char *const prefixes[] = {
+        "TRYAGAIN",         "CLUSTERDOWN",      "OOM",   "LOADING",  "BUSY",
+        "MASTERDOWN",       "READONLY",         "INUSE", "TXNABORT", "NOSNAPSHOT",
+        "ERR there are 32", "ERR there are 16", "IOERR", "ERR RETRY"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return false;
@@ -111,13 +136,16 @@ static bool is_rejection(struct bytes text)
 
 bool sim_error_stops_script(struct bytes text)
 {
-    return bytes_starts_with(text, "ERR") && reply_find(text, "nothing was changed").data &&
-           !reply_find(text, "would write").data;
+    return bytes_starts_with(text, "ERR Error running script: it was killed by SCRIPT KILL") ||
+           bytes_starts_with(text, "ERR the script ran for more than") ||
+           bytes_starts_with(text, "ERR the script did not finish within its deadline");
 }
 
 /* Returns true for an error that guarantees that the client's current request had no effect. */
 static bool rejects_request(const struct sim_client *c, struct bytes text)
 {
+    if (bytes_starts_with(text, "EXECABORT")) /* only after a queued command was rejected */
+        return c->first_error[0] && reply_find(text, "because of previous errors").data;
     return is_rejection(text) ||
            (c->request[c->current].has_script && sim_error_stops_script(text));
 }
@@ -230,7 +258,8 @@ static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
 {
     struct parsed_reply v = reply_parse(raw);
     world_hash_event(c->pool->s->w, c->pool->ops->hash_tag, c->id, hash64(raw, 0));
-    c->sent_at = io_now(c->pool->io);
+    if (io_now(c->pool->io) > c->sent_at + 5 * SECOND) SIM_COUNT(c->pool->s, late_replies);
+    sim_client_start_waiting(c);
     c->replies_received++;
     if (c->replies_received < request_end(c))
         (c->interactive ? sim_client_continue_interactive : sim_client_continue_multi)(c, raw);
@@ -263,6 +292,7 @@ static void on_opened(void *ctx, struct io_conn *conn)
     if (c->pool->db) buf_printf(io_conn_out(conn), "SELECT %u\r\n", c->pool->db);
     c->open = !c->pool->db; /* otherwise the reply to SELECT opens the connection */
     c->next_at = 0;
+    c->node_start_count = c->pool->s->member[c->node].start_count;
 }
 
 static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
@@ -317,12 +347,56 @@ static void sim_client_connect(struct sim_client *c)
     const struct sim_client *neighbour = &pool->client[(c->id + 1) % pool->count];
     if (pool->shares_nodes && neighbour->conn && client_pool_draw(pool, 0, 4)) to = neighbour->node;
     for (uint32_t i = 0; i < nodes && !host_is_usable(pool->s, to); i++) to = (to + 1) % nodes;
-    c->node = to;
+    c->node = pool->ops->choose_node ? pool->ops->choose_node(pool->ctx, c) : to;
     c->connection_count++;
-    snprintf(address, sizeof address, "10.0.0.%u:7000", to + 1);
+    snprintf(address, sizeof address, "10.0.0.%u:7000", c->node + 1);
     c->conn = io_connect(pool->io, address, &sim_client_handler, c);
     io_conn_set_limit(c->conn, 16u << 20); /* large enough for a job's result */
-    c->sent_at = io_now(pool->io);
+    sim_client_start_waiting(c);
+}
+
+/* ---- deadlines ---- */
+
+/* Returns true if no reply can arrive any more. A real client would detect this by TCP keepalive.
+ */
+static bool connection_is_dead(const struct sim_client *c)
+{
+    const struct member *m = &c->pool->s->member[c->node];
+    return m->state != MEMBER_UP || m->start_count != c->node_start_count || m->isolated ||
+           world_conn_timed_out(c->conn);
+}
+
+static bool has_deadline(const struct sim_client *c)
+{
+    return c->open && c->request_name && !c->request[c->current].may_block &&
+           !connection_is_dead(c);
+}
+
+/* Fails the run if the node has had more time for the next reply than its deadline allows. */
+static void sim_client_check_deadline(struct sim_client *c, uint64_t now)
+{
+    struct sim *s = c->pool->s;
+    uint64_t excused = s->member[c->node].unresponsive_ns - c->node_unresponsive_ns;
+    uint64_t steps = c->request[c->current].has_steps ? 1 + s->groups : 1;
+    /* the node's clock may run slow */
+    uint64_t deadline = steps * REPLY_DEADLINE / (uint64_t)(1000000 - s->drift_ppm) * 1000000;
+    if (now <= c->sent_at + excused + deadline + REPLY_MARGIN) return;
+    sim_fail(s, SIM_LIVENESS,
+             "%s %u has had no reply from node %u for %u ms (%u ms of them excused by faults) to "
+             "command %u of %u: %s",
+             c->pool->ops->label, c->id, c->node + 1, (unsigned)((now - c->sent_at) / MILLISECOND),
+             (unsigned)(excused / MILLISECOND), c->replies_received + 1, c->commands,
+             c->request_name);
+}
+
+bool client_pools_await_reply(const struct sim *s, uint64_t since)
+{
+    for (const struct client_pool *pool = s->pools; pool; pool = pool->next)
+        for (const struct sim_client *c = pool->client; c < pool->client + pool->count; c++)
+            if (c->patient && has_deadline(c) && c->replies_received < c->sent &&
+                c->sent_at <= since)
+                return true;
+    return false;
 }
 
 /* ---- event loop ---- */
@@ -368,6 +442,9 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     if (c->gap_ends_at && now >= c->gap_ends_at) sim_client_send(c);
     if (c->gap_ends_at) return c->gap_ends_at;
     bool hangs_up = c->open && c->hang_up_ns;
+    if (has_deadline(c)) sim_client_check_deadline(c, now);
+    bool patient = c->patient && c->open && !hangs_up && !c->request[c->current].may_block;
+    if (patient && !connection_is_dead(c)) return now + KEEPALIVE_INTERVAL;
     uint64_t until = c->sent_at + (hangs_up ? c->hang_up_ns : pool->timeout_ns);
     if (now < until) return until;
     if (hangs_up) SIM_COUNT(pool->s, hang_ups);
@@ -413,10 +490,18 @@ void client_pool_start(struct client_pool *pool, struct sim *s)
                        10 * s->latency_ns + 5 * s->write_ns;
     pool->step_ppm =
         client_pool_draw(pool, 0, 1) ? (uint32_t)client_pool_draw(pool, 0, 1000000) : 0;
+    /* none, a quarter, a half or all of a seed's clients are patient */
+    static const uint32_t patient_quarters[] = {0, 1, 2, 4};
+    uint32_t quarters = patient_quarters[hash_mix(s->options.seed ^ 0x70617469656e74) % 4];
     for (uint32_t i = 0; i < pool->count; i++) {
-        pool->client[i].pool = pool;
-        pool->client[i].id = i;
+        struct sim_client *c = &pool->client[i];
+        c->pool = pool;
+        c->id = i;
+        c->patient = client_pool_draw(pool, 0, 3) < quarters && !pool->ops->always_times_out;
+        s->result->cover.patient_clients += c->patient;
     }
+    pool->next = s->pools;
+    s->pools = pool;
     pool->previous_client = pool->io->client;
     ASSERT(pool->previous_client.end_iteration);
     pool->io->client = (struct io_client){client_pool_poll, pool};

@@ -3,7 +3,11 @@
  * EXEC, or one from BEGIN to COMMIT. A client sends one request, or a pipeline of several, and
  * waits for all replies before it sends more. This module handles
  * connecting, timeouts and the classification of errors. The workload supplies the requests and
- * checks the replies through struct client_ops. */
+ * checks the replies through struct client_ops.
+ *
+ * A reply that is missing after the server's deadline fails the run, also during faults. Most
+ * clients time out before that deadline, so each seed makes some clients patient: they have no
+ * timeout, except for blocking commands. */
 #ifndef SYNOD_SIM_WORKLOADS_CLIENT_H
 #define SYNOD_SIM_WORKLOADS_CLIENT_H
 
@@ -29,6 +33,8 @@ struct sim_request {
     const char *name;
     uint32_t first_command; /* index among all commands of the pipeline */
     bool has_script;
+    bool may_block;  /* it has a blocking command, to which no deadline applies */
+    bool has_steps;  /* it has a command that visits the groups in turn, each with a new deadline */
     uint64_t gap_ns; /* delay after the previous request of the pipeline was sent; usually 0 */
 };
 
@@ -37,6 +43,9 @@ struct sim_client {
     uint32_t id, node;
     struct io_conn *conn;
     bool open;
+    bool patient;                  /* it waits for replies without a timeout */
+    uint32_t node_start_count;     /* member.start_count when the connection opened */
+    uint64_t node_unresponsive_ns; /* member.unresponsive_ns at `sent_at` */
     /* The number of connections that this simulated client has opened so far. It also serves as the
      * id of the current connection. */
     uint32_t connection_count;
@@ -96,10 +105,14 @@ struct client_ops {
     bool (*on_push)(void *ctx, struct sim_client *c, struct bytes raw);
     /* Called when the client starts to send its request number `index`. May be NULL. */
     void (*on_send)(void *ctx, struct sim_client *c, uint32_t index);
+    bool always_times_out; /* if true, no client is patient */
+    /* Returns the host to which the client connects. If NULL, clients choose at random. */
+    uint32_t (*choose_node)(void *ctx, const struct sim_client *c);
 };
 
 struct client_pool {
     struct sim *s;
+    struct client_pool *next;
     const struct client_ops *ops;
     void *ctx;
     struct io *io;
@@ -130,6 +143,9 @@ void client_pool_deinit(struct client_pool *pool);
 /* Raises the simulated clients' reply timeout to 10 s, for the final phase of the simulation, in
  * which no more faults are injected. */
 void client_pool_extend_timeout(struct client_pool *pool);
+/* Returns true if a patient client of any pool is still waiting for a reply that it has awaited
+ * since `since` or earlier, by the clock of the clients' host. */
+bool client_pools_await_reply(const struct sim *s, uint64_t since);
 /* Returns a random number in [min, max] from the pool's generator. */
 uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
 

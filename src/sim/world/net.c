@@ -43,7 +43,7 @@ struct stream {
     struct pipe pipe[2];
     uint64_t stall_timeout_ns;
     size_t window;
-    bool framed, open;
+    bool framed, open, timed_out;
     uint32_t refs;              /* number of scheduled events that refer to the stream */
     struct list delayed_frames; /* list of struct delayed_frame */
     /* Used only while connecting. */
@@ -215,6 +215,7 @@ static void pipe_times_out(void *ctx)
     ASSERT(p->held);
     pipe_clear(p);
     s->w->counts.timeouts++;
+    s->timed_out = true;
     conn_break(s->end[p->side], -ETIMEDOUT); /* the receiver is not notified */
 }
 
@@ -527,6 +528,12 @@ void world_half_close(struct io_conn *base)
     ASSERT(c->stream && c->stream->open);
     conn_flush(c, true);
     conn_send_close(c, false);
+}
+
+bool world_conn_timed_out(const struct io_conn *base)
+{
+    const struct conn *c = (const struct conn *)(const void *)base;
+    return c->stream && c->stream->timed_out;
 }
 
 /* ---- handlers ---- */

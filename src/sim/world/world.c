@@ -396,6 +396,12 @@ bool world_paused(const struct world *w, uint32_t host)
     return w->host[host]->paused_until > w->now;
 }
 
+bool world_stalled(const struct world *w, uint32_t host)
+{
+    const struct host *h = w->host[host];
+    return h->busy_until > w->now + ITERATION_COST_MIN + h->cpu.iteration_ns;
+}
+
 /* ---- setup and accessors ---- */
 
 static void host_line(void *ctx, const char *line)

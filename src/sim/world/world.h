@@ -164,6 +164,11 @@ struct world_cpu *world_cpu(struct world *w, uint32_t host);
 void world_pause(struct world *w, uint32_t host, uint64_t duration);
 void world_resume(struct world *w, uint32_t host);
 bool world_paused(const struct world *w, uint32_t host);
+/* Returns true while a CPU stall (struct world_cpu) keeps the host's program from running. */
+bool world_stalled(const struct world *w, uint32_t host);
+/* Returns true if a blocked link has made either end of the connection time out. The other end is
+ * not notified, so a real program would learn of it only through TCP keepalive. */
+bool world_conn_timed_out(const struct io_conn *c);
 /* Simulates shutdown(SHUT_WR) on an open connection: the peer sees the end of the stream, and this
  * side can still receive. */
 void world_half_close(struct io_conn *c);

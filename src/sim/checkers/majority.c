@@ -1,0 +1,141 @@
+#include "sim/checkers/majority.h"
+
+#include "ring/ring.h"
+
+/* ---- nodes and links ---- */
+
+static bool link_is_degraded(struct sim *s, uint32_t from, uint32_t to)
+{
+    const struct world_link *l = world_link(s->w, from, to);
+    uint64_t normal_ns = from < s->nodes && to < s->nodes ? s->latency_ns : 50 * MICROSECOND;
+    return l->latency_ns != normal_ns || l->jitter_ns != normal_ns || l->drop_ppm || l->delay_ppm;
+}
+
+static bool link_is_healthy(struct sim *s, uint32_t from, uint32_t to)
+{
+    return !world_link(s->w, from, to)->blocked && !link_is_degraded(s, from, to);
+}
+
+/* Returns true if the node's CPU or storage is slow or failing. */
+static bool node_is_degraded(struct sim *s, const struct member *m)
+{
+    const struct world_disk *d = world_disk(s->w, m->host);
+    return d->stalled || d->taken || d->error_ppm || d->write_ns != s->write_ns ||
+           m->engine.full_ppm || m->engine.fail_ppm || m->engine.awaits_reopen ||
+           m->store_corrupt || world_cpu(s->w, m->host)->stall_ppm;
+}
+
+static bool node_is_running(struct sim *s, const struct member *m)
+{
+    return m->state == MEMBER_UP && !world_paused(s->w, m->host) && !world_stalled(s->w, m->host);
+}
+
+bool majority_reaches_clients(struct sim *s, uint32_t host)
+{
+    return node_is_running(s, &s->member[host]) && link_is_healthy(s, host, s->clients_host) &&
+           link_is_healthy(s, s->clients_host, host);
+}
+
+bool majority_is_connected(struct sim *s, uint32_t hosts)
+{
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        const struct member *m = &s->member[i];
+        if (!(hosts >> i & 1)) continue;
+        if (!node_is_running(s, m) || !node_is_active(m->node) || m->stopping || m->damaged ||
+            m->behind || node_is_degraded(s, m))
+            return false;
+        for (uint32_t j = 0; j < s->nodes; j++)
+            if (j != i && hosts >> j & 1 && !link_is_healthy(s, i, j)) return false;
+    }
+    return true;
+}
+
+bool majority_sees_fault(struct sim *s)
+{
+    uint32_t members = 0;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->member[i].state != MEMBER_IDLE && s->member[i].id) members |= 1u << i;
+    return !majority_is_connected(s, members);
+}
+
+/* ---- groups ---- */
+
+static bool view_on(struct sim *s, uint32_t host, uint32_t group, struct node_group_view *v)
+{
+    return s->member[host].state == MEMBER_UP && member_group(&s->member[host], group, v);
+}
+
+/* A replica that lacks the newest configuration may need a majority of an older one, so it does not
+ * count. */
+bool majority_holds_group(struct sim *s, uint32_t hosts, uint32_t group)
+{
+    struct node_group_view v;
+    uint64_t position;
+    uint32_t voters = 0, usable = 0;
+    const struct paxos_config *c = members_newest_config(s, group, &position);
+    for (int k = 0; c && k < c->count; k++) {
+        if (c->member[k].role == PAXOS_LEARNER) continue;
+        voters++;
+        for (uint32_t i = 0; i < s->nodes; i++)
+            usable += hosts >> i & 1 && s->member[i].id == c->member[k].node &&
+                      view_on(s, i, group, &v) && v.replica == c->member[k].replica &&
+                      v.config_position == position && !v.installing && !v.suspect;
+    }
+    return usable > voters / 2;
+}
+
+/* A leader that is slow but reachable keeps its role, and its group is then as slow as it is. */
+static bool has_degraded_leader(struct sim *s, uint32_t hosts, uint32_t group)
+{
+    struct node_group_view v;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        if (hosts >> i & 1 || !view_on(s, i, group, &v) || !v.is_leader) continue;
+        if (node_is_degraded(s, &s->member[i])) return true;
+        for (uint32_t j = 0; j < s->nodes; j++)
+            if (j != i && (link_is_degraded(s, i, j) || link_is_degraded(s, j, i))) return true;
+    }
+    return false;
+}
+
+static bool group_must_serve(struct sim *s, uint32_t hosts, uint32_t group)
+{
+    return majority_holds_group(s, hosts, group) && !has_degraded_leader(s, hosts, group);
+}
+
+/* Returns true if, for any node, the group is being absorbed by its neighbour. */
+static bool is_merging(struct sim *s, uint32_t group)
+{
+    struct ring_row row;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->member[i].state == MEMBER_UP &&
+            node_ring_row(s->member[i].node, RING_ROW_GROUP, s->group_id[group], &row) &&
+            row.group.merging)
+            return true;
+    return false;
+}
+
+/* Returns true if the group's most advanced replica has the slot. */
+static bool owns_slot(struct sim *s, uint32_t group, uint16_t slot)
+{
+    struct node_group_view v;
+    uint64_t applied = 0;
+    bool owns = false;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        if (!view_on(s, i, group, &v) || v.installing || v.applied < applied) continue;
+        applied = v.applied;
+        owns = v.slot_lo <= slot && slot < v.slot_hi;
+    }
+    return owns;
+}
+
+bool majority_must_serve(struct sim *s, uint32_t hosts, uint32_t host, uint16_t slot)
+{
+    for (uint32_t g = 0; g < s->groups; g++) {
+        if (!owns_slot(s, g, slot) || !group_must_serve(s, hosts, g)) continue;
+        /* a node without a replica finds a group that has split or moved only through group 0 */
+        struct node_group_view v;
+        bool needs_map = is_merging(s, g) || !view_on(s, host, g, &v);
+        return !needs_map || group_must_serve(s, hosts, sim_group_find(s, 0));
+    }
+    return false;
+}

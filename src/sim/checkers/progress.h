@@ -1,0 +1,24 @@
+/* Checks that a group with a connected majority makes progress during faults (guarantee G4).
+ *
+ * A probe is a single write, a BEGIN transaction or an MSET of two slots. It uses fresh keys in
+ * random slots, and is sent to a node of a healthy majority of the slots' groups (majority.h). It
+ * is repeated until it succeeds or that majority is disturbed. The run fails if neither happens
+ * within progress_bound_ns.
+ *
+ * The checker also maintains member.unresponsive_ns for the deadlines of the client pools. */
+#ifndef SYNOD_SIM_CHECKERS_PROGRESS_H
+#define SYNOD_SIM_CHECKERS_PROGRESS_H
+
+#include "sim/members.h"
+
+/* Starts the checker. Call it after the workloads were created. */
+struct progress *progress_new(struct sim *s);
+/* Call it after registers_free. */
+void progress_free(struct progress *p);
+/* Returns the time within which an undisturbed majority must complete a probe. */
+uint64_t progress_bound_ns(const struct sim *s);
+/* Runs the world until each patient client has received the reply that it now awaits, or has failed
+ * the run. Otherwise a hang shortly before the end of a run would go unnoticed. */
+void progress_await_replies(struct sim *s);
+
+#endif

@@ -1,0 +1,100 @@
+/* A partition that outlasts the bound of the progress check (checkers/progress.h). Other faults are
+ * too short and too frequent for that check to fail, so none begins during this one. If possible,
+ * the partition takes the majority from one group while another group keeps it, and begins while a
+ * transaction of both groups commits. */
+#include "sim/checkers/majority.h"
+#include "sim/checkers/progress.h"
+#include "sim/faults/nemesis.h"
+
+#define AIM_TIMEOUT SECOND       /* the wait for a commit */
+#define OVERTIME    (3 * SECOND) /* beyond the bound; earlier faults end during this time */
+
+static uint32_t all_hosts(const struct sim *s)
+{
+    return (1u << s->nodes) - 1;
+}
+
+/* Rates the loss of the nodes in `cut` for the groups in the mask `groups` (sim_group_bit): 0 if no
+ * group keeps its majority, 1 if all do, and more if only some do. */
+static uint32_t rate_cut(struct sim *s, uint32_t cut, uint64_t groups)
+{
+    bool kept = false, lost = false;
+    for (uint32_t g = 0; g < s->groups; g++) {
+        if (!(groups & sim_group_bit(s, g)) || !majority_holds_group(s, all_hosts(s), g)) continue;
+        *(majority_holds_group(s, all_hosts(s) & ~cut, g) ? &kept : &lost) = true;
+    }
+    /* splits and merges continue only with group 0 */
+    bool reshapes = majority_holds_group(s, all_hosts(s) & ~cut, sim_group_find(s, 0));
+    return !kept ? 0 : !lost ? 1 : 2 + reshapes;
+}
+
+/* Returns a set of running nodes to cut off, or 0 if every such set would stop all groups. */
+static uint32_t draw_cut(struct nemesis *n, uint64_t groups)
+{
+    struct sim *s = n->s;
+    uint32_t running = 0, best = 0, best_rating = 0, enough = (uint32_t)draw(n, 2, 3);
+    uint32_t first = (uint32_t)draw(n, 0, all_hosts(s));
+    for (uint32_t i = 0; i < s->nodes; i++) running |= (s->member[i].state == MEMBER_UP) << i;
+    for (uint32_t i = 0; i <= all_hosts(s) && best_rating < enough; i++) {
+        uint32_t cut = i ^ first, rating = cut && !(cut & ~running) ? rate_cut(s, cut, groups) : 0;
+        if (rating > best_rating) best = cut, best_rating = rating;
+    }
+    return best;
+}
+
+static void outage_ends(struct task *t)
+{
+    t->n->outage.active = false;
+}
+
+static void outage_begin(struct nemesis *n, uint64_t groups)
+{
+    enum { BOTH_WAYS, OUTGOING, INCOMING };
+    struct sim *s = n->s;
+    uint32_t cut = draw_cut(n, groups), how = draw(n, 0, 1) ? BOTH_WAYS : (uint32_t)draw(n, 1, 2);
+    uint64_t time = progress_bound_ns(s) + OVERTIME;
+    n->outage = (struct lasting_outage){.active = cut != 0};
+    if (!cut) return;
+    SIM_COUNT(s, lasting_outage);
+    world_log(s->w, s->clients_host, "fault: lasting outage of kind %u, mask %x, for %u ms", how,
+              cut, (unsigned)(time / MILLISECOND));
+    for (uint32_t i = 0; i < s->nodes; i++)
+        for (uint32_t j = 0; j < s->nodes; j++) {
+            if (!(cut >> i & 1) || cut >> j & 1) continue;
+            if (how != INCOMING) nemesis_block_link_for(n, i, j, time);
+            if (how != OUTGOING) nemesis_block_link_for(n, j, i, time);
+        }
+    nemesis_after(n, time, outage_ends, 0, 0, 0);
+}
+
+void outage_after_iteration(struct nemesis *n, uint32_t host)
+{
+    struct batch_view batch[SIM_BATCHES_MAX];
+    if (!n->outage.armed) return;
+    for (uint32_t i = txn_inspect_batches(n->s->member[host].node, batch, SIM_BATCHES_MAX); i--;)
+        if (batch[i].step == BATCH_COMMITTING && __builtin_popcountll(batch[i].groups) > 1)
+            return outage_begin(n, batch[i].groups);
+}
+
+static void aim_times_out(struct task *t)
+{
+    if (t->n->outage.armed && !t->n->s->faults_ended) outage_begin(t->n, UINT64_MAX);
+}
+
+static void outage_arm(struct task *t)
+{
+    if (t->n->s->faults_ended) return;
+    t->n->outage = (struct lasting_outage){.armed = true, .active = true};
+    nemesis_after(t->n, AIM_TIMEOUT, aim_times_out, 0, 0, 0);
+}
+
+/* The outage is more frequent with five nodes, because groups then have different majorities. */
+void outage_schedule(struct nemesis *n, uint64_t phase_ns)
+{
+    const struct sim *s = n->s;
+    uint64_t roll = hash_mix(s->options.seed ^ 0x6f7574616765);
+    uint64_t needed = AIM_TIMEOUT + progress_bound_ns(s) + OVERTIME;
+    if (s->nodes < 3 || roll % (s->initial_nodes >= 5 ? 2 : 6) || phase_ns < needed + SECOND)
+        return;
+    nemesis_after(n, phase_ns - needed, outage_arm, 0, 0, 0);
+}
