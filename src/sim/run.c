@@ -545,9 +545,9 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     if (!s->stop) members_check_digests(s);
     if (!s->stop && !feeds_flush_all(s->feeds)) check_history(s);
     if (!s->stop) append_check_history(s->append);
-    if (!s->stop && s->serial) serial_history_check(s->serial);
     if (!s->stop) queues_check_losses(s->queues);
     if (!s->stop) backup_workload_check_archive(s->backup);
+    if (!s->stop && s->serial) serial_history_check(s->serial);
     cover_world(s);
     members_deinit(s);
     registers_free(s->registers);

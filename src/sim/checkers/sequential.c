@@ -8,10 +8,13 @@
 #include "redis/command/scan_txn.h"
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
+#include "redis/protocol/reply_parse.h"
 #include "redis/types/dump.h"
 #include "script/engine.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
+
+#define DUMP_FOOTER_BYTES 10
 
 struct row {
     struct buf key, value;
@@ -80,6 +83,11 @@ void sequential_commit(struct sequential *m)
         if (e.op == EFFECT_PUT) insert(m, at, e.key, e.value);
     }
     m->objid_next = m->view.objids.next;
+}
+
+void sequential_load_row(struct sequential *m, struct bytes key, struct bytes value)
+{
+    insert(m, lower_bound(m, key), key, value);
 }
 
 /* ---- the source of the views ---- */
@@ -189,23 +197,57 @@ void sequential_expire(struct sequential *m, struct bytes key)
     }
 }
 
+uint64_t sequential_digest(struct bytes dump, int64_t expire_ms)
+{
+    return hash64(dump, (uint64_t)expire_ms) | 1;
+}
+
+uint64_t sequential_outline(struct bytes type, int64_t expire_ms, struct bytes string)
+{
+    if (bytes_equal(type, BYTES("none"))) return 0;
+    if (!string.size || string.size > OUTLINE_STRING_MAX) string = BYTES("");
+    return hash64(string, hash64(type, (uint64_t)expire_ms)) | 1;
+}
+
+/* Returns the text of a command's reply, which is stored in `reply`. */
+static struct bytes read_key(struct view *v, const char *command, struct bytes key,
+                             struct buf *reply)
+{
+    struct bytes args[] = {bytes_str(command), key};
+    command_run(command_named(command), v, &(struct cmd_args){args, 2}, &(struct reply){reply, 2});
+    return reply_parse(buf_bytes(reply)).bytes;
+}
+
+static bool dump_shrinks(struct view *v, const struct object *o, size_t size)
+{
+    struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
+    struct buf later = {0};
+    v->now_ms = INT64_MAX;
+    bool shrinks = dump_put(v, o, &all, &later) && later.size < size;
+    buf_deinit(&later);
+    return shrinks;
+}
+
 struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key)
 {
     struct key_state state = {0};
     struct view v;
     struct object o;
-    struct buf dump = {0};
+    struct buf dump = {0}, type = {0}, string = {0};
     view_init(&v);
     view_open(m, &v, db, 0);
     (void)object_get(&v, key, &o);
     if (o.type != OBJECT_NONE) {
-        struct bytes args[] = {BYTES("dump"), key};
-        state.expires = o.expire_ms >= 0 || fields_next_expiry(&v, &o) != INT64_MAX;
-        command_run(command_named("dump"), &v, &(struct cmd_args){args, 2},
-                    &(struct reply){&dump, 2});
-        state.digest = hash64(buf_bytes(&dump), (uint64_t)o.expire_ms) | 1;
+        state.fields_expire = fields_next_expiry(&v, &o) != INT64_MAX;
+        state.expires = o.expire_ms >= 0 || state.fields_expire;
+        struct bytes payload = read_key(&v, "dump", key, &dump), value = {0};
+        payload.size -= payload.size < DUMP_FOOTER_BYTES ? 0 : DUMP_FOOTER_BYTES;
+        if (o.type == OBJECT_STRING) value = read_key(&v, "get", key, &string);
+        state.digest = sequential_digest(payload, o.expire_ms);
+        state.outline = sequential_outline(read_key(&v, "type", key, &type), o.expire_ms, value);
+        state.has_tokens = o.type == OBJECT_STREAM && dump_shrinks(&v, &o, payload.size);
     }
-    buf_deinit(&dump);
+    buf_deinit(&dump), buf_deinit(&type), buf_deinit(&string);
     view_deinit(&v);
     return state;
 }

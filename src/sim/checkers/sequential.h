@@ -19,7 +19,19 @@ struct circumstances {
 struct key_state {
     uint64_t digest; /* of the value and the expiry times; 0 if the key does not exist */
     bool expires;    /* the key or one of its fields has an expiry time */
+    bool fields_expire;
+    bool
+        has_tokens; /* it is a stream with idempotency tokens, which DUMP omits once they are old */
+    uint64_t outline; /* see sequential_outline */
 };
+
+#define OUTLINE_STRING_MAX 4096
+
+/* Returns the digest of a key. `dump` is the reply of DUMP without the version and checksum. */
+uint64_t sequential_digest(struct bytes dump, int64_t expire_ms);
+/* Returns a digest of what every event of a feed shows: the reply of TYPE, the expiry time, and a
+ * string of at most OUTLINE_STRING_MAX bytes. It is 0 if the key does not exist. */
+uint64_t sequential_outline(struct bytes type, int64_t expire_ms, struct bytes string);
 
 struct sequential;
 
@@ -36,6 +48,8 @@ void sequential_run(struct sequential *m, const struct cmd_args *a, bool queued,
 /* Deletes the key if it has expired, or else its expired fields. */
 void sequential_expire(struct sequential *m, struct bytes key);
 void sequential_commit(struct sequential *m);
+/* Adds a copy of a stored row, whose key must be new. */
+void sequential_load_row(struct sequential *m, struct bytes key, struct bytes value);
 
 /* Returns the committed state of a key. Does not disturb the transaction. */
 struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key);

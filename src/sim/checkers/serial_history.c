@@ -7,6 +7,8 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "sim/checkers/commit_log.h"
+#include "sim/checkers/serial_copies.h"
 
 #define ARG_BYTES_SHOWN 48
 /* A pinned state is behind the leader's pending writes by fewer entries than this. */
@@ -22,8 +24,14 @@ static struct serial_event *event_new(struct serial_history *h, enum serial_even
     struct serial_event *e = mem_zalloc(sizeof *e);
     e->type = type;
     e->moment = e->reported = e->settled = ++h->clock;
+    e->reported_ms = commit_log_true_ms(h->s);
     buf_append(&h->events, &e, sizeof e);
     return e;
+}
+
+uint64_t serial_history_now(struct serial_history *h)
+{
+    return ++h->clock;
 }
 
 /* ---- fingerprints ---- */
@@ -286,12 +294,18 @@ void serial_history_on_applied(struct serial_history *h, uint32_t group,
                                const struct paxos_entry *entry)
 {
     uint64_t key = proposal_key((struct proposal){group, entry->origin, entry->position});
-    if (h && !map_get(&h->committed, key)) map_put(&h->committed, key, h);
+    if (h && !map_get(&h->committed, key))
+        map_put(&h->committed, key, (void *)(intptr_t)commit_log_true_ms(h->s));
 }
 
 bool serial_history_is_committed(const struct serial_history *h, struct proposal p)
 {
     return map_get(&h->committed, proposal_key(p));
+}
+
+int64_t serial_history_applied_ms(const struct serial_history *h, struct proposal p)
+{
+    return (intptr_t)map_get(&h->committed, proposal_key(p));
 }
 
 /* ---- lifecycle ---- */
@@ -300,6 +314,7 @@ struct serial_history *serial_history_new(struct sim *s)
 {
     struct serial_history *h = mem_zalloc(sizeof *h);
     h->s = s;
+    h->copies = serial_copies_new(h);
     return h;
 }
 
@@ -334,5 +349,6 @@ void serial_history_free(struct serial_history *h)
     buf_deinit(&h->events), buf_deinit(&h->requests);
     map_deinit(&h->by_fingerprint), map_deinit(&h->txns);
     map_deinit(&h->committed), map_deinit(&h->first_write);
+    serial_copies_free(h->copies);
     mem_free(h);
 }

@@ -12,6 +12,11 @@
  * M5. The pipelined requests of a connection to one key run in order (G6).
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
+ * M8. A restore point has a version of each key from its time, up to the errors of the clocks. It
+ *     has all or none of the writes of a request (serial_copies.h).
+ * M9. The same holds for a snapshot, whose time is between its request and its reply (G13).
+ * M10. A feed reports the versions of each key in order, and omits none. Their types, expiry times
+ *      and strings are compared.
  *
  * A *request* is what a client wants done, and an *attempt* is one sending of it. Only requests
  * with a token have several attempts. Moments are values of one counter over all events. */
@@ -86,6 +91,7 @@ struct serial_event {
     /* Events are replayed by `moment`, and then by `reported`. An evaluation's moment is its
      * serialization point. Its writes are visible to every command from `settled` on. */
     uint64_t moment, reported, settled;
+    int64_t reported_ms; /* the true Unix time */
     struct circumstances at;
     bool wrote;
     struct proposal proposal; /* for an evaluation at a leader */
@@ -126,10 +132,13 @@ struct serial_history {
     /* For each proposal with writes that matter here: the moment of the first of them. */
     struct map first_write;
     struct colocation rules;
+    struct serial_copies *copies;
 };
 
 struct serial_history *serial_history_new(struct sim *s);
 void serial_history_free(struct serial_history *h);
+/* Returns a new moment. */
+uint64_t serial_history_now(struct serial_history *h);
 
 /* ---- the clients' side ---- */
 
@@ -159,6 +168,8 @@ void serial_history_on_eviction(struct serial_history *h, const struct node_evic
 void serial_history_on_applied(struct serial_history *h, uint32_t group,
                                const struct paxos_entry *entry);
 bool serial_history_is_committed(const struct serial_history *h, struct proposal p);
+/* Returns the true Unix time at which the first replica applied the entry, or 0 if none has. */
+int64_t serial_history_applied_ms(const struct serial_history *h, struct proposal p);
 
 /* Checks the rules (serial_replay.c). Call it once, after the cluster has converged. */
 void serial_history_check(struct serial_history *h);

@@ -4,6 +4,7 @@
 #include "redis/encoding/object.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "sim/checkers/serial_copies.h"
 #include "sim/workloads/reply.h"
 
 #include <stdlib.h>
@@ -75,6 +76,7 @@ static void key_refresh(struct replay *p, struct tracked_key *k, const struct se
     if (k->settled < e->settled) k->settled = e->settled;
     k->lingers = !e->wrote;
     k->state = state;
+    serial_copies_add_version(p->h->copies, k->db, buf_bytes(&k->name), state, e);
 }
 
 static bool names_key(const struct serial_request *r, struct bytes name)
@@ -486,6 +488,7 @@ void serial_history_check(struct serial_history *h)
             event[count++] = all[i];
     qsort(event, count, sizeof *event, compare_events);
     for (size_t i = 0; i < count && !h->s->stop; i++) replay_event(p, event[i]);
+    if (!h->s->stop) serial_copies_check(h->copies);
     for (uint32_t i = 0; i < p->keys; i++) buf_deinit(&p->key[i].name);
     buf_deinit(&p->flushes), buf_deinit(&p->reply);
     sequential_free(p->model);

@@ -7,6 +7,7 @@
 #include "redis/encoding/object.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/restore_points.h"
+#include "sim/checkers/serial_copies.h"
 #include "sim/faults/faulty_store.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
@@ -163,6 +164,7 @@ static void on_restored(void *ctx, struct engine *restored, int64_t point_ms)
 {
     struct backup_workload *b = ctx;
     for (uint32_t i = 0; i < CLIENTS; i++) check_pair(b->pool.s, &b->pair[i], restored, point_ms);
+    if (b->pool.s->serial) serial_copies_add_restore(b->pool.s->serial->copies, restored, point_ms);
 }
 
 static void note_lost_log(struct backup_workload *b)

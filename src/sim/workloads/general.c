@@ -4,6 +4,7 @@
 #include "redis/command/scan_txn.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
+#include "sim/workloads/general_copies.h"
 #include "sim/workloads/grammar.h"
 #include "sim/workloads/reply.h"
 
@@ -30,11 +31,12 @@ struct pipeline {
 struct general {
     struct client_pool pool;
     struct serial_history *history;
+    struct general_copies *copies;
     struct grammar grammar;
     struct pipeline pipeline[POOL_CLIENTS_MAX];
     struct serial_request *with_token[TOKENS_KEPT];
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
-    bool quiet;
+    bool quiet, final;
     uint32_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
     uint32_t pipelines, multis, begins, tokens;
@@ -373,6 +375,7 @@ struct general *general_new(struct sim *s)
     w->grammar.tame = true;
     client_pool_start(&w->pool, s);
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
+    w->copies = general_copies_new(w->history);
     return w;
 }
 
@@ -380,6 +383,7 @@ void general_free(struct general *w)
 {
     if (!w) return;
     client_pool_deinit(&w->pool);
+    general_copies_free(w->copies);
     grammar_deinit(&w->grammar);
     serial_history_free(w->history);
     mem_free(w);
@@ -389,18 +393,19 @@ void general_stop_requests(struct general *w)
 {
     if (!w) return;
     w->quiet = true;
+    general_copies_stop_requests(w->copies);
     client_pool_extend_timeout(&w->pool);
 }
 
 void general_require_final_reads(struct general *w)
 {
-    if (w) w->unread = (1u << GRAMMAR_KEYS) - 1;
+    if (w) w->final = true, w->unread = (1u << GRAMMAR_KEYS) - 1;
 }
 
 bool general_made_progress(const struct general *w, char *missing, size_t size)
 {
-    if (!w || !w->unread) return true;
-    snprintf(missing, size, "the general workload has not read %d keys",
+    if (!w || !w->final || (!w->unread && general_copies_drain(w->copies))) return true;
+    snprintf(missing, size, "the general workload has not read its feed, or %d keys",
              __builtin_popcount(w->unread));
     return false;
 }
