@@ -237,6 +237,32 @@ TEST(a_learner_votes_once_it_has_caught_up)
     cluster_deinit(&c);
 }
 
+/* The removed replica remains until the cluster map confirms the move, which needs group 0. */
+TEST(a_removed_replica_forwards_to_a_leader_that_was_elected_without_it)
+{
+    struct cluster c;
+    struct node_group_view v;
+    cluster_init(&c, 5, 3, 3); /* group i is on the nodes i, i + 1 and i + 2 */
+    await_booted(&c);
+    cluster_run(&c, 3000);
+    struct client *k = client_open(&c, 2);
+    client_check(k, "SYNOD GROUP TRANSFER 1 2", "+OK\r\n");
+    cluster_run(&c, 1000);
+    assert_int_equal(cluster_leader(&c, 1), 1);
+    client_check(k, "SYNOD GROUP MOVE 1 3 5", "+OK\r\n");
+    bool removed = false;
+    for (int i = 0; i < 100000 && !removed; i++) {
+        world_run(c.w, world_now(c.w) + 50 * MICROSECOND, &removed);
+        assert_true(node_group(c.member[2].node, 1, &v));
+        removed = paxos_config_member(&v.config, v.replica) < 0;
+    }
+    cluster_kill(&c, 0), cluster_kill(&c, 1);
+    cluster_run(&c, 4000);
+    assert_true(removed && node_group(c.member[2].node, 1, &v));
+    client_check(k, "SET c 1", "+OK\r\n"); /* slot 7365 */
+    cluster_deinit(&c);
+}
+
 /* ---- merges ---- */
 
 static void merge(struct client *k)

@@ -294,14 +294,8 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
         struct group *g = group_find(n, s.group);
         if (!g) continue;
         if (s.leads) placement_driver_on_state(n, p->id, &s);
-        if (g->px) {
-            group_peer_state(g, p->id, &s);
-            /* without a local replica, STATE frames are the only source */
-        } else if (s.leads && g->leader_hint != p->id) {
-            g->leader_hint = p->id;
-            node_note_leader_change(n);
-            group_signal(g, WAIT_ANY_REASON);
-        }
+        if (s.leads) group_note_leader_claim(g, p->id);
+        if (g->px) group_peer_state(g, p->id, &s);
     }
 }
 

@@ -59,11 +59,28 @@ uint16_t group_preferred_leader(const struct group *g)
     return count ? voter[g->id % count] : 0;
 }
 
+/* Returns the leader that the local replica follows, or 0 if there is no reachable one. */
+static uint16_t followed_node(const struct group *g)
+{
+    uint16_t node = g->px ? group_node_of(g, paxos_leader(g->px)) : 0;
+    return node && node_is_reachable(g->node, node) ? node : 0;
+}
+
 uint16_t group_leader_node(const struct group *g)
 {
-    if (!g->px) return g->leader_hint;
-    uint16_t node = group_node_of(g, paxos_leader(g->px));
+    uint16_t node = followed_node(g);
     return node ? node : g->leader_hint;
+}
+
+/* Paxos messages do not reveal a new leader to a node without a replica, to a replica that was
+ * removed from the group, or to one that installs a snapshot of an idle group. */
+void group_note_leader_claim(struct group *g, uint16_t node)
+{
+    if (g->leader_hint == node || followed_node(g)) return;
+    if (g->px && !paxos_installing(g->px) && MUTANT(removed_replica_misroutes)) return;
+    g->leader_hint = node;
+    node_note_leader_change(g->node);
+    group_signal(g, WAIT_ANY_REASON);
 }
 
 /* A node without a replica is not notified when the leader steps down, so it counts the reachable

@@ -237,6 +237,8 @@ bool group_may_serve_soon(const struct group *g);
  * next leader can simply execute it. */
 bool group_accepts_commands(const struct group *g);
 uint16_t group_leader_node(const struct group *g); /* 0: unknown */
+/* Call when a STATE frame says that `node` leads the group. */
+void group_note_leader_claim(struct group *g, uint16_t node);
 /* Returns true if this node leads the group or is in contact with its last known leader. */
 bool group_leader_is_reachable(const struct group *g);
 /* Returns this replica's record of the progress of the group's replica on another node, and creates

@@ -80,10 +80,6 @@ uint64_t group_all_durable(struct group *g, bool all)
 void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s)
 {
     struct group_peer *gp = group_peer(g, node);
-    if (s->leads && paxos_installing(g->px) && !paxos_leader(g->px)) {
-        g->leader_hint = node; /* in an idle group, no Paxos message would reveal the leader */
-        group_signal(g, WAIT_LEADER);
-    }
     if (g->rebuild.ahead_leader_node == node) g->rebuild.ahead_leader_node = 0;
     if (s->leads && !s->suspect && s->applied > paxos_chosen(g->px))
         g->rebuild.ahead_leader_node = node;
