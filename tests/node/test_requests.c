@@ -1498,6 +1498,31 @@ TEST(keys_are_deleted_by_pattern_in_the_order_of_the_connection)
     cluster_deinit(&c);
 }
 
+/* Each command is smaller than a chunk, but several of them together are larger. */
+TEST(forwarded_pipelines_of_several_clients_keep_their_order_when_they_fill_a_frame)
+{
+    enum { CLIENTS = 2, COMMANDS = 3 };
+    static const int size[CLIENTS][COMMANDS] = {{10, 10, 20000}, {50000, 10, 10}};
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init(&c, 3, 1, 3);
+    for (int i = 0; i < CLIENTS; i++) {
+        k[i] = client_open(&c, cluster_other(&c, 0));
+        client_check(k[i], "DEL list", ":0\r\n");
+    }
+    world_pause(c.w, cluster_other(&c, 0), 20 * MILLISECOND); /* it then reads all at once */
+    for (int i = 0; i < CLIENTS; i++)
+        for (int n = 0; n < COMMANDS; n++)
+            client_sendf(k[i], "RPUSH list%d %0*d", i, size[i][n], n);
+    for (int i = 0; i < CLIENTS; i++)
+        for (int n = 0; n < COMMANDS; n++) {
+            char length[16];
+            snprintf(length, sizeof length, ":%d\r\n", n + 1);
+            client_expect(k[i], length);
+        }
+    cluster_deinit(&c);
+}
+
 TEST(an_idle_group_rarely_ticks)
 {
     struct cluster c;

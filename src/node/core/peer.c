@@ -1,6 +1,7 @@
 /* Buffers frames for other nodes during a loop iteration and sends them at its end. */
 #include "node/core/core.h"
 #include "base/assert.h"
+#include "base/mutant.h"
 
 #define PEER_BACKLOG_MAX (64u << 20)
 #define BATCH_BYTES      (32u << 10) /* a batch of this size becomes a frame at once */
@@ -146,17 +147,31 @@ static void put_in_own_frame(struct peer *p, const struct wire_command *c, size_
     shared_buf_release(held);
 }
 
+/* Returns false if the batch would be sent in chunks. Later frames would then overtake it, because
+ * a frame keeps its order only with the commands of its first client. */
+static bool add_to_batch(struct peer *p, const struct wire_command *c)
+{
+    size_t before = p->commands.size;
+    wire_put_command(&p->commands, c);
+    if (WIRE_HEAD + p->commands.size > WIRE_CHUNK_BYTES && !MUTANT(command_batch_overtaken)) {
+        buf_truncate(&p->commands, before);
+        return false;
+    }
+    if (p->commands.size >= BATCH_BYTES) batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+    return true;
+}
+
 void peer_put_command(struct peer *p, const struct wire_command *c)
 {
     size_t size = 0;
     for (uint32_t i = 0; i < c->args.count; i++) size += c->args.v[i].size;
-    if (size > WIRE_CHUNK_BYTES ||
-        chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
-        put_in_own_frame(p, c, size);
-        return;
+    if (size <= WIRE_CHUNK_BYTES &&
+        !chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
+        if (add_to_batch(p, c)) return;
+        batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+        if (add_to_batch(p, c)) return;
     }
-    wire_put_command(&p->commands, c);
-    if (p->commands.size >= BATCH_BYTES) batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+    put_in_own_frame(p, c, size);
 }
 
 void peer_put_reply(struct peer *p, const struct wire_reply *r)
