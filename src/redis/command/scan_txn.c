@@ -68,6 +68,12 @@ static bool found_next(const struct view *v, struct reader *r, struct object *o)
     return !r->bad;
 }
 
+/* The leader has judged the key at the time of its page, which may precede the transaction's. */
+static bool is_live(const struct view *v, const struct object *o)
+{
+    return o->type != OBJECT_NONE && (o->expire_ms < 0 || o->expire_ms >= view_expiry_ms(v));
+}
+
 static bool add_if_matching(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct found *f = ctx;
@@ -207,7 +213,7 @@ static size_t reply_visible(const struct found *f, size_t from, size_t to, struc
     size_t count = 0;
     struct reader r = reader_of(buf_bytes(&f->keys));
     for (struct object o; !v->missed && found_next(v, &r, &o);) {
-        if (!o.type || (o.expire_ms >= 0 && o.expire_ms < view_expiry_ms(v))) continue;
+        if (!is_live(v, &o)) continue;
         if (f->options.has_type && o.type != f->options.type) continue;
         if (v->user && !user_may_read(v->user, v->db, o.key)) continue;
         if (count >= from && count < to) reply_bulk(out, o.key);
@@ -318,14 +324,14 @@ static void exchange(struct found *f, const uint8_t db[2], uint64_t in_first)
     struct reader r = reader_of(buf_bytes(&f->keys));
     for (uint64_t i = 0; !v->missed && found_next(v, &r, &o); i++) {
         v->db = db[i >= in_first];
-        if (o.type) o.objid = 0; /* keeps object_delete from discarding the element rows */
+        if (is_live(v, &o)) o.objid = 0; /* keeps object_delete from discarding the element rows */
         if (!o.type) o.type = OBJECT_STRING; /* the key has expired but is still stored */
         object_delete(v, &o);
     }
     r = reader_of(buf_bytes(&f->keys));
     for (uint64_t i = 0; !v->missed && found_next(v, &r, &o); i++) {
         v->db = db[i < in_first];
-        if (o.type) attach(v, &o);
+        if (is_live(v, &o)) attach(v, &o);
     }
 }
 
