@@ -13,6 +13,10 @@
 #define FOCUSED (MODE(BATCHES) | MODE(FOLLOW) | MODE(FEEDS))
 /* Modes that promise to inject only some kinds of faults, or none. */
 #define RESTRICTED (MODE(CALM) | MODE(CRASHES) | MODE(NETWORK) | MODE(DISKS) | MODE(CLOCKS))
+/* The mode general adds these features to a further quarter of its runs. */
+#define OFTEN_IN_GENERAL                                                                           \
+    (1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_NO_FAULTS | 1u << SIM_WITH_PROFILES |                 \
+     1u << SIM_WITH_FEEDS)
 
 static const struct {
     const char *name;
@@ -45,12 +49,21 @@ void features_draw(struct sim *s)
     uint32_t mode = 1u << s->options.mode;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6665617475726573));
     for (uint32_t f = 0; f < SIM_FEATURES; f++) {
-        bool often = mode == MODE(GENERAL) && (f == SIM_WITH_RESHAPE || f == SIM_WITH_NO_FAULTS);
-        bool drawn = prng_below(&random, often ? 2 : features[f].one_in) == 0;
+        bool often = mode == MODE(GENERAL) && OFTEN_IN_GENERAL >> f & 1;
+        bool drawn =
+            prng_below(&random, features[f].one_in) == 0 || (often && !prng_below(&random, 4));
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
             s->result->features |= 1u << f;
     }
     s->fault_free = sim_has(s, SIM_WITH_NO_FAULTS);
+}
+
+/* Upgrades restart nodes, and a node that joins is not ready at once. */
+bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
+{
+    uint64_t started_ms = 2000 + 2 * (s->knobs.timing.lease_ms + s->knobs.timing.election_ms);
+    return s->fault_free && !sim_has(s, SIM_WITH_UPGRADE) && host < s->initial_nodes &&
+           time >= started_ms * MILLISECOND;
 }
 
 /* ---- profiles ---- */

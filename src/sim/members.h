@@ -254,6 +254,8 @@ static inline bool sim_has(const struct sim *s, enum sim_feature feature)
 }
 /* Draws the run's features from the seed and the mode. */
 void features_draw(struct sim *s);
+/* Returns true if the run has no faults, and the node must be fully available at `time`. */
+bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time);
 /* Draws a node's sizes and inline limits into `c`. Never reduces c->wal_segment_bytes. */
 void features_draw_sizes(struct prng *random, struct node_config *c);
 /* Gives the members their profiles and schedules the upgrade. Call it before any node starts. */

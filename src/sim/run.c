@@ -165,6 +165,8 @@ static void draw_knobs(struct sim *s)
 {
     uint64_t roll = draw(s, 0, 99);
     s->initial_nodes = s->options.nodes ? s->options.nodes : roll < 80 ? 3 : roll < 90 ? 5 : 1;
+    /* With five nodes, a fault can stop some groups and leave others. */
+    if (s->options.mode == SIM_GENERAL && !s->options.nodes && roll < 40) s->initial_nodes = 5;
     s->initial_groups = s->groups = (uint32_t)PICK(s, 1, 1, 2, 3, 4, 8);
     if (s->options.mode == SIM_BATCHES && s->groups == 1) s->initial_groups = s->groups = 6;
     s->nodes = s->initial_nodes;

@@ -166,7 +166,7 @@ struct sim_options {
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
-    X(general_feeds_complete)                                                                      \
+    X(general_feeds_complete) X(general_dump_bytes)                                                \
     X(general_deletions) X(general_healthy)                                                        \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \

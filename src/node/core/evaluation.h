@@ -14,6 +14,8 @@ enum evaluation_site {
     /* A leader starts a read on its state as of `position`, without later pending writes. There
      * is no reply yet. */
     EVALUATION_OF_PINNED_STATE,
+    /* A leader has answered a command with the error for `view->refused`. */
+    EVALUATION_REFUSED,
     /* A coordinator has run a request, or one command after BEGIN, in transaction `txn`. */
     EVALUATION_AT_COORDINATOR,
     /* Transaction `txn` runs no further commands, and is about to commit or to reply. */

@@ -359,7 +359,11 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (verdict != EVAL_DONE) return verdict;
     if (result == SHARD_FAILED && rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
     if (result == SHARD_FAILED) replica_reply_io_error(&reply);
-    if (result == SHARD_REFUSED) replica_reply_refused(n, &reply, &n->view, g->shard->effects_max);
+    if (result == SHARD_REFUSED) {
+        replica_reply_refused(n, &reply, &n->view, g->shard->effects_max);
+        replica_report(g, &(struct node_evaluation){EVALUATION_REFUSED, cmd, a, .view = &n->view},
+                       0);
+    }
     uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
     *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
     barrier->visible_position = visible_position;

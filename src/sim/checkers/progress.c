@@ -1,5 +1,6 @@
 #include "sim/checkers/progress.h"
 
+#include "node/frontend/frontend.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
 #include "sim/workloads/client.h"
@@ -110,12 +111,24 @@ static void probe_watch(struct progress *p, enum probe_kind kind)
                  error[0] ? error : "no reply");
 }
 
+/* This count decides /readyz and the cluster state. Splits, merges and moves must not raise it. */
+static void check_readiness(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->initial_nodes; i++) {
+        struct member *m = &s->member[i];
+        if (sim_expects_health(s, i, world_now(s->w)) && m->state == MEMBER_UP &&
+            node_is_active(m->node) && cluster_leaderless_groups(m->node))
+            sim_fail(s, SIM_LIVENESS, "node %u reports an outage in a run without faults", i + 1);
+    }
+}
+
 static void sample(void *ctx)
 {
     struct progress *p = ctx;
     struct sim *s = p->s;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (!majority_reaches_clients(s, i)) s->member[i].unresponsive_ns += SAMPLE_INTERVAL;
+    check_readiness(s);
     if (!majority_sees_fault(s)) p->faultless_at = world_now(s->w);
     for (enum probe_kind kind = 0; kind < p->pool.count; kind++) {
         if (p->probe[kind].active)

@@ -102,7 +102,7 @@ static enum view_result get_page(struct sequential *m, struct bytes key, struct 
     struct view v;
     struct buf page = {0};
     view_init(&v);
-    view_open(m, &v, scan_txn_page_db(key), 0);
+    view_open(m, &v, scan_txn_page_db(key), 0); /* the transaction decides what has expired */
     v.mixed = true;
     for (size_t i = 0; i < m->count; i++) {
         struct bytes row = buf_bytes(&m->row[i].key);
@@ -238,6 +238,7 @@ struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct b
     view_open(m, &v, db, 0);
     (void)object_get(&v, key, &o);
     if (o.type != OBJECT_NONE) {
+        state.expire_ms = o.expire_ms;
         state.fields_expire = fields_next_expiry(&v, &o) != INT64_MAX;
         state.expires = o.expire_ms >= 0 || state.fields_expire;
         struct bytes payload = read_key(&v, "dump", key, &dump), value = {0};

@@ -17,8 +17,9 @@ struct circumstances {
 
 /* A key as it is stored, even if it has expired. */
 struct key_state {
-    uint64_t digest; /* of the value and the expiry times; 0 if the key does not exist */
-    bool expires;    /* the key or one of its fields has an expiry time */
+    uint64_t digest;   /* of the value and the expiry times; 0 if the key does not exist */
+    bool expires;      /* the key or one of its fields has an expiry time */
+    int64_t expire_ms; /* of the key; -1 if it has none */
     bool fields_expire;
     bool
         has_tokens; /* it is a stream with idempotency tokens, which DUMP omits once they are old */

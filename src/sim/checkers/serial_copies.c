@@ -14,6 +14,8 @@ struct version {
     /* The committed write that made this version. It is NULL for the initial absence, and for a
      * deletion of expired data, which a server may make at another time than the model. */
     const struct serial_event *write;
+    /* The next write found the key alive, by more than the errors of the clocks. */
+    bool never_expired;
 };
 
 struct feed_event {
@@ -79,6 +81,10 @@ void serial_copies_add_version(struct serial_copies *c, uint8_t db, struct bytes
     size_t count = COUNT(struct version, k->versions);
     struct key_state before = ITEMS(struct version, k->versions)[count - 1].state;
     bool may_be_expiry = before.fields_expire || (before.expires && !state.digest);
+    const struct commit_log *log = c->h->s->commit_log;
+    ITEMS(struct version, k->versions)
+    [count - 1].never_expired = e->wrote && state.digest &&
+                                e->at.now_ms + log->ahead_ms + log->behind_ms < before.expire_ms;
     struct version v = {state, e->wrote && !may_be_expiry ? e : NULL};
     buf_append(&k->versions, &v, sizeof v);
     if (v.write) buf_append(&c->changes, &(struct change){k, count, e}, sizeof(struct change));
@@ -179,7 +185,7 @@ static bool is_seen(const struct key *k, size_t version)
 {
     const struct version *v = ITEMS(struct version, k->versions) + version;
     if (v->state.digest == k->seen.digest || v->state.fields_expire) return true;
-    if (!k->seen.digest) return v->state.expires;
+    if (!k->seen.digest) return v->state.expires && !v->never_expired;
     return v->state.has_tokens || (version && !v->write && is_seen(k, version - 1));
 }
 

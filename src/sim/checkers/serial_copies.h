@@ -3,7 +3,8 @@
  * reports every version of every key, and the copies are compared with those versions.
  *
  * A copy need not be a prefix of the replay's order, because it may order concurrent requests to
- * different groups in another way. A key that has an expiry time may be missing from any copy. A
+ * different groups in another way. A key that has an expiry time may be missing from a copy,
+ * unless its next write found it alive. A
  * value is not compared while a part of it can expire: a hash field, or a stream's token. */
 #ifndef SYNOD_SIM_CHECKERS_SERIAL_COPIES_H
 #define SYNOD_SIM_CHECKERS_SERIAL_COPIES_H

@@ -96,7 +96,7 @@ void serial_request_add(struct serial_request *r, const struct cmd_args *a)
     bool good = multi_get_command(buf_bytes(&s->item), &s->args, &s->slices);
     s->command = command_find(a, NULL);
     ASSERT(good && s->command);
-    r->writes |= (s->command->flags & CMD_WRITE) != 0;
+    r->writes |= (s->command->flags & (CMD_WRITE | CMD_PUBLISH)) != 0;
 }
 
 bool serial_request_register(struct serial_history *h, struct serial_request *r)
@@ -205,12 +205,44 @@ static struct serial_event *evaluation_new(struct serial_history *h, struct seri
     return event;
 }
 
+static struct serial_txn *txn_get(struct serial_history *h, struct txn_id id)
+{
+    struct serial_txn *t = map_get(&h->txns, txn_key(id));
+    if (!t) map_put(&h->txns, txn_key(id), t = mem_zalloc(sizeof *t));
+    return t;
+}
+
+/* Records the keys that an evaluation may have found expired. `deletes` is false if a request
+ * explains any other change of them. */
+static void on_deletions(struct serial_history *h, const struct node_evaluation *e, bool deletes)
+{
+    struct effect effect;
+    for (struct reader r = reader_of(e->effects); effects_next(&r, &effect) == 1;) {
+        if (effect.op > EFFECT_DEL || !keys_is_meta(effect.key)) continue;
+        uint8_t db = keys_meta_db(effect.key);
+        if (db < SERIAL_DB || db >= SERIAL_DB + SERIAL_DATABASES) continue;
+        struct serial_event *event = event_new(h, EVENT_DELETION);
+        event->at = circumstances_of(e);
+        event->proposal = proposal_of(e);
+        event->wrote = true;
+        event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
+        event->db = db;
+        event->by_watch = !deletes;
+        event->whole_key = deletes && effect.op == EFFECT_DEL;
+        if (e->site == EVALUATION_AT_COORDINATOR)
+            event->txn = txn_get(h, e->txn);
+        else
+            note_write(h, event->proposal);
+    }
+}
+
 static void on_coordinator_run(struct serial_history *h, const struct node_evaluation *e)
 {
     struct serial_txn *t = map_get(&h->txns, txn_key(e->txn));
     struct serial_request *r = t && t->session ? t->session->request : request_of(h, e);
-    if (!r) return;
-    if (!t) map_put(&h->txns, txn_key(e->txn), t = mem_zalloc(sizeof *t));
+    if (!r)
+        return on_deletions(h, e, true); /* a step of FLUSHDB whose keys a split has separated */
+    t = txn_get(h, e->txn);
     struct serial_event *event = t->session ? t->session : evaluation_new(h, r, e);
     event->txn = t;
     if (r->kind != SERIAL_BEGIN) return;
@@ -246,29 +278,19 @@ static bool on_participant_step(struct serial_history *h, const struct node_eval
     return true;
 }
 
-/* Records the keys that an evaluation may have found expired. `deletes` is false if a request
- * explains any other change of them. */
-static void on_deletions(struct serial_history *h, const struct node_evaluation *e, bool deletes)
+/* Every replica must be able to finish a transaction that another one has prepared. */
+static void on_refusal(struct serial_history *h, const struct node_evaluation *e)
 {
-    struct effect effect;
-    for (struct reader r = reader_of(e->effects); effects_next(&r, &effect) == 1;) {
-        if (effect.op > EFFECT_DEL || !keys_is_meta(effect.key)) continue;
-        uint8_t db = keys_meta_db(effect.key);
-        if (db < SERIAL_DB || db >= SERIAL_DB + SERIAL_DATABASES) continue;
-        struct serial_event *event = event_new(h, EVENT_DELETION);
-        event->at = circumstances_of(e);
-        event->proposal = proposal_of(e);
-        event->wrote = true;
-        event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
-        event->db = db;
-        event->whole_key = deletes && effect.op == EFFECT_DEL;
-        note_write(h, event->proposal);
-    }
+    if ((e->command->fn == txn_decide || e->command->fn == txn_finish) &&
+        e->view->refused == VIEW_EFFECTS_TOO_LARGE)
+        sim_fail(h->s, SIM_LIVENESS, "group %u finds a prepared transaction too large to commit",
+                 e->group);
 }
 
 void serial_history_on_evaluation(struct serial_history *h, const struct node_evaluation *e)
 {
     if (!h) return;
+    if (e->site == EVALUATION_REFUSED) return on_refusal(h, e);
     if (e->site == EVALUATION_AT_COORDINATOR) return on_coordinator_run(h, e);
     if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
     if (on_participant_step(h, e)) return;

@@ -106,6 +106,7 @@ struct serial_event {
     struct buf key;
     uint8_t db;
     bool whole_key, evicted;
+    bool by_watch; /* the key was only looked up, which deletes no field */
 };
 
 /* A write or a RELEASE by a participant of a transaction. */

@@ -295,7 +295,7 @@ static void on_deletion(struct replay *p, const struct serial_event *e)
 {
     struct view *v = sequential_begin(p->model, e->db, &e->at);
     struct object o;
-    sequential_expire(p->model, buf_bytes(&e->key));
+    if (!e->by_watch) sequential_expire(p->model, buf_bytes(&e->key));
     (void)object_get(v, buf_bytes(&e->key), &o);
     if (e->whole_key && o.type != OBJECT_NONE) {
         if (!e->evicted && !flush_covers(p, e))

@@ -94,7 +94,7 @@ void outage_schedule(struct nemesis *n, uint64_t phase_ns)
     const struct sim *s = n->s;
     uint64_t roll = hash_mix(s->options.seed ^ 0x6f7574616765);
     uint64_t needed = AIM_TIMEOUT + progress_bound_ns(s) + OVERTIME;
-    if (s->nodes < 3 || roll % (s->initial_nodes >= 5 ? 2 : 6) || phase_ns < needed + SECOND)
-        return;
+    uint64_t one_in = s->initial_nodes < 5 ? 6 : s->options.mode == SIM_GENERAL ? 1 : 2;
+    if (s->nodes < 3 || roll % one_in || phase_ns < needed + SECOND) return;
     nemesis_after(n, phase_ns - needed, outage_arm, 0, 0, 0);
 }

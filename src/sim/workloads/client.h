@@ -17,8 +17,8 @@
 #include "sim/members.h"
 
 #define POOL_CLIENTS_MAX        5
-#define SIM_CLIENT_COMMANDS_MAX 24 /* commands per request, including MULTI and EXEC */
-#define SIM_PIPELINE_MAX        16 /* requests that a client sends at once */
+#define SIM_CLIENT_COMMANDS_MAX 24  /* commands per request, including MULTI and EXEC */
+#define SIM_PIPELINE_MAX        128 /* requests that a client sends at once */
 #define SIM_KEY_MAX             24
 
 enum request_outcome {

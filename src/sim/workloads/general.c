@@ -10,15 +10,27 @@
 
 #include <ctype.h>
 
-#define CHOICE_BYTES     512 /* random bytes for one command */
-#define TOKENS_KEPT      8   /* recent requests with a token, which may be repeated */
-#define DUMP_BYTES_MAX   4096
-#define LIMIT_BYTES      "20000"      /* maxmemory of the database, in runs with eviction */
-#define HEALTHY_WAIT_MAX (8 * SECOND) /* for one reply in a run without faults */
+#define CHOICE_BYTES       512 /* random bytes for one command */
+#define SHORT_PIPELINE_MAX 16
+#define TOKENS_KEPT        8 /* recent requests with a token, which may be repeated */
+#define DUMP_BYTES_MAX     4096
+#define LIMIT_BYTES        "20000"      /* maxmemory of the database, in runs with eviction */
+#define HEALTHY_WAIT_MAX   (8 * SECOND) /* for one reply in a run without faults */
 /* Reads a key in both databases. */
 #define FINAL_READ                                                                                 \
     "local r = {} for db = 6, 7 do redis.call('select', db) "                                      \
     "r[db - 5] = {redis.call('dump', KEYS[1]), redis.call('pexpiretime', KEYS[1])} end return r"
+
+/* Most runs concentrate on one kind of request, because a uniform mix rarely repeats any kind often
+ * enough for races (swarm testing). */
+enum focus {
+    FOCUS_NONE,
+    FOCUS_EXPIRY,    /* expiry times of a few keys, with many interactive transactions */
+    FOCUS_KEYSPACE,  /* commands that visit every group */
+    FOCUS_PIPELINES, /* long pipelines of commands with several keys */
+    FOCUS_SIZE,      /* large values for several keys */
+    FOCUSES
+};
 
 /* The requests of a client's current pipeline. NULL stands for CONFIG SET. */
 struct pipeline {
@@ -40,6 +52,7 @@ struct general {
     uint32_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
     uint32_t pipelines, multis, begins, tokens;
+    enum focus focus;
 };
 
 static uint32_t draw(struct general *w, uint32_t min, uint32_t max)
@@ -63,7 +76,7 @@ static bool is_data_command(const struct command *c)
     for (size_t i = 0; i < sizeof omitted / sizeof *omitted; i++)
         if (c == command_named(omitted[i])) return false;
     return (multi_accepts(c) || scan_txn_accepts(c)) &&
-           !(c->flags & (CMD_SCRIPT | CMD_PUBLISH | CMD_LOCAL | CMD_GROUP));
+           !(c->flags & (CMD_SCRIPT | CMD_LOCAL | CMD_GROUP));
 }
 
 static void note_key(void *ctx, struct bytes key)
@@ -92,10 +105,34 @@ static bool suits(struct general *w, const struct serial_request *r, const struc
         return false;
     for (uint32_t i = 1; c->blocks_on && kind != SERIAL_MULTI && i < a->count; i++)
         if (c->timeout || bytes_equal(a->v[i], BYTES("BLOCK"))) return false;
-    if (inner->fanout && inner->flags & CMD_WRITE && !chance(w, 10)) return false;
-    if (c->fanout && kind == SERIAL_BEGIN) return false;
+    if (inner->fanout && inner->flags & CMD_WRITE && w->focus != FOCUS_KEYSPACE && !chance(w, 10))
+        return false;
+    if (inner->flags & CMD_PUBLISH && !r->steps) return false; /* alone, it reaches no leader */
+    if ((c->fanout && kind == SERIAL_BEGIN) || (!alone && !is_data_command(inner))) return false;
     if (inner->fanout == CMD_FANOUT_CONCAT && r->writes) return false;
     return alone || (!strstr(inner->syntax, "cursor") && inner->fanout != CMD_FANOUT_ANY);
+}
+
+/* Returns a command of the run's focus, or NULL to let the grammar choose. */
+static const struct command *draw_focused(struct general *w)
+{
+    static const struct {
+        uint32_t percent;
+        const char *name[8];
+    } focuses[FOCUSES] = {
+        [FOCUS_EXPIRY] = {90,
+                          {"psetex", "get", "pexpire", "hset", "hpexpire", "hpersist", "hgetall",
+                           "dump"}},
+        [FOCUS_KEYSPACE] = {60,
+                            {"mset", "flushdb", "flushdb", "delmatch", "keys", "dbsize",
+                             "randomkey", "swapdb"}},
+        [FOCUS_PIPELINES] = {50,
+                             {"mset", "mset", "mget", "del", "rename", "incr", "append", "sort"}},
+        [FOCUS_SIZE] = {50, {"mset", "mset", "mset", "mset", "set", "rpush", "copy", "del"}},
+    };
+    if (!chance(w, focuses[w->focus].percent)) return NULL;
+    w->grammar.group = w->focus == FOCUS_EXPIRY && chance(w, 50) ? "hash" : "string";
+    return command_named(focuses[w->focus].name[draw(w, 0, 7)]);
 }
 
 /* The random case of the name keeps equal requests apart (serial_request_register). Its first
@@ -109,6 +146,7 @@ static void add_command(struct general *w, struct serial_request *r)
             choices[i] = prng_u64(&w->pool.random);
         w->grammar.choices = reader_of(bytes_of(choices, sizeof choices));
         w->grammar.now_ms = commit_log_true_ms(w->pool.s);
+        w->grammar.next = draw_focused(w);
         a = grammar_request(&w->grammar);
     } while (!suits(w, r, &a));
     struct buf *name = &w->grammar.word[0];
@@ -200,6 +238,7 @@ static void put_request(struct general *w, struct sim_client *c, struct serial_r
                                : sim_client_begin)(c, name ? name : r->step[0].command->name);
     w->pipeline[c->id].request[c->requests - 1] = r;
     w->pipeline[c->id].attempt[c->requests - 1] = NULL;
+    c->request[c->requests - 1].has_steps = r->kind == SERIAL_KEYSPACE;
     if (!name) return put_command(c, &r->step[0].args, tokened);
     struct bytes end = r->kind == SERIAL_MULTI ? BYTES("EXEC") : BYTES("COMMIT");
     sim_client_put(c, name, NULL, NULL);
@@ -209,7 +248,8 @@ static void put_request(struct general *w, struct sim_client *c, struct serial_r
 
 static void put_pipeline(struct general *w, struct sim_client *c)
 {
-    uint32_t length = chance(w, w->pipelines) ? draw(w, 2, SIM_PIPELINE_MAX - 1) : 1;
+    uint32_t longest = w->focus == FOCUS_PIPELINES ? SIM_PIPELINE_MAX : SHORT_PIPELINE_MAX;
+    uint32_t length = chance(w, w->pipelines) ? draw(w, 2, longest - 1) : 1;
     do {
         bool multi = chance(w, w->multis), watches = multi && chance(w, 40);
         if (watches) put_request(w, c, watch_generate(w));
@@ -294,18 +334,14 @@ static bool has_script(const struct serial_request *r)
 }
 
 /* A healthy cluster causes no error when it changes its layout. Only BEGIN and WATCH may have to
- * retry, and a pipelined script with undeclared keys (the exception of G6). Upgrades restart nodes,
- * and a node that joins is not ready at once. */
+ * retry, and a pipelined script with undeclared keys (the exception of G6). */
 static void check_healthy(struct general *w, const struct sim_client *c,
                           const struct serial_request *r, enum request_outcome how,
                           struct bytes raw)
 {
     struct sim *s = w->pool.s;
     struct buf text = {0};
-    uint64_t started_ms = 2000 + 2 * (s->knobs.timing.lease_ms + s->knobs.timing.election_ms);
-    if (!s->fault_free || s->overload || sim_has(s, SIM_WITH_UPGRADE) ||
-        c->node >= s->initial_nodes || w->pipeline[c->id].began_at < started_ms * MILLISECOND)
-        return;
+    if (s->overload || !sim_expects_health(s, c->node, w->pipeline[c->id].began_at)) return;
     if (r->kind == SERIAL_WATCH && how == OUTCOME_REJECTED && raw.size) return;
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
@@ -370,10 +406,17 @@ struct general *general_new(struct sim *s)
     w->pool.shares_nodes = chance(w, 30);
     w->pipelines = draw(w, 0, 40), w->multis = draw(w, 5, 40);
     w->begins = draw(w, 0, 30), w->tokens = draw(w, 5, 40);
+    w->focus = draw(w, 0, FOCUSES - 1);
+    if (w->focus == FOCUS_EXPIRY) w->begins += 30;
+    if (w->focus == FOCUS_PIPELINES) w->pipelines += 30, w->multis /= 4;
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
     grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
     w->grammar.tame = true;
+    w->grammar.narrow = w->focus == FOCUS_EXPIRY;
+    w->grammar.large_values = w->focus == FOCUS_SIZE;
     client_pool_start(&w->pool, s);
+    for (uint32_t i = 0; s->options.mode == SIM_GENERAL && i < w->pool.count; i++)
+        w->pool.client[i].patient |= chance(w, 50);
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
     w->copies = general_copies_new(w->history);
     return w;

@@ -9,7 +9,7 @@
 #define FEED_NAME       "general"
 #define DRAIN_WAIT_MAX  (4 * SECOND) /* markers are late if clocks were wrong */
 
-enum copier { SNAPSHOT_CLIENT, FEED_CLIENT, COPIERS };
+enum copier { SNAPSHOT_CLIENT, FEED_CLIENT, CATALOG_CLIENT, COPIERS };
 
 struct snapshot_reader {
     enum { SNAPSHOT_CREATE, SNAPSHOT_SPLITS, SNAPSHOT_SCAN, SNAPSHOT_DROP } step;
@@ -28,11 +28,21 @@ struct feed_reader {
     uint64_t drain_moment, drain_until;
 };
 
+/* Creates and drops a second feed, and looks after each change whether it exists. */
+struct catalog_editor {
+    bool looks, creates; /* the kind of the current request */
+    bool exists;
+    /* A change with an unknown outcome may take effect at any later time. */
+    bool create_open, drop_open;
+};
+
 struct general_copies {
     struct client_pool pool[COPIERS];
     struct serial_history *h;
     struct snapshot_reader snapshot;
     struct feed_reader feed;
+    struct catalog_editor catalog;
+    struct io_conn *dump; /* the connection that has sent SYNC */
     bool quiet;
 };
 
@@ -58,6 +68,39 @@ static void copy_text(char *to, size_t size, struct bytes text)
 static bool is(struct bytes text, const char *word)
 {
     return bytes_equal(text, bytes_str(word));
+}
+
+/* ---- SYNC ---- */
+
+/* Dumps are not compared, because they come from snapshots. They run beside the other requests so
+ * that the nodes' assertions see them. */
+static void dump_opened(void *ctx, struct io_conn *conn)
+{
+    (void)ctx;
+    buf_printf(io_conn_out(conn), "REPLCONF capa eof rdb-only 1\r\nEXISTS a\r\nSYNC\r\n");
+}
+
+static size_t dump_data(void *ctx, struct io_conn *conn, struct bytes in)
+{
+    (void)conn;
+    ((struct general_copies *)ctx)->h->s->result->cover.general_dump_bytes += in.size;
+    return in.size;
+}
+
+static void dump_closed(void *ctx, struct io_conn *conn, int error)
+{
+    (void)conn, (void)error;
+    ((struct general_copies *)ctx)->dump = NULL;
+}
+
+/* Abandons any previous dump. */
+static void start_dump(struct general_copies *w, const struct sim_client *c)
+{
+    static const struct io_handler handler = {dump_opened, dump_data, NULL, dump_closed};
+    char address[32];
+    if (w->dump) io_conn_close(w->dump, false);
+    snprintf(address, sizeof address, "10.0.0.%u:7000", c->node + 1);
+    w->dump = io_connect(c->pool->io, address, &handler, w);
 }
 
 /* ---- snapshots ---- */
@@ -101,6 +144,7 @@ static bool take_scan(struct general_copies *w, struct bytes raw)
 static void start_over(struct general_copies *w, struct sim_client *c)
 {
     uint64_t pause_ns = client_pool_draw(c->pool, 500, 4000) * MILLISECOND;
+    if (!w->quiet && !client_pool_draw(c->pool, 0, 3)) start_dump(w, c);
     w->snapshot = (struct snapshot_reader){.wake_at = world_now(w->h->s->w) + pause_ns};
 }
 
@@ -218,16 +262,59 @@ bool general_copies_drain(struct general_copies *w)
     return world_now(s->w) >= r->drain_until;
 }
 
+/* ---- the catalog of feeds ---- */
+
+static bool next_catalog_request(void *ctx, struct sim_client *c)
+{
+    struct general_copies *w = ctx;
+    struct catalog_editor *e = &w->catalog;
+    if (w->quiet) return false;
+    if (e->looks) return PUT(c, "FEED LIST", "FEED", "LIST");
+    e->creates = !e->exists;
+    if (e->creates) return PUT(c, "FEED CREATE", "FEED", "CREATE", "edited", "MATCH", "edited:*");
+    return PUT(c, "FEED DROP", "FEED", "DROP", "edited");
+}
+
+/* A rejected change never takes effect (G5), and an acknowledged one has. */
+static void on_catalog_result(void *ctx, struct sim_client *c, enum request_outcome how,
+                              struct bytes raw)
+{
+    struct catalog_editor *e = &((struct general_copies *)ctx)->catalog;
+    if (e->looks && how != OUTCOME_DONE) return;
+    if (e->looks) {
+        bool exists = reply_find(raw, "edited").data;
+        if (exists != e->exists && !(exists ? e->create_open : e->drop_open))
+            sim_fail(c->pool->s, SIM_MODEL, "a feed %s, although no accepted command has %s it",
+                     exists ? "exists" : "is missing", exists ? "created" : "dropped");
+        e->exists = exists;
+    } else if (how == OUTCOME_UNKNOWN) {
+        *(e->creates ? &e->create_open : &e->drop_open) = true;
+    } else if (how == OUTCOME_DONE && !reply_is_error(raw)) {
+        e->exists = e->creates;
+    }
+    e->looks = !e->looks;
+}
+
+/* A late command of unknown outcome may have made the same change. */
+static bool catalog_accepts(void *ctx, const struct sim_client *c, struct bytes text)
+{
+    const struct catalog_editor *e = &((struct general_copies *)ctx)->catalog;
+    (void)c, (void)text;
+    return !e->looks && (e->creates ? e->create_open : e->drop_open);
+}
+
 /* ---- setup ---- */
 
 static const struct client_ops ops_table[COPIERS] = {
     {"general snapshot client", 'g', next_snapshot_request, on_snapshot_result, snapshot_accepts},
     {"general feed client", 'e', next_feed_request, on_feed_result},
+    {"feed editor", 'E', next_catalog_request, on_catalog_result, catalog_accepts},
 };
 
 struct general_copies *general_copies_new(struct serial_history *h)
 {
-    static const enum sim_feature feature[COPIERS] = {SIM_WITH_SNAPSHOTS, SIM_WITH_FEEDS};
+    static const enum sim_feature feature[COPIERS] = {SIM_WITH_SNAPSHOTS, SIM_WITH_FEEDS,
+                                                      SIM_WITH_FEEDS};
     struct general_copies *w = mem_zalloc(sizeof *w);
     w->h = h;
     for (uint32_t i = 0; i < COPIERS; i++) {
@@ -237,7 +324,8 @@ struct general_copies *general_copies_new(struct serial_history *h)
         if (i == SNAPSHOT_CLIENT) pool->db = SERIAL_DB;
         prng_init(&pool->random, hash_mix(h->s->options.seed ^ 0x636f70696573) + i);
         client_pool_start(pool, h->s);
-        if (i == FEED_CLIENT) pool->think_ns += 100 * MILLISECOND, pool->timeout_ns += SECOND;
+        if (i != SNAPSHOT_CLIENT) pool->think_ns += 100 * MILLISECOND, pool->timeout_ns += SECOND;
+        if (i == CATALOG_CLIENT) pool->client[0].patient = true, pool->think_ns *= 4;
     }
     return w;
 }

@@ -113,6 +113,11 @@ static const struct kind tame_kinds[] = {
     {"cursor", NULL, "0"},
 };
 
+static const struct kind narrow_kinds[] = {
+    {"field", NULL, "m#2"},
+    {"milliseconds", NULL, "#50 #200 #200"},
+};
+
 #define KEY_PLACEHOLDERS   "key key1 key2 newkey source sourcekey destination destkey"
 #define COUNT_PLACEHOLDERS "numkeys numfields numids"
 #define DUMP_PLACEHOLDER   "serialized-value"
@@ -244,8 +249,12 @@ static void add_argument(struct grammar *g, struct bytes placeholder)
     const struct kind *kind = kind_of(g->command, placeholder);
     for (size_t i = 0; g->tame && i < sizeof tame_kinds / sizeof *tame_kinds; i++)
         if (has_word(tame_kinds[i].placeholders, placeholder)) kind = &tame_kinds[i];
+    for (size_t i = 0; g->narrow && i < sizeof narrow_kinds / sizeof *narrow_kinds; i++)
+        if (has_word(narrow_kinds[i].placeholders, placeholder)) kind = &narrow_kinds[i];
     g->counted += has_word("key field id", placeholder);
-    if (kind) {
+    if (g->large_values && has_word("value element", placeholder) && grammar_one_in(g, 2)) {
+        add_from_pool(g, "@5000 @20000 @30000");
+    } else if (kind) {
         add_from_pool(g, !g->tame && grammar_one_in(g, 8) ? kind->extreme : kind->usual);
     } else if (has_word(KEY_PLACEHOLDERS, placeholder)) {
         bool generic = g->tame && strcmp(g->command->group, "generic") == 0;
@@ -298,6 +307,8 @@ static const char *add_group(struct grammar *g, const char *p)
     bool repeated = end - p > 3 && memcmp(end - 3, "...", 3) == 0;
     if (repeated)
         times = g->repeats == MANY ? 1 : g->repeats;
+    else if (*p == '[' && g->narrow)
+        times = grammar_one_in(g, 8);
     else if (*p == '[')
         times = grammar_one_in(g, 16) ? 2 : grammar_one_in(g, 3);
     for (uint32_t n = 0; n < times; n++) {
@@ -356,6 +367,7 @@ static void damage(struct grammar *g, uint32_t name)
 static const struct command *choose_command(struct grammar *g)
 {
     const struct command *c = g->row[grammar_choose(g, g->rows)];
+    if (g->next) return g->next;
     if (!g->group || grammar_one_in(g, 48)) g->group = c->group;
     if (grammar_one_in(g, 4)) return c;
     if (g->tame && grammar_one_in(g, 10)) return command_named("pexpire");
@@ -402,7 +414,7 @@ struct cmd_args grammar_request(struct grammar *g)
 {
     drop_words(g, 0);
     g->command = choose_command(g);
-    grammar_one_in(g, 12) ? add_fill(g) : add_command(g);
+    !g->next &&grammar_one_in(g, 12) ? add_fill(g) : add_command(g);
     buf_clear(&g->slices);
     struct bytes *v = (void *)buf_reserve(&g->slices, g->words * sizeof *v);
     for (uint32_t i = 0; i < g->words; i++) v[i] = buf_bytes(&g->word[i]);

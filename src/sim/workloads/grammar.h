@@ -18,10 +18,15 @@ struct grammar {
     /* The caller may set this. Requests then have no extreme or malformed arguments, expiry times
      * are short, and only GRAMMAR_TAME_DATABASES are named. */
     bool tame;
+    /* The caller may set this. Requests then have few options and fields, and only the shortest
+     * expiry times. */
+    bool narrow;
+    bool large_values; /* The caller may set this. Many values then have tens of kilobytes. */
     const struct command *row[GRAMMAR_ROWS_MAX];
     uint32_t rows;
-    const char *group; /* The command group that most requests currently come from. */
-    struct buf dump;   /* The last DUMP reply, for use by RESTORE. */
+    const char *group;          /* The command group that most requests currently come from. */
+    const struct command *next; /* The caller may set this, and `group`, to select the command. */
+    struct buf dump;            /* The last DUMP reply, for use by RESTORE. */
 
     /* The request under construction. */
     const struct command *command;
