@@ -50,6 +50,7 @@ struct general {
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
     uint32_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
+    uint32_t busy;            /* the bit set of the clients that wait for any other reply */
     /* Each run has its own mix. These are the chances in percent. */
     uint32_t pipelines, multis, begins, tokens;
     enum focus focus;
@@ -268,10 +269,11 @@ static void put_interactive(struct general *w, struct sim_client *c)
     c->pause_ns = draw(w, 1, 300) * MILLISECOND;
 }
 
+/* The final reads follow all other requests, so they also wait for each transaction's decision. */
 static bool put_final_read(struct general *w, struct sim_client *c)
 {
     uint32_t due = w->unread & ~w->reading;
-    if (!due) return false;
+    if (!due || w->busy) return false;
     uint32_t index = (uint32_t)__builtin_ctz(due);
     struct serial_request *r = serial_request_new(w->history, SERIAL_SINGLE);
     struct buf key = {0}, id = {0};
@@ -308,6 +310,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     w->pipeline[c->id].final_read = 0;
     w->pipeline[c->id].began_at = world_now(w->pool.s->w);
     if (w->quiet) return put_final_read(w, c);
+    w->busy |= 1u << c->id;
     if (w->policy && c->id == 0)
         put_limit(w, c);
     else
@@ -364,6 +367,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct serial_request *r = p->request[c->current];
     struct buf error = {0};
     bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
+    if (c->current + 1 == c->requests) w->busy &= ~(1u << c->id);
     if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
     check_healthy(w, c, r, how, raw);
     on_send(w, c, c->current); /* the connection may have closed before the request was sent */
