@@ -333,6 +333,34 @@ TEST(a_merge_that_waits_for_the_store_is_not_taken_for_a_lost_log)
     stop(&t);
 }
 
+/* Group 1 has no cursor yet, and its log has passed the MERGE that group 2's slots wait for. */
+TEST(a_log_that_starts_after_a_merge_also_starts_for_the_absorbed_slots)
+{
+    struct fixture t;
+    struct buf starts = {0};
+    const struct log_cursor cursors[] = {{0, 100}, {100, SLOT_COUNT, 2, {.position = 20}, 1000}};
+    const struct log_offer merged = {.end = {0, SLOT_COUNT, 1, {.position = 15}, 2000}, .first = 1};
+    start(&t, 3, 2, 3);
+    struct node *n = node_of(&t);
+    struct backup_coordinator *c = mem_zalloc(sizeof *c);
+    c->backup = n->backup;
+    buf_append(&c->view.cursors, cursors, sizeof cursors);
+    struct uploader *u = assign_uploader(c, n->identity.node);
+    buf_append(&u->report.offers, &merged, sizeof merged);
+    u->reported_at = n->now;
+
+    assign_logs(c, &starts);
+
+    assert_int_equal(ARRAY_COUNT(starts, struct piece), 2);
+    const struct piece *absorbed = &ARRAY_AT(starts, struct piece)[1];
+    assert_true(absorbed->slot_lo == 100 && absorbed->group == 1 && absorbed->to_ts == 2000);
+    buf_deinit(&starts);
+    buf_deinit(&u->report.offers);
+    buf_deinit(&c->view.cursors);
+    mem_free(c);
+    stop(&t);
+}
+
 TEST(a_replica_keeps_its_unflushed_entries_until_its_removal_is_durable)
 {
     struct fixture t;

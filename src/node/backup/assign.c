@@ -200,6 +200,24 @@ static void start_anew(const struct sources *s, const struct log_cursor *cursor,
     }
 }
 
+/* Starts the logs that have no cursor yet, or that are lost, and then all others too. An absorbed
+ * group's slots would otherwise wait for a merge that their left neighbour has skipped. That costs
+ * no restore point, because those need all slots. Returns true if it has added to `starts`. */
+static bool start_logs(struct backup_coordinator *c, const struct sources *s, struct buf *starts)
+{
+    const struct log_cursor *cursor = ARRAY_AT(c->view.cursors, struct log_cursor);
+    size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor), before = starts->size;
+    bool stalled = is_stalled(c, s);
+    if (stalled) c->stall = (struct stall){0};
+    for (size_t i = 0; i < count; i++)
+        if (!cursor[i].ts || (stalled && is_missing(s, &cursor[i])))
+            start_anew(s, &cursor[i], starts);
+    if (starts->size == before || MUTANT(backup_start_skips_merge)) return starts->size > before;
+    starts->size = before;
+    for (size_t i = 0; i < count; i++) start_anew(s, &cursor[i], starts);
+    return true;
+}
+
 static struct uploader *choose_for_log(const struct node *n, const struct sources *s,
                                        const struct log_cursor *cursor)
 {
@@ -239,18 +257,13 @@ void assign_logs(struct backup_coordinator *c, struct buf *starts)
     struct buf tasks[NODE_POSITIONS + 1] = {0};
     const struct log_cursor *cursor = ARRAY_AT(c->view.cursors, struct log_cursor);
     size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor);
-    bool stalled = is_stalled(c, s);
+    if (start_logs(c, s, starts)) return sources_free(s);
     for (size_t i = 0; i < count; i++) {
-        if (!cursor[i].ts || (stalled && is_missing(s, &cursor[i]))) {
-            start_anew(s, &cursor[i], starts);
-            continue;
-        }
         struct uploader *u = choose_for_log(c->backup->node, s, &cursor[i]);
         struct log_task task = {.from = cursor[i]};
         if (i + 1 < count) task.right = cursor[i + 1];
         if (u) buf_append(&tasks[node_position(u->node)], &task, sizeof task);
     }
-    if (stalled) c->stall = (struct stall){0};
     for (size_t at = 0; at <= NODE_POSITIONS; at++) {
         if (!tasks[at].size) continue;
         /* The oldest cursor comes first, because it determines the restore point. */
