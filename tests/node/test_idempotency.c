@@ -368,6 +368,34 @@ TEST(tokens_do_not_disturb_the_order_of_a_connection)
     cluster_deinit(&c);
 }
 
+/* The leader crashes at each step between receiving the pipeline and answering it. */
+TEST(a_resent_read_does_not_see_a_later_write_with_a_token)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    for (int steps = 0; steps < 60; steps += 2) {
+        uint32_t leader = cluster_leader(&c, 0);
+        struct client *k = client_open(&c, cluster_other(&c, 0));
+        client_check(k, "SET a 0", "+OK\r\n");
+        client_sendf(k, "IDEMPOTENT first%d INCR a", steps), client_sendf(k, "GET a");
+        client_sendf(k, "IDEMPOTENT second%d INCR a", steps);
+        for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
+        cluster_kill(&c, leader);
+
+        client_expect(k, ":1\r\n");
+        struct bytes read = client_reply(k, &reply);
+        assert_true(bytes_equal(read, BYTES("$1\r\n1\r\n")) ||
+                    bytes_starts_with(read, "-TRYAGAIN"));
+        client_expect(k, ":2\r\n");
+        client_close(k);
+        cluster_start(&c, leader);
+        cluster_settle(&c);
+    }
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST(stored_replies_expire_after_a_day)
 {
     struct cluster c;

@@ -936,6 +936,15 @@ static bool is_plain_read(const struct request *r)
            !r->command->blocks_on;
 }
 
+/* Returns true if the later request `o` has run, or may have. A request with a token is retried
+ * after an unknown outcome. If `r` is such a request too, the log has kept their order. */
+static bool has_overtaken(const struct request *o, const struct request *r)
+{
+    if (o->state == REQUEST_DONE) return !o->failure.refused;
+    return o->credit.needed > 0 || (o->failure.maybe_executed && !r->failure.maybe_executed &&
+                                    !MUTANT(resend_follows_token));
+}
+
 /* Returns true if the request can be resent without breaking its client's order. It cannot if a
  * later command for the same group has run, or waits at the leader for reply credit. Later reads
  * that have finished are requeued behind it instead. */
@@ -945,9 +954,7 @@ static bool may_resend_in_order(const struct request *r)
     for (int requeue_reads = 0; requeue_reads < 2; requeue_reads++) {
         for (uint32_t i = (uint32_t)(r->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
             struct request *o = client_reply_at(c, i)->request;
-            if (!o || !same_group(o, r) || !was_sent_behind(o, r) ||
-                !(o->state == REQUEST_DONE ? !o->failure.refused : o->credit.needed > 0))
-                continue;
+            if (!o || !same_group(o, r) || !was_sent_behind(o, r) || !has_overtaken(o, r)) continue;
             if (o->state != REQUEST_DONE || !is_plain_read(o)) return false;
             if (requeue_reads) requeue(o);
         }
@@ -1032,6 +1039,8 @@ static void resend_pipeline(const struct request *first, struct group *g)
         if (may_span_groups(r)) return;
         if (!same_group(r, first)) continue;
         if (r->state != REQUEST_WAITING || r->group != g->id || !may_resend_together(r)) return;
+        /* The checks for `first` have ignored later requests with tokens (has_overtaken). */
+        if (first->failure.maybe_executed && !r->failure.maybe_executed) return;
         if (first->state == REQUEST_FORWARDED)
             (void)request_forward(r, g);
         else
