@@ -84,7 +84,7 @@ struct serial_run {
     struct circumstances at;
 };
 
-enum serial_event_type { EVENT_EVALUATION, EVENT_DELETION, EVENT_SENT, EVENT_ENDED };
+enum serial_event_type { EVENT_EVALUATION, EVENT_DELETION, EVENT_SENT, EVENT_ENDED, EVENT_WATCH };
 
 struct serial_event {
     enum serial_event_type type;
@@ -102,7 +102,8 @@ struct serial_event {
     bool watch_failed;
     struct buf runs; /* for SERIAL_BEGIN: an array of struct serial_run */
 
-    /* EVENT_DELETION: a leader has removed a key, or some of its fields, outside any request. */
+    /* EVENT_DELETION: a leader has removed a key, or some of its fields, outside any request.
+     * EVENT_WATCH: a leader has begun to watch a key. */
     struct buf key;
     uint8_t db;
     bool whole_key, evicted;

@@ -19,6 +19,7 @@ struct tracked_key {
     uint64_t settled; /* the moment from which every command sees its last change */
     bool lingers;     /* the key has expired, but its leader may still count it */
     uint64_t written; /* the moment of its last change that WATCH must see */
+    uint64_t hidden;  /* the moment at which a WATCH first found it expired; 0: never */
 };
 
 struct replay {
@@ -72,7 +73,8 @@ static void key_refresh(struct replay *p, struct tracked_key *k, const struct se
     struct key_state state = sequential_key_state(p->model, k->db, buf_bytes(&k->name));
     if (state.digest == k->state.digest) return;
     if (!state.digest || !k->state.digest || (e->request && e->request->writes && e->wrote))
-        k->written = e->moment;
+        k->written = k->hidden && !state.digest ? k->hidden : e->moment;
+    k->hidden = 0;
     if (k->settled < e->settled) k->settled = e->settled;
     k->lingers = !e->wrote;
     k->state = state;
@@ -311,6 +313,16 @@ static void on_deletion(struct replay *p, const struct serial_event *e)
     SIM_COUNT(p->h->s, general_deletions);
 }
 
+/* A key that had expired before a WATCH does not change when it is deleted later, as in Redis. */
+static void on_watch(struct replay *p, const struct serial_event *e)
+{
+    struct tracked_key *k = key_find(p, e->db, buf_bytes(&e->key));
+    struct object o;
+    if (!k || !k->state.digest || k->hidden) return;
+    (void)object_get(sequential_begin(p->model, e->db, &e->at), buf_bytes(&e->key), &o);
+    if (o.type == OBJECT_NONE) k->hidden = e->moment;
+}
+
 /* ---- commands that run group by group (M7) ---- */
 
 static uint32_t count_in(struct parsed_reply list, struct bytes name)
@@ -448,11 +460,11 @@ static int compare_events(const void *a, const void *b)
 
 static void trace_event(const struct serial_event *e)
 {
-    static const char *const names[] = {"evaluated", "deleted", "sent", "ended"};
+    static const char *const names[] = {"evaluated", "deleted", "sent", "ended", "watched"};
     struct buf text = {0};
     if (e->request || e->attempt)
         serial_request_print(e->request ? e->request : e->attempt->request, &text);
-    if (e->type == EVENT_DELETION)
+    if (e->type == EVENT_DELETION || e->type == EVENT_WATCH)
         buf_printf(&text, "%.*s in database %u", (int)e->key.size, (const char *)e->key.data,
                    e->db);
     if (e->type == EVENT_ENDED) print_reply(&text, "reply", buf_bytes(&e->attempt->reply), 0);
@@ -469,6 +481,7 @@ static void replay_event(struct replay *p, const struct serial_event *e)
     switch (e->type) {
     case EVENT_EVALUATION: return on_evaluation(p, e);
     case EVENT_DELETION: return on_deletion(p, e);
+    case EVENT_WATCH: return on_watch(p, e);
     case EVENT_ENDED: return on_ended(p, e->attempt);
     case EVENT_SENT:
         if (e->attempt->request->kind == SERIAL_KEYSPACE && e->attempt->request->writes)
