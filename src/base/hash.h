@@ -5,6 +5,9 @@
 
 #include "base/bytes.h"
 
+/* Returns the XXH3 hash. Short inputs collide across similar seeds, such as "100" with seed 0 and
+ * "107" with seed 1 (findings/xxhash-similar-seeds-collide.sh). If the seed is part of what is
+ * compared, use hash64_numbered. */
 uint64_t hash64(struct bytes s, uint64_t seed);
 /* Returns the 64-bit hash of the bytes of `s` followed by `suffix`, without concatenating them in
  * memory. */
@@ -18,6 +21,12 @@ static inline uint64_t hash_mix(uint64_t x)
     x ^= x >> 27;
     x *= 0x94d049bb133111ebu;
     return x ^ x >> 31;
+}
+
+/* Returns a hash of a string and a number, such as a key and its database. */
+static inline uint64_t hash64_numbered(struct bytes s, uint64_t number)
+{
+    return hash64(s, hash_mix(number));
 }
 
 #endif

@@ -9,7 +9,7 @@ static void *version_of(const struct watch *w, uint64_t hash)
 
 uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key)
 {
-    uint64_t hash = hash64(key, db);
+    uint64_t hash = hash64_numbered(key, db);
     void *version = version_of(w, hash);
     if (!version) version = (void *)++w->last;
     if (w->young.count >= WATCH_KEYS) {
@@ -23,12 +23,12 @@ uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key)
 
 uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key)
 {
-    return (uintptr_t)version_of(w, hash64(key, db));
+    return (uintptr_t)version_of(w, hash64_numbered(key, db));
 }
 
 void watch_written(struct watch *w, uint8_t db, struct bytes key)
 {
-    uint64_t hash = hash64(key, db);
+    uint64_t hash = hash64_numbered(key, db);
     (void)map_remove(&w->young, hash);
     (void)map_remove(&w->old, hash);
 }

@@ -246,3 +246,18 @@ TEST(abandoned_watches_take_bounded_memory)
 }
 
 TEST_MAIN
+
+/* The two keys have the same XXH3 hash if the database is the seed. */
+TEST(a_write_of_a_similar_key_in_another_database_does_not_fail_exec)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    client_check(k, "WATCH 100", "+OK\r\n");
+    client_check(other, "SELECT 1", "+OK\r\n");
+    client_check(other, "SET 107 x", "+OK\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "INCR 100", "+QUEUED\r\n");
+    client_check(k, "EXEC", "*1\r\n:1\r\n");
+    cluster_deinit(&c);
+}

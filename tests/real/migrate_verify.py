@@ -103,6 +103,7 @@ DAMAGE = {
     "type": ("RPUSH @ a", "DEL @; SADD @ a", "has a different type"),
     "string": ("SET @ a", "SET @ b", "has a different value"),
     "list": ("RPUSH @ a b", "LMOVE @ @ LEFT RIGHT", "has a different value"),
+    "numbers": ("RPUSH @ 100 207", "LSET @ 0 200; LSET @ 1 107", "has a different value"),  # equal sums under seeds 0 and 1
     "set": ("SADD @ a b", "SREM @ a; SADD @ c", "has a different value"),
     "hash": ("HSET @ a 1 b 2", "HSET @ a 2 b 1", "has a different value"),
     "zset": ("ZADD @ 1 a", "ZADD @ 1.0000000000000002 a", "has a different value"),

@@ -97,9 +97,9 @@ static void add_items(struct digesting *t, uint8_t kind, const struct bytes *arg
 {
     uint64_t *sum = &t->digest.part[DIGEST_CONTENT];
     if (kind == RDB_KIND_STRING) *sum = hash_string(arg[0]);
-    if (kind == RDB_KIND_STREAM) *sum += hash_args(arg, count, t->position++);
+    if (kind == RDB_KIND_STREAM) *sum += hash_args(arg, count, hash_mix(t->position++));
     for (size_t i = 0; i < count; i++) {
-        if (kind == RDB_KIND_LIST) *sum += hash64(arg[i], t->position++);
+        if (kind == RDB_KIND_LIST) *sum += hash64_numbered(arg[i], t->position++);
         if (kind == RDB_KIND_SET) *sum += hash64(arg[i], 0);
         if (kind == RDB_KIND_HASH && i % 2) *sum += hash_args(arg + i - 1, 2, 0);
         if (kind == RDB_KIND_ZSET && i % 2) *sum += hash64(arg[i], hash_score(arg[i - 1]));

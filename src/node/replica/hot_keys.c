@@ -41,7 +41,7 @@ static void note_key(void *ctx, struct bytes key)
 {
     struct node *n = ctx;
     struct hot_key *hot = n->command_stats.hot, *unused = NULL;
-    uint64_t hash = hash64(key, n->view.db);
+    uint64_t hash = hash64_numbered(key, n->view.db);
     if (n->command_stats.slots.wanted) note_slot(n, key);
     for (size_t i = 0; i < HOT_KEYS; i++) {
         if (hot[i].hash == hash) return (void)hot[i].weight++;

@@ -20,7 +20,7 @@ static uint64_t class_of(const struct blocking_item *item, uint8_t db)
     switch (item->kind) {
     case 's':
     case 'S': return 0;
-    case 'g': return hash64(item->arg, db) | 1u << 8;
+    case 'g': return hash64_numbered(item->arg, db) | 1u << 8;
     default: return item->kind | 0x20u | (uint64_t)db << 9; /* lowercase */
     }
 }

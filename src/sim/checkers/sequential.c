@@ -199,14 +199,14 @@ void sequential_expire(struct sequential *m, struct bytes key)
 
 uint64_t sequential_digest(struct bytes dump, int64_t expire_ms)
 {
-    return hash64(dump, (uint64_t)expire_ms) | 1;
+    return hash64_numbered(dump, (uint64_t)expire_ms) | 1;
 }
 
 uint64_t sequential_outline(struct bytes type, int64_t expire_ms, struct bytes string)
 {
     if (bytes_equal(type, BYTES("none"))) return 0;
     if (!string.size || string.size > OUTLINE_STRING_MAX) string = BYTES("");
-    return hash64(string, hash64(type, (uint64_t)expire_ms)) | 1;
+    return hash64(string, hash64_numbered(type, (uint64_t)expire_ms)) | 1;
 }
 
 /* Returns the text of a command's reply, which is stored in `reply`. */

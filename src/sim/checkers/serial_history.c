@@ -39,7 +39,7 @@ uint64_t serial_history_now(struct serial_history *h)
 /* The client's node replaces the payload of RESTORE. */
 uint64_t serial_fingerprint(const struct command *c, const struct cmd_args *a)
 {
-    uint64_t hash = a->count;
+    uint64_t hash = hash_mix(a->count);
     for (uint32_t i = 0; i < a->count; i++)
         if (c->kind != CMD_IS_RESTORE || i != 3) hash = hash64(a->v[i], hash);
     return hash;
@@ -287,6 +287,16 @@ static void on_refusal(struct serial_history *h, const struct node_evaluation *e
                  e->group);
 }
 
+static void on_watch(struct serial_history *h, const struct node_evaluation *e)
+{
+    for (uint32_t i = 2; e->db == SERIAL_DB && i < e->args->count; i++) {
+        struct serial_event *event = event_new(h, EVENT_WATCH);
+        event->at = circumstances_of(e);
+        event->key = buf_copy(e->args->v[i]);
+        event->db = e->db;
+    }
+}
+
 void serial_history_on_evaluation(struct serial_history *h, const struct node_evaluation *e)
 {
     if (!h) return;
@@ -294,6 +304,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (e->site == EVALUATION_AT_COORDINATOR) return on_coordinator_run(h, e);
     if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
     if (on_participant_step(h, e)) return;
+    if (e->command && e->command->fn == multi_watch) on_watch(h, e);
     struct serial_request *r = request_of(h, e);
     if (!r) return on_deletions(h, e, true);
     if (r->kind == SERIAL_MULTI) on_deletions(h, e, false); /* it also reads its watched keys */
