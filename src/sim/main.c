@@ -349,7 +349,7 @@ static int simulate(int argc, char **argv)
     const struct option table[] = {
         {"seed", OPTION_NUMBER, &s.seed, 0, UINT64_MAX / 2, NULL, "S",
          "seed to run, or the first seed of --seeds (default 1)", NULL},
-        {"seeds", OPTION_NUMBER, &s.seeds, 1, 1000000000, NULL, "N", "run N consecutive seeds",
+        {"seeds", OPTION_NUMBER, &s.seeds, 1, 1000000000, NULL, "N", "run N consecutive seeds.",
          NULL},
         {"ticks", OPTION_NUMBER, &s.ticks, 100, 10000000, NULL, "MS",
          "length of the fault phase in virtual milliseconds (default: up to 20000).",
@@ -362,7 +362,7 @@ static int simulate(int argc, char **argv)
          "kinds, with constant splits and merges), replace (all kinds, with constant "
          "replacements of nodes), backup (all kinds, with continuous backup), follow (all kinds, "
          "with a live migration), feed (all kinds, with change feeds), or general (all kinds, with "
-         "the general workload alone)",
+         "only the general and register workloads)",
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "
