@@ -274,7 +274,8 @@ static bool has_replica(struct bytes config, uint16_t replica)
     return false;
 }
 
-/* The parent's leader knows that both halves exist, so its node campaigns first for the child. */
+/* The parent's leader knows that both halves exist, so its node campaigns first for the child. If
+ * it has just handed over, its successor may have created the child before it was the leader. */
 void replica_on_split_child(void *ctx, struct shard *s, const struct shard_record *child)
 {
     struct group *parent = ctx;
@@ -303,7 +304,9 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     wake_predecessors(g);
     /* the child has the same suspect data */
     if (parent->rebuild.suspect) group_rebuild(g, parent->rebuild.reason);
-    if (parent->leading) group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
+    bool proposed = paxos_ballot_replica(child->config_id.origin) == child->replica;
+    if (parent->leading || (proposed && !MUTANT(split_child_awaits_timeout)))
+        group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_send_state_now(n);
     groups_update_routes(n);
     trace_line("group %u: created by a split of group %u", g->id, parent->id);
