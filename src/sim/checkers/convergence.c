@@ -268,6 +268,15 @@ static bool replica_converged(struct convergence *t, const struct ring_group *ro
     return true;
 }
 
+/* A move removes no replica while one of its targets is down, until that node is declared dead. */
+static bool waits_for_down_node(const struct convergence *t, const struct ring_group *r)
+{
+    for (int i = 0; i < r->target_count; i++)
+        if (state_of(t, r->target[i]) == RING_NODE_DOWN && may_keep_replicas(t, r->target[i]))
+            return true;
+    return false;
+}
+
 static bool group_converged(struct convergence *t, uint32_t g)
 {
     struct ring_row row;
@@ -276,7 +285,8 @@ static bool group_converged(struct convergence *t, uint32_t g)
     if (!node_ring_row(t->map, RING_ROW_GROUP, t->s->group_id[g], &row)) return true;
     const struct ring_group *r = &row.group;
     if (ring_is_merged_away(r)) return true;
-    if (ring_group_is_changing(r))
+    bool waits = waits_for_down_node(t, r);
+    if (ring_group_is_changing(r) && !waits)
         return NOT_CONVERGED(t,
                              "group %u is still changing (state %u, %u move targets, split child "
                              "%u, merging in group %u, merge state %u, sealed at %" PRIu64 ")",
@@ -287,7 +297,7 @@ static bool group_converged(struct convergence *t, uint32_t g)
                              "group %u: its configuration is from position %" PRIu64
                              ", but the cluster map has position %" PRIu64,
                              g, position, r->config_position);
-    if (t->enough && c->count != t->settings.replicas)
+    if (t->enough && !waits && c->count != t->settings.replicas)
         return NOT_CONVERGED(
             t, "group %u has %u members, but the replication factor is %u and %u nodes are serving",
             g, c->count, t->settings.replicas, t->serving);

@@ -6,6 +6,7 @@
 #include "sim/checkers/serial_history.h"
 #include "sim/workloads/general_copies.h"
 #include "sim/workloads/grammar.h"
+#include "sim/workloads/overload.h"
 #include "sim/workloads/reply.h"
 
 #include <ctype.h>
@@ -50,7 +51,6 @@ struct general {
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
     uint32_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
-    uint32_t busy;            /* the bit set of the clients that wait for any other reply */
     /* Each run has its own mix. These are the chances in percent. */
     uint32_t pipelines, multis, begins, tokens;
     enum focus focus;
@@ -269,11 +269,10 @@ static void put_interactive(struct general *w, struct sim_client *c)
     c->pause_ns = draw(w, 1, 300) * MILLISECOND;
 }
 
-/* The final reads follow all other requests, so they also wait for each transaction's decision. */
 static bool put_final_read(struct general *w, struct sim_client *c)
 {
     uint32_t due = w->unread & ~w->reading;
-    if (!due || w->busy) return false;
+    if (!due) return false;
     uint32_t index = (uint32_t)__builtin_ctz(due);
     struct serial_request *r = serial_request_new(w->history, SERIAL_SINGLE);
     struct buf key = {0}, id = {0};
@@ -310,7 +309,6 @@ static bool next_request(void *ctx, struct sim_client *c)
     w->pipeline[c->id].final_read = 0;
     w->pipeline[c->id].began_at = world_now(w->pool.s->w);
     if (w->quiet) return put_final_read(w, c);
-    w->busy |= 1u << c->id;
     if (w->policy && c->id == 0)
         put_limit(w, c);
     else
@@ -349,6 +347,8 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
     bool overtaken = c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
+    /* A queue limit of a few ms is an overload even without the overload workload. */
+    if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) return;
     SIM_COUNT(s, general_healthy);
     if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && (!retries || overtaken)))
         return;
@@ -367,12 +367,13 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct serial_request *r = p->request[c->current];
     struct buf error = {0};
     bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
-    if (c->current + 1 == c->requests) w->busy &= ~(1u << c->id);
     if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
     check_healthy(w, c, r, how, raw);
     on_send(w, c, c->current); /* the connection may have closed before the request was sent */
     if (how == OUTCOME_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
-    serial_attempt_end(w->history, p->attempt[c->current], how,
+    /* The run may end between such a reply and the decision of its transaction. */
+    bool is_late = w->final && !p->final_read && r->writes && how == OUTCOME_DONE;
+    serial_attempt_end(w->history, p->attempt[c->current], is_late ? OUTCOME_UNKNOWN : how,
                        error.size ? buf_bytes(&error) : raw);
     buf_deinit(&error);
     if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
