@@ -282,4 +282,44 @@ TEST(a_pending_split_does_not_stop_transactions_while_another_group_is_down)
     cluster_deinit(&c);
 }
 
+/* The leader's disk is slow, so it creates the child last, and after it has handed over. */
+TEST(a_split_child_gets_a_leader_at_once_although_the_parent_is_handed_over)
+{
+    for (uint64_t wait_ms = 0; wait_ms < 300; wait_ms += 20) {
+        struct cluster c;
+        cluster_init(&c, 3, 2, 3);
+        cluster_run(&c, 2000);
+        uint32_t leader = cluster_leader(&c, 1), other = cluster_other(&c, 1);
+        struct client *admin = client_open(&c, other), *k = client_open(&c, other);
+        world_disk(c.w, leader)->write_ns = 30 * MILLISECOND;
+        client_check(admin, "SYNOD GROUP SPLIT 1", ":2\r\n");
+        cluster_run(&c, wait_ms);
+        cluster_resign(&c, leader);
+        cluster_run(&c, 100);
+        uint64_t began = world_now(c.w);
+        client_check(k, "GET a", "$-1\r\n");
+        assert_true(world_now(c.w) - began < 100 * MILLISECOND);
+        cluster_deinit(&c);
+    }
+}
+
+/* The script waits for a lock in group 1, and then for group 2, which has no majority. */
+TEST(a_script_keeps_its_deadline_when_it_becomes_a_transaction)
+{
+    struct cluster c;
+    cluster_init(&c, 5, 5, 3);
+    cluster_kill(&c, 3), cluster_kill(&c, 4);
+    cluster_run(&c, 4000);
+    struct client *holder = client_open(&c, 1), *k = client_open(&c, 1);
+    client_check(holder, "BEGIN", "+OK\r\n");
+    client_check(holder, "SET b 1", "+OK\r\n");
+    client_sendf(k, "EVAL \"redis.call('INCR','b') return redis.call('GET','c')\" 1 b");
+    cluster_run(&c, 6000);
+    assert_non_null(k->conn);
+    client_check(holder, "ROLLBACK", "+OK\r\n");
+    cluster_run(&c, 4500);
+    assert_null(k->conn); /* a script's timeout closes its connection */
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

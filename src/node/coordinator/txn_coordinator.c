@@ -770,7 +770,10 @@ void txn_from_request(struct request *r)
     r->sent = false;
     r->order.after_replies = r->order.publisher.epoch > 0; /* its messages get another sender */
     if (r->client && !r->client->pipeline_blocker) client_block_pipeline(r->client, r);
-    (void)begin_with(r, traced);
+    uint64_t deadline = r->deadline; /* the time that it has already waited counts */
+    struct transaction *t = begin_with(r, traced);
+    if (deadline < t->deadline && !MUTANT(returned_script_restarts_deadline))
+        t->deadline = deadline;
 }
 
 bool txn_is_queued(const struct request *r)
