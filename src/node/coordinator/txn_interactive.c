@@ -358,6 +358,7 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
     }
     struct view *v = s->t->view;
     v->reply = NULL;
+    v->work_max = UINT64_MAX; /* the last command's limit would stop the deletion of expired data */
     node_prepare_view(s->t->node, s->client->user_id, v);
     if (MUTANT(rollback_revives_expired))
         view_rewind(v, s->savepoint[i - 1].mark);
