@@ -19,6 +19,7 @@
 #include "node/core/evaluation.h"
 #include "node/replica/hot_session.h"
 #include "base/mutant.h"
+#include "redis/command/multi.h"
 #include "redis/command/notify.h"
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
@@ -296,6 +297,11 @@ static void done(void *ctx)
         offload_free(r);
         credit_request(r);
         return;
+    }
+    /* A split has separated the keys since the request was routed. */
+    if (a->view.refused == VIEW_CROSS_GROUP && multi_accepts(r->command)) {
+        offload_free(r);
+        return request_become_cross_group(r);
     }
     buf_clear(&r->reply);
     if (a->job.over_budget || a->failed || a->view.refused) {
