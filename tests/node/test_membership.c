@@ -387,6 +387,34 @@ TEST(a_merge_is_cancelled_while_a_member_is_down)
 
 /* A member that is down from the seal onwards misses the merge, and the log may no longer have
  * those entries. It drops its replica of the absorbed group and catches up by snapshot. */
+/* Node 3's replica of group 1 has the same slots before and after its snapshot. */
+TEST(a_replica_that_misses_a_merge_and_a_split_at_the_same_slot_is_replaced)
+{
+    struct cluster c;
+    cluster_init_small(&c, 3, 3, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    uint16_t slot = row_of(&c, 0, 2).slot_lo;
+    fill(k, 0, 20);
+    merge(k);
+    for (int i = 0; i < 200 && !row_of(&c, 0, 2).sealed; i++) cluster_run(&c, 5);
+    cluster_kill(&c, 2);
+    for (int i = 0; i < 200 && row_of(&c, 0, 1).slot_hi != SLOT_COUNT; i++) cluster_run(&c, 50);
+    cluster_run(&c, 2000);
+    client_sendf(k, "SYNOD GROUP SPLIT 1 %u", slot);
+    client_expect(k, ":16386\r\n"); /* the next id at the position of group 2 */
+    for (int i = 0; i < 2000; i += 100) {
+        fill(k, i, 100);
+        cluster_run(&c, 200);
+    }
+
+    cluster_start(&c, 2);
+
+    await_replica(&c, 2, 16386, true);
+    expect_all(k, 2000);
+    cluster_deinit(&c);
+}
+
 TEST(a_replica_that_misses_a_merge_catches_up_by_snapshot)
 {
     struct cluster c;

@@ -416,20 +416,24 @@ static void remove_replica(struct group *g)
 }
 
 /* Returns true if the local replica of the left neighbour has yet to apply the merge with this
- * group. */
-static bool is_merge_pending(const struct group *g)
+ * group. Its slots do not prove that, because a snapshot may have taken it past the merge and past
+ * a later split at the same slot. It has passed the merge if it is as current as the cluster map.
+ */
+static bool is_merge_pending(struct group *g)
 {
+    uint64_t now = g->node->now, *seen_at = &g->lifecycle.merge_seen_at;
+    if (!*seen_at) *seen_at = now;
     for (uint32_t i = 0; i < g->node->group_count; i++) {
-        const struct group *left = g->node->group[i];
+        struct group *left = g->node->group[i];
         if (left->px && left->shard && left->slot_hi == g->slot_lo && !paxos_installing(left->px))
-            return true;
+            return group_staleness(left) >= now - *seen_at || MUTANT(merged_replica_stays);
     }
     return false;
 }
 
 /* Returns true if the group has removed this replica. The map follows the group's own log and may
  * lag, so it counts only if it is not behind this replica. */
-static bool is_removed(const struct group *g)
+static bool is_removed(struct group *g)
 {
     if (MUTANT(drop_before_map)) {
         for (int i = 0; i < g->config.count; i++)

@@ -25,6 +25,7 @@ struct group_lifecycle {
      * index of the merge in that group's log (merge.c). */
     struct group *merged_into;
     uint64_t merged_at;
+    uint64_t merge_seen_at; /* when this replica found that the map shows it as merged; 0: never */
 };
 
 /* Whether the local replica's data is unreliable and must be replaced from a peer (rebuild.c). */
