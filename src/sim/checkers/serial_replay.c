@@ -251,6 +251,22 @@ static bool may_count_expired_key(const struct replay *p, const struct serial_re
     return lingers;
 }
 
+/* As in Redis, a hash whose fields have all expired exists until a write or the leader deletes it.
+ */
+static bool deletes_emptied_hash(struct replay *p, const struct view *v)
+{
+    struct effect e;
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        if (e.op != EFFECT_DEL || !keys_is_meta(e.key)) continue;
+        const struct tracked_key *k =
+            key_find(p, keys_meta_db(e.key), keys_suffix(e.key, KEYS_META_HEAD));
+        if (k && k->state.fields_expire &&
+            (k->state.expire_ms < 0 || k->state.expire_ms >= v->now_ms))
+            return true;
+    }
+    return false;
+}
+
 /* An evaluation without writes counts only if it explains a reply, because a deposed leader or a
  * transaction without locks may have made it. It cannot explain a request that must write. If it
  * explains a read, the model deletes what the read found expired, even if the server did not (G9).
@@ -277,7 +293,7 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     check_watch(p, a, e);
     if (r->has_token && !r->completed)
         r->completed = true, r->completion = buf_copy(buf_bytes(&p->reply));
-    if (e->wrote || !r->writes) commit(p, v, e);
+    if (e->wrote || (!r->writes && !deletes_emptied_hash(p, v))) commit(p, v, e);
     SIM_COUNT(p->h->s, general_replayed);
 }
 
@@ -373,11 +389,23 @@ static void check_keyspace(struct replay *p, const struct serial_attempt *a)
 
 /* ---- replies ---- */
 
+/* A coordinator reports no evaluation of a command after BEGIN that it rejects. */
+static bool has_only_rejected_commands(const struct serial_attempt *a)
+{
+    const struct serial_request *r = a->request;
+    struct bytes got[SERIAL_STEPS_MAX];
+    bool rejected = r->kind == SERIAL_BEGIN && reply_items(buf_bytes(&a->reply), got, r->steps);
+    for (uint32_t i = 0; rejected && i < r->steps; i++)
+        rejected = !r->step[i].command->fn || reply_find(got[i], "nothing was changed").data;
+    return rejected;
+}
+
 /* Returns true if the client's node may send this reply without an evaluation: a watched key
  * has changed, the request exceeds a limit, or its arguments are invalid regardless of the data. */
 static bool is_early_reply(struct replay *p, struct serial_attempt *a)
 {
     struct bytes reply = buf_bytes(&a->reply);
+    if (has_only_rejected_commands(a)) return true;
     if (!reply_is_error(reply))
         return is_watched(a) && !a->request->has_token && bytes_equal(reply, BYTES("*-1\r\n"));
     if (reply_find(reply, "nothing was changed").data) return true;

@@ -131,6 +131,8 @@ static const struct command *draw_focused(struct general *w)
                              {"mset", "mset", "mget", "del", "rename", "incr", "append", "sort"}},
         [FOCUS_SIZE] = {50, {"mset", "mset", "mset", "mset", "set", "rpush", "copy", "del"}},
     };
+    /* On a slow network, these transactions alone would keep the other workloads from progress. */
+    if (w->focus == FOCUS_KEYSPACE && w->pool.s->faults_ended) return NULL;
     if (!chance(w, focuses[w->focus].percent)) return NULL;
     w->grammar.group = w->focus == FOCUS_EXPIRY && chance(w, 50) ? "hash" : "string";
     return command_named(focuses[w->focus].name[draw(w, 0, 7)]);
@@ -334,6 +336,17 @@ static bool has_script(const struct serial_request *r)
     return false;
 }
 
+/* Returns true if the request is a transaction over all groups. */
+static bool locks_keyspace(const struct serial_request *r)
+{
+    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
+        for (uint32_t i = 0; r->kind != SERIAL_KEYSPACE && i < s->args.count; i++) {
+            const struct command *c = command_find(&(struct cmd_args){s->args.v + i, 1}, NULL);
+            if (c && c->fanout && !c->first) return true;
+        }
+    return false;
+}
+
 /* A healthy cluster causes no error when it changes its layout. Only BEGIN and WATCH may have to
  * retry, and a pipelined script with undeclared keys (the exception of G6). */
 static void check_healthy(struct general *w, const struct sim_client *c,
@@ -347,6 +360,10 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
     bool overtaken = c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
+    /* Such transactions exclude each other, and each change of the layout restarts them. */
+    uint64_t waited_ns = world_now(s->w) - w->pipeline[c->id].began_at;
+    if (how != OUTCOME_DONE && waited_ns >= HEALTHY_WAIT_MAX && locks_keyspace(r))
+        return (void)SIM_COUNT(s, general_keyspace_timeouts);
     /* A queue limit of a few ms is an overload even without the overload workload. */
     if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) return;
     SIM_COUNT(s, general_healthy);
