@@ -167,7 +167,7 @@ struct sim_options {
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
     X(general_feeds_complete) X(general_dump_bytes)                                                \
-    X(general_deletions) X(general_healthy) X(general_keyspace_timeouts)                                                        \
+    X(general_deletions) X(general_healthy) X(general_keyspace_timeouts)                           \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
     X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \
