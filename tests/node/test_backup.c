@@ -304,6 +304,27 @@ TEST(splits_and_merges_do_not_wait_for_a_dead_store_and_lose_nothing)
     stop(&t);
 }
 
+/* Returns a coordinator with two cursors, to which node `n` has just offered one log. */
+static struct backup_coordinator *fake_coordinator_new(struct node *n,
+                                                       const struct log_cursor *cursors,
+                                                       const struct log_offer *offer)
+{
+    struct backup_coordinator *c = mem_zalloc(sizeof *c);
+    c->backup = n->backup;
+    buf_append(&c->view.cursors, cursors, 2 * sizeof *cursors);
+    struct uploader *u = assign_uploader(c, n->identity.node);
+    buf_append(&u->report.offers, offer, sizeof *offer);
+    u->reported_at = n->now;
+    return c;
+}
+
+static void fake_coordinator_free(struct backup_coordinator *c)
+{
+    buf_deinit(&assign_uploader(c, c->backup->node->identity.node)->report.offers);
+    buf_deinit(&c->view.cursors);
+    mem_free(c);
+}
+
 /* Group 2 is archived up to its SEAL. The MERGE is in group 1's log, which no node can upload. */
 TEST(a_merge_that_waits_for_the_store_is_not_taken_for_a_lost_log)
 {
@@ -314,22 +335,16 @@ TEST(a_merge_that_waits_for_the_store_is_not_taken_for_a_lost_log)
     const struct log_offer merged = {.end = {0, SLOT_COUNT, 1, {.position = 15}, 2000}, .first = 1};
     start(&t, 3, 2, 3);
     struct node *n = node_of(&t);
-    struct backup_coordinator *c = mem_zalloc(sizeof *c);
-    c->backup = n->backup;
-    buf_append(&c->view.cursors, cursors, sizeof cursors);
-    struct uploader *u = assign_uploader(c, n->identity.node);
-    buf_append(&u->report.offers, &merged, sizeof merged);
+    struct backup_coordinator *c = fake_coordinator_new(n, cursors, &merged);
 
     for (int round = 0; round < 40; round++) {
         cluster_run(&t.c, 200);
-        u->reported_at = n->now;
+        assign_uploader(c, n->identity.node)->reported_at = n->now;
         assign_logs(c, &starts);
     }
     assert_int_equal(starts.size, 0);
 
-    buf_deinit(&u->report.offers);
-    buf_deinit(&c->view.cursors);
-    mem_free(c);
+    fake_coordinator_free(c);
     stop(&t);
 }
 
@@ -342,12 +357,7 @@ TEST(a_log_that_starts_after_a_merge_also_starts_for_the_absorbed_slots)
     const struct log_offer merged = {.end = {0, SLOT_COUNT, 1, {.position = 15}, 2000}, .first = 1};
     start(&t, 3, 2, 3);
     struct node *n = node_of(&t);
-    struct backup_coordinator *c = mem_zalloc(sizeof *c);
-    c->backup = n->backup;
-    buf_append(&c->view.cursors, cursors, sizeof cursors);
-    struct uploader *u = assign_uploader(c, n->identity.node);
-    buf_append(&u->report.offers, &merged, sizeof merged);
-    u->reported_at = n->now;
+    struct backup_coordinator *c = fake_coordinator_new(n, cursors, &merged);
 
     assign_logs(c, &starts);
 
@@ -355,9 +365,7 @@ TEST(a_log_that_starts_after_a_merge_also_starts_for_the_absorbed_slots)
     const struct piece *absorbed = &ARRAY_AT(starts, struct piece)[1];
     assert_true(absorbed->slot_lo == 100 && absorbed->group == 1 && absorbed->to_ts == 2000);
     buf_deinit(&starts);
-    buf_deinit(&u->report.offers);
-    buf_deinit(&c->view.cursors);
-    mem_free(c);
+    fake_coordinator_free(c);
     stop(&t);
 }
 
