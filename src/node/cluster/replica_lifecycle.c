@@ -274,8 +274,9 @@ static bool has_replica(struct bytes config, uint16_t replica)
     return false;
 }
 
-/* The parent's leader knows that both halves exist, so its node campaigns first for the child. If
- * it has just handed over, its successor may have created the child before it was the leader. */
+/* The parent's leader knows that both halves exist, so its node campaigns first for the child. The
+ * node that proposed the split campaigns too: after a leader transfer, no node may be the parent's
+ * leader at the moment at which it creates the child. */
 void replica_on_split_child(void *ctx, struct shard *s, const struct shard_record *child)
 {
     struct group *parent = ctx;
