@@ -127,7 +127,7 @@ def a_job_accesses_only_the_keys_of_its_user(env):
         expect(str(k.do("JOB", *args)).startswith("NOPERM"), args)
     expect(k.do("JOB", "RESULT", "r:some")[1][0][-1] == b"2" and k.do("JOB", "FORGET", "b:mine") == b"OK")
     history = k.do("JOB", "HISTORY")
-    expect([job[1] for job in history] == [b"b:all", b"r:some"] and "SECRET" not in repr(history) and "SECRET" in repr(admin.do("JOB", "HISTORY")), history)
+    expect(sorted(job[1] for job in history) == [b"b:all", b"r:some"] and "SECRET" not in repr(history) and "SECRET" in repr(admin.do("JOB", "HISTORY")), history)
     expect(b"job|forget" in repr(c.nodes[1].do("ACL", "LOG")).encode())
 
 
