@@ -226,6 +226,29 @@ TEST(resent_commands_do_not_pass_a_command_whose_keys_a_split_has_separated)
     (void)run_long_pipeline(SPLIT, "SET {a} 1000\r\nMSET {d} 1 {a} 0", "IDEMPOTENT t", " INCR {a}");
 }
 
+/* The SET goes to group 2, which returns it if the merge has begun. The script goes to group 1, and
+ * waits there for a lock until its undeclared key is in that group too. */
+TEST(a_merge_does_not_let_a_script_pass_an_earlier_write_of_its_undeclared_key)
+{
+    for (uint64_t wait_ms = 0; wait_ms < 200; wait_ms += 20) {
+        struct cluster c;
+        cluster_init(&c, 3, 3, 3);
+        cluster_run(&c, 4000);
+        uint32_t own = cluster_leader(&c, 0);
+        struct client *holder = client_open(&c, own), *k = client_open(&c, own);
+        for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 25 * MILLISECOND;
+        client_sendf(client_open(&c, own), "SYNOD GROUP MERGE 1");
+        cluster_run(&c, wait_ms);
+        client_sendf(holder, "BEGIN\r\nSET c 1");
+        cluster_run(&c, 5);
+        client_sendf(k, "SET a new\r\nEVAL \"return redis.call('MGET', 'c', 'a')[2]\" 1 c");
+        cluster_run(&c, 1000);
+        client_sendf(holder, "ROLLBACK");
+        client_expect(k, "+OK\r\n$3\r\nnew\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 /* DBSIZE stops the parser, so the other commands are read after the leaders have changed. */
 TEST(the_unread_part_of_a_pipeline_shares_commits_after_a_change)
 {

@@ -232,7 +232,8 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
         return true;
     }
     const struct group *only = t->eval.at_leader.group;
-    if (only && t->node->slot_group[node_slot(t->node, key)] != only->id) {
+    if (only && (t->node->slot_group[node_slot(t->node, key)] != only->id ||
+                 order_is_outgrown(t->r, only))) {
         view_refuse(v, VIEW_CROSS_GROUP);
         return false;
     }

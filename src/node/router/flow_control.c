@@ -13,6 +13,7 @@
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/hash.h"
+#include "redis/command/script.h"
 
 #define PEER_CREDIT_MAX  (8u << 20) /* bytes; a single reply may exceed it */
 #define BUSY_PEER_CREDIT 4096u      /* for a peer whose connection backlog exceeds IO_OUT_HIGH */
@@ -264,4 +265,23 @@ bool order_fence_stops(const struct request *r)
     else
         fence_put(r->node, key_of(r), r->origin.id);
     return r->origin.id >= next_id;
+}
+
+/* ---- keeping undeclared keys in order across a merge ---- */
+
+uint16_t order_slot_end(const struct request *r, const struct group *g)
+{
+    const struct client *c = r->client;
+    if (!c || !r->keyed || r->seq == c->replies.seq || c->requests.count < 2) return 0;
+    if (!script_is_contained_in(r->command, &r->args) &&
+        !route_has_key_pattern(r->command, &r->args))
+        return 0;
+    /* Either the local replica or the cluster map may lag. Too low a slot costs only a resend. */
+    uint16_t end = g->slot_hi < g->row.slot_hi ? g->slot_hi : g->row.slot_hi;
+    return end > r->slot ? end : r->slot + 1;
+}
+
+bool order_is_outgrown(const struct request *r, const struct group *g)
+{
+    return r->order.slot_end && g->slot_hi > r->order.slot_end && !MUTANT(merge_lets_script_pass);
 }

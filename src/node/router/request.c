@@ -9,7 +9,8 @@
  * - Commands that return after a leader change are resent together (resend_pipeline), but only
  *   after all of the client's commands in flight to that group have returned.
  * - A leader that returns a command because its keys are in other groups also returns the client's
- *   commands behind it (order_fence_set). */
+ *   commands behind it (order_fence_set).
+ * - A leader returns a script that a merge has put ahead of earlier commands (order_slot_end). */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -784,7 +785,9 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    if (n->router.order_fences.count && order_fence_stops(r)) {
+    bool outgrown = order_is_outgrown(r, g);
+    if (outgrown) order_fence_set(r);
+    if (outgrown || (n->router.order_fences.count && order_fence_stops(r))) {
         request_fail(r, WIRE_FENCED);
         return ATTEMPT_FINISHED;
     }
@@ -870,11 +873,12 @@ bool request_forward(struct request *r, struct group *g)
     if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
     key_wait_set_age(r);
 
+    uint16_t slot_hi = r->slot_hi ? r->slot_hi : order_slot_end(r, g);
     struct wire_command w = {.id = r->id,
                              .client = request_order_id(r),
                              .group = g->id,
-                             .slot_lo = r->slot_hi ? r->slot : 0,
-                             .slot_hi = r->slot_hi,
+                             .slot_lo = slot_hi ? r->slot : 0,
+                             .slot_hi = slot_hi,
                              .version = r->version,
                              .db = r->db,
                              .user_id = MUTANT(user_id_lost) ? 0 : r->user_id,
@@ -1244,6 +1248,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->keyed = slot >= 0 || w->slot_hi;
     r->slot = slot >= 0 ? (uint16_t)slot : w->slot_lo;
     r->slot_hi = slot >= 0 ? 0 : w->slot_hi;
+    r->order.slot_end = slot >= 0 ? w->slot_hi : 0;
     if (waits) r->wait.replicas = wait_count(g, wait);
     if (waits) request_set_deadline(r, wait_deadline(n, timeout));
     r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;

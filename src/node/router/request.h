@@ -320,6 +320,14 @@ void order_fence_set(const struct request *r);
  * The node may have become the leader by the time that the client's next command arrives. */
 void order_fence_set_rejected(struct peer *p, const struct wire_command *w);
 bool order_fence_stops(const struct request *r);
+/* Call when `r` is forwarded to `g`. If it may access undeclared keys, and its client has earlier
+ * commands in flight, returns the end of the group's slots as this node knows them; otherwise 0.
+ * Earlier commands for later slots went to other groups. After a merge, the leader could run `r` on
+ * their keys before they arrive. */
+uint16_t order_slot_end(const struct request *r, const struct group *g);
+/* At the leader, returns true if the group has grown beyond the request's order_slot_end. The
+ * request must then return to its client's node, which resends it after the earlier commands. */
+bool order_is_outgrown(const struct request *r, const struct group *g);
 
 /* ---- fanout.c ---- */
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a);

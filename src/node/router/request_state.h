@@ -96,6 +96,7 @@ struct request_order {
     /* On the client's node: the request starts only when all earlier replies are sent, because it
      * may publish messages (publish_order.c). */
     bool after_replies;
+    uint16_t slot_end;          /* on the leader's node: see order_slot_end; 0 if it has none */
     struct publisher publisher; /* the request's place among its client's messages */
     struct list followers;      /* for ORDER_HEAD: the later requests, oldest first */
 };

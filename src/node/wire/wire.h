@@ -125,8 +125,10 @@ struct wire_command {
     uint64_t id;      /* chosen by the sender, and repeated in the reply */
     uint64_t client;  /* commands with the same value run in arrival order */
     uint32_t group;
-    uint16_t slot_lo, slot_hi; /* a fan-out child covers [slot_lo, slot_hi); else 0, 0 */
-    uint8_t version;           /* RESP version */
+    /* A fan-out child covers [slot_lo, slot_hi). For a command with keys, slot_hi is the result of
+     * order_slot_end. Both are 0 if they do not apply. */
+    uint16_t slot_lo, slot_hi;
+    uint8_t version; /* RESP version */
     uint8_t db;
     bool traced;
     bool no_touch;              /* CLIENT NO-TOUCH; since cluster version 4 */
