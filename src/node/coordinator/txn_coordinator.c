@@ -390,6 +390,23 @@ static void fail_with_error(struct transaction *t, const char *text)
     transaction_reply(t);
 }
 
+static bool lacks_leader(const struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->parts; i++) {
+        const struct group *g = group_find(t->node, t->part[i].group);
+        if (g && !group_leader_is_reachable(g)) return true;
+    }
+    return false;
+}
+
+/* Returns true if the attempt has blocked all writers of some groups, and the next one would
+ * probably fail too. That is not so if a split, a merge or a new leader has ended it. */
+static bool scan_is_obstructed(const struct transaction *t)
+{
+    if (!t->parts || !t->part[0].scans) return false;
+    return t->tried_epoch == t->node->leader_epoch || lacks_leader(t);
+}
+
 /* Starts another attempt with the same age, after a random back-off. */
 static struct transaction *start_retry(struct transaction *t)
 {
@@ -397,7 +414,7 @@ static struct transaction *start_retry(struct transaction *t)
     struct transaction *next = transaction_new(n, t->r);
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
-    if (t->parts && t->part[0].scans) wait += SCAN_BACKOFF_FACTOR * (n->now - t->tried_at) / MS;
+    if (scan_is_obstructed(t)) wait += SCAN_BACKOFF_FACTOR * (n->now - t->tried_at) / MS;
     transaction_script_end(t);
     t->r = NULL;
     if (t->trace) txn_trace_retry(t, next);
@@ -417,15 +434,6 @@ static struct transaction *start_retry(struct transaction *t)
     next->begin_at =
         n->now + prng_below(&n->random, (wait < BACKOFF_MS_MAX ? wait : BACKOFF_MS_MAX) * MS) + 1;
     return next;
-}
-
-static bool lacks_leader(const struct transaction *t)
-{
-    for (uint32_t i = 0; i < t->parts; i++) {
-        const struct group *g = group_find(t->node, t->part[i].group);
-        if (g && !group_leader_is_reachable(g)) return true;
-    }
-    return false;
 }
 
 /* Returns the error for a transaction that was aborted at its deadline, and counts the cause. */
@@ -628,6 +636,7 @@ void transaction_begin(struct transaction *t)
     ASSERT(!t->over && !t->view && !t->machine.outstanding);
     t->begun = true;
     t->tried_at = t->node->now;
+    t->tried_epoch = t->node->leader_epoch;
     t->r->fanout.begun = true;
     if (t->r->abandoned) {
         t->over = true;

@@ -178,6 +178,7 @@ struct transaction {
     struct request *r;
     struct txn_id id;
     uint64_t start, began_at, tried_at, deadline, begin_at, resend_at;
+    uint64_t tried_epoch; /* node->leader_epoch at tried_at */
     /* A second deadline in ns, set when two-phase commit first sends PREPARE. The transaction times
      * out at the later of its two deadlines, so that a commit that starts late can still finish. */
     uint64_t commit_until;

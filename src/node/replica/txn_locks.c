@@ -8,8 +8,8 @@
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
-#define SCAN_LOCK_TIMEOUT                                                                          \
-    (200 * MS) /* for all keys of a group; other groups' writers wait meanwhile */
+#define SCAN_WAIT_MIN      (200 * MS) /* see scan_gives_up */
+#define SCAN_WAIT_MAX      (2000 * MS)
 #define TXN_PAUSE_DURATION (500 * MS)
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
 #define COMMIT_STUCK_AFTER (1000 * MS)  /* a commit takes a few log writes */
@@ -67,6 +67,25 @@ static void pause_younger(struct group *g, uint64_t age, bool has)
     if (g->node->now < g->txn_pause.until && g->txn_pause.age < age) return;
     g->txn_pause.age = age;
     g->txn_pause.until = has ? 0 : g->node->now + TXN_PAUSE_DURATION;
+}
+
+/* Returns the time by which a transaction that makes progress has moved on. */
+static uint64_t overdue_at(const struct lock_owner *o)
+{
+    return (o->committing_at > o->began_at ? o->committing_at : o->began_at) + COMMIT_STUCK_AFTER;
+}
+
+/* Returns true if a LOCK for all keys of the group must stop waiting, because its transaction
+ * blocks the writers of other groups meanwhile. It waits longer for locks that were taken recently.
+ * They are about to be released, which takes several round trips between the nodes. */
+static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at)
+{
+    uint64_t until = arrived_at + SCAN_WAIT_MAX;
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next)
+        if (!txn_equal(o->id, id) && overdue_at(o) < until) until = overdue_at(o);
+    if (until < arrived_at + SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
+        until = arrived_at + SCAN_WAIT_MIN;
+    return group_due(g, until);
 }
 
 static bool is_paused(struct group *g, uint64_t age)
@@ -139,7 +158,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     bool may = admits_in_order(g, cmd, a, claim);
     if (may) group_mark_active(g);
     if (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5])) {
-        bool late = !may && group_due(g, arrived_at + SCAN_LOCK_TIMEOUT);
+        bool late = !may && scan_gives_up(g, id, arrived_at);
         pause_younger(g, txn_start(a), may || late);
         if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
         may |= late; /* the evaluation reports the abort to the coordinator */
@@ -169,11 +188,9 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
  * groups is down. Pausing other transactions would not end it. */
 static bool has_stuck_commit(const struct group *g)
 {
-    for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
-        uint64_t since = o->committing_at > o->began_at ? o->committing_at : o->began_at;
-        if (o->state != LOCK_OPEN && g->node->now - since >= COMMIT_STUCK_AFTER)
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next)
+        if (o->state != LOCK_OPEN && g->node->now >= overdue_at(o))
             return !MUTANT(drain_pauses_behind_stuck_commit);
-    }
     return false;
 }
 

@@ -39,6 +39,7 @@ struct pipeline {
     struct serial_attempt *attempt[SIM_PIPELINE_MAX];
     uint64_t began_at;
     uint32_t final_read; /* the index of the key plus 1, if the request is a final read */
+    bool cut_off;        /* the client has closed the connection after an allowed timeout */
 };
 
 struct general {
@@ -309,6 +310,7 @@ static bool next_request(void *ctx, struct sim_client *c)
 {
     struct general *w = ctx;
     w->pipeline[c->id].final_read = 0;
+    w->pipeline[c->id].cut_off = false;
     w->pipeline[c->id].began_at = world_now(w->pool.s->w);
     if (w->quiet) return put_final_read(w, c);
     if (w->policy && c->id == 0)
@@ -362,8 +364,12 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     bool overtaken = c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
     /* Such transactions exclude each other, and each change of the layout restarts them. */
     uint64_t waited_ns = world_now(s->w) - w->pipeline[c->id].began_at;
-    if (how != OUTCOME_DONE && waited_ns >= HEALTHY_WAIT_MAX && locks_keyspace(r))
+    struct pipeline *p = &w->pipeline[c->id];
+    if (how != OUTCOME_DONE && waited_ns >= HEALTHY_WAIT_MAX && locks_keyspace(r)) {
+        p->cut_off = !raw.size;
         return (void)SIM_COUNT(s, general_keyspace_timeouts);
+    }
+    if (p->cut_off && how != OUTCOME_DONE && !raw.size) return;
     /* A queue limit of a few ms is an overload even without the overload workload. */
     if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) return;
     SIM_COUNT(s, general_healthy);
