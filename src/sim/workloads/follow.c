@@ -244,8 +244,10 @@ static void on_status(struct follow_workload *w, struct sim_client *c, struct by
     if (reply_parse_next(&sources, &source) && reply_parse_next(&source, &field))
         (void)reply_parse_next(&source, &field);
     /* A START whose reply was lost has begun a new run after STOP, which has no checkpoints. */
-    if (w->phase == STOPPED && w->start_lost_at && reply_parse(item[3]).number > w->run)
-        return (void)(w->phase = FINISHED);
+    if (w->phase >= STOP_SENT && w->start_lost_at && reply_parse(item[3]).number > w->run) {
+        if (w->phase == STOPPED) w->phase = FINISHED;
+        return;
+    }
     f->position = number_in(field);
     if (f->position < f->applied_before || f->position > last_sent(w))
         return sim_fail(c->pool->s, SIM_ATOMICITY,
