@@ -1,5 +1,6 @@
 /* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
  * inspecting their state. */
+#include "node/core/evaluation.h"
 #include "ring/ring.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/members.h"
@@ -31,7 +32,11 @@ static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entr
 static void on_evaluation(void *ctx, const struct node_evaluation *e)
 {
     struct member *m = ctx;
-    if (!world_dead(m->s->w, m->host)) serial_history_on_evaluation(m->s->serial, e);
+    struct node_evaluation copy = *e;
+    /* A node with an erased disk repeats transaction ids. No group ever sees them, because the node
+     * cannot rejoin, but it still answers requests that need no group. */
+    if (m->damaged && !node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
+    if (!world_dead(m->s->w, m->host)) serial_history_on_evaluation(m->s->serial, &copy);
 }
 
 static void on_eviction(void *ctx, const struct node_eviction *key)
