@@ -15,8 +15,9 @@
 #define SHORT_PIPELINE_MAX 16
 #define TOKENS_KEPT        8 /* recent requests with a token, which may be repeated */
 #define DUMP_BYTES_MAX     4096
-#define LIMIT_BYTES        "20000"      /* maxmemory of the database, in runs with eviction */
-#define HEALTHY_WAIT_MAX   (8 * SECOND) /* for one reply in a run without faults */
+#define LIMIT_BYTES        "20000"            /* maxmemory of the database, in runs with eviction */
+#define SLOW_STEP_NS       (10 * MILLISECOND) /* one message and one disk write */
+#define HEALTHY_WAIT_MAX   (8 * SECOND)       /* for one reply in a run without faults */
 /* Reads a key in both databases. */
 #define FINAL_READ                                                                                 \
     "local r = {} for db = 6, 7 do redis.call('select', db) "                                      \
@@ -132,8 +133,11 @@ static const struct command *draw_focused(struct general *w)
                              {"mset", "mset", "mget", "del", "rename", "incr", "append", "sort"}},
         [FOCUS_SIZE] = {50, {"mset", "mset", "mset", "mset", "set", "rpush", "copy", "del"}},
     };
-    /* On a slow network, these transactions alone would keep the other workloads from progress. */
-    if (w->focus == FOCUS_KEYSPACE && w->pool.s->faults_ended) return NULL;
+    /* On a slow network, these transactions alone are an overload, above all if clients time out
+     * and send more. The checks of progress would then measure the length of the queue. */
+    const struct sim *s = w->pool.s;
+    bool piles_up = !s->fault_free && s->latency_ns + s->write_ns > SLOW_STEP_NS;
+    if (w->focus == FOCUS_KEYSPACE && (s->faults_ended || piles_up)) return NULL;
     if (!chance(w, focuses[w->focus].percent)) return NULL;
     w->grammar.group = w->focus == FOCUS_EXPIRY && chance(w, 50) ? "hash" : "string";
     return command_named(focuses[w->focus].name[draw(w, 0, 7)]);
@@ -435,6 +439,7 @@ struct general *general_new(struct sim *s)
     w->pipelines = draw(w, 0, 40), w->multis = draw(w, 5, 40);
     w->begins = draw(w, 0, 30), w->tokens = draw(w, 5, 40);
     w->focus = draw(w, 0, FOCUSES - 1);
+    world_log(s->w, s->clients_host, "general workload: focus %d", w->focus);
     if (w->focus == FOCUS_EXPIRY) w->begins += 30;
     if (w->focus == FOCUS_PIPELINES) w->pipelines += 30, w->multis /= 4;
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
