@@ -31,7 +31,7 @@ static const char usage[] =
 
 struct restore_args {
     struct backup_args backup;
-    bool if_empty;
+    bool if_empty, force;
     const char *to, *dir;
     uint64_t memory_mib;
     struct partial_options partial;
@@ -181,6 +181,9 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
          .help = "With --at, restore only this database. Default: all databases."},
         {"replace", OPTION_FLAG, &a->partial.replace,
          .help = "With --at, overwrite keys that exist. By default they are left unchanged."},
+        {"force", OPTION_FLAG, &a->force,
+         .help = "Restore even if the result may have less data than expected. Without it, such "
+                 "a restore explains the reason and fails."},
         {"memory", OPTION_NUMBER, &a->memory_mib, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
          .help =
