@@ -5,6 +5,7 @@ Usage: dumps.py SYNOD
 """
 import os
 import select
+import signal
 import socket
 import subprocess
 import sys
@@ -109,6 +110,68 @@ def export_and_import_move_keys_between_clusters_with_different_colocation_rules
     for key, items in lists.items():
         expect(target.execute("LRANGE", key, 0, -1) == items, key, "changed")
         expect(source.execute("CLUSTER", "KEYSLOT", key) != target.execute("CLUSTER", "KEYSLOT", key), key, "has the same slot in both clusters")
+
+
+def write_dump(path, *keys):
+    """Writes an RDB file without a checksum. A key is (name, type, items); a string has one item."""
+    def blob(data):
+        return b"\x80" + len(data).to_bytes(4, "big") + data
+    with open(path, "wb") as f:
+        f.write(b"REDIS0009")
+        for name, kind, items in keys:
+            code = ("string", "list", "set", None, "hash").index(kind)
+            count = b"\x80" + (len(items) // (2 if kind == "hash" else 1)).to_bytes(4, "big")
+            f.write(bytes([code]) + blob(name.encode()) + (count if code else b"") + b"".join(map(blob, items)))
+        f.write(b"\xff" + bytes(8))
+    return path
+
+
+def numbered(count, size):
+    return [b"%0*d" % (size, i) for i in range(count)]
+
+
+@scenario(limit=60, backends=("epoll",))
+def import_leaves_a_key_unchanged_that_appears_after_its_check(env):
+    """The dump has each name twice, so both versions find the key absent before either is written."""
+    c, keys = env.cluster(nodes=1, groups=2).up(), []
+    for kind, count in ("string", 1), ("list", 2), ("set", 2), ("hash", 2), ("list", 600), ("set", 600):
+        keys += [(f"{kind}:{count}", kind, [side + item for item in numbered(count, 500)]) for side in (b"a", b"b")]
+    done = synod(c, "import", write_dump(f"{env.dir}/twice.rdb", *keys))
+    expect("imported 6 keys" in done.stdout and "\n6 keys already existed" in done.stdout, done.stdout)
+    for name, kind, items in keys:
+        size = c.execute({"string": "EXISTS", "list": "LLEN", "set": "SCARD", "hash": "HLEN"}[kind], name)
+        expect(size == len(items) // (2 if kind == "hash" else 1) and c.execute("TTL", name) == -1, name, size)
+    expect(c.execute("DBSIZE") == 6, c.execute("KEYS", "*"))
+
+
+@scenario(limit=120, backends=("epoll",))
+def a_large_key_is_imported_whole_or_not_at_all(env):
+    c, items = env.cluster(nodes=1, groups=2).up(), [b"x" * (3 << 20), *numbered(8000, 1000)]
+    path = write_dump(f"{env.dir}/large.rdb", ("queue", "list", items))
+
+    def interrupt(action):
+        """Calls `action` with the stopped importer and its temporary key, unless it was too fast."""
+        p = subprocess.Popen(command_line(c, "import", path), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        try:
+            while p.poll() is None and not c.execute("KEYS", "synod-import:*"):
+                pass
+            p.send_signal(signal.SIGSTOP)
+            for name in c.execute("KEYS", "synod-import:*"):
+                action(p, name)
+            p.send_signal(signal.SIGCONT)
+            return p.wait(60)
+        finally:
+            p.kill()
+
+    status = interrupt(lambda p, name: c.execute("DEL", name))
+    expect((status, c.execute("LLEN", "queue")) in ((1, 0), (0, len(items))), "the loss of the temporary key went unnoticed")
+    expect(not c.execute("KEYS", "synod-import:*"), "a rejected key left its temporary key behind")
+    c.execute("DEL", "queue")
+    interrupt(lambda p, name: p.kill())
+    expect(c.execute("LLEN", "queue") in (0, len(items)), "a killed import left part of a key")
+    expect(all(c.execute("TTL", name) != -1 for name in c.execute("KEYS", "synod-import:*")), "a temporary key never expires")
+    synod(c, "import", path)
+    expect(c.execute("LRANGE", "queue", 0, -1) == items and c.execute("TTL", "queue") == -1)
 
 
 @scenario(limit=60, backends=("epoll",))

@@ -203,13 +203,13 @@ static int report_failure(const struct partial *p)
     const struct importer_counts *c = importer_counts(p->importer);
     if (p->stuck)
         return cli_fail("the restore made no progress for 60 s; check `synod status`, then restore "
-                        "again with --replace (last error: %s)",
+                        "again (last error: %s)",
                         c->error);
     if (c->rejected > REJECTED_MAX)
         return cli_fail("the restore stopped after the cluster rejected %llu keys; the last was %s",
                         (unsigned long long)c->rejected, c->error);
     return cli_fail("cannot read the scratch copy of the backup; set TMPDIR to a directory on a "
-                    "healthy disk, then restore again with --replace");
+                    "healthy disk, then restore again");
 }
 
 static int report_result(const struct partial *p, uint64_t elapsed_ms)

@@ -16,10 +16,10 @@ static const char usage[] =
     "usage: synod import FILE.rdb [options]\n\n"
     "Loads the keys and functions from a dump made by Redis (up to version 8), Valkey (up to\n"
     "version 9) or `synod export`. Nothing is written unless the file's checksum is valid. An\n"
-    "interrupted import can be repeated; use --replace then, because a large key may be\n"
-    "incomplete. FILE.rdb may be a pipe, or - for standard input; it is then copied to $TMPDIR\n"
-    "or /var/tmp first. Keys that synod cannot store, such as arrays and values of modules, are\n"
-    "reported and skipped, and the exit status is then 1.\n";
+    "interrupted import can be repeated, because each key appears whole or not at all. FILE.rdb\n"
+    "may be a pipe, or - for standard input; it is then copied to $TMPDIR or /var/tmp first.\n"
+    "Keys that synod cannot store, such as arrays and values of modules, are reported and\n"
+    "skipped, and the exit status is then 1.\n";
 
 struct import {
     const char *path;
@@ -139,7 +139,7 @@ static int run(struct import *m)
     if (!good) return cli_fail("%s: %s", m->path, m->dump.error);
     if (!alive)
         return cli_fail("the import made no progress for 60 s; check `synod status`, then import "
-                        "again with --replace (last error: %s)",
+                        "again (last error: %s)",
                         c->error);
     if (c->rejected > REJECTED_MAX)
         return cli_fail("import stopped after the cluster rejected %llu keys; the last was %s",

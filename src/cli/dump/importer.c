@@ -5,6 +5,7 @@
 #include "cli/client.h"
 #include "cli/clock.h"
 #include "cli/retry_client.h"
+#include "ring/colocation.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -18,16 +19,28 @@
 #define RETRY_MS         20
 #define STEP_COMMANDS    512
 #define STEP_BYTES       (256u << 10)
-/* A command of this size is a step of its own, because a transaction is limited to 32 MiB. */
-#define ALONE_BYTES (16u << 20)
-#define KEYS_MAX    16384
-#define BYTES_MAX   (128u << 20)
+/* A command of this size is a step of its own, because small nodes limit MULTI to 4 MiB. */
+#define ALONE_BYTES      (2u << 20)
+#define KEYS_MAX         16384
+#define BYTES_MAX        (128u << 20)
+#define STAGING_TTL_MS   "600000" /* Renewed by each step, and far longer than STUCK_MS. */
+#define STAGING_NAME_MAX 64
+
+enum step_kind {
+    STEP_CHECK,   /* EXISTS, which only avoids sending a key that would not be published. */
+    STEP_WRITE,   /* Needs only to succeed. */
+    STEP_SEAL,    /* Ends a staging key that took several steps, and removes its marker. */
+    STEP_PUBLISH, /* Makes the key visible, by SET or by renaming the staging key. */
+    STEP_CLEAN_UP /* Deletes the staging key of a key that is abandoned. */
+};
 
 struct step {
     struct step *next;
     struct buf request;
-    uint32_t replies;      /* The number of replies to expect; the last one has the result. */
-    bool checks_existence; /* The step is an EXISTS. */
+    enum step_kind kind;
+    uint32_t replies; /* The number of replies to expect; the last one has the result. */
+    bool may_repeat;  /* The step has no token, and an earlier attempt may have succeeded. */
+    bool has_token;
 };
 
 struct key {
@@ -39,10 +52,13 @@ struct key {
     bool busy;     /* A step is in flight or queued. */
     bool exists;   /* The key already existed, so it is not written. */
     bool rejected;
-    bool is_split;  /* The key has more than one step. */
+    bool is_split;  /* The key's data takes more than one step. */
     bool discarded; /* The key's last step deletes it. */
+    bool has_marker, has_field_ttls;
+    uint32_t data_commands; /* The number of commands that do not only set expiry times. */
     struct step *first, **last;
     struct buf name;
+    char staging[STAGING_NAME_MAX]; /* Empty if the key is written under its own name. */
 };
 
 struct conn {
@@ -64,7 +80,9 @@ struct importer {
     bool replace;
     bool absent;         /* No key exists, so none needs to be checked or deleted. */
     int64_t follow_run;  /* The migration to which connections attach, or 0. */
-    uint64_t run, steps; /* A random id and a counter, which form idempotency tokens. */
+    uint64_t run, steps; /* A random id and a counter, which form tokens and staging names. */
+    struct colocation rules;
+    uint32_t slot_tag[SLOT_COUNT]; /* For each slot, a number whose digits hash to it. */
 
     struct key *ready, **ready_last; /* The queue of keys that have a step to send. */
     struct key *retry;               /* Keys whose step is resent after retry_at_ms. */
@@ -73,7 +91,8 @@ struct importer {
     size_t bytes;
 
     struct key *current_key;
-    struct buf commands; /* The commands of the step being built. */
+    struct buf expire_at; /* The PEXPIREAT time of a current key that is staged, or empty. */
+    struct buf commands;  /* The commands of the step being built. */
     uint32_t command_count;
     size_t first_body; /* The offset of the first command's arguments, after its array header. */
     uint32_t first_arg_count;
@@ -129,18 +148,26 @@ static void put_token(struct importer *i, struct buf *out)
     put_arg(out, bytes_of(token, (size_t)size));
 }
 
-static void put_command(struct importer *i, const struct bytes *args, uint32_t count)
+/* Adds a command to the step. Unless `key_at` is 0, that argument becomes the staging name. */
+static void put_command(struct importer *i, const struct bytes *args, uint32_t count,
+                        uint32_t key_at)
 {
     buf_printf(&i->commands, "*%u\r\n", count);
     if (i->command_count++ == 0) i->first_body = i->commands.size, i->first_arg_count = count;
-    for (uint32_t w = 0; w < count; w++) put_arg(&i->commands, args[w]);
+    for (uint32_t w = 0; w < count; w++)
+        put_arg(&i->commands, w && w == key_at ? bytes_str(i->current_key->staging) : args[w]);
 }
+
+#define PUT(i, ...)                                                                                \
+    put_command(i, (struct bytes[]){__VA_ARGS__},                                                  \
+                sizeof((struct bytes[]){__VA_ARGS__}) / sizeof(struct bytes), 0)
 
 /* Returns true if repeating a step is unsafe: it would duplicate list or stream items, or a late
  * repetition would undo later steps. */
 static bool needs_token(const struct importer *i, const struct key *k)
 {
-    bool may_undo = i->absent ? k->is_split : i->replace;
+    bool may_undo =
+        k->is_split || (i->replace && !i->absent) || (*k->staging && k->data_commands > 1);
     return k->kind == RDB_KIND_LIST || k->kind == RDB_KIND_STREAM ||
            (may_undo && k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION);
 }
@@ -151,6 +178,7 @@ static struct step *make_step(struct importer *i, bool token)
     struct buf *out = &s->request;
     struct bytes commands = buf_bytes(&i->commands);
     s->replies = 1;
+    s->has_token = token;
     if (i->command_count > 1) {
         s->replies = i->command_count + 2;
         buf_printf(out, "*1\r\n$5\r\nMULTI\r\n");
@@ -168,12 +196,102 @@ static struct step *make_step(struct importer *i, bool token)
     return s;
 }
 
-static void step_end(struct importer *i)
+static void step_end(struct importer *i, enum step_kind kind)
 {
     struct key *k = i->current_key;
-    if (i->command_count && !is_abandoned(k)) step_add(i, k, make_step(i, needs_token(i, k)));
+    if (i->command_count && !is_abandoned(k)) {
+        struct step *s = make_step(i, needs_token(i, k));
+        s->kind = kind;
+        step_add(i, k, s);
+    }
     buf_clear(&i->commands);
     i->command_count = 0;
+}
+
+/* Adds a step that consists of an EXISTS or a DEL. */
+static void step_add_simple(struct importer *i, struct key *k, enum step_kind kind,
+                            struct bytes verb, struct bytes name)
+{
+    struct step *s = mem_zalloc(sizeof *s);
+    *s = (struct step){.kind = kind, .replies = 1};
+    buf_printf(&s->request, "*2\r\n");
+    put_arg(&s->request, verb);
+    put_arg(&s->request, name);
+    step_add(i, k, s);
+}
+
+/* ---- staging ---- */
+
+static void find_slot_tags(struct importer *i)
+{
+    char text[12];
+    for (uint32_t tag = 1, found = 0; found < SLOT_COUNT; tag++) {
+        uint16_t slot = slot_of(bytes_of(text, (size_t)snprintf(text, sizeof text, "%u", tag)));
+        if (!i->slot_tag[slot]) i->slot_tag[slot] = tag, found++;
+    }
+}
+
+/* The staging key is in the key's slot, so that renaming it copies nothing. */
+static void staging_begin(struct importer *i, struct key *k)
+{
+    if (!i->slot_tag[0]) find_slot_tags(i);
+    (void)snprintf(k->staging, sizeof k->staging, IMPORTER_STAGING_PREFIX "{%u}%llx-%llx",
+                   i->slot_tag[colocation_slot(&i->rules, buf_bytes(&k->name))],
+                   (unsigned long long)i->run, (unsigned long long)i->steps++);
+    buf_clear(&i->expire_at);
+}
+
+/* A staging key may be evicted or flushed between two steps, and the next step would then create it
+ * again. The first step therefore adds a *marker*, an element or consumer group with the staging
+ * name. The key is complete only if the last step still finds the marker. */
+static void put_marker(struct importer *i, struct key *k)
+{
+    struct bytes name = bytes_str(k->staging);
+    k->has_marker = true;
+    switch (k->kind) {
+    case RDB_KIND_LIST: return PUT(i, BYTES("LPUSH"), name, name);
+    case RDB_KIND_SET: return PUT(i, BYTES("SADD"), name, name);
+    case RDB_KIND_ZSET: return PUT(i, BYTES("ZADD"), name, BYTES("0"), name);
+    case RDB_KIND_HASH: return PUT(i, BYTES("HSET"), name, name, BYTES(""));
+    default:
+        return PUT(i, BYTES("XGROUP"), BYTES("CREATE"), name, name, BYTES("0"), BYTES("MKSTREAM"));
+    }
+}
+
+static void put_marker_removal(struct importer *i, const struct key *k)
+{
+    struct bytes name = bytes_str(k->staging);
+    switch (k->kind) {
+    case RDB_KIND_LIST: return PUT(i, BYTES("LREM"), name, BYTES("1"), name);
+    case RDB_KIND_SET: return PUT(i, BYTES("SREM"), name, name);
+    case RDB_KIND_ZSET: return PUT(i, BYTES("ZREM"), name, name);
+    case RDB_KIND_HASH: return PUT(i, BYTES("HDEL"), name, name);
+    default: return PUT(i, BYTES("XGROUP"), BYTES("DESTROY"), name, name);
+    }
+}
+
+/* Ends a step with the renewal of the staging key's lifetime. */
+static void staging_step_end(struct importer *i, struct key *k, enum step_kind kind)
+{
+    PUT(i, BYTES("PEXPIRE"), bytes_str(k->staging), BYTES(STAGING_TTL_MS));
+    step_end(i, kind);
+}
+
+/* EXEC continues after a command fails. The rename therefore shares a transaction with the data
+ * only if that is a single command, after whose failure there is nothing to rename. */
+static void staging_publish(struct importer *i, struct key *k)
+{
+    struct bytes name = bytes_str(k->staging);
+    bool is_separate = k->has_marker || k->data_commands > 1;
+    if (k->has_marker) put_marker_removal(i, k);
+    if (is_separate) staging_step_end(i, k, k->has_marker ? STEP_SEAL : STEP_WRITE);
+    if (i->expire_at.size)
+        PUT(i, BYTES("PEXPIREAT"), name, buf_bytes(&i->expire_at));
+    else if (is_separate)
+        PUT(i, BYTES("PERSIST"), name);
+    PUT(i, i->replace ? BYTES("RENAME") : BYTES("RENAMENX"), name, buf_bytes(&k->name));
+    if (!i->replace) PUT(i, BYTES("DEL"), name);
+    step_end(i, STEP_PUBLISH);
 }
 
 /* ---- keys ---- */
@@ -194,16 +312,12 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
     i->current_key = k;
     i->keys++;
     if (c->kind == RDB_KIND_FUNCTION || i->absent) return;
-    if (i->replace) {
-        if (c->kind != RDB_KIND_STRING) put_command(i, (struct bytes[]){BYTES("DEL"), c->key}, 2);
-        return;
-    }
-    struct step *s = mem_zalloc(sizeof *s);
-    s->checks_existence = true;
-    s->replies = 1;
-    buf_printf(&s->request, "*2\r\n$6\r\nEXISTS\r\n");
-    put_arg(&s->request, c->key);
-    step_add(i, k, s);
+    if (!i->replace) step_add_simple(i, k, STEP_CHECK, BYTES("EXISTS"), c->key);
+    if (c->kind == RDB_KIND_STRING) return;
+    if (i->follow_run)
+        PUT(i, BYTES("DEL"), c->key);
+    else
+        staging_begin(i, k);
 }
 
 /* Counts and frees a key that has no steps left. */
@@ -218,26 +332,63 @@ static void key_end(struct importer *i, struct key *k)
     key_free(i, k);
 }
 
+/* Ends a step after which more data of the key follows. */
+static void key_split(struct importer *i, struct key *k)
+{
+    k->is_split = true;
+    if (!*k->staging) return step_end(i, STEP_WRITE);
+    if (!k->has_marker) put_marker(i, k);
+    staging_step_end(i, k, STEP_WRITE);
+}
+
+static void key_put(struct importer *i, struct key *k, const struct rdb_command *c)
+{
+    const struct bytes *a = c->arg;
+    if (c->kind == RDB_KIND_FUNCTION && i->replace) {
+        PUT(i, a[0], a[1], BYTES("REPLACE"), a[2]);
+    } else if (c->kind == RDB_KIND_STRING && !i->replace && c->count == 3) {
+        PUT(i, a[0], a[1], a[2], BYTES("NX"));
+    } else if (c->kind == RDB_KIND_STRING && !i->replace) {
+        PUT(i, a[0], a[1], a[2], a[3], a[4], BYTES("NX"));
+    } else if (!*k->staging) {
+        put_command(i, a, c->count, 0);
+    } else if (bytes_equal(a[0], BYTES("PEXPIREAT"))) {
+        buf_append_bytes(&i->expire_at, a[2]);
+    } else {
+        bool sets_field_ttl = bytes_equal(a[0], BYTES("HPEXPIREAT"));
+        k->has_field_ttls |= sets_field_ttl;
+        k->data_commands += !sets_field_ttl;
+        put_command(i, a, c->count, bytes_equal(a[0], BYTES("XGROUP")) ? 2 : 1);
+    }
+}
+
+/* Declares that the current key gets no further steps. */
+static void key_complete(struct importer *i, struct key *k)
+{
+    k->complete = true;
+    i->current_key = NULL;
+    if (!k->first && !k->busy) key_end(i, k);
+}
+
 void importer_take(struct importer *i, const struct rdb_command *c)
 {
     if (!i->current_key && c->count) key_begin(i, c);
     struct key *k = i->current_key;
     if (!k) return;
+    if (!c->count) {
+        if (*k->staging) staging_publish(i, k);
+        step_end(i, k->kind == RDB_KIND_STRING ? STEP_PUBLISH : STEP_WRITE);
+        return key_complete(i, k);
+    }
     size_t bytes = 0;
     for (uint32_t w = 0; w < c->count; w++) bytes += c->arg[w].size;
-    if (bytes >= ALONE_BYTES) k->is_split = true, step_end(i);
-    if (c->count && c->kind == RDB_KIND_FUNCTION && i->replace) {
-        put_command(i, (struct bytes[]){c->arg[0], c->arg[1], BYTES("REPLACE"), c->arg[2]}, 4);
-    } else if (c->count) {
-        put_command(i, c->arg, c->count);
-    }
-    bool is_full = i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES;
-    k->is_split |= is_full;
-    if (!c->count || is_full) step_end(i);
-    if (c->count) return;
-    k->complete = true;
-    i->current_key = NULL;
-    if (!k->first && !k->busy) key_end(i, k);
+    bool is_collection = k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION;
+    if (is_collection && bytes >= ALONE_BYTES) key_split(i, k);
+    key_put(i, k, c);
+    if (is_collection && bytes >= ALONE_BYTES)
+        step_end(i, STEP_WRITE);
+    else if (is_collection && (i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES))
+        key_split(i, k);
 }
 
 void importer_discard(struct importer *i)
@@ -245,8 +396,12 @@ void importer_discard(struct importer *i)
     struct key *k = i->current_key;
     if (!k) return;
     k->discarded = true;
-    put_command(i, (struct bytes[]){BYTES("DEL"), buf_bytes(&k->name)}, 2);
-    importer_take(i, &(struct rdb_command){0});
+    buf_clear(&i->commands);
+    i->command_count = 0;
+    if (*k->staging || i->follow_run)
+        PUT(i, BYTES("DEL"), *k->staging ? bytes_str(k->staging) : buf_bytes(&k->name));
+    step_end(i, STEP_WRITE);
+    key_complete(i, k);
 }
 
 /* ---- replies ---- */
@@ -263,34 +418,68 @@ static bool is_transient_error(const char *error)
 
 static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
 {
+    k->first->may_repeat = !k->first->has_token;
     k->next = i->retry;
     i->retry = k;
     i->retry_at_ms = now + RETRY_MS;
 }
 
-/* Handles the last reply of a step. `error` is the step's first error, or "". */
-static void step_finished(struct importer *i, struct key *k, int64_t integer, const char *error)
+static void key_reject(struct importer *i, struct key *k, const char *error)
 {
-    struct step *s = k->first;
+    k->rejected = true;
+    (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s",
+                   (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data, error);
+}
+
+/* Returns true if the reply is an array whose item `at` is the integer 0. */
+static bool item_is_zero(const struct client_reply *r, size_t at)
+{
+    return r->type == CLIENT_ARRAY && at < r->count && r->items[at].type == CLIENT_INTEGER &&
+           r->items[at].integer == 0;
+}
+
+/* Updates the key with the result of its step. */
+static void step_apply_result(struct importer *i, struct key *k, const struct client_reply *r,
+                              const char *error)
+{
+    const struct step *s = k->first;
+    /* Both the marker's removal and RENAMENX are the last command but one. */
+    bool is_lost = s->kind == STEP_SEAL && item_is_zero(r, r->count - 2);
+    if (s->kind == STEP_PUBLISH && strcmp(error, "ERR no such key") == 0) {
+        /* The key or all its fields have expired, unless the first command did not find it. */
+        is_lost = !k->has_field_ttls && item_is_zero(r, 0);
+        error = "";
+    }
+    if (is_lost)
+        key_reject(i, k, "its temporary copy was evicted, flushed or expired; repeat the command");
+    else if (*error && k->kind == RDB_KIND_FUNCTION && strstr(error, "already exists"))
+        k->exists = true;
+    else if (*error)
+        key_reject(i, k, error);
+    else if (s->kind == STEP_CHECK)
+        k->exists = r->type == CLIENT_INTEGER && r->integer;
+    else if (s->kind == STEP_PUBLISH && !i->replace && !s->may_repeat)
+        k->exists = r->type == CLIENT_NIL || item_is_zero(r, r->count - 2);
+}
+
+/* Handles `r`, the last reply of a step. `error` is the step's first error, or "". */
+static void step_finished(struct importer *i, struct key *k, const struct client_reply *r,
+                          const char *error)
+{
+    enum step_kind kind = k->first->kind;
     i->progress_ms = clock_ms();
     if (*error && is_transient_error(error)) {
         i->counts.uncertain += retry_client_is_uncertain(bytes_str(error));
         schedule_retry(i, k, i->progress_ms);
         return;
     }
-    if (*error && k->kind == RDB_KIND_FUNCTION && strstr(error, "already exists")) {
-        k->exists = true;
-    } else if (*error) {
-        k->rejected = true;
-        (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s",
-                       (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data,
-                       error);
-    }
-    if (s->checks_existence && integer) k->exists = true;
-    i->counts.bytes += s->request.size;
-    k->busy = false;
+    if (kind != STEP_CLEAN_UP) step_apply_result(i, k, r, error);
+    i->counts.bytes += k->first->request.size;
     step_drop(i, k);
     while (k->first && is_abandoned(k)) step_drop(i, k);
+    if (k->rejected && *k->staging && kind != STEP_CLEAN_UP)
+        step_add_simple(i, k, STEP_CLEAN_UP, BYTES("DEL"), bytes_str(k->staging));
+    k->busy = false;
     if (k->first)
         enqueue_ready(i, k);
     else if (k->complete)
@@ -313,7 +502,7 @@ static void reply_take(struct importer *i, struct conn *c, const struct client_r
     c->first = (c->first + 1) % WINDOW;
     c->count--;
     c->replies_received = 0;
-    step_finished(i, k, r->type == CLIENT_INTEGER ? r->integer : 0, c->error);
+    step_finished(i, k, r, c->error);
     c->error[0] = 0;
 }
 
@@ -453,6 +642,17 @@ static uint64_t count_databases(struct retry_client *l)
     return valid ? (uint64_t)count : 1;
 }
 
+/* Assumes the default rules if the user may not read them. With wrong rules, a rename copies the
+ * key, or is rejected because the key is too large for that. */
+static void read_rules(struct retry_client *l, struct colocation *rules)
+{
+    const struct bytes args[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("colocate")};
+    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
+    bool valid = r && r->type == CLIENT_ARRAY && r->count == 2;
+    if (!colocation_decode(valid ? r->items[1].text : BYTES(COLOCATION_DEFAULT), rules))
+        *rules = (struct colocation){0}; /* The value is "none". */
+}
+
 static struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
                                      bool replace)
 {
@@ -472,13 +672,18 @@ static struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], 
 struct importer *importer_open(const char *address, bool replace, struct importer_target *target)
 {
     struct retry_client client;
+    struct colocation rules;
     if (!retry_client_open(&client, address)) return NULL;
     target->has_field_ttls = has_command(&client, "hpexpireat");
     target->databases = count_databases(&client);
+    read_rules(&client, &rules);
     int version = retry_client_cluster_version(&client, RDB_EXACT_CLUSTER_VERSION);
     target->exact_streams = version >= RDB_EXACT_CLUSTER_VERSION;
     retry_client_close(&client);
-    return version < 0 ? NULL : importer_new(client.address, client.addresses, replace);
+    if (version < 0) return NULL;
+    struct importer *i = importer_new(client.address, client.addresses, replace);
+    i->rules = rules;
+    return i;
 }
 
 void importer_assume_absent(struct importer *i)
@@ -509,7 +714,7 @@ void importer_free(struct importer *i)
     if (i->current_key && !i->current_key->busy) key_free(i, i->current_key);
     free_all(i, i->retry);
     free_all(i, i->ready);
-    buf_deinit(&i->commands);
+    buf_deinit(&i->commands), buf_deinit(&i->expire_at);
     mem_free(i);
 }
 

@@ -3,15 +3,20 @@
  *
  * A key is written in one or more steps, each a single command or a transaction. Only one step of a
  * key is in flight at a time. If a reply is lost, the step is resent to another node. That is safe
- * because the step is either naturally idempotent (such as SADD) or carries an IDEMPOTENT token. A
- * small key takes one step and so appears atomically; a large key grows step by step. */
+ * because the step is either naturally idempotent (such as SADD) or carries an IDEMPOTENT token.
+ *
+ * Clients may use the cluster meanwhile. Each key appears whole or not at all, and without
+ * `replace` only if it is absent at that moment. A string is written by one SET. A collection is
+ * built in a *staging key*, which is then renamed. A staging key that a killed importer leaves
+ * behind expires after ten minutes. */
 #ifndef SYNOD_CLI_DUMP_IMPORTER_H
 #define SYNOD_CLI_DUMP_IMPORTER_H
 
 #include "cli/options.h"
 #include "rdb/read.h"
 
-#define IMPORTER_ADDRESSES_MAX 16
+#define IMPORTER_ADDRESSES_MAX  16
+#define IMPORTER_STAGING_PREFIX "synod-import:"
 
 struct importer;
 
@@ -37,18 +42,19 @@ struct importer_target {
 struct importer *importer_open(const char *address, bool replace, struct importer_target *target);
 void importer_free(struct importer *i);
 /* Declares that none of the keys exists, which makes small collections cheaper to write. Call it
- * before importer_take. */
+ * with importer_attach, before importer_take. */
 void importer_assume_absent(struct importer *i);
 /* Makes the importer write as part of the live migration with this run number (SYNOD FOLLOW
- * ATTACH). Call it before importer_run. */
+ * ATTACH). No client can write then, so keys grow under their own names. The importer must have
+ * `replace`. Call it before importer_take. */
 void importer_attach(struct importer *i, int64_t run);
 
 /* Queues the next item read from the dump file for sending to the cluster. An item is a command
  * that recreates data, or a marker for the end of one key's commands (rdb/read.h). The command's
  * database number must exist in the cluster. */
 void importer_take(struct importer *i, const struct rdb_command *c);
-/* Ends the current key, if there is one, whose remaining commands cannot be imported. The key is
- * deleted again if the import has begun to write it, and is not counted. */
+/* Ends the current key, if there is one, whose remaining commands cannot be imported. The part that
+ * was written is deleted again, and the key is not counted. */
 void importer_discard(struct importer *i);
 /* Returns true if the importer's queue of commands to send is full. The caller must then run the
  * importer (importer_run) before adding more commands. */
