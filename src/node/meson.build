@@ -26,6 +26,7 @@ node_sources = files(
   'cluster/load_report.c', 'cluster/map_sync.c', 'cluster/snapshot_transfer.c', 'cluster/stop_check.c',
   'cluster/restored.c',
   'backup/assign.c', 'backup/backup.c', 'backup/coordinator.c', 'backup/logs.c', 'backup/message.c',
+  'backup/retention.c',
   'backup/ship_base.c', 'backup/ship_log.c', 'backup/tails.c', 'backup/upload.c',
   'feeds/driver.c', 'feeds/relay.c', 'replica/feed_outbox.c', 'frontend/feed_command.c',
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',

@@ -8,8 +8,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/backup/coordinator.h"
-#include "node/core/setting_table.h"
+#include "node/core/settings.h"
 #include "node/groups/groups.h"
+#include "ring/parameters.h"
 
 #define MOMENTS_MAX 32
 
@@ -56,6 +57,16 @@ static void prepare(struct fixture *t, uint32_t nodes, uint32_t groups, uint32_t
     }
 }
 
+/* Gives the nodes from `first` to `last` an option, which counts from their next start. `list`
+ * holds all their options. */
+static void give_option(struct fixture *t, uint32_t first, uint32_t last, struct buf *list,
+                        const char *name, const char *value)
+{
+    parameters_append(list, bytes_str(name), bytes_str(value));
+    for (uint32_t i = first; i <= last; i++)
+        t->c.member[i].config.startup_settings = buf_bytes(list);
+}
+
 static struct node *node_of(struct fixture *t)
 {
     return t->c.member[t->through].node;
@@ -83,6 +94,15 @@ static void boot(struct fixture *t)
 static void start(struct fixture *t, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     prepare(t, nodes, groups, replicas);
+    boot(t);
+    AWAIT(t, status(t)->state == BACKUP_RUNNING);
+}
+
+static void start_with_option(struct fixture *t, uint32_t nodes, uint32_t groups, const char *name,
+                              const char *value)
+{
+    prepare(t, nodes, groups, nodes);
+    give_option(t, 0, nodes - 1, &t->settings, name, value);
     boot(t);
     AWAIT(t, status(t)->state == BACKUP_RUNNING);
 }
@@ -422,8 +442,7 @@ TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
 {
     struct fixture t;
     struct wal_stats wal;
-    start(&t, 3, 2, 3);
-    command(&t, "CONFIG SET backup-log-limit 300kb");
+    start_with_option(&t, 3, 2, "backup-log-limit", "300kb");
     write_keys(&t, 10);
     expect_continuous(&t);
     set_reachable(&t, false);
@@ -526,8 +545,8 @@ TEST(a_disk_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
 TEST(full_backups_follow_the_schedule_and_old_ones_are_deleted)
 {
     struct fixture t;
-    start(&t, 3, 2, 3);
-    command(&t, "CONFIG SET backup-full-interval-seconds 1 backup-retention-seconds 2");
+    start_with_option(&t, 3, 2, "backup-retention-seconds", "2");
+    command(&t, "CONFIG SET backup-full-interval-seconds 1");
     for (int i = 0; i < 10; i++) write_keys(&t, 5), cluster_run(&t.c, 1000);
     uint64_t objects = object_bucket_stats(t.bucket).objects;
     for (int i = 0; i < 10; i++) write_keys(&t, 5), cluster_run(&t.c, 1000);
@@ -538,10 +557,102 @@ TEST(full_backups_follow_the_schedule_and_old_ones_are_deleted)
     stop(&t);
 }
 
-TEST(a_shorter_retention_frees_space_on_a_full_target)
+static void expect_refusal(struct fixture *t, const char *line)
+{
+    struct buf storage = {0};
+    client_sendf(t->client, "%s", line);
+    struct bytes reply = client_reply(t->client, &storage);
+    assert_true(bytes_glob(BYTES("-ERR *cannot weaken the backup*"), reply, false));
+    buf_deinit(&storage);
+}
+
+/* Makes full backups for longer than a retention of 1 s. */
+static void make_fulls(struct fixture *t)
+{
+    for (int i = 0; i < 3; i++) {
+        int64_t requested_ms = request_full(t);
+        AWAIT(t, status(t)->last_full_ms >= requested_ms);
+        cluster_run(&t->c, 1000);
+    }
+}
+
+TEST(no_client_command_expires_a_restore_point_within_the_default_retention)
 {
     struct fixture t;
     start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    expect_refusal(&t, "CONFIG SET backup-retention-seconds 604799");
+    expect_refusal(&t, "CONFIG SET backup-log-limit 1gb");
+    expect_refusal(&t, "CONFIG SET backup-point-interval-ms 1001");
+    command(&t, "CONFIG SET backup-retention-seconds 0 backup-log-limit 8gb");
+    command(&t, "CONFIG RESET backup-retention-seconds");
+    command(&t, "CONFIG SET backup-full-interval-seconds 0");
+    assert_int_equal(retention_of(node_of(&t)).fulls, 7);
+    command(&t, "FLUSHALL");
+    make_fulls(&t);
+    expect_moments(&t, 0);
+    assert_false(retention_admits_full(CATALOG_FULLS_MAX - 1, false));
+    assert_true(retention_admits_full(CATALOG_FULLS_MAX - 1, true));
+    assert_false(retention_admits_full(CATALOG_FULLS_MAX, true));
+    stop(&t);
+}
+
+TEST(the_longest_retention_of_any_node_counts_even_while_that_node_is_down)
+{
+    struct fixture t;
+    prepare(&t, 3, 1, 3);
+    struct buf longer = buf_copy(buf_bytes(&t.settings));
+    give_option(&t, 0, 1, &t.settings, "backup-retention-seconds", "1");
+    give_option(&t, 2, 2, &longer, "backup-retention-seconds", "1000");
+    boot(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
+    write_keys(&t, 5);
+    command(&t, "CONFIG SET backup-retention-seconds 1");
+    assert_int_equal(setting_number(t.c.member[2].node, SETTING_BACKUP_RETENTION_S), 1000);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
+    for (uint32_t i = 0; i < 2; i++) cluster_start(&t.c, i);
+    cluster_settle(&t.c);
+    connect_to(&t, 0);
+    make_fulls(&t);
+    expect_moments(&t, 0);
+
+    t.c.member[2].config.startup_settings = buf_bytes(&t.settings);
+    cluster_start(&t.c, 2);
+    AWAIT(&t, status(&t)->fulls <= 2);
+    assert_int_equal(restored_keys(&t, t.moment[0].ms), -1);
+    stop(&t);
+    buf_deinit(&longer);
+}
+
+TEST(the_retention_of_a_removed_node_counts_until_another_node_starts)
+{
+    struct fixture t;
+    prepare(&t, 3, 1, 1);
+    struct buf all = buf_copy(buf_bytes(&t.settings));
+    give_option(&t, 0, 1, &t.settings, "backup-retention-seconds", "1");
+    give_option(&t, 2, 2, &all, "backup-retention-seconds", "0");
+    boot(&t);
+    AWAIT(&t, retention_of(node_of(&t)).duration_ms == 0);
+    cluster_run(&t.c, 3000); /* until each node has checked the records once */
+    command(&t, "SYNOD SET moves-max 4");
+    command(&t, "SYNOD NODE REMOVE 3");
+    t.c.member[2].may_exit = true;
+    AWAIT(&t, !node_is_member(node_of(&t), 3) && !node_is_member(t.c.member[1].node, 3));
+    command(&t, "CONFIG SET backup-retention-seconds 2");
+    cluster_run(&t.c, 3000);
+    assert_int_equal(retention_of(node_of(&t)).duration_ms, 0);
+    cluster_kill(&t.c, 1);
+    cluster_start(&t.c, 1);
+    AWAIT(&t, retention_of(node_of(&t)).duration_ms == 2000);
+    stop(&t);
+    buf_deinit(&all);
+}
+
+TEST(a_shorter_retention_frees_space_on_a_full_target)
+{
+    struct fixture t;
+    start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
+    command(&t, "CONFIG SET backup-retention-seconds 1000");
     int64_t requested_ms = request_full(&t);
     AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
     cluster_run(&t.c, 2000);
@@ -690,7 +801,11 @@ TEST(a_node_with_another_store_or_none_is_reported_and_not_used)
 TEST(followers_upload_the_bases)
 {
     struct fixture t;
-    start(&t, 3, 1, 3);
+    prepare(&t, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) /* so that no replica flushes to recycle its WAL */
+        t.c.member[i].config.wal_quota_bytes = 4u << 20;
+    boot(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
     write_keys(&t, 10);
     uint32_t leader = cluster_leader(&t.c, 0);
     uint64_t flushed = group_flushed(group_of(t.c.member[leader].node, 0));

@@ -234,5 +234,6 @@ void backup_tick(struct node *n)
     receive_own_messages(b);
     ship_base_tick(b);
     logs_release_former(b);
+    retention_record_tick(n, &b->retention_record);
     if (node_due(n, b->claim.polled_at + backup_patience(n, SILENT_INTERVALS_MAX))) note_silence(b);
 }

@@ -44,17 +44,6 @@ void coordinator_free(struct backup *b)
 
 /* ---- the catalog's summary ---- */
 
-/* Also keeps as many full backups as the schedule makes within the retention. Otherwise one start
- * with a clock that is far ahead would expire the whole history. */
-static struct retention retention_of(const struct node *n)
-{
-    int64_t retention_s = setting_number(n, SETTING_BACKUP_RETENTION_S);
-    int64_t interval_s = setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
-    uint64_t fulls = interval_s ? (uint64_t)(retention_s / interval_s) : 0;
-    if (fulls > CATALOG_FULLS_MAX / 2) fulls = CATALOG_FULLS_MAX / 2;
-    return (struct retention){.fulls = (uint32_t)fulls, .duration_ms = 1000 * retention_s};
-}
-
 static void view_spans(struct catalog_view *v, const struct catalog *catalog)
 {
     struct log_cursor *last = NULL;
@@ -416,10 +405,10 @@ static void append(struct backup_coordinator *c)
     if (!j->objects.size) take_queue(c);
     j->begin_full = full_is_due(c);
     /* The catalog's refusal would also discard the log in the same index. */
-    if (j->begin_full && c->view.full_count == CATALOG_FULLS_MAX) {
+    if (j->begin_full && !retention_admits_full(c->view.full_count, c->view.status.needs_full)) {
         j->begin_full = false;
-        backup_set_error(c->prune_error, "there are too many full backups; lower "
-                                         "backup-retention-seconds or run synod backup prune");
+        backup_set_error(c->prune_error, "there are too many full backups; run synod backup prune, "
+                                         "or lower the option backup-retention-seconds");
     }
     /* Pruning does not wait for an upload, which cannot succeed if the target is full. */
     j->retention = retention_of(c->backup->node);

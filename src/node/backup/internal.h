@@ -8,6 +8,7 @@
 
 #include "backup/data_object.h"
 #include "node/backup/message.h"
+#include "node/backup/retention.h"
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
 
@@ -58,6 +59,7 @@ struct backup {
 
     struct backup_logs logs;
     struct log_tails tails;
+    struct retention_record retention_record;
     struct log_shipment *log;
     struct base_shipment *base;
     bool id_requested;                      /* a request for ring_settings.backup_id is in flight */

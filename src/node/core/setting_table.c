@@ -23,14 +23,16 @@ const struct setting setting_table[SETTING_COUNT] = {
          .help = "The time between the starts of two full backups; 0 means only on request and "
                  "after a gap."},
     [SETTING_BACKUP_LOG_LIMIT] =
-        {"backup-log-limit", SETTING_SIZE, "4294967296", 1,
+        {"backup-log-limit", SETTING_SIZE, "4294967296", 1, .bound = SETTING_AT_LEAST_OWN,
          .help = "The most bytes of WAL that a node keeps for entries that are not in the backup "
                  "yet. Beyond it, the backup has a gap and a new full backup starts."},
     [SETTING_BACKUP_POINT_INTERVAL_MS] =
         {"backup-point-interval-ms", SETTING_INTEGER, "1000", 10, 3600000,
+         .bound = SETTING_AT_MOST_OWN,
          .help = "The time between two uploads of the log to the backup target."},
     [SETTING_BACKUP_RETENTION_S] =
         {"backup-retention-seconds", SETTING_INTEGER, "604800", 0, INT32_MAX,
+         .bound = SETTING_AT_LEAST_OWN_OR_ZERO,
          .help = "The time before the newest restore point for which restore points are kept; 0 "
                  "keeps all."},
     [SETTING_BEGIN_TIMEOUT_MS_MAX] =
@@ -233,6 +235,19 @@ bool setting_parse(const struct setting *s, struct bytes text, int64_t *number, 
     case SETTING_EVENT_CLASSES: return parse_events(text, number, why);
     }
     return false;
+}
+
+bool setting_crosses_bound(const struct setting *s, int64_t number, int64_t own)
+{
+    int64_t initial;
+    switch (s->bound) {
+    case SETTING_AT_LEAST_OWN: return number < own;
+    case SETTING_AT_LEAST_OWN_OR_ZERO: return number && (!own || number < own);
+    case SETTING_AT_MOST_OWN:
+        return number > own && setting_parse(s, bytes_str(s->initial), &initial, NULL) &&
+               number > initial;
+    default: return false;
+    }
 }
 
 bool setting_append(const struct setting_key *key, struct bytes text, struct buf *list,

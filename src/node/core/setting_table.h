@@ -72,6 +72,15 @@ enum setting_kind {
     SETTING_EVENT_CLASSES, /* the letters and bits of redis/command/notify.h */
 };
 
+/* How a node's own value, from its options or else the default, limits the cluster's value. A bound
+ * protects what a client must not be able to weaken. */
+enum setting_bound {
+    SETTING_UNBOUNDED,
+    SETTING_AT_LEAST_OWN,
+    SETTING_AT_LEAST_OWN_OR_ZERO, /* 0 means no limit, and counts as the highest value */
+    SETTING_AT_MOST_OWN,          /* or at most the default, if that is higher */
+};
+
 #define SETTING_TEXT_MAX  256 /* the most bytes of any value */
 #define SETTING_NAME_SIZE 64  /* fits any name with a database suffix and a NUL */
 
@@ -88,6 +97,7 @@ struct setting {
     /* During an upgrade from a release without cluster-wide settings, CONFIG SET changes this
      * setting on one node, as that release did. Other settings are refused until then. */
     bool local_before_upgrade;
+    enum setting_bound bound;
     const char *help; /* for the reference page; NULL: the setting has no effect in synod */
 };
 
@@ -112,6 +122,8 @@ bool setting_find(struct bytes name, struct setting_key *out);
 /* Converts `text` to its number. On failure returns false, and appends the reason to `why` if that
  * is not NULL. */
 bool setting_parse(const struct setting *s, struct bytes text, int64_t *number, struct buf *why);
+/* Returns true if the row's bound forbids `number` on a node whose own value is `own`. */
+bool setting_crosses_bound(const struct setting *s, int64_t number, int64_t own);
 /* Validates `text`, and appends it to `list` (ring/parameters.h) in the form that CONFIG GET shows.
  * On failure returns false and appends the reason to `why`. */
 bool setting_append(const struct setting_key *key, struct bytes text, struct buf *list,

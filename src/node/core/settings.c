@@ -33,6 +33,28 @@ static void take_old_events(struct node *n, struct settings *all)
     all->value[SETTING_EVENTS].text = buf_bytes(&all->old_events);
 }
 
+/* CONFIG SET checks only the bounds of the client's node, whose options may differ or change. */
+static void enforce_bounds(struct settings *all)
+{
+    for (size_t id = 0; id < SETTING_COUNT && !MUTANT(cluster_setting_crosses_bound); id++) {
+        struct setting_value *v = &all->value[id];
+        if (setting_crosses_bound(&setting_table[id], v->number, v->own_number))
+            v->number = v->own_number, v->text = v->own_text;
+    }
+}
+
+const struct bytes *settings_violated_bound(const struct node *n, struct bytes name,
+                                            struct bytes text)
+{
+    struct setting_key key;
+    int64_t number;
+    if (!setting_find(name, &key) || key.row->bound == SETTING_UNBOUNDED ||
+        !setting_parse(key.row, text, &number, NULL))
+        return NULL;
+    const struct setting_value *v = &n->cluster.settings->value[key.row - setting_table];
+    return setting_crosses_bound(key.row, number, v->own_number) ? &v->own_text : NULL;
+}
+
 void settings_refresh(struct node *n)
 {
     struct settings *all = n->cluster.settings;
@@ -43,8 +65,11 @@ void settings_refresh(struct node *n)
         (void)setting_parse(&setting_table[id], v->text, &v->number, NULL);
     }
     take_values(all, buf_bytes(&all->startup));
+    for (struct setting_value *v = all->value; v < all->value + SETTING_COUNT; v++)
+        v->own_number = v->number, v->own_text = v->text;
     take_old_events(n, all);
     take_values(all, buf_bytes(&all->cluster));
+    enforce_bounds(all);
     all->generation++;
 
     /* These values are copied to modules that do not know the settings. */
@@ -87,6 +112,15 @@ static void log_changes(struct node *n, struct bytes list)
         if (parameters_find(buf_bytes(&all->cluster), p.name, &other) &&
             bytes_equal(other, p.value))
             continue;
+        const struct bytes *own = settings_violated_bound(n, p.name, p.value);
+        if (own) {
+            node_log(n, LOG_LEVEL_WARN,
+                     "cluster setting %.*s '%.*s' has no effect, because it is weaker than this "
+                     "node's value %.*s; change the node's option, or use CONFIG RESET",
+                     (int)p.name.size, (const char *)p.name.data, (int)p.value.size,
+                     (const char *)p.value.data, (int)own->size, (const char *)own->data);
+            continue;
+        }
         bool overrides = parameters_find(buf_bytes(&all->startup), p.name, &other) &&
                          !bytes_equal(other, p.value);
         log_change(n, p,

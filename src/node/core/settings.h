@@ -6,6 +6,8 @@
  * 2. this node's flags and config file (node_config.startup_settings);
  * 3. the default in the table.
  *
+ * A node ignores a value of the cluster map that crosses the setting's bound (enum setting_bound).
+ *
  * A node has the map's values from its start, because it saves its copy of the map. A node that is
  * cut off from the others keeps its old values until it reconnects.
  *
@@ -25,6 +27,8 @@ struct settings {
     struct setting_value {
         int64_t number;
         struct bytes text;
+        int64_t own_number; /* the value without source 1 */
+        struct bytes own_text;
         uint64_t databases; /* the bit set of the databases that have a value of their own */
         int64_t of_database[KEYS_DATABASES];
     } value[SETTING_COUNT];
@@ -69,6 +73,10 @@ void settings_free(struct node *n);
 bool settings_apply_row(struct node *n, const struct ring_parameters *row);
 /* Computes all values again. Call it after the map's settings row has changed its `events`. */
 void settings_refresh(struct node *n);
+/* Returns this node's own value of a setting if the setting's bound forbids the value `text`.
+ * Otherwise returns NULL. */
+const struct bytes *settings_violated_bound(const struct node *n, struct bytes name,
+                                            struct bytes text);
 /* Overrides this node's startup values with the entries of a list (ring/parameters.h). */
 void settings_change_locally(struct node *n, struct bytes list);
 /* Returns the current text of any setting, including one without effect. `name` is the stored

@@ -209,6 +209,10 @@ static void describe_setting(const struct setting *s, struct buf *out)
     buf_printf(out, "%s\tcluster\t%s", s->name, s->help);
     if (s->kind == SETTING_INTEGER && s->max && s->max < INT32_MAX)
         buf_printf(out, " Range: %lld to %lld.", (long long)s->min, (long long)s->max);
+    if (s->bound == SETTING_AT_MOST_OWN)
+        buf_printf(out, " CONFIG SET cannot exceed both the node's option and the default.");
+    else if (s->bound != SETTING_UNBOUNDED)
+        buf_printf(out, " CONFIG SET cannot go below the node's option, or else the default.");
     if (s->per_database) buf_printf(out, " `%s-dbN` sets it for database N.", s->name);
     if (s->alias) buf_printf(out, " Another name: `%s`.", s->alias);
     buf_printf(out, " Default: %s.\n", *s->initial ? s->initial : "empty");
@@ -343,6 +347,14 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
     if (key->row == &setting_table[SETTING_CLIENTS_MAX] && bytes_to_i64(value, &clients) &&
         clients > n->config.clients_limit)
         return refuse(c, "this node's limit on open files is too low for that many clients");
+    const struct bytes *own = settings_violated_bound(n, bytes_str(key->name), value);
+    if (own) {
+        buf_printf(&c->why,
+                   "a client cannot weaken the backup beyond this node's value %.*s; restart each "
+                   "node with the option --%s instead",
+                   (int)own->size, (const char *)own->data, key->name);
+        return false;
+    }
     return note_name(c, key->name) && setting_append(key, value, &c->settings, &c->why);
 }
 
