@@ -299,6 +299,66 @@ TEST(an_audit_line_is_ascii_json_for_any_bytes_in_a_key)
     buf_deinit(&request), buf_deinit(&expected), buf_deinit(&last_audit_line);
 }
 
+static void expect_no_password(const char *line, struct bytes text)
+{
+    if (bytes_glob(BYTES("*hunter2*"), text, false))
+        fail_msg("%s: %.*s", line, (int)text.size, text.data);
+}
+
+static void check_audit_line(void *ctx, struct bytes line)
+{
+    (void)ctx;
+    expect_no_password("audit log", line);
+}
+
+TEST(a_password_reaches_no_reply_log_or_monitor)
+{
+    static const char *const lines[] = {"CONFIG SET primaryauth hunter2",
+                                        "CONFIG SET timeout 0 MasterAuth hunter2",
+                                        "CONFIG SET tls-client-key-file-pass hunter2",
+                                        "CONFIG SET requirepas hunter2",
+                                        "CONFIG SET requirepass my hunter2",
+                                        "CONFIG SET timeout requirepass hunter2",
+                                        "ACL SETUSER u on hunter2",
+                                        "ACL SETUSER u on #hunter2",
+                                        "ACL SETUSER u (>hunter2)",
+                                        "ACL SETUSER >hunter2",
+                                        "ACL SETUSER u on >hunter2",
+                                        "ACL DRYRUN u AUTH +hunter2",
+                                        "AUTH hunter2",
+                                        "AUTH hunter2 hunter2",
+                                        "TRACE AUTH u hunter2",
+                                        "IDEMPOTENT t AUTH u hunter2",
+                                        "COMMAND GETKEYS AUTH u hunter2",
+                                        "HELLO hunter2",
+                                        "HELLO 2 hunter2",
+                                        "HELLO 2 AUTH hunter2",
+                                        "HELLO 2 AUTH u my hunter2",
+                                        "HELO 2 AUTH u hunter2",
+                                        "ALC SETUSER u >hunter2",
+                                        "CONFG SET requirepass hunter2",
+                                        "SENTINEL SET m auth-pass hunter2",
+                                        "MIGRATE h 1 k 0 1 AUTH2 u hunter2",
+                                        "SLOWLOG GET 128",
+                                        "ACL LOG 128"};
+    struct cluster c;
+    struct buf storage = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0), *monitor = client_open(&c, 0);
+    client_check(k, "CONFIG SET slowlog-log-slower-than 0", OK);
+    client_check(monitor, "MONITOR", OK);
+    c.member[0].node->config.callbacks.audit = check_audit_line;
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        client_sendf(k, "%s", lines[i]);
+        expect_no_password(lines[i], client_reply(k, &storage));
+    }
+    cluster_run(&c, 100);
+    assert_true(bytes_glob(BYTES("*(redacted)*"), buf_bytes(&monitor->got), false));
+    expect_no_password("MONITOR", buf_bytes(&monitor->got));
+    cluster_deinit(&c);
+    buf_deinit(&storage);
+}
+
 TEST(a_token_is_the_same_once_its_user_is_audited)
 {
     struct cluster c;

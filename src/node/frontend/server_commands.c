@@ -167,9 +167,11 @@ static void local_hello(struct local_context *l)
             auth = i;
             i += 2;
         } else {
-            reply_errorf(l->out, "ERR Syntax error in HELLO option '%.*s'",
-                         (int)(l->a->v[i].size < 64 ? l->a->v[i].size : 64),
-                         (const char *)l->a->v[i].data);
+            /* Any other word may be a misplaced password. */
+            bool named = arg_is(l, i, "auth") || arg_is(l, i, "setname");
+            struct bytes shown = named ? l->a->v[i] : BYTES("(redacted)");
+            reply_errorf(l->out, "ERR Syntax error in HELLO option '%.*s'", (int)shown.size,
+                         (const char *)shown.data);
             return;
         }
     }

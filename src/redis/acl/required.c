@@ -1,4 +1,5 @@
 #include "redis/acl/required.h"
+#include "base/mutant.h"
 #include "redis/command/key_spec.h"
 #include "shard/key_layout.h"
 
@@ -143,9 +144,7 @@ static bool has_password(struct bytes word)
     return bytes_glob(BYTES("*[<>]*"), word, false);
 }
 
-/* Returns true if the argument is a recognized ACL rule without a password. An unrecognized
- * argument may be a password that lacks its ">" prefix. */
-static bool is_loggable_rule(struct bytes word)
+bool acl_is_loggable_rule(struct bytes word)
 {
     static const char *const rules[] = {"[~%&(+]*",  "-*",        "on",        "off",
                                         "reset",     "nopass",    "resetpass", "*keys",
@@ -163,20 +162,44 @@ static bool follows_auth(const struct cmd_args *a, uint32_t i)
            (i > 1 && bytes_equal_nocase(a->v[i - 2], "auth2"));
 }
 
+/* Returns true for the name of a parameter that holds a password in synod, Redis, Valkey or one of
+ * their modules. The patterns are wide, because a misspelled name is logged too. */
+static bool names_password(struct bytes name)
+{
+    static const char *const patterns[] = {"*pas*",   "*pwd*",    "*secret*", "*token*",
+                                           "requir*", "primary*", "master*",  "*auth"};
+    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+        if (bytes_glob(bytes_str(patterns[i]), name, true)) return true;
+    return false;
+}
+
+/* Without a name for each value, CONFIG SET fails, and any argument may be part of a password. */
+static bool is_loggable_in_config_set(const struct cmd_args *a, uint32_t i)
+{
+    if (MUTANT(config_set_logs_password)) return !bytes_glob(BYTES("*pass"), a->v[i - 1], true);
+    return a->count % 2 == 0 && !(i % 2 && names_password(a->v[i - 1]));
+}
+
+bool acl_may_be_password(const struct cmd_args *a, uint32_t i)
+{
+    bool after_user = i > 1 && bytes_equal_nocase(a->v[i - 2], "auth");
+    return bytes_starts_with(a->v[i], ">") || after_user || follows_auth(a, i) ||
+           names_password(a->v[i - 1]);
+}
+
 struct bytes acl_redact_argument(const struct command *c, const struct cmd_args *a, uint32_t i)
 {
     bool loggable = !(c->flags & CMD_SECRET) || i < (c->parent ? 3u : 1u);
     if (loggable && c->flags & CMD_SECRET) {
         loggable = !has_password(a->v[i]);
     } else if (!loggable && is_named_in(c, " config ")) {
-        loggable = !bytes_glob(BYTES("*pass"), a->v[i - 1], true) &&
-                   !bytes_glob(BYTES("master*"), a->v[i - 1], true);
-    } else if (!loggable && is_named_in(c, " acl ")) {
-        loggable = is_loggable_rule(a->v[i]);
+        loggable = is_loggable_in_config_set(a, i);
+    } else if (!loggable && is_named_in(c, " acl ") && strcmp(c->name, "setuser") == 0) {
+        loggable = acl_is_loggable_rule(a->v[i]);
     } else if (!loggable && is_named_in(c, " migrate ")) {
         loggable = !follows_auth(a, i);
     } else if (!loggable && is_named_in(c, " hello ")) {
-        loggable = i == 1 || (i == 2 && bytes_equal_nocase(a->v[i], "auth"));
+        loggable = i == 1 ? a->v[i].size == 1 : i == 2 && bytes_equal_nocase(a->v[i], "auth");
     }
     return loggable ? a->v[i] : BYTES("(redacted)");
 }

@@ -44,5 +44,11 @@ uint64_t acl_required_databases(const struct command *c, const struct cmd_args *
 /* Returns argument `i` in a form that is safe to log: "(redacted)" if it may contain a password,
  * otherwise the argument itself. */
 struct bytes acl_redact_argument(const struct command *c, const struct cmd_args *a, uint32_t i);
+/* Returns true if the word is a recognized ACL rule without a password. An unrecognized word may be
+ * a password that lacks its ">" prefix. */
+bool acl_is_loggable_rule(struct bytes word);
+/* Returns true if argument `i` (at least 1) of an unknown command looks like a password, as in
+ * "HELO 3 AUTH user password". */
+bool acl_may_be_password(const struct cmd_args *a, uint32_t i);
 
 #endif

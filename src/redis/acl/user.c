@@ -1,6 +1,7 @@
 /* Parses and prints ACL rules. Each function that applies a rule returns NULL on success, or a
  * static error message. */
 #include "redis/acl/users.h"
+#include "redis/acl/required.h"
 #include "redis/command/unsupported.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -384,11 +385,15 @@ bool user_apply(struct user *u, struct bytes rules, struct buf *error)
     memset(u->cache, 0, USER_CACHE_SIZE * sizeof *u->cache);
     if (rules.size > USER_TEXT_MAX)
         return buf_printf(error, "The user's ACL rules exceed the limit of 32 KiB"), false;
-    for (struct bytes word; user_next_word(&rules, &word);) {
+    unsigned number = 1;
+    for (struct bytes word; user_next_word(&rules, &word); number++) {
         const char *problem = apply_word(u, word, &within);
         if (!problem) continue;
-        buf_printf(error, "Error in ACL SETUSER modifier '%.*s': %s",
-                   (int)(word.size < 80 ? word.size : 80), word.data, problem);
+        if (acl_is_loggable_rule(word))
+            buf_printf(error, "Error in ACL SETUSER modifier '%.*s': %s",
+                       (int)(word.size < 80 ? word.size : 80), word.data, problem);
+        else
+            buf_printf(error, "Error in ACL SETUSER modifier number %u: %s", number, problem);
         return false;
     }
     if (within) return buf_printf(error, "Unmatched parenthesis in acl selector"), false;

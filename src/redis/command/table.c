@@ -1,6 +1,7 @@
 /* The command table: joins the rows of all data types, looks commands up by name, and checks
  * arguments before a command runs. */
 #include "redis/command/tables.h"
+#include "redis/acl/required.h"
 #include "redis/command/unsupported.h"
 #include "base/assert.h"
 
@@ -191,9 +192,11 @@ void command_unknown(const struct cmd_args *a, struct reply *out)
         buf_printf(&text, "ERR unknown command '%.*s'%s", shown_size(v[0], 128),
                    (const char *)v[0].data, a->count > 1 ? ", with args beginning with: " : "");
         size_t start = text.size;
-        for (uint32_t i = 1; i < a->count && text.size - start < 128; i++)
-            buf_printf(&text, "'%.*s' ", shown_size(v[i], 128 - (text.size - start)),
-                       (const char *)v[i].data);
+        for (uint32_t i = 1; i < a->count && text.size - start < 128; i++) {
+            struct bytes arg = acl_may_be_password(a, i) ? BYTES("(redacted)") : v[i];
+            buf_printf(&text, "'%.*s' ", shown_size(arg, 128 - (text.size - start)),
+                       (const char *)arg.data);
+        }
     }
     buf_u8(&text, 0);
     reply_error(out, (const char *)text.data);
