@@ -170,6 +170,53 @@ TEST(users_survive_restarts_and_flushes_and_reach_returning_and_new_nodes)
     cluster_deinit(&c);
 }
 
+static const char *users_text;
+static char last_warning[512];
+
+static int read_users(void *ctx, bool writes, struct buf *text)
+{
+    (void)ctx, (void)writes;
+    buf_append_bytes(text, bytes_str(users_text));
+    return 0;
+}
+
+static void keep_warning(void *ctx, enum log_level level, const char *message)
+{
+    (void)ctx;
+    if (level == LOG_LEVEL_WARN && strstr(message, "ACL LOAD"))
+        snprintf(last_warning, sizeof last_warning, "%s", message);
+}
+
+static void restart_with_users(struct cluster *c, const char *text)
+{
+    if (c->member[0].node) cluster_kill(c, 0);
+    users_text = text, last_warning[0] = 0;
+    cluster_start(c, 0);
+    cluster_settle(c);
+    cluster_run(c, 3000);
+}
+
+TEST(a_start_warns_about_each_user_that_was_edited_until_acl_load)
+{
+    const char *edited = "user same on >a\nuser changed on >new\nuser added on >a\n";
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.callbacks.users_file = read_users;
+    c.member[0].config.callbacks.log_line = keep_warning;
+    restart_with_users(&c, "user deleted on >a\nuser changed on >old\nuser same on >a\n");
+    assert_string_equal(last_warning, "");
+
+    restart_with_users(&c, edited);
+    assert_non_null(strstr(last_warning, "users changed, added, deleted, and"));
+
+    client_check(client_open(&c, 0), "ACL LOAD", OK);
+    client_check(client_open(&c, 0), "ACL SETUSER default -flushall", OK);
+    cluster_run(&c, 3000);
+    restart_with_users(&c, edited);
+    assert_string_equal(last_warning, "");
+    cluster_deinit(&c);
+}
+
 TEST(selectors_and_databases_do_not_add_up)
 {
     struct cluster c;

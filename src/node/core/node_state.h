@@ -43,9 +43,10 @@ struct handshake_state { /* peer connections that have not completed the handsha
 
 struct access { /* client authentication (auth.c), audit log and MONITOR (audit.c) */
     struct users *users;
-    struct buf row;      /* the cluster map row from which `users` was parsed */
-    uint64_t epoch;      /* epoch of that row; 0: the map has no users yet */
-    uint64_t offer_at;   /* if epoch is 0: when to propose the ACL file's users to the map */
+    struct buf row;    /* the cluster map row from which `users` was parsed */
+    uint64_t epoch;    /* epoch of that row; 0: the map has no users yet */
+    uint64_t offer_at; /* if epoch is 0: when to propose the ACL file's users to the map */
+    bool row_is_own;   /* `row` is from this node's ACL file, or empty, and not yet from the map */
     struct buf password; /* --requirepass, as an ACL rule */
     struct user rescue_user;
     struct auth_throttle {

@@ -282,9 +282,66 @@ static bool overrides_password_option(const struct node *n, const struct users *
            !has_password(all->user[0], bytes_str(n->config.password));
 }
 
+#define NAMES_BYTES_MAX 200 /* of a list of users in the log */
+
+static void list_name(struct buf *names, const struct user *u)
+{
+    if (names->size < NAMES_BYTES_MAX)
+        buf_printf(names, "%s%s", names->size ? ", " : "", u->name);
+    else if (!bytes_glob(BYTES("*, ..."), buf_bytes(names), false))
+        buf_printf(names, ", ...");
+}
+
+static bool has_same_rules(const struct user *a, const struct user *b)
+{
+    struct buf first = {0}, second = {0};
+    user_describe(a, &first), user_describe(b, &second);
+    bool same = bytes_equal(buf_bytes(&first), buf_bytes(&second));
+    buf_deinit(&first), buf_deinit(&second);
+    return same;
+}
+
+/* Lists the users that ACL LOAD would create, change or delete. It leaves `default` alone unless
+ * the file names it. */
+static void list_differences(struct bytes file_row, struct bytes cluster_row, struct buf *names)
+{
+    struct users *file = users_decode(file_row), *cluster = users_decode(cluster_row),
+                 *none = users_decode((struct bytes){0});
+    for (uint32_t i = has_same_rules(file->user[0], none->user[0]); i < file->count; i++) {
+        const struct user *stored = users_find(cluster, bytes_str(file->user[i]->name));
+        if (!stored || !has_same_rules(stored, file->user[i])) list_name(names, file->user[i]);
+    }
+    for (uint32_t i = 1; i < cluster->count; i++)
+        if (!users_find(file, bytes_str(cluster->user[i]->name)))
+            list_name(names, cluster->user[i]);
+    users_release(file), users_release(cluster), users_release(none);
+}
+
+/* Redis applies an edited file at a restart. A node does not, because one outdated file would then
+ * bring a deleted user back to the whole cluster. */
+static void report_ignored_file(struct node *n, struct bytes cluster_row)
+{
+    struct buf names = {0};
+    list_differences(buf_bytes(&n->access.row), cluster_row, &names);
+    if (names.size && n->config.callbacks.users_file)
+        node_log(n, LOG_LEVEL_WARN,
+                 "this node's configuration differs from the cluster in the users %.*s, and the "
+                 "cluster's users stay in force; ACL LOAD on this node applies the configuration "
+                 "and deletes all other users",
+                 (int)names.size, (const char *)names.data);
+    else if (names.size)
+        node_log(n, LOG_LEVEL_INFO,
+                 "the cluster has the users %.*s, although this node's configuration has none for "
+                 "ACL LOAD; delete unwanted users with ACL DELUSER",
+                 (int)names.size, (const char *)names.data);
+    buf_deinit(&names);
+}
+
 void auth_apply_users(struct node *n, struct bytes row)
 {
     struct access *a = &n->access;
+    if (a->row_is_own && !MUTANT(edited_users_not_reported)) report_ignored_file(n, row);
+    a->row_is_own = !a->epoch;
     struct users *old = a->users, *all = a->users = users_decode(row);
     buf_deinit(&a->row);
     a->row = buf_copy(row);
