@@ -1,6 +1,7 @@
 /* ACL users and their permissions, on a cluster. tests/real/users.py covers every command. */
 #include "cluster.h"
 #include "node/core/core.h"
+#include "ring/parameters.h"
 
 #include <jansson.h>
 
@@ -215,6 +216,30 @@ TEST(a_start_warns_about_each_user_that_was_edited_until_acl_load)
     restart_with_users(&c, edited);
     assert_string_equal(last_warning, "");
     cluster_deinit(&c);
+}
+
+TEST(enable_debug_command_rejects_every_form_of_debug_from_a_remote_client)
+{
+    static const char *const modes[] = {"no", "local"}, *const refused = "-ERR DEBUG command not";
+    for (size_t i = 0; i < 2; i++) {
+        struct cluster c;
+        struct buf options = {0};
+        parameters_append(&options, BYTES("enable-debug-command"), bytes_str(modes[i]));
+        cluster_prepare(&c, 1, 1, 1);
+        c.member[0].config.startup_settings = buf_bytes(&options);
+        cluster_start(&c, 0);
+        cluster_settle(&c);
+        struct client *k = client_open(&c, 0);
+        expect_prefix(k, "CONFIG SET enable-debug-command yes", "-ERR CONFIG SET failed");
+        expect_prefix(k, "DEBUG SLEEP 0", refused);
+        expect_prefix(k, "TRACE DEBUG OBJECT a", refused);
+        expect_prefix(k, "IDEMPOTENT t DEBUG OBJECT a", refused);
+        client_check(k, "MULTI", OK);
+        expect_prefix(k, "DEBUG OBJECT a", refused);
+        expect_prefix(k, "EXEC", "-EXECABORT");
+        cluster_deinit(&c);
+        buf_deinit(&options);
+    }
 }
 
 TEST(selectors_and_databases_do_not_add_up)

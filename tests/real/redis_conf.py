@@ -40,6 +40,7 @@ def debians_default_file_starts_a_node_with_one_warning(env):
         raise Skip(f"{DEBIAN_FILE} is not readable")
     _, k = start(env, free_ports(1), DEBIAN_FILE, "--dir", env.dir, "--logfile", "log", "--pidfile", "")
     expect(k.do("SET", "a", 1) == b"OK" and k.do("CONFIG", "GET", "appendfsync") == [b"appendfsync", b"always"])
+    expect("DEBUG command not allowed" in k.do("DEBUG", "SLEEP", 0))
     warnings = [line for line in read(f"{env.dir}/log").splitlines() if "ignoring directives" in line]
     expect(len(warnings) == 1 and "daemonize" in warnings[0] and "appendfsync" in warnings[0], warnings)
 
@@ -60,6 +61,7 @@ def directives_for_addresses_users_and_files_take_effect(env):
         databases 2
         timeout 77
         maxmemory 1
+        enable-debug-command local
         user default on nopass sanitize-payload ~* &* +@all
         user ann on >sesame ~a* +get
         """)
@@ -67,6 +69,7 @@ def directives_for_addresses_users_and_files_take_effect(env):
     expect(k.do("SET", "a", 1) == b"OK" and k.do("CONFIG", "GET", "dir") == [b"dir", env.dir.encode()])
     for name, value in (("timeout", b"77"), ("databases", b"2"), ("maxmemory", b"0"), ("loglevel", b"warning")):
         expect(k.do("CONFIG", "GET", name)[1] == value, name)
+    expect(k.do("DEBUG", "SLEEP", 0) == b"OK")
     with Conn(("127.0.0.2", port)) as ann:
         expect(ann.do("AUTH", "ann", "sesame") == b"OK" and ann.do("GET", "a") == b"1" and isinstance(ann.do("GET", "b"), Err))
     with socket.socket(socket.AF_UNIX) as local:

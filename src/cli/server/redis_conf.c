@@ -11,9 +11,12 @@
 
 #define DATA_SUBDIRECTORY "synod-data"
 
+static const char *const debug_choices[] = {"no", "yes", "local", NULL};
+
 void redis_conf_options(struct redis_conf *r, struct buf *table)
 {
     struct redis_options *o = &r->o->redis;
+    r->debug_command = !r->has_file;
     const struct option rows[] = {
         {"dir", OPTION_TEXT, &o->dir, .value = "DIR",
          .help = "As in Redis: the base of relative paths in Redis's directives. Without --data, "
@@ -37,6 +40,10 @@ void redis_conf_options(struct redis_conf *r, struct buf *table)
         {"pidfile", OPTION_TEXT, &o->pid_file, .value = "FILE", .may_be_empty = true,
          .help = "Write the process id to this file, and remove it at a clean stop. Default: "
                  "none."},
+        {"enable-debug-command", OPTION_CHOICE, &r->debug_command, .choices = debug_choices,
+         .value = "yes|no|local",
+         .help = "Whether clients may run DEBUG. With local, only those on loopback or the Unix "
+                 "socket may. Default: yes, but no with a redis.conf."},
     };
     buf_append(table, rows, sizeof rows);
 }
@@ -78,7 +85,7 @@ static const struct refusal {
 static const char ignored_patterns[] =
     "acl-pubsub-default active-defrag-* always-show-logo aof[-_]* append* array-* bgsave?cpulist "
     "bind-source-addr bio?cpulist cluster-* commandlog-* crash-* daemonize dbfilename disable-thp "
-    "dual-channel-replication-enabled enable-debug-* enable-module-command "
+    "dual-channel-replication-enabled enable-debug-assert enable-module-command "
     "enable-protected-configs events-per-io-thread extended-redis-compatibility gopher-enabled "
     "hash-seed hide-user-data-from-log ignore-warnings import-mode io-threads* "
     "key-memory-histograms list-max-ziplist-* locale-collate log-timestamp-format lookahead "
@@ -287,7 +294,7 @@ static int finish_socket_mode(struct redis_conf *r)
 }
 
 /* The setting loglevel is the one that the running node uses, so --log-level is translated. The
- * paths are added for CONFIG GET. */
+ * paths are added for CONFIG GET, and enable-debug-command for the node too. */
 static void finish_settings(struct redis_conf *r)
 {
     struct server_options *o = r->o;
@@ -296,6 +303,7 @@ static void finish_settings(struct redis_conf *r)
     const char *dir = o->redis.dir ? o->redis.dir : o->data_dir;
     const char *facts[][2] = {{"dir", options_text_path(r->text, getcwd(cwd, sizeof cwd), dir)},
                               {"aclfile", o->users_file},
+                              {"enable-debug-command", debug_choices[r->debug_command]},
                               {"logfile", o->redis.log_file},
                               {"pidfile", o->redis.pid_file},
                               {"unixsocket", o->redis.socket},

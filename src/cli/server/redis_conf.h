@@ -21,6 +21,7 @@ struct redis_conf {
     const char *bind, *socket_mode;
     uint64_t port;
     bool port_given, listen_given;
+    int debug_command; /* the index of the value of enable-debug-command */
     bool tls_replication;
     bool protected_mode_from_redis; /* the last protected-mode was in a redis.conf */
     struct buf settings;            /* a list of ring/parameters.h */

@@ -136,6 +136,7 @@ static const struct node_parameter node_parameters[] = {
     {"daemonize", .fixed = "no", .help = "Always no."},
     {"databases", get_databases, .help = "The value of --databases."},
     {"dir", .fixed = "", .help = "The value of --dir, or else of --data."},
+    {"enable-debug-command", .fixed = "yes", .help = "The value of --enable-debug-command."},
     {"io-threads", .fixed = "1", .help = "Always 1: one event loop serves all connections."},
     {"logfile", .fixed = "", .help = "The value of --logfile."},
     {"maxmemory-clients", .fixed = "0", .help = "Always 0. See node-memory."},

@@ -6,7 +6,9 @@
 #include "base/assert.h"
 #include "base/crash.h"
 #include "base/mem.h"
+#include "node/core/settings.h"
 #include "redis/command/blocking.h"
+#include "ring/parameters.h"
 
 /* unread reply bytes allowed per client once the memory budget is used up */
 #define UNREAD_MAX (8u << 10)
@@ -31,6 +33,25 @@ static const struct command *find_command(const struct command *last, const stru
     return plain && bytes_equal_nocase(a->v[0], last->name) ? last : command_find(a, NULL);
 }
 
+/* Applies the option enable-debug-command to an admitted command. The error is that of Redis. */
+static bool admits_debug(const struct client *c, const struct command *cmd,
+                         const struct cmd_args *a, struct reply *out)
+{
+    struct cmd_args rest;
+    struct bytes mode = BYTES("yes");
+    const char *parent = command_unwrap(cmd, a, &rest)->parent, *peer = c->conn->peer;
+    if (!parent || strcmp(parent, "debug") != 0) return true;
+    (void)parameters_find(buf_bytes(&c->node->cluster.settings->startup),
+                          BYTES("enable-debug-command"), &mode);
+    bool local = io_is_loopback(peer) || bytes_starts_with(bytes_str(peer), "unix:");
+    if (bytes_equal(mode, BYTES("yes")) || (local && bytes_equal(mode, BYTES("local"))))
+        return true;
+    reply_error(out, "ERR DEBUG command not allowed. If the enable-debug-command option is set to "
+                     "\"local\", you can run it from a local connection, otherwise you need to set "
+                     "this option in the configuration file, and then restart the server.");
+    return false;
+}
+
 bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out)
 {
@@ -48,7 +69,7 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
     n->access.current_client = c;
     bool admitted = admission_check(&admission, cmd, a, out);
     n->access.current_client = NULL;
-    return admitted;
+    return admitted && admits_debug(c, cmd, a, out);
 }
 
 static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
