@@ -9,7 +9,9 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <sys/prctl.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -149,6 +151,14 @@ static bool run_key_command(const char *command, struct key_text *text, char *er
     return true;
 }
 
+/* Both calls are needed. The kernel ignores the limit if core_pattern names a program, and resets
+ * the flag in a child that executes another program. */
+void key_source_forbid_core_dumps(void)
+{
+    (void)setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+    (void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
+}
+
 bool key_source_load(const struct key_source *source, struct master_keys **out, char *error,
                      size_t error_size)
 {
@@ -158,6 +168,7 @@ bool key_source_load(const struct key_source *source, struct master_keys **out, 
         return FAIL("--encryption-key-file and --encryption-key-command exclude each other; pass "
                     "only one");
     if (!source->file && !source->command) return true;
+    if (!source->allows_core_dumps) key_source_forbid_core_dumps();
     struct key_text *text = mem_zalloc(sizeof *text);
     bool good = source->file ? read_key_file(source->file, text, error, error_size)
                              : run_key_command(source->command, text, error, error_size);

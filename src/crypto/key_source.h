@@ -9,11 +9,17 @@
 struct key_source {
     const char *file;
     const char *command; /* run by /bin/sh; prints the keys to standard output */
+    bool allows_core_dumps;
 };
 
-/* Reads the master keys. Sets *out to NULL if the source has neither a file nor a command. Returns
- * false with a message if it has both, if other users can access the file, if the command fails or
- * takes more than 30 s, or if the text is not a list of keys. */
+/* Keeps this process and the key command from writing a core dump. Call it before a key is in
+ * memory, and after any change of the user id. A debugger then needs CAP_SYS_PTRACE. */
+void key_source_forbid_core_dumps(void);
+
+/* Reads the master keys, after forbidding core dumps unless the source allows them. Sets *out to
+ * NULL if the source has neither a file nor a command. Returns false with a message if it has both,
+ * if other users can access the file, if the command fails or takes more than 30 s, or if the text
+ * is not a list of keys. */
 bool key_source_load(const struct key_source *source, struct master_keys **out, char *error,
                      size_t error_size);
 

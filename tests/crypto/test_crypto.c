@@ -6,6 +6,8 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
 
 #define ID_A 0xf59f426b81b1e6a5u /* computed with Python's hmac module */
 
@@ -120,6 +122,22 @@ TEST(a_key_command_must_succeed_and_print_a_bounded_list_of_keys)
     assert_true(key_source_load(&source, &m, error, sizeof error));
     assert_true(master_keys_current_id(m) == ID_A);
     master_keys_free(m);
+}
+
+TEST(loading_keys_forbids_core_dumps_unless_the_source_allows_them)
+{
+    struct master_keys *m;
+    struct rlimit limit;
+    char error[512];
+    assert_int_equal(prctl(PR_SET_DUMPABLE, 1, 0, 0, 0), 0);
+    assert_true(key_source_load(&(struct key_source){0}, &m, error, sizeof error));
+    for (int allows = 1; allows >= 0; allows--) {
+        struct key_source source = {.command = "echo " KEY_A, .allows_core_dumps = allows};
+        assert_true(key_source_load(&source, &m, error, sizeof error));
+        assert_int_equal(prctl(PR_GET_DUMPABLE, 0, 0, 0, 0), allows);
+        master_keys_free(m);
+    }
+    assert_true(getrlimit(RLIMIT_CORE, &limit) == 0 && limit.rlim_max == 0);
 }
 
 /* ---- the keyring ---- */

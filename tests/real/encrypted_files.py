@@ -161,7 +161,7 @@ def the_temporary_files_of_jobs_hold_no_secrets_even_without_a_master_key(env):
 def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(env):
     c = env.cluster(nodes=1, groups=1, log_mib=8, spares=2)
     encrypted = c.nodes[0]
-    encrypted.extra = key_options(env)
+    encrypted.extra = [*key_options(env), "--encryption-allow-core-dumps"]  # permits reading /proc/PID/fd
     plant(c.up())
     flush(c)
     plain = [c.joined(c.newcomer(encrypted).start()) for _ in range(2)]

@@ -52,6 +52,7 @@ static int generate(const char *path)
     struct crypto_random random = crypto_system_random();
     struct crypto_key key;
     char line[2 * CRYPTO_KEY_BYTES + 1];
+    key_source_forbid_core_dumps();
     random.fill(random.ctx, &key, sizeof key);
     for (size_t i = 0; i < CRYPTO_KEY_BYTES; i++) snprintf(line + 2 * i, 3, "%02x", key.bytes[i]);
     line[sizeof line - 1] = '\n';

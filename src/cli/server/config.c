@@ -315,6 +315,9 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .value = "text|json",
          .help = "The format of the log on standard output. With json, each line is one object. "
                  "Default: text."},
+        {"encryption-allow-core-dumps", OPTION_FLAG, &o->keys.allows_core_dumps,
+         .help = "For debugging: let an encrypted node write core dumps, which contain its master "
+                 "keys and data."},
         {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
          .help = "For tests only: inject a disk fault. Default: none."},
         {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
