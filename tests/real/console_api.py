@@ -134,6 +134,7 @@ def commands_keep_their_bytes_and_types_within_bounds(env):
     for command in (["subscribe", "c"], ["MONITOR"], ["CLIENT", "REPLY", "OFF"], ["AUTH", "x"], [], [1], [{"base64": "*"}]):
         expect(b.status_of(command) == 400, command)
     expect("nested too deeply" in b.run(["EVAL", "local t = {} for i = 1, 200 do t = {t} end return t", "0"])[0]["error"])
+    expect(b.status_of(["MGET", *"k" * 9000]) == 200 and b.status_of(["MGET", *"k" * 10000]) == 413)
     b.run(["SET", "large", "x" * 900_000])
     replies = b.run(*[["GET", "large"]] * 8)
     expect(replies[:4] == ["x" * 900_000] * 4 and all("4 MiB" in r["error"] for r in replies[4:]))

@@ -11,6 +11,7 @@
 
 #define COMMANDS_BODY_BYTES_MAX (1u << 20)
 #define LOGIN_BODY_BYTES_MAX    (16u << 10)
+#define BODY_VALUES_MAX         10000 /* each takes allocations to parse */
 
 #define BAD_REQUEST  "400 Bad Request"
 #define UNAUTHORIZED "401 Unauthorized\r\nWWW-Authenticate: Bearer"
@@ -164,6 +165,11 @@ struct console_batch *console_serve(struct node *n, struct io_conn *conn,
 {
     struct console_batch *b = NULL;
     if (!bytes_starts_with(r->path, "/api/")) return serve_file(conn, r->path), NULL;
+    if (console_count_json_values(body) > BODY_VALUES_MAX) {
+        console_respond_error(conn, "413 Content Too Large",
+                              "a request may have at most 10000 JSON values; use a Redis client");
+        return NULL;
+    }
     json_t *json = json_loadb((const char *)body.data, body.size, JSON_ALLOW_NUL, NULL);
     if (!json_is_object(json)) {
         console_respond_error(conn, BAD_REQUEST, "the body must be a JSON object");

@@ -19,7 +19,8 @@
 
 #include <jansson.h>
 
-#define CONSOLE_TOKEN_SIZE 64 /* hexadecimal digits */
+#define CONSOLE_TOKEN_SIZE      64         /* hexadecimal digits */
+#define CONSOLE_REPLY_BYTES_MAX (4u << 20) /* of all replies to one request, in RESP */
 
 struct console_batch;
 
@@ -51,12 +52,16 @@ void console_sessions_free(struct node *n);
  * Returns NULL after writing an error response to `http`. */
 struct console_batch *console_batch_new(struct node *n, struct io_conn *http, struct user *u,
                                         uint8_t db, struct buf *input, size_t count);
-/* Advances the batch. Returns true once it has written its response. Call it in each tick. */
-bool console_batch_poll(struct console_batch *b);
+/* Advances the batch. Returns true once it has written its response. Call it in each tick.
+ * *bytes_left is the size of the replies that the caller still permits to be converted to JSON. A
+ * response is deducted from it, or else waits for the next tick. */
+bool console_batch_poll(struct console_batch *b, size_t *bytes_left);
 /* Frees the batch. This cancels unfinished commands as a client's disconnection does. */
 void console_batch_free(struct console_batch *b);
 
 /* ---- console_json.c ---- */
+/* Returns an upper bound on the number of values in a JSON text, without parsing it. */
+size_t console_count_json_values(struct bytes text);
 /* Appends the JSON array `commands` to `out` in RESP. Returns NULL, or a static error text. */
 const char *console_commands_from_json(const json_t *commands, struct buf *out);
 /* Appends the first reply of *in, which must be complete, to `out` as JSON, and advances *in. */

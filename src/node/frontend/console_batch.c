@@ -7,7 +7,6 @@
 
 /* longer than the timeout of a command, so that the command's own error is shown */
 #define BATCH_TIMEOUT_NS (15000 * MS)
-#define REPLY_BYTES_MAX  (4u << 20)
 
 struct console_batch {
     struct io io;
@@ -18,6 +17,7 @@ struct console_batch {
     size_t input_at, output_at; /* the ends of the consumed commands and the complete replies */
     size_t commands, replies;
     uint64_t deadline;
+    const char *outcome; /* set once the response is due */
     bool paused, closed, too_deep;
 };
 
@@ -116,14 +116,15 @@ static void take_output(struct console_batch *b)
     buf_clear(&b->conn.out);
     while (b->replies < b->commands &&
            (size = reply_parse_size(rest_of(&b->output, b->output_at))) > 0 &&
-           b->output_at + (size_t)size <= REPLY_BYTES_MAX)
+           b->output_at + (size_t)size <= CONSOLE_REPLY_BYTES_MAX)
         b->output_at += (size_t)size, b->replies++;
     b->too_deep |= size < 0; /* the node's own replies are otherwise well-formed */
-    if (!b->closed && b->output.size <= REPLY_BYTES_MAX) client_handler.drained(b->node, &b->conn);
+    if (!b->closed && b->output.size <= CONSOLE_REPLY_BYTES_MAX)
+        client_handler.drained(b->node, &b->conn);
 }
 
 /* Sends the complete replies, and the error `missing` in place of each of the others. */
-static bool respond(struct console_batch *b, const char *missing)
+static void respond(struct console_batch *b, const char *missing)
 {
     struct buf json = {0};
     struct bytes replies = bytes_of(b->output.data, b->output_at);
@@ -138,20 +139,32 @@ static bool respond(struct console_batch *b, const char *missing)
     buf_append_bytes(&json, BYTES("]}"));
     console_respond(b->http, "200 OK", buf_bytes(&json));
     buf_deinit(&json);
-    return true;
 }
 
-bool console_batch_poll(struct console_batch *b)
+/* Returns NULL while the batch must wait, and then the reason for any missing replies. */
+static const char *outcome(struct console_batch *b)
 {
-    struct bytes input = rest_of(&b->input, b->input_at);
-    if (input.size && !b->paused && !b->closed)
-        b->input_at += client_handler.data(b->node, &b->conn, input);
-    take_output(b);
-    if (b->replies == b->commands) return respond(b, "");
-    if (b->output.size > REPLY_BYTES_MAX)
-        return respond(b, "the replies exceed the console's limit of 4 MiB, so use a Redis client");
-    if (b->too_deep) return respond(b, "a reply is nested too deeply, so use a Redis client");
-    if (b->closed && !b->conn.out.size) return respond(b, "the node closed the connection");
-    return node_due(b->node, b->deadline) &&
-           respond(b, "there was no reply within the console's limit of 15 s");
+    if (b->replies == b->commands) return "";
+    if (b->output.size > CONSOLE_REPLY_BYTES_MAX)
+        return "the replies exceed the console's limit of 4 MiB, so use a Redis client";
+    if (b->too_deep) return "a reply is nested too deeply, so use a Redis client";
+    if (b->closed && !b->conn.out.size) return "the node closed the connection";
+    return node_due(b->node, b->deadline) ? "there was no reply within the console's limit of 15 s"
+                                          : NULL;
+}
+
+bool console_batch_poll(struct console_batch *b, size_t *bytes_left)
+{
+    if (!b->outcome) {
+        struct bytes input = rest_of(&b->input, b->input_at);
+        if (input.size && !b->paused && !b->closed)
+            b->input_at += client_handler.data(b->node, &b->conn, input);
+        take_output(b);
+        b->outcome = outcome(b);
+    }
+    if (!b->outcome) return false;
+    if (b->output_at > *bytes_left) return poll_soon(&b->io, &b->conn), false;
+    *bytes_left -= b->output_at;
+    respond(b, b->outcome);
+    return true;
 }

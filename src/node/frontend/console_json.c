@@ -1,6 +1,5 @@
 /* Converts between the JSON of the console's endpoint and RESP (docs/reference/http.md). */
 #include "node/frontend/console.h"
-#include "base/mem.h"
 #include "redis/protocol/reply_parse.h"
 
 #include <openssl/evp.h>
@@ -9,6 +8,19 @@
 #define JSON_INTEGER_MAX (1ll << 53) /* JavaScript's numbers are exact up to here */
 
 /* ---- commands ---- */
+
+size_t console_count_json_values(struct bytes text)
+{
+    size_t count = 1;
+    bool quoted = false;
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t c = text.data[i];
+        i += quoted && c == '\\';
+        quoted ^= c == '"';
+        count += !quoted && (c == ',' || c == '[' || c == '{');
+    }
+    return count;
+}
 
 static struct bytes text_of(const json_t *string)
 {
@@ -67,30 +79,79 @@ const char *console_commands_from_json(const json_t *commands, struct buf *out)
 
 /* ---- replies ---- */
 
-static int append_dumped(const char *text, size_t size, void *out)
+/* Returns the size of the well-formed UTF-8 sequence of at least two bytes at `at` (RFC 3629,
+ * section 4), or 0. */
+static size_t utf8_sequence_size(const uint8_t *at, size_t left)
 {
-    buf_append(out, text, size);
-    return 0;
+    size_t size = at[0] >= 0xf0 ? 4 : at[0] >= 0xe0 ? 3 : 2;
+    uint8_t lowest = at[0] == 0xe0 ? 0xa0 : at[0] == 0xf0 ? 0x90 : 0x80;
+    uint8_t highest = at[0] == 0xed ? 0x9f : at[0] == 0xf4 ? 0x8f : 0xbf;
+    if (at[0] < 0xc2 || at[0] > 0xf4 || size > left || at[1] < lowest || at[1] > highest) return 0;
+    for (size_t i = 2; i < size; i++)
+        if ((at[i] & 0xc0) != 0x80) return 0;
+    return size;
+}
+
+/* Returns the size of `s` as a JSON string, or 0 if it is not valid UTF-8. */
+static size_t quoted_size(struct bytes s)
+{
+    size_t size = s.size + 2;
+    for (size_t i = 0, step; i < s.size; i += step) {
+        uint8_t c = s.data[i];
+        step = c < 0x80 ? 1 : utf8_sequence_size(s.data + i, s.size - i);
+        if (!step) return 0;
+        size += c < ' ' ? (c == '\n' || c == '\r' ? 1 : 5) : c == '"' || c == '\\';
+    }
+    return size;
+}
+
+/* Jansson takes about 100 ns per escape, which would stall the event loop on a large value. */
+static void write_quoted(struct bytes s, uint8_t *to)
+{
+    *to++ = '"';
+    for (size_t i = 0; i < s.size; i++) {
+        uint8_t c = s.data[i];
+        if (c >= ' ' && c != '"' && c != '\\') {
+            *to++ = c;
+        } else if (c >= ' ' || c == '\n' || c == '\r') {
+            *to++ = '\\';
+            *to++ = c == '\n' ? 'n' : c == '\r' ? 'r' : c;
+        } else {
+            memcpy(to, "\\u00", 4);
+            to[4] = (uint8_t)('0' + (c >> 4)), to[5] = (uint8_t) "0123456789abcdef"[c & 15];
+            to += 6;
+        }
+    }
+    *to = '"';
 }
 
 static void put_string(struct bytes s, struct buf *out)
 {
-    json_t *text = json_stringn(s.size ? (const char *)s.data : "", s.size);
-    if (text) {
-        (void)json_dump_callback(text, append_dumped, out, JSON_ENCODE_ANY);
-        return json_decref(text);
+    size_t quoted = quoted_size(s);
+    if (quoted) {
+        write_quoted(s, buf_reserve(out, quoted));
+        out->size += quoted;
+        return;
     }
-    uint8_t *base64 = mem_alloc(s.size / 3 * 4 + 5);
-    int size = EVP_EncodeBlock(base64, s.data, (int)s.size);
     buf_append_bytes(out, BYTES("{\"base64\":\""));
-    buf_append(out, base64, (size_t)size);
+    out->size += (size_t)EVP_EncodeBlock(buf_reserve(out, s.size / 3 * 4 + 5), s.data, (int)s.size);
     buf_append_bytes(out, BYTES("\"}"));
-    mem_free(base64);
+}
+
+static void put_integer(int64_t number, struct buf *out)
+{
+    char text[REPLY_I64_MAX];
+    bool exact = number <= JSON_INTEGER_MAX && number >= -JSON_INTEGER_MAX;
+    if (!exact) buf_append_bytes(out, BYTES("{\"integer\":\""));
+    buf_append(out, text, reply_format_i64(text, number));
+    if (!exact) buf_append_bytes(out, BYTES("\"}"));
 }
 
 static void put_tagged(const char *tag, struct bytes text, struct buf *out)
 {
-    buf_printf(out, "{\"%s\":", tag);
+    buf_append_bytes(out, BYTES("{\""));
+    buf_append_bytes(out, bytes_str(tag));
+    buf_append_bytes(out, BYTES("\":"));
     put_string(text, out);
     buf_u8(out, '}');
 }
@@ -132,10 +193,7 @@ void console_reply_to_json(struct bytes *in, struct buf *out)
     case REPLY_TYPE_VERBATIM:
         if (r.bytes.size < format) format = 0;
         return put_string(bytes_of(r.bytes.data + format, r.bytes.size - format), out);
-    case REPLY_TYPE_INTEGER:
-        if (r.number > JSON_INTEGER_MAX || r.number < -JSON_INTEGER_MAX)
-            return buf_printf(out, "{\"integer\":\"%lld\"}", (long long)r.number);
-        return buf_printf(out, "%lld", (long long)r.number);
+    case REPLY_TYPE_INTEGER: return put_integer(r.number, out);
     case REPLY_TYPE_MAP: return put_map(in, r.number, out);
     default: return put_array(in, r.number, out);
     }

@@ -8,8 +8,9 @@
 
 #define HEAD_MAX 8192
 /* open connections; above this, the oldest is closed */
-#define CONNECTIONS_MAX    64
-#define REQUEST_TIMEOUT_NS (5000 * MS)
+#define CONNECTIONS_MAX           64
+#define IMMEDIATE_REPLY_BYTES_MAX (16u << 10) /* larger console replies wait for a tick */
+#define REQUEST_TIMEOUT_NS        (5000 * MS)
 
 /* A connection, from its opening until its response is written. */
 struct exchange {
@@ -130,7 +131,8 @@ static size_t serve_console(struct node *n, struct exchange *s, const struct htt
     }
     if (size >= 0)
         s->batch = console_serve(n, s->conn, r, bytes_of(in.data + head_size, (size_t)size));
-    if (!s->batch || console_batch_poll(s->batch)) close_connection(s->conn, true);
+    size_t bytes_left = IMMEDIATE_REPLY_BYTES_MAX;
+    if (!s->batch || console_batch_poll(s->batch, &bytes_left)) close_connection(s->conn, true);
     return in.size;
 }
 
@@ -165,11 +167,12 @@ const struct io_handler http_handler = {.opened = opened, .data = data, .closed 
 
 void http_tick(struct node *n)
 {
+    size_t bytes_left = CONSOLE_REPLY_BYTES_MAX; /* so that large responses do not add up */
     struct list *all = &n->frontend.http_clients;
     for (struct list *l = all->next, *next; l != all; l = next) {
         struct exchange *s = LIST_OF(l, struct exchange, link);
         next = l->next;
-        if (s->batch ? console_batch_poll(s->batch)
+        if (s->batch ? console_batch_poll(s->batch, &bytes_left)
                      : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
             close_connection(s->conn, s->batch != NULL);
     }
