@@ -2,6 +2,7 @@
  * sending output and closing. Handlers are called only from a step of the event loop, never from
  * inside an io_* call (invariant H3 in internal.h). */
 #include "base/assert.h"
+#include "base/io_psk.h"
 #include "base/mem.h"
 #include "host/internal.h"
 
@@ -413,6 +414,8 @@ struct io_conn *conn_connect(struct io *io, const char *address, const struct io
     struct host *h = host_of(io);
     struct conn *c = conn_new(h, CONN_STARTING, -1, handler, ctx);
     socklen_t size;
+    c->dials_psk = h->psk && bytes_starts_with(bytes_str(address), IO_PSK);
+    if (c->dials_psk) address += strlen(IO_PSK);
     if (host_address_parse(address, &c->address, &size))
         host_address_print(&c->address, c->io.peer, sizeof c->io.peer);
     else if (dns_resolve(h, c, address))
@@ -443,7 +446,9 @@ void conn_connected(struct conn *c, int error)
         return;
     }
     conn_set_state(c, CONN_OPEN);
-    conn_opened(host_of(c->io.io), c, host_of(c->io.io)->connect_role);
+    struct host *h = host_of(c->io.io);
+    if (c->dials_psk) host_address_print(&c->address, c->io.peer, sizeof c->io.peer);
+    conn_opened(h, c, c->dials_psk ? TLS_CONNECT_PSK : h->connect_role);
 }
 
 /* Frees a descriptor by dropping the oldest closing connection, or else the oldest unfinished TLS
@@ -524,10 +529,12 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
     *out = NULL;
     enum tls_role role = bytes_starts_with(bytes_str(address), HOST_TLS)         ? TLS_ACCEPT_CLIENT
                          : bytes_starts_with(bytes_str(address), HOST_TLS_NODES) ? TLS_ACCEPT_NODE
+                         : bytes_starts_with(bytes_str(address), IO_PSK)         ? TLS_ACCEPT_PSK
                                                                                  : TLS_NONE;
+    bool configured = !role || (role == TLS_ACCEPT_PSK ? h->psk : h->tls);
     if (role) address = strrchr(address, '/') + 1;
     bool local = bytes_starts_with(bytes_str(address), HOST_UNIX);
-    if ((role && !h->tls) || !(local || host_address_parse(address, &a, &size))) return -EINVAL;
+    if (!configured || !(local || host_address_parse(address, &a, &size))) return -EINVAL;
     int error = local ? conn_listen_unix(address + strlen(HOST_UNIX), h->ops->socket_flags, &fd)
                       : conn_listen_socket(&a.any, size, h->ops->socket_flags, &fd);
     if (error) return error;
@@ -568,7 +575,8 @@ static void conn_step_ended(struct host *h, struct conn *c)
     bool first = !c->io.ended;
     c->io.ended = true;
     if (first && c->io.handler->ended) c->io.handler->ended(c->io.ctx, &c->io);
-    if (c->state == CONN_OPEN && !c->paused && !c->resumed) conn_finish(h, c, 0);
+    if (c->state == CONN_OPEN && !c->paused && !c->resumed)
+        conn_finish(h, c, tls_conn_eof_error(c));
 }
 
 static void conn_step_open(struct host *h, struct conn *c)

@@ -258,6 +258,7 @@ void host_free(struct host *h)
     pool_free(h->file_pool);
     files_stop(h);
     tls_context_free(h->tls);
+    tls_context_free(h->psk);
     buf_deinit(&h->plain);
     pthread_mutex_destroy(&h->files_mutex);
     for (unsigned i = 0; i < h->spares; i++) buf_deinit(&h->spare[i]);

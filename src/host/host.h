@@ -89,6 +89,12 @@ struct host_tls {
 bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s,
                         char *error, size_t error_size);
 
+/* Enables addresses with the prefix IO_PSK (base/io_psk.h). Outgoing connections use `secret`.
+ * Listeners also accept `other_secret`, unless it is empty. Neither is borrowed. Call it at most
+ * once. On failure, returns false and writes a message to `error`. */
+bool host_configure_psk(struct host *h, struct bytes secret, struct bytes other_secret, char *error,
+                        size_t error_size);
+
 /* Returns the port to which a listener is bound, which is useful after listening on port 0. */
 uint16_t host_listener_port(const struct io_listener *l);
 

@@ -88,6 +88,7 @@ struct conn {
     /* True until the connection's owner has received its `opened` callback. If the connection ends
      * before then, the owner gets no `closed` callback either. */
     bool unannounced : 1;
+    bool dials_psk : 1;         /* io_connect was called with an IO_PSK address */
     struct tls_conn *tls;       /* NULL without TLS */
     union host_address address; /* the remote address */
     struct list dirty;          /* in host.dirty: flushed at the end of this iteration */
@@ -223,12 +224,13 @@ struct host {
     enum host_writes writes;
     uint64_t batch_started_at; /* when batch work was last submitted; 0: never */
     struct tls_context *tls;   /* The fields from here to `plain` belong to tls_conn.c. */
+    struct tls_context *psk;   /* for IO_PSK addresses */
     enum tls_role connect_role;
     struct pool *tls_pool;
     struct list handshaking; /* connections in a TLS handshake, sorted by deadline */
     unsigned handshakes;
     size_t handshake_shared_bytes; /* bytes in use, out of HANDSHAKE_SHARED_BYTES */
-    uint64_t tls_warn_at;
+    uint64_t tls_warn_at, psk_warn_at;
     struct buf plain; /* scratch buffer for decrypted input */
 
     struct fault fault;
@@ -319,6 +321,8 @@ void tls_conn_received(struct conn *c, struct bytes in);
 /* Encrypts a TLS connection's buffered output into its send buffer (c->sending) if that is empty,
  * and updates the count of unsent bytes (io.sending). */
 void tls_conn_encrypt(struct conn *c);
+/* Returns the error to report for a connection whose remote end has finished sending, or 0. */
+int tls_conn_eof_error(const struct conn *c);
 void tls_conn_step_all(struct host *h, uint64_t now);
 void tls_conn_free(struct tls_conn *s); /* accepts NULL */
 

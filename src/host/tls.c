@@ -3,16 +3,27 @@
 #include "base/mem.h"
 
 #include <openssl/err.h>
+#include <openssl/hmac.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <pthread.h>
 
 #define RECORD_MAX (16u << 10)
 
+#define PSK_SUITE "TLS_AES_128_GCM_SHA256"
+#define PSK_BYTES 32
+
+struct psk {
+    uint8_t key[PSK_BYTES];
+    char identity[PSK_BYTES + 1]; /* hex digits that select the key; they are sent in plaintext */
+};
+
 struct tls_context {
     SSL_CTX *ctx;
     int verify; /* OpenSSL verification mode for clients */
     bool certs_name_users;
+    struct psk psk[2]; /* outgoing connections use the first */
+    unsigned psk_count;
 };
 
 /* Returns the first queued OpenSSL error and clears the queue. The queue is per thread, so a
@@ -112,7 +123,9 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
 
 void tls_context_free(struct tls_context *x)
 {
-    if (x) SSL_CTX_free(x->ctx);
+    if (!x) return;
+    SSL_CTX_free(x->ctx);
+    OPENSSL_cleanse(x->psk, sizeof x->psk);
     mem_free(x);
 }
 
@@ -121,6 +134,90 @@ int64_t tls_context_expiry_s(const struct tls_context *x)
     struct tm end = {0};
     (void)ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(x->ctx)), &end);
     return timegm(&end);
+}
+
+/* ---- pre-shared keys (RFC 8446, section 2.2) ---- */
+
+/* The plaintext handshake (node/wire/peer_auth.h) reveals HMACs of 32 and 65 bytes under the same
+ * secret, so a label must have another length. */
+static bool psk_derive(struct bytes secret, const char *label, uint8_t out[PSK_BYTES])
+{
+    return HMAC(EVP_sha256(), secret.data, (int)secret.size, (const uint8_t *)label, strlen(label),
+                out, NULL) != NULL;
+}
+
+static bool psk_add(struct tls_context *x, struct bytes secret)
+{
+    struct psk *k = &x->psk[x->psk_count++];
+    uint8_t id[PSK_BYTES];
+    if (!psk_derive(secret, "synod peer identity", id)) return false;
+    for (size_t i = 0; i < PSK_BYTES / 2; i++) snprintf(k->identity + 2 * i, 3, "%02x", id[i]);
+    return psk_derive(secret, "synod peer key", k->key);
+}
+
+/* Returns the key in the form that OpenSSL needs, or NULL on failure. */
+static SSL_SESSION *psk_session(SSL *ssl, const struct psk *k)
+{
+    const SSL_CIPHER *suite = SSL_CIPHER_find(ssl, (const uint8_t[]){0x13, 0x01}); /* PSK_SUITE */
+    SSL_SESSION *s = SSL_SESSION_new();
+    if (s && suite && SSL_SESSION_set1_master_key(s, k->key, sizeof k->key) &&
+        SSL_SESSION_set_cipher(s, suite) && SSL_SESSION_set_protocol_version(s, TLS1_3_VERSION))
+        return s;
+    SSL_SESSION_free(s);
+    return NULL;
+}
+
+static int psk_offer(SSL *ssl, const EVP_MD *hash, const uint8_t **identity, size_t *size,
+                     SSL_SESSION **session)
+{
+    const struct tls_context *x = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
+    (void)hash; /* there is only one suite */
+    *identity = (const uint8_t *)x->psk[0].identity;
+    *size = PSK_BYTES;
+    *session = psk_session(ssl, &x->psk[0]);
+    return *session != NULL;
+}
+
+/* Without a session the handshake fails, because the context has no certificate. */
+static int psk_find(SSL *ssl, const uint8_t *identity, size_t size, SSL_SESSION **session)
+{
+    const struct tls_context *x = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
+    struct tls *t = BIO_get_data(SSL_get_rbio(ssl));
+    *session = NULL;
+    for (unsigned i = 0; i < x->psk_count && !*session; i++)
+        if (size == PSK_BYTES && CRYPTO_memcmp(identity, x->psk[i].identity, size) == 0)
+            *session = psk_session(ssl, &x->psk[i]);
+    t->key_rejected = !*session;
+    return 1;
+}
+
+/* Every choice is explicit, because the system's OpenSSL configuration supplies the defaults. With
+ * another suite OpenSSL would ignore the key, and a ticket would outlive a withdrawn secret. */
+static bool psk_set_options(SSL_CTX *ctx)
+{
+    SSL_CTX_clear_options(ctx, SSL_OP_ALLOW_NO_DHE_KEX | SSL_OP_NO_TLSv1_3);
+    SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_psk_use_session_callback(ctx, psk_offer);
+    SSL_CTX_set_psk_find_session_callback(ctx, psk_find);
+    return SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) &&
+           SSL_CTX_set_max_proto_version(ctx, TLS1_3_VERSION) && SSL_CTX_set_num_tickets(ctx, 0) &&
+           SSL_CTX_set_ciphersuites(ctx, PSK_SUITE) && SSL_CTX_set1_groups_list(ctx, "P-256");
+}
+
+struct tls_context *tls_context_new_psk(struct bytes secret, struct bytes other_secret, char *error,
+                                        size_t error_size)
+{
+    struct tls_context *x = mem_zalloc(sizeof *x);
+    x->ctx = SSL_CTX_new(TLS_method());
+    if (x->ctx && SSL_CTX_set_app_data(x->ctx, x) && psk_set_options(x->ctx) &&
+        psk_add(x, secret) && (!other_secret.size || psk_add(x, other_secret)))
+        return x;
+    snprintf(error, error_size,
+             "TLS: cannot use the cluster secret as a key: %s; check that the OpenSSL "
+             "configuration allows TLS 1.3 with " PSK_SUITE " and P-256",
+             take_error());
+    tls_context_free(x);
+    return NULL;
 }
 
 /* ---- an OpenSSL BIO over tls.in and tls.out ---- */
@@ -160,6 +257,14 @@ static void method_create(void)
 
 /* ---- sessions ---- */
 
+/* TLS_CONNECT_PSK trusts no CA, so verification rejects every server that sends a certificate. */
+static int verify_mode(const struct tls_context *x, enum tls_role role)
+{
+    if (role == TLS_ACCEPT_CLIENT) return x->verify;
+    return role == TLS_ACCEPT_PSK ? SSL_VERIFY_NONE
+                                  : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
+}
+
 void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -172,12 +277,9 @@ void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
     BIO_set_init(b, 1);
     BIO_set_retry_read(b); /* a read can only fail for lack of input */
     SSL_set_bio(t->ssl, b, b);
-    SSL_set_verify(t->ssl,
-                   role == TLS_ACCEPT_CLIENT ? x->verify
-                                             : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
-                   NULL);
+    SSL_set_verify(t->ssl, verify_mode(x, role), NULL);
     if (role == TLS_ACCEPT_NODE) SSL_set_purpose(t->ssl, X509_PURPOSE_SSL_SERVER);
-    role == TLS_CONNECT_NODE ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
+    tls_role_connects(role) ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
 }
 
 void tls_deinit(struct tls *t)
@@ -207,9 +309,23 @@ static void read_common_name(struct tls *t, const X509_NAME *subject)
         t->cert_user[0] = 0;
 }
 
+static enum tls_result psk_handshake_result(struct tls *t, int result)
+{
+    if (result == 1) {
+        if (SSL_session_reused(t->ssl)) return TLS_DONE;
+        t->error = "the remote end did not use the cluster secret";
+        return TLS_FAILED;
+    }
+    t->key_rejected |= ERR_GET_REASON(ERR_peek_error()) == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE;
+    enum tls_result failure = classify_failure(t, result);
+    if (t->key_rejected) t->error = "the two nodes have different cluster secrets";
+    return failure;
+}
+
 enum tls_result tls_handshake(struct tls *t)
 {
     int result = SSL_do_handshake(t->ssl);
+    if (tls_role_uses_psk(t->role)) return psk_handshake_result(t, result);
     if (result != 1) return classify_failure(t, result);
     X509 *other = SSL_get0_peer_certificate(t->ssl);
     if (t->role != TLS_ACCEPT_CLIENT && !(other && is_server_cert(other)))
@@ -247,6 +363,12 @@ enum tls_result tls_read(struct tls *t, struct buf *plain)
 
 bool tls_write(struct tls *t, struct bytes plain)
 {
+    if (tls_role_uses_psk(t->role)) {
+        if (t->records >= TLS_PSK_RECORDS_PER_KEY &&
+            SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED))
+            t->records = 0;
+        t->records += (uint32_t)((plain.size + RECORD_MAX - 1) / RECORD_MAX);
+    }
     int size = SSL_write(t->ssl, plain.data, (int)plain.size);
     return size > 0 || (classify_failure(t, size), false);
 }

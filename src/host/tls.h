@@ -13,15 +13,36 @@ enum tls_role {
      * server certificate signed by the CA. */
     TLS_ACCEPT_NODE,
     TLS_CONNECT_NODE, /* client side of a connection between nodes */
+    /* The two ends of a connection between nodes that share a secret and have no certificates.
+     * These roles need a context from tls_context_new_psk. */
+    TLS_ACCEPT_PSK,
+    TLS_CONNECT_PSK,
 };
+
+static inline bool tls_role_uses_psk(enum tls_role role)
+{
+    return role == TLS_ACCEPT_PSK || role == TLS_CONNECT_PSK;
+}
+static inline bool tls_role_connects(enum tls_role role)
+{
+    return role == TLS_CONNECT_NODE || role == TLS_CONNECT_PSK;
+}
+
+/* A session with a pre-shared key changes its sending key after this many records, because it may
+ * last for years and AES-GCM is safe for only about 2^24 records (RFC 8446, section 5.5). */
+#define TLS_PSK_RECORDS_PER_KEY (1u << 16)
 
 struct tls_context;
 
 /* Loads the certificate, key, CA and CRL files. On failure, returns NULL and writes the file and
  * the problem to `error`. */
 struct tls_context *tls_context_new(const struct host_tls *options, char *error, size_t error_size);
-/* Frees a TLS context (the loaded certificates and settings). Sessions created from it stay valid.
- * Accepts NULL. */
+/* Creates a context for TLS 1.3 with keys that are derived from the secrets (host_configure_psk).
+ * On failure, returns NULL and writes the problem to `error`. */
+struct tls_context *tls_context_new_psk(struct bytes secret, struct bytes other_secret, char *error,
+                                        size_t error_size);
+/* Frees a TLS context (the loaded certificates and settings). Sessions created from it stay valid,
+ * but a handshake with a pre-shared key must not continue. Accepts NULL. */
 void tls_context_free(struct tls_context *x);
 /* Returns the expiry time of the context's certificate in Unix seconds. */
 int64_t tls_context_expiry_s(const struct tls_context *x);
@@ -39,6 +60,8 @@ struct tls {
     char cert_user[129];
     uint8_t role;
     bool certs_name_users;
+    bool key_rejected; /* the handshake failed because the two ends have different secrets */
+    uint32_t records;  /* records sent with the current key; counted only with a pre-shared key */
 };
 
 /* The result of a TLS handshake or read. TLS_WANT_INPUT means that more ciphertext must arrive

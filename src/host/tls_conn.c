@@ -1,6 +1,8 @@
 /* TLS on a connection. The handler's `opened` is called only after the handshake has completed.
  * Handshake steps run on a separate thread; during a step the connection is marked `on_pool_thread`
  * and is not read. */
+#include "base/assert.h"
+#include "base/io_psk.h"
 #include "base/mem.h"
 #include "host/internal.h"
 
@@ -16,6 +18,8 @@
 #define HANDSHAKE_BYTES_MAX    (64u << 10)  /* input limit for an unfinished handshake */
 #define ENCRYPT_CHUNK_BYTES    (128u << 10) /* plaintext encrypted per send */
 #define WARN_EVERY_NS          1000000000ull
+#define PSK_WARN_EVERY_NS      (10 * WARN_EVERY_NS) /* a rejected node reconnects indefinitely */
+#define RECORD_TYPE_HANDSHAKE  22                   /* the first byte of every TLS connection */
 
 enum tls_conn_state { TLS_CONN_HANDSHAKING, TLS_CONN_OPEN, TLS_CONN_FAILED };
 
@@ -47,6 +51,14 @@ bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t 
     return true;
 }
 
+bool host_configure_psk(struct host *h, struct bytes secret, struct bytes other_secret, char *error,
+                        size_t error_size)
+{
+    ASSERT(!h->psk);
+    h->psk = tls_context_new_psk(secret, other_secret, error, error_size);
+    return h->psk != NULL;
+}
+
 static void set_state(struct tls_conn *s, enum tls_conn_state to)
 {
     host_of(s->conn->io.io)->handshakes -= s->state == TLS_CONN_HANDSHAKING;
@@ -66,13 +78,15 @@ static void handshake_release(struct tls_conn *s)
  * is still sent. */
 static void fail(struct host *h, struct conn *c, const char *reason)
 {
-    uint64_t now = host_now();
-    if (now >= h->tls_warn_at) {
-        h->tls_warn_at = now + WARN_EVERY_NS;
+    bool psk = tls_role_uses_psk(c->tls->tls.role);
+    bool key_rejected = !c->on_pool_thread && c->tls->tls.key_rejected;
+    uint64_t now = host_now(), *warn_at = psk ? &h->psk_warn_at : &h->tls_warn_at;
+    if (now >= *warn_at) {
+        *warn_at = now + (psk ? PSK_WARN_EVERY_NS : WARN_EVERY_NS);
         host_log(h, LOG_LEVEL_WARN,
-                 "TLS with %s failed: %s; closing the connection; check the certificates and TLS "
-                 "settings at both ends",
-                 c->io.peer, reason);
+                 "TLS with %s failed: %s; closing the connection; check %s at both ends",
+                 c->io.peer, reason,
+                 psk ? "--secret-file and --tls-cluster" : "the certificates and TLS settings");
     }
     /* Free the memory now; the socket may linger for seconds. */
     if (c->tls->state == TLS_CONN_HANDSHAKING && !c->on_pool_thread) {
@@ -80,7 +94,7 @@ static void fail(struct host *h, struct conn *c, const char *reason)
         handshake_release(c->tls);
     }
     set_state(c->tls, TLS_CONN_FAILED);
-    conn_reject(h, c, -EPROTO);
+    conn_reject(h, c, key_rejected ? IO_PSK_REJECTED : -EPROTO);
 }
 
 /* Accounts for the memory of a handshake. Returns false, after failing the connection, if the
@@ -125,11 +139,35 @@ static void start_handshake_step(struct host *h, struct tls_conn *s)
     pool_push(h->tls_pool, &s->job);
 }
 
+static void announce(struct host *h, struct conn *c)
+{
+    list_remove(&c->state_link);
+    list_push(&h->conns, &c->state_link);
+    c->unannounced = false;
+    c->io.handler->opened(c->io.ctx, &c->io);
+}
+
+/* Hands a connection that does not speak TLS to its handler, with its first input. */
+static void continue_in_plaintext(struct host *h, struct conn *c, struct bytes in)
+{
+    tls_conn_free(c->tls);
+    c->tls = NULL;
+    announce(h, c);
+    if (c->state == CONN_OPEN) conn_deliver(c, in);
+}
+
+int tls_conn_eof_error(const struct conn *c)
+{
+    return c->dials_psk && !c->tls->received ? IO_PSK_UNSUPPORTED : 0;
+}
+
 void tls_conn_received(struct conn *c, struct bytes in)
 {
     struct tls_conn *s = c->tls;
     struct host *h = host_of(c->io.io);
     if (s->state == TLS_CONN_OPEN) return decrypt_records(h, c, in);
+    if (s->tls.role == TLS_ACCEPT_PSK && !s->received && in.data[0] != RECORD_TYPE_HANDSHAKE)
+        return continue_in_plaintext(h, c, in);
     s->received += in.size;
     if (!handshake_charge(h, s)) return;
     buf_append_bytes(&s->queued_input, in);
@@ -154,12 +192,9 @@ static void handshake_complete(struct host *h, struct tls_conn *s)
     struct conn *c = s->conn;
     struct bytes rest[] = {s->tls.in, buf_bytes(&s->queued_input)};
     set_state(s, TLS_CONN_OPEN);
-    list_remove(&c->state_link);
-    list_push(&h->conns, &c->state_link);
-    c->unannounced = false;
     c->io.tls = true;
     c->io.cert_user = s->tls.cert_user[0] ? s->tls.cert_user : NULL;
-    c->io.handler->opened(c->io.ctx, &c->io);
+    announce(h, c);
     for (int i = 0; i < 2 && c->state == CONN_OPEN; i++) decrypt_records(h, c, rest[i]);
     handshake_release(s);
 }
@@ -189,13 +224,13 @@ void tls_conn_begin(struct host *h, struct conn *c, enum tls_role role)
     struct tls_conn *s = c->tls = mem_zalloc(sizeof *s);
     s->job = (struct pool_job){.run = step_run, .finish = step_finish, .drop = step_drop};
     s->conn = c;
-    tls_init(&s->tls, h->tls, role);
+    tls_init(&s->tls, tls_role_uses_psk(role) ? h->psk : h->tls, role);
     h->handshakes++;
-    c->unannounced = role != TLS_CONNECT_NODE;
+    c->unannounced = !tls_role_connects(role);
     c->deadline = host_now() + HANDSHAKE_TIMEOUT_NS;
     list_remove(&c->state_link);
     list_push(&h->handshaking, &c->state_link);
-    if (role == TLS_CONNECT_NODE) start_handshake_step(h, s);
+    if (tls_role_connects(role)) start_handshake_step(h, s);
 }
 
 void tls_conn_step_all(struct host *h, uint64_t now)

@@ -20,7 +20,7 @@ node_sources = files(
   'coordinator/txn_queue.c', 'coordinator/txn_recover.c', 'coordinator/txn_stall.c', 'coordinator/txn_status.c',
   'coordinator/txn_trace.c', 'coordinator/txn_batch.c', 'coordinator/txn_pipeline.c',
   'coordinator/txn_name.c', 'coordinator/txn_script.c', 'coordinator/txn_publish.c',
-  'cluster/availability.c', 'cluster/handshake.c', 'cluster/placement_driver.c', 'cluster/bootstrap.c', 'cluster/cluster_id.c', 'cluster/colocation_rules.c',
+  'cluster/availability.c', 'cluster/handshake.c', 'cluster/peer_tls.c', 'cluster/placement_driver.c', 'cluster/bootstrap.c', 'cluster/cluster_id.c', 'cluster/colocation_rules.c',
   'cluster/health.c', 'cluster/join.c', 'cluster/seeds.c', 'cluster/map_log.c', 'cluster/merge.c', 'cluster/disk_rollback.c',
   'cluster/transport.c', 'cluster/reconcile.c', 'cluster/unsafe_recovery.c', 'cluster/replica_lifecycle.c',
   'cluster/load_report.c', 'cluster/map_sync.c', 'cluster/snapshot_transfer.c', 'cluster/stop_check.c',

@@ -1,4 +1,4 @@
-foreach name : ['conn', 'loop', 'files']
+foreach name : ['conn', 'loop', 'files', 'psk']
   test('host_' + name,
     executable('test_host_' + name, 'test_' + name + '.c', include_directories: test_inc, dependencies: [host_dep, cmocka]),
     suite: 'unit', timeout: 120)

@@ -5,6 +5,7 @@ Usage: auth.py SYNOD
 """
 import os
 import pathlib
+import select
 import socket
 import sys
 
@@ -61,7 +62,9 @@ def only_nodes_with_the_secret_can_join(env):
     refused(n.command(), "16 to 1024 bytes")
     c.security_args = right
     silent = [socket.create_connection((n.host, c.any().port + 10000), 20) for _ in range(300)]
-    expect(silent[0].recv(1) == b"", "the oldest idle connection was not closed to admit a new one")
+    for conn in silent:
+        conn.send(b"x")  # not TLS, so the connection awaits a frame
+    expect(select.select(silent, [], [], 20)[0], "no idle connection was closed to admit a new one")
     c.joined(n.start())
     expect(n.do("SET", "a", 1) == b"OK")
 

@@ -38,6 +38,9 @@ if is_variable('synod')
   test('object-stores', python3, suite: 'real', timeout: 600, depends: object_drive,
     args: [files('object_stores.py'), synod, '--io', 'epoll'])
 
+  # The detector for planted bugs that only real processes show (tests/mutants.tsv).
+  custom_target('scenario', input: 'scenario.sh', output: 'scenario', command: ['cp', '@INPUT@', '@OUTPUT@'], depends: synod)
+
   # The timeouts detect hangs, not slowness; each scenario also has its own.
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
   real_tests = {
@@ -78,6 +81,7 @@ if is_variable('synod')
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],
+    'peer_tls': [],
     'python_package': ['--io', 'epoll'],
     'queues': [],
     'redis_conf': [],

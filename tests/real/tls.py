@@ -230,9 +230,9 @@ def proxy(listener, port, traffic, corrupt_every=0):
 
 @scenario(backends=("epoll",))
 def an_eavesdropper_between_nodes_sees_no_plaintext(env):
-    for args in ([], [*Authority(env).server_args(), "--tls-cluster", "yes"]):
+    for args in ([], [*Authority(env).server_args(), "--tls-cluster", "yes"], ["--secret-file"]):
         c, traffic = env.cluster(nodes=1, groups=1, spares=1), bytearray()
-        c.security_args = args
+        c.security_args = [*args, c.secret_file()] if args == ["--secret-file"] else args
         other = c.up().newcomer()
         threading.Thread(target=proxy, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, traffic), daemon=True).start()
         c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))

@@ -255,7 +255,10 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
 
 @scenario(limit=300, backends=("epoll",))
 def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
-    c = older(env).up()
+    c = older(env)
+    if "--secret-file" in run([c.synod, "server", "--help"]).stdout:  # since release 0.9
+        c.security_args = ["--secret-file", c.secret_file()]
+    c.up()
     old, old_version, tags = c.synod, cluster_version(c.any()), []
 
     def restart(n, *args):
@@ -305,12 +308,29 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     # An old release cannot read the version in a cluster map that has newer fields. Its peers then
     # reject it, unless it stops earlier at a newer format in its own WAL or applied record.
     reasons = ["upgraded beyond", "cannot be applied", "applied record is damaged", "storage engine is damaged"]
-    until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons))
+    rejected_by_peers = "plaintext handshake of an earlier release"
+    until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons) or
+          any(rejected_by_peers in other.log_text() for other in c.others(n)))
     n.kill()  # a release that supports cluster versions has already exited
     c.synod = env.synod
     n.start("--backup-target", target)
     read(c.wait_ready().nodes[-1], *tags)
     expect_old_data_is_restored(env, c.any(), target, tags)
+
+
+@scenario(backends=("epoll",))
+def new_nodes_join_a_cluster_of_the_previous_version_with_a_secret(env):
+    c = older(env, nodes=1, groups=2, spares=2)
+    if "--seeds" not in run([c.synod, "server", "--help"]).stdout:
+        raise Skip("that version has no --seeds")
+    c.security_args = ["--secret-file", c.secret_file()]
+    old = c.up().any()
+    write(old, "old")
+    c.synod = env.synod
+    for option in ("--join", "--seeds"):
+        n = c.newcomer()
+        n.start_args = [option, old.peer]
+        read(c.joined(n.start()), "old")
 
 
 def proxy(port, frames):

@@ -202,7 +202,8 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
                  "because ps shows the command line. Default: none."},
         {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
          .help = "A file with the shared secret (16 to 1024 bytes) with which nodes authenticate "
-                 "each other. It must be the same on all nodes. Default: none."},
+                 "each other and encrypt their traffic. It must be the same on all nodes. Default: "
+                 "none."},
         {"other-secret-file", OPTION_TEXT, &o->other_secret_file, .value = "FILE",
          .help = "A file with a second secret that is also accepted, for changing the secret "
                  "without downtime. Default: none."},

@@ -1,5 +1,6 @@
 #include "cli/server/security.h"
 #include "crypto/keyring.h"
+#include "base/io_psk.h"
 #include "base/mem.h"
 
 #include <errno.h>
@@ -202,11 +203,17 @@ static const char *address_put(char out[SECURITY_ADDRESS_MAX], const char *schem
     return out;
 }
 
+static bool uses_psk(const struct security *g)
+{
+    return g->secret.size && !g->options->tls.cluster;
+}
+
 /* Restricts an unauthenticated peer port to loopback, or refuses to start, because a peer can read
  * and write all data. */
 static int protect_peer_port(struct security *g, const struct server_options *o)
 {
-    address_put(g->bind_peer, o->tls.cluster ? HOST_TLS_NODES : "", o->bind_peer);
+    const char *scheme = o->tls.cluster ? HOST_TLS_NODES : uses_psk(g) ? IO_PSK : "";
+    address_put(g->bind_peer, scheme, o->bind_peer);
     if (g->secret.size || o->tls.cluster) return EXIT_DONE;
     if (o->peer_port_unprotected && !io_is_loopback(o->bind_peer)) {
         g->log(NULL, LOG_LEVEL_WARN,
@@ -312,6 +319,8 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
         c->tls_port_offset = (int)o->tls_port - atoi(port + 1);
     }
     add_more_listeners(g, &c->bind);
+    if (uses_psk(g) && !host_configure_psk(h, c->secret, c->other_secret, error, error_size))
+        return false;
     return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
 }
 

@@ -62,15 +62,17 @@ void availability_tick(struct node *n);
 /* ---- authenticating new connections between nodes (handshake.c) ---- */
 #define TEXT_SECRET_MISMATCH                                                                       \
     "the two nodes have different cluster secrets; start all nodes with the same --secret-file"
-/* Starts authentication with the cluster secret on a new connection between two nodes.
- * `outgoing` is true on the side that opened the connection. */
-void handshake_begin_auth(struct node *n, struct io_conn *c, struct peer_auth *auth, bool outgoing);
 /* Registers a connection that was accepted on the peer port and starts its authentication. If too
  * many connections are still in their handshake, the oldest one is closed. */
 void handshake_accept(struct node *n, struct io_conn *c);
 /* Returns the authentication state of an incoming connection. The connection must have been
  * registered with handshake_accept and not yet removed. */
 struct peer_auth *handshake_auth_of(const struct node *n, const struct io_conn *c);
+/* Records the node for which an incoming connection with TLS is meant (peer_tls_put_receiver).
+ * Returns false if the payload is malformed. */
+bool handshake_on_receiver(struct node *n, const struct io_conn *c, struct bytes payload);
+/* Returns true if an incoming connection with TLS is not meant for this node. */
+bool handshake_is_misdirected(const struct node *n, const struct io_conn *c);
 /* Sends an error to a connection that failed authentication, and logs a rate-limited warning. */
 void handshake_reject(struct node *n, struct io_conn *c);
 /* Returns true at most once in 10 s. A rejected node keeps reconnecting, so callers use this to

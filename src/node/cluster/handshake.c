@@ -1,7 +1,8 @@
 /* Tracks incoming connections on the peer port that have not yet identified their node. No frame is
  * accepted from such a connection until it has proved that it knows the cluster secret
- * (wire/peer_auth.h). */
+ * (peer_tls.h, wire/peer_auth.h). */
 #include "node/cluster/cluster.h"
+#include "node/cluster/peer_tls.h"
 #include "base/mem.h"
 
 /* Above this limit the oldest connection is closed. A real node needs only two round trips. */
@@ -12,15 +13,8 @@ struct pending_conn {
     struct list link; /* in the node's list of pending connections */
     struct io_conn *conn;
     struct peer_auth auth;
+    uint16_t receiver; /* with TLS: the node that the other end has dialled; 0: not received */
 };
-
-void handshake_begin_auth(struct node *n, struct io_conn *c, struct peer_auth *auth, bool outgoing)
-{
-    uint64_t nonce_seed[4] = {n->identity.disk, n->identity.history.id[0], n->now,
-                              ++n->cluster.handshake.challenges};
-    peer_auth_begin(auth, n->config.secret, outgoing, nonce_seed, io_conn_out(c));
-    if (!outgoing) auth->other_secret = n->config.other_secret;
-}
 
 static struct pending_conn *pending_conn_of(const struct node *n, const struct io_conn *c)
 {
@@ -53,7 +47,7 @@ void handshake_accept(struct node *n, struct io_conn *c)
     if (n->cluster.handshake.count == PENDING_CONNS_MAX) close_oldest(n);
     struct pending_conn *v = mem_zalloc(sizeof *v);
     v->conn = c;
-    handshake_begin_auth(n, c, &v->auth, false);
+    peer_tls_accept(n, c, &v->auth);
     list_push(&n->cluster.handshake.pending, &v->link);
     n->cluster.handshake.count++;
 }
@@ -61,6 +55,19 @@ void handshake_accept(struct node *n, struct io_conn *c)
 struct peer_auth *handshake_auth_of(const struct node *n, const struct io_conn *c)
 {
     return &pending_conn_of(n, c)->auth;
+}
+
+bool handshake_on_receiver(struct node *n, const struct io_conn *c, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    pending_conn_of(n, c)->receiver = reader_u16(&r);
+    return !r.bad;
+}
+
+bool handshake_is_misdirected(const struct node *n, const struct io_conn *c)
+{
+    return peer_tls_protects(n, c) && pending_conn_of(n, c)->receiver != n->identity.node &&
+           !MUTANT(peer_ignores_receiver);
 }
 
 bool handshake_may_warn(struct node *n)

@@ -3,6 +3,7 @@
  * replies with the node id, the cluster id and the map. The data directory id identifies the new
  * node, so a repeated request gets the same node id. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/peer_tls.h"
 #include "node/cluster/restored.h"
 #include "base/mem.h"
 
@@ -159,9 +160,16 @@ static void joining_opened(void *ctx, struct io_conn *c)
 static void joining_closed(void *ctx, struct io_conn *c, int error)
 {
     struct joining *j = ctx;
-    (void)c;
     node_begin_event(j->node);
-    retry_later(j, error ? strerror(-error) : "the remote side closed the connection");
+    j->conn = peer_tls_fall_back(j->node, c, error, &j->auth);
+    if (j->conn) return;
+    if (error == IO_PSK_REJECTED)
+        node_fatal(j->node, "the cluster does not let this node join: ERR " TEXT_SECRET_MISMATCH);
+    else if (error == -EPROTO)
+        retry_later(j,
+                    "TLS failed (--join needs a node's peer address, and the same --tls-cluster)");
+    else
+        retry_later(j, error ? strerror(-error) : "the remote side closed the connection");
 }
 
 static const struct io_handler joining_handler = {
@@ -209,13 +217,12 @@ void join_tick(struct node *n)
     }
     if (j->conn || !join_list(n)[0] || !node_due(n, j->dial_at)) return;
     next_address(j);
-    j->conn = io_connect(n->io, j->address, &joining_handler, j);
+    j->conn = peer_tls_connect(n, j->address, &joining_handler, j, &j->auth);
     if (!j->conn) {
         retry_later(j, "cannot connect to this address");
         return;
     }
     j->give_up_at = n->now + JOIN_TIMEOUT;
-    handshake_begin_auth(n, j->conn, &j->auth, true);
     send_join_if_authenticated(j);
 }
 

@@ -6,6 +6,7 @@
  * initial seeds' data directory ids, which determine the cluster id. Each of the other initial
  * seeds finds its own id in a later answer, and takes its place in that cluster. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/peer_tls.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
@@ -178,11 +179,14 @@ static void probe_opened(void *ctx, struct io_conn *c)
 static void probe_closed(void *ctx, struct io_conn *c, int error)
 {
     struct probe *p = ctx;
-    (void)c;
     node_begin_event(p->seeds->node);
-    p->conn = NULL;
-    snprintf(p->obstacle, sizeof p->obstacle, "does not answer (%s)",
-             error ? strerror(-error) : "it closed the connection");
+    p->conn = peer_tls_fall_back(p->seeds->node, c, error, &p->auth);
+    if (p->conn) return;
+    if (error == IO_PSK_REJECTED)
+        probe_end(p, "rejects this node: " TEXT_SECRET_MISMATCH);
+    else
+        snprintf(p->obstacle, sizeof p->obstacle, "does not answer (%s)",
+                 error ? strerror(-error) : "it closed the connection");
 }
 
 static const struct io_handler probe_handler = {
@@ -199,12 +203,11 @@ static void round_begin(struct seeds *s)
         p->witness = p->member = false;
         p->obstacle[0] = 0;
         if (is_self(p)) continue;
-        p->conn = io_connect(n->io, p->address, &probe_handler, p);
+        p->conn = peer_tls_connect(n, p->address, &probe_handler, p, &p->auth);
         if (!p->conn) {
             probe_end(p, "is not a valid address");
             continue;
         }
-        handshake_begin_auth(n, p->conn, &p->auth, true);
         send_probe_if_authenticated(p);
     }
 }

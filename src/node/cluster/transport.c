@@ -3,6 +3,7 @@
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/peer_tls.h"
 #include "node/groups/data_limit.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -13,6 +14,7 @@
 #define HELLO_MAX        4096 /* maximum bytes buffered for a connection before its HELLO */
 #define BACKOFF_FIRST    (20 * MS)
 #define BACKOFF_MAX      (500 * MS)
+#define CONNECT_TIMEOUT  (1000 * MS) /* includes the handshake; enforced by peers_tick */
 #define PEER_TIMEOUT     (1600 * MS)
 #define STATE_FULL_EVERY 8
 #define PREFIX_REMOVED   "REMOVED " /* prefix of a permanent rejection */
@@ -440,6 +442,17 @@ static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, str
     return size;
 }
 
+/* Sends no REFUSE, because an earlier release would report it as a wrong secret. */
+static void warn_of_plaintext(struct node *n, const struct io_conn *c)
+{
+    if (!handshake_may_warn(n)) return;
+    node_log(n, LOG_LEVEL_WARN,
+             "rejected the peer connection with %s: it uses the plaintext handshake of an earlier "
+             "release, and this node requires TLS with the cluster secret; upgrade that node, or "
+             "find out which process has that address",
+             c->peer);
+}
+
 /* Handles a frame on a connection that has not identified its node yet. A valid HELLO sets *peer.
  * Returns false if the connection must be closed. */
 static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
@@ -448,7 +461,13 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
     struct peer *dialled = c->user;
     struct peer_auth *auth = dialled ? &dialled->auth : handshake_auth_of(n, c);
     struct wire_hello h;
-    if (auth->state != PEER_AUTH_DONE || type == WIRE_AUTH) {
+    /* A node without a secret starts with another frame, and is rejected for that reason below. */
+    bool claims_secret = type == WIRE_AUTH || auth->state == PEER_AUTH_DONE;
+    if (claims_secret && peer_tls_forbids(n, c, dialled != NULL)) {
+        warn_of_plaintext(n, c);
+    } else if (type == WIRE_AUTH && !dialled && peer_tls_protects(n, c)) {
+        return handshake_on_receiver(n, c, payload);
+    } else if (auth->state != PEER_AUTH_DONE || type == WIRE_AUTH) {
         peer_auth_step(auth, type, payload, io_conn_out(c));
         if (auth->state == PEER_AUTH_DONE && dialled) send_hello(n, c, dialled->id);
         if (auth->state != PEER_AUTH_FAILED) return true;
@@ -544,6 +563,12 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
 {
     struct peer *p = hello_check(n, c, h);
     if (!p) return NULL;
+    /* The address has changed hands, or a third party forwards the connection. The two nodes
+     * exchange their addresses, but the peer's working connection must not be replaced. */
+    if (handshake_is_misdirected(n, c)) {
+        if (rollback_records_durable(n)) send_hello(n, c, p->id);
+        return NULL;
+    }
     if (p->in && p->in != c) {
         in_lost(p);
         io_conn_set_user(p->in, NULL);
@@ -663,8 +688,18 @@ static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
 static void out_closed(void *ctx, struct io_conn *c, int error)
 {
     struct peer *p = ctx;
-    (void)c;
     node_begin_event(p->node);
+    p->out = peer_tls_fall_back(p->node, c, error, &p->auth);
+    if (p->out) {
+        p->dial_at = p->node->now + CONNECT_TIMEOUT;
+        return;
+    }
+    if (error == IO_PSK_REJECTED) peer_warn(p, TEXT_SECRET_MISMATCH, c->peer);
+    if (error == IO_PSK_UNSUPPORTED)
+        peer_warn(p,
+                  "that address does not accept TLS with the cluster secret; start the node with "
+                  "this release and the same --secret-file",
+                  c->peer);
     out_down(p);
     p->watch.error = error ? -error : -1;
 }
@@ -708,14 +743,14 @@ static void dial(struct peer *p)
             isolated = false;
     if (!isolated || io_random(n->io) % 2 || !pick_seed_address(n, address, sizeof address))
         copy_text(address, sizeof address, bytes_str(p->address));
-    p->out = io_connect(n->io, address, &peer_out_handler, p);
+    p->out = peer_tls_connect(n, address, &peer_out_handler, p, &p->auth);
     if (!p->out) {
         out_down(p);
         return;
     }
     io_conn_set_user(p->out, p);
-    p->dial_at = n->now + 1000 * MS; /* the connect timeout, enforced by peers_tick */
-    handshake_begin_auth(n, p->out, &p->auth, true);
+    p->dial_at = n->now + CONNECT_TIMEOUT;
+    peer_tls_put_receiver(n, p->out, &p->auth, p->id);
     if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
 }
 
@@ -820,6 +855,14 @@ static void peer_disconnect(struct peer *p)
     out_down(p);
 }
 
+/* A third party may have taken over a plaintext connection before the cluster version rose. */
+static void close_forbidden_conns(struct peer *p)
+{
+    if (MUTANT(peer_keeps_plaintext)) return;
+    if (p->in && peer_tls_forbids(p->node, p->in, false)) in_disconnect(p);
+    if (p->out_ready && peer_tls_forbids(p->node, p->out, true)) peer_disconnect(p);
+}
+
 /* Returns true if another node now has this peer's address. Each HELLO sent there would close that
  * node's connection (seed 700442). */
 static bool is_address_reused(const struct node *n, const struct peer *p)
@@ -855,6 +898,7 @@ void peers_tick(struct node *n)
             io_conn_close(p->out, false);
             out_down(p);
         }
+        close_forbidden_conns(p);
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
         if (p->out_ready && (outdated || n->now > p->last_received_at + PEER_TIMEOUT))
