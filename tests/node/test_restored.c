@@ -288,8 +288,9 @@ static void seeds_form_the_cluster_and_other_nodes_discard_their_rows(void **sta
 
 static void options_that_contradict_the_backup_are_refused(void **state)
 {
-    static const char *const messages[] = {"--join", "--colocate", "--hold-cluster-version"};
-    for (int i = 0; i < 3; i++) {
+    static const char *const messages[] = {"--join", "--colocate", "--hold-cluster-version",
+                                           "--databases 6 or more"};
+    for (int i = 0; i < 4; i++) {
         struct cluster c;
         char error[400] = "";
         prepare(&c, state, 1, 0, 0);
@@ -298,6 +299,7 @@ static void options_that_contradict_the_backup_are_refused(void **state)
         config.join = i == 0 ? "10.0.0.2:17000" : NULL;
         config.colocate = i == 1 ? "more:*:" : NULL;
         config.hold_cluster_version = i == 2;
+        config.databases = i == 3 ? 5 : 6;
         config.engine = engine_mem_open(c.member[0].disk);
         world_boot(c.w, 0), world_enter(c.w, 0);
         assert_null(node_new(world_io(c.w, 0), &config, error, sizeof error));

@@ -12,6 +12,7 @@
 #include "host/host.h"
 #include "node/cluster/restored.h"
 #include "node/core/memory_budget.h"
+#include "redis/command/database.h"
 
 #include <jemalloc/jemalloc.h>
 #include <inttypes.h>
@@ -141,6 +142,9 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
            r.summary.keys, (double)r.summary.live_bytes / 1e6, source->archive.cluster,
            backup_time_format(to_ms, time), (double)(clock_ms() - began_ms) / 1000,
            r.summary.fingerprint);
+    if (r.summary.databases > DATABASE_COUNT)
+        printf("database %u has keys, so start all nodes with --databases %u or more\n",
+               r.summary.databases - 1u, r.summary.databases);
     return EXIT_DONE;
 }
 

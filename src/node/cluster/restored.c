@@ -6,6 +6,7 @@
 #include "node/cluster/restored.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "redis/encoding/object.h"
@@ -200,6 +201,7 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
     *summary = (struct restored_summary){.fingerprint = s.fingerprint};
     for (uint8_t db = 0; db < s.counts.dbs; db++) {
         summary->keys += (uint64_t)s.counts.db[db].keys;
+        if (s.counts.db[db].keys) summary->databases = db + 1;
         summary->live_bytes += (uint64_t)s.counts.db[db].bytes;
     }
     key_counts_deinit(&s.counts);
@@ -247,6 +249,26 @@ static const char *option_conflict(const struct node_config *c)
     return NULL;
 }
 
+/* Returns false with a message if --databases would make restored keys unreachable. */
+static bool check_databases(struct node *n, char *error, size_t error_size)
+{
+    struct buf inventory = {0};
+    struct shard_record all;
+    struct reader counts;
+    unsigned needed = 0;
+    if (engine_get(n->config.engine, INVENTORY_KEY, true, &inventory) == ENGINE_FOUND &&
+        shard_record_decode(0, buf_bytes(&inventory), &all, &counts))
+        for (struct key_count c; shard_record_next_count(&all, &counts, &c) == 1;)
+            if (c.keys > 0 && c.db >= needed) needed = c.db + 1u;
+    buf_deinit(&inventory);
+    if (needed <= node_configured_databases(n) || MUTANT(restore_hides_databases)) return true;
+    snprintf(error, error_size,
+             "cannot start with %u databases: the restored backup has keys in database %u; start "
+             "all nodes with --databases %u or more",
+             node_configured_databases(n), needed - 1, needed);
+    return false;
+}
+
 bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t error_size)
 {
     struct origin o;
@@ -255,15 +277,14 @@ bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t er
     *fingerprint = o.fingerprint;
     if (result == ENGINE_ABSENT) return true;
     const char *problem = result == ENGINE_FOUND ? option_conflict(&n->config) : TEXT_UNREADABLE;
-    if (problem)
-        snprintf(error, error_size, "%s", problem);
-    else
-        node_log(n, LOG_LEVEL_INFO,
-                 "this data directory was restored from cluster %016llx as of Unix time %lld ms; "
-                 "its fingerprint is %016llx",
-                 (unsigned long long)o.cluster, (long long)o.time_ms,
-                 (unsigned long long)o.fingerprint);
-    return !problem;
+    if (problem) snprintf(error, error_size, "%s", problem);
+    if (problem || !check_databases(n, error, error_size)) return false;
+    node_log(n, LOG_LEVEL_INFO,
+             "this data directory was restored from cluster %016llx as of Unix time %lld ms; "
+             "its fingerprint is %016llx",
+             (unsigned long long)o.cluster, (long long)o.time_ms,
+             (unsigned long long)o.fingerprint);
+    return true;
 }
 
 static bool origin_require(struct node *n, struct origin *o, char *error, size_t error_size)

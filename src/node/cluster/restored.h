@@ -27,6 +27,7 @@ struct restored_point {
 struct restored_summary {
     uint64_t fingerprint; /* Never 0. */
     uint64_t keys, live_bytes;
+    uint8_t databases; /* One more than the highest database that has keys. */
 };
 
 /* Prepares an engine that has the rows of a restore point and no applied records. Returns false

@@ -227,10 +227,13 @@ static inline bool node_uses_commit_ts(const struct node *n)
     return n->commit_clock.latest ||
            (n->ring.epoch && n->ring.cluster_version >= COMMIT_TS_CLUSTER_VERSION);
 }
+static inline uint8_t node_configured_databases(const struct node *n)
+{
+    return n->config.databases ? n->config.databases : DATABASE_COUNT;
+}
 static inline uint8_t node_databases(const struct node *n)
 {
-    if (node_cluster_version(n) < DATABASE_CLUSTER_VERSION) return 1;
-    return n->config.databases ? n->config.databases : DATABASE_COUNT;
+    return node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? 1 : node_configured_databases(n);
 }
 static inline bool node_is_small(const struct node *n)
 {

@@ -16,6 +16,18 @@ static void map_row_applied(void *ctx, struct shard *s, struct bytes suffix, str
     if (!deleted) g->node->hooks.replica->map_row(g, suffix, value);
 }
 
+static void warn_of_hidden_keys(const struct group *g)
+{
+    const struct key_counts *counts = &g->shard->key_counts;
+    unsigned needed = counts->dbs;
+    while (needed && !counts->db[needed - 1].keys) needed--;
+    if (needed > node_configured_databases(g->node))
+        node_log(g->node, LOG_LEVEL_WARN,
+                 "group %u has keys in database %u, which clients of this node cannot select; "
+                 "restart all nodes with --databases %u or more",
+                 g->id, needed - 1, needed);
+}
+
 bool group_open_shard(struct group *g, char *error, size_t error_size)
 {
     struct node *n = g->node;
@@ -36,6 +48,7 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
                          error, error_size);
     if (!g->shard) return false;
     commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
+    warn_of_hidden_keys(g);
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;
     g->rebuild.map_unreadable =
