@@ -139,6 +139,16 @@ groups:
             The clock of {{ $labels.instance }} is more than 2 seconds away from the cluster's time.
           description: >-
             The node uses the cluster's time instead of its own. Check NTP on that machine.
+      - alert: SynodClockWasAhead
+        expr: synod_data_time_ahead_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The times stored on {{ $labels.instance }} are more than 10 seconds ahead of its clock.
+          description: >-
+            The clocks were ahead, or are behind now. Keys may have expired early, and restore
+            points have wrong times. Check NTP on all machines.
       - alert: SynodIdsRunningOut
         expr: max(synod_replica_ids_used_ratio) > 0.5 or max(synod_object_ids_used_ratio) > 0.5 or max(synod_user_ids_used_ratio) > 0.5
         for: 10m

@@ -113,7 +113,7 @@ static void touch_key(void *ctx, struct bytes key)
 static void run_local(struct script_engine *e, lua_State *L, const struct command *c,
                       const struct cmd_args *a, struct reply *out)
 {
-    int64_t ms = e->view->now_ms;
+    int64_t ms = view_unix_ms(e->view);
     switch (c->kind) {
     case CMD_IS_DEBUG_PROTOCOL: reply_sample(out, a->v[2], false); break;
     case CMD_IS_TIME:

@@ -11,6 +11,8 @@
 
 #include <stdlib.h>
 
+#define TIME_AHEAD_MS_MAX 3000 /* CLOCK_SKEW_MAX_MS in node/core/clock.h */
+
 /* Including superseded writes, the effects may be this many times effects_max. */
 #define EFFECTS_SPARE 4
 #define INDEX_FROM    8 /* Up to this many writes are searched linearly. */
@@ -48,11 +50,26 @@ static void writes_clear(struct view *v)
     v->writes.undo.size = 0;
 }
 
+int64_t view_unix_ms(const struct view *v)
+{
+    bool is_ahead = v->wall_ms > 0 && v->now_ms - v->wall_ms > TIME_AHEAD_MS_MAX;
+    return is_ahead && !MUTANT(expiry_ignores_time_ahead) ? v->wall_ms : v->now_ms;
+}
+
+int64_t view_time_from_unix(const struct view *v, int64_t unix_ms)
+{
+    int64_t today_ms = view_unix_ms(v);
+    if (unix_ms <= today_ms) return unix_ms;
+    int64_t ahead_ms = v->now_ms - today_ms - (unix_ms - today_ms) / VIEW_CATCH_UP_DIVISOR;
+    return ahead_ms > 0 ? unix_ms + ahead_ms : unix_ms;
+}
+
 void view_begin(struct view *v, const struct view_source *source, int64_t now_ms,
                 uint64_t random_seed, uint64_t objid_next, uint16_t slot_lo, uint16_t slot_hi)
 {
     v->source = *source;
     v->now_ms = now_ms;
+    v->wall_ms = 0;
     v->lifetime = (struct view_lifetime){.until_ms = INT64_MAX};
     v->keys = 0;
     v->db = 0;

@@ -246,6 +246,7 @@ struct view_lifetime {
 struct view {
     struct view_source source;
     int64_t now_ms;
+    int64_t wall_ms; /* The node's time of day (node/core/clock.h); 0 after view_begin. */
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases; /* The number of databases; the maximum after view_begin. */
@@ -505,6 +506,15 @@ static inline int64_t view_expiry_ms(const struct view *v)
 {
     return v->follow.attached && !MUTANT(follow_hides_expired) ? 0 : v->now_ms;
 }
+/* A group's time, now_ms, never goes back, because expired keys must stay expired. After the clocks
+ * were ahead, it loses one part in this many until the time of day has caught up. */
+#define VIEW_CATCH_UP_DIVISOR 16
+/* Returns the time of day as clients know it. That is now_ms, unless now_ms is further ahead of the
+ * node's clock than G15 (docs/concepts/guarantees.md) allows. */
+int64_t view_unix_ms(const struct view *v);
+/* Converts a client's absolute expiry time to the time that the group will have at that moment. The
+ * result is `unix_ms` unless the group's time is ahead, and is never lower. */
+int64_t view_time_from_unix(const struct view *v, int64_t unix_ms);
 /* Records that the evaluation has read data that is live until Unix time `ms`. */
 static inline void view_note_lifetime(struct view *v, int64_t ms)
 {

@@ -2,7 +2,9 @@
  * or behind, briefly or permanently. */
 #include "cluster.h"
 
-#include "node/core/clock.h"
+#include "node/core/core.h"
+
+#include <stdlib.h>
 
 #define HOUR_MS 3600000ll
 
@@ -101,6 +103,61 @@ TEST(one_permanently_wrong_clock_expires_no_key_or_token)
         client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");
         cluster_deinit(&c);
     }
+}
+
+static int64_t data_time_ahead_ms(struct client *k)
+{
+    struct buf storage = {0};
+    client_sendf(k, "INFO server");
+    struct buf text = buf_copy(client_reply(k, &storage));
+    buf_u8(&text, 0);
+    const char *field = strstr((const char *)text.data, "data_time_ahead_ms:");
+    assert_non_null(field);
+    int64_t ms = strtoll(strchr(field, ':') + 1, NULL, 10);
+    buf_deinit(&storage), buf_deinit(&text);
+    return ms;
+}
+
+TEST(absolute_expiry_times_hold_after_the_clock_was_ahead)
+{
+    static const char *const writes[][2] = {
+        {"SET a 1 PXAT %lld", "+OK\r\n"},
+        {"PEXPIREAT b %lld", ":1\r\n"},
+        {"HPEXPIREAT c %lld FIELDS 1 f", "*1\r\n:1\r\n"},
+        {"MSETEX 2 d 1 {b}e 1 PXAT %lld", ":1\r\n"},
+        {"EVAL redis.call([[set]],KEYS[1],1,[[pxat]],redis.call([[time]])[1]*1e3+2e4) 1 f %lld",
+         "$-1\r\n"}};
+    struct cluster c;
+    char command[128];
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET expired 1 EX 1000", "+OK\r\n");
+    assert_true(data_time_ahead_ms(k) < 1000);
+    for (int sign = 1; sign >= -1; sign -= 2) {
+        cluster_kill(&c, 0);
+        world_wall_jump(c.w, 0, sign * HOUR_MS);
+        cluster_start(&c, 0);
+        cluster_settle(&c);
+        k = client_open(&c, 0);
+        set_keys(k, 0);
+    }
+    assert_true(data_time_ahead_ms(k) > HOUR_MS - 60000);
+    client_check(k, "SET b 1", "+OK\r\n");
+    client_check(k, "HSET c f 1", ":1\r\n");
+    long long now_ms = c.member[0].node->wall_ms;
+    for (size_t i = 0; i < sizeof writes / sizeof *writes; i++) {
+        (void)snprintf(command, sizeof command, writes[i][0], now_ms + 20000);
+        client_check(k, command, writes[i][1]);
+    }
+    (void)snprintf(command, sizeof command, "SET past 1 PXAT %lld", now_ms - 1);
+    client_check(k, command, "+OK\r\n");
+    client_check(k, "EXISTS expired past", ":0\r\n");
+    cluster_run(&c, 18000);
+    client_check(k, "EXISTS a b c d {b}e f", ":6\r\n");
+    cluster_run(&c, 2700);
+    client_check(k, "HLEN c", ":0\r\n");
+    client_check(k, "EXISTS a b d {b}e f", ":0\r\n");
+    cluster_deinit(&c);
 }
 
 /* On resuming, the old leader receives a read before it learns of its successor. */

@@ -298,6 +298,18 @@ def the_alert_about_a_wrong_clock_fires(env):
     Prometheus(env, c.nodes).expect_fires("SynodClockWrong", lambda: restart(c.nodes[0]))
 
 
+@long_scenario
+def the_alert_about_a_clock_that_was_ahead_fires(env):
+    if not env.options.clock:
+        raise Skip("the clock-shifting library was not given (--clock)")
+    c, offset = with_http(env.cluster(nodes=1, log_mib=8)), pathlib.Path(env.dir, "clock")
+    offset.write_bytes(struct.pack("<q", 3600 * 10**9))
+    c.nodes[0].prefix = ["env", f"LD_PRELOAD={env.options.clock}", f"SYNOD_TEST_CLOCK={offset}"]
+    c.up().execute("SET", "key", 1)
+    c.nodes[0].prefix = []
+    Prometheus(env, c.nodes).expect_fires("SynodClockWasAhead", lambda: restart(c.nodes[0]))
+
+
 # ---- the log, and a lost disk ----
 
 @scenario(backends=ONE)

@@ -265,6 +265,7 @@ static inline uint16_t node_slot(const struct node *n, struct bytes key)
 static inline void node_prepare_view(const struct node *n, uint32_t user_id, struct view *v)
 {
     v->user = users_by_request_id(n->access.users, user_id);
+    v->wall_ms = n->wall_ms;
     v->cluster_version = node_cluster_version(n);
     v->colocation = &n->identity.colocation;
     v->containment = n->config.containment;

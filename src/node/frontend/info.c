@@ -4,6 +4,7 @@
 #include "node/frontend/frontend.h"
 #include "node/groups/data_limit.h"
 #include "node/core/settings.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/frontend/info_fields.h"
@@ -20,6 +21,18 @@ static const char *port_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
     return colon ? colon + 1 : "0";
+}
+
+/* Returns how far the commit clock or a group's time for expiry is ahead of the time of day. */
+static int64_t data_time_ahead_ms(struct node *n)
+{
+    int64_t latest_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now);
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        int64_t ms = g->leading && g->shard ? group_time_ms(g) : 0;
+        if (ms > latest_ms) latest_ms = ms;
+    }
+    return latest_ms - n->wall_ms;
 }
 
 static void info_server(struct node *n, struct buf *out)
@@ -49,6 +62,7 @@ static void info_server(struct node *n, struct buf *out)
                n->config.callbacks.audit != NULL,
                (unsigned long long)n->frontend.host_info.audit_lost_bytes);
     buf_printf(out, "clock_offset_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
+    buf_printf(out, "data_time_ahead_ms:%lld\r\n", (long long)data_time_ahead_ms(n));
 }
 
 static void info_clients(struct node *n, struct buf *out)

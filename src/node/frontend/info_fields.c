@@ -71,6 +71,10 @@ const struct info_field info_fields[] = {
      "the cluster's median time; 0 within the range.",
      .alias = "clock_wrong_ms", .metric = "synod_clock_offset_seconds",
      .metric_alias = "synod_clock_wrong_seconds"},
+    {"data_time_ahead_ms", INFO_GAUGE, INFO_MS,
+     "How far the times of expiry and of restore points are ahead of the clock, because the clocks "
+     "were once ahead.",
+     .metric = "synod_data_time_ahead_seconds"},
 
     {"Clients", INFO_SECTION, INFO_NO_UNIT, "Client connections to this node."},
     {"connected_clients", INFO_GAUGE, INFO_NO_UNIT, "Open client connections.",

@@ -94,7 +94,7 @@ void restore_decode_for_script(void *node, struct view *v, struct bytes payload,
     if (!pause) return view_refuse(v, VIEW_LONG_RUNNING); /* restarts it so that it can pause */
     if (!view_work(v, payload.size)) return;
     if (!rdb_payload_check(payload)) return buf_u8(out, RESTORE_E_SUM);
-    struct restore_task *u = begin(node, payload, view_expiry_ms(v));
+    struct restore_task *u = begin(node, payload, view_expiry_ms(v) ? view_unix_ms(v) : 0);
     u->script = pause;
     while (!u->finished && !v->refused) pause->sleep(v);
     u->script = NULL;

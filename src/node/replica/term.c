@@ -99,7 +99,7 @@ int64_t group_time_ms(struct group *g)
 {
     const struct node *n = g->node;
     int64_t passed = (int64_t)((n->now - g->leadership.time_at) / MS);
-    int64_t t = g->leadership.time_ms + passed - passed / 16;
+    int64_t t = g->leadership.time_ms + passed - passed / VIEW_CATCH_UP_DIVISOR;
     if (t >= n->wall_ms && t >= g->shard->now_ms) return t;
     t = n->wall_ms > g->shard->now_ms ? n->wall_ms : g->shard->now_ms;
     g->leadership.time_ms = t;

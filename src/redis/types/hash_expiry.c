@@ -82,6 +82,8 @@ static bool parse_time(struct view *v, struct bytes text, const struct expiry *x
     if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > RDB_FIELD_EXPIRY_MAX_MS - base)
         return reply_errorf(out, ERR_EXPIRE, x->command), false;
     *ms = *ms * x->unit_ms + base;
+    if (x->absolute) *ms = view_time_from_unix(v, *ms);
+    if (*ms > RDB_FIELD_EXPIRY_MAX_MS) *ms = RDB_FIELD_EXPIRY_MAX_MS;
     return true;
 }
 

@@ -114,6 +114,7 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
     if (__builtin_mul_overflow(when, unit_ms, &when) ||
         __builtin_add_overflow(when, base_ms, &when))
         return reply_errorf(out, ERR_EXPIRE, name);
+    if (!base_ms) when = view_time_from_unix(v, when);
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE || !expire_allowed(options, o.expire_ms, when))
         return reply_i64(out, 0);

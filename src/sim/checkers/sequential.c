@@ -154,7 +154,7 @@ static void decode_payload(void *ctx, struct view *v, struct bytes payload, stru
     char error[RDB_ERROR_MAX];
     (void)ctx;
     buf_u8(out, RESTORE_COMMANDS);
-    bool good = rdb_payload_commands(payload, (struct rdb_options){v->now_ms, true},
+    bool good = rdb_payload_commands(payload, (struct rdb_options){view_unix_ms(v), true},
                                      RESTORE_WORKER_OUTPUT_MAX, out, error);
     ASSERT(good); /* the workload restores only what it has dumped */
 }
@@ -164,6 +164,7 @@ struct view *sequential_begin(struct sequential *m, uint8_t db, const struct cir
     struct view *v = &m->view;
     remote_rows_clear(m->pages);
     view_open(m, v, db, at->now_ms);
+    v->wall_ms = at->wall_ms;
     v->random = at->random;
     v->eviction.full_dbs = at->full_dbs;
     v->cluster_version = at->cluster_version;

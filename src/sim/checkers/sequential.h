@@ -13,6 +13,7 @@ struct circumstances {
     uint8_t cluster_version;
     uint32_t follow_epoch; /* in follow mode, expired data is hidden but not deleted */
     uint64_t work_max;     /* a command with a cursor ends its page at half of this */
+    int64_t wall_ms;
 };
 
 /* A key as it is stored, even if it has expired. */

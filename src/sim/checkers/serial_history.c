@@ -161,7 +161,8 @@ static struct circumstances circumstances_of(const struct node_evaluation *e)
                                   e->view->eviction.full_dbs,
                                   e->view->cluster_version,
                                   e->view->follow.epoch,
-                                  e->view->work_max};
+                                  e->view->work_max,
+                                  e->view->wall_ms};
 }
 
 static struct proposal proposal_of(const struct node_evaluation *e)
