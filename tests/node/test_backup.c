@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "backup/catalog.h"
+#include "backup/clock_shift.h"
 #include "backup/object_memory.h"
 #include "backup/replay.h"
 #include "base/hash.h"
@@ -687,6 +688,47 @@ TEST(a_start_with_a_clock_far_ahead_keeps_the_history_and_is_reported)
     }
     expect_moments(&t, 0);
     assert_non_null(strstr(status(&t)->error, "s too late"));
+    stop(&t);
+}
+
+static bool is_shifted(struct fixture *t, int moment, struct clock_shift *shift)
+{
+    struct object_error error;
+    struct catalog *catalog = load(t);
+    int64_t true_ms = WORLD_EPOCH_MS + (int64_t)(world_now(t->c.w) / MILLISECOND);
+    enum archive_result result =
+        clock_shift_find(catalog, t->moment[moment].ms, true_ms, shift, &error);
+    catalog_free(catalog);
+    assert_true(result == ARCHIVE_OK || result == ARCHIVE_END);
+    return result == ARCHIVE_OK;
+}
+
+TEST(times_that_a_wrong_clock_has_shifted_are_recognized)
+{
+    enum { BEFORE, DURING, AFTER, CAUGHT_UP };
+    struct fixture t;
+    struct clock_shift shift;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 1);
+    expect_moments(&t, 0);
+    for (int sign = 1; sign >= -1; sign -= 2) {
+        cluster_kill(&t.c, 0);
+        world_wall_jump(t.c.w, 0, sign * 30000);
+        boot(&t);
+        cluster_run(&t.c, 2000);
+        write_keys(&t, 1);
+        cluster_run(&t.c, 1000);
+        assert_true(is_shifted(&t, DURING, &shift));
+    }
+    command(&t, "SET later 1");
+    cluster_run(&t.c, 65000);
+    write_keys(&t, 1);
+    cluster_run(&t.c, 1000);
+    assert_false(is_shifted(&t, BEFORE, &shift));
+    assert_false(is_shifted(&t, CAUGHT_UP, &shift));
+    assert_true(is_shifted(&t, DURING, &shift));
+    assert_true(is_shifted(&t, AFTER, &shift));
+    assert_int_equal(restored_keys(&t, clock_shift_point_ms(&shift, t.moment[AFTER].ms)), 3);
     stop(&t);
 }
 

@@ -1,6 +1,7 @@
 /* synod restore: writes a restore point into the data directory of a node of a new cluster
  * (docs/how-to/disaster-recovery.md). It needs no running node. With --at, it copies
  * keys into a running cluster instead (partial.h). */
+#include "backup/clock_shift.h"
 #include "backup/replay.h"
 #include "cli/backup/backup_args.h"
 #include "cli/backup/partial.h"
@@ -165,6 +166,30 @@ static int check_arguments(const char *command, const struct restore_args *a)
     return EXIT_DONE;
 }
 
+/* Fails if the restore point with the requested time may hold the data of another moment. */
+static int check_clock(const struct restore_args *a, const struct catalog *catalog, int64_t to_ms)
+{
+    struct clock_shift shift;
+    struct object_error error;
+    char wanted[BACKUP_TIME_SIZE], other[BACKUP_TIME_SIZE], remedy[160];
+    if (a->force || !a->to || strcmp(a->to, "latest") == 0) return EXIT_DONE;
+    enum archive_result result = clock_shift_find(catalog, to_ms, clock_wall_ms(), &shift, &error);
+    if (result == ARCHIVE_END) return EXIT_DONE;
+    if (result != ARCHIVE_OK) return cli_fail("%s", error.text);
+    int64_t point_ms = to_ms <= clock_wall_ms() ? clock_shift_point_ms(&shift, to_ms) : 0;
+    if (point_ms)
+        snprintf(remedy, sizeof remedy, "for the data of about that moment, use --to %s --force",
+                 backup_time_format(point_ms, other));
+    else if (shift.trusted_ms)
+        snprintf(remedy, sizeof remedy, "choose %s or earlier, or add --force",
+                 backup_time_format(shift.trusted_ms, other));
+    else
+        snprintf(remedy, sizeof remedy, "use --to latest, or add --force");
+    return cli_fail("cannot restore to %s: the cluster's clocks were ahead, so the restore point "
+                    "with this time may hold older data; %s",
+                    backup_time_format(to_ms, wanted), remedy);
+}
+
 static int parse_arguments(struct restore_args *a, int argc, char **argv)
 {
     const struct option table[] = {
@@ -223,6 +248,7 @@ int cmd_restore(int argc, char **argv)
     if (status == EXIT_DONE) status = backup_source_open(argv[0], &args.backup, &source);
     if (status == EXIT_DONE)
         status = backup_restore_point(argv[0], source.catalog, args.to, &to_ms);
+    if (status == EXIT_DONE) status = check_clock(&args, source.catalog, to_ms);
     if (status == EXIT_DONE)
         status = args.dir
                      ? restore_directory(&args, &source, to_ms)

@@ -12,14 +12,14 @@
 #include "node/cluster/cluster.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 /* Timeouts, in intervals: a round's wait for its uploads, and the time for which a node is avoided
  * after a failure. */
 #define ORDER_INTERVALS_MAX 5
 #define AVOID_INTERVALS     10
-#define SLOW_INTERVALS      10    /* the age of the last restore point that is reported */
-#define CLOCK_AHEAD_MS_MAX  10000 /* well above the skew that nodes tolerate */
-#define SWEEP_OBJECTS_MAX   1000  /* per job */
+#define SLOW_INTERVALS      10   /* the age of the last restore point that is reported */
+#define SWEEP_OBJECTS_MAX   1000 /* per job */
 
 static void free_objects(struct buf *objects)
 {
@@ -135,10 +135,10 @@ static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_
 static void describe_warning(const struct node *n, struct backup_status *s)
 {
     int64_t now_ms = backup_now_ms(n), ahead_ms = now_ms - n->wall_ms;
-    if (ahead_ms > CLOCK_AHEAD_MS_MAX)
+    if (ahead_ms > CLOCK_SHIFT_MS_MIN)
         backup_set_error(s->error,
                          "the times of new restore points are %lld s too late, because the clocks "
-                         "were once ahead; add that to the time for synod restore --to",
+                         "were once ahead; synod restore --to rejects such times without --force",
                          (long long)(ahead_ms / 1000));
     else if (s->state == BACKUP_RUNNING &&
              now_ms - s->point_ms > (int64_t)(backup_patience(n, SLOW_INTERVALS) / MS))
@@ -263,6 +263,17 @@ static enum archive_result claim(struct index_job *j)
                                 : result;
 }
 
+/* Records a shift of the commit clock before an index adds restore points to it. */
+static enum archive_result record_shift(struct index_job *j)
+{
+    int64_t end_ms = clock_shift_end_ms(&j->shift);
+    if (!clock_shift_matters(&j->shift) || llabs(end_ms - j->shift_end_ms) <= CLOCK_SHIFT_MS_MIN)
+        return ARCHIVE_OK;
+    enum archive_result result = clock_shift_record(j->catalog, j->shift, &j->error);
+    if (result == ARCHIVE_OK) j->shift_end_ms = end_ms;
+    return result;
+}
+
 /* The new starts get an index of their own, because they are outdated if they must be retried. */
 static enum archive_result append_batch(struct index_job *j)
 {
@@ -271,8 +282,8 @@ static enum archive_result append_batch(struct index_job *j)
     struct catalog_batch batch = {j->now_ms, j->begin_full,
                                   ARRAY_AT(j->objects, struct data_object),
                                   (uint32_t)ARRAY_COUNT(j->objects, struct data_object)};
-    enum archive_result result = ARCHIVE_OK;
-    if (batch.begin_full || batch.object_count)
+    enum archive_result result = record_shift(j);
+    if (result == ARCHIVE_OK && (batch.begin_full || batch.object_count))
         result = catalog_append(j->catalog, &batch, &j->error);
     if (result != ARCHIVE_OK || !starts.piece_count) return result;
     batch = (struct catalog_batch){.now_ms = j->now_ms, .objects = &starts, .object_count = 1};
@@ -333,6 +344,7 @@ static void start_index_job(struct backup_coordinator *c, uint64_t claim_owner)
     j->running = true;
     j->claim = claim_owner;
     j->now_ms = backup_now_ms(n);
+    j->shift = (struct clock_shift){n->wall_ms, j->now_ms};
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
     if (claim_owner) j->prune = false;
     j->work =

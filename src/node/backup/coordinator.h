@@ -5,6 +5,7 @@
 #ifndef SYNOD_NODE_BACKUP_COORDINATOR_H
 #define SYNOD_NODE_BACKUP_COORDINATOR_H
 
+#include "backup/clock_shift.h"
 #include "backup/catalog.h"
 #include "node/backup/internal.h"
 
@@ -40,8 +41,10 @@ struct index_job {
     struct catalog *catalog;
     uint64_t claim; /* the owner, if the job is to claim; otherwise 0 */
     int64_t now_ms;
-    struct buf objects; /* struct data_object; kept after a failure, for another attempt */
-    struct buf starts;  /* struct piece, from assign_logs */
+    struct clock_shift shift; /* as read when the job started */
+    int64_t shift_end_ms;     /* of the last shift that this coordinator has recorded */
+    struct buf objects;       /* struct data_object; kept after a failure, for another attempt */
+    struct buf starts;        /* struct piece, from assign_logs */
     bool begin_full, prune;
     struct retention retention;
     enum archive_result result, prune_result;

@@ -1,0 +1,114 @@
+/* A record is the object clock/END, where END is clock_shift_end_ms. It has wall_ms:8, commit_ms:8
+ * and trusted_ms:8. A damaged record covers all times up to END. */
+#include "backup/clock_shift.h"
+
+#include "backup/index.h"
+#include "base/mutant.h"
+
+#define FOLDER_CLOCK "clock"
+#define RECORD_BYTES 24
+
+int64_t clock_shift_point_ms(const struct clock_shift *s, int64_t ms)
+{
+    return s->wall_ms && ms >= s->wall_ms ? s->commit_ms + (ms - s->wall_ms) / 2 : 0;
+}
+
+/* Sets trusted_ms to the time of the newest index that is not after wall_ms. The times of indexes
+ * come from the commit clock, so they ascend. An unreadable index can only lower the result. */
+static enum archive_result find_trusted(const struct catalog *c, struct clock_shift *s,
+                                        struct object_error *error)
+{
+    struct catalog_status status = catalog_status(c);
+    s->trusted_ms = 0;
+    for (uint64_t lo = u64_max(status.first_index, 1), end = status.last_index + 1; lo < end;) {
+        struct index x;
+        uint64_t middle = lo + (end - lo) / 2;
+        enum archive_result result = index_read(catalog_archive(c), middle, &x, error);
+        index_deinit(&x);
+        if (result == ARCHIVE_FAILED) return result;
+        if (result == ARCHIVE_OK && x.now_ms <= s->wall_ms)
+            s->trusted_ms = x.now_ms, lo = middle + 1;
+        else
+            end = middle;
+    }
+    return ARCHIVE_OK;
+}
+
+enum archive_result clock_shift_record(const struct catalog *c, struct clock_shift shift,
+                                       struct object_error *error)
+{
+    const struct archive *a = catalog_archive(c);
+    char name[OBJECT_NAME_MAX];
+    struct buf record = {0};
+    if (MUTANT(clock_shift_not_recorded)) return ARCHIVE_OK;
+    if (find_trusted(c, &shift, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+    buf_u64(&record, (uint64_t)shift.wall_ms);
+    buf_u64(&record, (uint64_t)shift.commit_ms);
+    buf_u64(&record, (uint64_t)shift.trusted_ms);
+    archive_name(a->cluster, FOLDER_CLOCK, (uint64_t)clock_shift_end_ms(&shift), name);
+    /* An existing record of the same period began earlier, so it covers more. */
+    enum object_status put = object_store_put_if_absent(a->store, name, buf_bytes(&record), error);
+    buf_deinit(&record);
+    return put == OBJECT_DONE || put == OBJECT_EXISTS ? ARCHIVE_OK : ARCHIVE_FAILED;
+}
+
+static enum archive_result read_record(const struct archive *a, uint64_t end_ms,
+                                       struct clock_shift *s, struct object_error *error)
+{
+    char name[OBJECT_NAME_MAX];
+    struct buf raw = {0};
+    archive_name(a->cluster, FOLDER_CLOCK, end_ms, name);
+    enum archive_result result = archive_get(a, name, RECORD_BYTES, &raw, error);
+    struct reader r = reader_of(buf_bytes(&raw));
+    uint64_t wall_ms = reader_u64(&r), commit_ms = reader_u64(&r), trusted_ms = reader_u64(&r);
+    bool valid = result == ARCHIVE_OK && !r.bad && trusted_ms <= wall_ms && wall_ms < commit_ms &&
+                 commit_ms < end_ms && 2 * commit_ms - wall_ms == end_ms;
+    *s = valid ? (struct clock_shift){(int64_t)wall_ms, (int64_t)commit_ms, (int64_t)trusted_ms}
+               : (struct clock_shift){0};
+    buf_deinit(&raw);
+    return result == ARCHIVE_FAILED ? result : ARCHIVE_OK;
+}
+
+static bool take_first(void *ctx, uint64_t number, const struct object_entry *entry)
+{
+    (void)entry;
+    *(uint64_t *)ctx = number;
+    return false;
+}
+
+/* The commit clock stands still while the cluster is down, so a shift may end earlier than its
+ * first record predicts. The latest reading before `ms` therefore overrides the earlier ones. */
+static enum archive_result find_recorded(const struct archive *a, int64_t ms,
+                                         struct clock_shift *out, struct object_error *error)
+{
+    struct clock_shift s, before = {0};
+    bool found = false;
+    for (uint64_t from = 0, end_ms;; from = end_ms + 1) {
+        end_ms = 0;
+        if (archive_list(a, FOLDER_CLOCK, from, take_first, &end_ms, error) != ARCHIVE_OK)
+            return ARCHIVE_FAILED;
+        if (!end_ms) break;
+        if (read_record(a, end_ms, &s, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+        if (s.wall_ms && s.wall_ms <= ms) {
+            if (s.wall_ms > before.wall_ms) before = s;
+        } else if (s.trusted_ms < ms && ms <= (int64_t)end_ms) {
+            if (!found || s.trusted_ms < out->trusted_ms) *out = s;
+            found = true;
+        }
+    }
+    if (ms > clock_shift_end_ms(&before)) return found ? ARCHIVE_OK : ARCHIVE_END;
+    *out = before;
+    return ARCHIVE_OK;
+}
+
+enum archive_result clock_shift_find(const struct catalog *c, int64_t ms, int64_t wall_ms,
+                                     struct clock_shift *out, struct object_error *error)
+{
+    enum archive_result result = find_recorded(catalog_archive(c), ms, out, error);
+    if (result != ARCHIVE_END) return result;
+    *out = (struct clock_shift){wall_ms, catalog_status(c).restorable_ms};
+    if (!clock_shift_matters(out)) return ARCHIVE_END;
+    if (find_trusted(c, out, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+    out->wall_ms = 0; /* The cluster's clocks have not read this time, so it gives no estimate. */
+    return ms > out->trusted_ms ? ARCHIVE_OK : ARCHIVE_END;
+}
