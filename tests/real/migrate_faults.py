@@ -84,6 +84,9 @@ def survive_failover(env, cluster, source, migration, workload, loses_writes):
         if loses_writes:
             cut_off_replica(source, migration, workload)
         source.fail_over()
+        migration.kill()
+        has_stopped = migration.start().continue_after_failover()
+        expect(has_stopped or not loses_writes, "the migration discarded writes that the failover lost:", migration.output()[-1500:])
         workload.wait_progress(200)
         for _ in range(2):
             kill_and_restart(env, migration, workload)
@@ -92,7 +95,7 @@ def survive_failover(env, cluster, source, migration, workload, loses_writes):
     expect("cannot apply" not in log, "fetching a key again would hide a wrong value:", log[log.find("cannot apply"):][:500])
     if "copied again" in log[earlier:]:
         expect("lost" in log[earlier:], "the migration copied again although the failover lost nothing:", log[-1500:])
-    else:
+    elif not has_stopped:
         auditor.expect_atomic()
 
 

@@ -34,6 +34,11 @@ def expect_same(m, *masters):
     expect_equal(contents(*masters), contents(m.cluster.any()))
 
 
+def expect_stop(m, wanted):
+    expect(m.process.wait(60) == 1 and "may have restarted or lost data" in m.output(), m.output())
+    expect_equal(wanted, contents(m.cluster.any()))
+
+
 def abandon(m):
     m.options, options = (), m.options
     m.run("--abandon")
@@ -213,6 +218,8 @@ def scripted_master(env, source, answers):
         with contextlib.suppress(OSError), peer, source.conn() as real:
             while (command := peer.reply())[0] != b"PSYNC":
                 reply = real.do(*command)
+                if command[0] == b"INFO":  # the position that the answers continue
+                    reply = b"master_replid:%s\r\nmaster_repl_offset:1000\r\n%s" % (b"a" * 40, reply)
                 peer.raw(f"-{reply}\r\n".encode() if isinstance(reply, Err) else b"$%d\r\n%s\r\n" % (len(reply), reply))
             for part in answers.pop(0):
                 peer.raw(part)
@@ -454,18 +461,20 @@ def lose_master(master, replica):
 
 
 @scenario()
-def writes_that_a_failover_lost_are_removed_from_synod(env):
+def writes_that_a_failover_lost_stay_in_synod_until_a_recopy(env):
     master, replica, m = lossy_pair(env)
     cut_off(replica)
     master.do("SET", "lost", 1)
     m.wait_caught_up([master])
+    wanted = contents(master)
     lose_master(master, replica)
-    expect_same(m, replica)
-    expect("the source lost" in m.output() and "copied again" in m.output(), m.output())
+    expect_stop(m, wanted)
+    m.options = ("--recopy",)
+    expect_same(m.start(), replica)
 
 
 @scenario()
-def writes_that_a_failover_lost_are_dropped_from_the_spool(env):
+def writes_that_a_failover_lost_are_applied_from_the_spool(env):
     master, replica, m = lossy_pair(env)
     with frozen(m.cluster.any().process), master.conn() as c:
         write_megabytes(master, 30)  # more than the applier reads ahead
@@ -474,10 +483,22 @@ def writes_that_a_failover_lost_are_dropped_from_the_spool(env):
         cut_off(replica)
         master.do("SET", "lost", 1)
         wait_spooled(env, master)
+        wanted = contents(master)
         lose_master(master, replica)
-        wait_output(m, "had not applied them")
+        wait_output(m, "has failed over")
+    expect_stop(m, wanted)
+
+
+@scenario()
+def a_failover_that_loses_only_messages_does_not_stop_the_migration(env):
+    master, replica, m = lossy_pair(env)
+    until(30, "the replica has all writes", lambda: contents(replica) == contents(master))
+    cut_off(replica)
+    master.do("PUBLISH", "news", "lost")
+    wait_spooled(env, master)
+    lose_master(master, replica)
     expect_same(m, replica)
-    expect(full_syncs(replica) == 0, m.output())
+    expect("copied again" in m.output(), m.output())
 
 
 # ---- source clusters ----

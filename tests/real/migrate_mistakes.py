@@ -3,6 +3,7 @@
 
 Usage: migrate_mistakes.py SYNOD
 """
+import os
 import pathlib
 import signal
 import socket
@@ -10,10 +11,10 @@ import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import SCENARIOS, expect, free_ports, main, scenario
-from migrate_link import expect_same, follow, frozen, one_node, wait_spooled, write_megabytes
+from migrate_link import SMALL_BACKLOG, expect_same, expect_stop, follow, frozen, one_node, wait_spooled, write_megabytes
 from migrate_verify import Gate, following, is_read_only, promote_with, tool
 from migration import Migration
-from sources import REDIS_7, Server, SourceCluster, contents, expect_equal
+from sources import REDIS_7, Server, SourceCluster, contents
 
 SCENARIOS.clear()  # those of the imported files
 
@@ -36,11 +37,6 @@ def run_number(cluster):
     return cluster.any().do("SYNOD", "FOLLOW", "STATUS")[3]
 
 
-def expect_stop(m, wanted):
-    expect(m.process.wait(60) == 1 and "may have restarted or lost data" in m.output(), m.output())
-    expect_equal(wanted, contents(m.cluster.any()))
-
-
 # ---- a source that loses its data ----
 
 @scenario(120)
@@ -60,13 +56,54 @@ def a_source_that_restarts_empty_does_not_empty_synod(env):
 
 
 @scenario(120)
-def a_source_that_restarts_with_its_keys_is_copied_again(env):
+def a_source_that_restarts_from_an_older_snapshot_stops_every_kind_of_copy(env):
     source, cluster = filled(env), one_node(env)
     m = follow(env, source, cluster)
-    with frozen(m.process):
-        source.kill()
-        source.start().do("DEBUG", "POPULATE", 90)
+    source.do("SAVE")  # the snapshot has the replication id, and as many keys as synod
+    source.do("SET", "key:1", "newer")
+    m.wait_caught_up([source])
+    wanted = contents(source)
+    source.kill()
+    source.start()
+    expect_stop(m, wanted)
+    for m.options in ((), ("--replace",), ("--scan",)):
+        expect_stop(m.start(), wanted)
+    m.run("--abandon")
+    expect(not is_read_only(cluster) and contents(cluster.any()) == wanted)
+
+
+@scenario(120)
+def a_source_that_restarts_with_all_its_writes_is_followed_again(env):
+    source, cluster = Server(env, REDIS_7, "repl-ping-replica-period 3600"), one_node(env)
+    m = follow(env, source, cluster)
+    source.do("SAVE")
+    source.kill()
+    source.start().do("SET", "later", 1)
     expect_same(m, source)
+
+
+@scenario(120)
+def a_source_that_dies_while_it_prepares_a_second_dump_stops_the_migration(env):
+    source, cluster = Server(env, REDIS_7, SMALL_BACKLOG), one_node(env)
+    m = follow(env, source, cluster)
+    source.do("SAVE")
+    source.do("SET", "newer", 1)
+    m.wait_caught_up([source])
+    wanted = contents(source)
+    with frozen(m.process):
+        source.do("CLIENT", "KILL", "TYPE", "replica")
+        source.do("CONFIG", "SET", "repl-diskless-sync-delay", 1000, "rdb-key-save-delay", 100_000_000)
+        write_megabytes(source, 1)
+    m.wait("the master has a waiting replica", lambda: "wait_bgsave" in str(source.info("replication")))
+    source.do("CONFIG", "SET", "repl-diskless-sync-delay", 0)
+    m.wait("the first copy is outdated", lambda: b"copying" in cluster.any().do("SYNOD", "FOLLOW", "STATUS")[5][0][1])
+    children = pathlib.Path(f"/proc/{source.process.pid}/task/{source.process.pid}/children").read_text().split()
+    source.kill()
+    for child in children:
+        os.kill(int(child), signal.SIGKILL)
+    source.start()
+    expect_stop(m, wanted)
+    expect_stop(m.start(), wanted)
 
 
 @scenario(120)
@@ -76,7 +113,7 @@ def the_fallback_keeps_the_keys_of_a_source_that_restarts_empty(env):
     source.kill()
     source.start()
     expect_stop(m, wanted)
-    for _ in range(2):  # the first of these deletes the checkpoint
+    for m.options in (("--scan",), ()):
         expect_stop(m.start(), wanted)
     Migration(env, cluster, source.url).run("--abandon")
     expect(not is_read_only(cluster) and contents(cluster.any()) == wanted)

@@ -353,7 +353,9 @@ def the_fallback_survives_restarts_and_failovers(env):
             m.start()
             with workload.running:
                 workload.drop_late_fields()
+            m.wait("the second copy is complete", lambda m=m: "following:" in m.output())
             source.fail_over()
+            expect(m.process.wait(120) == 1 and m.start().continue_after_failover(), m.output())
             workload.wait_progress(500)
             # Each flush would start a new copy, which would hide a missed change.
             workload.lines = [line for line in workload.lines if "FLUSHDB" not in line and "SWAPDB" not in line]

@@ -49,6 +49,19 @@ class Migration:
             raise AssertionError(f"{error}; output: {self.output()[-1500:]}") from None
         expect(self.process.poll() is None, f"the migration exited with {self.process.returncode} before {what}: {self.output()[-1500:]}")
 
+    def continue_after_failover(self):
+        """Waits until a migration that was started after a failover follows the new master. If it
+        stops because the failover may have lost writes, accepts that loss and returns True.
+        """
+        until(120, "the migration follows or stops", lambda: self.process.poll() is not None or "following:" in self.output())
+        if self.process.poll() is None:
+            return False
+        expect("may have restarted or lost data" in self.output(), self.output()[-1500:])
+        options, self.options = self.options, (*self.options, "--recopy")
+        self.start().wait("the new copy is complete", lambda: "following:" in self.output())
+        self.options = options
+        return True
+
     def wait_caught_up(self, masters):
         """Waits until synod has all writes that the masters have executed so far. The first mark may
         arrive with a copy that is still incomplete, but the second cannot.

@@ -59,7 +59,7 @@ static size_t read_some(struct fixture *f, size_t size_max)
     return f->read.size;
 }
 
-static void the_stream_matches_a_model_across_truncations_and_restarts(void **state)
+static void the_stream_matches_a_model_across_restarts(void **state)
 {
     struct fixture *f = *state;
     struct prng random;
@@ -85,9 +85,6 @@ static void the_stream_matches_a_model_across_truncations_and_restarts(void **st
         } else if (choice == 7) {
             f->checkpoint.position.offset = first + (int64_t)read;
             spool_release(f->spool, spool_state(f->spool).generation, first + (int64_t)read);
-        } else if (choice == 8) {
-            model.size = read + prng_below(&random, model.size - read + 1);
-            assert_true(spool_truncate(f->spool, first + (int64_t)model.size));
         } else {
             read = (size_t)(reopen(f).applied - first);
         }
@@ -138,13 +135,13 @@ static void only_a_complete_dump_survives_a_restart(void **state)
     close(fd);
 }
 
-static void truncating_what_was_read_starts_a_new_generation(void **state)
+static void a_reset_starts_a_new_generation(void **state)
 {
     struct fixture *f = *state;
     struct spool_state before = reopen(f), after;
     assert_true(spool_append(f->spool, BYTES("stream")));
     assert_int_equal(read_some(f, 4), 4);
-    assert_true(spool_truncate(f->spool, 3));
+    assert_true(spool_reset(f->spool));
     assert_false(spool_state(f->spool).has_position);
     assert_true(spool_finish_dump(f->spool, OTHER_ID, 0) && spool_append(f->spool, BYTES("other")));
     assert_true(spool_read(f->spool, before.generation, 100, 0, &f->read, &after));
@@ -176,18 +173,33 @@ static void a_checkpoint_keeps_its_position_and_stale_keys(void **state)
     buf_deinit(&stored);
 }
 
+static void a_master_must_prove_that_it_has_every_write(void **state)
+{
+    (void)state;
+    const struct source_info promoted = {
+        .replication_id = OTHER_ID, .offset = 900, .previous_id = ID, .previous_end = 101};
+    const struct source_info restarted = {.replication_id = OTHER_ID, .offset = 900};
+    assert_true(checkpoint_is_kept_by(&promoted, ID, 100));
+    assert_false(checkpoint_is_kept_by(&promoted, ID, 101));
+    assert_true(checkpoint_is_kept_by(&promoted, OTHER_ID, 900));
+    assert_false(checkpoint_is_kept_by(&promoted, OTHER_ID, 901));
+    assert_false(checkpoint_is_kept_by(&restarted, ID, 0));
+    assert_true(checkpoint_is_kept_by(&restarted, "", 0));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(the_stream_matches_a_model_across_truncations_and_restarts),
+        TEST(the_stream_matches_a_model_across_restarts),
         TEST(files_from_another_history_or_boot_are_discarded),
         TEST(a_checkpoint_before_the_spool_does_not_read_its_hole),
         TEST(only_a_complete_dump_survives_a_restart),
-        TEST(truncating_what_was_read_starts_a_new_generation),
+        TEST(a_reset_starts_a_new_generation),
         TEST(clearing_the_directory_spares_other_files),
         TEST(a_checkpoint_keeps_its_position_and_stale_keys),
+        TEST(a_master_must_prove_that_it_has_every_write),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -44,6 +44,7 @@ struct applier {
     int64_t received; /* The offset of the last byte that was fed. */
     /* The state of the stream after its last complete command. */
     int64_t offset;
+    int64_t written_offset; /* See applier_written_offset(). */
     uint64_t database;
     bool in_transaction;
     struct apply_queue queue;
@@ -246,6 +247,7 @@ enum applier_result applier_feed(struct applier *a, struct bytes stream)
         if (event != STREAM_COMMAND) break;
         a->offset = a->received - (int64_t)stream.size;
         enum apply_action action = choose_action(a, &a->parser.args);
+        if (action != APPLY_NOTHING && action != APPLY_PUBLISH) a->written_offset = a->offset;
         enqueue(a, action, a->database, &a->parser.args);
         install_due(a);
     }
@@ -268,7 +270,7 @@ struct applier *applier_new(const struct applier_options *options)
 {
     struct applier *a = mem_zalloc(sizeof *a);
     struct stale_key key;
-    a->received = a->offset = options->position->offset;
+    a->received = a->offset = a->written_offset = options->position->offset;
     a->database = options->position->database;
     apply_queue_init(&a->queue, options);
     /* The cause of a refusal may be gone by now, so each refused key gets another try. */
@@ -299,6 +301,11 @@ void applier_set_master(struct applier *a, const char *address, const char *repl
 const struct applier_position *applier_position(const struct applier *a)
 {
     return &a->queue.sender.position;
+}
+
+int64_t applier_written_offset(const struct applier *a)
+{
+    return a->written_offset;
 }
 
 struct bytes applier_checkpoint(const struct applier *a)

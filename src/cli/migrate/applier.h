@@ -72,6 +72,8 @@ enum applier_result applier_commit(struct applier *a);
 const struct applier_position *applier_position(const struct applier *a);
 /* Returns the checkpoint of that position. */
 struct bytes applier_checkpoint(const struct applier *a);
+/* Returns an offset after which the commands that were fed change no data, as PING does not. */
+int64_t applier_written_offset(const struct applier *a);
 const char *applier_error(const struct applier *a);
 
 #endif

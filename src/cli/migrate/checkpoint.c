@@ -1,5 +1,7 @@
 #include "cli/migrate/checkpoint.h"
 
+#include "base/mutant.h"
+
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +17,16 @@ bool checkpoint_is_replication_id(struct bytes text)
     for (size_t i = 0; i < text.size; i++)
         if (!isxdigit(text.data[i])) return false;
     return text.size == SOURCE_ID_MAX - 1;
+}
+
+/* After a failover, or a restart from a dump, a master reports the id of its former stream and the
+ * first offset of that stream that it lacks. */
+bool checkpoint_is_kept_by(const struct source_info *master, const char *replication_id,
+                           int64_t offset)
+{
+    if (!*replication_id || MUTANT(migrate_trusts_any_master)) return true;
+    if (strcmp(replication_id, master->replication_id) == 0) return offset <= master->offset;
+    return strcmp(replication_id, master->previous_id) == 0 && offset < master->previous_end;
 }
 
 void checkpoint_encode(const struct checkpoint *c, struct buf *out)

@@ -5,11 +5,16 @@
  *
  * If there are stale keys, a newline and their encoding (stale_keys.h) follow. Every stored
  * checkpoint differs from all earlier ones, because each writer has its own `owner` and increments
- * `sequence`. */
+ * `sequence`.
+ *
+ * In the phase "copying", the replication id and the offset name the latest writes that synod may
+ * hold from an earlier or unfinished copy. There is no id if synod holds none. */
 #ifndef SYNOD_CLI_MIGRATE_CHECKPOINT_H
 #define SYNOD_CLI_MIGRATE_CHECKPOINT_H
 
 #include "cli/migrate/applier.h"
+
+#define CHECKPOINT_SCAN_NAME "scan" /* The name of the SCAN fallback's only checkpoint. */
 
 enum checkpoint_phase {
     CHECKPOINT_NONE,      /* Nothing is stored. The stored form is empty. */
@@ -33,5 +38,9 @@ void checkpoint_encode(const struct checkpoint *c, struct buf *out);
 bool checkpoint_decode(struct checkpoint *c, struct bytes in);
 /* Returns true if `text` is a replication id, which has 40 hexadecimal digits. */
 bool checkpoint_is_replication_id(struct bytes text);
+/* Returns true if `master` provably has all writes of the stream `replication_id` up to `offset`.
+ * An empty id stands for no writes. */
+bool checkpoint_is_kept_by(const struct source_info *master, const char *replication_id,
+                           int64_t offset);
 
 #endif

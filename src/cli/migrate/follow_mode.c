@@ -1,6 +1,9 @@
 /* Starts, takes over and abandons a migration on synod's side. */
 #include "cli/migrate/migration.h"
 
+#include "base/mem.h"
+#include "cli/migrate/sides.h"
+
 #include <stdio.h>
 
 /* Returns `r` if it is a reply other than an error. */
@@ -42,31 +45,142 @@ static int64_t count_keys(struct control *c)
     }
 }
 
-static bool check_empty(struct control *c)
+/* Sets *keys to the number of keys and function libraries. */
+static bool count_contents(struct control *c, uint64_t *keys)
 {
-    int64_t keys = count_keys(c);
-    if (keys < 0) return false;
+    int64_t count = count_keys(c);
+    if (count < 0) return false;
     const struct client_reply *r =
         control_call(c, 2, (struct bytes[]){BYTES("FUNCTION"), BYTES("LIST")});
     if (!expect(r, "list synod's functions")) return false;
-    if (keys == 0 && r->count == 0) return true;
+    *keys = (uint64_t)count + r->count;
+    return true;
+}
+
+static bool check_empty(struct control *c)
+{
+    uint64_t keys;
+    if (!count_contents(c, &keys)) return false;
+    if (keys == 0) return true;
     (void)cli_fail("synod already has keys or functions, and a migration deletes all of them; pass "
                    "--replace to accept that, or use an empty cluster");
     return false;
 }
 
-bool follow_mode_may_discard(struct control *c, uint64_t new_keys, uint64_t other_keys)
+/* ---- discarding a copy ---- */
+
+/* Replaces the checkpoint of one source in a status. Does nothing, and succeeds, if the checkpoint
+ * has changed since the status was read. */
+static bool replace_checkpoint(struct control *c, const struct client_reply *source,
+                               struct bytes next)
 {
-    int64_t keys = count_keys(c);
-    if (keys < 0) return false;
-    if ((uint64_t)keys <= other_keys + 2 * new_keys) return true;
-    (void)cli_fail("the source may have restarted or lost data: a new copy would replace %llu keys "
-                   "in synod with %llu. Nothing was deleted, and synod stays read-only. To keep "
-                   "synod's keys and open it for writes, run `synod migrate --abandon`; to copy "
-                   "the source anyway, add --recopy",
-                   (unsigned long long)((uint64_t)keys - other_keys), (unsigned long long)new_keys);
+    struct buf name = buf_copy(source->items[0].text), old = buf_copy(source->items[1].text);
+    const struct bytes argv[] = {BYTES("SYNOD"),   BYTES("FOLLOW"), BYTES("ADVANCE"),
+                                 buf_bytes(&name), buf_bytes(&old), next};
+    const struct client_reply *r = control_write(c, 6, argv);
+    buf_deinit(&name), buf_deinit(&old);
+    return client_reply_failed(r, "CHECKPOINT") || expect(r, "replace a checkpoint");
+}
+
+static bool delete_checkpoints(struct control *c)
+{
+    struct control_status status;
+    bool good;
+    while ((good = control_status(c, &status)) && status.count)
+        if (!replace_checkpoint(c, &status.sources[0], BYTES(""))) return false;
+    return good;
+}
+
+/* Returns the first source whose copy is complete and decodes its checkpoint, or returns NULL. */
+static const struct client_reply *find_complete(const struct control_status *status,
+                                                struct checkpoint *checkpoint)
+{
+    for (size_t i = 0; i < status->count; i++)
+        if (checkpoint_decode(checkpoint, status->sources[i].items[1].text) &&
+            (checkpoint->phase == CHECKPOINT_FOLLOWING || checkpoint->phase == CHECKPOINT_SCAN))
+            return &status->sources[i];
+    return NULL;
+}
+
+bool follow_mode_invalidate(struct control *c)
+{
+    struct control_status status;
+    struct checkpoint checkpoint;
+    for (;;) {
+        if (!control_status(c, &status)) return false;
+        const struct client_reply *source = find_complete(&status, &checkpoint);
+        if (!source) return true;
+        struct buf next = {0};
+        checkpoint.phase = CHECKPOINT_COPYING;
+        checkpoint_encode(&checkpoint, &next);
+        bool sent = replace_checkpoint(c, source, buf_bytes(&next));
+        buf_deinit(&next);
+        if (!sent) return false;
+    }
+}
+
+/* Deletes all checkpoints, keys and functions. May begin a new run. */
+static bool delete_everything(struct control *c)
+{
+    const struct bytes keys[] = {BYTES("FLUSHALL")},
+                       functions[] = {BYTES("FUNCTION"), BYTES("FLUSH")};
+    bool is_over = false;
+    if (!follow_mode_invalidate(c)) return false;
+    uint64_t resends = c->client.resends;
+    if (!expect(control_write(c, 1, keys), "delete synod's keys") ||
+        !expect(control_write(c, 2, functions), "delete synod's functions"))
+        return false;
+    /* A resent deletion may still be in flight, and must not hit the new copy. */
+    if (c->client.resends == resends || follow_mode_renew(c, &is_over))
+        return delete_checkpoints(c);
+    if (is_over) (void)cli_fail("follow mode was turned off while the migration started");
     return false;
 }
+
+bool follow_mode_may_discard(struct control *c, const char *cause)
+{
+    uint64_t keys;
+    if (!count_contents(c, &keys)) return false;
+    if (keys == 0) return true;
+    (void)cli_fail("the source may have restarted or lost data: %s. synod may hold the only copy "
+                   "of the latest writes, so its %llu keys and functions were not deleted, and it "
+                   "stays read-only. To keep them and open synod for writes, run `synod migrate "
+                   "--abandon`; to replace them with the source's, add --recopy",
+                   cause, (unsigned long long)keys);
+    return false;
+}
+
+static bool is_kept(const struct client_reply *source, const struct source_info *masters,
+                    unsigned count)
+{
+    struct checkpoint c;
+    uint64_t identity = 0;
+    if (!checkpoint_decode(&c, source->items[1].text)) return false;
+    if (bytes_equal(source->items[0].text, BYTES(CHECKPOINT_SCAN_NAME))) {
+        for (unsigned i = 0; i < count; i++) identity += sides_identity(&masters[i]);
+        return sides_has_identity(c.replication_id, identity);
+    }
+    for (unsigned i = 0; i < count; i++)
+        if (checkpoint_is_kept_by(&masters[i], c.replication_id, c.position.offset)) return true;
+    return false;
+}
+
+bool follow_mode_start_over(struct control *c, const struct source *source,
+                            const struct source_layout *layout)
+{
+    char cause[SOURCE_ERROR_MAX] = "its masters cannot be shown to have all writes that synod has";
+    struct source_info *masters = mem_zalloc(layout->shards * sizeof *masters);
+    struct control_status status;
+    for (unsigned i = 0; i < layout->shards; i++)
+        (void)source_probe(source, layout->shard[i].address, &masters[i], cause);
+    bool has_status = control_status(c, &status), kept = has_status && status.count;
+    for (size_t i = 0; kept && i < status.count; i++)
+        kept = is_kept(&status.sources[i], masters, layout->shards);
+    mem_free(masters);
+    return has_status && (kept || follow_mode_may_discard(c, cause)) && delete_everything(c);
+}
+
+/* ---- starting and ending ---- */
 
 /* Returns true if one of the masters continues the stream that has this replication id. */
 static bool has_stream(const struct source *source, const struct source_layout *layout,
@@ -115,8 +229,7 @@ bool follow_mode_enter(struct control *c, const struct migrate_options *options,
     /* START gives the same run to all processes that send it together, but TAKEOVER does not. */
     if (!take_run(c, control_follow(c, "TAKEOVER"))) return false;
     /* A service manager may repeat the old command, so --replace applies only to a new start. */
-    return !(options->recopy || (is_off && options->replace)) ||
-           (follow_mode_forget(c) && follow_mode_empty(c));
+    return !(options->recopy || (is_off && options->replace)) || delete_everything(c);
 }
 
 bool follow_mode_renew(struct control *c, bool *is_over)
@@ -132,38 +245,6 @@ bool follow_mode_renew(struct control *c, bool *is_over)
     const struct client_reply *r = control_follow(c, "TAKEOVER");
     *is_over = client_reply_failed(r, "NOTFOLLOWING");
     return !*is_over && take_run(c, r);
-}
-
-bool follow_mode_forget(struct control *c)
-{
-    struct control_status status;
-    bool good;
-    while ((good = control_status(c, &status)) && status.count) {
-        struct buf name = buf_copy(status.sources[0].items[0].text);
-        struct buf old = buf_copy(status.sources[0].items[1].text);
-        const struct bytes argv[] = {BYTES("SYNOD"),   BYTES("FOLLOW"), BYTES("ADVANCE"),
-                                     buf_bytes(&name), buf_bytes(&old), BYTES("")};
-        const struct client_reply *r = control_write(c, 6, argv);
-        buf_deinit(&name), buf_deinit(&old);
-        if (!client_reply_failed(r, "CHECKPOINT") && !expect(r, "delete a checkpoint"))
-            return false;
-    }
-    return good;
-}
-
-bool follow_mode_empty(struct control *c)
-{
-    const struct bytes keys[] = {BYTES("FLUSHALL")},
-                       functions[] = {BYTES("FUNCTION"), BYTES("FLUSH")};
-    uint64_t resends = c->client.resends;
-    bool is_over = false;
-    if (!expect(control_write(c, 1, keys), "delete synod's keys") ||
-        !expect(control_write(c, 2, functions), "delete synod's functions"))
-        return false;
-    /* A resent deletion may still be in flight, and must not hit the new copy. */
-    if (c->client.resends == resends || follow_mode_renew(c, &is_over)) return true;
-    if (is_over) (void)cli_fail("follow mode was turned off while the migration started");
-    return false;
 }
 
 bool follow_mode_abandon(struct control *c)

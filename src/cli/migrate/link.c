@@ -30,7 +30,7 @@ struct link {
     struct client *client;
     char address[OPTION_ADDRESS_MAX];
     struct source_info info;     /* From the start of this connection. */
-    char last_id[SOURCE_ID_MAX]; /* The replication id of the last master that was accepted. */
+    struct stream_position held; /* The end of the writes that synod or the spool may hold. */
     bool has_replconf, warned_of_min_replicas;
     int pause_ms; /* The time before the next connection. */
     uint64_t received_ms, acked_ms;
@@ -250,68 +250,64 @@ static bool connect_to_master(struct link *l)
     return r || broken(l, "%s", client_error(l->client));
 }
 
-/* Returns true if the master has all writes that synod has applied. */
-static bool has_applied_writes(const struct link *l, const struct spool_state *state)
+static void set_held(struct link *l, const char *replication_id, int64_t offset)
 {
-    const char *id = state->has_position ? state->replication_id : l->last_id;
-    if (!*id) return l->shard->starts_empty;
-    return strcmp(id, l->info.replication_id) == 0 ||
-           (strcmp(id, l->info.previous_id) == 0 && state->applied < l->info.previous_end);
+    (void)snprintf(l->held.replication_id, SOURCE_ID_MAX, "%s", replication_id);
+    l->held.offset = offset;
 }
 
-static bool count_other_keys(struct link *l, uint64_t *keys)
+/* Waits until the worker of `s` has applied what its spool has now, if it can. Returns false if the
+ * connection must end. */
+static bool wait_until_applied(struct link *l, struct migrate_shard *s)
 {
-    struct round *r = l->shard->round;
-    for (struct migrate_shard *other = r->shard; other < r->shard + r->shards; other++) {
-        char address[OPTION_ADDRESS_MAX];
-        struct source_info info;
-        if (other == l->shard) continue;
-        shard_master(other, address);
-        if (!source_probe(r->source, address, &info, l->error)) return false;
-        *keys += info.keys;
+    const struct spool_state first = spool_state(s->spool);
+    /* The worker does not use a dump that an earlier process has left. */
+    if (!first.has_position || (first.has_dump && !s->has_linked)) return true;
+    while (s->drained_offset < first.end) {
+        struct spool_state now = spool_state(s->spool);
+        if (now.generation != first.generation || now.applied > first.end || s->needs_dump) break;
+        if (!round_sleep(s->round, FULL_POLL_MS) || !is_still_wanted(l)) return false;
     }
     return true;
 }
 
-/* If the master has lost its data, synod and the spool may hold the last copy. The worker therefore
- * applies the spool first, and the migration stops if a new copy would delete most keys. */
+/* Applies all spools, so that --abandon keeps every write, and then ends the migration. Returns
+ * true instead if synod has nothing to lose. */
+static bool may_discard(struct link *l)
+{
+    struct migrate_shard *s = l->shard;
+    struct round *r = s->round;
+    char cause[SOURCE_ERROR_MAX];
+    for (unsigned i = 0; i < r->shards; i++)
+        if (!wait_until_applied(l, &r->shard[i])) return false;
+    if (strcmp(l->held.replication_id, l->info.previous_id) == 0)
+        (void)source_fail(cause, "%s lacks the last %" PRId64 " bytes of the replication stream",
+                          l->address, l->held.offset - (l->info.previous_end - 1));
+    else
+        (void)source_fail(cause, "%s does not continue the replication stream", l->address);
+    if (follow_mode_may_discard(&s->link_control, cause)) return true;
+    if (!s->link_control.client.stopped) round_end(r, ROUND_FAILED);
+    return false;
+}
+
+/* If the master has lost writes, synod and the spool may hold their only copy. Neither is discarded
+ * then, because only the operator can choose between the two histories. */
 static bool accept_master(struct link *l)
 {
     struct migrate_shard *s = l->shard;
-    struct spool_state state = spool_state(s->spool);
-    uint64_t other_keys = 0;
-    if (!has_applied_writes(l, &state)) {
-        /* The worker does not use a dump that an earlier process has left. */
-        bool is_applying = state.has_position && (!state.has_dump || s->has_linked);
-        while (is_applying && s->drained_offset != state.end)
-            if (!round_sleep(s->round, FULL_POLL_MS) || !is_still_wanted(l)) return false;
-        if (!count_other_keys(l, &other_keys)) return false;
-        if (!follow_mode_may_discard(&s->link_control, l->info.keys, other_keys)) {
-            if (!s->link_control.client.stopped) round_end(s->round, ROUND_FAILED);
-            return false;
-        }
-        l->received_ms = clock_ms();
-    }
-    memcpy(l->last_id, l->info.replication_id, sizeof l->last_id);
-    return true;
-}
-
-/* Removes the end of the stream that a new master did not receive before the failover. */
-static bool drop_lost_writes(struct link *l)
-{
-    struct spool *spool = l->shard->spool;
-    struct spool_state state = spool_state(spool);
-    int64_t common = l->info.previous_end - 1;
-    if (!state.has_position || strcmp(state.replication_id, l->info.previous_id) != 0 ||
-        state.end <= common)
-        return true;
-    if (!spool_truncate(spool, common)) return shard_spool_failed(l->shard);
-    shard_log(l->shard, "warning: the source lost %" PRId64 " bytes of writes in its failover; %s",
-              state.end - common,
-              spool_state(spool).has_position
-                  ? "synod had not applied them, and drops them too"
-                  : "synod may have applied them, so the data is copied again");
-    return true;
+    if (checkpoint_is_kept_by(&l->info, l->held.replication_id, l->held.offset)) return true;
+    if (!wait_until_applied(l, s)) return false;
+    /* A master that is being replaced still sends PING and Sentinel's messages. */
+    bool has_all_writes =
+        s->drained_offset == l->held.offset &&
+        checkpoint_is_kept_by(&l->info, l->held.replication_id, s->written_offset);
+    if (!has_all_writes && !may_discard(l)) return false;
+    shard_log(s,
+              "warning: the source lost the end of its replication stream, but no key depends on "
+              "it; the data is copied again");
+    set_held(l, l->info.replication_id, l->info.offset);
+    l->received_ms = clock_ms();
+    return spool_reset(s->spool) || shard_spool_failed(s);
 }
 
 static bool send_psync(struct link *l, const struct spool_state *state)
@@ -351,7 +347,8 @@ static bool take_full_resync(struct link *l, const char *rest, const struct spoo
                           strcmp(state->replication_id, l->info.previous_id) == 0
                       ? "its backlog is too small"
                       : "it has restarted or is another server");
-    memcpy(l->last_id, id, sizeof id); /* A master changes its id when it creates a backlog. */
+    /* A master changes its id when it creates a backlog. */
+    if (*l->held.replication_id) set_held(l, id, offset);
     return receive_dump(l, id, offset);
 }
 
@@ -376,7 +373,7 @@ static bool take_error(struct link *l, const char *error)
 static bool join(struct link *l)
 {
     char line[LINE_BYTES_MAX];
-    if (!connect_to_master(l) || !accept_master(l) || !drop_lost_writes(l)) return false;
+    if (!connect_to_master(l) || !accept_master(l)) return false;
     struct spool_state state = spool_state(l->shard->spool);
     /* The master starts its dump before it replies. */
     l->shard->link_state = LINK_RECEIVING_DUMP;
@@ -404,8 +401,10 @@ static void log_failure(struct link *l)
 void *link_main(void *shard)
 {
     struct migrate_shard *s = shard;
-    struct link l = {.shard = s, .pause_ms = RECONNECT_MS};
+    struct link l = {.shard = s, .pause_ms = RECONNECT_MS, .held = s->first_position};
     do {
+        struct spool_state state = spool_state(s->spool);
+        if (state.has_position) set_held(&l, state.replication_id, state.end);
         l.error[0] = 0;
         if (atomic_exchange(&s->needs_dump, false) && !spool_reset(s->spool)) {
             (void)shard_spool_failed(s);

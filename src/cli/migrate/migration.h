@@ -41,12 +41,19 @@ enum worker_state {
     WORKER_FOLLOWING
 };
 
+/* A position in a replication stream. The id is empty if there is none. */
+struct stream_position {
+    char replication_id[SOURCE_ID_MAX];
+    int64_t offset;
+};
+
 struct migrate_shard {
     /* Constant while the threads run. */
     struct round *round;
     char name[SPOOL_NAME_MAX]; /* The name of the checkpoint and the spool. */
     bool slots[SOURCE_SLOTS];
-    bool starts_empty; /* The supervisor has emptied synod for this round. */
+    bool starts_empty;                     /* The supervisor has emptied synod for this round. */
+    struct stream_position first_position; /* That of the checkpoint when the round began. */
     struct spool *spool;
     pthread_t link_thread, worker_thread;
 
@@ -65,6 +72,7 @@ struct migrate_shard {
     atomic_bool needs_dump; /* The worker requests a full resynchronization from the link. */
     /* The offset up to which the worker has applied all complete transactions, or -1. */
     _Atomic int64_t drained_offset;
+    _Atomic int64_t written_offset; /* The end of the last write before `drained_offset`. */
 
     /* Progress. */
     _Atomic uint64_t dump_bytes, dump_bytes_copied, keys_copied;
@@ -141,17 +149,18 @@ int migrate_run(const struct migrate_options *options, const struct source *sour
  * other process has. Empties synod if the options ask for that. */
 bool follow_mode_enter(struct control *c, const struct migrate_options *options,
                        const struct source *source, const struct source_layout *layout);
-/* Call before a copy from masters that may have lost their data, of which synod may have the last
- * copy. Fails if their `new_keys` are less than half of the keys that the copy would delete.
- * `other_keys` is the number of keys on the masters that are not copied. */
-bool follow_mode_may_discard(struct control *c, uint64_t new_keys, uint64_t other_keys);
+/* Call before a copy from a source that may lack writes which synod has received, because synod may
+ * hold their only copy. Succeeds only if synod is empty. `cause` is part of the error. */
+bool follow_mode_may_discard(struct control *c, const char *cause);
+/* Deletes all checkpoints, keys and functions for a new copy. Fails instead, as
+ * follow_mode_may_discard does, unless the masters have the writes of every checkpoint. */
+bool follow_mode_start_over(struct control *c, const struct source *source,
+                            const struct source_layout *layout);
+/* Marks the copy of every shard as incomplete. */
+bool follow_mode_invalidate(struct control *c);
 /* Begins a new run. Fails if another process has taken over. Sets *is_over and returns false
  * without an error if follow mode has ended. */
 bool follow_mode_renew(struct control *c, bool *is_over);
-/* Deletes all checkpoints. */
-bool follow_mode_forget(struct control *c);
-/* Deletes all keys and functions. There must be no checkpoints. May begin a new run. */
-bool follow_mode_empty(struct control *c);
 /* Deletes all checkpoints and turns follow mode off. */
 bool follow_mode_abandon(struct control *c);
 

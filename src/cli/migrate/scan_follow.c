@@ -11,21 +11,21 @@
 #include <stdio.h>
 #include <sys/random.h>
 
-#define CHECKPOINT_NAME "scan"
-#define BATCH_KEYS      256
-#define BATCH_BYTES     (256u << 10)
-#define ROUND_MS        100 /* The shortest time between two rounds. */
-#define LAYOUT_MS       2000
-#define PROGRESS_MS     5000
-#define RETRY_MS        200
-#define RESTART_MS      1000
+#define BATCH_KEYS  256
+#define BATCH_BYTES (256u << 10)
+#define ROUND_MS    100 /* The shortest time between two rounds. */
+#define LAYOUT_MS   2000
+#define PROGRESS_MS 5000
+#define RETRY_MS    200
+#define RESTART_MS  1000
 
 static const char limits[] =
     "copying with SCAN, DUMP and keyspace notifications. Unlike PSYNC, this cannot guarantee:\n"
     "- consistent reads before --promote: keys arrive one by one and in any order, so readers can\n"
     "  see part of a transaction;\n"
-    "- resuming: after a restart, a lost connection, a failover, a slot move, FLUSHDB or SWAPDB,\n"
-    "  synod is emptied and the copy begins again;\n"
+    "- resuming: after a restart, a lost connection, a slot move, FLUSHDB or SWAPDB, synod is\n"
+    "  emptied and the copy begins again; if a master restarts or fails over, the migration "
+    "stops;\n"
     "- keeping up with large keys: each change copies the whole key, which blocks the source;\n"
     "- completeness if notifications are switched off for a while, or a change sends none.\n"
     "Run --verify before --promote.\n";
@@ -107,7 +107,7 @@ static void append_transaction(struct scan *s, struct client *c, struct fetched 
     client_appendf(c, "MULTI");
     client_append(c, 6,
                   (struct bytes[]){BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ADVANCE"),
-                                   BYTES(CHECKPOINT_NAME), buf_bytes(&s->stored),
+                                   BYTES(CHECKPOINT_SCAN_NAME), buf_bytes(&s->stored),
                                    buf_bytes(&s->next)});
     for (size_t i = 0; i < count; i++)
         client_append(c, key_copy_command(&keys[i].copy, keys[i].key, argv), argv);
@@ -403,14 +403,16 @@ static bool has_new_layout(struct sides *d)
     return changed && !source_fail(d->error, "the source has failed over or moved slots");
 }
 
-/* The fingerprint changes whenever a master restarts or is replaced. */
+/* Without a stream, nothing shows whether a master that has restarted, or has replaced another, has
+ * all writes. */
 static bool may_discard(struct scan *s)
 {
     const struct sides *d = s->sides;
-    uint64_t keys = 0;
-    for (unsigned i = 0; i < d->layout.shards; i++) keys += d->master[i].info.keys;
-    return strcmp(s->checkpoint.replication_id, d->fingerprint) == 0 ||
-           follow_mode_may_discard(s->control, keys, 0);
+    uint64_t identity = 0;
+    for (unsigned i = 0; i < d->layout.shards; i++) identity += sides_identity(&d->master[i].info);
+    return sides_has_identity(s->checkpoint.replication_id, identity) ||
+           follow_mode_may_discard(s->control,
+                                   "its masters may not be the processes that synod has copied");
 }
 
 /* synod keeps its data until the source is reachable, so that --promote --force can still use it.
@@ -438,6 +440,8 @@ static enum outcome run(struct scan *s)
 {
     char last[SOURCE_ERROR_MAX] = "";
     enum outcome o = reload(s);
+    if (o == DONE && s->sides->checkpoints)
+        strcpy(s->checkpoint.replication_id, s->sides->checkpoint[0].replication_id);
     while (o == DONE || o == AGAIN) {
         uint64_t sequence = s->checkpoint.sequence;
         s->watch = (struct scan_watch){.sides = s->sides};

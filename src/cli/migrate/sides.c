@@ -70,18 +70,32 @@ static bool connect_master(struct sides *s, struct source_master *m)
     return false;
 }
 
+uint64_t sides_identity(const struct source_info *info)
+{
+    return *info->run_id ? hash64(bytes_str(info->run_id), 0) : 0;
+}
+
+bool sides_has_identity(const char *fingerprint, uint64_t identity)
+{
+    char digits[17];
+    (void)snprintf(digits, sizeof digits, "%016llx", (unsigned long long)identity);
+    return identity && bytes_starts_with(bytes_str(fingerprint), digits);
+}
+
 bool sides_connect_source(struct sides *s)
 {
     disconnect_source(s);
     if (!source_discover(s->source, &s->layout, s->error)) return false;
     bool all = true;
-    uint64_t hash = hash64(bytes_of(s->layout.owner, sizeof s->layout.owner), 0);
+    uint64_t identity = 0, hash = hash64(bytes_of(s->layout.owner, sizeof s->layout.owner), 0);
     for (unsigned i = 0; i < s->layout.shards; i++) {
         s->master[i] = (struct source_master){.address = s->layout.shard[i].address};
         all &= connect_master(s, &s->master[i]);
         hash = hash64(bytes_str(s->master[i].info.run_id), hash);
+        identity += sides_identity(&s->master[i].info);
     }
-    (void)snprintf(s->fingerprint, sizeof s->fingerprint, "%040llx", (unsigned long long)hash);
+    (void)snprintf(s->fingerprint, sizeof s->fingerprint, "%016llx%024llx",
+                   (unsigned long long)identity, (unsigned long long)hash);
     return all;
 }
 

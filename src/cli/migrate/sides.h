@@ -24,8 +24,8 @@ struct sides {
     const struct source *source;
     struct source_layout layout;
     struct source_master master[SOURCE_SHARDS_MAX]; /* Parallel to layout.shard. */
-    /* A hash of the masters' run ids and slots, in the form of a replication id. The checkpoint of
-     * the SCAN fallback names its source by it. */
+    /* The sum of the masters' identities, followed by a hash of their slots, in the form of a
+     * replication id. The checkpoint of the SCAN fallback names its source by it. */
     char fingerprint[SOURCE_ID_MAX];
 
     const char *at;
@@ -49,6 +49,11 @@ void sides_free(struct sides *s);
 /* Discovers the masters and connects to them, in place of any earlier connections. After a failure,
  * the reachable masters are still connected. */
 bool sides_connect_source(struct sides *s);
+/* Returns a hash that identifies a server's process, or 0 if the server reports no run id. */
+uint64_t sides_identity(const struct source_info *info);
+/* Returns true if `fingerprint` belongs to masters whose identities add up to `identity`. Those
+ * masters have not restarted or been replaced since. */
+bool sides_has_identity(const char *fingerprint, uint64_t identity);
 /* Updates m->info. Fails if the server is no longer a master. */
 bool sides_read_info(struct sides *s, struct source_master *m);
 /* Discovers the masters again, and fails unless they and their slots are unchanged. */

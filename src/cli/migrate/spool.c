@@ -320,26 +320,6 @@ bool spool_set_replication_id(struct spool *s, const char *replication_id)
     return unlock_with(s, write_meta(s));
 }
 
-static bool truncate_stream(struct spool *s, int64_t offset)
-{
-    char name[FILE_NAME_MAX];
-    int64_t last = offset / SPOOL_SEGMENT_BYTES;
-    if (offset >= s->state.end) return true;
-    if (offset < s->read) return reset(s);
-    close_writer(s);
-    for (int64_t segment = s->state.end / SPOOL_SEGMENT_BYTES; segment > last; segment--)
-        if (!delete_file(s->directory, segment_name(s, segment, name))) return false;
-    s->state.end = offset;
-    s->write_fd = open_file(s, segment_name(s, last, name), O_WRONLY);
-    return s->write_fd >= 0 && ftruncate(s->write_fd, offset % SPOOL_SEGMENT_BYTES) == 0;
-}
-
-bool spool_truncate(struct spool *s, int64_t offset)
-{
-    pthread_mutex_lock(&s->lock);
-    return unlock_with(s, truncate_stream(s, offset));
-}
-
 bool spool_is_full(struct spool *s, uint64_t bytes_max)
 {
     pthread_mutex_lock(&s->lock);

@@ -58,9 +58,6 @@ bool spool_finish_dump(struct spool *s, const char *replication_id, int64_t offs
 /* Appends to the stream. The spool must have a position. */
 bool spool_append(struct spool *s, struct bytes data);
 bool spool_set_replication_id(struct spool *s, const char *replication_id);
-/* Discards the stream from `offset` on, which a new master never received. Resets the spool if the
- * reader has already taken some of those bytes. */
-bool spool_truncate(struct spool *s, int64_t offset);
 /* Returns true if at least `bytes_max` of the stream are not applied yet. Returns false if the
  * reader has taken all of them, because it may need more in order to commit. */
 bool spool_is_full(struct spool *s, uint64_t bytes_max);

@@ -167,17 +167,6 @@ static bool load_checkpoints(struct round *r, const struct control_status *statu
     return status->count == r->shards;
 }
 
-/* A master that is unreachable counts as empty. */
-static uint64_t count_source_keys(const struct supervisor *v)
-{
-    char ignored[SOURCE_ERROR_MAX];
-    struct source_info info;
-    uint64_t keys = 0;
-    for (unsigned i = 0; i < v->layout.shards; i++)
-        if (source_probe(v->source, v->layout.shard[i].address, &info, ignored)) keys += info.keys;
-    return keys;
-}
-
 /* Continues from the checkpoints if they fit the source, and otherwise starts from nothing. */
 static bool prepare_shards(struct supervisor *v)
 {
@@ -190,8 +179,7 @@ static bool prepare_shards(struct supervisor *v)
             migrate_log("warning: the source's shards do not match the checkpoints, so all data "
                         "must be copied again");
         free_shards(r);
-        if (!follow_mode_may_discard(&v->control, count_source_keys(v), 0) ||
-            !follow_mode_forget(&v->control) || !clear_spools(v) || !follow_mode_empty(&v->control))
+        if (!follow_mode_start_over(&v->control, v->source, &v->layout) || !clear_spools(v))
             return false;
         create_shards(v);
     }
@@ -200,6 +188,8 @@ static bool prepare_shards(struct supervisor *v)
         control_clone(&s->link_control, &v->control, r->stop_fd);
         s->checkpoint.url_hash = v->source->url_hash;
         s->starts_empty = s->checkpoint.phase == CHECKPOINT_NONE;
+        strcpy(s->first_position.replication_id, s->checkpoint.replication_id);
+        s->first_position.offset = s->checkpoint.position.offset;
         s->spool = spool_open(v->spool_directory, s->name, &s->checkpoint);
         if (!s->spool) return shard_spool_failed(s);
     }
@@ -330,9 +320,14 @@ static void *exit_on_signal(void *supervisor)
 static int fall_back(struct supervisor *v)
 {
     pthread_t waiter;
+    struct control_status stored;
     migrate_log("warning: copying with SCAN and keyspace notifications instead of PSYNC");
     const char *at = control_live_address(&v->control);
-    if (!at || !follow_mode_forget(&v->control) || !clear_spools(v)) return EXIT_FAILED;
+    if (!at || !control_status(&v->control, &stored)) return EXIT_FAILED;
+    bool was_scanning = control_checkpoint(&stored, CHECKPOINT_SCAN_NAME).size > 0;
+    if (!(was_scanning || follow_mode_start_over(&v->control, v->source, &v->layout)) ||
+        !clear_spools(v))
+        return EXIT_FAILED;
     start_thread(&waiter, exit_on_signal, v);
     int status = migrate_scan(v->source, at, &v->control);
     pthread_cancel(waiter), pthread_join(waiter, NULL);
@@ -348,7 +343,9 @@ static int run_rounds(struct supervisor *v)
         enum round_end end = run_round(v);
         if (end == ROUND_SIGNALLED || end == ROUND_FAILED) break;
         if (end == ROUND_PSYNC_REFUSED) return fall_back(v);
-        if (end == ROUND_SLOTS_MOVED && !(follow_mode_forget(c) && wait_for_resharding(v))) break;
+        if (end == ROUND_SLOTS_MOVED &&
+            !(follow_mode_invalidate(c) && clear_spools(v) && wait_for_resharding(v)))
+            break;
     }
     if (!v->is_over) return EXIT_FAILED;
     migrate_log("follow mode has ended, and synod accepts writes");

@@ -63,11 +63,11 @@ static bool store_checkpoint(struct migrate_shard *s)
     return stored;
 }
 
+/* Keeps the replication id and the offset, because synod keeps the writes up to there for now. */
 static bool store_copying(struct migrate_shard *s)
 {
     s->checkpoint.phase = CHECKPOINT_COPYING;
-    s->checkpoint.replication_id[0] = 0;
-    s->checkpoint.position = (struct applier_position){0};
+    s->checkpoint.position = (struct applier_position){.offset = s->checkpoint.position.offset};
     s->stale_keys = 0;
     return store_checkpoint(s);
 }
@@ -79,12 +79,12 @@ static bool copy_dump(struct migrate_shard *s, const struct spool_state *spool, 
 {
     struct checkpoint *c = &s->checkpoint;
     s->worker_state = WORKER_COPYING;
+    c->position.offset = spool->applied;
+    memcpy(c->replication_id, spool->replication_id, sizeof c->replication_id);
     if (!store_copying(s)) return false;
     enum copy_result result = copy_run(s, spool->generation, needs_clear, &c->position.stale);
     if (result == COPY_INTERRUPTED) return false;
     c->phase = CHECKPOINT_FOLLOWING;
-    c->position.offset = spool->applied;
-    memcpy(c->replication_id, spool->replication_id, sizeof c->replication_id);
     if (!store_checkpoint(s)) return false;
     spool_release(s->spool, spool->generation, spool->applied);
     return result == COPY_DONE;
@@ -144,6 +144,7 @@ static enum applier_result apply_spool(struct follow *f)
         fed += (int64_t)chunk.size;
         if (chunk.size) result = applier_feed(f->applier, buf_bytes(&chunk));
         if (result == APPLIER_OK && fed == spool.end) result = applier_commit(f->applier);
+        s->written_offset = applier_written_offset(f->applier);
         if (result == APPLIER_OK && fed == spool.end) s->drained_offset = fed;
         const struct applier_position *committed = applier_position(f->applier);
         spool_release(s->spool, f->generation, committed->offset);
