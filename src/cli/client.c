@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cli/clock.h"
 #include "cli/options.h"
+#include "cli/terminal.h"
 #include "redis/protocol/reply_parse.h"
 
 #include <errno.h>
@@ -25,6 +26,7 @@
 
 #define RECEIVE_BYTES    (256u << 10)
 #define PROBE_TIMEOUT_MS 1000
+#define QUOTED_BYTES_MIN 6 /* A reply with this much of a password counts as quoting it. */
 
 struct client_arrays {
     struct client_arrays *next;
@@ -198,6 +200,19 @@ static ssize_t receive_some(struct client *c, uint8_t *data)
     return tls_result(c, SSL_read(c->tls, data, RECEIVE_BYTES));
 }
 
+/* Returns a reply to AUTH, or a substitute if the reply quotes the password. A server may
+ * shorten the password, or change its special characters. */
+static struct bytes without_password(struct bytes reply, const char *password)
+{
+    size_t size = strlen(password), part = size < QUOTED_BYTES_MIN ? size : QUOTED_BYTES_MIN;
+    bool quotes = false;
+    for (size_t at = 0; reply.size && !quotes && at + part <= size; at++)
+        quotes = memmem(reply.data, reply.size, password + at, part) != NULL;
+    if (!quotes) return reply;
+    return bytes_starts_with(reply, "WRONGPASS") ? BYTES("WRONGPASS")
+                                                 : BYTES("the reply may quote the password");
+}
+
 static bool authenticate(struct client *c, const struct client_login *login, char *error,
                          size_t error_size)
 {
@@ -206,16 +221,17 @@ static bool authenticate(struct client *c, const struct client_login *login, cha
                                    bytes_str(login->password)});
     const struct client_reply *r = client_wait(c);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
-    /* The error for an unknown command quotes the arguments, and thus the password. */
+    struct bytes reply = r ? without_password(r->text, login->password) : BYTES("");
     if (client_reply_failed(r, "ERR unknown command"))
         snprintf(error, error_size, "cannot log in to %s: the server has no AUTH command",
                  c->address);
     else if (r)
         snprintf(error, error_size, "cannot log in to %s; %s: %.*s", c->address,
                  c->password_advice ? c->password_advice : "check SYNOD_USER and SYNOD_PASSWORD",
-                 (int)r->text.size, (const char *)r->text.data);
+                 (int)reply.size, (const char *)reply.data);
     else
         snprintf(error, error_size, "%s", c->error);
+    terminal_clean_line(error);
     return false;
 }
 

@@ -6,7 +6,8 @@ cli_sources = files(
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
   'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
-  'server/config.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c')
+  'server/config.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c',
+  'terminal.c')
 # The CLI shares this one file with the node, and is also linked without the node.
 cli_sources += files('../node/frontend/status_aliases.c')
 cli_dependencies = [base_dep, reply_parse_dep, jansson, ssl, crypto]

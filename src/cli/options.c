@@ -2,35 +2,44 @@
 #include "cli/options.h"
 
 #include "base/bytes.h"
+#include "cli/terminal.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
-#define LABEL_SIZE  512 /* An option's name. */
-#define HELP_INDENT 32  /* The column at which descriptions start. */
-#define HELP_WIDTH  100
+#define MESSAGE_SIZE 8192
+#define LABEL_SIZE   512 /* An option's name. */
+#define HELP_INDENT  32  /* The column at which descriptions start. */
+#define HELP_WIDTH   100
+
+/* A message may quote a server, a file or a mistyped URL. */
+static void format_message(char out[MESSAGE_SIZE], const char *format, va_list args)
+{
+    (void)vsnprintf(out, MESSAGE_SIZE, format, args);
+    terminal_clean_lines(out);
+}
 
 int cli_fail(const char *format, ...)
 {
+    char message[MESSAGE_SIZE];
     va_list args;
     va_start(args, format);
-    fputs("synod: ", stderr);
-    vfprintf(stderr, format, args);
-    fputc('\n', stderr);
+    format_message(message, format, args);
     va_end(args);
+    fprintf(stderr, "synod: %s\n", message);
     return EXIT_FAILED;
 }
 
 int cli_usage(const char *command, const char *format, ...)
 {
+    char message[MESSAGE_SIZE];
     va_list args;
     va_start(args, format);
-    fprintf(stderr, "%s: ", command);
-    vfprintf(stderr, format, args);
-    fprintf(stderr, "; see `%s --help`\n", command);
+    format_message(message, format, args);
     va_end(args);
+    fprintf(stderr, "%s: %s; see `%s --help`\n", command, message, command);
     return EXIT_USAGE;
 }
 

@@ -75,7 +75,7 @@ if is_variable('synod')
     'layout': [],
     'memory': [],
     'migrate_faults': ['--io', 'epoll'],
-    'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_restarts_'],
+    'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],
     'migrate_rdb': ['--io', 'epoll'],
     'migrate_verify': ['--io', 'epoll', '--only', 'verify_names_each_difference'],
     'outages': ['--clock', clock],

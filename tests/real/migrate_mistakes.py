@@ -10,7 +10,7 @@ import socket
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, expect, free_ports, main, scenario
+from harness import SCENARIOS, expect, free_ports, main, run, scenario
 from migrate_link import SMALL_BACKLOG, expect_same, expect_stop, follow, frozen, one_node, wait_spooled, write_megabytes
 from migrate_verify import Gate, following, is_read_only, promote_with, tool
 from migration import Migration
@@ -167,12 +167,19 @@ def another_source_neither_replaces_nor_promotes_a_migration(env):
 
 
 @scenario()
-def a_source_cannot_send_control_characters_to_the_terminal(env):
-    with socket.create_server(("127.0.0.1", free_ports(1))) as listener:
-        m = Migration(env, one_node(env), f"redis://127.0.0.1:{listener.getsockname()[1]}").start()
-        with listener.accept()[0] as peer:
-            peer.sendall(b"-ERR \x1b[2Jx\r\n")
-            expect(m.process.wait(60) == 1 and "ERR ?[2Jx" in m.output(), ascii(m.output()))
+def a_source_that_replies_with_control_characters_or_the_password_is_not_quoted(env):
+    cluster = one_node(env)
+    for credentials, reply, wanted in (("", b"-ERR \x1b[1mx\xc2\x9b", "ERR ?[1mx??"), (":sesame@", b"-ERR \x1b[1mx", "ERR ?[1mx"),
+                                       (":open-sesame@", b"-ERR bad password 'open-sesa...'", "may quote the password")):
+        with socket.create_server(("127.0.0.1", free_ports(1))) as listener:
+            m = Migration(env, cluster, f"redis://{credentials}127.0.0.1:{listener.getsockname()[1]}").start()
+            with listener.accept()[0] as peer:
+                listener.close()
+                peer.sendall(reply + b"\r\n")
+                expect(m.process.wait(60) == 1 and wanted in m.output() and "sesa" not in m.output(), ascii(m.output()))
+    for mistake in (["redis://:sesame@host"], ["migrate", "--at", "redis://:sesame@host"], ["import", "redis://:sesame@host"]):
+        done = run([env.synod, *mistake])
+        expect(done.returncode and "sesame" not in done.stdout + done.stderr, done.stderr)
 
 
 # ---- commands that meet ----

@@ -8,6 +8,7 @@
 #include "cli/client.h"
 #include "cli/bench/histogram.h"
 #include "cli/options.h"
+#include "cli/terminal.h"
 #include "demo/packages.h"
 #include "cli/local/process.h"
 #include "cli/server/config.h"
@@ -763,6 +764,24 @@ TEST(a_transfer_picks_a_different_account_with_the_same_tag)
             assert_int_equal(bench_keys_tag(&k, to), bench_keys_tag(&k, from));
         }
     }
+}
+
+TEST(messages_lose_control_characters_and_credentials)
+{
+    static const char *const cases[][2] = {
+        {"\033[1m\r\n\t\177", "?[1m????"},
+        {"\302\233 \233 \300\233 \340\202\233 \342\202", "?? ? ?? ??? ??"},
+        {"caf\303\251 \342\202\254", "caf\303\251 \342\202\254"},
+        {"not 'redis://me:p/@w@host' or rediss://:x@h",
+         "not 'redis://*******@host' or rediss://**@h"},
+        {"a redis:// URL, s3://bucket, @admin", "a redis:// URL, s3://bucket, @admin"}};
+    char text[80];
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        terminal_clean_line(strcpy(text, cases[i][0]));
+        assert_string_equal(text, cases[i][1]);
+    }
+    terminal_clean_lines(strcpy(text, "a\r\n\tb"));
+    assert_string_equal(text, "a?\n\tb");
 }
 
 TEST_MAIN

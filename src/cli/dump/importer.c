@@ -5,6 +5,7 @@
 #include "cli/client.h"
 #include "cli/clock.h"
 #include "cli/retry_client.h"
+#include "cli/terminal.h"
 #include "ring/colocation.h"
 
 #include <poll.h>
@@ -429,6 +430,7 @@ static void key_reject(struct importer *i, struct key *k, const char *error)
     k->rejected = true;
     (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s",
                    (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data, error);
+    terminal_clean_line(i->counts.error);
 }
 
 /* Returns true if the reply is an array whose item `at` is the integer 0. */

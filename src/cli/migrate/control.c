@@ -1,6 +1,7 @@
 #include "cli/migrate/control.h"
 
 #include "cli/clock.h"
+#include "cli/migrate/migration.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -35,7 +36,7 @@ const char *control_live_address(struct control *c)
         client_free(probe);
         if (replies) return address;
         if (clock_ms() - warned_ms < WARNING_MS) continue;
-        fprintf(stderr, "synod: still looking for a node that replies; %s: %s\n", address, error);
+        migrate_log("still looking for a node that replies; %s: %s", address, error);
         warned_ms = clock_ms();
     }
     return NULL;
@@ -48,7 +49,7 @@ const struct client_reply *control_call(struct control *c, size_t argc, const st
         const struct client_reply *r = retry_client_call(&c->client, CALL_TIMEOUT_MS, argc, argv);
         if (c->client.stopped) return NULL;
         if (r && !retry_client_is_transient(r)) return r;
-        if (r) fprintf(stderr, "synod: still retrying: %.*s\n", (int)r->text.size, r->text.data);
+        if (r) migrate_log("still retrying: %.*s", (int)r->text.size, r->text.data);
         c->client.resends++;
     }
 }

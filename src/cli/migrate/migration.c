@@ -1,6 +1,8 @@
 /* The helpers that all threads of a migration use. */
 #include "cli/migrate/migration.h"
 
+#include "cli/terminal.h"
+
 #include <errno.h>
 #include <poll.h>
 #include <stdarg.h>
@@ -29,8 +31,7 @@ static void print_line(const char *subject, const char *format, va_list args)
     char line[LINE_BYTES_MAX];
     (void)vsnprintf(line, sizeof line, format, args);
     /* The line may quote the source, which is not trusted with the terminal. */
-    for (char *c = line; *c; c++)
-        if ((unsigned char)*c < ' ') *c = '?';
+    terminal_clean_line(line);
     /* On a terminal, the line replaces the progress line. */
     fprintf(stderr, "%ssynod: %s%s%s\n", isatty(STDERR_FILENO) ? "\r\033[K" : "", subject,
             *subject ? ": " : "", line);

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cli/clock.h"
 #include "cli/migrate/key_copy.h"
+#include "cli/migrate/migration.h"
 #include "cli/migrate/sides.h"
 
 #include <signal.h>
@@ -39,7 +40,7 @@ struct promotion {
 
 static void warn(const char *message)
 {
-    (void)fprintf(stderr, "synod: warning: %s\n", message);
+    migrate_log("warning: %s", message);
 }
 
 /* Handles the failure in sides->error, which --force overrides. */

@@ -77,8 +77,8 @@ static void refuse(struct scan *s, struct bytes key, const char *cause)
     char name[KEY_COPY_NAME_MAX];
     struct stale_keys *stale = &s->checkpoint.position.stale;
     if (!stale_keys_has(stale, s->db, key))
-        (void)fprintf(stderr, "synod: warning: database %u, key %s is not migrated: %s\n", s->db,
-                      key_copy_name(key, name), cause);
+        migrate_log("warning: database %u, key %s is not migrated: %s", s->db,
+                    key_copy_name(key, name), cause);
     stale_keys_add(stale, (struct stale_key){s->db, true, key});
     (void)snprintf(stale->cause, sizeof stale->cause, "%.*s", STALE_KEYS_CAUSE_MAX - 1, cause);
 }
@@ -450,8 +450,7 @@ static enum outcome run(struct scan *s)
         s->count = s->bytes = 0;
         if (o != AGAIN) break;
         if (sequence != s->checkpoint.sequence || strcmp(last, s->sides->error) != 0)
-            (void)fprintf(stderr, "synod: warning: %s; the copy will begin again\n",
-                          s->sides->error);
+            migrate_log("warning: %s; the copy will begin again", s->sides->error);
         strcpy(last, s->sides->error);
         sleep_ms(RESTART_MS);
         o = reload(s);

@@ -101,13 +101,15 @@ static bool drain(struct scan_watch *w, struct client *c, const char *probe, uns
 
 /* ---- the source's settings ---- */
 
-/* Returns false if the source refuses CONFIG GET. */
+/* Returns false if the source refuses CONFIG GET, or replies with something else than flags. */
 static bool read_flags(struct client *c, char flags[FLAGS_MAX])
 {
     const struct client_reply *r = client_call(c, "CONFIG GET notify-keyspace-events");
     if (!r || r->count != 2 || r->items[1].text.size >= FLAGS_MAX) return false;
     (void)snprintf(flags, FLAGS_MAX, "%.*s", (int)r->items[1].text.size,
                    (const char *)r->items[1].text.data);
+    for (const char *flag = flags; *flag; flag++)
+        if (!isgraph((uint8_t)*flag)) return false;
     return true;
 }
 

@@ -2,6 +2,7 @@
 #include "cli/migrate/source.h"
 
 #include "base/hash.h"
+#include "cli/terminal.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -18,8 +19,7 @@ bool source_fail(char error[SOURCE_ERROR_MAX], const char *format, ...)
     (void)vsnprintf(error, SOURCE_ERROR_MAX, format, args);
     va_end(args);
     /* The message may quote the source, which is not trusted with the terminal. */
-    for (char *c = error; *c; c++)
-        if ((unsigned char)*c < ' ') *c = '?';
+    terminal_clean_line(error);
     return false;
 }
 
@@ -43,6 +43,8 @@ void source_copy_text(char *out, size_t out_size, struct bytes text)
 bool source_join_address(struct bytes host, int64_t port, char out[OPTION_ADDRESS_MAX])
 {
     if (!host.size || host.size > 255 || port < 1 || port > UINT16_MAX) return false;
+    for (size_t i = 0; i < host.size; i++)
+        if (!isgraph(host.data[i])) return false; /* Messages quote addresses as they are. */
     (void)snprintf(out, OPTION_ADDRESS_MAX,
                    memchr(host.data, ':', host.size) ? "[%.*s]:%u" : "%.*s:%u", (int)host.size,
                    (const char *)host.data, (unsigned)port);

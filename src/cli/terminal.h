@@ -1,0 +1,13 @@
+/* Makes text that the tools did not write, such as a server's error or a key's name, safe to print
+ * on a terminal or into a log. The functions change a C string in place, never lengthen it, and
+ * keep no state. */
+#ifndef SYNOD_CLI_TERMINAL_H
+#define SYNOD_CLI_TERMINAL_H
+
+/* Replaces control characters, and bytes that are not UTF-8, with '?'. Replaces the credentials in
+ * a URL with '*'. */
+void terminal_clean_line(char *text);
+/* Like terminal_clean_line, but keeps newlines and tabs. */
+void terminal_clean_lines(char *text);
+
+#endif
