@@ -140,6 +140,25 @@ def a_copy_that_synod_rejects_succeeds_once_the_key_is_gone(env):
     expect_same(m.start(), source)
 
 
+@scenario(120)
+def a_source_that_refuses_the_migration_leaves_synod_writable(env):
+    cluster = one_node(env)
+    for hidden in (["CONFIG"], ["CONFIG", "MULTI"], ["SCAN"]):
+        source = Server(env, REDIS_7, *(f'rename-command {name} ""' for name in ("PSYNC", *hidden)))
+        source.do("SET", "k", 1)
+        tool(Migration(env, cluster, source.url), status=1, has=["synod accepts writes"])
+        expect(not is_read_only(cluster), hidden)
+
+
+@scenario()
+def a_signal_before_the_first_key_leaves_synod_writable(env):
+    source, cluster = Server(env, REDIS_7, "repl-diskless-sync-delay 1000"), one_node(env)
+    m = Migration(env, cluster, source.url).start()
+    m.wait("the master has a waiting replica", lambda: "wait_bgsave" in str(source.info("replication")))
+    m.process.terminate()
+    expect(m.process.wait(60) == 0 and not is_read_only(cluster), m.output())
+
+
 # ---- the wrong URL ----
 
 @scenario()

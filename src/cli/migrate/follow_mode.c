@@ -252,3 +252,16 @@ bool follow_mode_abandon(struct control *c)
     struct control_status status;
     return control_status(c, &status) && expect(control_follow(c, "ABANDON"), "end follow mode");
 }
+
+bool follow_mode_abandon_unused(struct control *c)
+{
+    struct control_status status;
+    struct checkpoint checkpoint;
+    uint64_t keys;
+    if (!control_status(c, &status) || status.state != CONTROL_ON || status.run != c->run ||
+        find_complete(&status, &checkpoint) || !count_contents(c, &keys) || keys)
+        return false;
+    /* Counting takes a while, and another process may have taken over meanwhile. */
+    return control_status(c, &status) && status.run == c->run &&
+           expect(control_follow(c, "ABANDON"), "end follow mode");
+}

@@ -163,6 +163,9 @@ bool follow_mode_invalidate(struct control *c);
 bool follow_mode_renew(struct control *c, bool *is_over);
 /* Deletes all checkpoints and turns follow mode off. */
 bool follow_mode_abandon(struct control *c);
+/* Abandons the migration if it still has the run of `c`, synod is empty and no copy is complete.
+ * Returns true if it did. */
+bool follow_mode_abandon_unused(struct control *c);
 
 /* The state of the progress line (report.c). Start with {0}. */
 struct migrate_report {

@@ -46,7 +46,6 @@ struct fetched {
 struct scan {
     struct sides *sides;
     struct control *control;
-    int64_t run;
     struct scan_watch watch;
     struct checkpoint checkpoint; /* The next checkpoint to store. */
     struct buf stored, next;      /* The checkpoint that synod has, and the one being sent. */
@@ -91,7 +90,7 @@ static enum outcome reload(struct scan *s)
     struct sides *d = s->sides;
     if (!sides_read_status(d)) return sleep_ms(RESTART_MS), AGAIN;
     if (!sides_is_following(d)) return PROMOTED;
-    if (d->run != s->run || d->checkpoints > 1)
+    if (d->run != s->control->run || d->checkpoints > 1)
         return source_fail(d->error, "another synod migrate has taken over the migration"), FAILED;
     buf_clear(&s->stored);
     if (d->checkpoints) checkpoint_encode(&d->checkpoint[0], &s->stored);
@@ -120,7 +119,7 @@ static const struct client_reply *send_transaction(struct scan *s, struct fetche
                                                    size_t count)
 {
     struct sides *d = s->sides;
-    struct client *c = sides_attach(d, s->run);
+    struct client *c = sides_attach(d, s->control->run);
     const struct client_reply *r = NULL;
     bool exists = false, good = true;
     if (!c || (count && !sides_select(d, c, s->db, &exists))) return NULL;
@@ -176,7 +175,7 @@ static void import(struct scan *s, const struct fetched *k)
     char error[SOURCE_ERROR_MAX];
     if (!k->copy.payload.size)
         refuse(s, k->key, s->sides->error);
-    else if (key_copy_import(&k->copy, s->db, k->key, s->sides->at, s->run, error))
+    else if (key_copy_import(&k->copy, s->db, k->key, s->sides->at, s->control->run, error))
         stale_keys_remove(&s->checkpoint.position.stale, s->db, k->key);
     else
         refuse(s, k->key, error);
@@ -310,7 +309,7 @@ static enum outcome load_functions(struct scan *s)
 {
     size_t count;
     const struct bytes *list = key_list_array(&s->functions, &count);
-    struct client *c = sides_attach(s->sides, s->run);
+    struct client *c = sides_attach(s->sides, s->control->run);
     const struct client_reply *r = c ? client_call(c, "FUNCTION FLUSH") : NULL;
     for (size_t i = 1; r && r->type != CLIENT_ERROR && i < count; i += 2) {
         client_append(
@@ -351,7 +350,7 @@ static enum outcome empty_synod(struct scan *s)
     enum outcome o = store_checkpoint(s);
     if (o != DONE) return o;
 
-    struct client *c = sides_attach(s->sides, s->run);
+    struct client *c = sides_attach(s->sides, s->control->run);
     const struct client_reply *r = c ? client_call(c, "FLUSHALL") : NULL;
     buf_clear(&s->functions.names);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return load_functions(s);
@@ -361,7 +360,7 @@ static enum outcome empty_synod(struct scan *s)
     if ((o = reload(s)) != DONE) return o == AGAIN ? FAILED : o;
     /* FLUSHALL may still be on its way. A new run keeps it from deleting the next copy. */
     if (!(r = sides_call(s->sides, "SYNOD FOLLOW TAKEOVER"))) return FAILED;
-    s->run = r->integer;
+    s->control->run = r->integer;
     return AGAIN;
 }
 
@@ -436,6 +435,12 @@ static enum outcome copy_and_follow(struct scan *s)
     return o;
 }
 
+/* Returns true for an error that a command has been renamed or forbidden. */
+static bool is_permanent(const char *error)
+{
+    return strstr(error, ": ERR unknown command") || strstr(error, ": NOPERM");
+}
+
 static enum outcome run(struct scan *s)
 {
     char last[SOURCE_ERROR_MAX] = "";
@@ -448,6 +453,7 @@ static enum outcome run(struct scan *s)
         o = copy_and_follow(s);
         scan_watch_deinit(&s->watch);
         s->count = s->bytes = 0;
+        if (o == AGAIN && is_permanent(s->sides->error)) o = FAILED;
         if (o != AGAIN) break;
         if (sequence != s->checkpoint.sequence || strcmp(last, s->sides->error) != 0)
             migrate_log("warning: %s; the copy will begin again", s->sides->error);
@@ -465,7 +471,6 @@ int migrate_scan(const struct source *source, const char *at, struct control *co
     struct scan *s = mem_zalloc(sizeof *s);
     s->sides = sides;
     s->control = control;
-    s->run = control->run;
     s->checkpoint.url_hash = source->url_hash;
     if (getrandom(&s->checkpoint.owner, sizeof s->checkpoint.owner, 0) < 0)
         s->checkpoint.owner = clock_ns();

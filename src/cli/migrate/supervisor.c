@@ -14,10 +14,12 @@
 #include <stdio.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
 #define TICK_MS   100
 #define WATCH_MS  500
+#define REOPEN_S  5    /* Limits how long an exit waits for synod. */
 #define SETTLE_MS 5000 /* A resharding has ended once no slot has moved for this long. */
 
 struct supervisor {
@@ -27,7 +29,8 @@ struct supervisor {
     int spool_directory;
     bool is_over; /* Follow mode has ended. */
     struct control control;
-    struct source_layout layout; /* The layout of the current round. */
+    struct control signal_control; /* For exit_on_signal. */
+    struct source_layout layout;   /* The layout of the current round. */
     struct migrate_report report;
     struct round round;
 };
@@ -309,11 +312,29 @@ static void log_stop(void)
                 "run `synod migrate --abandon`");
 }
 
+/* A migration that ends before it has copied anything must not leave synod read-only. Returns true
+ * if it has opened synod. */
+static bool reopen_if_unused(struct control *c)
+{
+    const struct itimerspec limit = {.it_value.tv_sec = REOPEN_S};
+    if (!c->run) return false;
+    int timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC);
+    if (timer < 0) return false;
+    control_close(c); /* A signal may have left a reply unread. */
+    c->client.stop_fd = timer;
+    bool opened = timerfd_settime(timer, 0, &limit, NULL) == 0 && follow_mode_abandon_unused(c);
+    (void)close(timer);
+    if (opened) migrate_log("nothing was copied, so the migration has ended; synod accepts writes");
+    return opened;
+}
+
 /* The SCAN fallback has no state to save, because it starts over after any interruption. */
 static void *exit_on_signal(void *supervisor)
 {
-    while (sleep_unless_signalled(supervisor, -1)) continue;
-    log_stop();
+    struct supervisor *v = supervisor;
+    while (sleep_unless_signalled(v, -1)) continue;
+    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
+    if (!reopen_if_unused(&v->signal_control)) log_stop();
     _exit(EXIT_DONE);
 }
 
@@ -328,6 +349,7 @@ static int fall_back(struct supervisor *v)
     if (!(was_scanning || follow_mode_start_over(&v->control, v->source, &v->layout)) ||
         !clear_spools(v))
         return EXIT_FAILED;
+    control_clone(&v->signal_control, &v->control, -1);
     start_thread(&waiter, exit_on_signal, v);
     int status = migrate_scan(v->source, at, &v->control);
     pthread_cancel(waiter), pthread_join(waiter, NULL);
@@ -364,8 +386,9 @@ static int supervise(struct supervisor *v)
     v->control.client.stop_fd = v->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC);
     if (v->signal_fd < 0) return cli_fail("cannot create a signalfd: %s", strerror(errno));
     int status = run_rounds(v);
+    bool is_open = status == EXIT_FAILED && reopen_if_unused(&v->control);
     if (status == EXIT_FAILED && !sleep_unless_signalled(v, 0)) {
-        log_stop();
+        if (!is_open) log_stop();
         status = EXIT_DONE;
     }
     (void)close(v->signal_fd);
