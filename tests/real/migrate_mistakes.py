@@ -201,6 +201,21 @@ def a_source_that_replies_with_control_characters_or_the_password_is_not_quoted(
         expect(done.returncode and "sesame" not in done.stdout + done.stderr, done.stderr)
 
 
+# ---- limits ----
+
+@scenario(120)
+def a_promotion_checks_maxmemory_before_it_stops_the_source(env):
+    source, cluster = filled(env), one_node(env)
+    with source.conn() as c:
+        c.pipeline([("SELECT", 3), ("SET", "large", "x" * 200000)])
+    m, node = follow(env, source, cluster), cluster.any()
+    for limit, db in (("maxmemory", 0), ("maxmemory-db3", 3)):
+        expect(node.do("CONFIG", "SET", "maxmemory", 0) == node.do("CONFIG", "SET", limit, 100000) == b"OK")
+        tool(m, "--promote", status=1, has=[f"maxmemory of synod's database {db}", "--force"])
+        expect(source.do("SET", "open", 1) == b"OK" and is_read_only(cluster))
+    tool(m, "--promote", "--force", has=["maxmemory", "promoted"])
+
+
 # ---- commands that meet ----
 
 def gated(m, word, hook):

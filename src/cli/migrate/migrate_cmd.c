@@ -62,7 +62,8 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
          .help = "Stop writes at the source, wait until the running migration has no lag, and "
                  "open synod for writes."},
         {"force", OPTION_FLAG, &a->force,
-         .help = "With --promote, accept keys that could not be migrated, and masters that are "
+         .help = "With --promote, accept keys that could not be migrated, data beyond maxmemory, "
+                 "and masters that are "
                  "unreachable or whose writes cannot be stopped."},
         {"timeout", OPTION_NUMBER, &a->timeout_ms, 100, 24 * 3600 * 1000, .value = "TIME",
          .unit = QUANTITY_MILLISECONDS,

@@ -288,7 +288,8 @@ static bool prepare(struct promotion *p)
                            s->layout.shards, s->checkpoints);
     for (unsigned i = 0; i < s->layout.shards; i++)
         if (s->master[i].client) list_replicas(p, &s->master[i]);
-    return catch_up(p) && (p->force || check_no_failures(p));
+    return catch_up(p) && (p->force || check_no_failures(p)) &&
+           (sides_check_maxmemory(s) || forced(p, "synod evicts keys or rejects writes"));
 }
 
 static bool stop_source(struct promotion *p)

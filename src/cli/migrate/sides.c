@@ -160,6 +160,34 @@ void sides_detach(struct sides *s)
     retry_client_close(&s->synod);
 }
 
+static bool check_limit(struct sides *s, unsigned db, struct bytes info)
+{
+    int64_t used, limit;
+    if (!bytes_to_i64(source_info_field(info, "maxmemory"), &limit) ||
+        !bytes_to_i64(source_info_field(info, "used_memory_dataset"), &used) || limit == 0 ||
+        used <= limit)
+        return true;
+    struct bytes policy = source_info_field(info, "maxmemory_policy");
+    return source_fail(s->error,
+                       "the data exceeds the maxmemory of synod's database %u (%lld of %lld bytes, "
+                       "policy %.*s); raise maxmemory or maxmemory-db%u with CONFIG SET",
+                       db, (long long)used, (long long)limit, (int)policy.size,
+                       (const char *)policy.data, db);
+}
+
+bool sides_check_maxmemory(struct sides *s)
+{
+    bool good = true;
+    for (unsigned db = 0; good && db < s->databases;) {
+        uint64_t resends = s->synod.resends;
+        const struct client_reply *r =
+            sides_call(s, "SELECT %u", db) ? sides_call(s, "INFO memory") : NULL;
+        /* A new connection has database 0 selected. */
+        good = r && (s->synod.resends != resends || check_limit(s, db++, r->text));
+    }
+    return sides_call(s, "SELECT 0") && good;
+}
+
 /* The reply is ["state", state, "run", run, "sources", [[name, checkpoint, note], ...]]. */
 bool sides_read_status(struct sides *s)
 {

@@ -74,6 +74,9 @@ struct client *sides_attach(struct sides *s, int64_t run);
 /* Closes that connection after a failure, so that the next use tries another node. */
 void sides_detach(struct sides *s);
 
+/* Fails if the data of any database exceeds its maxmemory, which follow mode does not enforce. */
+bool sides_check_maxmemory(struct sides *s);
+
 bool sides_read_status(struct sides *s);
 static inline bool sides_is_scanning(const struct sides *s)
 {
