@@ -11,7 +11,8 @@ if is_variable('cli_dep')
   test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
     include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-migrate-spool', executable('test_migrate_spool', 'test_migrate_spool.c',
-    '../../src/cli/migrate/checkpoint.c', '../../src/cli/migrate/spool.c', '../../src/cli/migrate/stale_keys.c',
+    '../../src/cli/migrate/checkpoint.c', '../../src/cli/migrate/copy_backoff.c',
+    '../../src/cli/migrate/spool.c', '../../src/cli/migrate/stale_keys.c',
     include_directories: test_inc, dependencies: [base_dep, threads, cmocka]), suite: 'unit')
   test('cli-diagram', executable('test_diagram', 'test_diagram.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')

@@ -343,6 +343,18 @@ def a_second_copy_deletes_what_the_source_no_longer_has(env):
 
 
 @scenario(120)
+def repeated_full_copies_back_off(env):
+    source = Server(env, REDIS_7, SMALL_BACKLOG)
+    m = follow(env, source, one_node(env))
+    for _ in range(3):
+        with frozen(m.process):
+            source.do("CLIENT", "KILL", "TYPE", "replica")
+            write_megabytes(source, 1)
+        expect_same(m, source)
+    expect(full_syncs(source) == 4 and "the next begins in 2 s" in m.output(), m.output())
+
+
+@scenario(120)
 def an_interrupted_copy_restarts_from_the_spooled_dump(env):
     source, cluster = Server(env, REDIS_7), one_node(env)
     source.do("DEBUG", "POPULATE", 60000)

@@ -1,5 +1,6 @@
-/* Tests of a migration's spool and checkpoint format. */
+/* Tests of a migration's spool, checkpoints and pauses between copies. */
 #include "base/prng.h"
+#include "cli/migrate/copy_backoff.h"
 #include "cli/migrate/spool.h"
 
 #include <errno.h>
@@ -187,6 +188,22 @@ static void a_master_must_prove_that_it_has_every_write(void **state)
     assert_true(checkpoint_is_kept_by(&restarted, "", 0));
 }
 
+static void the_pause_between_copies_doubles_until_the_source_is_calm(void **state)
+{
+    (void)state;
+    static const uint64_t pause_s[] = {0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300};
+    struct copy_backoff b = {0};
+    uint64_t now_ms = 1;
+    for (int series = 0; series < 2; series++, now_ms += 15 * 60 * 1000)
+        for (size_t i = 0; i < sizeof pause_s / sizeof *pause_s; i++) {
+            assert_int_equal(copy_backoff_wait_ms(&b, now_ms), pause_s[i] * 1000);
+            now_ms += pause_s[i] * 1000;
+            assert_int_equal(copy_backoff_wait_ms(&b, now_ms), 0);
+            copy_backoff_begin(&b, now_ms);
+            now_ms += 10 * 60 * 1000; /* The time of a copy does not count as a pause. */
+        }
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -200,6 +217,7 @@ int main(void)
         TEST(clearing_the_directory_spares_other_files),
         TEST(a_checkpoint_keeps_its_position_and_stale_keys),
         TEST(a_master_must_prove_that_it_has_every_write),
+        TEST(the_pause_between_copies_doubles_until_the_source_is_calm),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

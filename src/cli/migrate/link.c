@@ -15,7 +15,6 @@
 #define POLL_MS           100
 #define FULL_POLL_MS      10
 #define RECONNECT_MS      200
-#define RECONNECT_MS_MAX  30000
 #define ACK_MS            1000
 #define SILENCE_MS        60000 /* The default of repl-timeout. Masters send PING every 10 s. */
 #define REPEAT_LOG_MS     30000
@@ -136,8 +135,7 @@ static bool receive_dump(struct link *l, const char *replication_id, int64_t off
     bool received;
     if (!spool_reset(l->shard->spool)) return shard_spool_failed(l->shard);
     l->shard->dump_bytes = 0;
-    /* Each dump makes the master fork, so failed transfers are repeated less and less often. */
-    l->pause_ms = l->pause_ms < RECONNECT_MS_MAX / 2 ? 2 * l->pause_ms : RECONNECT_MS_MAX;
+    copy_backoff_begin(l->shard->backoff, clock_ms());
     if (!receive_line(l, line)) return false;
     if (strncmp(line, "$EOF:", 5) == 0 && strlen(line + 5) == EOF_MARK_BYTES)
         received = receive_marked_dump(l, line + 5);
@@ -310,6 +308,21 @@ static bool accept_master(struct link *l)
     return spool_reset(s->spool) || shard_spool_failed(s);
 }
 
+/* Returns false if the master would send a dump too soon after the last. An attempt that can resume
+ * is never delayed, because the backlog would move on meanwhile. */
+static bool is_psync_due(struct link *l, const struct spool_state *state)
+{
+    if (state->has_position && state->end + 1 >= l->info.backlog_first) return true;
+    uint64_t wait_ms = copy_backoff_wait_ms(l->shard->backoff, clock_ms());
+    if (wait_ms == 0) return true;
+    l->pause_ms = (int)wait_ms;
+    return broken(l,
+                  "full copies keep being needed, so the next begins in %" PRIu64 " s; remove the "
+                  "cause in the earlier warnings, or raise the source's repl-backlog-size and "
+                  "client-output-buffer-limit",
+                  (wait_ms + 999) / 1000);
+}
+
 static bool send_psync(struct link *l, const struct spool_state *state)
 {
     char offset[24];
@@ -375,6 +388,7 @@ static bool join(struct link *l)
     char line[LINE_BYTES_MAX];
     if (!connect_to_master(l) || !accept_master(l)) return false;
     struct spool_state state = spool_state(l->shard->spool);
+    if (!is_psync_due(l, &state)) return false;
     /* The master starts its dump before it replies. */
     l->shard->link_state = LINK_RECEIVING_DUMP;
     if (!send_psync(l, &state) || !receive_line(l, line)) return false;
@@ -401,16 +415,16 @@ static void log_failure(struct link *l)
 void *link_main(void *shard)
 {
     struct migrate_shard *s = shard;
-    struct link l = {.shard = s, .pause_ms = RECONNECT_MS, .held = s->first_position};
+    struct link l = {.shard = s, .held = s->first_position};
     do {
         struct spool_state state = spool_state(s->spool);
         if (state.has_position) set_held(&l, state.replication_id, state.end);
         l.error[0] = 0;
+        l.pause_ms = RECONNECT_MS;
         if (atomic_exchange(&s->needs_dump, false) && !spool_reset(s->spool)) {
             (void)shard_spool_failed(s);
         } else if (join(&l)) {
             l.logged[0] = 0;
-            l.pause_ms = RECONNECT_MS;
             s->link_state = LINK_STREAMING;
             s->has_linked = true;
             receive_stream(&l);

@@ -7,6 +7,6 @@ cli_main += files('applier.c', 'apply_queue.c', 'batch_sender.c', 'stale_keys.c'
   'translate.c')
 cli_main += files('large_value.c', 'promote.c', 'scan_follow.c', 'scan_watch.c', 'sides.c',
   'value_digest.c', 'verify.c')
-cli_main += files('checkpoint.c')
+cli_main += files('checkpoint.c', 'copy_backoff.c')
 cli_main += files('control.c', 'copy.c', 'follow_mode.c', 'link.c', 'migrate_cmd.c', 'migration.c',
   'report.c', 'spool.c', 'supervisor.c', 'worker.c')

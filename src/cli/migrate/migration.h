@@ -9,6 +9,7 @@
 #define SYNOD_CLI_MIGRATE_MIGRATION_H
 
 #include "cli/migrate/control.h"
+#include "cli/migrate/copy_backoff.h"
 #include "cli/migrate/spool.h"
 
 #include <pthread.h>
@@ -59,7 +60,8 @@ struct migrate_shard {
 
     char master[OPTION_ADDRESS_MAX]; /* Protected by round->lock; see shard_master. */
 
-    struct control link_control; /* Only the link uses this, before some full copies. */
+    struct control link_control;  /* Only the link uses this, before some full copies. */
+    struct copy_backoff *backoff; /* Only the link uses this. It outlasts the round. */
 
     /* Only the worker uses these. */
     struct control control;

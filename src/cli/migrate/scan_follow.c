@@ -47,6 +47,7 @@ struct scan {
     struct sides *sides;
     struct control *control;
     struct scan_watch watch;
+    struct copy_backoff backoff;
     struct checkpoint checkpoint; /* The next checkpoint to store. */
     struct buf stored, next;      /* The checkpoint that synod has, and the one being sent. */
     struct key_list functions;    /* The libraries that were last loaded into synod. */
@@ -421,6 +422,7 @@ static enum outcome copy_and_follow(struct scan *s)
     if (!sides_connect_source(s->sides)) return AGAIN;
     if (!may_discard(s)) return REFUSED;
     if (!scan_watch_start(&s->watch)) return s->watch.is_fatal ? FAILED : AGAIN;
+    copy_backoff_begin(&s->backoff, clock_ms());
     enum outcome o = copy_everything(s);
     for (uint64_t checked_ms = clock_ms(); o == DONE;) {
         uint64_t began_ms = clock_ms();
@@ -441,6 +443,17 @@ static bool is_permanent(const char *error)
     return strstr(error, ": ERR unknown command") || strstr(error, ": NOPERM");
 }
 
+/* Waits until the next copy is due, or the migration has ended. */
+static enum outcome pause_before_copy(struct scan *s)
+{
+    enum outcome o;
+    do {
+        sleep_ms(RESTART_MS);
+        o = reload(s);
+    } while (o == DONE && copy_backoff_wait_ms(&s->backoff, clock_ms()));
+    return o;
+}
+
 static enum outcome run(struct scan *s)
 {
     char last[SOURCE_ERROR_MAX] = "";
@@ -455,11 +468,12 @@ static enum outcome run(struct scan *s)
         s->count = s->bytes = 0;
         if (o == AGAIN && is_permanent(s->sides->error)) o = FAILED;
         if (o != AGAIN) break;
+        uint64_t wait_ms = copy_backoff_wait_ms(&s->backoff, clock_ms());
         if (sequence != s->checkpoint.sequence || strcmp(last, s->sides->error) != 0)
-            migrate_log("warning: %s; the copy will begin again", s->sides->error);
+            migrate_log("warning: %s; the copy will begin again in %llu s", s->sides->error,
+                        (unsigned long long)(wait_ms ? wait_ms + 999 : RESTART_MS) / 1000);
         strcpy(last, s->sides->error);
-        sleep_ms(RESTART_MS);
-        o = reload(s);
+        o = pause_before_copy(s);
     }
     return o;
 }

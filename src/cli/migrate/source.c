@@ -248,6 +248,7 @@ void source_parse_info(struct bytes text, struct source_info *info)
         .is_synod = source_info_field(text, "synod_version").size > 0,
         .offset = number_of(source_info_field(text, "master_repl_offset")),
         .previous_end = number_of(source_info_field(text, "second_repl_offset")),
+        .backlog_first = number_of(source_info_field(text, "repl_backlog_first_byte_offset")),
         .backlog_bytes = number_of(source_info_field(text, "repl_backlog_size"))};
     source_copy_text(info->version, sizeof info->version,
                      valkey.size ? valkey : source_info_field(text, "redis_version"));

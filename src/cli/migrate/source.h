@@ -104,6 +104,7 @@ struct source_info {
     char previous_id[SOURCE_ID_MAX]; /* The replication id before the last failover, or zeros. */
     int64_t offset;                  /* master_repl_offset */
     int64_t previous_end;            /* second_repl_offset, or -1 */
+    int64_t backlog_first;           /* repl_backlog_first_byte_offset */
     int64_t backlog_bytes;           /* repl_backlog_size */
     char master[OPTION_ADDRESS_MAX]; /* For a replica, its master's address. */
     uint64_t databases;              /* A bitmap of the databases below 64 that have keys. */

@@ -32,6 +32,7 @@ struct supervisor {
     struct control signal_control; /* For exit_on_signal. */
     struct source_layout layout;   /* The layout of the current round. */
     struct migrate_report report;
+    struct copy_backoff backoff[SOURCE_SHARDS_MAX];
     struct round round;
 };
 
@@ -122,6 +123,7 @@ static void create_shards(struct supervisor *v)
     for (unsigned i = 0; i < r->shards; i++) {
         struct migrate_shard *s = &r->shard[i];
         s->round = r;
+        s->backoff = &v->backoff[i];
         s->checkpoint.owner = owner;
         s->drained_offset = -1;
         for (unsigned slot = 0; slot < SOURCE_SLOTS; slot++)
