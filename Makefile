@@ -114,10 +114,11 @@ feed-test: program simulator ## Test change feeds in the simulator, and on real 
 	/usr/bin/python3 tests/real/feed_commands.py $(SYNOD) --io epoll
 
 # Runs each tests/real/migrate*.py, also after one of them has failed.
-migrate-test: program ## Test live migration from Redis 7.0 and 8.8 and Valkey 9.1 (needs micromamba)
+migrate-test: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 and Kvrocks (needs micromamba)
 	@tools/deps --test
 	@tools/deps --apps
 	set -e; SYNOD_REFERENCES=$$(tools/references); export SYNOD_REFERENCES; status=0; \
+	SYNOD_KVROCKS=$$(tools/references --kvrocks); export SYNOD_KVROCKS; \
 	for test in tests/real/migrate*.py; do \
 	    /usr/bin/python3 $$test $(SYNOD) --long --io epoll \
 	        --node-modules $(BUILD)/tests/real/apps || status=1; \

@@ -77,6 +77,7 @@ if is_variable('synod')
     'memory': [],
     'migrate_faults': ['--io', 'epoll'],
     'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],
+    'migrate_once': ['--io', 'epoll', '--only', 'a_one_time_copy'],
     'migrate_rdb': ['--io', 'epoll'],
     'migrate_verify': ['--io', 'epoll', '--only', 'verify_names_each_difference'],
     'outages': ['--clock', clock],

@@ -146,7 +146,7 @@ def a_source_that_refuses_the_migration_leaves_synod_writable(env):
     for hidden in (["CONFIG"], ["CONFIG", "MULTI"], ["SCAN"]):
         source = Server(env, REDIS_7, *(f'rename-command {name} ""' for name in ("PSYNC", *hidden)))
         source.do("SET", "k", 1)
-        tool(Migration(env, cluster, source.url), status=1, has=["synod accepts writes"])
+        tool(Migration(env, cluster, source.url), status=1, has=["synod accepts writes", "--once" if "CONFIG" in hidden else "SCAN"])
         expect(not is_read_only(cluster), hidden)
 
 

@@ -16,6 +16,7 @@ static const char usage[] =
     "usage: synod migrate URL [options]\n"
     "       synod migrate URL --verify [--repair] [options]\n"
     "       synod migrate URL --promote [--force] [options]\n"
+    "       synod migrate URL --once [options]\n"
     "       synod migrate --abandon [options]\n\n"
     "Joins a running Redis or Valkey as a replica, copies its data, and applies its writes until\n"
     "the migration is promoted. Meanwhile other clients of synod can only read. After any\n"
@@ -52,6 +53,11 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
         {"scan", OPTION_FLAG, &o->scan,
          .help = "Copy with SCAN, DUMP and keyspace notifications, which guarantees less. By "
                  "default this happens only if the source refuses PSYNC."},
+        {"once", OPTION_FLAG, &o->once,
+         .help =
+             "Copy the keys once with SCAN and DUMP, and then open synod for writes. This suits "
+             "a source without PSYNC and keyspace notifications, such as Kvrocks. Stop its "
+             "writers first. The exit status is 3 if keys were skipped or may be altered."},
         SOURCE_OPTIONS(&a->source),
         {"verify", OPTION_FLAG, &a->verify,
          .help = "Compare all keys of the source and synod, beside the running migration. The exit "
@@ -82,6 +88,8 @@ static int check(const struct migrate_args *a, const char *command, int urls)
         return cli_usage(command, "give only one of --verify, --promote and --abandon");
     if (actions && a->options.recopy)
         return cli_usage(command, "--recopy applies only to starting a migration");
+    if (a->options.once && (actions || a->options.scan))
+        return cli_usage(command, "--once excludes --scan, --verify, --promote and --abandon");
     if (a->repair && !a->verify) return cli_usage(command, "--repair needs --verify");
     if (a->force && !a->promote) return cli_usage(command, "--force needs --promote");
     if (urls > 1 || (urls == 0 && !a->abandon))

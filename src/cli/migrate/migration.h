@@ -20,7 +20,7 @@ struct migrate_options {
     const char *psync_command;
     const char *spool_dir;
     uint64_t spool_bytes_max; /* For each shard's stream. */
-    bool replace, recopy, scan;
+    bool replace, recopy, scan, once;
 };
 
 enum round_end {

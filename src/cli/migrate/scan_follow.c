@@ -4,6 +4,7 @@
 #include "cli/clock.h"
 #include "cli/migrate/key_copy.h"
 #include "cli/migrate/migration.h"
+#include "cli/migrate/scan_report.h"
 #include "cli/migrate/scan_watch.h"
 #include "rdb/read.h"
 #include "ring/slot.h"
@@ -34,7 +35,7 @@ enum outcome {
     DONE,
     AGAIN,    /* Changes may have been missed, so a new copy is needed. */
     PROMOTED, /* Follow mode has ended. */
-    REFUSED,  /* The source may have lost its data. The error is already printed. */
+    REFUSED,  /* Like FAILED, but the error is already printed. */
     FAILED
 };
 
@@ -46,7 +47,9 @@ struct fetched {
 struct scan {
     struct sides *sides;
     struct control *control;
-    struct scan_watch watch;
+    bool once;
+    struct scan_report report; /* Used only with `once`. */
+    struct scan_watch watch;   /* Started only without `once`. */
     struct copy_backoff backoff;
     struct checkpoint checkpoint; /* The next checkpoint to store. */
     struct buf stored, next;      /* The checkpoint that synod has, and the one being sent. */
@@ -76,7 +79,9 @@ static void refuse(struct scan *s, struct bytes key, const char *cause)
 {
     char name[KEY_COPY_NAME_MAX];
     struct stale_keys *stale = &s->checkpoint.position.stale;
-    if (!stale_keys_has(stale, s->db, key))
+    if (s->once)
+        scan_report_skip(&s->report, s->db, key, cause);
+    else if (!stale_keys_has(stale, s->db, key))
         migrate_log("warning: database %u, key %s is not migrated: %s", s->db,
                     key_copy_name(key, name), cause);
     stale_keys_add(stale, (struct stale_key){s->db, true, key});
@@ -170,16 +175,24 @@ static enum outcome store_checkpoint(struct scan *s)
     return o == DONE && !accepted ? FAILED : o;
 }
 
+static void count_copied(struct scan *s, const struct fetched *k)
+{
+    stale_keys_remove(&s->checkpoint.position.stale, s->db, k->key);
+    s->keys_copied += k->copy.payload.size > 0;
+}
+
 /* Writes a key in steps, which also works where RESTORE exceeds a limit. */
-static void import(struct scan *s, const struct fetched *k)
+static enum outcome import(struct scan *s, struct fetched *k)
 {
     char error[SOURCE_ERROR_MAX];
-    if (!k->copy.payload.size)
-        refuse(s, k->key, s->sides->error);
-    else if (key_copy_import(&k->copy, s->db, k->key, s->sides->at, s->control->run, error))
-        stale_keys_remove(&s->checkpoint.position.stale, s->db, k->key);
-    else
-        refuse(s, k->key, error);
+    bool deleted;
+    if (!k->copy.payload.size) return refuse(s, k->key, s->sides->error), DONE;
+    if (key_copy_import(&k->copy, s->db, k->key, s->sides->at, s->control->run, error))
+        return count_copied(s, k), DONE;
+    refuse(s, k->key, error);
+    /* A key that is reported as skipped must not exist in part. */
+    buf_clear(&k->copy.payload);
+    return s->once ? commit(s, k, 1, &deleted) : DONE;
 }
 
 static enum outcome write_keys(struct scan *s, struct fetched *keys, size_t count)
@@ -187,15 +200,12 @@ static enum outcome write_keys(struct scan *s, struct fetched *keys, size_t coun
     bool accepted;
     enum outcome o = commit(s, keys, count, &accepted);
     if (o != DONE) return o;
-    if (!accepted && count > 1) {
+    if (!accepted && count == 1) return import(s, keys);
+    if (!accepted) {
         o = write_keys(s, keys, count / 2);
         return o == DONE ? write_keys(s, keys + count / 2, count - count / 2) : o;
     }
-    for (size_t i = 0; i < count; i++)
-        if (!accepted)
-            import(s, &keys[i]);
-        else
-            stale_keys_remove(&s->checkpoint.position.stale, s->db, keys[i].key);
+    for (size_t i = 0; i < count; i++) count_copied(s, &keys[i]);
     return DONE;
 }
 
@@ -203,7 +213,6 @@ static enum outcome write_batch(struct scan *s)
 {
     enum outcome o = s->count ? write_keys(s, s->batch, s->count) : DONE;
     for (size_t i = 0; i < s->count; i++) key_copy_deinit(&s->batch[i].copy);
-    s->keys_copied += s->count;
     s->count = s->bytes = 0;
     show_progress(s, false);
     return o == DONE && !scan_watch_poll(&s->watch) ? AGAIN : o;
@@ -218,14 +227,14 @@ static enum outcome receive_key(struct scan *s, struct client *source, struct by
     enum key_copy_result result = key_copy_receive(source, &k->copy, s->sides->error);
     if (result == KEY_COPY_REFUSED) return refuse(s, key, s->sides->error), DONE;
     if (result != KEY_COPY_OK) return AGAIN;
-    if (k->copy.payload.size && rdb_kind_of_type(k->copy.payload.data[0]) == RDB_KIND_STREAM &&
+    if (!s->once && k->copy.payload.size &&
+        rdb_kind_of_type(k->copy.payload.data[0]) == RDB_KIND_STREAM &&
         !key_set_add(&s->watch.streams, s->db, key))
         return source_fail(s->sides->error, "the source has too many streams for --scan"), FAILED;
     if (key_copy_is_large(&k->copy)) {
-        import(s, k);
+        enum outcome o = import(s, k);
         key_copy_deinit(&k->copy);
-        s->keys_copied++;
-        return scan_watch_poll(&s->watch) ? DONE : AGAIN;
+        return o == DONE && !scan_watch_poll(&s->watch) ? AGAIN : o;
     }
     s->count++;
     s->bytes += key.size + k->copy.payload.size;
@@ -263,13 +272,15 @@ static enum outcome select_database(struct scan *s, struct client *source, unsig
     return exists ? DONE : (source_fail(d->error, "the source has no database %u", db), AGAIN);
 }
 
-static enum outcome copy_database(struct scan *s, struct client *source, unsigned db)
+static enum outcome copy_database(struct scan *s, struct source_master *m, unsigned db)
 {
     char cursor[SCAN_CURSOR_MAX] = "0";
     struct key_list page = {0};
-    enum outcome o = select_database(s, source, db);
-    while (o == DONE) {
-        o = sides_scan(s->sides, source, cursor, &page) ? copy_keys(s, source, &page) : AGAIN;
+    enum outcome o = select_database(s, m->client, db);
+    for (bool is_first = true; o == DONE; is_first = false) {
+        bool has_page = sides_scan(s->sides, m->client, cursor, &page) &&
+                        (!s->once || scan_report_page(&s->report, m, &page, is_first));
+        o = has_page ? copy_keys(s, m->client, &page) : AGAIN;
         if (strcmp(cursor, "0") == 0) break;
     }
     key_list_deinit(&page);
@@ -374,7 +385,7 @@ static enum outcome copy_everything(struct scan *s)
         if (!sides_read_info(s->sides, m)) return AGAIN;
         if (m->info.has_high_database) return select_database(s, m->client, SIDES_DATABASES);
         for (unsigned db = 0; o == DONE && db < SIDES_DATABASES; db++)
-            if (!db || m->info.databases >> db & 1) o = copy_database(s, m->client, db);
+            if (!db || m->info.databases >> db & 1) o = copy_database(s, m, db);
     }
     return o;
 }
@@ -415,13 +426,25 @@ static bool may_discard(struct scan *s)
                                    "its masters may not be the processes that synod has copied");
 }
 
+/* Returns true for an error that a command has been renamed or forbidden. */
+static bool is_permanent(const char *error)
+{
+    return strstr(error, ": ERR unknown command") || strstr(error, ": NOPERM");
+}
+
 /* synod keeps its data until the source is reachable, so that --promote --force can still use it.
  */
 static enum outcome copy_and_follow(struct scan *s)
 {
     if (!sides_connect_source(s->sides)) return AGAIN;
     if (!may_discard(s)) return REFUSED;
-    if (!scan_watch_start(&s->watch)) return s->watch.is_fatal ? FAILED : AGAIN;
+    if (!scan_watch_start(&s->watch)) {
+        if (!s->watch.is_fatal && !is_permanent(s->sides->error)) return AGAIN;
+        (void)cli_fail("%s. If the source cannot send notifications, stop its writers and copy it "
+                       "with --once",
+                       s->sides->error);
+        return REFUSED;
+    }
     copy_backoff_begin(&s->backoff, clock_ms());
     enum outcome o = copy_everything(s);
     for (uint64_t checked_ms = clock_ms(); o == DONE;) {
@@ -437,12 +460,6 @@ static enum outcome copy_and_follow(struct scan *s)
     return o;
 }
 
-/* Returns true for an error that a command has been renamed or forbidden. */
-static bool is_permanent(const char *error)
-{
-    return strstr(error, ": ERR unknown command") || strstr(error, ": NOPERM");
-}
-
 /* Waits until the next copy is due, or the migration has ended. */
 static enum outcome pause_before_copy(struct scan *s)
 {
@@ -454,12 +471,10 @@ static enum outcome pause_before_copy(struct scan *s)
     return o;
 }
 
-static enum outcome run(struct scan *s)
+/* Starts from the outcome `o` of reload(). */
+static enum outcome follow(struct scan *s, enum outcome o)
 {
     char last[SOURCE_ERROR_MAX] = "";
-    enum outcome o = reload(s);
-    if (o == DONE && s->sides->checkpoints)
-        strcpy(s->checkpoint.replication_id, s->sides->checkpoint[0].replication_id);
     while (o == DONE || o == AGAIN) {
         uint64_t sequence = s->checkpoint.sequence;
         s->watch = (struct scan_watch){.sides = s->sides};
@@ -478,25 +493,70 @@ static enum outcome run(struct scan *s)
     return o;
 }
 
-int migrate_scan(const struct source *source, const char *at, struct control *control)
+/* ---- the one-time copy ---- */
+
+static enum outcome copy_once(struct scan *s)
+{
+    if (!sides_connect_source(s->sides) || !scan_report_begin(&s->report)) return FAILED;
+    if (!may_discard(s)) return REFUSED;
+    enum outcome o = copy_everything(s);
+    if (o == DONE) o = copy_functions(s);
+    if (o != DONE) return o;
+    if (!scan_report_end(&s->report)) return FAILED;
+    s->checkpoint.phase = CHECKPOINT_SCAN;
+    return store_checkpoint(s);
+}
+
+/* The checkpoint stays, as after --promote, so that repeating the command deletes no newer data. */
+static int run_once(struct scan *s, enum outcome o)
+{
+    struct sides *d = s->sides;
+    if (o == DONE) o = copy_once(s);
+    if (o == REFUSED) return EXIT_FAILED;
+    if (o != DONE)
+        return cli_fail("the copy is incomplete: %s; run the command again, or end follow mode "
+                        "with `synod migrate --abandon`",
+                        o == PROMOTED ? "another command has ended follow mode" : d->error);
+    int status = scan_report_summarize(&s->report, s->keys_copied);
+    (void)fflush(stdout);
+    if (!sides_check_maxmemory(d) || !sides_call(d, "SYNOD FOLLOW STOP"))
+        return cli_fail("cannot open synod for writes: %s; then keep the copy and open synod with "
+                        "`synod migrate --abandon`",
+                        d->error);
+    puts("synod accepts writes; later writes to the source are not copied");
+    return status;
+}
+
+static int run_following(struct scan *s, enum outcome o)
+{
+    (void)fputs(limits, stdout);
+    (void)fflush(stdout);
+    o = follow(s, o);
+    if (o == FAILED) (void)cli_fail("%s", s->sides->error);
+    if (o == PROMOTED) printf("follow mode has ended, and so has the migration\n");
+    return o == PROMOTED ? EXIT_DONE : EXIT_FAILED;
+}
+
+int migrate_scan(const struct source *source, const char *at, struct control *control, bool once)
 {
     struct sides *sides = sides_open(source, at);
     if (!sides) return EXIT_FAILED;
     struct scan *s = mem_zalloc(sizeof *s);
-    s->sides = sides;
+    s->sides = s->report.sides = s->watch.sides = sides;
+    s->once = once;
     s->control = control;
     s->checkpoint.url_hash = source->url_hash;
     if (getrandom(&s->checkpoint.owner, sizeof s->checkpoint.owner, 0) < 0)
         s->checkpoint.owner = clock_ns();
-    (void)fputs(limits, stdout);
-    (void)fflush(stdout);
-    enum outcome o = run(s);
-    if (o == FAILED) (void)cli_fail("%s", sides->error);
-    if (o == PROMOTED) printf("follow mode has ended, and so has the migration\n");
+    enum outcome o = reload(s);
+    if (o == DONE && sides->checkpoints)
+        strcpy(s->checkpoint.replication_id, sides->checkpoint[0].replication_id);
+    int status = once ? run_once(s, o) : run_following(s, o);
+    scan_report_deinit(&s->report);
     for (size_t i = 0; i < BATCH_KEYS; i++) key_copy_deinit(&s->batch[i].copy);
     buf_deinit(&s->stored), buf_deinit(&s->next);
     key_list_deinit(&s->functions);
     mem_free(s);
     sides_free(sides);
-    return o == PROMOTED ? EXIT_DONE : EXIT_FAILED;
+    return status;
 }

@@ -69,7 +69,7 @@ static bool lost_subscription(struct scan_watch *w, const struct client *c,
 
 bool scan_watch_poll(struct scan_watch *w)
 {
-    for (unsigned i = 0; i < w->sides->layout.shards; i++) {
+    for (unsigned i = 0; i < w->sides->layout.shards && w->subscriber[i]; i++) {
         struct client *c = w->subscriber[i];
         int got = 1;
         for (unsigned reads = 0; got > 0 && reads < POLL_READS_MAX; reads++) {

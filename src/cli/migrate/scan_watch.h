@@ -43,7 +43,7 @@ struct scan_watch {
 bool scan_watch_start(struct scan_watch *w);
 void scan_watch_deinit(struct scan_watch *w);
 /* Takes the notifications that have arrived, without waiting. Call this often, because the source
- * disconnects a subscriber that falls behind. */
+ * disconnects a subscriber that falls behind. Does nothing unless the watch was started. */
 bool scan_watch_poll(struct scan_watch *w);
 /* Ensures that `changed` has received every key that changed before this call. */
 bool scan_watch_sync(struct scan_watch *w);

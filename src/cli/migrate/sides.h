@@ -10,6 +10,7 @@
 
 #define SIDES_TIMEOUT_MS 30000 /* The longest wait for one reply. */
 #define SIDES_DATABASES  64
+#define EXIT_INCOMPLETE  3 /* The exit status if some keys could not be compared or copied. */
 
 enum follow_state { FOLLOW_OFF, FOLLOW_STARTING, FOLLOW_ON, FOLLOW_STOPPING };
 

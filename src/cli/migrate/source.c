@@ -243,6 +243,7 @@ void source_parse_info(struct bytes text, struct source_info *info)
     *info = (struct source_info){
         .is_master = bytes_equal(source_info_field(text, "role"), BYTES("master")),
         .is_valkey = valkey.size > 0,
+        .is_kvrocks = source_info_field(text, "kvrocks_version").size > 0,
         .is_cluster = bytes_equal(mode, BYTES("cluster")),
         .is_sentinel = bytes_equal(mode, BYTES("sentinel")),
         .is_synod = source_info_field(text, "synod_version").size > 0,
@@ -258,6 +259,10 @@ void source_parse_info(struct bytes text, struct source_info *info)
     (void)source_join_address(source_info_field(text, "master_host"),
                               number_of(source_info_field(text, "master_port")), info->master);
     parse_keyspace(text, info);
+    /* The offset of Redis stands still without replicas, and grows with each PING to them. */
+    struct bytes unsaved = source_info_field(text, "rdb_changes_since_last_save");
+    info->changes = unsaved.size ? hash64(unsaved, hash64(source_info_field(text, "rdb_saves"), 0))
+                                 : (uint64_t)info->offset;
 }
 
 bool source_read_info(struct client *c, struct source_info *info, char error[SOURCE_ERROR_MAX])

@@ -97,7 +97,7 @@ bool source_layouts_equal(const struct source_layout *a, const struct source_lay
 /* ---- INFO ---- */
 
 struct source_info {
-    bool is_master, is_valkey, is_cluster, is_sentinel, is_synod;
+    bool is_master, is_valkey, is_kvrocks, is_cluster, is_sentinel, is_synod;
     char version[32];
     char run_id[SOURCE_ID_MAX];
     char replication_id[SOURCE_ID_MAX];
@@ -110,6 +110,7 @@ struct source_info {
     uint64_t databases;              /* A bitmap of the databases below 64 that have keys. */
     bool has_high_database;          /* A database from 64 upward has keys. */
     uint64_t keys;
+    uint64_t changes; /* A value that changes with each write, and possibly at other times. */
 };
 
 /* Sends INFO and parses the reply. Returns false with a message in `error`. */

@@ -337,14 +337,15 @@ static void *exit_on_signal(void *supervisor)
     while (sleep_unless_signalled(v, -1)) continue;
     (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
     if (!reopen_if_unused(&v->signal_control)) log_stop();
-    _exit(EXIT_DONE);
+    _exit(v->options->once ? EXIT_FAILED : EXIT_DONE);
 }
 
 static int fall_back(struct supervisor *v)
 {
     pthread_t waiter;
     struct control_status stored;
-    migrate_log("warning: copying with SCAN and keyspace notifications instead of PSYNC");
+    if (!v->options->once)
+        migrate_log("warning: copying with SCAN and keyspace notifications instead of PSYNC");
     const char *at = control_live_address(&v->control);
     if (!at || !control_status(&v->control, &stored)) return EXIT_FAILED;
     bool was_scanning = control_checkpoint(&stored, CHECKPOINT_SCAN_NAME).size > 0;
@@ -353,7 +354,7 @@ static int fall_back(struct supervisor *v)
         return EXIT_FAILED;
     control_clone(&v->signal_control, &v->control, -1);
     start_thread(&waiter, exit_on_signal, v);
-    int status = migrate_scan(v->source, at, &v->control);
+    int status = migrate_scan(v->source, at, &v->control, v->options->once);
     pthread_cancel(waiter), pthread_join(waiter, NULL);
     return status;
 }
@@ -362,7 +363,7 @@ static int run_rounds(struct supervisor *v)
 {
     struct control *c = &v->control;
     if (!follow_mode_enter(c, v->options, v->source, &v->layout)) return EXIT_FAILED;
-    if (v->options->scan) return fall_back(v);
+    if (v->options->scan || v->options->once) return fall_back(v);
     for (;;) {
         enum round_end end = run_round(v);
         if (end == ROUND_SIGNALLED || end == ROUND_FAILED) break;
@@ -391,7 +392,7 @@ static int supervise(struct supervisor *v)
     bool is_open = status == EXIT_FAILED && reopen_if_unused(&v->control);
     if (status == EXIT_FAILED && !sleep_unless_signalled(v, 0)) {
         if (!is_open) log_stop();
-        status = EXIT_DONE;
+        if (!v->options->once) status = EXIT_DONE;
     }
     (void)close(v->signal_fd);
     return status;

@@ -16,12 +16,11 @@
 
 #include <stdio.h>
 
-#define BATCH           VALUE_DIGEST_WINDOW
-#define TRIALS          6
-#define SYNOD_ATTEMPTS  20
-#define EXIT_INCOMPLETE 3 /* Nothing differs, but not everything was compared. */
-#define RETRY_MS        250
-#define LISTED_MAX      100 /* The most keys that the report names, of each sort. */
+#define BATCH          VALUE_DIGEST_WINDOW
+#define TRIALS         6
+#define SYNOD_ATTEMPTS 20
+#define RETRY_MS       250
+#define LISTED_MAX     100 /* The most keys that the report names, of each sort. */
 /* Data that expires this soon is ignored on both sides, because their clocks differ. */
 #define EXPIRY_MARGIN_MS 2000
 
