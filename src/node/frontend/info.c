@@ -1,5 +1,6 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
+#include "node/backup/backup.h"
 #include "node/frontend/encryption_status.h"
 #include "node/frontend/frontend.h"
 #include "node/groups/data_limit.h"
@@ -138,7 +139,7 @@ static void info_persistence(struct node *n, struct buf *out)
                "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\n"
                "rdb_bgsave_in_progress:0\r\naof_last_write_status:ok\r\n",
                !n->lifecycle.active); /* ioredis waits until `loading` is 0 */
-    buf_printf(out, "rdb_last_save_time:%lld\r\n", (long long)n->wall_ms / 1000);
+    buf_printf(out, "rdb_last_save_time:%lld\r\n", (long long)backup_status(n)->point_ms / 1000);
     buf_printf(out,
                "wal_records:%llu\r\nwal_bytes:%llu\r\nwal_writes:%llu\r\nwal_segments:%llu\r\n"
                "wal_segment_bytes:%llu\r\nwal_segments_recycled:%llu\r\n",

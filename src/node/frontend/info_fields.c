@@ -139,7 +139,7 @@ const struct info_field info_fields[] = {
     {"aof_last_write_status", INFO_TEXT, INFO_NO_UNIT,
      "Always `ok`, because a failed WAL write ends the process."},
     {"rdb_last_save_time", INFO_TEXT, INFO_NO_UNIT,
-     "The current Unix time in seconds, because acknowledged writes are already on disk."},
+     "Unix time in seconds of the backup's newest restore point; 0 if there is none."},
     {"wal_records", INFO_COUNTER, INFO_NO_UNIT, "Records appended to the WAL.",
      .alias = "log_records"},
     {"wal_bytes", INFO_COUNTER, INFO_BYTES, "Data written to the WAL.", .alias = "log_bytes",

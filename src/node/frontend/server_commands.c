@@ -1,5 +1,6 @@
 /* Connection and server commands that a node handles itself. Each handler is registered under the
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
+#include "node/backup/backup.h"
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
 #include "node/frontend/sentinel.h"
@@ -260,7 +261,7 @@ static void local_save(struct local_context *l)
 
 static void local_lastsave(struct local_context *l)
 {
-    reply_i64(l->out, l->n->wall_ms / 1000); /* acknowledged writes are already on disk */
+    reply_i64(l->out, backup_status(l->n)->point_ms / 1000);
 }
 
 static void local_lolwut(struct local_context *l)

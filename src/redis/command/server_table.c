@@ -382,7 +382,7 @@ const struct command local_commands[] = {
         "O(1)", "Waits for a job to end and returns its final state, or nil after the timeout",
         "name [milliseconds]"),
     LOCAL("lastsave", 1, CMD_SCRIPT_OK | CMD_LOADING | CMD_FAST, "server", "1.0.0", "O(1)",
-          "Returns the current Unix time, because acknowledged writes are already on disk", ""),
+          "Returns the Unix time of the backup's newest restore point, or 0 if there is none", ""),
     LOCAL("latency", -2, CMD_CONTAINER | CMD_LOADING, "server", "2.8.13", "Depends on subcommand",
           "Groups the subcommands that report latency", ""),
     SUB("doctor", "latency", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "server", "2.8.13", "O(1)",
