@@ -110,6 +110,25 @@ groups:
           description: >-
             Later writes are not in the backup. `synod status` shows the backup's last error. Check
             that every node can reach the backup target, and that the target has free space.
+      - alert: SynodBackupFailing
+        expr: max(synod_backup_failing) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The backup reports an error.
+          description: >-
+            `synod status` shows the error. A node may have another target or master key than the
+            others, or another cluster may have written to the backup.
+      - alert: SynodBackupDamaged
+        expr: max(synod_backup_damaged) == 1 or max(increase(synod_backup_check_failures_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            An object of the backup was missing, altered or unreadable.
+          description: >-
+            The cluster takes a new full backup by itself, but earlier restore points may be lost.
+            Find out what changes the target, and run `synod backup verify`.
       - alert: SynodFeedBehind
         expr: max(synod_feed_lag_seconds) > 10
         for: 1m

@@ -179,6 +179,7 @@ struct catalog_status catalog_status(const struct catalog *c)
     struct catalog_status status = {
         .first_index = s->floor.index,
         .last_index = s->last_index,
+        .owner = s->owner,
         .ticket = s->last_index + 1,
         .pending_full = s->pending.id,
         .pending_began_ms = s->pending.began_ms,
@@ -260,16 +261,16 @@ static enum archive_result write_checkpoint(struct catalog *c, struct object_err
     return ARCHIVE_OK;
 }
 
-enum writer_role { WRITER_CLAIMANT, WRITER_COORDINATOR, WRITER_PRUNER };
+enum writer_role { WRITER_CLAIMANT, WRITER_SUCCESSOR, WRITER_COORDINATOR, WRITER_PRUNER };
 
 /* Tries to create the index that follows `s`, and applies it to `s` on success. Returns ARCHIVE_END
  * if another index has that number. */
 static enum archive_result create_index(const struct catalog *c, struct summary *s, struct index *x,
                                         enum writer_role role, struct object_error *error)
 {
-    if (role == WRITER_COORDINATOR && s->owner != c->owner)
+    if (role != WRITER_CLAIMANT && role != WRITER_PRUNER && s->owner != c->owner)
         return archive_error(error, ARCHIVE_FENCED, "another node has taken over the backup index");
-    if (role != WRITER_CLAIMANT) x->owner = s->owner;
+    if (role != WRITER_CLAIMANT && role != WRITER_SUCCESSOR) x->owner = s->owner;
     x->number = s->last_index + 1;
     x->checkpoint = c->checkpoint;
     x->log_ts_before = s->log_ts;
@@ -349,6 +350,17 @@ enum archive_result catalog_claim(struct catalog *c, uint64_t owner, int64_t now
     c->owner = owner;
     enum archive_result result = append_index(c, &x, WRITER_CLAIMANT, error);
     /* With a checkpoint, later appends notice if the archive has been deleted. */
+    return result == ARCHIVE_OK ? write_checkpoint(c, error) : result;
+}
+
+enum archive_result catalog_succeed(struct catalog *c, uint64_t owner, int64_t now_ms,
+                                    struct object_error *error)
+{
+    ASSERT(owner != 0);
+    struct index x = {.owner = owner, .now_ms = now_ms};
+    c->owner = c->summary.owner;
+    enum archive_result result = append_index(c, &x, WRITER_SUCCESSOR, error);
+    c->owner = owner;
     return result == ARCHIVE_OK ? write_checkpoint(c, error) : result;
 }
 
@@ -435,7 +447,7 @@ static enum archive_result raise_floor(struct catalog *c, struct retention reten
     struct archive_floor old = c->summary.floor;
     if (!expired && x.prune.floor.index <= old.index && x.prune.floor.ticket <= old.ticket)
         return ARCHIVE_OK;
-    return append_index(c, &x, WRITER_PRUNER, error);
+    return append_index(c, &x, c->owner ? WRITER_COORDINATOR : WRITER_PRUNER, error);
 }
 
 enum archive_result catalog_prune(struct catalog *c, struct retention retention, int64_t now_ms,

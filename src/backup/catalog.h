@@ -38,6 +38,7 @@ const struct archive *catalog_archive(const struct catalog *c);
 
 struct catalog_status {
     uint64_t first_index, last_index; /* last_index is 0 if the archive is empty */
+    uint64_t owner;                   /* of the newest claim, or 0 */
     uint64_t ticket;                  /* for uploads that begin now */
     uint64_t pending_full;            /* the full backup that has begun and is incomplete, or 0 */
     uint32_t pending_slots;           /* the slots for which it has a base */
@@ -106,6 +107,11 @@ struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot);
 enum archive_result catalog_claim(struct catalog *c, uint64_t owner, int64_t now_ms,
                                   struct object_error *error);
 
+/* Like catalog_claim, but returns ARCHIVE_FENCED and writes nothing if the newest claim is no
+ * longer the one in catalog_status.owner. After any failure, load the catalog again. */
+enum archive_result catalog_succeed(struct catalog *c, uint64_t owner, int64_t now_ms,
+                                    struct object_error *error);
+
 /* Sets *owner to the coordinator as of index `number`, or to 0 if that index does not exist. */
 enum archive_result archive_index_owner(const struct archive *archive, uint64_t number,
                                         uint64_t *owner, struct object_error *error);
@@ -143,7 +149,8 @@ struct retention {
 /* Returns how many of the oldest full backups the retention does not keep. */
 uint32_t catalog_expired_fulls(const struct catalog *c, struct retention retention);
 /* Removes those from the catalog and raises the floor. Deletes nothing, and writes nothing if
- * nothing would change. Needs no claim, and does not fence the coordinator. */
+ * nothing would change. Needs no claim, and does not fence the coordinator. Returns ARCHIVE_FENCED
+ * if this catalog had the claim and has lost it. */
 enum archive_result catalog_prune(struct catalog *c, struct retention retention, int64_t now_ms,
                                   struct object_error *error);
 

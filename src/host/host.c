@@ -63,8 +63,8 @@ static void host_pool_wake(void *ctx)
     host_wake(ctx);
 }
 
-/* A backup's index, pruning, log and base each get a thread, so that none waits for another. */
-#define REMOTE_THREADS_MAX 4
+/* A backup's index, pruning, check, log and base each get a thread, so none waits for another. */
+#define REMOTE_THREADS_MAX 5
 
 struct host_work {
     struct pool_job job; /* must be first */

@@ -27,6 +27,7 @@ node_sources = files(
   'cluster/restored.c',
   'backup/assign.c', 'backup/backup.c', 'backup/coordinator.c', 'backup/logs.c', 'backup/message.c',
   'backup/retention.c',
+  'backup/check.c', 'backup/custody.c',
   'backup/ship_base.c', 'backup/ship_log.c', 'backup/tails.c', 'backup/upload.c',
   'feeds/driver.c', 'feeds/relay.c', 'replica/feed_outbox.c', 'frontend/feed_command.c',
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',

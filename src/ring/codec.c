@@ -46,6 +46,37 @@ static void layout_put(const struct ring_layout *l, struct buf *out)
     buf_varint(out, l->split_bytes);
 }
 
+void ring_custody_encode(const struct ring_custody *c, struct buf *out)
+{
+    buf_varint(out, c->revision);
+    for (int i = 0; i < RING_CUSTODY_WRITERS; i++) buf_varint(out, c->writer[i]);
+    buf_varint(out, c->election.ballot);
+    buf_varint(out, c->election.position);
+    buf_varint(out, c->key);
+    for (int i = 0; i < RING_CUSTODY_KEYS; i++)
+        buf_varint(out, c->used[i].id), buf_varint(out, (uint64_t)c->used[i].until_ms);
+    buf_varint(out, c->damage.count);
+    buf_varint(out, c->damage.streak);
+    buf_varint(out, (uint64_t)c->damage.found_ms);
+}
+
+void ring_custody_decode(struct reader *r, struct ring_custody *c)
+{
+    c->revision = reader_bounded(r, INT64_MAX);
+    for (int i = 0; i < RING_CUSTODY_WRITERS; i++) c->writer[i] = reader_varint(r);
+    c->election.ballot = reader_varint(r);
+    c->election.position = reader_varint(r);
+    c->key = reader_varint(r);
+    for (int i = 0; i < RING_CUSTODY_KEYS; i++) {
+        c->used[i].id = reader_varint(r);
+        c->used[i].until_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    }
+    c->damage.count = reader_bounded(r, INT64_MAX);
+    c->damage.streak = reader_bounded(r, INT64_MAX);
+    c->damage.found_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    r->bad |= !c->revision;
+}
+
 static void settings_put(const struct ring_settings *s, struct buf *out)
 {
     buf_u64(out, s->cluster);
@@ -63,7 +94,8 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     if (s->sentinel.epoch || s->backup_id || s->has_feeds)
         buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
     if (s->backup_id || s->has_feeds) buf_u64(out, s->backup_id);
-    if (s->has_feeds) buf_u8(out, 1);
+    if (s->has_feeds || s->custody.revision) buf_u8(out, s->has_feeds);
+    if (s->custody.revision) ring_custody_encode(&s->custody, out);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -161,8 +193,13 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
         s->sentinel.epoch = reader_bounded(r, INT64_MAX);
         if (s->cluster_version >= RING_BACKUP_CLUSTER_VERSION && reader_remaining(r)) {
             s->backup_id = reader_u64(r);
-            s->has_feeds = s->cluster_version >= RING_FEEDS_CLUSTER_VERSION && reader_remaining(r);
-            r->bad |= s->has_feeds ? reader_u8(r) != 1 : !s->backup_id;
+            if (s->cluster_version >= RING_FEEDS_CLUSTER_VERSION && reader_remaining(r)) {
+                s->has_feeds = reader_bounded(r, 1);
+                if (s->cluster_version >= RING_CUSTODY_CLUSTER_VERSION && reader_remaining(r))
+                    ring_custody_decode(r, &s->custody);
+                r->bad |= !s->has_feeds && !s->custody.revision;
+            }
+            r->bad |= !s->backup_id && (!s->has_feeds || s->custody.revision);
         }
         r->bad |= !s->sentinel.epoch && !s->backup_id && !s->has_feeds;
     }

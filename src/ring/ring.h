@@ -134,6 +134,35 @@ struct ring_sentinel {
 #define RING_BACKUP_CLUSTER_VERSION 5
 #define RING_FEEDS_CLUSTER_VERSION  6
 
+#define RING_CUSTODY_CLUSTER_VERSION 7
+#define RING_CUSTODY_WRITERS         8
+#define RING_CUSTODY_KEYS            16
+
+/* The cluster's own record of its backup archive (node/backup/custody.c). All members have 64 bits,
+ * so memcmp can compare two records. Unused elements are 0, and times are Unix ms. */
+struct ring_custody {
+    uint64_t revision; /* the number of changes */
+    /* The coordinators that this cluster has started, newest first. */
+    uint64_t writer[RING_CUSTODY_WRITERS];
+    /* Set by the first leader of group 0 that could not claim the archive: the group has no valid
+     * entry from a lower ballot after this position. */
+    struct ring_election {
+        uint64_t ballot, position;
+    } election;
+    uint64_t key; /* the id of the master key that a node needs to upload; 0 if none is needed */
+    /* The master keys that nodes have uploaded with, newest first. until_ms is 0 while in use. */
+    struct ring_used_key {
+        uint64_t id;
+        int64_t until_ms;
+    } used[RING_CUSTODY_KEYS];
+    struct ring_damage {
+        uint64_t count, streak; /* the failed checks: all, and those in close succession */
+        int64_t found_ms;       /* no full backup that began before this time is trusted */
+    } damage;
+};
+void ring_custody_encode(const struct ring_custody *c, struct buf *out);
+void ring_custody_decode(struct reader *r, struct ring_custody *c); /* may set r->bad */
+
 /* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
  * also the version of the whole map. */
 struct ring_settings {
@@ -156,6 +185,7 @@ struct ring_settings {
     /* The random name of the cluster's backup archive; 0 until the first backup. `cluster` does not
      * serve, because clusters that are created at the same addresses share it. */
     uint64_t backup_id;
+    struct ring_custody custody;
     /* A change feed exists, so coordinators of transactions add notes (redis/feed/note.h). */
     bool has_feeds;
 };

@@ -27,6 +27,7 @@ static void maybe_add_master_key(struct member *m)
 {
     struct member_encryption *e = &m->encryption;
     if (plan_of(m->s) > PLAN_AT_RESTART || m->start_count == 1) return;
+    if (m->s->backup && m->s->faults_ended) return; /* see member_encryption_catch_up */
     if (e->master_key_count == SIM_MASTER_KEYS_MAX || prng_below(&e->random, 2)) return;
     if (e->master_key_count++)
         SIM_COUNT(m->s, key_rotations);
@@ -44,6 +45,15 @@ struct master_keys *sim_master_keys(uint32_t count, struct prng *random)
     buf_deinit(&text);
     ASSERT(masters);
     return masters;
+}
+
+bool member_encryption_catch_up(struct member *m)
+{
+    uint32_t before = m->encryption.master_key_count;
+    for (uint32_t i = 0; i < m->s->nodes; i++)
+        if (m->s->member[i].encryption.master_key_count > m->encryption.master_key_count)
+            m->encryption.master_key_count = m->s->member[i].encryption.master_key_count;
+    return m->encryption.master_key_count > before;
 }
 
 bool member_encryption_open(struct member *m, char *error, size_t error_size)

@@ -20,6 +20,9 @@ struct member_encryption {
 };
 
 void member_encryption_init(struct member *m);
+/* Gives the member every key that another one has, because a backup needs that. Returns true if
+ * the member must restart to get them. */
+bool member_encryption_catch_up(struct member *m);
 /* Sets m->config.keyring for a start of the node, as the server does. Returns false with a message
  * if the node must not start. */
 bool member_encryption_open(struct member *m, char *error, size_t error_size);

@@ -4,10 +4,12 @@
 
 #include "backup/catalog.h"
 #include "backup/clock_shift.h"
+#include "backup/index.h"
 #include "backup/object_memory.h"
 #include "backup/replay.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "crypto/keyring.h"
 #include "node/backup/coordinator.h"
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
@@ -30,6 +32,8 @@ struct fixture {
     struct cluster c;
     struct object_bucket *bucket;
     struct object_store *store[CLUSTER_MAX], *reader;
+    struct keyring *keyring[CLUSTER_MAX];
+    struct master_keys *restore_keys;
     struct buf settings;
     struct client *client;
     uint32_t through; /* the client's node */
@@ -111,6 +115,8 @@ static void start_with_option(struct fixture *t, uint32_t nodes, uint32_t groups
 static void stop(struct fixture *t)
 {
     cluster_deinit(&t->c);
+    master_keys_free(t->restore_keys);
+    for (uint32_t i = 0; i < CLUSTER_MAX; i++) keyring_free(t->keyring[i]);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) object_store_close(t->store[i]);
     object_store_close(t->reader);
     object_bucket_free(t->bucket);
@@ -144,7 +150,7 @@ static struct catalog *load(struct fixture *t)
 {
     struct catalog *catalog;
     struct object_error error;
-    struct archive archive = {t->reader, status(t)->cluster};
+    struct archive archive = {t->reader, status(t)->cluster, t->restore_keys};
     if (catalog_load(&archive, &catalog, &error) != ARCHIVE_OK) fail_msg("%s", error.text);
     return catalog;
 }
@@ -519,7 +525,9 @@ TEST(a_full_disk_releases_the_log_beyond_the_quota_at_once_and_the_rest_later)
     }
 }
 
-TEST(a_disk_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
+/* The test gives the archive to the new coordinator, which would otherwise be fenced. An unsafe
+ * recovery of another group than group 0 replaces a log in the same way. */
+TEST(a_log_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
 {
     struct fixture t;
     start(&t, 1, 1, 1);
@@ -535,6 +543,12 @@ TEST(a_disk_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
     boot(&t);
     t.keys = 5;
     write_keys(&t, 40);
+    AWAIT(&t, status(&t)->cluster);
+    struct catalog *catalog = load(&t);
+    assert_int_equal(catalog_claim(catalog, node_of(&t)->backup->coordinator->owner, 0,
+                                   &(struct object_error){0}),
+                     ARCHIVE_OK);
+    catalog_free(catalog);
     set_reachable(&t, true);
     AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
     assert_int_equal(status(&t)->gaps, 1);
@@ -858,6 +872,336 @@ TEST(followers_upload_the_bases)
     stop(&t);
 }
 
+/* ---- the check ---- */
+
+static bool note_name(void *ctx, const struct object_entry *entry)
+{
+    strcpy(ctx, entry->name);
+    return true;
+}
+
+/* Deletes the last object of a folder, or changes one of its bytes. */
+static void damage_last(struct fixture *t, const char *folder, bool deletes)
+{
+    char prefix[64], name[OBJECT_NAME_MAX] = "";
+    struct object_error error;
+    struct buf data = {0};
+    snprintf(prefix, sizeof prefix, "%016llx/%s/", (unsigned long long)status(t)->cluster, folder);
+    struct object_listing all = {.prefix = prefix, .each = note_name, .ctx = name};
+    assert_int_equal(object_store_list(t->reader, &all, &error), OBJECT_DONE);
+    assert_int_equal(object_store_get(t->reader, name, SIZE_MAX, &data, &error), OBJECT_DONE);
+    data.data[data.size / 2] ^= 1;
+    assert_int_equal(deletes ? object_store_delete(t->reader, name, &error)
+                             : object_store_put(t->reader, name, buf_bytes(&data), &error),
+                     OBJECT_DONE);
+    buf_deinit(&data);
+}
+
+static void expect_repair(struct fixture *t, uint64_t damages)
+{
+    AWAIT(t, status(t)->damaged);
+    assert_int_equal(status(t)->state, BACKUP_FAILING);
+    assert_int_equal(status(t)->point_ms, 0);
+    AWAIT(t, status(t)->state == BACKUP_RUNNING);
+    assert_int_equal(status(t)->damages, damages);
+    assert_int_equal(restored_keys(t, status(t)->point_ms), t->keys);
+}
+
+TEST(a_lost_or_altered_object_is_reported_and_a_new_full_backup_replaces_it)
+{
+    for (int deletes = 0; deletes < 2; deletes++) {
+        struct fixture t;
+        start(&t, 3, 2, 3);
+        write_keys(&t, 5);
+        expect_continuous(&t);
+        AWAIT(&t, status(&t)->checked_ms > t.moment[0].ms + 1000);
+        damage_last(&t, FOLDER_DATA, deletes);
+        assert_int_equal(restored_keys(&t, status(&t)->point_ms), -1);
+        expect_repair(&t, 1);
+        stop(&t);
+    }
+}
+
+TEST(a_lost_upload_is_found_without_a_patrol)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    command(&t, "CONFIG SET backup-check-rate 0");
+    cluster_run(&t.c, 1000);
+    uint64_t uploaded_bytes = node_of(&t)->backup->coordinator->uploaded_bytes;
+    command(&t, "SET k v");
+    t.keys++;
+    for (int ms = 0;
+         ms < 1000 && node_of(&t)->backup->coordinator->uploaded_bytes == uploaded_bytes; ms++)
+        cluster_run(&t.c, 1);
+    damage_last(&t, FOLDER_DATA, true);
+    expect_repair(&t, 1);
+    stop(&t);
+}
+
+TEST(a_lost_index_is_reported_and_a_new_full_backup_replaces_it)
+{
+    struct fixture t;
+    char name[OBJECT_NAME_MAX];
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    archive_name(status(&t)->cluster, FOLDER_INDEX,
+                 node_of(&t)->backup->coordinator->view.restorable.completed_index, name);
+    assert_int_equal(object_store_delete(t.reader, name, &(struct object_error){0}), OBJECT_DONE);
+    expect_repair(&t, 1);
+    stop(&t);
+}
+
+TEST(repeated_repairs_back_off_also_across_a_restart)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    for (uint64_t i = 1; i <= 4; i++) {
+        damage_last(&t, FOLDER_DATA, true);
+        AWAIT(&t, node_of(&t)->ring.custody.damage.count == i);
+        int64_t found_ms = node_of(&t)->ring.custody.damage.found_ms;
+        if (i == 4) {
+            cluster_kill(&t.c, 0);
+            boot(&t);
+        }
+        expect_repair(&t, i);
+        assert_true(status(&t)->last_full_ms >= found_ms + (i > 1 ? 500 << i : 0));
+    }
+    stop(&t);
+}
+
+TEST(the_check_reads_no_more_than_its_rate_allows)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    uint64_t gets[2];
+    for (int patrols = 0; patrols < 2; patrols++) {
+        command(&t,
+                patrols ? "CONFIG SET backup-check-rate 128kb" : "CONFIG SET backup-check-rate 0");
+        uint64_t before = object_bucket_stats(t.bucket).gets;
+        cluster_run(&t.c, 30000);
+        gets[patrols] = object_bucket_stats(t.bucket).gets - before;
+    }
+    assert_true(gets[0] <= 2 * 30 * 5);
+    assert_in_range(gets[1], gets[0] + 1, gets[0] + 2 * 30 + 20);
+    stop(&t);
+}
+
+TEST(lastsave_is_the_newest_restore_point)
+{
+    struct fixture t;
+    char reply[32];
+    start(&t, 1, 1, 1);
+    set_reachable(&t, false);
+    cluster_run(&t.c, 1000);
+    snprintf(reply, sizeof reply, ":%lld\r\n", (long long)status(&t)->point_ms / 1000);
+    cluster_run(&t.c, 3000);
+    client_check(t.client, "LASTSAVE", reply);
+    stop(&t);
+}
+
+/* ---- other writers ---- */
+
+/* Checks that the cluster leaves the archive alone, and that a fork backs it up elsewhere. */
+static void expect_fenced_until_fork(struct fixture *t, struct moment original)
+{
+    struct object_bucket_stats before = object_bucket_stats(t->bucket);
+    set_reachable(t, true);
+    command(t, "CONFIG SET backup-full-interval-seconds 1");
+    AWAIT(t, status(t)->fenced);
+    cluster_run(&t->c, 5000);
+    assert_true(status(t)->state == BACKUP_FAILING && !status(t)->point_ms);
+    assert_int_equal(object_bucket_stats(t->bucket).put_bytes, before.put_bytes);
+    assert_int_equal(object_bucket_stats(t->bucket).objects, before.objects);
+    assert_int_equal(restored_keys(t, original.ms), original.keys);
+
+    uint64_t folder = status(t)->cluster;
+    client_check(t->client, "SYNOD BACKUP FORK", "+OK\r\n");
+    AWAIT(t, status(t)->state == BACKUP_RUNNING);
+    assert_int_not_equal(status(t)->cluster, folder);
+    assert_int_equal(restored_keys(t, status(t)->point_ms), t->keys);
+}
+
+/* The copy is made of a stopped node or of a running one. It cannot reach the store at first, and
+ * restarts when its log is longer than the original's. */
+TEST(a_copy_of_a_disk_neither_writes_nor_prunes_the_backup_of_the_original)
+{
+    for (int is_running = 0; is_running < 2; is_running++) {
+        struct fixture t;
+        start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
+        write_keys(&t, 5);
+        if (!is_running) cluster_kill(&t.c, 0);
+        cluster_copy_disk(&t.c, 0);
+        if (!is_running) boot(&t);
+        write_keys(&t, 5);
+        expect_continuous(&t);
+        cluster_kill(&t.c, 0);
+        cluster_restore_disk(&t.c, 0);
+        set_reachable(&t, false);
+        boot(&t);
+        t.keys = 5;
+        write_keys(&t, 40);
+        cluster_run(&t.c, 500);
+        cluster_kill(&t.c, 0);
+        boot(&t);
+        expect_fenced_until_fork(&t, t.moment[1]);
+        stop(&t);
+    }
+}
+
+TEST(a_running_cluster_stops_when_another_writer_claims_its_backup)
+{
+    struct fixture t;
+    start_with_option(&t, 3, 2, "backup-retention-seconds", "1");
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    client_check(t.client, "SYNOD BACKUP FORK",
+                 "-ERR the backup is not failing, so it needs no new folder; for a new full "
+                 "backup, use SYNOD BACKUP CREATE\r\n");
+    struct catalog *catalog = load(&t);
+    assert_int_equal(catalog_claim(catalog, 2, 0, &(struct object_error){0}), ARCHIVE_OK);
+    uint64_t claim = catalog_status(catalog).last_index;
+    catalog_free(catalog);
+    AWAIT(&t, status(&t)->fenced);
+    assert_int_equal(catalog_status(catalog = load(&t)).last_index, claim);
+    catalog_free(catalog);
+    expect_fenced_until_fork(&t, t.moment[0]);
+    stop(&t);
+}
+
+TEST(coordinators_that_could_not_claim_the_backup_do_not_lock_the_cluster_out)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    object_memory_set_faults(t.store[0], (struct object_faults){.put_bytes_max = 1});
+    for (int i = 0; i < RING_CUSTODY_WRITERS + 2; i++) {
+        cluster_kill(&t.c, 0);
+        boot(&t);
+        write_keys(&t, 1);
+        AWAIT(&t, status(&t)->errors);
+    }
+    set_reachable(&t, true);
+    expect_continuous(&t);
+    stop(&t);
+}
+
+/* ---- master keys ---- */
+
+static void fill_random(void *ctx, void *out, size_t size)
+{
+    static uint64_t counter;
+    (void)ctx;
+    for (size_t i = 0; i < size; i++) ((uint8_t *)out)[i] = (uint8_t)hash_mix(++counter);
+}
+
+/* Returns one key for each digit. The first is current. */
+static struct master_keys *keys_new(const char *digits)
+{
+    char error[200];
+    struct buf text = {0};
+    for (; *digits; digits++) buf_printf(&text, "%064x\n", *digits);
+    struct master_keys *keys = master_keys_parse(
+        buf_bytes(&text), (struct crypto_random){fill_random}, error, sizeof error);
+    buf_deinit(&text);
+    return keys;
+}
+
+static void start_with_keys(struct fixture *t, const char *const digits[3])
+{
+    char error[200];
+    prepare(t, 3, 6, 3);
+    give_option(t, 0, 2, &t->settings, "backup-retention-seconds", "1");
+    t->restore_keys = keys_new("1");
+    for (uint32_t i = 0; i < 3; i++) {
+        if (!digits[i]) continue;
+        world_boot(t->c.w, i);
+        world_enter(t->c.w, i);
+        assert_true(keyring_open(world_io(t->c.w, i), keys_new(digits[i]), &t->keyring[i], error,
+                                 sizeof error));
+        world_leave(t->c.w, i);
+        world_die(t->c.w, i);
+        world_reap(t->c.w, i, WORLD_EXIT);
+        t->c.member[i].config.keyring = t->keyring[i];
+    }
+    boot(t);
+    AWAIT(t, status(t)->point_ms);
+}
+
+static void rotate(struct fixture *t, uint32_t node, const char *digits)
+{
+    char error[200];
+    world_enter(t->c.w, node);
+    assert_true(keyring_rotate(t->keyring[node], keys_new(digits), error, sizeof error));
+    world_leave(t->c.w, node);
+}
+
+static bool needs_keys(struct fixture *t, const char *digits)
+{
+    struct buf expected = {0}, reported = {0};
+    struct master_keys *keys = keys_new(digits);
+    uint64_t id;
+    for (uint32_t i = 0; master_keys_id_at(keys, i, &id); i++)
+        buf_printf(&expected, "%s%016llx", i ? "," : "", (unsigned long long)id);
+    backup_put_keys(node_of(t), &reported);
+    bool same = bytes_equal(buf_bytes(&expected), buf_bytes(&reported));
+    buf_deinit(&expected), buf_deinit(&reported);
+    master_keys_free(keys);
+    return same;
+}
+
+/* In one of the three positions, the node is the first coordinator. */
+TEST(a_node_with_another_master_key_or_none_is_reported_and_uploads_nothing)
+{
+    for (int i = 0; i < 6; i++) {
+        struct fixture t;
+        const char *digits[3] = {"1", "1", "1"};
+        digits[i % 3] = i < 3 ? "2" : NULL;
+        start_with_keys(&t, digits);
+        write_keys(&t, 30);
+        expect_continuous(&t);
+        AWAIT(&t, strstr(status(&t)->error, "lacks the backup's master key"));
+        assert_int_equal(status(&t)->state, BACKUP_FAILING);
+        assert_true(needs_keys(&t, "1"));
+        struct catalog *catalog = load(&t);
+        assert_true(catalog_fulls(catalog, &(uint32_t){0})->encrypted);
+        catalog_free(catalog);
+        stop(&t);
+    }
+}
+
+TEST(the_status_names_a_former_master_key_until_its_restore_points_are_pruned)
+{
+    struct fixture t;
+    start_with_keys(&t, (const char *[]){"1", "1", "1"});
+    for (uint32_t i = 0; i < 3; i++) {
+        rotate(&t, 2 - i, "21");
+        write_keys(&t, 10);
+        cluster_run(&t.c, 4000);
+    }
+    assert_true(needs_keys(&t, "21"));
+    assert_true(status(&t)->state == BACKUP_RUNNING && !status(&t)->damages);
+    command(&t, "CONFIG SET backup-full-interval-seconds 1");
+    AWAIT(&t, needs_keys(&t, "2"));
+    stop(&t);
+}
+
+TEST(a_new_full_backup_follows_if_the_nodes_drop_a_key_that_the_newest_one_needs)
+{
+    struct fixture t;
+    start_with_keys(&t, (const char *[]){"1", "1", "1"});
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "21");
+    write_keys(&t, 10);
+    cluster_run(&t.c, 2000);
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "2");
+    master_keys_free(t.restore_keys);
+    t.restore_keys = keys_new("2");
+    expect_repair(&t, 1);
+    stop(&t);
+}
+
 TEST(backup_waits_for_the_cluster_version)
 {
     struct fixture t;
@@ -894,7 +1238,7 @@ TEST(damaged_messages_are_rejected_or_decoded_within_bounds)
 {
     struct log_offer offer = {{1, 9, 2, {3, 4}, 5}, 1, true, true};
     struct log_task task = {offer.end, offer.end};
-    struct backup_message m = {.poll.status.error = "a\nb"}, decoded;
+    struct backup_message m = {.poll = {.status.error = "a\nb", .has_custody = true}}, decoded;
     struct buf in = {0}, again = {0};
     buf_append(&m.poll.cursors, &offer.end, sizeof offer.end);
     buf_append(&m.report.offers, &offer, sizeof offer);

@@ -252,6 +252,15 @@ def the_alert_about_the_backup_fires_when_its_target_is_lost(env):
     prometheus = Prometheus(env, [n], lambda rules: rules.replace("enabled == 1) > 60", "enabled == 1) > 10"))
     prometheus.expect_fires("SynodBackupBehind", lambda: (target.rename(f"{target}.lost"), target.touch()))
     expect(n.status()["cluster"]["backup"]["error"], "the status has no error")
+    until(60, "SynodBackupFailing fires", lambda: "SynodBackupFailing" in prometheus.firing(), 0.5)
+
+
+@long_scenario
+def the_alert_about_damage_fires_when_the_backup_loses_its_data(env):
+    n, target = with_http(env.cluster(nodes=1, groups=2, log_mib=8)).nodes[0], pathlib.Path(env.dir, "backup")
+    n.start("--backup-target", str(target)).cluster.wait_ready()
+    until(60, "a restore point exists", lambda: n.status()["cluster"]["backup"]["last_point_ms"])
+    Prometheus(env, [n]).expect_fires("SynodBackupDamaged", lambda: [path.unlink() for path in target.glob("*/data/[0-9a-f]*")])
 
 
 @long_scenario

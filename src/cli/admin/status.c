@@ -294,9 +294,10 @@ static void print_backup(FILE *out, const struct status_backup *b)
         fprintf(out, "backup: the last restore point is %s old",
                 time_text(b->last_point_age_ms / 1000, age));
     else
-        fprintf(out, "backup: no restore point yet");
+        fprintf(out, "backup: no restore point%s", b->error[0] ? "" : " yet");
     if (b->full_percent >= 0)
         fprintf(out, "; a full backup is %lld %% done", (long long)b->full_percent);
+    if (b->key_ids[0]) fprintf(out, "; restores need the master keys %s", b->key_ids);
     if (b->error[0]) fprintf(out, "; last error: %s", b->error);
     fputc('\n', out);
 }

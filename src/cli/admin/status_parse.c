@@ -25,6 +25,7 @@ static struct status_backup read_backup(json_t *j)
         .last_point_age_ms = json_integer_value(json_object_get(j, "last_point_age_ms")),
         .full_percent = json_integer_value(json_object_get(j, "full_percent"))};
     text_copy(b.error, sizeof b.error, error);
+    text_copy(b.key_ids, sizeof b.key_ids, json_string_value(json_object_get(j, "key_ids")));
     return b;
 }
 

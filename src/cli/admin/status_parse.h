@@ -85,7 +85,7 @@ struct cluster_status {
     struct status_backup {
         bool enabled;
         int64_t last_point_ms, last_point_age_ms, full_percent;
-        char error[400];
+        char error[400], key_ids[300];
     } backup;
     struct status_node node[STATUS_NODES_MAX];
     size_t node_count;

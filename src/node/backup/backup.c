@@ -69,6 +69,11 @@ int64_t backup_request_full(struct node *n)
     return b->requested_ms;
 }
 
+void backup_request_fork(struct node *n)
+{
+    n->backup->fork_from = n->backup->status.cluster;
+}
+
 static bool is_polled(const struct backup *b)
 {
     return b->node->now < b->claim.polled_at + backup_patience(b->node, SILENT_INTERVALS_MAX);
@@ -109,6 +114,8 @@ static void send_report(struct backup *b)
                                           .requested_ms = b->requested_ms,
                                           .can_upload = b->can_upload}};
     memcpy(m.report.error, b->store_error, sizeof m.report.error);
+    if (!b->node->identity.witness && !backup_has_key(b->node, b->claim.key, m.report.error))
+        m.report.can_upload = false;
     logs_list(b, &m.report.offers);
     backup_send(b, b->claim.coordinator, &m);
     backup_message_deinit(&m);
@@ -138,6 +145,7 @@ static bool start_probe(struct backup *b)
 {
     struct node *n = b->node;
     if (n->identity.witness || b->can_upload || b->probe.running || !b->claim.index) return false;
+    if (!backup_has_key(n, b->claim.key, NULL)) return false;
     if (!n->config.backup_store) {
         backup_set_error(b->store_error, "it has no --backup-target; restart it with that option");
         return false;
@@ -155,7 +163,9 @@ static bool start_probe(struct backup *b)
 static void take_status(struct backup *b, const struct backup_poll *poll)
 {
     struct backup_status *s = &b->status;
-    if (poll->cursors.size || !s->point_ms) *s = poll->status;
+    if (poll->cursors.size || !s->point_ms || poll->status.fenced ||
+        poll->status.cluster != s->cluster)
+        *s = poll->status;
     if (poll->status.state == BACKUP_FAILING) s->state = BACKUP_FAILING;
     if (poll->status.error[0]) memcpy(s->error, poll->status.error, sizeof s->error);
     s->coordinator = b->claim.coordinator;
@@ -172,6 +182,7 @@ static void on_poll(struct backup *b, uint16_t from, struct backup_message *m)
                                      .number = m->number,
                                      .cluster = m->poll.status.cluster,
                                      .index = m->poll.index,
+                                     .key = m->poll.key,
                                      .polled_at = n->now};
     take_status(b, &m->poll);
     tails_drop_idle(b);
@@ -188,6 +199,7 @@ static void on_poll(struct backup *b, uint16_t from, struct backup_message *m)
 static void on_order(struct backup *b, struct backup_message *m)
 {
     if (m->owner != b->claim.owner || !b->node->config.backup_store) return;
+    if (!backup_has_key(b->node, b->claim.key, NULL)) return;
     if (m->type == BACKUP_SHIP_LOG && !b->log) ship_log_start(b, m);
     if (m->type == BACKUP_SHIP_BASE && !b->base) ship_base_start(b, m);
 }
@@ -230,6 +242,7 @@ void backup_tick(struct node *n)
     logs_watch_disk(b);
     if (!n->lifecycle.active) return;
     receive_own_messages(b);
+    custody_fork_tick(b);
     coordinator_tick(b);
     receive_own_messages(b);
     ship_base_tick(b);

@@ -1,10 +1,12 @@
 /* Continuous backup (docs/internals/backup.md). The leader of group 0 is the coordinator. It tells
- * replicas to upload their log and their rows, and names the uploads in the archive's index. That
- * index is the only durable state, so any new leader resumes from it.
+ * replicas to upload their log and their rows, and names the uploads in the archive's index. Any
+ * new leader resumes from that index and from the cluster map's struct ring_custody.
  *
  * INV-BACKUP-1: a log piece holds every valid entry between its positions. If no node has an entry
  * any more, the archive records a gap, and a new full backup begins.
  * INV-BACKUP-2: no client command, split, merge or move waits for the store.
+ * INV-BACKUP-3: a cluster neither appends to nor prunes an archive whose newest writer it has not
+ * started itself.
  *
  * A node without node_config.backup_store allocates nothing unless another node coordinates.
  *
@@ -38,6 +40,12 @@ struct backup_status {
     uint64_t full_bytes; /* stored by the running full backup, or else by the newest one */
     uint64_t uploaded_bytes, errors; /* since the coordinator took over */
     char error[BACKUP_ERROR_BYTES];  /* one line; empty while all is well */
+    /* Another cluster writes the archive, or the newest restore point has failed its check. In both
+     * cases, point_ms and last_full_ms are 0. */
+    bool fenced, damaged;
+    uint64_t damages;   /* the failed checks so far */
+    int64_t checked_ms; /* the start of the last complete reading of the newest restore point */
+    int64_t oldest_ms;  /* no restore point needs an object that was uploaded before this time */
 };
 
 /* Never returns NULL. The result is valid until the node's next event. */
@@ -50,6 +58,11 @@ int64_t backup_point_age_ms(const struct node *n);
  * request survives a change of the coordinator, but not a restart of this node. Backup must not be
  * off. */
 int64_t backup_request_full(struct node *n);
+/* Makes the cluster leave its archive as it is, and start a new one in another folder. The request
+ * does not survive a restart of this node. Needs RING_CUSTODY_CLUSTER_VERSION. */
+void backup_request_fork(struct node *n);
+/* Appends the ids of the master keys that the kept restore points need, separated by commas. */
+void backup_put_keys(const struct node *n, struct buf *out);
 
 /* ---- for node.c and loop.c ---- */
 

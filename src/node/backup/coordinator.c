@@ -9,9 +9,7 @@
 #include "node/backup/coordinator.h"
 
 #include "base/mem.h"
-#include "node/cluster/cluster.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 /* Timeouts, in intervals: a round's wait for its uploads, and the time for which a node is avoided
@@ -68,10 +66,13 @@ static void view_fulls(struct catalog_view *v, const struct catalog *catalog)
     const struct catalog_full *fulls = catalog_fulls(catalog, &v->full_count);
     v->last_began_ms = v->last_full_ms = 0;
     v->last_full_bytes = 0;
+    v->restorable = (struct catalog_full){0};
+    v->oldest_ms = v->full_count ? commit_ts_ms(fulls[0].base_ts_min) : 0;
     for (uint32_t i = 0; i < v->full_count; i++) {
         const struct catalog_full *f = &fulls[i];
         v->last_began_ms = f->began_ms;
         v->last_full_bytes = f->base_bytes;
+        if (full_is_restorable(f) && f->to_ms == v->status.restorable_ms) v->restorable = *f;
         if (f->to_ms >= f->from_ms && f->to_ms >= f->began_ms) v->last_full_ms = f->began_ms;
     }
     if (v->status.pending_full) v->last_began_ms = v->status.pending_began_ms;
@@ -120,7 +121,23 @@ static void refresh_view(struct backup_coordinator *c)
 static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_BYTES])
 {
     struct node *n = c->backup->node;
-    const char *own = c->index_error[0] ? c->index_error : c->prune_error;
+    char own[BACKUP_ERROR_BYTES];
+    if (c->fenced)
+        return backup_set_error(
+            text,
+            "another cluster has written to this backup, such as one that started from a copy "
+            "of these disks, or these disks were set back; this cluster is not backed up; "
+            "stop it if it is the copy, or run SYNOD BACKUP FORK to start a new backup folder");
+    if (check_has_failed(c))
+        return backup_set_error(text,
+                                "the newest restore point is unusable, so a new full backup "
+                                "follows; check the backup target: %s",
+                                c->check.finding[0] ? c->check.finding
+                                                    : "synod backup verify names the objects");
+    if (backup_has_key(n, n->ring.custody.key, own))
+        strcpy(own, c->index_error[0]   ? c->index_error
+                    : c->prune_error[0] ? c->prune_error
+                                        : c->check.error);
     if (own[0]) return backup_set_error(text, "node %u: %s", n->identity.node, own);
     for (size_t at = 0; at <= NODE_POSITIONS; at++) {
         const struct uploader *u = &c->uploader[at];
@@ -159,7 +176,13 @@ static void describe(struct backup_coordinator *c, struct backup_status *s)
         .full_percent = (uint8_t)(100 * v->status.pending_slots / SLOT_COUNT),
         .full_bytes = v->status.pending_full ? c->full_bytes : v->last_full_bytes,
         .uploaded_bytes = c->uploaded_bytes,
-        .errors = c->errors};
+        .errors = c->errors,
+        .fenced = c->fenced,
+        .damaged = check_has_failed(c),
+        .damages = c->check.damage.count,
+        .checked_ms = c->check.checked_ms,
+        .oldest_ms = v->oldest_ms};
+    if (s->fenced || s->damaged) s->point_ms = s->last_full_ms = 0;
     describe_error(c, s->error);
     s->state = s->error[0]                            ? BACKUP_FAILING
                : v->status.needs_full || !s->point_ms ? BACKUP_STARTING
@@ -170,12 +193,15 @@ static void describe(struct backup_coordinator *c, struct backup_status *s)
 static void send_polls(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
-    struct backup_message m = {.type = BACKUP_POLL,
-                               .owner = c->owner,
-                               .number = c->round.poll_number = ++c->last_number,
-                               .poll = {.ballot = n->group[0]->leadership.ballot,
-                                        .index = c->claimed ? c->view.status.last_index : 0,
-                                        .cursors = c->view.cursors}};
+    struct backup_message m = {
+        .type = BACKUP_POLL,
+        .owner = c->owner,
+        .number = c->round.poll_number = ++c->last_number,
+        .poll = {.ballot = n->group[0]->leadership.ballot,
+                 .index = c->claimed ? c->view.status.last_index : 0,
+                 .has_custody = n->ring.cluster_version >= RING_CUSTODY_CLUSTER_VERSION,
+                 .key = c->polled_key = n->ring.custody.key,
+                 .cursors = c->view.cursors}};
     describe(c, &m.poll.status);
     NODE_FOR_EACH (n, id)
         if (node_is_member(n, id)) backup_send(c->backup, id, &m);
@@ -255,14 +281,6 @@ void coordinator_receive(struct backup *b, uint16_t from, struct backup_message 
 
 /* ---- the index ---- */
 
-static enum archive_result claim(struct index_job *j)
-{
-    catalog_free(j->catalog);
-    enum archive_result result = catalog_load(&j->archive, &j->catalog, &j->error);
-    return result == ARCHIVE_OK ? catalog_claim(j->catalog, j->claim, j->now_ms, &j->error)
-                                : result;
-}
-
 /* Records a shift of the commit clock before an index adds restore points to it. */
 static enum archive_result record_shift(struct index_job *j)
 {
@@ -293,7 +311,11 @@ static enum archive_result append_batch(struct index_job *j)
 static void run_index_job(void *ctx) /* on a pool thread */
 {
     struct index_job *j = &((struct backup_coordinator *)ctx)->index;
-    j->result = j->claim ? claim(j) : append_batch(j);
+    if (j->task == INDEX_LOAD) catalog_free(j->catalog);
+    j->result = j->task == INDEX_LOAD ? catalog_load(&j->archive, &j->catalog, &j->error)
+                : j->task == INDEX_CLAIM
+                    ? catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error)
+                    : append_batch(j);
     j->prune_result = j->result == ARCHIVE_OK && j->prune
                           ? catalog_prune(j->catalog, j->retention, j->now_ms, &j->error)
                           : ARCHIVE_OK;
@@ -319,6 +341,8 @@ static void on_index_job_done(void *ctx)
     node_begin_event(n);
     node_schedule_tick(n, 0);
     j->running = false;
+    c->loaded = j->task == INDEX_LOAD && j->result == ARCHIVE_OK;
+    if (c->loaded) return;
     backup_set_error(c->index_error, "%s", j->result == ARCHIVE_OK ? "" : j->error.text);
     if (j->prune_result != ARCHIVE_OK) backup_set_error(c->prune_error, "%s", j->error.text);
     if (j->result == ARCHIVE_OK && j->prune && j->prune_result == ARCHIVE_OK) c->prune_error[0] = 0;
@@ -326,7 +350,7 @@ static void on_index_job_done(void *ctx)
     buf_deinit(&j->starts);
     if (j->result != ARCHIVE_FAILED) end_batch(c);
     if (j->result == ARCHIVE_OK) {
-        if (j->claim) c->round.poll_at = 0;
+        if (j->task == INDEX_CLAIM) c->round.poll_at = 0, c->check.is_outdated = true;
         c->claimed = c->may_order_bases = true;
         refresh_view(c);
         return;
@@ -337,16 +361,17 @@ static void on_index_job_done(void *ctx)
     c->claim_at = n->now + backup_interval(n);
 }
 
-static void start_index_job(struct backup_coordinator *c, uint64_t claim_owner)
+static void start_index_job(struct backup_coordinator *c, enum index_task task)
 {
     struct index_job *j = &c->index;
     struct node *n = c->backup->node;
     j->running = true;
-    j->claim = claim_owner;
+    j->task = task;
+    j->owner = c->owner;
     j->now_ms = backup_now_ms(n);
     j->shift = (struct clock_shift){n->wall_ms, j->now_ms};
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
-    if (claim_owner) j->prune = false;
+    if (task != INDEX_APPEND) j->prune = false;
     j->work =
         (struct io_work){.run = run_index_job, .done = on_index_job_done, .ctx = c, .remote = true};
     io_work(n->io, &j->work);
@@ -368,7 +393,7 @@ static bool full_is_due(const struct backup_coordinator *c)
     if (v->status.needs_full) return true;
     /* Each full backup gets a restore point before the next one begins. */
     if (v->last_full_ms != v->last_began_ms) return false;
-    if (c->requested_ms > v->last_began_ms) return true;
+    if (c->requested_ms > v->last_began_ms || check_wants_full(c)) return true;
     return interval_ms && backup_now_ms(n) >= v->last_began_ms + interval_ms;
 }
 
@@ -424,9 +449,10 @@ static void append(struct backup_coordinator *c)
     }
     /* Pruning does not wait for an upload, which cannot succeed if the target is full. */
     j->retention = retention_of(c->backup->node);
-    j->prune = catalog_expired_fulls(j->catalog, j->retention);
+    /* An older full backup may be the only one that can still be restored. */
+    j->prune = catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c);
     if (j->objects.size || j->starts.size || j->begin_full || j->prune)
-        start_index_job(c, 0);
+        start_index_job(c, INDEX_APPEND);
     else
         c->round.has_more = false;
 }
@@ -528,27 +554,10 @@ static void run_rounds(struct backup_coordinator *c)
     }
     if (c->may_order_bases) order_bases(c);
     sweep_tick(c);
+    check_tick(c);
 }
 
 /* ---- taking over ---- */
-
-static void on_id_reply(void *ctx, struct parsed_reply reply)
-{
-    struct node *n = ctx;
-    (void)reply;
-    if (n->backup) n->backup->id_requested = false;
-}
-
-/* Group 0 keeps the first id that it receives. */
-static void request_id(struct backup *b)
-{
-    struct node *n = b->node;
-    char id[24];
-    if (b->id_requested) return;
-    b->id_requested = true;
-    (void)snprintf(id, sizeof id, "%llu", (unsigned long long)(io_random(n->io) >> 1 | 1));
-    ring_send_command(n, (struct bytes[]){BYTES("BACKUP"), bytes_str(id)}, 2, on_id_reply, n);
-}
 
 static bool may_coordinate(const struct node *n)
 {
@@ -563,6 +572,8 @@ static struct backup_coordinator *coordinator_new(struct backup *b)
     c->backup = b;
     c->term = n->group[0]->term;
     c->owner = io_random(n->io) | 1;
+    c->election =
+        (struct ring_election){n->group[0]->leadership.ballot, n->group[0]->shard->applied};
     c->index.archive = backup_archive(n, n->ring.backup_id);
     c->round.poll_at = n->now + backup_interval(n); /* or as soon as the claim succeeds */
     return c;
@@ -576,23 +587,49 @@ void coordinator_reload_index(struct backup *b)
     c->claim_at = b->node->now + backup_interval(b->node);
 }
 
+/* A fenced coordinator looks again now and then, because the other cluster's folder may be moved.
+ */
+static void take_over(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    if (!c->loaded) return start_index_job(c, INDEX_LOAD);
+    enum custody_verdict verdict = custody_decide(c);
+    if (verdict == CUSTODY_WAIT) return;
+    c->loaded = false;
+    c->fenced = verdict == CUSTODY_FOREIGN;
+    if (c->fenced)
+        c->claim_at = n->now + backup_patience(n, AVOID_INTERVALS);
+    else
+        start_index_job(c, INDEX_CLAIM);
+}
+
+static bool is_current(const struct backup_coordinator *c)
+{
+    const struct node *n = c->backup->node;
+    return may_coordinate(n) && c->term == n->group[0]->term &&
+           c->index.archive.cluster == n->ring.backup_id;
+}
+
 void coordinator_tick(struct backup *b)
 {
     struct node *n = b->node;
     struct backup_coordinator *c = b->coordinator;
-    if (c && (!may_coordinate(n) || c->term != n->group[0]->term)) {
-        if (c->index.running || c->sweep.running) return;
+    if (c && !is_current(c)) {
+        if (c->index.running || c->sweep.running || c->check.job.running) return;
         coordinator_free(b);
     }
     if (!may_coordinate(n)) return;
-    if (!n->ring.backup_id) return request_id(b);
+    if (!n->ring.backup_id) return custody_request_id(b);
     if (!b->coordinator) b->coordinator = coordinator_new(b);
     c = b->coordinator;
     if (c->round.poll_at > n->now + backup_interval(n)) c->round.poll_at = 0; /* it was shortened */
-    if (n->now >= c->round.poll_at) send_polls(c);
+    bool may_write = custody_tick(c);
+    /* The nodes learn of a new key before they receive another order. */
+    if (n->now >= c->round.poll_at || c->polled_key != n->ring.custody.key) send_polls(c);
     node_schedule_tick(n, c->round.poll_at);
+    if (!may_write) return;
     if (c->claimed)
         run_rounds(c);
     else if (!c->index.running && node_due(n, c->claim_at))
-        start_index_job(c, c->owner);
+        take_over(c);
 }

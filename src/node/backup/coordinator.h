@@ -1,12 +1,13 @@
 /* The coordinator of the backup, which runs on the leader of group 0. coordinator.c runs the rounds
- * and writes the index, and assign.c decides which node uploads what.
+ * and writes the index, and assign.c decides which node uploads what. custody.c keeps foreign
+ * writers and keys out of the archive, and check.c reads the archive back.
  *
  * Threading: event loop only. A pool thread has the fields of a job while the job runs. */
 #ifndef SYNOD_NODE_BACKUP_COORDINATOR_H
 #define SYNOD_NODE_BACKUP_COORDINATOR_H
 
 #include "backup/clock_shift.h"
-#include "backup/catalog.h"
+#include "backup/scrub.h"
 #include "node/backup/internal.h"
 
 /* The coordinator's knowledge of one node, which may be its own. */
@@ -30,16 +31,21 @@ struct catalog_view {
     int64_t last_began_ms; /* of the newest full backup, even a pending one */
     int64_t last_full_ms;  /* see struct backup_status */
     uint64_t last_full_bytes;
+    struct catalog_full
+        restorable;    /* provides the newest restore point; its id is 0 if none does */
+    int64_t oldest_ms; /* see struct backup_status */
     struct archive_floor floor;
 };
 
-/* Claims the catalog, or appends one index to it and then prunes it. */
+enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_APPEND /* and then prune */ };
+
 struct index_job {
     struct io_work work;
     bool running;
     struct archive archive;
     struct catalog *catalog;
-    uint64_t claim; /* the owner, if the job is to claim; otherwise 0 */
+    enum index_task task;
+    uint64_t owner;
     int64_t now_ms;
     struct clock_shift shift; /* as read when the job started */
     int64_t shift_end_ms;     /* of the last shift that this coordinator has recorded */
@@ -59,6 +65,32 @@ struct sweep_job {
     struct archive_floor floor;
     enum archive_result result;
     struct object_error error;
+};
+
+/* One step of the check. It reads the indexes that the full backup `full` and its log consist of.
+ */
+struct check_job {
+    struct io_work work;
+    bool running;
+    struct archive archive;
+    struct catalog_full full;
+    uint64_t first_index; /* of the archive */
+    uint64_t start;       /* the first index that `full` needs; 0 if not known yet */
+    struct scrub fresh;   /* follows the appends */
+    struct scrub patrol;  /* reads everything from `start` on, again and again */
+    bool patrols;
+    enum archive_result result;
+    struct object_error error;
+};
+
+struct check {
+    struct check_job job;
+    bool is_outdated; /* the archive was claimed anew, so the job's progress is void */
+    uint64_t due_at, patrol_at;
+    uint64_t key_missing_since;
+    int64_t pass_began_ms, checked_ms;
+    struct ring_damage damage; /* at least as new as the cluster map's */
+    char finding[BACKUP_ERROR_BYTES], error[BACKUP_ERROR_BYTES];
 };
 
 /* Measures for how long the archive has made no progress while no node offers a log it needs. */
@@ -81,7 +113,10 @@ struct backup_coordinator {
     struct backup *backup;
     uint32_t term; /* of group 0 */
     uint64_t owner;
-    bool claimed;
+    struct ring_election election; /* of this term */
+    bool loaded;                   /* index.catalog was loaded, and awaits custody_decide */
+    bool claimed, fenced;
+    uint64_t polled_key, hand_over_at;
     uint64_t claim_at;
     uint64_t last_number; /* see struct backup_message */
 
@@ -90,6 +125,7 @@ struct backup_coordinator {
     struct catalog_view view;
     struct index_job index;
     struct sweep_job sweep;
+    struct check check;
 
     struct buf queue; /* struct data_object: stored, and waiting for the next index */
     size_t queue_pieces;
@@ -112,6 +148,30 @@ void coordinator_receive(struct backup *b, uint16_t from, struct backup_message 
  * is missing or damaged. No node uploads anything until there is a newer one. */
 void coordinator_reload_index(struct backup *b);
 void coordinator_free(struct backup *b);
+
+/* ---- custody.c ---- */
+
+/* Asks group 0 to name the archive. */
+void custody_request_id(struct backup *b);
+/* Pursues backup_request_fork. It runs on every node. */
+void custody_fork_tick(struct backup *b);
+/* Brings the cluster map's record up to date. Returns true if this node may write to the archive as
+ * far as master keys are concerned. */
+bool custody_tick(struct backup_coordinator *c);
+enum custody_verdict { CUSTODY_WAIT, CUSTODY_OURS, CUSTODY_FOREIGN };
+/* Decides whether the coordinator may claim the catalog that it has loaded. */
+enum custody_verdict custody_decide(struct backup_coordinator *c);
+/* Returns true if all nodes with data are reachable and encrypt with the same key, or with none. */
+bool custody_keys_agree(struct node *n);
+
+/* ---- check.c ---- */
+
+/* Call it while the coordinator has the claim. */
+void check_tick(struct backup_coordinator *c);
+/* Returns true from a failed check until a newer full backup provides a restore point. */
+bool check_has_failed(const struct backup_coordinator *c);
+/* Returns true if that full backup should begin now. */
+bool check_wants_full(const struct backup_coordinator *c);
 
 /* ---- assign.c ---- */
 

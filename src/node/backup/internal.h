@@ -17,7 +17,7 @@ struct backup_claim {
     uint16_t coordinator;
     paxos_ballot ballot;
     uint64_t owner, number;
-    uint64_t cluster, index; /* see struct backup_poll */
+    uint64_t cluster, index, key; /* see struct backup_poll */
     uint64_t polled_at;
 };
 
@@ -62,7 +62,9 @@ struct backup {
     struct retention_record retention_record;
     struct log_shipment *log;
     struct base_shipment *base;
-    bool id_requested;                      /* a request for ring_settings.backup_id is in flight */
+    bool map_requested;                     /* a change of the cluster map is in flight */
+    uint64_t map_request_at;                /* the earliest time for the next one */
+    uint64_t fork_from;                     /* the archive that the operator wants to leave, or 0 */
     struct backup_coordinator *coordinator; /* set while this node coordinates */
 };
 
@@ -104,6 +106,9 @@ void backup_set_error(char text[BACKUP_ERROR_BYTES], const char *format, ...)
 struct piece log_piece_at(const struct log_cursor *c);
 /* Returns the archive `cluster` in this node's store. */
 struct archive backup_archive(const struct node *n, uint64_t cluster);
+/* Returns true if this node may upload to a backup that needs the master key `key`, which may be 0.
+ * Otherwise describes the reason in `why`, unless that is NULL. */
+bool backup_has_key(const struct node *n, uint64_t key, char *why);
 /* Returns ARCHIVE_OK if the archive has the index that the claim names, and ARCHIVE_END if the
  * store is readable but lacks that index. Blocks; any thread. */
 enum archive_result backup_check_store(const struct archive *archive,
@@ -126,7 +131,8 @@ struct upload {
 };
 void upload_init(struct upload *u, struct backup *b, const struct backup_message *order);
 void upload_deinit(struct upload *u);
-/* Returns true if another coordinator has taken over since the order was given. */
+/* Returns true if another coordinator has taken over since the order was given, or if this node may
+ * no longer upload. */
 bool upload_is_obsolete(const struct upload *u);
 /* Runs `run` on a pool thread, and then `done`. */
 void upload_start(struct upload *u, void (*run)(void *ctx), void (*done)(void *ctx), void *ctx);

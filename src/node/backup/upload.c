@@ -4,6 +4,7 @@
 #include "backup/catalog.h"
 #include "crypto/keyring.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -53,6 +54,21 @@ struct archive backup_archive(const struct node *n, uint64_t cluster)
                             keyring ? keyring_master_keys(keyring) : NULL};
 }
 
+/* A node that has the key may encrypt with a newer one, because a rotation reaches the nodes one
+ * at a time. */
+bool backup_has_key(const struct node *n, uint64_t key, char *why)
+{
+    struct master_keys *keys = keyring_master_keys(n->config.keyring);
+    if (!key || (keys && master_keys_contain(keys, key)) || MUTANT(backup_any_key)) return true;
+    if (why)
+        backup_set_error(
+            why,
+            "it does not upload, because it lacks the backup's master key %016" PRIx64
+            "; give it that key with --encryption-key-file or --encryption-key-command",
+            key);
+    return false;
+}
+
 enum archive_result backup_check_store(const struct archive *archive,
                                        const struct backup_claim *claim, struct object_error *error)
 {
@@ -83,7 +99,9 @@ void upload_deinit(struct upload *u)
 
 bool upload_is_obsolete(const struct upload *u)
 {
-    return u->claim.owner != u->backup->claim.owner;
+    const struct backup *b = u->backup;
+    return u->claim.owner != b->claim.owner || b->status.fenced ||
+           !backup_has_key(b->node, b->claim.key, NULL);
 }
 
 void upload_start(struct upload *u, void (*run)(void *ctx), void (*done)(void *ctx), void *ctx)

@@ -18,6 +18,11 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
                                  .local_before_upgrade = true,
                                  .help = "The most entries in each node's ACL LOG."},
+    [SETTING_BACKUP_CHECK_RATE] =
+        {"backup-check-rate", SETTING_SIZE, "1048576",
+         .help = "The bytes per second at which the cluster reads its newest restore point again "
+                 "and again. A request counts as at least 64 KiB. With 0, each object is checked "
+                 "only once, after its upload."},
     [SETTING_BACKUP_FULL_INTERVAL_S] =
         {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
          .help = "The time between the starts of two full backups; 0 means only on request and "

@@ -20,6 +20,13 @@ void backup_put_info(struct node *n, struct buf *out)
                "backup_errors:%" PRIu64 "\r\nbackup_last_error:%s\r\n",
                s->fulls, s->full_in_progress, s->full_percent, s->full_bytes, s->gaps,
                s->uploaded_bytes, s->errors, s->error);
+    buf_printf(out,
+               "backup_failing:%d\r\nbackup_fenced:%d\r\nbackup_damaged:%d\r\n"
+               "backup_check_failures:%" PRIu64 "\r\nbackup_last_check_ms:%" PRId64 "\r\n"
+               "backup_key_ids:",
+               s->state == BACKUP_FAILING, s->fenced, s->damaged, s->damages, s->checked_ms);
+    backup_put_keys(n, out);
+    buf_printf(out, "\r\n");
 }
 
 static void create_backup(struct local_context *l)
@@ -33,11 +40,26 @@ static void create_backup(struct local_context *l)
         reply_i64(l->out, backup_request_full(l->n));
 }
 
+static void fork_backup(struct local_context *l)
+{
+    const struct backup_status *s = backup_status(l->n);
+    if (s->state != BACKUP_FAILING)
+        return reply_error(l->out, "ERR the backup is not failing, so it needs no new folder; for "
+                                   "a new full backup, use SYNOD BACKUP CREATE");
+    if (l->n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION)
+        return reply_error(l->out, "ERR a backup cannot fork until all nodes are upgraded (see "
+                                   "INFO server)");
+    if (!s->coordinator) return reply_errorf(l->out, "ERR the backup cannot fork: %s", s->error);
+    backup_request_fork(l->n);
+    reply_ok(l->out);
+}
+
 static void local_backup(struct local_context *l)
 {
+    if (arg_is(l, 2, "fork")) return fork_backup(l);
     if (arg_is(l, 2, "create")) return create_backup(l);
     if (!arg_is(l, 2, "status"))
-        return reply_error(l->out, "ERR syntax: SYNOD BACKUP CREATE | STATUS");
+        return reply_error(l->out, "ERR syntax: SYNOD BACKUP CREATE | FORK | STATUS");
     struct buf text = {0};
     backup_put_info(l->n, &text);
     reply_bulk(l->out, buf_bytes(&text));

@@ -273,10 +273,15 @@ static json_t *backup_json(const struct node *n)
     memcpy(error, b->error, sizeof error);
     for (char *c = error; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
-    return json_pack("{s:s, s:I, s:I, s:i, s:s}", "state", backup_state_name(b->state),
+    struct buf keys = {0};
+    backup_put_keys(n, &keys);
+    json_t *key_ids = json_stringn(keys.size ? (const char *)keys.data : "", keys.size);
+    buf_deinit(&keys);
+    return json_pack("{s:s, s:I, s:I, s:i, s:s, s:o}", "state", backup_state_name(b->state),
                      "last_point_ms", (json_int_t)b->point_ms, "last_point_age_ms",
                      (json_int_t)(b->point_ms ? backup_point_age_ms(n) : 0), "full_percent",
-                     b->full_in_progress ? b->full_percent : -1, "error", error);
+                     b->full_in_progress ? b->full_percent : -1, "error", error, "key_ids",
+                     key_ids);
 }
 
 static json_t *safe_to_stop_json(struct node *n)

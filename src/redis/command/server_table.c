@@ -572,9 +572,9 @@ const struct command local_commands[] = {
           "Groups the subcommands that inspect and administer a synod cluster", ""),
     SUB("backup", "synod", 3, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster",
         "synod 0.9", "O(1)",
-        "Requests a full backup and returns the time that backup_last_full_ms will reach, or "
-        "returns the backup's status",
-        "<CREATE | STATUS>"),
+        "Requests a full backup and returns the time that backup_last_full_ms will reach, "
+        "moves a failing backup to a new folder, or returns the backup's status",
+        "<CREATE | FORK | STATUS>"),
     SUB("digest", "synod", -2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.1",
         "O(N) where N is the number of keys",
         "Returns the log position, data digest and key count of each replica on this node",

@@ -402,6 +402,28 @@ static void map_backup(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
+/* MAP CUSTODY id record: replaces the name of the backup archive and the struct ring_custody, if
+ * the record is the next revision. A sender with an outdated map therefore changes nothing. */
+static void map_custody(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    struct ring_custody custody;
+    int64_t id;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id)) return;
+    struct reader in = reader_of(a->count == 5 ? a->v[4] : BYTES(""));
+    ring_custody_decode(&in, &custody);
+    if (c.settings.cluster_version < RING_CUSTODY_CLUSTER_VERSION || id <= 0 || in.bad)
+        return reply_error(out, ERR_SYNTAX);
+    if (custody.revision == c.settings.custody.revision + 1) {
+        c.settings.backup_id = (uint64_t)id;
+        c.settings.custody = custody;
+        c.settings.epoch++;
+        c.changed = true;
+        map_change_end(&c);
+    }
+    reply_ok(out);
+}
+
 /* MAP LEVEL n: raises the cluster version to n, which all nodes support. */
 static void map_cluster_version(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -431,7 +453,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"goal", map_goal},     {"level", map_cluster_version},
                 {"events", map_events}, {"users", map_users},
                 {"master", map_master}, {"config", map_config},
-                {"backup", map_backup}};
+                {"backup", map_backup}, {"custody", map_custody}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

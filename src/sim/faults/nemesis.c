@@ -900,6 +900,8 @@ static void retry_stuck_joins(struct task *t)
 void nemesis_heal(struct nemesis *n, uint32_t keep_down)
 {
     struct sim *s = n->s;
+    for (uint32_t i = 0; i < s->nodes && s->backup; i++)
+        if (member_encryption_catch_up(&s->member[i])) kill(n, &s->member[i], WORLD_EXIT);
     struct list *last = n->tasks.prev;
     s->faults_ended = true;
     if (keep_down != UINT32_MAX) s->member[keep_down].isolated = true;
