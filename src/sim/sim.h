@@ -162,6 +162,7 @@ struct sim_options {
     /* counters of the backup workload, its store's faults and the checked restore points */       \
     X(backup_runs) X(store_outages) X(store_slow) X(store_unreliable)           \
     X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
+    X(store_damage) X(store_intruder) X(backup_repairs) X(backup_forks) \
     X(restored_commits) X(restored_aborts)                                                         \
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \

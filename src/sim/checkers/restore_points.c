@@ -1,5 +1,7 @@
 #include "sim/checkers/restore_points.h"
 
+#include "backup/data_object.h"
+#include "backup/plan.h"
 #include "backup/replay.h"
 #include "backup/verify.h"
 #include "shard/entry.h"
@@ -20,12 +22,25 @@ void restore_points_deinit(struct restore_points *p)
     mem_free(p->range);
 }
 
+void restore_points_follow_fork(struct restore_points *p)
+{
+    restore_points_deinit(p);
+    p->former_cluster = p->archive.cluster;
+    p->archive.cluster = p->range_count = 0;
+    p->may_fork = false;
+    p->catalog = NULL;
+    p->range = NULL;
+    p->status = (struct catalog_status){0};
+}
+
 /* ---- the catalog ---- */
 
 static bool on_folder(void *ctx, const struct object_entry *entry)
 {
     struct restore_points *p = ctx;
     uint64_t cluster = strtoull(entry->name, NULL, 16);
+    if (cluster == p->former_cluster) return true;
+    if (p->archive.cluster && p->archive.cluster != cluster && p->may_fork) return true;
     if (p->archive.cluster && p->archive.cluster != cluster)
         sim_fail(p->s, SIM_BACKUP, "the cluster writes to the folders %016" PRIx64 " and %s",
                  p->archive.cluster, entry->name);
@@ -64,11 +79,12 @@ void restore_points_load(struct restore_points *p)
     if (catalog_load(&p->archive, &p->catalog, &error) != ARCHIVE_OK)
         return sim_fail(p->s, SIM_BACKUP, "the catalog does not load: %s", error.text);
     p->status = catalog_status(p->catalog);
-    if (p->status.damaged) sim_fail(p->s, SIM_BACKUP, "the catalog has damaged objects");
+    if (p->status.damaged && !p->is_damaged)
+        sim_fail(p->s, SIM_BACKUP, "the catalog has damaged objects");
     struct catalog_range *earlier = p->range;
     uint32_t earlier_count = p->range_count;
     p->range = catalog_ranges(p->catalog, &p->range_count);
-    for (uint32_t i = 0; i < earlier_count; i++) check_kept(p, earlier[i]);
+    for (uint32_t i = 0; i < earlier_count && !p->is_damaged; i++) check_kept(p, earlier[i]);
     mem_free(earlier);
     world_log(p->s->w, p->s->clients_host,
               "archive: indexes %" PRIu64 " to %" PRIu64 ", newest restore point %" PRId64
@@ -85,7 +101,7 @@ void restore_points_verify(struct restore_points *p)
 {
     struct verify_totals totals = {0};
     struct object_error error;
-    if (!p->catalog || p->s->stop) return;
+    if (!p->catalog || p->s->stop || p->is_damaged) return;
     struct verify_hooks hooks = {.problem = on_problem, .ctx = p->s};
     if (archive_verify(p->catalog, &hooks, &totals, &error) != ARCHIVE_OK)
         on_problem(p->s, error.text);
@@ -94,7 +110,7 @@ void restore_points_verify(struct restore_points *p)
 
 /* ---- restores ---- */
 
-static void restore(struct restore_points *p, uint64_t full, int64_t point_ms)
+static void restore(struct restore_points *p, uint64_t full, int64_t point_ms, bool may_fail)
 {
     struct sim *s = p->s;
     struct engine_mem_disk *disk = engine_mem_disk_new();
@@ -104,10 +120,11 @@ static void restore(struct restore_points *p, uint64_t full, int64_t point_ms)
                                      .engine = engine_mem_open(disk),
                                      .batch_bytes = draw(p, 0, 3) ? 0 : 64u << 10};
     struct replay_result result;
-    if (replay_run(&options, &result) && cut_model_matches(s->commit_log, point_ms, options.engine,
-                                                           result.error, sizeof result.error))
+    bool restored = replay_run(&options, &result);
+    if (restored && cut_model_matches(s->commit_log, point_ms, options.engine, result.error,
+                                      sizeof result.error))
         p->on_restored(p->ctx, options.engine, point_ms);
-    else
+    else if (restored || !may_fail)
         sim_fail(s, SIM_BACKUP, "restore point %" PRId64 " from full backup %" PRIu64 ": %s",
                  point_ms, full, result.error);
     SIM_COUNT(s, restores);
@@ -140,6 +157,28 @@ void restore_points_sample(struct restore_points *p, uint32_t count)
     const struct catalog_full *full = p->catalog ? catalog_fulls(p->catalog, &fulls) : NULL;
     for (uint32_t i = 0; fulls && i < count && !p->s->stop; i++) {
         const struct catalog_full *f = &full[draw(p, 0, fulls - 1)];
-        if (f->from_ms <= f->to_ms) restore(p, draw(p, 0, 1) ? f->id : 0, draw_point(p, f));
+        if (f->from_ms <= f->to_ms)
+            restore(p, draw(p, 0, 1) ? f->id : 0, draw_point(p, f), p->is_damaged);
     }
+}
+
+void restore_points_require(struct restore_points *p, int64_t point_ms)
+{
+    restore(p, 0, point_ms, false);
+}
+
+bool restore_points_is_readable(struct restore_points *p, int64_t point_ms)
+{
+    struct plan *plan;
+    struct plan_step step;
+    struct object_error error;
+    enum archive_result result = plan_open(p->catalog, point_ms, 0, &plan, &error);
+    while (result == ARCHIVE_OK && (result = plan_next(plan, &step, &error)) == ARCHIVE_OK) {
+        struct data_reader *reader;
+        result = data_reader_open(&p->archive, &step.object, &reader, &error);
+        data_reader_free(reader);
+        plan_step_deinit(&step);
+    }
+    plan_free(plan);
+    return result == ARCHIVE_END;
 }

@@ -3,6 +3,8 @@
 #include "backup/object_memory.h"
 #include "sim/members.h"
 
+#include <inttypes.h>
+
 struct connection {
     struct object_store base; /* must be the first field */
     struct object_store *inner;
@@ -126,6 +128,62 @@ void faulty_store_heal(struct faulty_store *f)
 {
     f->healed = true;
     end_faults(f);
+}
+
+/* ---- lasting faults ---- */
+
+struct victim {
+    struct faulty_store *f;
+    uint64_t seen, odds_max;
+    char name[OBJECT_NAME_MAX];
+};
+
+/* Reservoir sampling. With a low odds_max it prefers the newest objects. */
+static bool consider(void *ctx, const struct object_entry *entry)
+{
+    struct victim *v = ctx;
+    if (v->seen < v->odds_max) v->seen++;
+    if (draw(v->f, 1, v->seen) == 1) snprintf(v->name, sizeof v->name, "%s", entry->name);
+    return true;
+}
+
+bool faulty_store_damage(struct faulty_store *f, uint64_t cluster)
+{
+    static const char *const folders[] = {"data", "data", "data", "index", "index", "checkpoint"};
+    static const char *const verbs[] = {"loses", "truncates", "alters"};
+    char prefix[OBJECT_NAME_MAX];
+    struct object_error error;
+    struct buf data = {0};
+    struct victim v = {.f = f, .odds_max = draw(f, 0, 1) ? 4 : UINT64_MAX};
+    snprintf(prefix, sizeof prefix, "%016" PRIx64 "/%s/", cluster, folders[draw(f, 0, 5)]);
+    struct object_listing listing = {.prefix = prefix, .each = consider, .ctx = &v};
+    if (object_store_list(f->reliable, &listing, &error) != OBJECT_DONE || !v.seen) return false;
+    enum object_status status = object_store_get(f->reliable, v.name, SIZE_MAX, &data, &error);
+    ASSERT(status == OBJECT_DONE);
+    uint64_t kind = data.size ? draw(f, 0, 2) : 0;
+    if (kind == 1) data.size = draw(f, 0, data.size - 1);
+    if (kind == 2) data.data[draw(f, 0, data.size - 1)] ^= (uint8_t)draw(f, 1, 255);
+    status = kind ? object_store_put(f->reliable, v.name, buf_bytes(&data), &error)
+                  : object_store_delete(f->reliable, v.name, &error);
+    ASSERT(status == OBJECT_DONE);
+    buf_deinit(&data);
+    world_log(f->s->w, f->s->clients_host, "store: %s %s", verbs[kind], v.name);
+    SIM_COUNT(f->s, store_damage);
+    return true;
+}
+
+uint64_t faulty_store_intrude(struct faulty_store *f, const struct archive *archive)
+{
+    struct catalog *catalog;
+    struct object_error error;
+    uint64_t index = 0;
+    if (catalog_load(archive, &catalog, &error) == ARCHIVE_OK &&
+        catalog_claim(catalog, prng_u64(&f->random) | 1, 0, &error) == ARCHIVE_OK)
+        index = catalog_status(catalog).last_index;
+    catalog_free(catalog);
+    world_log(f->s->w, f->s->clients_host, "store: another writer claims index %" PRIu64, index);
+    SIM_COUNT(f->s, store_intruder);
+    return index;
 }
 
 /* ---- setup ---- */

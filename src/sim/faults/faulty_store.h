@@ -1,11 +1,12 @@
 /* The object store of a simulated cluster, with a schedule of faults. Each node has its own
  * connection to one bucket in memory (backup/object_memory.h). In the fault phase, the store
  * becomes unreachable, slow or unreliable for one node or for all: calls fail, replies are lost,
- * and puts and deletes take effect after they have failed. */
+ * and puts and deletes take effect after they have failed. On request, it also loses and alters
+ * objects, and a second writer claims the archive. */
 #ifndef SYNOD_SIM_FAULTS_FAULTY_STORE_H
 #define SYNOD_SIM_FAULTS_FAULTY_STORE_H
 
-#include "backup/object_store.h"
+#include "backup/catalog.h"
 
 struct sim;
 struct faulty_store;
@@ -16,6 +17,11 @@ struct faulty_store *faulty_store_new(struct sim *s, uint64_t seed);
 void faulty_store_free(struct faulty_store *f);
 /* Returns a connection without faults, for the checker. It is borrowed. */
 struct object_store *faulty_store_reliable(struct faulty_store *f);
+/* Deletes, truncates or alters one object of the archive. Returns false if it has found none. */
+bool faulty_store_damage(struct faulty_store *f, uint64_t cluster);
+/* Claims the archive, as a copy of the cluster's disks does if it starts first. Returns the number
+ * of the claim's index, or 0 if the claim has failed. */
+uint64_t faulty_store_intrude(struct faulty_store *f, const struct archive *archive);
 /* Ends all faults of the store for the rest of the run. */
 void faulty_store_heal(struct faulty_store *f);
 

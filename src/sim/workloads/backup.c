@@ -18,6 +18,7 @@
 #define POLL_INTERVAL (400 * MILLISECOND)
 /* The backup-point-interval-ms for the end of a run, longer than any heartbeat interval. */
 #define QUIET_INTERVAL_MS 1000
+#define ALERT_BOUND       (30 * SECOND) /* see W6 */
 
 struct increment {
     int64_t sent_ms; /* the true time */
@@ -47,6 +48,11 @@ struct backup_workload {
     uint64_t point_interval_ms;
     uint64_t inspect_at;
     int64_t required_ms; /* the restore point that W4 requires */
+    uint32_t damages_left;
+    bool wants_intruder;
+    bool is_repaired;          /* the reported restore point was readable at the last look */
+    uint64_t intruder_index;   /* its claim, until the cluster has forked */
+    uint64_t unreadable_since; /* of the reported restore point; 0 if it is readable */
 };
 
 static uint64_t draw(struct backup_workload *b, uint64_t min, uint64_t max)
@@ -189,7 +195,8 @@ static void check_gaps(struct backup_workload *b)
 {
     const struct catalog_status *status = &b->points.status;
     note_disk_losses(b);
-    if (status->gaps > b->gaps && !b->small_log_limit && !b->released_for_space && !b->has_lost_log)
+    if (status->gaps > b->gaps && !b->small_log_limit && !b->released_for_space &&
+        !b->has_lost_log && !b->points.is_damaged)
         sim_fail(b->pool.s, SIM_BACKUP,
                  "the archive has a new gap, although the log was within its limit and no node "
                  "lost entries that the archive lacked");
@@ -197,12 +204,56 @@ static void check_gaps(struct backup_workload *b)
     if (status->restorable_ms > b->lost_until_ms) b->has_lost_log = false;
 }
 
-static void check_status(struct sim *s, const struct member *m, int64_t restorable_ms)
+static void check_status(struct backup_workload *b, const struct member *m)
 {
-    if (m->state != MEMBER_UP || backup_status(m->node)->point_ms <= restorable_ms) return;
-    sim_fail(s, SIM_BACKUP,
-             "node %u reports the restore point %" PRId64 ", but the archive ends at %" PRId64,
-             m->host + 1, backup_status(m->node)->point_ms, restorable_ms);
+    struct sim *s = b->pool.s;
+    if (m->state != MEMBER_UP) return;
+    const struct backup_status *status = backup_status(m->node);
+    if (status->cluster != b->points.archive.cluster) return;
+    if (status->fenced && !b->intruder_index && s->faults_ended && status->coordinator)
+        sim_fail(s, SIM_BACKUP, "node %u reports another writer, but there is none", m->host + 1);
+    if (b->points.is_damaged) {
+        s->result->cover.backup_repairs |= status->damages > 0;
+        return;
+    }
+    if (status->damages)
+        sim_fail(s, SIM_BACKUP, "node %u reports damage to an intact archive: %s", m->host + 1,
+                 status->error);
+    if (status->point_ms > b->points.status.restorable_ms)
+        sim_fail(s, SIM_BACKUP,
+                 "node %u reports the restore point %" PRId64 ", but the archive ends at %" PRId64,
+                 m->host + 1, status->point_ms, b->points.status.restorable_ms);
+}
+
+/* Returns the newest restore point that a node reports without an alert, or 0. */
+static int64_t reported_point(const struct backup_workload *b)
+{
+    const struct sim *s = b->pool.s;
+    int64_t point_ms = 0;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        if (s->member[i].state != MEMBER_UP) continue;
+        const struct backup_status *status = backup_status(s->member[i].node);
+        if (status->state != BACKUP_FAILING && status->point_ms > point_ms)
+            point_ms = status->point_ms;
+    }
+    return point_ms;
+}
+
+static void check_alert(struct backup_workload *b)
+{
+    struct sim *s = b->pool.s;
+    int64_t point_ms = reported_point(b);
+    uint64_t now = world_now(s->w);
+    b->is_repaired = point_ms && restore_points_is_readable(&b->points, point_ms);
+    if (!point_ms || b->is_repaired)
+        b->unreadable_since = 0;
+    else if (!b->unreadable_since)
+        b->unreadable_since = now;
+    else if (now > b->unreadable_since + ALERT_BOUND)
+        sim_fail(s, SIM_BACKUP,
+                 "the reported restore point %" PRId64
+                 " is unreadable, and no alert has fired for %u s",
+                 point_ms, (unsigned)(ALERT_BOUND / SECOND));
 }
 
 static void note_released_log(struct backup_workload *b, const struct node *n)
@@ -215,10 +266,15 @@ static void load(struct backup_workload *b)
     struct sim *s = b->pool.s;
     restore_points_load(&b->points);
     for (uint32_t i = 0; i < s->nodes; i++) {
-        check_status(s, &s->member[i], b->points.status.restorable_ms);
+        check_status(b, &s->member[i]);
         if (s->member[i].node) note_released_log(b, s->member[i].node);
     }
     check_gaps(b);
+    if (b->points.is_damaged && s->faults_ended && !s->stop) check_alert(b);
+    if (b->intruder_index && b->points.status.last_index != b->intruder_index)
+        sim_fail(s, SIM_BACKUP,
+                 "the cluster has written index %" PRIu64 " after another writer's claim",
+                 b->points.status.last_index);
 }
 
 /* A former replica's log is durable only once the replica's removal is complete. */
@@ -232,14 +288,50 @@ void backup_workload_on_exit(struct backup_workload *b, const struct node *n)
 
 /* ---- the schedule ---- */
 
+static void inject_lasting_fault(struct backup_workload *b)
+{
+    const struct node *n = members_newest_map(b->pool.s);
+    if (!b->points.status.restorable_ms || b->pool.s->faults_ended || draw(b, 0, 7)) return;
+    if (b->damages_left && faulty_store_damage(b->store, b->points.archive.cluster)) {
+        b->damages_left--;
+        b->points.is_damaged = true;
+    }
+    /* A cluster that has recorded no writer yet accepts any. */
+    if (b->wants_intruder && n && n->ring.custody.writer[0]) {
+        b->wants_intruder = false;
+        b->intruder_index = faulty_store_intrude(b->store, &b->points.archive);
+        b->points.may_fork = true;
+    }
+}
+
+/* Plays the operator, who forks the backup on a node that reports the other writer. */
+static void answer_intruder(struct backup_workload *b)
+{
+    struct sim *s = b->pool.s;
+    const struct node *newest = members_newest_map(s);
+    uint64_t cluster = b->points.archive.cluster;
+    if (newest && newest->ring.backup_id && newest->ring.backup_id != cluster) {
+        restore_points_follow_fork(&b->points);
+        b->intruder_index = b->gaps = 0;
+        SIM_COUNT(s, backup_forks);
+        return;
+    }
+    load(b);
+    const struct member *m = &s->member[draw(b, 0, s->nodes - 1)];
+    if (m->state == MEMBER_UP && backup_status(m->node)->fenced) backup_request_fork(m->node);
+}
+
 static void poll_archive(void *ctx)
 {
     struct backup_workload *b = ctx;
     struct sim *s = b->pool.s;
     uint64_t now = world_now(s->w);
     note_disk_losses(b);
+    inject_lasting_fault(b);
+    if (b->intruder_index) answer_intruder(b);
     bool inspects = now >= b->inspect_at;
-    if (inspects || b->points.status.restorable_ms < b->required_ms) load(b);
+    bool watches = b->points.is_damaged && s->faults_ended && draw(b, 0, 3) == 0;
+    if (inspects || watches || b->points.status.restorable_ms < b->required_ms) load(b);
     if (inspects) {
         restore_points_sample(&b->points, 2);
         b->inspect_at = now + draw(b, 2000, s->faults_ended ? 30000 : 6000) * MILLISECOND;
@@ -271,6 +363,7 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     add_setting(b, "backup-point-interval-ms", b->point_interval_ms);
     add_setting(b, "backup-full-interval-seconds", full_interval_s[draw(b, 0, 3)]);
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
+    add_setting(b, "backup-check-rate", b->damages_left ? 64u << 20 : 1u << 20);
     if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
     for (uint32_t i = 0; i < s->nodes; i++)
         s->member[i].config.startup_settings = buf_bytes(&b->settings);
@@ -295,6 +388,9 @@ struct backup_workload *backup_workload_new(struct sim *s)
                                         .ctx = b};
     prng_init(&b->points.random, draw(b, 0, UINT32_MAX));
     b->points.archive.keys = sim_master_keys(SIM_MASTER_KEYS_MAX, &b->points.random);
+    uint64_t lasting_fault = s->fault_free ? UINT64_MAX : draw(b, 0, 5);
+    b->damages_left = lasting_fault < 2 ? (uint32_t)lasting_fault + 1 : 0;
+    b->wants_intruder = lasting_fault == 2;
     configure_members(b, s);
     s->commit_log->keeps_entries = true;
     world_after(s->w, POLL_INTERVAL, poll_archive, b);
@@ -326,7 +422,13 @@ void backup_workload_require_progress(struct backup_workload *b)
 
 bool backup_workload_made_progress(const struct backup_workload *b, char *missing, size_t size)
 {
-    if (!b || b->points.status.restorable_ms >= b->required_ms) return true;
+    if (!b) return true;
+    if (b->intruder_index || (b->quiet && b->points.is_damaged && !b->is_repaired)) {
+        snprintf(missing, size, "the backup has not recovered from %s",
+                 b->intruder_index ? "another writer" : "damage");
+        return false;
+    }
+    if (b->points.status.restorable_ms >= b->required_ms) return true;
     const struct catalog_status *status = &b->points.status;
     const struct node *n = members_newest_map(b->pool.s);
     snprintf(missing, size,
@@ -349,4 +451,5 @@ void backup_workload_check_archive(struct backup_workload *b)
     load(b);
     restore_points_verify(&b->points);
     restore_points_sample(&b->points, 4);
+    if (b->is_repaired) restore_points_require(&b->points, reported_point(b));
 }

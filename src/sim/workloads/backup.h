@@ -10,9 +10,16 @@
  * W3. The archive has no gap, unless the log limit is small, a disk has lost data, a nearly full
  *     disk needed the log's space (docs/internals/backup.md), or a node has exited while it was
  *     removing a replica that was moved or merged away. A loss of data or of a replica's log
- * excuses no further gap once the archive has a restore point after it. W4. Without faults, every
- * entry soon has a restore point. With a small log limit, this is required only after the clients
- * have stopped. W5. No node reports a newer restore point than the archive has. */
+ *     excuses no further gap once the archive has a restore point after it.
+ * W4. Without faults, every entry soon has a restore point. With a small log limit, this is
+ *     required only after the clients have stopped.
+ * W5. No node reports a newer restore point than the archive has, unless the store has damaged it.
+ * W6. In a third of the runs, the store loses or alters objects. Once the other faults have ended,
+ *     the newest restore point that any node reports without an alert is unreadable for at most
+ *     30 s. Without damage, no check fails.
+ * W7. In a sixth of the runs, a second writer claims the archive. The cluster then adds no index,
+ *     and reports the writer. The operator forks the backup, and W4 applies to the new archive.
+ *     Without a second writer, no node reports one once the faults have ended. */
 #ifndef SYNOD_SIM_WORKLOADS_BACKUP_H
 #define SYNOD_SIM_WORKLOADS_BACKUP_H
 
