@@ -85,6 +85,16 @@ def directives_for_addresses_users_and_files_take_effect(env):
 
 
 @scenario(backends=("epoll",))
+def acl_users_defines_several_users_and_refuses_an_empty_password(env):
+    port, users = free_ports(1), "user default on nopass ~* +@all -@admin\nuser admin on ~* +@all >"
+    done = subprocess.run([env.synod, "server", "--acl-users", users], capture_output=True, text=True, timeout=60, check=False)
+    expect(done.returncode == 2 and "empty password" in done.stderr, done.stderr)
+    _, k = start(env, port, "--dir", env.dir, "--acl-users", users + "sesame")
+    expect(k.do("CONFIG", "SET", "timeout", 5).startswith("NOPERM"))
+    expect(k.do("AUTH", "admin", "sesame") == b"OK" and k.do("CONFIG", "SET", "timeout", 5) == b"OK")
+
+
+@scenario(backends=("epoll",))
 def a_new_node_does_not_hide_the_data_of_redis(env):
     conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\nbind 127.0.0.1\nport {free_ports(1)}\ndbfilename old.rdb\n")
     for name in ("old.rdb", "appendonly.aof"):

@@ -1,6 +1,7 @@
 #include "cli/server/redis_conf.h"
 #include "cli/server/addresses.h"
 #include "node/core/setting_table.h"
+#include "redis/acl/users.h"
 #include "ring/parameters.h"
 
 #include <limits.h>
@@ -40,6 +41,9 @@ void redis_conf_options(struct redis_conf *r, struct buf *table)
         {"pidfile", OPTION_TEXT, &o->pid_file, .value = "FILE", .may_be_empty = true,
          .help = "Write the process id to this file, and remove it at a clean stop. Default: "
                  "none."},
+        {"acl-users", OPTION_TEXT, .value = "TEXT",
+         .help = "The text of an ACL file, instead of --aclfile. It is meant for the environment "
+                 "of a container, because ps shows the command line. Default: none."},
         {"enable-debug-command", OPTION_CHOICE, &r->debug_command, .choices = debug_choices,
          .value = "yes|no|local",
          .help = "Whether clients may run DEBUG. With local, only those on loopback or the Unix "
@@ -149,6 +153,18 @@ static int apply_setting(struct redis_conf *r, const struct directive *d,
     return status;
 }
 
+/* A template leaves a bare ">" if its variable is unset, and anyone could then log in. */
+static int add_user_lines(struct redis_conf *r, const struct directive *d)
+{
+    struct bytes rest = bytes_str(d->value ? d->value : ""), word;
+    while (user_next_word(&rest, &word))
+        if (bytes_equal(word, BYTES(">")))
+            return cli_usage(r->command, "%s has an empty password; set one, or write nopass",
+                             d->label);
+    if (d->value) buf_printf(&r->users, "%s\n", d->value);
+    return EXIT_DONE;
+}
+
 static int add_user(struct redis_conf *r, const struct directive *d)
 {
     if (!d->value) return cli_usage(r->command, "%s needs a name and ACL rules", d->label);
@@ -228,6 +244,7 @@ int redis_conf_apply(void *redis_conf, const struct directive *d)
     /* With one word, synod's own --user names an account of the operating system. */
     if (is(d, "user") && (d->source == DIRECTIVE_REDIS_FILE || (d->value && strchr(d->value, ' '))))
         return add_user(r, d);
+    if (is(d, "acl-users")) return add_user_lines(r, d);
     if (is(d, "log-format") && (has_value(d, "legacy") || has_value(d, "logfmt")))
         return ignore(r, d);
     if (is(d, "availability-zone"))
@@ -349,8 +366,9 @@ static void finish_warning(struct redis_conf *r)
 int redis_conf_finish(struct redis_conf *r)
 {
     if (r->users.size && r->o->users_file)
-        return cli_usage(r->command, "`user` directives cannot be combined with aclfile; move "
-                                     "them into that file");
+        return cli_usage(r->command,
+                         "`user` directives and acl-users cannot be combined with aclfile; move "
+                         "them into that file");
     if (r->users.size) r->o->redis.users = options_text_keep(r->text, buf_bytes(&r->users));
     finish_paths(r);
     int status = finish_addresses(r);
