@@ -17,9 +17,15 @@ x-node: &node
 x-environment: &environment
   SYNOD_SEEDS: node1:16379,node2:16379,node3:16379
   SYNOD_SECRET_FILE: /secret/peer
-  SYNOD_REQUIREPASS: &password ${SYNOD_PASSWORD:?set SYNOD_PASSWORD to the password for clients}
+  SYNOD_REQUIREPASS: ${SYNOD_PASSWORD:?set SYNOD_PASSWORD to the password for applications}
+  # The cluster's first users; `default` gets the password above. After a change, run ACL LOAD.
+  SYNOD_ACL_USERS: |
+    user default on nopass ~* &* +@all -@admin -flushall -flushdb -swapdb +config|get
+    user admin on ~* &* +@all >${SYNOD_ADMIN_PASSWORD:?set SYNOD_ADMIN_PASSWORD to the password for administrators}
+    user metrics on +info >${SYNOD_METRICS_PASSWORD:?set SYNOD_METRICS_PASSWORD to the password for Prometheus}
   # For commands such as `docker compose exec node1 synod status`.
-  SYNOD_PASSWORD: *password
+  SYNOD_USER: admin
+  SYNOD_PASSWORD: ${SYNOD_ADMIN_PASSWORD}
   # Clients on the host cannot resolve the nodes' names.
   SYNOD_NO_CLIENT_HANDOFF: "yes"
   # The default, half of the machine's memory, is too much for three nodes on one machine.

@@ -74,7 +74,9 @@ jobs:
       - name: Start the Compose file
         run: |
           SYNOD_PASSWORD=$(openssl rand -hex 24)
-          export SYNOD_PASSWORD
+          SYNOD_ADMIN_PASSWORD=$(openssl rand -hex 24)
+          SYNOD_METRICS_PASSWORD=$(openssl rand -hex 24)
+          export SYNOD_PASSWORD SYNOD_ADMIN_PASSWORD SYNOD_METRICS_PASSWORD
           docker compose -f deploy/compose.yaml up --wait --wait-timeout 120 node1 node2 node3
           docker compose -f deploy/compose.yaml exec -T node1 synod status
       - uses: actions/upload-artifact@v4

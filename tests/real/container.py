@@ -122,10 +122,12 @@ class Container:
 
 def create_containers(image):
     compose = ["docker-compose", "-f", TOP / "deploy/compose.yaml", "config", "--format", "json"]
-    unset = subprocess.run(compose, env=os.environ | {"SYNOD_PASSWORD": ""}, capture_output=True)
-    assert unset.returncode and b"set SYNOD_PASSWORD" in unset.stderr
-    services = json.loads(run(*compose, env=os.environ | {"SYNOD_PASSWORD": PASSWORD}))["services"]
-    print("ok the Compose file is valid, and requires a password")
+    passwords = {"SYNOD_PASSWORD": PASSWORD, "SYNOD_ADMIN_PASSWORD": "for-admin", "SYNOD_METRICS_PASSWORD": "for-metrics"}
+    for name in passwords:
+        unset = subprocess.run(compose, env=os.environ | passwords | {name: ""}, capture_output=True)
+        assert unset.returncode and f"set {name}".encode() in unset.stderr
+    services = json.loads(run(*compose, env=os.environ | passwords))["services"]
+    print("ok the Compose file is valid, and requires three passwords")
     run("ip", "-batch", "-",
         input="link add name lan up type bridge\naddress add 10.0.0.254/24 dev lan\n")
     addresses = {name: f"10.0.0.{i}" for i, name in enumerate(services, 1)}
@@ -151,7 +153,9 @@ def test_cluster(secret, nodes):
     up(secret, nodes)
     wait_until("all are up", first.sees_three_nodes)
     assert "NOAUTH" in first.redis("GET", "key", password=None)
-    print("ok three nodes become healthy, and require the password")
+    assert "NOPERM" in first.redis("CONFIG", "SET", "timeout", "1") and "NOPERM" in first.redis("FLUSHALL")
+    assert "NOPERM" in first.redis("--user", "metrics", "GET", "key", password="for-metrics")
+    print("ok three nodes become healthy, and give each password only its own rights")
 
     first.redis(input="".join(f"HSET pkg:{i} Depends libc6\n" for i in range(300)))
     job = (TOP / "examples/jobs/top_dependencies.lua").read_text()

@@ -24,7 +24,7 @@ NAMESPACE = "payments-production-europe"
 NAME = "customer-orders-synod"  # with the namespace, a pod's name has 99 bytes
 DOMAIN = f"{NAME}-headless.{NAMESPACE}.svc.cluster.local"
 VALUES = {"minReadySeconds": 1, "hooks": {"waitSeconds": 180}, "serviceMonitor": {"enabled": True},
-          "console": {"hosts": ["console.example"]},
+          "console": {"hosts": ["console.example"]}, "networkPolicy": {"clients": [{"podSelector": {"matchLabels": {"app": "shop"}}}]},
           "config": {"slowlog-log-slower-than": 2000000, "wal-segment-size": "8mb", "groups": 6}}
 
 # The Prometheus Operator's resource type, without its schema.
@@ -152,8 +152,37 @@ def check_service_monitor(r):
     expect(status == 200 and b"synod_" in body, url, status, body[:200])
 
 
+def check_users(r):
+    secret = r.pod(0).data("secrets", NAME + "-auth")
+    with r.conn() as c:
+        for command in (["CONFIG", "SET", "timeout", 0], ["FLUSHALL"], ["SYNOD", "BACKUP", "CREATE"], ["ACL", "SETUSER", "default", "+@all"]):
+            expect(c.do(*command).startswith("NOPERM"), "an application may run", command)
+        expect(c.do("AUTH", "admin", r.password).startswith("WRONGPASS"))
+        expect(c.do("AUTH", "metrics", secret["metrics-password"]) == b"OK" and c.do("GET", "key").startswith("NOPERM"))
+        expect(c.do("AUTH", "admin", secret["admin-password"]) == b"OK" and c.do("ACL", "LOAD") == b"OK")
+    with Conn((r.pod(0).ip, 6379), 15, r.tls) as c:
+        expect(c.do("GET", "key").startswith("NOAUTH"))
+
+
+def check_network_policy(r):
+    """Evaluates the policy's selectors, because the simulated network does not enforce it."""
+    policy = api(f"/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/networkpolicies/{NAME}")["spec"]
+    server = r.pod(0).meta["labels"]
+
+    def open_ports(labels):
+        return {port["port"] for rule in policy["ingress"] for port in rule["ports"]
+                if "from" not in rule or any(f["podSelector"]["matchLabels"].items() <= labels.items() for f in rule["from"])}
+
+    expect(policy["podSelector"]["matchLabels"].items() <= server.items(), policy)
+    for labels, ports in ((server, {6379, 7379, 16379}), (server | {"app.kubernetes.io/component": "hook"}, {6379, 7379}),
+                          ({"app": "shop"}, {6379, 7379}), ({"app": "other"}, {7379})):
+        expect(open_ports(labels) == ports, labels, "can reach", open_ports(labels))
+
+
 def check_installation(r):
     check_service_monitor(r)
+    check_users(r)
+    check_network_policy(r)
     expect(len({n["zone"] for n in r.members()}) == 3, "the nodes do not know their zones:", r.members())
     for host, status in ((f"{NAME}.{NAMESPACE}.svc", 200), ("console.example", 200), ("other.example", 403)):
         expect(r.get(0, "/", {"Host": host})[0] == status, "the console's reply for", host, "is not", status)

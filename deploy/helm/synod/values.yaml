@@ -22,9 +22,20 @@ bootstrap: true
 config: {}
 
 auth:
-  # A Secret with the keys `password` (for clients) and `peer-secret` (for nodes; 16 to 1024 bytes).
-  # If this is empty, the chart generates one and keeps it after `helm uninstall`.
+  # A Secret with the keys `password` (for applications), `admin-password`, `metrics-password` and
+  # `peer-secret` (for nodes; 16 to 1024 bytes). Use no blanks in the two ACL passwords. If this is
+  # empty, the chart generates one and keeps it after `helm uninstall`.
   existingSecret: ""
+  # The ACL rules of the applications' user `default`. After a change, run ACL LOAD as `admin`.
+  # If this is empty: ~* &* +@all -@admin -flushall -flushdb -swapdb +config|get
+  applicationRules: ""
+
+# Only the cluster's own pods can reach the peer port. The lists restrict the other ports too. Their
+# entries are those of `from` in a NetworkPolicy; an empty list admits every source.
+networkPolicy:
+  enabled: true
+  clients: []  # port 6379, such as [{podSelector: {matchLabels: {app: shop}}}]
+  http: []  # port 7379: Prometheus and the console
 
 tls:
   # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. If set, all ports require TLS. The

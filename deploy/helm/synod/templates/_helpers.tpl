@@ -74,17 +74,21 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/* The variables of synod's administrative commands, in hooks and in `kubectl exec`. */}}
-{{- define "synod.clientEnv" -}}
+{{/* The login of synod's administrative commands, in hooks and in `kubectl exec`. */}}
+{{- define "synod.adminEnv" -}}
+- name: SYNOD_USER
+  value: admin
 - name: SYNOD_PASSWORD
   valueFrom:
-    secretKeyRef:
-      name: {{ include "synod.authSecret" . }}
-      key: password
-{{- if .Values.tls.existingSecret }}
-- name: SYNOD_CACERT
-  value: /etc/synod/tls/ca.crt
+    secretKeyRef: {name: {{ include "synod.authSecret" . }}, key: admin-password}
 {{- end }}
+
+{{/* The cluster's first users. `default` gets its password from SYNOD_REQUIREPASS, so that the
+Secret alone decides it. */}}
+{{- define "synod.users" -}}
+user default on nopass {{ .Values.auth.applicationRules | default "~* &* +@all -@admin -flushall -flushdb -swapdb +config|get" }}
+user admin on ~* &* +@all >$(SYNOD_PASSWORD)
+user metrics on +info >$(METRICS_PASSWORD)
 {{- end }}
 
 {{/* The mounts that the server and the restore share. */}}
@@ -123,7 +127,7 @@ make private, because root owns the volume. */}}
 {{- $_ := set $options "encryption-key-file" "/etc/synod/encryption/master.key" }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
-{{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "port" "bind" "join" "initial-cluster" "initial-size" "witness")) }}
+{{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "acl-users" "aclfile" "port" "bind" "join" "initial-cluster" "initial-size" "witness")) }}
 {{- fail (printf "config.%s conflicts with the options that the chart sets; remove it" $key) }}
 {{- end }}
 {{- if kindIs "bool" $value }}{{ $value = ternary "yes" "no" $value }}{{ end }}
@@ -167,10 +171,15 @@ spec:
           {{- include "synod.container" $root | nindent 10 }}
           args: {{ toJson (rest .) }}
           env:
-            {{- include "synod.clientEnv" $root | nindent 12 }}
+            {{- /* Health checks need no login, so they also work before an upgrade adds `admin`. */}}
+            {{- if ne (index . 1) "health" }}
+            {{- include "synod.adminEnv" $root | nindent 12 }}
+            {{- end }}
             - name: SYNOD_HTTP
               value: {{ include "synod.firstPod" $root }}:7379
             {{- if $root.Values.tls.existingSecret }}
+            - name: SYNOD_CACERT
+              value: /etc/synod/tls/ca.crt
             - name: SYNOD_TLS_ONLY
               value: "yes"
           volumeMounts:

@@ -6,7 +6,7 @@ metadata:
   name: {{ include "synod.name" . }}-metrics
   labels: {{- include "synod.labels" . | nindent 4 }}
 data:
-  username: {{ b64enc "default" }}
+  username: {{ b64enc "metrics" }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -25,7 +25,7 @@ spec:
       interval: {{ .Values.serviceMonitor.interval }}
       basicAuth:
         username: {name: {{ include "synod.name" . }}-metrics, key: username}
-        password: {name: {{ include "synod.authSecret" . }}, key: password}
+        password: {name: {{ include "synod.authSecret" . }}, key: metrics-password}
       {{- with .Values.tls.existingSecret }}
       scheme: https
       tlsConfig:

@@ -87,7 +87,16 @@ spec:
             - name: SYNOD_REQUIREPASS
               valueFrom:
                 secretKeyRef: {name: {{ include "synod.authSecret" . }}, key: password}
-            {{- include "synod.clientEnv" . | nindent 12 }}
+            {{- include "synod.adminEnv" . | nindent 12 }}
+            - name: METRICS_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ include "synod.authSecret" . }}, key: metrics-password}
+            - name: SYNOD_ACL_USERS
+              value: {{ include "synod.users" . | quote }}
+            {{- if .Values.tls.existingSecret }}
+            - name: SYNOD_CACERT
+              value: /etc/synod/tls/ca.crt
+            {{- end }}
           ports:
             - {name: client, containerPort: 6379}
             - {name: peer, containerPort: 16379}
