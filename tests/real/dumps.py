@@ -150,24 +150,23 @@ def a_large_key_is_imported_whole_or_not_at_all(env):
     path = write_dump(f"{env.dir}/large.rdb", ("queue", "list", items))
 
     def interrupt(action):
-        """Calls `action` with the stopped importer and its temporary key, unless it was too fast."""
+        """Calls `action` with the importer, which is stopped once it has written something."""
         p = subprocess.Popen(command_line(c, "import", path), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
-            while p.poll() is None and not c.execute("KEYS", "synod-import:*"):
+            while p.poll() is None and not c.execute("DBSIZE"):
                 pass
             p.send_signal(signal.SIGSTOP)
-            for name in c.execute("KEYS", "synod-import:*"):
-                action(p, name)
+            action(p)
             p.send_signal(signal.SIGCONT)
             return p.wait(60)
         finally:
             p.kill()
 
-    status = interrupt(lambda p, name: c.execute("DEL", name))
+    status = interrupt(lambda p: [c.execute("DEL", name) for name in c.execute("KEYS", "synod-import:*")])
     expect((status, c.execute("LLEN", "queue")) in ((1, 0), (0, len(items))), "the loss of the temporary key went unnoticed")
     expect(not c.execute("KEYS", "synod-import:*"), "a rejected key left its temporary key behind")
     c.execute("DEL", "queue")
-    interrupt(lambda p, name: p.kill())
+    interrupt(lambda p: p.kill())
     expect(c.execute("LLEN", "queue") in (0, len(items)), "a killed import left part of a key")
     expect(all(c.execute("TTL", name) != -1 for name in c.execute("KEYS", "synod-import:*")), "a temporary key never expires")
     synod(c, "import", path)
