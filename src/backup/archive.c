@@ -8,6 +8,7 @@
 #include <openssl/evp.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <time.h>
 
 #define NUMBER_DIGITS   16
 #define PIECE_BYTES_MIN 7
@@ -31,6 +32,15 @@ void archive_sha256(struct bytes data, uint8_t out[ARCHIVE_SHA256_BYTES])
 {
     int done = EVP_Digest(data.data, data.size, out, NULL, EVP_sha256(), NULL);
     ASSERT(done == 1);
+}
+
+const char *archive_time_text(int64_t ms, char text[ARCHIVE_TIME_MAX])
+{
+    struct tm utc = {0};
+    gmtime_r(&(time_t){ms / 1000}, &utc);
+    size_t size = strftime(text, ARCHIVE_TIME_MAX, "%Y-%m-%dT%H:%M:%S", &utc);
+    snprintf(text + size, ARCHIVE_TIME_MAX - size, ".%03dZ", (int)(ms % 1000));
+    return text;
 }
 
 /* ---- names ---- */

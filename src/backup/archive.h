@@ -24,7 +24,13 @@ struct master_keys;
 struct archive {
     struct object_store *store;
     uint64_t cluster;         /* names the folder, as 16 hexadecimal digits */
-    struct master_keys *keys; /* NULL if there are none; only data objects need them */
+    struct master_keys *keys; /* NULL if there are none */
+    /* The id of the master key with which a writer signs. If it is 0, a writer signs as the last
+     * index was signed, or not at all. Signatures need cluster version 7. */
+    uint64_t signing_key;
+    /* With `keys`, plans and verification reject an unsigned index unless it precedes the signed
+     * ones and describes nothing after this Unix time. */
+    int64_t trusted_until_ms;
 };
 
 /* Every result except ARCHIVE_OK and ARCHIVE_END comes with a message in a struct object_error. */

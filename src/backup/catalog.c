@@ -27,7 +27,9 @@ struct catalog {
     uint64_t owner;             /* of this catalog's last claim */
     uint64_t checkpoint;        /* the newest one, even if it is damaged */
     struct archive_floor floor; /* of the newest intact checkpoint */
+    uint64_t checkpoint_key;    /* the master key that signed it, or 0 */
     uint64_t damaged;
+    uint64_t lost_index; /* the newest one that the load skipped, or 0 */
 };
 
 /* ---- loading ---- */
@@ -70,6 +72,7 @@ static enum archive_result load_checkpoint(struct catalog *c, struct object_erro
         c->damaged++;
     }
     c->floor = c->summary.floor;
+    c->checkpoint_key = c->summary.signature.key;
     return ARCHIVE_OK;
 }
 
@@ -81,8 +84,14 @@ static enum archive_result read_forward(const struct archive *a, struct summary 
         struct index x;
         enum archive_result result = index_read(a, s->last_index + 1, &x, error);
         if (result != ARCHIVE_OK) return result;
-        summary_apply(s, &x);
+        bool forged = s->signature.since && !x.signature.since && !MUTANT(backup_applies_unsigned);
+        if (!forged) summary_apply(s, &x);
         index_deinit(&x);
+        if (forged) {
+            char name[OBJECT_NAME_MAX];
+            archive_name(a->cluster, FOLDER_INDEX, x.number, name);
+            return archive_damaged(error, name, UNSIGNED_TEXT);
+        }
     }
 }
 
@@ -106,6 +115,7 @@ static enum archive_result load_indexes(struct catalog *c, struct object_error *
         if (result == ARCHIVE_DAMAGED || listed >= unread) {
             c->damaged++;
             summary_skip_to(s, listed > unread ? listed - 1 : unread);
+            c->lost_index = s->last_index;
             continue;
         }
         listed = 0;
@@ -113,7 +123,10 @@ static enum archive_result load_indexes(struct catalog *c, struct object_error *
         if (result != ARCHIVE_OK) return result;
         if (listed == 0) break;
     }
-    if (s->last_index < c->checkpoint) summary_skip_to(s, c->checkpoint);
+    if (s->last_index < c->checkpoint) {
+        summary_skip_to(s, c->checkpoint);
+        c->lost_index = c->checkpoint;
+    }
     return ARCHIVE_OK;
 }
 
@@ -186,6 +199,8 @@ struct catalog_status catalog_status(const struct catalog *c)
         .needs_full = summary_needs_full(s),
         .gaps = s->gaps,
         .damaged = c->damaged,
+        .signed_since = s->signature.since,
+        .needs_signed_full = s->full_count && s->fulls[s->full_count - 1].id < s->signature.since,
     };
     for (uint32_t i = 0; i < s->spans.count; i++) {
         const struct span *span = &s->spans.at[i];
@@ -245,7 +260,63 @@ struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot)
     };
 }
 
+/* ---- signs of lost restore points ---- */
+
+static enum archive_result report_lost(const struct catalog *c, uint64_t number,
+                                       struct object_error *error)
+{
+    char name[OBJECT_NAME_MAX];
+    archive_name(c->archive.cluster, FOLDER_INDEX, number, name);
+    return archive_damaged(error, name, "is missing, damaged or forged");
+}
+
+/* A ticket is the number of the next index, so it proves that the index before it existed. A
+ * running cluster may have written both since the load. */
+static enum archive_result check_tickets(const struct catalog *c, struct object_error *error)
+{
+    uint64_t next = c->summary.last_index + 1, ticket = 0, owner;
+    enum archive_result result =
+        archive_list(&c->archive, FOLDER_DATA, next + 1, note_first, &ticket, error);
+    if (result != ARCHIVE_OK || !ticket) return result;
+    result = archive_index_owner(&c->archive, next, &owner, error);
+    return result == ARCHIVE_OK && !owner ? report_lost(c, next, error) : result;
+}
+
+enum archive_result catalog_check_newest(const struct catalog *c, struct object_error *error)
+{
+    char name[OBJECT_NAME_MAX], time[ARCHIVE_TIME_MAX];
+    const struct summary *s = &c->summary;
+    int64_t newest_ms = catalog_status(c).restorable_ms, log_ms = archive_ms_ended_by(s->log_ts);
+    bool is_superseded = false; /* by a later full backup */
+    for (uint32_t i = 0; i < s->full_count; i++)
+        is_superseded |= s->fulls[i].id > c->lost_index && full_is_restorable(&s->fulls[i]);
+    if (MUTANT(restore_hides_lost_index)) return ARCHIVE_OK;
+    if (c->lost_index && !is_superseded) return report_lost(c, c->lost_index, error);
+    if (newest_ms && summary_needs_full(s) && log_ms > newest_ms)
+        return archive_error(error, ARCHIVE_DAMAGED,
+                             "the log continues until %s, but it has a gap after which no full "
+                             "backup was completed",
+                             archive_time_text(log_ms, time));
+    struct signature weakest = {.since = s->missing_key != 0,
+                                .key = s->missing_key,
+                                .checked = !s->missing_key && !s->has_unsigned};
+    archive_name(c->archive.cluster, FOLDER_CHECKPOINT, c->checkpoint, name);
+    enum archive_result result =
+        envelope_check_trust(&c->archive, name, weakest, false, newest_ms, error);
+    return result == ARCHIVE_OK ? check_tickets(c, error) : result;
+}
+
 /* ---- appending ---- */
+
+static enum archive_result check_keys(const struct summary *s, struct object_error *error)
+{
+    if (!s->missing_key) return ARCHIVE_OK;
+    return archive_error(
+        error, ARCHIVE_NO_KEY,
+        "cannot write to the backup: its index is signed with master key %016" PRIx64
+        "; give that key with --encryption-key-file or --encryption-key-command",
+        s->missing_key);
+}
 
 static enum archive_result write_checkpoint(struct catalog *c, struct object_error *error)
 {
@@ -253,15 +324,35 @@ static enum archive_result write_checkpoint(struct catalog *c, struct object_err
     struct buf raw = {0};
     archive_name(c->archive.cluster, FOLDER_CHECKPOINT, c->summary.last_index, name);
     summary_encode(&c->summary, c->archive.cluster, &raw);
-    enum object_status result = object_store_put(c->archive.store, name, buf_bytes(&raw), error);
+    enum archive_result result = check_keys(&c->summary, error);
+    if (result == ARCHIVE_OK && c->summary.signature.since)
+        result = envelope_sign(&c->archive, c->summary.signature, &raw, error);
+    if (result == ARCHIVE_OK &&
+        object_store_put(c->archive.store, name, buf_bytes(&raw), error) != OBJECT_DONE)
+        result = ARCHIVE_FAILED;
     buf_deinit(&raw);
-    if (result != OBJECT_DONE) return ARCHIVE_FAILED;
+    if (result != ARCHIVE_OK) return result;
+    c->checkpoint_key = c->summary.signature.key;
     c->checkpoint = c->summary.last_index;
     c->floor = c->summary.floor;
     return ARCHIVE_OK;
 }
 
 enum writer_role { WRITER_CLAIMANT, WRITER_SUCCESSOR, WRITER_COORDINATOR, WRITER_PRUNER };
+
+/* Signs the encoded index that follows `s`, unless the archive stays unsigned. */
+static enum archive_result sign_index(const struct archive *a, const struct summary *s,
+                                      struct index *x, struct buf *raw, struct object_error *error)
+{
+    uint64_t key = a->signing_key ? a->signing_key : s->signature.key;
+    enum archive_result result = check_keys(s, error);
+    if (result != ARCHIVE_OK || !key) return result;
+    x->signature =
+        (struct signature){s->signature.since ? s->signature.since : x->number, key, true};
+    result = envelope_sign(a, x->signature, raw, error);
+    memcpy(x->sha256, raw->data + raw->size - sizeof x->sha256, sizeof x->sha256);
+    return result;
+}
 
 /* Tries to create the index that follows `s`, and applies it to `s` on success. Returns ARCHIVE_END
  * if another index has that number. */
@@ -279,16 +370,16 @@ static enum archive_result create_index(const struct catalog *c, struct summary 
     struct buf raw = {0};
     archive_name(c->archive.cluster, FOLDER_INDEX, x->number, name);
     index_encode(x, c->archive.cluster, &raw);
+    enum archive_result result = sign_index(&c->archive, s, x, &raw, error);
     ASSERT(raw.size <= INDEX_BYTES_MAX); /* because of CATALOG_BATCH_PIECES_MAX */
 
     struct summary next;
     summary_copy(&next, s);
     const char *broken_rule = summary_apply(&next, x);
-    enum archive_result result;
-    if (broken_rule) {
+    if (result == ARCHIVE_OK && broken_rule) {
         result = archive_error(error, ARCHIVE_REFUSED, "cannot write backup index %s: %s", name,
                                broken_rule);
-    } else {
+    } else if (result == ARCHIVE_OK) {
         enum object_status put =
             object_store_put_if_absent(c->archive.store, name, buf_bytes(&raw), error);
         result = put == OBJECT_DONE     ? ARCHIVE_OK
@@ -395,8 +486,10 @@ enum archive_result catalog_append(struct catalog *c, const struct catalog_batch
         .object_count = batch->object_count,
     };
     enum archive_result result = append_index(c, &x, WRITER_COORDINATOR, error);
-    /* This checkpoint only saves time. If it fails, the next append writes one. */
-    if (result == ARCHIVE_OK && c->summary.last_index >= c->checkpoint + CHECKPOINT_INTERVAL)
+    /* This checkpoint saves time, and lets a load succeed without the key from before a rotation.
+     * If it fails, the next append writes one. */
+    if (result == ARCHIVE_OK && (c->summary.last_index >= c->checkpoint + CHECKPOINT_INTERVAL ||
+                                 c->checkpoint_key != c->summary.signature.key))
         write_checkpoint(c, error);
     return result;
 }
@@ -453,7 +546,8 @@ static enum archive_result raise_floor(struct catalog *c, struct retention reten
 enum archive_result catalog_prune(struct catalog *c, struct retention retention, int64_t now_ms,
                                   struct object_error *error)
 {
-    enum archive_result result = raise_floor(c, retention, now_ms, error);
+    enum archive_result result = check_keys(&c->summary, error);
+    if (result == ARCHIVE_OK) result = raise_floor(c, retention, now_ms, error);
     for (int attempt = 1; result == ARCHIVE_REFUSED && attempt < ATTEMPTS_MAX; attempt++) {
         /* The coordinator has appended something that needs a lower floor. */
         result = reload(c, error);

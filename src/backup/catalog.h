@@ -12,6 +12,8 @@
  * index numbers that a stale writer would use.
  * INV-CATALOG-3: objects are deleted only below a floor that a checkpoint records, and no append
  * can name an object below that floor.
+ * INV-CATALOG-4: after the first signed index, no writer appends or applies an unsigned one, and no
+ * writer builds on a signature that it could not check.
  *
  * Threading: a catalog belongs to one thread at a time. Functions that take an error block on the
  * store, and the others do no I/O. */
@@ -49,6 +51,10 @@ struct catalog_status {
     int64_t restorable_ms; /* the newest restore point, or 0 */
     uint64_t gaps;         /* how often a gap has ended the restore points */
     uint64_t damaged;      /* objects that were skipped while loading */
+    uint64_t signed_since; /* the first index that is signed with a master key, or 0 */
+    /* True if the newest full backup began before that index. Its restore points then rely on
+     * unsigned indexes, which a restore rejects by default. */
+    bool needs_signed_full;
 };
 struct catalog_status catalog_status(const struct catalog *c);
 
@@ -99,6 +105,11 @@ struct catalog_span {
 /* Returns the span that contains `slot`. To visit all spans, continue at its slot_hi. */
 struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot);
 
+/* Returns ARCHIVE_OK unless there is a sign that the cluster had backed up more than the newest
+ * restore point: a lost index, a gap at the end, or a summary that is not authentic. The message of
+ * any other result describes the sign. Makes at most two requests. */
+enum archive_result catalog_check_newest(const struct catalog *c, struct object_error *error);
+
 /* ---- appending ---- */
 
 /* Makes the caller the coordinator, so that the appends of earlier ones return ARCHIVE_FENCED.
@@ -131,7 +142,8 @@ struct catalog_batch {
 
 /* Writes the next index. After ARCHIVE_FAILED it may exist nevertheless; append the same objects
  * again, or continue from the spans. Returns ARCHIVE_REFUSED, and writes nothing, if a piece is
- * malformed or skips log positions, or if an object's ticket was pruned. */
+ * malformed or skips log positions, or if an object's ticket was pruned. Like every function
+ * that writes, it returns ARCHIVE_NO_KEY if the archive is signed with a key that was not given. */
 enum archive_result catalog_append(struct catalog *c, const struct catalog_batch *batch,
                                    struct object_error *error);
 

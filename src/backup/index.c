@@ -2,8 +2,16 @@
 #include "backup/index.h"
 
 #include "base/mem.h"
+#include "base/mutant.h"
+#include "crypto/master_keys.h"
 
-#define ENVELOPE_MAGIC "SYNODIDX"
+#include <inttypes.h>
+#include <openssl/crypto.h>
+
+#define ENVELOPE_MAGIC  "SYNODIDX"
+#define VERSION_OFFSET  8
+#define VERSION_SIGNED  0x80 /* a flag in the version */
+#define SIGNATURE_BYTES (16 + sizeof(struct crypto_key))
 
 static void put_identity(struct buf *out, const char *folder, uint64_t cluster, uint64_t number)
 {
@@ -26,9 +34,76 @@ void envelope_end(struct buf *out)
     buf_append(out, sha256, sizeof sha256);
 }
 
-enum archive_result envelope_read(const struct archive *a, const char *folder, uint64_t number,
-                                  struct buf *raw, struct reader *body, struct object_error *error)
+static bool compute_mac(const struct archive *a, uint64_t key, struct bytes covered,
+                        struct crypto_key *mac)
 {
+    uint8_t sha256[ARCHIVE_SHA256_BYTES];
+    archive_sha256(covered, sha256);
+    return master_keys_mac(a->keys, key, "backup index", bytes_of(sha256, sizeof sha256), mac);
+}
+
+enum archive_result envelope_sign(const struct archive *a, struct signature signature,
+                                  struct buf *raw, struct object_error *error)
+{
+    struct crypto_key mac;
+    raw->size -= ARCHIVE_SHA256_BYTES;
+    raw->data[VERSION_OFFSET] |= VERSION_SIGNED;
+    buf_u64(raw, signature.since);
+    buf_u64(raw, signature.key);
+    if (!compute_mac(a, signature.key, buf_bytes(raw), &mac))
+        return archive_error(error, ARCHIVE_NO_KEY,
+                             "cannot sign the backup index: master key %016" PRIx64
+                             " is no longer among the keys; add it again",
+                             signature.key);
+    buf_append(raw, &mac, sizeof mac);
+    envelope_end(raw);
+    return ARCHIVE_OK;
+}
+
+/* Removes the signature from the end of the body. Returns false if it is wrong. */
+static bool take_signature(const struct archive *a, struct bytes covered, struct reader *body,
+                           struct signature *signature)
+{
+    struct crypto_key mac;
+    if (reader_remaining(body) < SIGNATURE_BYTES) return false;
+    body->end -= SIGNATURE_BYTES;
+    struct reader r = reader_of(bytes_of(body->end, SIGNATURE_BYTES));
+    signature->since = reader_u64(&r);
+    signature->key = reader_u64(&r);
+    covered.size -= sizeof mac;
+    signature->checked = compute_mac(a, signature->key, covered, &mac);
+    return signature->since && signature->key &&
+           (!signature->checked || CRYPTO_memcmp(&mac, r.at, sizeof mac) == 0 ||
+            MUTANT(backup_ignores_signature));
+}
+
+enum archive_result envelope_check_trust(const struct archive *a, const char *name,
+                                         struct signature signature, bool must_be_signed,
+                                         int64_t newest_ms, struct object_error *error)
+{
+    char time[ARCHIVE_TIME_MAX];
+    if (!a->keys || signature.checked || MUTANT(backup_trusts_unsigned)) return ARCHIVE_OK;
+    if (signature.since)
+        return archive_error(
+            error, ARCHIVE_NO_KEY,
+            "backup object %s is signed with master key %016" PRIx64
+            "; give that key with --encryption-key-file or --encryption-key-command",
+            name, signature.key);
+    if (must_be_signed) return archive_damaged(error, name, UNSIGNED_TEXT);
+    if (a->trusted_until_ms > 0 && newest_ms <= a->trusted_until_ms) return ARCHIVE_OK;
+    return archive_error(
+        error, ARCHIVE_REFUSED,
+        "backup object %s of %s is not signed with a master key, so it may be forged; if the "
+        "cluster turned encryption on or reached cluster version 7 only later, give that time with "
+        "--trust-unsigned-until",
+        name, archive_time_text(newest_ms, time));
+}
+
+enum archive_result envelope_read(const struct archive *a, const char *folder, uint64_t number,
+                                  struct buf *raw, struct reader *body, struct signature *signature,
+                                  struct object_error *error)
+{
+    *signature = (struct signature){0};
     char name[OBJECT_NAME_MAX];
     archive_name(a->cluster, folder, number, name);
     enum archive_result result = archive_get(a, name, INDEX_BYTES_MAX, raw, error);
@@ -43,6 +118,9 @@ enum archive_result envelope_read(const struct archive *a, const char *folder, u
         !bytes_equal(reader_take(body, 8), BYTES(ENVELOPE_MAGIC)))
         return archive_damaged(error, name, "was truncated or altered: its checksum is wrong");
     uint8_t version = reader_u8(body);
+    if ((version & VERSION_SIGNED) && !take_signature(a, covered, body, signature))
+        return archive_damaged(error, name, "was forged or altered: its signature is wrong");
+    version &= (uint8_t)~VERSION_SIGNED;
     if (version != ARCHIVE_FORMAT_VERSION)
         return archive_error(error, ARCHIVE_REFUSED,
                              "backup object %s has format version %u; use a newer release of synod",
@@ -111,9 +189,10 @@ enum archive_result index_read(const struct archive *a, uint64_t number, struct 
     struct buf raw = {0};
     struct reader body;
     *x = (struct index){.number = number};
-    enum archive_result result = envelope_read(a, FOLDER_INDEX, number, &raw, &body, error);
+    enum archive_result result =
+        envelope_read(a, FOLDER_INDEX, number, &raw, &body, &x->signature, error);
     if (result == ARCHIVE_OK) {
-        memcpy(x->sha256, body.end, sizeof x->sha256);
+        memcpy(x->sha256, raw.data + raw.size - sizeof x->sha256, sizeof x->sha256);
         if (!index_decode(&body, x)) {
             char name[OBJECT_NAME_MAX];
             archive_name(a->cluster, FOLDER_INDEX, number, name);
@@ -122,6 +201,46 @@ enum archive_result index_read(const struct archive *a, uint64_t number, struct 
     }
     buf_deinit(&raw);
     return result;
+}
+
+static int64_t newest_ms_of(const struct index *x)
+{
+    uint64_t ms = (uint64_t)(x->now_ms > 0 ? x->now_ms : 0);
+    for (uint32_t i = 0; i < x->object_count; i++)
+        for (uint32_t j = 0; j < x->objects[i].piece_count; j++)
+            ms = u64_max(ms, x->objects[i].pieces[j].to_ts >> 16);
+    return (int64_t)ms;
+}
+
+enum archive_result index_read_trusted(const struct archive *a, uint64_t signed_since,
+                                       uint64_t number, struct index *x, struct object_error *error)
+{
+    char name[OBJECT_NAME_MAX];
+    enum archive_result result = index_read(a, number, x, error);
+    if (result != ARCHIVE_OK) return result;
+    archive_name(a->cluster, FOLDER_INDEX, number, name);
+    result = envelope_check_trust(a, name, x->signature, signed_since && number >= signed_since,
+                                  newest_ms_of(x), error);
+    if (result != ARCHIVE_OK) index_deinit(x);
+    return result;
+}
+
+static bool is_known(const uint8_t sha256[ARCHIVE_SHA256_BYTES])
+{
+    static const uint8_t unknown[ARCHIVE_SHA256_BYTES];
+    return memcmp(sha256, unknown, sizeof unknown) != 0;
+}
+
+enum archive_result index_check_order(const struct archive *a, const struct index *x,
+                                      const uint8_t previous[ARCHIVE_SHA256_BYTES],
+                                      struct object_error *error)
+{
+    char name[OBJECT_NAME_MAX];
+    if (!is_known(previous) || !is_known(x->previous) ||
+        memcmp(previous, x->previous, sizeof x->previous) == 0)
+        return ARCHIVE_OK;
+    archive_name(a->cluster, FOLDER_INDEX, x->number - 1, name);
+    return archive_damaged(error, name, "differs from the one that the next index follows");
 }
 
 void index_deinit(struct index *x)

@@ -35,6 +35,9 @@ enum archive_result archive_list(const struct archive *a, const char *folder, ui
                                  bool (*each)(void *ctx, uint64_t number,
                                               const struct object_entry *entry),
                                  void *ctx, struct object_error *error);
+/* Formats Unix milliseconds as 2026-03-01T14:30:00.250Z, and returns `text`. */
+#define ARCHIVE_TIME_MAX 48
+const char *archive_time_text(int64_t ms, char text[ARCHIVE_TIME_MAX]);
 bool data_object_is_valid(const struct data_object *o);
 void pieces_encode(const struct piece *pieces, uint32_t count, struct buf *out);
 
@@ -44,10 +47,30 @@ void pieces_encode(const struct piece *pieces, uint32_t count, struct buf *out);
  * SHA-256. envelope_begin needs an empty buffer. */
 void envelope_begin(struct buf *out, const char *folder, uint64_t cluster, uint64_t number);
 void envelope_end(struct buf *out);
+
+/* Describes the signature of an envelope. {0} means that it has none. */
+struct signature {
+    uint64_t since; /* the first index of the archive that is signed */
+    uint64_t key;   /* the id of the master key */
+    bool checked;   /* false if that key was not given */
+};
+
+#define UNSIGNED_TEXT "was forged: it is not signed, although earlier indexes are"
+
+/* Adds a signature to a complete envelope. Returns ARCHIVE_NO_KEY if the key is gone. */
+enum archive_result envelope_sign(const struct archive *a, struct signature signature,
+                                  struct buf *raw, struct object_error *error);
 /* Downloads an object into `raw`, checks its envelope, and sets *body to the bytes inside. Returns
- * ARCHIVE_END, with a message, if the object does not exist. */
+ * ARCHIVE_END, with a message, if the object does not exist. A wrong signature is damage, but the
+ * caller must judge one that is absent or unchecked. */
 enum archive_result envelope_read(const struct archive *a, const char *folder, uint64_t number,
-                                  struct buf *raw, struct reader *body, struct object_error *error);
+                                  struct buf *raw, struct reader *body, struct signature *signature,
+                                  struct object_error *error);
+/* Returns ARCHIVE_OK if an envelope is authentic, if the operator trusts it, or if the archive has
+ * no keys. `newest_ms` is the latest time that the envelope describes. */
+enum archive_result envelope_check_trust(const struct archive *a, const char *name,
+                                         struct signature signature, bool must_be_signed,
+                                         int64_t newest_ms, struct object_error *error);
 
 struct index_prune {
     uint64_t full; /* the oldest full backup that is kept; 0 if the index does not prune */
@@ -59,6 +82,7 @@ struct index {
     uint64_t number;
     uint8_t sha256[ARCHIVE_SHA256_BYTES];   /* its own; set by index_encode and index_read */
     uint8_t previous[ARCHIVE_SHA256_BYTES]; /* zeros if there is none, or if it was damaged */
+    struct signature signature;             /* set by index_read */
     uint64_t owner;                         /* the coordinator from this index on */
     uint64_t checkpoint;                    /* the newest one that the writer knew, or 0 */
     uint64_t log_ts_before;                 /* no log piece of an earlier index ends after this */
@@ -75,11 +99,22 @@ bool index_decode(struct reader *body, struct index *x);
 /* Returns ARCHIVE_END, with a message, if the index does not exist. */
 enum archive_result index_read(const struct archive *a, uint64_t number, struct index *x,
                                struct object_error *error);
+/* Calls index_read and then envelope_check_trust. Whoever uses the pieces of an index must read it
+ * with this function. `signed_since` is as in struct catalog_status. */
+enum archive_result index_read_trusted(const struct archive *a, uint64_t signed_since,
+                                       uint64_t number, struct index *x,
+                                       struct object_error *error);
+/* Returns ARCHIVE_DAMAGED if `x` was written after another index than the one with the SHA-256
+ * `previous`, which is all zeros if it is unknown. */
+enum archive_result index_check_order(const struct archive *a, const struct index *x,
+                                      const uint8_t previous[ARCHIVE_SHA256_BYTES],
+                                      struct object_error *error);
 void index_deinit(struct index *x);
 
 /* Walks back from the index floor->index, but not below `first`, to the newest index before which
  * no log piece ends after `ts`. Lowers the floor so that it keeps the indexes on the way and their
- * objects. Sets *log_ts to a bound for the log below the floor. */
+ * objects. Sets *log_ts to a bound for the log below the floor. It accepts unsigned indexes,
+ * because a forged one can only cause the loss that deleting it would cause. */
 enum archive_result index_find_log_start(const struct archive *a, uint64_t first, uint64_t ts,
                                          struct archive_floor *floor, uint64_t *log_ts,
                                          struct object_error *error);

@@ -5,17 +5,14 @@
 #include "backup/summary.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
-
-#define TIME_TEXT_MAX 48
 
 struct plan {
     struct archive archive;
-    uint64_t to_ts, full, last_index, bytes_estimate;
+    uint64_t to_ts, full, last_index, signed_since, bytes_estimate;
     /* Each span has its base, and in shipped_ts the timestamp up to which it has been planned. */
     struct spans spans;
     struct buf parts;   /* struct data_object, ordered by base and part */
@@ -47,10 +44,16 @@ void plan_free(struct plan *p)
 /* Replaces p->index. A damaged index counts as empty. */
 static enum archive_result read_index(struct plan *p, uint64_t number, struct object_error *error)
 {
+    uint8_t previous[ARCHIVE_SHA256_BYTES] = {0};
+    if (number == p->index.number + 1 && !MUTANT(backup_ignores_order))
+        memcpy(previous, p->index.sha256, sizeof previous);
     index_deinit(&p->index);
     p->next_object = 0;
-    enum archive_result result = index_read(&p->archive, number, &p->index, error);
+    enum archive_result result =
+        index_read_trusted(&p->archive, p->signed_since, number, &p->index, error);
+    if (result == ARCHIVE_OK) return index_check_order(&p->archive, &p->index, previous, error);
     if (result != ARCHIVE_DAMAGED && result != ARCHIVE_END) return result;
+    p->index = (struct index){.number = number};
     if (!p->damage.text[0]) p->damage = *error;
     return ARCHIVE_OK;
 }
@@ -198,30 +201,22 @@ static enum archive_result find_log(struct plan *p, uint64_t first_index,
         oldest_ts = u64_min(oldest_ts, p->spans.at[i].state.base_ts);
     enum archive_result result =
         index_find_log_start(&p->archive, first_index, oldest_ts, &start, &log_ts, error);
-    p->index.number = start.index - 1;
+    p->index = (struct index){.number = start.index - 1};
     return result;
 }
 
 /* ---- choosing the full backup ---- */
 
-static void time_text(int64_t ms, char text[TIME_TEXT_MAX])
-{
-    struct tm utc = {0};
-    gmtime_r(&(time_t){ms / 1000}, &utc);
-    size_t size = strftime(text, TIME_TEXT_MAX, "%Y-%m-%dT%H:%M:%S", &utc);
-    snprintf(text + size, TIME_TEXT_MAX - size, ".%03dZ", (int)(ms % 1000));
-}
-
 static enum archive_result refuse(const struct catalog *c, int64_t to_ms, uint64_t full,
                                   struct object_error *error)
 {
-    char wanted[TIME_TEXT_MAX], before[TIME_TEXT_MAX], after[TIME_TEXT_MAX];
+    char wanted[ARCHIVE_TIME_MAX], before[ARCHIVE_TIME_MAX], after[ARCHIVE_TIME_MAX];
     uint32_t count, next = 0;
     struct catalog_range *ranges = catalog_ranges(c, &count);
     while (next < count && ranges[next].from_ms <= to_ms) next++;
-    time_text(to_ms, wanted);
-    if (next > 0) time_text(ranges[next - 1].to_ms, before);
-    if (next < count) time_text(ranges[next].from_ms, after);
+    archive_time_text(to_ms, wanted);
+    if (next > 0) archive_time_text(ranges[next - 1].to_ms, before);
+    if (next < count) archive_time_text(ranges[next].from_ms, after);
     mem_free(ranges);
     if (full)
         return archive_error(error, ARCHIVE_REFUSED,
@@ -269,6 +264,7 @@ enum archive_result plan_open(const struct catalog *c, int64_t to_ms, uint64_t f
     p->to_ts = archive_ts_of_ms(to_ms);
     p->full = f->id;
     p->last_index = status.last_index;
+    p->signed_since = status.signed_since;
     p->bytes_estimate = estimate_bytes(f, f + 1 < fulls + count ? f + 1 : NULL, to_ms);
     spans_init(&p->spans);
     enum archive_result result = collect_bases(p, f, error);

@@ -54,7 +54,7 @@ enum archive_result scrub_step(const struct archive *a, struct scrub *s, uint64_
         if (s->cost_bytes >= budget_bytes) return ARCHIVE_OK;
         struct index x;
         s->cost_bytes += SCRUB_REQUEST_BYTES;
-        enum archive_result result = index_read(a, s->index, &x, error);
+        enum archive_result result = index_read_trusted(a, s->signed_since, s->index, &x, error);
         if (result != ARCHIVE_OK) return result == ARCHIVE_END ? ARCHIVE_DAMAGED : result;
         while (s->object < x.object_count &&
                (result = check_object(a, s, &x.objects[s->object], error)) == ARCHIVE_OK) {

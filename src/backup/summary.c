@@ -275,8 +275,16 @@ bool summary_needs_full(const struct summary *s)
     return s->full_count == 0;
 }
 
+static void note_signature(struct summary *s, struct signature signature)
+{
+    s->signature = signature;
+    s->has_unsigned |= !signature.since;
+    if (signature.since && !signature.checked) s->missing_key = signature.key;
+}
+
 const char *summary_apply(struct summary *s, const struct index *x)
 {
+    note_signature(s, x->signature);
     bool needed_full = summary_needs_full(s);
     s->last_index = x->number;
     memcpy(s->last_sha256, x->sha256, sizeof s->last_sha256);
@@ -410,12 +418,15 @@ enum archive_result summary_read(const struct archive *a, uint64_t number, struc
 {
     struct buf raw = {0};
     struct reader body;
-    enum archive_result result = envelope_read(a, FOLDER_CHECKPOINT, number, &raw, &body, error);
+    struct signature signature;
+    enum archive_result result =
+        envelope_read(a, FOLDER_CHECKPOINT, number, &raw, &body, &signature, error);
     if (result == ARCHIVE_OK && !summary_decode(&body, number, s)) {
         char name[OBJECT_NAME_MAX];
         archive_name(a->cluster, FOLDER_CHECKPOINT, number, name);
         result = archive_damaged(error, name, "is malformed");
     }
+    if (result == ARCHIVE_OK) note_signature(s, signature);
     buf_deinit(&raw);
     return result;
 }

@@ -43,6 +43,10 @@ void spans_add_part(struct spans *s, const struct piece *p);
 struct summary {
     uint64_t last_index;
     uint8_t last_sha256[ARCHIVE_SHA256_BYTES];
+    /* These three are not in a checkpoint's body, but follow from the envelopes that were read. */
+    struct signature signature; /* of the last index */
+    uint64_t missing_key;       /* a master key that signed one of them and was not given, or 0 */
+    bool has_unsigned;
     uint64_t owner;
     uint64_t log_ts; /* no log piece ends after this */
     uint64_t gaps;

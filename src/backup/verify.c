@@ -23,6 +23,7 @@ struct verifier {
     struct object_error *error;
     struct summary summary; /* rebuilt from the indexes that were kept */
     uint64_t checkpoint;    /* the newest one that has been checked */
+    uint64_t signed_since;
     struct base_cursor bases[ARCHIVE_SLOTS];
 };
 
@@ -113,27 +114,21 @@ static enum archive_result check_checkpoint(struct verifier *v, uint64_t number)
     struct summary s;
     summary_init(&s);
     enum archive_result result = summary_read(v->archive, number, &s, v->error);
+    char name[OBJECT_NAME_MAX];
+    archive_name(v->archive->cluster, FOLDER_CHECKPOINT, number, name);
+    if (result == ARCHIVE_OK)
+        result = envelope_check_trust(v->archive, name, s.signature,
+                                      v->signed_since && number >= v->signed_since,
+                                      (int64_t)(s.log_ts >> 16), v->error);
     summary_deinit(&s);
     return report(v, result == ARCHIVE_END ? ARCHIVE_DAMAGED : result);
-}
-
-static bool is_known(const uint8_t sha256[ARCHIVE_SHA256_BYTES])
-{
-    static const uint8_t unknown[ARCHIVE_SHA256_BYTES];
-    return memcmp(sha256, unknown, sizeof unknown) != 0;
 }
 
 /* Checks that the index continues the previous one. */
 static void check_continuity(struct verifier *v, const struct index *x)
 {
     char name[OBJECT_NAME_MAX];
-    const uint8_t *previous = v->summary.last_sha256;
-    if (is_known(previous) && is_known(x->previous) &&
-        memcmp(previous, x->previous, sizeof x->previous) != 0) {
-        archive_name(v->archive->cluster, FOLDER_INDEX, x->number - 1, name);
-        report(v,
-               archive_damaged(v->error, name, "differs from the one that the next index follows"));
-    }
+    report(v, index_check_order(v->archive, x, v->summary.last_sha256, v->error));
     const char *broken_rule = summary_apply(&v->summary, x);
     /* A prune can be judged only with the indexes that it removed. */
     if (broken_rule && !x->prune.full) {
@@ -146,7 +141,8 @@ static void check_continuity(struct verifier *v, const struct index *x)
 static enum archive_result check_index(struct verifier *v, uint64_t number)
 {
     struct index x;
-    enum archive_result result = index_read(v->archive, number, &x, v->error);
+    enum archive_result result =
+        index_read_trusted(v->archive, v->signed_since, number, &x, v->error);
     v->totals->indexes++;
     if (result != ARCHIVE_OK) {
         summary_skip_to(&v->summary, number);
@@ -211,6 +207,7 @@ enum archive_result archive_verify(const struct catalog *c, const struct verify_
     struct verifier *v = mem_zalloc(sizeof *v);
     v->archive = catalog_archive(c);
     v->hooks = hooks;
+    v->signed_since = status.signed_since;
     v->totals = totals;
     v->error = error;
     v->checkpoint = status.first_index - 1;

@@ -27,7 +27,7 @@ struct verify_hooks {
 };
 
 /* Returns ARCHIVE_OK if there is no problem, and ARCHIVE_DAMAGED if it reported any. After
- * ARCHIVE_FAILED or ARCHIVE_NO_KEY, the check is incomplete. */
+ * any other result, the check is incomplete. */
 enum archive_result archive_verify(const struct catalog *c, const struct verify_hooks *hooks,
                                    struct verify_totals *totals, struct object_error *error);
 

@@ -201,3 +201,13 @@ enum unwrap_result master_keys_unwrap(struct master_keys *m, const char *purpose
     crypto_erase(&wrapping, sizeof wrapping);
     return authentic ? UNWRAP_OK : UNWRAP_DAMAGED;
 }
+
+bool master_keys_mac(struct master_keys *m, uint64_t id, const char *purpose, struct bytes hash,
+                     struct crypto_key *mac)
+{
+    struct master_key master;
+    if (!m || !copy_key(m, &id, &master)) return false;
+    crypto_derive(&master.key, purpose, hash, mac);
+    crypto_erase(&master, sizeof master);
+    return true;
+}

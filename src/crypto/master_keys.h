@@ -50,6 +50,11 @@ enum unwrap_result {
 enum unwrap_result master_keys_unwrap(struct master_keys *m, const char *purpose,
                                       const struct wrapped_key *wrapped, struct crypto_key *key);
 
+/* Computes a message authentication code (HMAC-SHA-256) for the hash of a message, with the master
+ * key `id`. Returns false if there is no such key. `m` may be NULL. */
+bool master_keys_mac(struct master_keys *m, uint64_t id, const char *purpose, struct bytes hash,
+                     struct crypto_key *mac);
+
 static inline uint64_t wrapped_key_master_id(const struct wrapped_key *wrapped)
 {
     return be64_get(wrapped->bytes);

@@ -44,16 +44,28 @@ static inline void fill_random(void *ctx, void *out, size_t size)
     for (size_t i = 0; i < size; i++) ((uint8_t *)out)[i] = (uint8_t)prng_u64(ctx);
 }
 
+static inline void put_key(struct buf *text, char digit)
+{
+    for (size_t i = 0; i < 64; i++) buf_u8(text, i % 3 ? "0123456789abcdef"[i * 7 % 16] : digit);
+    buf_u8(text, '\n');
+}
+
+/* Frees the text. */
+static inline struct master_keys *parse_keys(struct fixture *f, struct buf *text)
+{
+    struct master_keys *keys =
+        master_keys_parse(buf_bytes(text), (struct crypto_random){fill_random, &f->prng},
+                          f->error.text, sizeof f->error.text);
+    assert_non_null(keys);
+    buf_deinit(text);
+    return keys;
+}
+
 static inline struct master_keys *make_keys(struct fixture *f, char digit)
 {
-    char text[64];
-    for (size_t i = 0; i < sizeof text; i++)
-        text[i] = i % 3 ? "0123456789abcdef"[i * 7 % 16] : digit;
-    struct master_keys *keys = master_keys_parse(bytes_of(text, sizeof text),
-                                                 (struct crypto_random){fill_random, &f->prng},
-                                                 f->error.text, sizeof f->error.text);
-    assert_non_null(keys);
-    return keys;
+    struct buf text = {0};
+    put_key(&text, digit);
+    return parse_keys(f, &text);
 }
 
 static inline struct catalog *load(struct fixture *f, const struct archive *archive)
@@ -74,8 +86,12 @@ static inline void fixture_init(struct fixture *f, uint64_t seed, bool encrypted
 {
     *f = (struct fixture){.bucket = object_bucket_new(seed)};
     prng_init(&f->prng, seed);
-    f->archive =
-        (struct archive){object_memory_open(f->bucket), 0xc1, encrypted ? make_keys(f, '1') : NULL};
+    f->archive = (struct archive){
+        .store = object_memory_open(f->bucket),
+        .cluster = 0xc1,
+        .keys = encrypted ? make_keys(f, '1') : NULL,
+    };
+    if (encrypted) f->archive.signing_key = master_keys_current_id(f->archive.keys);
     f->coordinators = f->archive;
     f->coordinators.store = object_memory_open(f->bucket);
     fail_over(f);

@@ -384,6 +384,203 @@ TEST(a_new_coordinator_ships_again_what_a_damaged_last_index_named)
     fixture_deinit(&f);
 }
 
+static void index_name(struct fixture *f, uint64_t number, char name[OBJECT_NAME_MAX])
+{
+    archive_name(f->archive.cluster, FOLDER_INDEX, number, name);
+}
+
+static void delete_index(struct fixture *f, uint64_t number)
+{
+    char name[OBJECT_NAME_MAX];
+    index_name(f, number, name);
+    assert_int_equal(object_store_delete(f->archive.store, name, &f->error), OBJECT_DONE);
+}
+
+static enum archive_result check_newest(struct fixture *f, const struct archive *a)
+{
+    struct catalog *c = load(f, a);
+    enum archive_result result = catalog_check_newest(c, &f->error);
+    catalog_free(c);
+    return result;
+}
+
+TEST(a_lost_index_casts_doubt_on_the_newest_restore_point_until_the_next_full_backup)
+{
+    for (uint64_t lost = 0; lost < 3; lost++) {
+        struct fixture f;
+        fixture_init(&f, 1, false);
+        make_history(&f, 1);
+        for (int ms = 10; ms < 25; ms += 5) append(&f, log_object(&f, 0, CELLS, ms, ms + 5));
+        uint64_t last = catalog_status(f.catalog).last_index;
+        EXPECT_OK(&f, check_newest(&f, &f.archive));
+        delete_index(&f, last - 1);
+        if (lost == 1) delete_index(&f, last); /* only the tickets show this loss */
+        if (lost == 2) fail_over(&f);          /* the checkpoint hides it, but records the gap */
+        EXPECT_RESULT(&f, check_newest(&f, &f.archive), ARCHIVE_DAMAGED);
+
+        append(&f, log_object(&f, 0, CELLS, 25, 30));
+        append_full(&f, 28);
+        EXPECT_OK(&f, check_newest(&f, &f.archive));
+        fixture_deinit(&f);
+    }
+}
+
+/* ---- signatures ---- */
+
+/* Restores with a catalog that is loaded through `a`. */
+static enum archive_result restore_through(struct fixture *f, const struct archive *a, int64_t ms)
+{
+    struct catalog *c = load(f, a);
+    enum archive_result result = restore(f, c, ms);
+    catalog_free(c);
+    return result;
+}
+
+/* Stores an index without a signature, as someone without the key can. */
+static void put_unsigned(struct fixture *f, struct index *x)
+{
+    struct buf raw = {0};
+    char name[OBJECT_NAME_MAX];
+    index_encode(x, f->archive.cluster, &raw);
+    index_name(f, x->number, name);
+    put(f, name, buf_bytes(&raw));
+    buf_deinit(&raw);
+}
+
+TEST(any_change_to_a_signed_index_or_checkpoint_is_noticed_despite_a_correct_checksum)
+{
+    struct fixture f;
+    fixture_init(&f, 1, true);
+    make_history(&f, 1);
+    fail_over(&f);
+    uint64_t numbers[] = {3, catalog_status(f.catalog).last_index};
+    for (int kind = 0; kind < 2; kind++) {
+        char name[OBJECT_NAME_MAX];
+        archive_name(f.archive.cluster, kind ? FOLDER_CHECKPOINT : FOLDER_INDEX, numbers[kind],
+                     name);
+        struct buf original = get(&f, name);
+        for (size_t at = 0; at < original.size - ARCHIVE_SHA256_BYTES; at++) {
+            struct buf changed =
+                buf_copy(bytes_of(original.data, original.size - ARCHIVE_SHA256_BYTES));
+            struct buf problems = {0};
+            struct verify_totals totals;
+            changed.data[at] ^= 1;
+            envelope_end(&changed);
+            put(&f, name, buf_bytes(&changed));
+            struct verify_hooks hooks = {.problem = note_problem, .ctx = &problems};
+            assert_int_not_equal(archive_verify(f.catalog, &hooks, &totals, &f.error), ARCHIVE_OK);
+            if (!kind) assert_int_not_equal(restore(&f, f.catalog, 10), ARCHIVE_OK);
+            buf_deinit(&changed), buf_deinit(&problems);
+        }
+        put(&f, name, buf_bytes(&original));
+        buf_deinit(&original);
+    }
+    expect_verdict(&f, NULL);
+    fixture_deinit(&f);
+}
+
+TEST(an_unsigned_index_after_signed_ones_reaches_neither_a_restore_nor_the_coordinator)
+{
+    struct fixture f;
+    fixture_init(&f, 1, true);
+    make_history(&f, 1);
+    struct data_object o = log_object(&f, 0, CELLS, 10, 50);
+    struct index x = {.number = catalog_status(f.catalog).ticket, .objects = &o, .object_count = 1};
+    put_unsigned(&f, &x);
+    data_object_deinit(&o);
+    f.archive.trusted_until_ms = INT64_MAX;
+    EXPECT_RESULT(&f, restore_through(&f, &f.archive, 50), ARCHIVE_REFUSED);
+    EXPECT_RESULT(&f, check_newest(&f, &f.archive), ARCHIVE_DAMAGED);
+    expect_verdict(&f, "was forged");
+
+    append(&f, log_object(&f, 0, CELLS, 10, 15));
+    assert_int_equal(catalog_status(f.catalog).restorable_ms, 15);
+    EXPECT_OK(&f, restore_through(&f, &f.archive, 15));
+    fixture_deinit(&f);
+}
+
+TEST(an_unsigned_archive_is_accepted_only_for_the_stated_period)
+{
+    struct fixture f;
+    fixture_init(&f, 1, false);
+    make_history(&f, 1);
+    f.archive.keys = f.coordinators.keys = make_keys(&f, '1');
+    f.coordinators.signing_key = master_keys_current_id(f.archive.keys);
+    EXPECT_RESULT(&f, restore_through(&f, &f.archive, 10), ARCHIVE_REFUSED);
+    assert_non_null(strstr(f.error.text, "--trust-unsigned-until"));
+    EXPECT_RESULT(&f, check_newest(&f, &f.archive), ARCHIVE_REFUSED);
+
+    fail_over(&f); /* turns encryption on */
+    append(&f, log_object(&f, 0, CELLS, 10, 20));
+    assert_true(catalog_status(f.catalog).needs_signed_full);
+    f.archive.trusted_until_ms = 9;
+    EXPECT_RESULT(&f, restore_through(&f, &f.archive, 20), ARCHIVE_REFUSED);
+    f.archive.trusted_until_ms = 10;
+    EXPECT_OK(&f, restore_through(&f, &f.archive, 20));
+    expect_verdict(&f, NULL);
+
+    f.archive.trusted_until_ms = 0;
+    append_full(&f, 20);
+    assert_false(catalog_status(f.catalog).needs_signed_full);
+    EXPECT_OK(&f, restore_through(&f, &f.archive, 20));
+    EXPECT_OK(&f, check_newest(&f, &f.archive));
+    EXPECT_OK(&f, prune(&f, &f.archive, (struct retention){.fulls = 1}));
+    expect_verdict(&f, NULL);
+    fixture_deinit(&f);
+}
+
+TEST(a_signed_index_of_another_history_is_out_of_order)
+{
+    struct fixture f;
+    char name[OBJECT_NAME_MAX];
+    fixture_init(&f, 1, true);
+    make_history(&f, 1);
+    struct index x;
+    struct buf other = {0};
+    EXPECT_OK(&f, index_read(&f.archive, 5, &x, &f.error));
+    x.owner++;
+    index_encode(&x, f.archive.cluster, &other);
+    EXPECT_OK(&f, envelope_sign(&f.archive, x.signature, &other, &f.error));
+    index_name(&f, 5, name);
+    put(&f, name, buf_bytes(&other));
+    EXPECT_RESULT(&f, restore(&f, f.catalog, 10), ARCHIVE_DAMAGED);
+    assert_non_null(strstr(f.error.text, name));
+    index_deinit(&x);
+    buf_deinit(&other);
+    fixture_deinit(&f);
+}
+
+TEST(after_a_rotation_each_key_restores_its_period_and_only_the_new_key_writes)
+{
+    struct fixture f;
+    fixture_init(&f, 1, true);
+    make_history(&f, 1);
+    struct archive old = f.archive, keyless = {f.archive.store, f.archive.cluster};
+    struct buf text = {0};
+    put_key(&text, '2'), put_key(&text, '1');
+    struct master_keys *both = parse_keys(&f, &text);
+    f.archive.keys = make_keys(&f, '2');
+    f.archive.signing_key = old.signing_key = 0;
+    f.coordinators.keys = both;
+    f.coordinators.signing_key = master_keys_current_id(both);
+    fail_over(&f);
+    append(&f, log_object(&f, 0, CELLS, 10, 20));
+    append_full(&f, 20);
+    EXPECT_OK(&f, check_newest(&f, &f.archive));
+    EXPECT_OK(&f, restore_through(&f, &f.archive, 20));
+    EXPECT_RESULT(&f, restore_through(&f, &f.archive, 10), ARCHIVE_NO_KEY);
+    EXPECT_RESULT(&f, check_newest(&f, &old), ARCHIVE_NO_KEY);
+    EXPECT_RESULT(&f, prune(&f, &old, (struct retention){.fulls = 1}), ARCHIVE_NO_KEY);
+    EXPECT_RESULT(&f, prune(&f, &keyless, (struct retention){.fulls = 1}), ARCHIVE_NO_KEY);
+    master_keys_swap(f.archive.keys, old.keys);
+    EXPECT_OK(&f, restore_through(&f, &f.archive, 10));
+    master_keys_swap(f.archive.keys, old.keys);
+    EXPECT_OK(&f, prune(&f, &f.archive, (struct retention){.fulls = 1}));
+    expect_verdict(&f, NULL);
+    master_keys_free(old.keys), master_keys_free(both);
+    fixture_deinit(&f);
+}
+
 /* ---- pruning ---- */
 
 TEST(retention_keeps_what_either_rule_keeps)

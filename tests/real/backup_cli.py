@@ -57,7 +57,8 @@ def check_damage_is_named(env, target, key):
 
 def check_pruning(env, target, key):
     fulls, before = clusters(env, target)[0]["fulls"], files(target)
-    prune = backup(env, "prune", "--from", target)
+    refused(backup(env, "prune", "--from", target, "--keep", "1"), "signed with master key")
+    prune = backup(env, "prune", "--from", target, *key)
     refused(prune, "--keep", status=2)
     output = run([*prune, "--keep", "2", "--dry-run"], check=True).stdout
     expect(output.count("Would prune") == len(fulls) - 2 and files(target) == before, output)

@@ -213,11 +213,11 @@ def backups_stay_restorable_while_encryption_is_turned_on_and_the_key_is_rotated
         node.extra = ["--backup-target", target, "--backup-point-interval-ms", "200"]
     first = c.up().any()
 
-    def restore(to, keys):
+    def restore(to, keys, *options):
         restored = env.cluster(nodes=1, groups=1, log_mib=8)
         node = restored.nodes[0]
         node.extra = ["--encryption-key-file", keys] if keys else []
-        done = run([env.synod, "restore", "--from", target, "--to", to, "--dir", node.dir, *node.extra])
+        done = run([env.synod, "restore", "--from", target, "--to", to, "--dir", node.dir, *node.extra, *options])
         return done.stderr if done.returncode else restored.up().execute("GET", "step")
 
     with Load(c.nodes, threads=1, pause=0.02):
@@ -229,6 +229,7 @@ def backups_stay_restorable_while_encryption_is_turned_on_and_the_key_is_rotated
             c.wait_ready()
             wait_encrypted(node)
         encrypted = write_and_back_up(c, "old key")
+        trust = ["--trust-unsigned-until", encrypted]
         pathlib.Path(key).write_bytes(pathlib.Path(new).read_bytes() + pathlib.Path(old).read_bytes())
         for node in c.nodes:
             node.signal(signal.SIGHUP)
@@ -238,11 +239,12 @@ def backups_stay_restorable_while_encryption_is_turned_on_and_the_key_is_rotated
         after_full = write_and_back_up(c, "full backup")
     expect(info(first, "backup")["backup_gaps"] == "0", "the backup has a gap")
     c.kill_all()
-    run([env.synod, "backup", "verify", "--from", target, "--encryption-key-file", key], check=True)
+    run([env.synod, "backup", "verify", "--from", target, "--encryption-key-file", key, *trust], check=True)
     for to, keys, value in ((plain, None, b"plain"), (encrypted, key, b"old key"), (rotated, key, b"new key"), (after_full, new, b"full backup")):
-        got = restore(to, keys)
+        got = restore(to, keys, *([] if to == after_full else trust))
         expect(got == value, "expected", value, "but got", got)
-    expect(key_id in str(restore(rotated, new)) and new_id in str(restore(rotated, old)), "a restore does not name the missing key")
+    expect("may be forged" in str(restore(plain, key)), "a restore with a key accepts unsigned indexes")
+    expect(key_id in str(restore(encrypted, new, *trust)) and new_id in str(restore(after_full, old)), "a restore does not name the missing key")
 
 
 if __name__ == "__main__":

@@ -10,6 +10,9 @@
 #include <time.h>
 
 #define DIGITS "0123456789"
+#define TIME_FORMS                                                                                 \
+    "a time with a zone such as 2026-03-01T14:30:00Z, a Unix time, or a duration such as '10m "    \
+    "ago'"
 
 /* Parses the 16 hexadecimal digits of a cluster id, which `suffix` must follow. */
 static bool cluster_id_parse(const char *text, const char *suffix, uint64_t *id)
@@ -65,6 +68,10 @@ int backup_source_find(const char *command, const struct backup_args *args,
     if (args->cluster_id && !cluster_id_parse(args->cluster_id, "", &id))
         return cli_usage(command, "--cluster-id must be 16 hexadecimal digits, not '%s'",
                          args->cluster_id);
+    if (args->trust_until &&
+        !backup_time_parse(args->trust_until, clock_wall_ms(), &source->archive.trusted_until_ms))
+        return cli_usage(command, "--trust-unsigned-until must be " TIME_FORMS ", not '%s'",
+                         args->trust_until);
     struct target_options target = {.target = args->from, .s3_endpoint = args->s3_endpoint};
     source->archive.store = target_open(&target, &error);
     bool opened = source->archive.store && key_source_load(&args->keys, &source->archive.keys,
@@ -233,10 +240,7 @@ int backup_restore_point(const char *command, const struct catalog *catalog, con
 {
     *ms = catalog_status(catalog).restorable_ms;
     if (to && strcmp(to, "latest") != 0 && !backup_time_parse(to, clock_wall_ms(), ms))
-        return cli_usage(command,
-                         "--to must be a time with a zone such as 2026-03-01T14:30:00Z, a Unix "
-                         "time, or a duration such as '10m ago', not '%s'",
-                         to);
+        return cli_usage(command, "--to must be " TIME_FORMS ", not '%s'", to);
     uint32_t count;
     struct catalog_range *ranges = catalog_ranges(catalog, &count);
     int status = count ? check_restorable(ranges, count, *ms)

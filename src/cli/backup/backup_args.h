@@ -8,7 +8,7 @@
 
 /* The values of the options; NULL if not given. */
 struct backup_args {
-    const char *from, *cluster_id, *s3_endpoint;
+    const char *from, *cluster_id, *s3_endpoint, *trust_until;
     struct key_source keys; /* filled in by KEY_OPTIONS(args.keys) */
 };
 
@@ -22,7 +22,11 @@ struct backup_args {
              "only cluster in the target."},                                                       \
     {"s3-endpoint", OPTION_TEXT, &(args).s3_endpoint, .value = "URL",                              \
      .help = "The S3-compatible server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or "       \
-             "Amazon S3."}
+             "Amazon S3."},                                                                        \
+    {"trust-unsigned-until", OPTION_TEXT, &(args).trust_until, .value = "TIME",                    \
+     .help = "With a master key, accept the part of the backup up to this time although the key "  \
+             "does not authenticate it. Give the time at which the cluster turned encryption on "  \
+             "or reached cluster version 7, whichever was later. Default: none."}
 /* clang-format on */
 
 /* An open archive. It owns the store, the keys and the catalog. {0} is closed. */

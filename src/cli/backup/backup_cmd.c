@@ -30,7 +30,8 @@ static const struct verb {
     {"list", backup_list,
      " from cluster-id s3-endpoint encryption-key-file encryption-key-command json "},
     {"verify", backup_verify,
-     " from cluster-id s3-endpoint encryption-key-file encryption-key-command "},
+     " from cluster-id s3-endpoint encryption-key-file encryption-key-command "
+     "trust-unsigned-until "},
     {"prune", backup_prune,
      " from cluster-id s3-endpoint encryption-key-file encryption-key-command keep keep-for "
      "dry-run "},

@@ -234,6 +234,30 @@ static void return_freed_memory_at_once(void)
     (void)mallctl("arena.0.dirty_decay_ms", NULL, NULL, &delay_ms, sizeof delay_ms);
 }
 
+static bool wants_newest(const struct restore_args *args)
+{
+    return !args->to || strcmp(args->to, "latest") == 0;
+}
+
+/* A restore to a given time is exact or fails, so only the newest restore point needs this. */
+static int check_newest(const struct restore_args *args, const struct catalog *catalog)
+{
+    struct object_error error;
+    char time[BACKUP_TIME_SIZE];
+    int64_t newest_ms = catalog_status(catalog).restorable_ms;
+    enum archive_result result =
+        wants_newest(args) ? catalog_check_newest(catalog, &error) : ARCHIVE_OK;
+    if (result == ARCHIVE_OK) return EXIT_DONE;
+    if (result != ARCHIVE_DAMAGED || !newest_ms) return cli_fail("%s", error.text);
+    backup_time_format(newest_ms, time);
+    if (!args->force)
+        return cli_fail("%s, so the writes after %s may be lost; run `synod backup verify`, and "
+                        "add --force to restore that time",
+                        error.text, time);
+    fprintf(stderr, "warning: %s, so the writes after %s may be lost\n", error.text, time);
+    return EXIT_DONE;
+}
+
 int cmd_restore(int argc, char **argv)
 {
     struct restore_args args = {.memory_mib = MEMORY_DEFAULT_MIB};
@@ -246,6 +270,7 @@ int cmd_restore(int argc, char **argv)
         return EXIT_DONE;
     }
     if (status == EXIT_DONE) status = backup_source_open(argv[0], &args.backup, &source);
+    if (status == EXIT_DONE) status = check_newest(&args, source.catalog);
     if (status == EXIT_DONE)
         status = backup_restore_point(argv[0], source.catalog, args.to, &to_ms);
     if (status == EXIT_DONE) status = check_clock(&args, source.catalog, to_ms);

@@ -93,7 +93,9 @@ static int verify_catalog(const struct catalog *c)
     printf("Checked %" PRIu64 " indexes and %" PRIu64 " data objects (%s), with %" PRIu64
            " rows and %" PRIu64 " log entries.\n",
            t.indexes, t.objects, backup_bytes_format(t.bytes, size), t.rows, t.entries);
-    bool failed = rehearse_restores(c) > 0 || result == ARCHIVE_DAMAGED;
+    if (result == ARCHIVE_OK && (result = catalog_check_newest(c, &error)) != ARCHIVE_OK)
+        puts(error.text);
+    bool failed = rehearse_restores(c) > 0 || result != ARCHIVE_OK;
     fflush(stdout);
     if (failed && was_pruned(c))
         return cli_fail("the backup was pruned during the verification, which may explain the "

@@ -146,6 +146,7 @@ static void aim(struct backup_coordinator *c)
         j->patrol.download_bytes_max = UINT64_MAX;
         k->pass_began_ms = backup_now_ms(c->backup->node);
     }
+    j->fresh.signed_since = j->patrol.signed_since = c->view.status.signed_since;
     j->fresh.allows_unknown_keys = j->patrol.allows_unknown_keys =
         !custody_keys_agree(c->backup->node);
 }

@@ -393,6 +393,7 @@ static bool full_is_due(const struct backup_coordinator *c)
     if (v->status.needs_full) return true;
     /* Each full backup gets a restore point before the next one begins. */
     if (v->last_full_ms != v->last_began_ms) return false;
+    if (v->status.needs_signed_full) return true;
     if (c->requested_ms > v->last_began_ms || check_wants_full(c)) return true;
     return interval_ms && backup_now_ms(n) >= v->last_began_ms + interval_ms;
 }
@@ -607,7 +608,8 @@ static bool is_current(const struct backup_coordinator *c)
 {
     const struct node *n = c->backup->node;
     return may_coordinate(n) && c->term == n->group[0]->term &&
-           c->index.archive.cluster == n->ring.backup_id;
+           c->index.archive.cluster == n->ring.backup_id &&
+           c->index.archive.signing_key == n->ring.custody.key;
 }
 
 void coordinator_tick(struct backup *b)

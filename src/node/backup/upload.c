@@ -50,8 +50,13 @@ struct piece log_piece_at(const struct log_cursor *c)
 struct archive backup_archive(const struct node *n, uint64_t cluster)
 {
     struct keyring *keyring = n->config.keyring;
-    return (struct archive){n->config.backup_store, cluster,
-                            keyring ? keyring_master_keys(keyring) : NULL};
+    return (struct archive){
+        .store = n->config.backup_store,
+        .cluster = cluster,
+        .keys = keyring ? keyring_master_keys(keyring) : NULL,
+        .signing_key = n->ring.custody.key, /* 0 before cluster version 7 */
+        .trusted_until_ms = INT64_MAX,      /* a node restores nothing */
+    };
 }
 
 /* A node that has the key may encrypt with a newer one, because a rotation reaches the nodes one

@@ -387,6 +387,7 @@ struct backup_workload *backup_workload_new(struct sim *s)
                                         .on_restored = on_restored,
                                         .ctx = b};
     prng_init(&b->points.random, draw(b, 0, UINT32_MAX));
+    b->points.archive.trusted_until_ms = INT64_MAX; /* encryption may be turned on during the run */
     b->points.archive.keys = sim_master_keys(SIM_MASTER_KEYS_MAX, &b->points.random);
     uint64_t lasting_fault = s->fault_free ? UINT64_MAX : draw(b, 0, 5);
     b->damages_left = lasting_fault < 2 ? (uint32_t)lasting_fault + 1 : 0;
