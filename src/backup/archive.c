@@ -1,6 +1,7 @@
 /* Object names, and the encoding of pieces and of the descriptions of data objects. */
 #include "backup/index.h"
 
+#include "backup/prefetch.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -59,7 +60,11 @@ void data_object_name(uint64_t cluster, const struct data_object *o, char name[O
 enum archive_result archive_get(const struct archive *a, const char *name, size_t size_max,
                                 struct buf *out, struct object_error *error)
 {
-    switch (object_store_get(a->store, name, size_max, out, error)) {
+    enum object_status status;
+    /* A queued download may have had a lower limit. */
+    if (!prefetch_take(a->prefetch, name, &status, out, error) || status == OBJECT_TOO_LARGE)
+        status = object_store_get(a->store, name, size_max, out, error);
+    switch (status) {
     case OBJECT_DONE: return ARCHIVE_OK;
     case OBJECT_NOT_FOUND: archive_damaged(error, name, "is missing"); return ARCHIVE_END;
     case OBJECT_TOO_LARGE: return archive_damaged(error, name, "was altered: it is too large");

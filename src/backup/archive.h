@@ -19,6 +19,7 @@
 #define ARCHIVE_PIECES_MAX 16384
 
 struct master_keys;
+struct prefetch;
 
 /* The location of an archive. The pointers are borrowed. */
 struct archive {
@@ -31,6 +32,10 @@ struct archive {
     /* With `keys`, plans and verification reject an unsigned index unless it precedes the signed
      * ones and describes nothing after this Unix time. */
     int64_t trusted_until_ms;
+    /* The number of indexes, and of data objects, that plans, replay and verification download at
+     * the same time. With 0, they start no threads. */
+    uint32_t parallel_reads;
+    struct prefetch *prefetch; /* private to src/backup (prefetch.h); otherwise NULL */
 };
 
 /* Every result except ARCHIVE_OK and ARCHIVE_END comes with a message in a struct object_error. */

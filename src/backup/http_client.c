@@ -10,7 +10,7 @@
 #include <strings.h>
 
 enum {
-    IDLE_SESSIONS_MAX = 16,
+    IDLE_SESSIONS_MAX = 64, /* as many as a restore uses */
     ERROR_BODY_BYTES_MAX = 8192,
     CANCEL_CHECK_MS = 50,
     CONNECT_TIMEOUT_S = 5,

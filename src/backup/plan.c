@@ -2,6 +2,7 @@
  * over a damaged index, so a restore fails only if it needs something that is lost. */
 #include "backup/plan.h"
 
+#include "backup/prefetch.h"
 #include "backup/summary.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -20,6 +21,7 @@ struct plan {
     uint32_t base_part; /* the next part for that slot */
     struct index index; /* the one whose log is being planned */
     uint32_t next_object;
+    uint64_t queued_index;      /* for prefetch_indexes */
     struct object_error damage; /* about the first index that could not be read, or empty */
 };
 
@@ -36,6 +38,7 @@ void plan_free(struct plan *p)
     struct data_object *parts = (struct data_object *)p->parts.data;
     for (size_t i = 0; i < p->parts.size / sizeof *parts; i++) data_object_deinit(&parts[i]);
     buf_deinit(&p->parts);
+    prefetch_free(p->archive.prefetch);
     index_deinit(&p->index);
     mem_free(p->spans.at);
     mem_free(p);
@@ -80,6 +83,7 @@ static enum archive_result collect_bases(struct plan *p, const struct catalog_fu
                                          struct object_error *error)
 {
     for (uint64_t number = full->id; number <= full->completed_index; number++) {
+        prefetch_indexes(&p->archive, number, full->completed_index, &p->queued_index);
         enum archive_result result = read_index(p, number, error);
         if (result != ARCHIVE_OK) return result;
         for (uint32_t i = 0; i < p->index.object_count; i++) {
@@ -186,6 +190,7 @@ enum archive_result plan_next(struct plan *p, struct plan_step *step, struct obj
         if (!unfinished) return ARCHIVE_END;
         if (p->index.number >= p->last_index)
             return incomplete(p, unfinished, "part of the log", error);
+        prefetch_indexes(&p->archive, p->index.number + 1, p->last_index, &p->queued_index);
         enum archive_result result = read_index(p, p->index.number + 1, error);
         if (result != ARCHIVE_OK) return result;
     }
@@ -202,6 +207,7 @@ static enum archive_result find_log(struct plan *p, uint64_t first_index,
     enum archive_result result =
         index_find_log_start(&p->archive, first_index, oldest_ts, &start, &log_ts, error);
     p->index = (struct index){.number = start.index - 1};
+    p->queued_index = 0;
     return result;
 }
 
@@ -261,6 +267,7 @@ enum archive_result plan_open(const struct catalog *c, int64_t to_ms, uint64_t f
     struct catalog_status status = catalog_status(c);
     struct plan *p = mem_zalloc(sizeof *p);
     p->archive = *catalog_archive(c);
+    p->archive.prefetch = prefetch_new(&p->archive);
     p->to_ts = archive_ts_of_ms(to_ms);
     p->full = f->id;
     p->last_index = status.last_index;

@@ -5,8 +5,8 @@
  * cuts of a step select the records to use, so that each row and entry is used exactly once,
  * whatever duplicates and overlaps the archive has.
  *
- * Memory: the descriptions of the base objects (about 200 bytes for 8 MiB), and one index. It does
- * not depend on the length of the log.
+ * Memory: the descriptions of the base objects (about 200 bytes for 8 MiB), and the indexes that
+ * are read ahead. It does not depend on the length of the log.
  *
  * Threading: a plan belongs to one thread at a time, and blocks on the store. Steps are independent
  * of the plan, so other threads may download their objects ahead of time. */

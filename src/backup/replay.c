@@ -1,7 +1,7 @@
 #include "backup/replay.h"
 
 #include "backup/data_object.h"
-#include "backup/plan.h"
+#include "backup/prefetch.h"
 #include "backup/replay_batch.h"
 #include "backup/replay_txns.h"
 #include "redis/internal/write_set.h"
@@ -128,10 +128,14 @@ static bool flush(struct replay *r)
     return !r->batch || check_ingest(r, replay_batch_flush(r->batch));
 }
 
+static size_t batch_bytes_max(const struct replay *r)
+{
+    return r->options->batch_bytes ? r->options->batch_bytes : REPLAY_BATCH_BYTES;
+}
+
 static bool flush_if_full(struct replay *r)
 {
-    size_t limit = r->options->batch_bytes ? r->options->batch_bytes : REPLAY_BATCH_BYTES;
-    return !r->batch || replay_batch_bytes(r->batch) < limit || flush(r);
+    return !r->batch || replay_batch_bytes(r->batch) < batch_bytes_max(r) || flush(r);
 }
 
 static void note_time(struct replay *r, int64_t now_ms)
@@ -248,9 +252,8 @@ static void replay_log(struct replay *r)
 
 /* ---- the plan ---- */
 
-static void replay_step(struct replay *r)
+static void replay_step(struct replay *r, const struct archive *archive)
 {
-    const struct archive *archive = catalog_archive(r->options->catalog);
     const struct data_object *object = &r->step.object;
     struct object_error error;
     data_object_name(archive->cluster, object, r->name);
@@ -276,16 +279,22 @@ static bool replay_plan(struct replay *r)
 {
     struct plan *plan;
     struct object_error error;
+    struct step_queue queue;
     uint64_t done = 0;
+    step_queue_init(&queue, catalog_archive(r->options->catalog), batch_bytes_max(r) / 2);
     enum archive_result result =
         plan_open(r->options->catalog, r->options->to_ms, r->options->full, &plan, &error);
-    while (result == ARCHIVE_OK && !has_failed(r) &&
-           (result = plan_next(plan, &r->step, &error)) == ARCHIVE_OK) {
-        replay_step(r);
+    while (!has_failed(r)) {
+        while (result == ARCHIVE_OK && !step_queue_is_full(&queue) &&
+               (result = plan_next(plan, &r->step, &error)) == ARCHIVE_OK)
+            step_queue_push(&queue, r->step);
+        if (!step_queue_pop(&queue, &r->step)) break;
+        replay_step(r, &queue.archive);
         done += r->step.object.size;
         plan_step_deinit(&r->step);
         (void)report_progress(r, done, plan_bytes_estimate(plan));
     }
+    step_queue_deinit(&queue);
     plan_free(plan);
     if (result != ARCHIVE_OK && result != ARCHIVE_END) return fail(r, "%s", error.text);
     return !has_failed(r) && report_progress(r, done, done);

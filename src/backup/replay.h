@@ -11,8 +11,9 @@
  *
  * The rows depend only on the restore point, not on the full backup from which replay starts.
  *
- * Memory: one data object, one batch, and the records of the transactions that were running at one
- * time. It does not depend on the size of the bases or of the log.
+ * Memory: one batch, data objects of up to half that size plus one, and the records of the
+ * transactions that were running at one time. It does not depend on the size of the bases or of the
+ * log.
  *
  * Threading: replay_run blocks on the store and the engine. It uses no clock and no randomness. */
 #ifndef SYNOD_BACKUP_REPLAY_H

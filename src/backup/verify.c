@@ -1,13 +1,15 @@
 #include "backup/verify.h"
 
 #include "backup/data_object.h"
-#include "backup/plan.h"
+#include "backup/prefetch.h"
 #include "backup/summary.h"
 #include "base/mem.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 
 #include <inttypes.h>
+
+#define QUEUE_BYTES (4 * DATA_OBJECT_BYTES)
 
 /* The last key so far of the base that began last at one slot. */
 struct base_cursor {
@@ -17,7 +19,8 @@ struct base_cursor {
 };
 
 struct verifier {
-    const struct archive *archive;
+    struct archive *archive;   /* prefetches the indexes */
+    struct step_queue objects; /* that have not been checked yet */
     const struct verify_hooks *hooks;
     struct verify_totals *totals;
     struct object_error *error;
@@ -80,7 +83,7 @@ static enum archive_result check_object(struct verifier *v, const struct data_ob
     data_object_name(v->archive->cluster, o, name);
     struct data_reader *reader;
     struct data_record record;
-    enum archive_result result = data_reader_open(v->archive, o, &reader, v->error);
+    enum archive_result result = data_reader_open(&v->objects.archive, o, &reader, v->error);
     while (result == ARCHIVE_OK &&
            (result = data_reader_next(reader, &record, v->error)) == ARCHIVE_OK) {
         const struct piece *p = &o->pieces[record.piece];
@@ -103,6 +106,19 @@ static enum archive_result check_object(struct verifier *v, const struct data_ob
     v->totals->bytes += o->size;
     result = report(v, result == ARCHIVE_END ? ARCHIVE_OK : result);
     return result == ARCHIVE_OK ? report_progress(v) : result;
+}
+
+/* Checks queued objects until the queue has room, or until it is empty. */
+static enum archive_result check_queued(struct verifier *v, bool all)
+{
+    struct plan_step step;
+    enum archive_result result = ARCHIVE_OK;
+    while (result == ARCHIVE_OK && (all || step_queue_is_full(&v->objects)) &&
+           step_queue_pop(&v->objects, &step)) {
+        result = check_object(v, &step.object);
+        plan_step_deinit(&step);
+    }
+    return result;
 }
 
 /* ---- indexes and checkpoints ---- */
@@ -150,8 +166,12 @@ static enum archive_result check_index(struct verifier *v, uint64_t number)
     }
     check_continuity(v, &x);
     result = check_checkpoint(v, x.checkpoint);
-    for (uint32_t i = 0; i < x.object_count && result == ARCHIVE_OK; i++)
-        if (x.objects[i].size) result = check_object(v, &x.objects[i]);
+    for (uint32_t i = 0; i < x.object_count && result == ARCHIVE_OK; i++) {
+        if (!x.objects[i].size) continue;
+        step_queue_push(&v->objects, (struct plan_step){.object = x.objects[i]});
+        x.objects[i] = (struct data_object){0};
+        result = check_queued(v, false);
+    }
     index_deinit(&x);
     return result;
 }
@@ -205,7 +225,10 @@ enum archive_result archive_verify(const struct catalog *c, const struct verify_
     for (uint32_t i = 0; i < full_count; i++)
         totals->bytes_estimate += fulls[i].base_bytes + fulls[i].log_bytes;
     struct verifier *v = mem_zalloc(sizeof *v);
-    v->archive = catalog_archive(c);
+    struct archive archive = *catalog_archive(c);
+    step_queue_init(&v->objects, &archive, QUEUE_BYTES);
+    archive.prefetch = prefetch_new(&archive);
+    v->archive = &archive;
     v->hooks = hooks;
     v->signed_since = status.signed_since;
     v->totals = totals;
@@ -214,10 +237,16 @@ enum archive_result archive_verify(const struct catalog *c, const struct verify_
     summary_init(&v->summary);
 
     enum archive_result result = ARCHIVE_OK;
+    uint64_t queued = 0;
     for (uint64_t n = status.first_index; n <= status.last_index && result == ARCHIVE_OK; n++) {
+        prefetch_indexes(&archive, n, status.last_index, &queued);
         result = check_index(v, n);
         if (result == ARCHIVE_OK) result = report_progress(v);
     }
+    if (result == ARCHIVE_OK) result = check_queued(v, true);
+    step_queue_deinit(&v->objects);
+    prefetch_free(archive.prefetch);
+    archive.prefetch = NULL;
     if (result == ARCHIVE_OK) result = check_newest_checkpoints(v);
     for (uint32_t i = 0; i < full_count && result == ARCHIVE_OK; i++)
         if (full_is_restorable(&fulls[i])) result = check_full(v, c, &fulls[i]);

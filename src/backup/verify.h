@@ -2,7 +2,7 @@
  *
  * Reads every index, checkpoint and data object that pruning has kept, decodes every row and
  * effect, and plans the newest restore point of every full backup. It continues after a problem, so
- * that each damaged object is named. Its memory is that of one object and one plan.
+ * that each damaged object is named. Its memory is that of one plan and a few objects.
  *
  * Threading: blocks on the store. A backup may be running; only the indexes that the catalog has
  * seen are checked. Objects that a prune deletes meanwhile are reported as missing. */

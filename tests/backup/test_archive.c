@@ -1,6 +1,8 @@
 /* Data objects, the catalog, pruning and verification. */
 #include "archive_fixture.h"
 
+#include <pthread.h>
+
 static struct buf get(struct fixture *f, const char *name)
 {
     struct buf data = {0};
@@ -272,6 +274,66 @@ TEST(the_coordinator_notices_that_the_archive_was_deleted)
     EXPECT_OK(&f, prune(&f, &f.archive, (struct retention){0}));
     expect_verdict(&f, NULL);
     buf_deinit(&names);
+    fixture_deinit(&f);
+}
+
+/* A store whose reads from other threads block until four of them are running. */
+struct gated_store {
+    struct object_store store, *inner;
+    pthread_mutex_t mutex;
+    pthread_cond_t opened;
+    pthread_t reader;
+    unsigned waiting, by_reader;
+};
+
+static enum object_status gated_get(struct object_store *store, const char *name, size_t size_max,
+                                    struct buf *out, struct object_error *error)
+{
+    struct gated_store *g = (struct gated_store *)store;
+    pthread_mutex_lock(&g->mutex);
+    if (pthread_equal(pthread_self(), g->reader)) {
+        g->by_reader++;
+    } else {
+        g->waiting++;
+        pthread_cond_broadcast(&g->opened);
+        while (g->waiting < 4) pthread_cond_wait(&g->opened, &g->mutex);
+    }
+    pthread_mutex_unlock(&g->mutex);
+    return object_store_get(g->inner, name, size_max, out, error);
+}
+
+static enum object_status gated_list(struct object_store *store, const struct object_listing *l,
+                                     struct object_error *error)
+{
+    return object_store_list(((struct gated_store *)store)->inner, l, error);
+}
+
+TEST(verification_and_plans_download_in_parallel_and_still_name_a_missing_object)
+{
+    static const struct object_store_ops ops = {.get = gated_get, .list = gated_list};
+    struct fixture f;
+    char name[OBJECT_NAME_MAX];
+    fixture_init(&f, 1, true);
+    make_history(&f, 1);
+    for (int ms = 10; ms < 400; ms += 2) {
+        struct data_object o = log_object(&f, 0, CELLS, ms, ms + 2);
+        if (ms == 300) data_object_name(f.archive.cluster, &o, name);
+        append(&f, o);
+    }
+    fail_over(&f);
+    struct gated_store g = {{&ops, "gated"},
+                            f.archive.store,
+                            PTHREAD_MUTEX_INITIALIZER,
+                            PTHREAD_COND_INITIALIZER,
+                            pthread_self()};
+    f.archive.store = &g.store;
+    f.archive.parallel_reads = 4;
+    expect_verdict(&f, NULL);
+    assert_in_range(g.by_reader, 1, 12); /* checkpoints, and the search for the start of the log */
+
+    assert_int_equal(object_store_delete(g.inner, name, &f.error), OBJECT_DONE);
+    expect_verdict(&f, name);
+    f.archive.store = g.inner;
     fixture_deinit(&f);
 }
 

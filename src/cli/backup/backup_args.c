@@ -9,7 +9,9 @@
 #include <stdlib.h>
 #include <time.h>
 
-#define DIGITS "0123456789"
+/* A day has 86,400 indexes. At 20 ms per request, reading them takes about a minute. */
+#define PARALLEL_READS 32
+#define DIGITS         "0123456789"
 #define TIME_FORMS                                                                                 \
     "a time with a zone such as 2026-03-01T14:30:00Z, a Unix time, or a duration such as '10m "    \
     "ago'"
@@ -63,7 +65,7 @@ int backup_source_find(const char *command, const struct backup_args *args,
 {
     struct object_error error;
     uint64_t id;
-    *source = (struct backup_source){0};
+    *source = (struct backup_source){.archive.parallel_reads = PARALLEL_READS};
     if (!args->from) return cli_usage(command, "--from is required");
     if (args->cluster_id && !cluster_id_parse(args->cluster_id, "", &id))
         return cli_usage(command, "--cluster-id must be 16 hexadecimal digits, not '%s'",

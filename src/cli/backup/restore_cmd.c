@@ -39,8 +39,8 @@ struct restore_args {
     struct partial_options partial;
 };
 
-/* A quarter of the memory budget sorts the log. The rest is for the data object that is being read,
- * the engine's cache and its compactions. */
+/* A quarter of the memory budget sorts the log. The rest is for the data objects that are being
+ * read, the engine's cache and its compactions. */
 static struct replay_options replay_options_of(const struct restore_args *args,
                                                const struct backup_source *source, int64_t to_ms)
 {
