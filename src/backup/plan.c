@@ -155,15 +155,23 @@ static void cut_piece(struct plan *p, const struct piece *piece, uint32_t number
     }
 }
 
+uint64_t plan_done_ts(const struct plan *p)
+{
+    uint64_t ts = p->base_slot < ARCHIVE_SLOTS ? 0 : UINT64_MAX;
+    for (uint32_t i = 0; i < p->spans.count; i++) ts = u64_min(ts, p->spans.at[i].state.shipped_ts);
+    return ts;
+}
+
 /* Returns true if the object is needed, and then moves it into the step. */
 static bool cut_object(struct plan *p, struct data_object *o, struct plan_step *step)
 {
     struct buf cuts = {0};
+    uint64_t done_ts = plan_done_ts(p);
     for (uint32_t i = 0; i < o->piece_count; i++)
         if (o->pieces[i].kind == PIECE_LOG) cut_piece(p, &o->pieces[i], i, &cuts);
     if (cuts.size == 0) return false;
     *step = (struct plan_step){*o, (struct plan_cut *)cuts.data,
-                               (uint32_t)(cuts.size / sizeof(struct plan_cut))};
+                               (uint32_t)(cuts.size / sizeof(struct plan_cut)), done_ts};
     *o = (struct data_object){0};
     return true;
 }
@@ -253,15 +261,41 @@ static uint64_t estimate_bytes(const struct catalog_full *f, const struct catalo
     return f->base_bytes + (uint64_t)(share * (double)f->log_bytes);
 }
 
+/* The summary extends only the two newest full backups, but the log also continues older ones. */
+static bool leads_to(const struct catalog *c, const struct catalog_full *f, int64_t to_ms)
+{
+    uint32_t count;
+    bool found = false;
+    if (!full_is_restorable(f) || f->from_ms > to_ms) return false;
+    struct catalog_range *ranges = catalog_ranges(c, &count);
+    for (uint32_t i = 0; i < count; i++)
+        found |= ranges[i].from_ms <= f->from_ms && to_ms <= ranges[i].to_ms;
+    mem_free(ranges);
+    return found;
+}
+
+uint64_t plan_choose_full(const struct catalog *c, int64_t to_ms, uint64_t before)
+{
+    uint32_t count;
+    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    while (count--) {
+        const struct catalog_full *f = &fulls[count];
+        if (before ? f->id < before && leads_to(c, f, to_ms)
+                   : f->from_ms <= to_ms && to_ms <= f->to_ms)
+            return f->id;
+    }
+    return 0;
+}
+
 enum archive_result plan_open(const struct catalog *c, int64_t to_ms, uint64_t full,
                               struct plan **out, struct object_error *error)
 {
     *out = NULL;
     uint32_t count;
     const struct catalog_full *fulls = catalog_fulls(c, &count), *f = NULL;
+    uint64_t id = full ? full : plan_choose_full(c, to_ms, 0);
     for (uint32_t i = 0; i < count; i++)
-        if (fulls[i].from_ms <= to_ms && to_ms <= fulls[i].to_ms && (!full || fulls[i].id == full))
-            f = &fulls[i];
+        if (fulls[i].id == id && leads_to(c, &fulls[i], to_ms)) f = &fulls[i];
     if (!f) return refuse(c, to_ms, full, error);
 
     struct catalog_status status = catalog_status(c);

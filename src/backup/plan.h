@@ -27,10 +27,16 @@ struct plan_step {
     struct data_object object; /* its size is 0 only for an empty part of a base */
     struct plan_cut *cuts;     /* ordered by piece, and then by slot */
     uint32_t cut_count;
+    uint64_t done_ts; /* plan_done_ts before this step */
 };
 void plan_step_deinit(struct plan_step *step);
 
 struct plan;
+
+/* Returns the id of the newest full backup from which the restore point `to_ms` can be planned, or
+ * 0 if there is none. If `before` is not 0, returns the newest one with a lower id from which the
+ * log leads to the point without a gap. */
+uint64_t plan_choose_full(const struct catalog *c, int64_t to_ms, uint64_t before);
 
 /* Plans the restore point at the end of millisecond `to_ms`. Starts from the full backup with the
  * id `full`, or from the newest one that provides the point if `full` is 0. Returns ARCHIVE_REFUSED
@@ -44,6 +50,8 @@ void plan_free(struct plan *p); /* accepts NULL */
  * steps covered every slot up to the restore point. After an error, free the plan. */
 enum archive_result plan_next(struct plan *p, struct plan_step *step, struct object_error *error);
 
+/* Returns the timestamp up to which the steps so far cover every slot, or 0 before all bases. */
+uint64_t plan_done_ts(const struct plan *p);
 /* Returns the timestamp of the base that the plan uses for a slot. */
 uint64_t plan_base_ts(const struct plan *p, uint16_t slot);
 /* Returns an estimate of the sum of the steps' object sizes, for progress bars. */

@@ -1,9 +1,11 @@
 #include "backup/replay.h"
 
 #include "backup/data_object.h"
+#include "backup/index.h"
 #include "backup/prefetch.h"
 #include "backup/replay_batch.h"
 #include "backup/replay_txns.h"
+#include "base/mutant.h"
 #include "redis/internal/write_set.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
@@ -19,6 +21,8 @@ struct replay {
     struct replay_result *result;
     struct replay_batch *batch; /* NULL in a dry run. */
     struct replay_txns txns;
+    bool is_damaged;    /* The error is that an object is missing, altered or malformed. */
+    uint64_t intact_ts; /* The plan_done_ts before that object. */
 
     /* The object that is being read. */
     struct plan_step step;
@@ -47,6 +51,13 @@ __attribute__((format(printf, 2, 3))) static bool fail(struct replay *r, const c
     if (!has_failed(r)) (void)vsnprintf(r->result->error, REPLAY_ERROR_MAX, format, args);
     va_end(args);
     return false;
+}
+
+static bool fail_reading(struct replay *r, enum archive_result result,
+                         const struct object_error *error)
+{
+    if (!has_failed(r)) r->is_damaged = result == ARCHIVE_DAMAGED;
+    return fail(r, "%s", error->text);
 }
 
 static bool fail_malformed(struct replay *r, const char *subject)
@@ -152,7 +163,7 @@ static bool next_record(struct replay *r, struct data_record *record)
     const struct plan_cut *end = r->step.cuts + r->step.cut_count;
     if (has_failed(r) || !r->reader) return false;
     enum archive_result result = data_reader_next(r->reader, record, &error);
-    if (result != ARCHIVE_OK) return result != ARCHIVE_END && fail(r, "%s", error.text);
+    if (result != ARCHIVE_OK) return result != ARCHIVE_END && fail_reading(r, result, &error);
     while (r->cut < end && r->cut->piece < record->piece) r->cut++;
     r->cut_end = r->cut;
     while (r->cut_end < end && r->cut_end->piece == record->piece) r->cut_end++;
@@ -258,8 +269,11 @@ static void replay_step(struct replay *r, const struct archive *archive)
     struct object_error error;
     data_object_name(archive->cluster, object, r->name);
     r->cut = r->step.cuts;
-    if (object->size && data_reader_open(archive, object, &r->reader, &error) != ARCHIVE_OK)
-        (void)fail(r, "%s", error.text);
+    r->intact_ts = r->step.done_ts;
+    enum archive_result result =
+        object->size ? data_reader_open(archive, object, &r->reader, &error) : ARCHIVE_OK;
+    if (result != ARCHIVE_OK)
+        (void)fail_reading(r, result, &error);
     else if (object->pieces[0].kind == PIECE_BASE)
         replay_base(r);
     else
@@ -295,8 +309,9 @@ static bool replay_plan(struct replay *r)
         (void)report_progress(r, done, plan_bytes_estimate(plan));
     }
     step_queue_deinit(&queue);
+    if (plan && !has_failed(r)) r->intact_ts = plan_done_ts(plan);
     plan_free(plan);
-    if (result != ARCHIVE_OK && result != ARCHIVE_END) return fail(r, "%s", error.text);
+    if (result != ARCHIVE_OK && result != ARCHIVE_END) return fail_reading(r, result, &error);
     return !has_failed(r) && report_progress(r, done, done);
 }
 
@@ -379,14 +394,65 @@ static bool delete_feed_streams(struct replay *r)
     return flush(r);
 }
 
-bool replay_run(const struct replay_options *options, struct replay_result *result)
+/* ---- attempts ---- */
+
+/* Sets *intact_ms to the last point before a damaged part of the log, to 0 if a base is damaged,
+ * and otherwise to -1. */
+static bool attempt(const struct replay_options *options, struct replay_result *result,
+                    int64_t *intact_ms)
 {
     struct replay r = {.options = options, .result = result};
-    *result = (struct replay_result){0};
+    *result = (struct replay_result){.to_ms = options->to_ms};
     if (options->engine) r.batch = replay_batch_new(options->engine);
     bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && delete_feed_streams(&r);
     buf_deinit(&r.feed_streams);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);
+    *intact_ms = !r.is_damaged ? -1 : r.intact_ts ? archive_ms_ended_by(r.intact_ts) : 0;
     return good;
+}
+
+static bool empty_engine(const struct replay_options *options, struct replay_result *result)
+{
+    if (!options->engine) return true;
+    struct replay_batch *batch = replay_batch_new(options->engine);
+    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) replay_batch_wipe(batch, slot);
+    int error = replay_batch_flush(batch);
+    replay_batch_free(batch);
+    return check_ingest(&(struct replay){.result = result}, error);
+}
+
+/* Changes *next so that it avoids the damage, and returns false if that is not possible. Each
+ * change lowers the restore point or the full backup, so the attempts end. */
+static bool avoid_damage(struct replay_options *next, int64_t intact_ms)
+{
+    const struct catalog *c = next->catalog;
+    if (intact_ms < 0 || MUTANT(restore_without_fallback)) return false;
+    if (intact_ms == 0) return (next->full = plan_choose_full(c, next->to_ms, next->full)) != 0;
+    if (!next->accepts_earlier || intact_ms >= next->to_ms) return false;
+    next->to_ms = intact_ms;
+    return (next->full = plan_choose_full(c, intact_ms, next->full + 1)) != 0;
+}
+
+bool replay_run(const struct replay_options *options, struct replay_result *result)
+{
+    struct replay_options next = *options;
+    char damage[REPLAY_ERROR_MAX] = "", time[ARCHIVE_TIME_MAX];
+    int64_t intact_ms;
+    if (!next.full) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
+    while (!attempt(&next, result, &intact_ms)) {
+        if (options->full || !avoid_damage(&next, intact_ms)) {
+            size_t size = strlen(result->error);
+            if (intact_ms > 0 && plan_choose_full(next.catalog, intact_ms, 0))
+                (void)snprintf(result->error + size, REPLAY_ERROR_MAX - size,
+                               "; the last restore point before the damage is %s",
+                               archive_time_text(intact_ms, time));
+            return false;
+        }
+        if (!damage[0]) memcpy(damage, result->error, sizeof damage);
+        result->error[0] = 0;
+        if (!empty_engine(options, result)) return false;
+    }
+    memcpy(result->damage, damage, sizeof damage);
+    return true;
 }

@@ -29,7 +29,10 @@ struct catalog;
 struct replay_options {
     const struct catalog *catalog;
     int64_t to_ms; /* The restore point is the end of this millisecond. */
-    uint64_t full; /* The full backup to start from; 0 for the newest that provides the point. */
+    /* The full backup to start from. 0 means the newest that provides the point, or an older one if
+     * the bases of the newer ones are damaged. */
+    uint64_t full;
+    bool accepts_earlier; /* If the log is damaged, restore the last point before the damage. */
     /* Must have no rows in any slot. NULL makes a dry run, which reads, checks and resolves
      * everything, but stores nothing. */
     struct engine *engine;
@@ -47,6 +50,8 @@ struct replay_result {
     int64_t now_ms;     /* The latest time of any group, as used for expiry. */
     uint64_t base_rows, entries;
     uint64_t txns_committed, txns_aborted; /* The transactions that were in doubt. */
+    int64_t to_ms;                         /* The point that was restored. */
+    char damage[REPLAY_ERROR_MAX];         /* The first damage that the replay avoided, or empty. */
     char error[REPLAY_ERROR_MAX];
 };
 

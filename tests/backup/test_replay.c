@@ -6,6 +6,7 @@
 #include "backup/catalog.h"
 #include "backup/data_object.h"
 #include "backup/object_memory.h"
+#include "backup/plan.h"
 #include "backup/replay.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -734,6 +735,76 @@ static void any_failure_of_the_store_or_the_engine_fails_the_replay(void **state
     world_free(w);
 }
 
+/* Deletes the last object that the plan for `ms` reads for a base, or for the log. */
+static void delete_last_object(struct world *w, int64_t ms, uint64_t full, uint8_t kind,
+                               char name[OBJECT_NAME_MAX])
+{
+    struct plan *plan;
+    struct object_error error;
+    assert_int_equal(plan_open(w->catalog, ms, full, &plan, &error), ARCHIVE_OK);
+    for (struct plan_step step; plan_next(plan, &step, &error) == ARCHIVE_OK;
+         plan_step_deinit(&step))
+        if (step.object.size && step.object.pieces[0].kind == kind)
+            data_object_name(w->archive.cluster, &step.object, name);
+    plan_free(plan);
+    assert_int_equal(object_store_delete(w->archive.store, name, &error), OBJECT_DONE);
+}
+
+/* Frees the restored engine. */
+static void assert_same_rows(struct restored *a, struct buf *expected)
+{
+    struct buf rows = {0};
+    if (!a->good) fail_msg("%s", a->result.error);
+    read_all(a, &rows);
+    assert_true(bytes_equal(buf_bytes(&rows), buf_bytes(expected)));
+    buf_deinit(&rows);
+    restored_free(a);
+}
+
+static void damaged_bases_are_replaced_by_older_full_backups_and_the_log(void **state)
+{
+    struct world *w = world_new(5);
+    struct replay_options options = {.to_ms = FIRST_MS + MS_MAX - 1};
+    struct restored r = restore(w, options);
+    struct buf expected = {0};
+    char newest[OBJECT_NAME_MAX], name[OBJECT_NAME_MAX];
+    uint64_t full = plan_choose_full(w->catalog, options.to_ms, 0);
+    (void)state;
+    read_all(&r, &expected);
+    restored_free(&r);
+    for (int lost = 0; lost < 2; lost++) {
+        delete_last_object(w, options.to_ms, full, PIECE_BASE, lost ? name : newest);
+        r = restore(w, options);
+        assert_non_null(strstr(r.result.damage, newest));
+        assert_same_rows(&r, &expected);
+        assert_fails(w, (struct replay_options){.to_ms = options.to_ms, .full = full}, "missing");
+        full = plan_choose_full(w->catalog, options.to_ms, full);
+    }
+    buf_deinit(&expected);
+    world_free(w);
+}
+
+static void a_damaged_log_yields_an_earlier_point_only_on_request(void **state)
+{
+    struct world *w = world_new(2);
+    struct replay_options options = {.to_ms = FIRST_MS + MS_MAX - 1};
+    struct buf expected = {0};
+    char name[OBJECT_NAME_MAX];
+    (void)state;
+    delete_last_object(w, options.to_ms, 0, PIECE_LOG, name);
+    assert_fails(w, options, "the last restore point before the damage");
+    options.accepts_earlier = true;
+    struct restored earlier = restore(w, options);
+    assert_in_range(earlier.result.to_ms, FIRST_MS, options.to_ms - 1);
+    assert_non_null(strstr(earlier.result.damage, name));
+    struct restored r = restore(w, (struct replay_options){.to_ms = earlier.result.to_ms});
+    read_all(&r, &expected);
+    restored_free(&r);
+    assert_same_rows(&earlier, &expected);
+    buf_deinit(&expected);
+    world_free(w);
+}
+
 static void a_malformed_entry_is_reported_with_its_object(void **state)
 {
     const struct bytes malformed[] = {
@@ -763,6 +834,8 @@ int main(void)
         cmocka_unit_test(a_dry_run_decides_the_same_transactions),
         cmocka_unit_test(only_the_rows_that_the_caller_keeps_are_stored),
         cmocka_unit_test(any_failure_of_the_store_or_the_engine_fails_the_replay),
+        cmocka_unit_test(damaged_bases_are_replaced_by_older_full_backups_and_the_log),
+        cmocka_unit_test(a_damaged_log_yields_an_earlier_point_only_on_request),
         cmocka_unit_test(a_malformed_entry_is_reported_with_its_object),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

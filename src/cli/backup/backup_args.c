@@ -1,5 +1,6 @@
 #include "cli/backup/backup_args.h"
 
+#include "backup/replay.h"
 #include "backup/target.h"
 #include "base/mem.h"
 #include "cli/clock.h"
@@ -251,4 +252,15 @@ int backup_restore_point(const char *command, const struct catalog *catalog, con
                                   catalog_archive(catalog)->cluster);
     mem_free(ranges);
     return status;
+}
+
+void backup_warn_of_damage(const struct replay_result *result, int64_t wanted_ms)
+{
+    char time[BACKUP_TIME_SIZE];
+    if (result->to_ms < wanted_ms)
+        fprintf(stderr, "warning: %s, so the writes after %s are lost\n", result->damage,
+                backup_time_format(result->to_ms, time));
+    else if (result->damage[0])
+        fprintf(stderr, "warning: %s; an older full backup was used instead, and nothing is lost\n",
+                result->damage);
 }

@@ -76,4 +76,8 @@ const char *backup_time_format(int64_t ms, char out[BACKUP_TIME_SIZE]);
 int backup_restore_point(const char *command, const struct catalog *catalog, const char *to,
                          int64_t *ms);
 
+struct replay_result;
+/* Prints a warning if a successful replay to `wanted_ms` had to avoid damage. */
+void backup_warn_of_damage(const struct replay_result *result, int64_t wanted_ms);
+
 #endif

@@ -1,5 +1,6 @@
 #include "cli/backup/partial.h"
 
+#include "cli/backup/backup_args.h"
 #include "cli/backup/scratch_dir.h"
 #include "cli/clock.h"
 #include "cli/dump/importer.h"
@@ -245,6 +246,7 @@ static int replay_and_copy(struct partial *p, struct replay_options replay)
     bool good = replay_run(&replay, &result);
     progress_end(&p->bar, good);
     if (!good) return cli_fail("%s", result.error);
+    backup_warn_of_damage(&result, replay.to_ms);
 
     view_open(p, result.now_ms);
     progress_begin(&p->bar, stderr, "copying");

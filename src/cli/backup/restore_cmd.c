@@ -39,13 +39,20 @@ struct restore_args {
     struct partial_options partial;
 };
 
+static bool wants_newest(const struct restore_args *args)
+{
+    return !args->to || strcmp(args->to, "latest") == 0;
+}
+
 /* A quarter of the memory budget sorts the log. The rest is for the data objects that are being
  * read, the engine's cache and its compactions. */
 static struct replay_options replay_options_of(const struct restore_args *args,
                                                const struct backup_source *source, int64_t to_ms)
 {
-    return (struct replay_options){
-        .catalog = source->catalog, .to_ms = to_ms, .batch_bytes = (args->memory_mib << 20) / 4};
+    return (struct replay_options){.catalog = source->catalog,
+                                   .to_ms = to_ms,
+                                   .accepts_earlier = args->force && wants_newest(args),
+                                   .batch_bytes = (args->memory_mib << 20) / 4};
 }
 
 /* ---- restoring into a data directory ---- */
@@ -113,6 +120,8 @@ static bool write_rows(struct restore *r)
         memcpy(r->error, result.error, sizeof r->error);
         return false;
     }
+    backup_warn_of_damage(&result, r->to_ms);
+    r->to_ms = result.to_ms;
     struct restored_point point = {.cluster = r->source->archive.cluster,
                                    .time_ms = r->to_ms,
                                    .now_ms = result.now_ms,
@@ -141,7 +150,7 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
     printf("restored %" PRIu64 " keys, %.1f MB, of cluster %016" PRIx64 " to %s in %.1f s\n"
            "fingerprint %016" PRIx64 "; it must be the same on all initial nodes\n",
            r.summary.keys, (double)r.summary.live_bytes / 1e6, source->archive.cluster,
-           backup_time_format(to_ms, time), (double)(clock_ms() - began_ms) / 1000,
+           backup_time_format(r.to_ms, time), (double)(clock_ms() - began_ms) / 1000,
            r.summary.fingerprint);
     if (r.summary.databases > DATABASE_COUNT)
         printf("database %u has keys, so start all nodes with --databases %u or more\n",
@@ -232,11 +241,6 @@ static void return_freed_memory_at_once(void)
     ssize_t delay_ms = 0;
     (void)mallctl("arenas.dirty_decay_ms", NULL, NULL, &delay_ms, sizeof delay_ms);
     (void)mallctl("arena.0.dirty_decay_ms", NULL, NULL, &delay_ms, sizeof delay_ms);
-}
-
-static bool wants_newest(const struct restore_args *args)
-{
-    return !args->to || strcmp(args->to, "latest") == 0;
 }
 
 /* A restore to a given time is exact or fails, so only the newest restore point needs this. */
