@@ -2,7 +2,7 @@
 # use files, the network or the clock (tools/purity).
 backup_sources = files('object_store.c', 'object_memory.c')
 backup_dependencies = [base_dep, zstd, crypto, threads]
-backup_sources += files('replay.c', 'replay_batch.c', 'replay_txns.c', 'prefetch.c')
+backup_sources += files('replay.c', 'replay_batch.c', 'replay_txns.c', 'prefetch.c', 'value_check.c')
 backup_dependencies += [shard_dep, redis_dep]
 backup_sources += files('archive.c', 'data_object.c', 'index.c', 'summary.c', 'catalog.c', 'plan.c', 'verify.c')
 backup_dependencies += [crypto_dep]

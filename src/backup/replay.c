@@ -5,6 +5,7 @@
 #include "backup/prefetch.h"
 #include "backup/replay_batch.h"
 #include "backup/replay_txns.h"
+#include "backup/value_check.h"
 #include "base/mutant.h"
 #include "redis/internal/write_set.h"
 #include "shard/effects.h"
@@ -109,6 +110,20 @@ static bool skip_feed_row(struct replay *r, struct bytes key, struct bytes value
     return true;
 }
 
+static bool check_value(struct replay *r, struct engine *engine, struct bytes key,
+                        struct bytes value)
+{
+    char name[VALUE_NAME_MAX];
+    if (!keys_is_meta(key) || MUTANT(replay_keeps_bad_value)) return true;
+    enum value_verdict verdict = value_check(engine, key, value);
+    if (verdict == VALUE_UNREADABLE) return check_ingest(r, -EIO);
+    return verdict == VALUE_VALID ||
+           fail(r,
+                "%s has a malformed value for %s; choose another restore point, or restore the "
+                "other keys with --match or with --dir and --force",
+                r->name, value_name(key, name));
+}
+
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
@@ -116,6 +131,7 @@ static bool take_row(struct replay *r, struct bytes key, struct bytes value)
         if (!replay_txns_put(&r->txns, key, value)) (void)fail_malformed(r, "a transaction record");
         return false;
     }
+    if (r->options->checks_versions && !check_value(r, NULL, key, value)) return false;
     if (!replay_note_objid(key, value, &r->result->objid_max)) return fail_malformed(r, "a key");
     return !skip_feed_row(r, key, value) && is_kept(r, key);
 }
@@ -394,6 +410,20 @@ static bool delete_feed_streams(struct replay *r)
     return flush(r);
 }
 
+static bool check_stored_values(struct replay *r)
+{
+    struct engine *engine = r->options->engine;
+    struct engine_iter *it;
+    struct bytes key, value;
+    if (!engine || !r->options->checks_values) return true;
+    enum engine_result result = engine_scan_new(engine, NULL, BYTES("\0\0"), BYTES("\xff"), &it);
+    if (result != ENGINE_FOUND) return check_ingest(r, -EIO);
+    while ((result = engine_iter_next(engine, it, &key, &value)) == ENGINE_FOUND)
+        if (!check_value(r, engine, key, value)) break;
+    engine_iter_free(engine, it);
+    return result == ENGINE_ABSENT || check_ingest(r, -EIO);
+}
+
 /* ---- attempts ---- */
 
 /* Sets *intact_ms to the last point before a damaged part of the log, to 0 if a base is damaged,
@@ -404,7 +434,8 @@ static bool attempt(const struct replay_options *options, struct replay_result *
     struct replay r = {.options = options, .result = result};
     *result = (struct replay_result){.to_ms = options->to_ms};
     if (options->engine) r.batch = replay_batch_new(options->engine);
-    bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && delete_feed_streams(&r);
+    bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && delete_feed_streams(&r) &&
+                check_stored_values(&r);
     buf_deinit(&r.feed_streams);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);

@@ -36,6 +36,9 @@ struct replay_options {
     /* Must have no rows in any slot. NULL makes a dry run, which reads, checks and resolves
      * everything, but stores nothing. */
     struct engine *engine;
+    /* Fail if a value is malformed (value_check.h). The first option checks the whole value of each
+     * key in the engine. The second checks every meta row, even if the log overwrites it. */
+    bool checks_values, checks_versions;
     size_t batch_bytes; /* The memory for sorting the log. 0 means REPLAY_BATCH_BYTES. */
     /* Optional. Rows for which it returns false are not stored. */
     bool (*keep)(void *ctx, struct bytes key);

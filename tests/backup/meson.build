@@ -1,5 +1,5 @@
 # Tests of src/backup.
-foreach name : ['archive', 'archive_model', 'replay']
+foreach name : ['archive', 'archive_model', 'replay', 'value_check']
   test(name, executable('test_' + name, 'test_' + name + '.c', include_directories: test_inc,
     dependencies: [backup_dep, cmocka]), suite: 'unit', timeout: 120)
 endforeach

@@ -827,6 +827,20 @@ static void a_malformed_entry_is_reported_with_its_object(void **state)
     }
 }
 
+static void a_malformed_value_is_reported_with_its_key(void **state)
+{
+    struct world *w = world_new(4);
+    struct buf effects = {0};
+    (void)state;
+    effects_put(&effects, BYTES("\0\0m\0\0\0\0\0\0list"), BYTES("\3\2\3\0\0\3\177"));
+    propose(w, w->group, &effects);
+    w->ts = commit_ts_last(FIRST_MS + MS_MAX);
+    ship(w, 0, UNITS);
+    assert_fails(w, (struct replay_options){.to_ms = FIRST_MS + MS_MAX, .checks_values = true},
+                 "the key \"list\" in database 0");
+    world_free(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -836,6 +850,7 @@ int main(void)
         cmocka_unit_test(any_failure_of_the_store_or_the_engine_fails_the_replay),
         cmocka_unit_test(damaged_bases_are_replaced_by_older_full_backups_and_the_log),
         cmocka_unit_test(a_damaged_log_yields_an_earlier_point_only_on_request),
+        cmocka_unit_test(a_malformed_value_is_reported_with_its_key),
         cmocka_unit_test(a_malformed_entry_is_reported_with_its_object),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

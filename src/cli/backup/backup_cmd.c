@@ -31,7 +31,7 @@ static const struct verb {
      " from cluster-id s3-endpoint encryption-key-file encryption-key-command json "},
     {"verify", backup_verify,
      " from cluster-id s3-endpoint encryption-key-file encryption-key-command "
-     "trust-unsigned-until "},
+     "trust-unsigned-until shallow "},
     {"prune", backup_prune,
      " from cluster-id s3-endpoint encryption-key-file encryption-key-command keep keep-for "
      "dry-run "},
@@ -76,6 +76,9 @@ int cmd_backup(int argc, char **argv)
                  "Default: 10m."},
         BACKUP_OPTIONS(q.args),
         KEY_OPTIONS(q.args.keys),
+        {"shallow", OPTION_FLAG, &q.shallow,
+         .help = "For verify: do not decode the elements of large values. That check needs scratch "
+                 "space in TMPDIR or /var/tmp, up to the size of the database."},
         {"json", OPTION_FLAG, &q.json, .help = "For list: print JSON."},
         {"keep", OPTION_NUMBER, &q.keep, 1, CATALOG_FULLS_MAX, .value = "N",
          .help = "For prune: keep the newest N full backups. Default: none."},

@@ -1,5 +1,7 @@
 #include "cli/backup/partial.h"
 
+#include "backup/value_check.h"
+#include "base/assert_scope.h"
 #include "cli/backup/backup_args.h"
 #include "cli/backup/scratch_dir.h"
 #include "cli/clock.h"
@@ -40,6 +42,7 @@ struct partial {
     struct buf part_bytes;
     bool has_more_parts;
 
+    char malformed[VALUE_NAME_MAX]; /* The key that could not be decoded, or empty. */
     uint64_t matched, expired, other_db_keys;
 };
 
@@ -177,6 +180,28 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
         &(struct rdb_parts){p->view.db, p->key.key, p->key.expire_ms, next_part, p}, &reading);
 }
 
+struct key_copy {
+    struct partial *partial;
+    struct bytes meta_key, meta_value;
+    bool good;
+};
+
+static void run_key_copy(void *ctx)
+{
+    struct key_copy *c = ctx;
+    c->good = copy_key(c->partial, c->meta_key, c->meta_value);
+}
+
+/* The readers also assert relations between rows that value_check does not know, such as that
+ * between a stream's consumers and their pending entries. */
+static bool try_copy_key(struct partial *p, struct bytes meta_key, struct bytes meta_value)
+{
+    struct assert_failure failure;
+    struct key_copy copy = {p, meta_key, meta_value};
+    if (!assert_try(run_key_copy, &copy, &failure)) value_name(meta_key, p->malformed);
+    return copy.good;
+}
+
 /* Returns true if every key was read and has received a reply. */
 static bool copy_keys(struct partial *p)
 {
@@ -188,7 +213,7 @@ static bool copy_keys(struct partial *p)
     send_keys(p);
     while (may_continue(p) &&
            (result = engine_iter_next(p->engine, it, &key, &value)) == ENGINE_FOUND) {
-        if (keys_is_meta(key) && !copy_key(p, key, value)) break;
+        if (keys_is_meta(key) && !try_copy_key(p, key, value)) break;
         if (clock_ms() - p->shown_ms >= SHOW_INTERVAL_MS) send_keys(p);
     }
     engine_iter_free(p->engine, it);
@@ -202,6 +227,10 @@ static bool copy_keys(struct partial *p)
 static int report_failure(const struct partial *p)
 {
     const struct importer_counts *c = importer_counts(p->importer);
+    if (p->malformed[0])
+        return cli_fail("the backup has a malformed value for %s; choose another restore point, or "
+                        "restore the other keys with --match",
+                        p->malformed);
     if (p->stuck)
         return cli_fail("the restore made no progress for 60 s; check `synod status`, then restore "
                         "again (last error: %s)",

@@ -51,6 +51,7 @@ static struct replay_options replay_options_of(const struct restore_args *args,
 {
     return (struct replay_options){.catalog = source->catalog,
                                    .to_ms = to_ms,
+                                   .checks_values = !args->force || !args->dir,
                                    .accepts_earlier = args->force && wants_newest(args),
                                    .batch_bytes = (args->memory_mib << 20) / 4};
 }

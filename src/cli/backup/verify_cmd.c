@@ -3,9 +3,14 @@
 #include "backup/replay.h"
 #include "backup/verify.h"
 #include "cli/backup/backup_cmd.h"
+#include "cli/backup/scratch_dir.h"
 #include "cli/progress.h"
+#include "crypto/key_source.h"
+#include "crypto/keyring.h"
 
 #include <inttypes.h>
+
+#define SCRATCH_CACHE_BYTES (32u << 20)
 
 static void show_problem(void *ctx, const char *text)
 {
@@ -40,9 +45,32 @@ static int64_t rehearsal_point(const struct catalog_full *fulls, uint32_t count,
     return fulls[i].to_ms;
 }
 
+/* Replays into a scratch engine, so that the values can be checked. Returns false with a message in
+ * result->error. */
+static bool replay_to_scratch(struct replay_options options, struct replay_result *result)
+{
+    struct scratch_dir dir;
+    if (!scratch_dir_create(&dir)) {
+        snprintf(result->error, sizeof result->error,
+                 "there is no scratch space; set TMPDIR, or add --shallow");
+        return false;
+    }
+    struct engine_rocks_options rocks = {.path = dir.path,
+                                         .cache_bytes = SCRATCH_CACHE_BYTES,
+                                         .keyring = keyring_new_temporary(crypto_system_random()),
+                                         .small_reserve = true};
+    options.engine = engine_rocks_open(&rocks, result->error, sizeof result->error);
+    options.checks_values = true;
+    bool restored = options.engine && replay_run(&options, result);
+    if (options.engine) engine_close(options.engine);
+    keyring_free(rocks.keyring);
+    scratch_dir_remove(&dir);
+    return restored;
+}
+
 /* Also runs after damage was found, to show which full backups are still usable. Returns the
  * number that are not. */
-static uint32_t rehearse_restores(const struct catalog *c)
+static uint32_t rehearse_restores(const struct catalog *c, bool shallow)
 {
     uint32_t count, failed = 0;
     const struct catalog_full *fulls = catalog_fulls(c, &count);
@@ -54,10 +82,13 @@ static uint32_t rehearse_restores(const struct catalog *c)
         struct replay_options options = {.catalog = c,
                                          .to_ms = rehearsal_point(fulls, count, i),
                                          .full = fulls[i].id,
+                                         .checks_versions = true,
                                          .progress = show_replaying,
                                          .ctx = &bar};
         progress_begin(&bar, stderr, "replaying");
-        bool restored = replay_run(&options, &result);
+        fflush(stdout);
+        bool restored =
+            shallow ? replay_run(&options, &result) : replay_to_scratch(options, &result);
         progress_end(&bar, false);
         printf("Full backup %" PRIu64 " %s be restored to %s%s%s.\n", fulls[i].id,
                restored ? "can" : "cannot", backup_time_format(options.to_ms, time),
@@ -78,7 +109,7 @@ static bool was_pruned(const struct catalog *c)
     return after.index > before.index || after.ticket > before.ticket;
 }
 
-static int verify_catalog(const struct catalog *c)
+static int verify_catalog(const struct catalog *c, bool shallow)
 {
     struct progress_bar bar;
     struct verify_totals t;
@@ -95,7 +126,7 @@ static int verify_catalog(const struct catalog *c)
            t.indexes, t.objects, backup_bytes_format(t.bytes, size), t.rows, t.entries);
     if (result == ARCHIVE_OK && (result = catalog_check_newest(c, &error)) != ARCHIVE_OK)
         puts(error.text);
-    bool failed = rehearse_restores(c) > 0 || result != ARCHIVE_OK;
+    bool failed = rehearse_restores(c, shallow) > 0 || result != ARCHIVE_OK;
     fflush(stdout);
     if (failed && was_pruned(c))
         return cli_fail("the backup was pruned during the verification, which may explain the "
@@ -115,7 +146,7 @@ int backup_verify(const struct backup_request *q)
 {
     struct backup_source source;
     int status = backup_source_open(q->command, &q->args, &source);
-    if (status == EXIT_DONE) status = verify_catalog(source.catalog);
+    if (status == EXIT_DONE) status = verify_catalog(source.catalog, q->shallow);
     backup_source_close(&source);
     return status;
 }

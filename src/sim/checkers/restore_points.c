@@ -117,6 +117,8 @@ static void restore(struct restore_points *p, uint64_t full, int64_t point_ms, b
     struct replay_options options = {.catalog = p->catalog,
                                      .to_ms = point_ms,
                                      .full = full,
+                                     .checks_values = true,
+                                     .checks_versions = true,
                                      .engine = engine_mem_open(disk),
                                      .batch_bytes = draw(p, 0, 3) ? 0 : 64u << 10};
     struct replay_result result;

@@ -1,0 +1,189 @@
+#include "backup/value_check.h"
+
+#include "redis/encoding/fields.h"
+#include "redis/encoding/string_value.h"
+#include "rdb/format.h"
+#include "shard/key_layout.h"
+
+#include <stdio.h>
+
+#define NAME_BYTES_MAX 64 /* of a key in a message */
+#define ID_BYTES       16 /* of a stream entry */
+#define SCORE_BYTES    8
+
+struct walk {
+    struct engine *engine;
+    bool unreadable;
+    struct object o;
+    unsigned map; /* the number of the map that is being checked */
+    bool has_last;
+    struct buf last_key;
+    struct map inner_runs; /* those visited; shared runs could make the walk exponentially long */
+};
+
+/* ---- entries ---- */
+
+static bool begins_with_varints(struct bytes value, unsigned count)
+{
+    struct reader r = reader_of(value);
+    while (count--) (void)reader_varint(&r);
+    return !r.bad;
+}
+
+/* Returns the number of pairs of blobs, or UINT64_MAX if there is anything else. */
+static uint64_t count_pairs(struct bytes blobs)
+{
+    uint64_t count = 0;
+    struct reader r = reader_of(blobs);
+    for (; !r.bad && reader_remaining(&r); count++) (void)reader_blob(&r), (void)reader_blob(&r);
+    return r.bad ? UINT64_MAX : count;
+}
+
+/* See redis/encoding/stream_rows.h. */
+static bool stream_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
+{
+    if (map == 0) return key.size == ID_BYTES && count_pairs(value) != UINT64_MAX;
+    if (map == 1) return key.size || begins_with_varints(value, 8);
+    switch (key.size ? key.data[0] : 0) {
+    case 0: return false;
+    case 'g': return begins_with_varints(value, 4) && value.data[0];
+    case 'n': return begins_with_varints(value, 2);
+    case 'p': return !value.size || begins_with_varints(value, 3);
+    default: return true;
+    }
+}
+
+static bool entry_is_valid(const struct walk *w, struct bytes key, struct bytes value)
+{
+    bool has_prefix = key.size >= COLLECTION_PREFIX_SIZE;
+    switch (w->o.type) {
+    case OBJECT_LIST: return true;
+    case OBJECT_SET: return has_prefix;
+    case OBJECT_ZSET: return has_prefix && (w->map == 0 || value.size == SCORE_BYTES);
+    case OBJECT_HASH:
+        return w->map == 0 ? has_prefix && begins_with_varints(value, 1)
+                           : key.size >= 2 * COLLECTION_PREFIX_SIZE;
+    default: return stream_entry_is_valid(w->map, key, value);
+    }
+}
+
+static bool is_in_order(struct walk *w, struct bytes key)
+{
+    if (w->o.type == OBJECT_LIST) return true;
+    bool ascends = !w->has_last || bytes_compare(buf_bytes(&w->last_key), key) < 0;
+    w->has_last = true;
+    buf_clear(&w->last_key);
+    buf_append_bytes(&w->last_key, key);
+    return ascends;
+}
+
+/* ---- counted maps ---- */
+
+static bool run_is_valid(struct walk *w, struct bytes run, unsigned depth, uint64_t count);
+
+static bool child_is_valid(struct walk *w, uint64_t id, unsigned depth, uint64_t count)
+{
+    if (!id || !count || !w->o.objid) return false;
+    if (!w->engine) return true;
+    if (depth && map_get(&w->inner_runs, id)) return false;
+    if (depth) map_put(&w->inner_runs, id, w);
+    struct buf key = {0}, run = {0};
+    counted_map_row_key(&key, w->o.slot, w->o.objid, id);
+    enum engine_result found = engine_get(w->engine, buf_bytes(&key), true, &run);
+    w->unreadable = found != ENGINE_FOUND && found != ENGINE_ABSENT;
+    bool valid = found == ENGINE_FOUND && run_is_valid(w, buf_bytes(&run), depth, count);
+    buf_deinit(&key), buf_deinit(&run);
+    return valid;
+}
+
+/* `depth` is the number of levels below the run, and `count` the number of entries there. */
+static bool run_is_valid(struct walk *w, struct bytes run, unsigned depth, uint64_t count)
+{
+    for (struct reader r = reader_of(run); reader_remaining(&r);) {
+        struct bytes key = reader_blob(&r);
+        struct bytes value = reader_blob(&r);
+        struct reader child = reader_of(value);
+        uint64_t id = depth ? reader_varint(&child) : 0;
+        uint64_t entries = depth ? reader_varint(&child) : 1;
+        if (r.bad || child.bad || entries > count) return false;
+        count -= entries;
+        if (depth ? !child_is_valid(w, id, depth - 1, entries)
+                  : !entry_is_valid(w, key, value) || !is_in_order(w, key))
+            return false;
+    }
+    return count == 0;
+}
+
+static bool maps_are_valid(struct walk *w)
+{
+    struct reader heads = reader_of(w->o.string);
+    (void)reader_varint(&heads);
+    for (w->map = 0; w->map < collection_maps(w->o.type); w->map++) {
+        struct counted_map m;
+        w->has_last = false;
+        if (!counted_map_decode(&m, NULL, &heads) || !run_is_valid(w, m.root, m.depth, m.count))
+            return false;
+        if (w->map == 0 && m.count + (w->o.type == OBJECT_STREAM) != w->o.count) return false;
+    }
+    return w->map && !reader_remaining(&heads);
+}
+
+/* ---- values ---- */
+
+/* Checks the chunks of a long string, or the fields of a hash in the legacy format. */
+static bool rows_are_valid(struct walk *w)
+{
+    struct buf lo = {0}, hi = {0};
+    struct engine_iter *it = NULL;
+    struct bytes key, value;
+    uint64_t rows = 0;
+    bool is_string = w->o.type == OBJECT_STRING, valid = true;
+    keys_sub(&lo, w->o.slot, w->o.objid, (struct bytes){0});
+    keys_sub(&hi, w->o.slot, w->o.objid + 1, (struct bytes){0});
+    enum engine_result result =
+        engine_iter_new(w->engine, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
+    for (; valid && result == ENGINE_FOUND &&
+           (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND;
+         rows++)
+        valid = !is_string || (key.size == KEYS_SUB_HEAD + 4 && value.size <= STRING_VALUE_CHUNK);
+    if (it) engine_iter_free(w->engine, it);
+    buf_deinit(&lo), buf_deinit(&hi);
+    w->unreadable = result != ENGINE_FOUND && result != ENGINE_ABSENT;
+    return valid && !w->unreadable && (is_string || rows == w->o.count);
+}
+
+static bool object_is_valid(struct walk *w)
+{
+    const struct object *o = &w->o;
+    if (o->objid == UINT64_MAX) return false;
+    if (o->maps) return maps_are_valid(w);
+    if (!o->objid)
+        return o->type == OBJECT_STRING ||
+               (o->string.size <= FIELDS_PACKED_MAX && count_pairs(o->string) == o->count);
+    if (o->type == OBJECT_STRING && o->count > RDB_STRING_MAX) return false;
+    return !w->engine || rows_are_valid(w);
+}
+
+enum value_verdict value_check(struct engine *engine, struct bytes meta_key,
+                               struct bytes meta_value)
+{
+    struct walk w = {.engine = engine};
+    bool valid = object_decode(meta_key, meta_value, &w.o) && object_is_valid(&w);
+    buf_deinit(&w.last_key);
+    map_deinit(&w.inner_runs);
+    return valid ? VALUE_VALID : w.unreadable ? VALUE_UNREADABLE : VALUE_MALFORMED;
+}
+
+const char *value_name(struct bytes meta_key, char out[VALUE_NAME_MAX])
+{
+    struct bytes key = keys_suffix(meta_key, KEYS_META_HEAD);
+    int size = snprintf(out, VALUE_NAME_MAX, "the key \"");
+    for (size_t i = 0; i < key.size && i < NAME_BYTES_MAX; i++) {
+        uint8_t c = key.data[i];
+        bool plain = c >= ' ' && c <= '~' && c != '"' && c != '\\';
+        size += snprintf(out + size, VALUE_NAME_MAX - size, plain ? "%c" : "\\x%02x", c);
+    }
+    snprintf(out + size, VALUE_NAME_MAX - size, "%s\" in database %u",
+             key.size > NAME_BYTES_MAX ? "..." : "", keys_meta_db(meta_key));
+    return out;
+}
