@@ -272,6 +272,27 @@ TEST(an_idle_cluster_stores_one_small_index_per_interval)
     stop(&t);
 }
 
+TEST(a_long_idle_period_needs_fewer_indexes_and_a_write_ends_it)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    cluster_run(&t.c, 14000);
+    uint64_t puts = object_bucket_stats(t.bucket).puts;
+    for (int i = 0; i < 40; i++) {
+        cluster_run(&t.c, 100);
+        assert_string_equal(status(&t)->error, "");
+        assert_true(backup_point_age_ms(node_of(&t)) < 1500);
+    }
+    assert_in_range(object_bucket_stats(t.bucket).puts - puts, 3, 5);
+    for (int i = 0; i < 3; i++) {
+        write_keys(&t, 1);
+        cluster_run(&t.c, 500);
+        assert_true(status(&t)->point_ms >= t.moment[t.moment_count - 1].ms);
+    }
+    expect_moments(&t, 0);
+    stop(&t);
+}
+
 TEST(a_new_coordinator_resumes_the_log_and_a_requested_full_backup)
 {
     struct fixture t;

@@ -18,6 +18,9 @@
 #define AVOID_INTERVALS     10
 #define SLOW_INTERVALS      10   /* the age of the last restore point that is reported */
 #define SWEEP_OBJECTS_MAX   1000 /* per job */
+/* After this many rounds without a write, only every IDLE_ROUNDS_PER_INDEX-th round appends. */
+#define IDLE_ROUNDS_MIN       60
+#define IDLE_ROUNDS_PER_INDEX 5 /* well below SLOW_INTERVALS */
 
 static void free_objects(struct buf *objects)
 {
@@ -437,6 +440,20 @@ static void take_queue(struct backup_coordinator *c)
     mem_free(shipped_ts);
 }
 
+/* Returns true if the job would only record that nothing was written, and can be omitted. The next
+ * round covers the same log again. */
+static bool skips_idle_round(struct backup_coordinator *c)
+{
+    const struct index_job *j = &c->index;
+    bool is_idle = j->result == ARCHIVE_OK && !j->starts.size && !j->begin_full && !j->prune &&
+                   !c->round.has_more && !c->view.status.pending_full;
+    for (size_t i = 0; i < ARRAY_COUNT(j->objects, struct data_object); i++)
+        is_idle &= ARRAY_AT(j->objects, struct data_object)[i].size == 0;
+    /* A round without any object has made no progress, so the next one must not be omitted. */
+    c->round.idle_count = is_idle && j->objects.size ? c->round.idle_count + 1 : 0;
+    return c->round.idle_count > IDLE_ROUNDS_MIN && c->round.idle_count % IDLE_ROUNDS_PER_INDEX;
+}
+
 static void append(struct backup_coordinator *c)
 {
     struct index_job *j = &c->index;
@@ -452,6 +469,7 @@ static void append(struct backup_coordinator *c)
     j->retention = retention_of(c->backup->node);
     /* An older full backup may be the only one that can still be restored. */
     j->prune = catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c);
+    if (skips_idle_round(c)) end_batch(c);
     if (j->objects.size || j->starts.size || j->begin_full || j->prune)
         start_index_job(c, INDEX_APPEND);
     else

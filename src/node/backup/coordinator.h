@@ -107,6 +107,7 @@ struct round {
     uint64_t first_order;     /* the lowest number that the round's orders can have */
     uint64_t orders_deadline; /* set while the round waits for its orders */
     bool has_more;            /* the next round need not wait for a poll */
+    uint64_t idle_count;      /* the consecutive rounds that have found no write */
 };
 
 struct backup_coordinator {
