@@ -8,6 +8,9 @@
 #include <inttypes.h>
 #include <openssl/crypto.h>
 
+/* A walk back that has missed this many indexes assumes that it needs all earlier ones. */
+#define MISSING_INDEXES_MAX 1000
+
 #define ENVELOPE_MAGIC  "SYNODIDX"
 #define VERSION_OFFSET  8
 #define VERSION_SIGNED  0x80 /* a flag in the version */
@@ -256,10 +259,14 @@ enum archive_result index_find_log_start(const struct archive *a, uint64_t first
                                          struct object_error *error)
 {
     *log_ts = 0;
-    for (;; floor->index--) {
+    for (uint32_t missing = 0;; floor->index--) {
         struct index x;
         enum archive_result result = index_read(a, floor->index, &x, error);
         if (result == ARCHIVE_FAILED || result == ARCHIVE_REFUSED) return result;
+        if (result == ARCHIVE_END && ++missing == MISSING_INDEXES_MAX) {
+            *floor = (struct archive_floor){first, 0};
+            return ARCHIVE_OK;
+        }
         floor->ticket = u64_min(floor->ticket, floor->index);
         for (uint32_t i = 0; i < x.object_count; i++)
             if (x.objects[i].size) floor->ticket = u64_min(floor->ticket, x.objects[i].ticket);

@@ -44,21 +44,24 @@ void plan_free(struct plan *p)
     mem_free(p);
 }
 
-/* Replaces p->index. A damaged index counts as empty. */
-static enum archive_result read_index(struct plan *p, uint64_t number, struct object_error *error)
+/* Replaces p->index. A damaged index counts as empty, and so does a run of missing ones. */
+static enum archive_result read_index(struct plan *p, uint64_t number, uint64_t last,
+                                      struct object_error *error)
 {
     uint8_t previous[ARCHIVE_SHA256_BYTES] = {0};
     if (number == p->index.number + 1 && !MUTANT(backup_ignores_order))
         memcpy(previous, p->index.sha256, sizeof previous);
     index_deinit(&p->index);
     p->next_object = 0;
+    prefetch_indexes(&p->archive, number, last, &p->queued_index);
     enum archive_result result =
         index_read_trusted(&p->archive, p->signed_since, number, &p->index, error);
     if (result == ARCHIVE_OK) return index_check_order(&p->archive, &p->index, previous, error);
     if (result != ARCHIVE_DAMAGED && result != ARCHIVE_END) return result;
     p->index = (struct index){.number = number};
     if (!p->damage.text[0]) p->damage = *error;
-    return ARCHIVE_OK;
+    if (result == ARCHIVE_DAMAGED) return ARCHIVE_OK;
+    return prefetch_skip_missing(&p->archive, &p->index.number, last, &p->queued_index, error);
 }
 
 static enum archive_result incomplete(const struct plan *p, const struct span *span,
@@ -82,9 +85,9 @@ static int compare_parts(const void *a, const void *b)
 static enum archive_result collect_bases(struct plan *p, const struct catalog_full *full,
                                          struct object_error *error)
 {
-    for (uint64_t number = full->id; number <= full->completed_index; number++) {
-        prefetch_indexes(&p->archive, number, full->completed_index, &p->queued_index);
-        enum archive_result result = read_index(p, number, error);
+    for (uint64_t number = full->id; number <= full->completed_index;
+         number = p->index.number + 1) {
+        enum archive_result result = read_index(p, number, full->completed_index, error);
         if (result != ARCHIVE_OK) return result;
         for (uint32_t i = 0; i < p->index.object_count; i++) {
             struct data_object *o = &p->index.objects[i];
@@ -198,8 +201,7 @@ enum archive_result plan_next(struct plan *p, struct plan_step *step, struct obj
         if (!unfinished) return ARCHIVE_END;
         if (p->index.number >= p->last_index)
             return incomplete(p, unfinished, "part of the log", error);
-        prefetch_indexes(&p->archive, p->index.number + 1, p->last_index, &p->queued_index);
-        enum archive_result result = read_index(p, p->index.number + 1, error);
+        enum archive_result result = read_index(p, p->index.number + 1, p->last_index, error);
         if (result != ARCHIVE_OK) return result;
     }
 }

@@ -123,6 +123,26 @@ void prefetch_indexes(const struct archive *archive, uint64_t number, uint64_t l
     }
 }
 
+static bool note_previous(void *ctx, uint64_t number, const struct object_entry *entry)
+{
+    (void)entry;
+    *(uint64_t *)ctx = u64_min(*(uint64_t *)ctx, number - 1);
+    return false;
+}
+
+enum archive_result prefetch_skip_missing(struct archive *archive, uint64_t *number, uint64_t last,
+                                          uint64_t *queued, struct object_error *error)
+{
+    enum archive_result result =
+        archive_list(archive, FOLDER_INDEX, *number + 1, note_previous, &last, error);
+    if (result != ARCHIVE_OK || last <= *number) return result;
+    *number = last;
+    *queued = 0;
+    prefetch_free(archive->prefetch);
+    archive->prefetch = prefetch_new(archive);
+    return ARCHIVE_OK;
+}
+
 /* ---- steps ---- */
 
 void step_queue_init(struct step_queue *q, const struct archive *archive, uint64_t bytes_max)

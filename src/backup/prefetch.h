@@ -29,6 +29,12 @@ bool prefetch_take(struct prefetch *q, const char *name, enum object_status *sta
 void prefetch_indexes(const struct archive *archive, uint64_t number, uint64_t last,
                       uint64_t *queued);
 
+/* Call it after index *number was found missing. Advances *number to the last one of the missing
+ * indexes that follow, up to `last`, and restarts archive->prefetch there. A stray object with a
+ * high number leaves a hole that is too large to read through. */
+enum archive_result prefetch_skip_missing(struct archive *archive, uint64_t *number, uint64_t last,
+                                          uint64_t *queued, struct object_error *error);
+
 /* Steps whose data objects are being downloaded. */
 struct step_queue {
     struct archive archive; /* read the steps' objects through this */

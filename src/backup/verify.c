@@ -26,7 +26,7 @@ struct verifier {
     struct object_error *error;
     struct summary summary; /* rebuilt from the indexes that were kept */
     uint64_t checkpoint;    /* the newest one that has been checked */
-    uint64_t signed_since;
+    uint64_t signed_since, last_index, queued_index;
     struct base_cursor bases[ARCHIVE_SLOTS];
 };
 
@@ -154,15 +154,23 @@ static void check_continuity(struct verifier *v, const struct index *x)
     }
 }
 
-static enum archive_result check_index(struct verifier *v, uint64_t number)
+/* Checks the index after summary.last_index. Names only the first of a run of missing ones. */
+static enum archive_result check_next_index(struct verifier *v)
 {
     struct index x;
+    uint64_t number = v->summary.last_index + 1;
+    prefetch_indexes(v->archive, number, v->last_index, &v->queued_index);
     enum archive_result result =
         index_read_trusted(v->archive, v->signed_since, number, &x, v->error);
     v->totals->indexes++;
     if (result != ARCHIVE_OK) {
+        bool is_missing = result == ARCHIVE_END;
+        result = report(v, is_missing ? ARCHIVE_DAMAGED : result);
+        if (is_missing)
+            result = prefetch_skip_missing(v->archive, &number, v->last_index, &v->queued_index,
+                                           v->error);
         summary_skip_to(&v->summary, number);
-        return report(v, result == ARCHIVE_END ? ARCHIVE_DAMAGED : result);
+        return result;
     }
     check_continuity(v, &x);
     result = check_checkpoint(v, x.checkpoint);
@@ -234,13 +242,13 @@ enum archive_result archive_verify(const struct catalog *c, const struct verify_
     v->totals = totals;
     v->error = error;
     v->checkpoint = status.first_index - 1;
+    v->last_index = status.last_index;
     summary_init(&v->summary);
+    summary_skip_to(&v->summary, status.first_index - 1);
 
     enum archive_result result = ARCHIVE_OK;
-    uint64_t queued = 0;
-    for (uint64_t n = status.first_index; n <= status.last_index && result == ARCHIVE_OK; n++) {
-        prefetch_indexes(&archive, n, status.last_index, &queued);
-        result = check_index(v, n);
+    while (v->summary.last_index < v->last_index && result == ARCHIVE_OK) {
+        result = check_next_index(v);
         if (result == ARCHIVE_OK) result = report_progress(v);
     }
     if (result == ARCHIVE_OK) result = check_queued(v, true);

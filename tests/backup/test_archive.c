@@ -487,6 +487,28 @@ TEST(a_lost_index_casts_doubt_on_the_newest_restore_point_until_the_next_full_ba
     }
 }
 
+TEST(a_stray_index_with_a_huge_number_does_not_make_readers_count_up_to_it)
+{
+    struct fixture f;
+    char name[OBJECT_NAME_MAX];
+    fixture_init(&f, 1, false);
+    make_history(&f, 1);
+    index_name(&f, UINT64_C(1) << 50, name);
+    put(&f, name, BYTES("stray"));
+    fail_over(&f);
+    append(&f, log_object(&f, 0, CELLS, 10, 20));
+    EXPECT_OK(&f, restore(&f, f.catalog, 20));
+    append_full(&f, 9); /* needs log from before the hole */
+    EXPECT_OK(&f, restore(&f, f.catalog, 20));
+    EXPECT_OK(&f, prune(&f, &f.archive, (struct retention){.fulls = 1}));
+    f.archive.parallel_reads = 2;
+    expect_verdict(&f, name);
+    struct catalog *c = load(&f, &f.archive);
+    EXPECT_OK(&f, restore(&f, c, 20));
+    catalog_free(c);
+    fixture_deinit(&f);
+}
+
 /* ---- signatures ---- */
 
 /* Restores with a catalog that is loaded through `a`. */
