@@ -62,6 +62,7 @@ restore:
   to: ""  # the restore point, such as "2026-03-01T14:30:00.250Z"; if this is empty, nothing is restored
   clusterId: ""  # the cluster that was backed up; required with `to`
   from: ""  # default: backup.target
+  trustUnsignedUntil: ""  # with encryption, accept unsigned backups up to this time
 
 persistence:
   size: 10Gi

@@ -53,6 +53,9 @@ spec:
             - {{ (.Values.restore).from | default (.Values.backup).target | required "restore.to needs restore.from or backup.target" | printf "--from=%s" | quote }}
             - {{ (.Values.restore).clusterId | required "restore.to needs restore.clusterId" | printf "--cluster-id=%s" | quote }}
             - {{ (.Values.restore).to | printf "--to=%s" | quote }}
+            {{- with (.Values.restore).trustUnsignedUntil }}
+            - {{ printf "--trust-unsigned-until=%s" . | quote }}
+            {{- end }}
             {{- if (.Values.encryption).existingSecret }}
             - --encryption-key-file=/etc/synod/encryption/master.key
             {{- end }}
