@@ -56,14 +56,16 @@ enum archive_result scrub_step(const struct archive *a, struct scrub *s, uint64_
         s->cost_bytes += SCRUB_REQUEST_BYTES;
         enum archive_result result = index_read_trusted(a, s->signed_since, s->index, &x, error);
         if (result != ARCHIVE_OK) return result == ARCHIVE_END ? ARCHIVE_DAMAGED : result;
-        while (s->object < x.object_count &&
+        result = index_check_order(a, &x, s->previous, error);
+        while (result == ARCHIVE_OK && s->object < x.object_count &&
                (result = check_object(a, s, &x.objects[s->object], error)) == ARCHIVE_OK) {
             s->object++;
             if (s->cost_bytes >= budget_bytes) break;
         }
-        bool is_done = s->object >= x.object_count;
+        bool is_done = result == ARCHIVE_OK && s->object >= x.object_count;
         index_deinit(&x);
         if (!is_done) return result;
+        memcpy(s->previous, x.sha256, sizeof s->previous);
     }
     return ARCHIVE_END;
 }

@@ -15,7 +15,8 @@ struct scrub {
     /* The next data object to check, by its place in an index. */
     uint64_t index;
     uint32_t object;
-    uint64_t last_index, signed_since; /* as in struct catalog_status */
+    uint8_t previous[ARCHIVE_SHA256_BYTES]; /* of the index before it; zeros if unknown */
+    uint64_t last_index, signed_since;      /* as in struct catalog_status */
     /* A larger object is not downloaded. Only its presence and its size are checked. */
     uint64_t download_bytes_max;
     bool allows_unknown_keys;

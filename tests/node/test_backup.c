@@ -974,6 +974,29 @@ TEST(a_lost_index_is_reported_and_a_new_full_backup_replaces_it)
     stop(&t);
 }
 
+TEST(an_index_that_was_replaced_by_a_valid_one_is_reported)
+{
+    struct fixture t;
+    struct index x;
+    struct buf raw = {0};
+    struct object_error error;
+    char name[OBJECT_NAME_MAX];
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    struct archive archive = {t.reader, status(&t)->cluster};
+    uint64_t number = node_of(&t)->backup->coordinator->view.restorable.completed_index;
+    assert_int_equal(index_read(&archive, number, &x, &error), ARCHIVE_OK);
+    x.now_ms++;
+    index_encode(&x, archive.cluster, &raw);
+    archive_name(archive.cluster, FOLDER_INDEX, number, name);
+    assert_int_equal(object_store_put(t.reader, name, buf_bytes(&raw), &error), OBJECT_DONE);
+    expect_repair(&t, 1);
+    index_deinit(&x);
+    buf_deinit(&raw);
+    stop(&t);
+}
+
 TEST(repeated_repairs_back_off_also_across_a_restart)
 {
     struct fixture t;

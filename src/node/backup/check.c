@@ -63,7 +63,10 @@ static void note_damage(struct backup_coordinator *c)
 
 static void skip_to(struct scrub *s, uint64_t index)
 {
-    if (s->index < index) s->index = index, s->object = 0;
+    if (s->index >= index) return;
+    s->index = index;
+    s->object = 0;
+    memset(s->previous, 0, sizeof s->previous);
 }
 
 static void run_check(void *ctx) /* on a pool thread */
