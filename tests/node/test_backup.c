@@ -1034,6 +1034,18 @@ TEST(the_check_reads_no_more_than_its_rate_allows)
     stop(&t);
 }
 
+TEST(a_higher_check_rate_takes_effect_at_once)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    command(&t, "CONFIG SET backup-check-rate 1");
+    cluster_run(&t.c, 5000);
+    write_keys(&t, 1);
+    command(&t, "CONFIG SET backup-check-rate 1mb");
+    AWAIT(&t, status(&t)->checked_ms > t.moment[0].ms);
+    stop(&t);
+}
+
 TEST(lastsave_is_the_newest_restore_point)
 {
     struct fixture t;

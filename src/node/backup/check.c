@@ -87,8 +87,7 @@ static void run_check(void *ctx) /* on a pool thread */
 static void schedule_patrol(struct check *k, const struct node *n)
 {
     struct check_job *j = &k->job;
-    uint64_t rate = (uint64_t)setting_number(n, SETTING_BACKUP_CHECK_RATE);
-    k->patrol_at = n->now + (rate ? j->patrol.cost_bytes * 1000 / rate * MS : 0);
+    k->patrol_at = n->now + j->patrol.cost_bytes * 1000 / k->rate * MS;
     if (j->result != ARCHIVE_END) return;
     k->checked_ms = k->pass_began_ms;
     k->patrol_at += backup_patience(n, REST_INTERVALS);
@@ -169,7 +168,10 @@ void check_tick(struct backup_coordinator *c)
         k->error[0] = 0;
         return;
     }
-    j->patrols = setting_number(n, SETTING_BACKUP_CHECK_RATE) && node_due(n, k->patrol_at);
+    uint64_t rate = (uint64_t)setting_number(n, SETTING_BACKUP_CHECK_RATE);
+    if (rate > k->rate) k->patrol_at = 0;
+    k->rate = rate;
+    j->patrols = rate && node_due(n, k->patrol_at);
     if (!j->patrols && !node_due(n, k->due_at)) return;
     aim(c);
     j->running = true;

@@ -87,6 +87,7 @@ struct check {
     struct check_job job;
     bool is_outdated; /* the archive was claimed anew, so the job's progress is void */
     uint64_t due_at, patrol_at;
+    uint64_t rate; /* backup-check-rate, as of patrol_at */
     uint64_t key_missing_since;
     int64_t pass_began_ms, checked_ms;
     struct ring_damage damage; /* at least as new as the cluster map's */
