@@ -49,6 +49,7 @@ struct backup_workload {
     uint64_t inspect_at;
     int64_t required_ms; /* the restore point that W4 requires */
     uint32_t damages_left;
+    bool only_needed_fulls; /* no other full backup can hide that the cluster missed damage */
     bool wants_intruder;
     bool is_repaired;          /* the reported restore point was readable at the last look */
     uint64_t intruder_index;   /* its claim, until the cluster has forked */
@@ -91,7 +92,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     struct backup_workload *b = ctx;
     struct counter_pair *p = &b->pair[c->id];
     if (b->quiet) return lengthen_interval(b, c);
-    p->sent = draw(b, 0, 100) == 0 ? SENT_CREATE : SENT_INCREMENT;
+    p->sent = draw(b, 0, 100) == 0 && !b->only_needed_fulls ? SENT_CREATE : SENT_INCREMENT;
     if (p->sent == SENT_CREATE) {
         sim_client_begin(c, "a request for a full backup");
         sim_client_put(c, "SYNOD", "BACKUP", "CREATE");
@@ -361,7 +362,8 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     b->small_log_limit = draw(b, 0, 3) == 0;
     b->point_interval_ms = point_interval_ms[draw(b, 0, 3)];
     add_setting(b, "backup-point-interval-ms", b->point_interval_ms);
-    add_setting(b, "backup-full-interval-seconds", full_interval_s[draw(b, 0, 3)]);
+    add_setting(b, "backup-full-interval-seconds",
+                full_interval_s[b->only_needed_fulls ? 3 : draw(b, 0, 3)]);
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
     add_setting(b, "backup-check-rate", b->damages_left ? 64u << 20 : 1u << 20);
     if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
@@ -391,6 +393,7 @@ struct backup_workload *backup_workload_new(struct sim *s)
     b->points.archive.keys = sim_master_keys(SIM_MASTER_KEYS_MAX, &b->points.random);
     uint64_t lasting_fault = s->fault_free ? UINT64_MAX : draw(b, 0, 5);
     b->damages_left = lasting_fault < 2 ? (uint32_t)lasting_fault + 1 : 0;
+    b->only_needed_fulls = b->damages_left && draw(b, 0, 2);
     b->wants_intruder = lasting_fault == 2;
     configure_members(b, s);
     s->commit_log->keeps_entries = true;
