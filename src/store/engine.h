@@ -91,6 +91,9 @@ struct engine_ops {
      * failure, they include the last error message (engine_last_error). */
     void (*stats)(struct engine *e, struct buf *text);
     uint64_t (*disk_bytes)(struct engine *e);
+    /* Estimates the free disk space that the deletion of all keys needs before it frees any. Does
+     * not block. May be NULL. */
+    uint64_t (*wipe_bytes)(struct engine *e);
     /* Returns how many bytes of the engine's files are not encrypted. With a keyring, the engine
      * rewrites these files in the background. Any thread may call it. NULL in an engine that has no
      * files. */

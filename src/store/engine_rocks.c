@@ -49,7 +49,9 @@
 #define RESERVE_BYTES        (16u << 20)
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
-#define WIPE_LARGE             10000u /* A wipe of this many keys triggers a compaction. */
+/* A larger store has the full reserve for compaction anyway (node/groups/flush.c). */
+#define MEASURED_BYTES_MAX (4ull << 30)
+#define WIPE_LARGE         10000u /* A wipe of this many keys triggers a compaction. */
 /* A file is marked for compaction if a window of this many keys has DELETED_MANY deletions. */
 #define DELETED_WINDOW 4096u
 #define DELETED_MANY   3072u /* Deletions within DELETED_WINDOW consecutive keys. */
@@ -84,6 +86,7 @@ struct engine_rocks {
     bool needs_reopen;
     pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
+    uint64_t key_bytes;            /* Of all stored keys, uncompressed; see keys_measure. */
     uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
     char last_error[400];
@@ -467,11 +470,28 @@ static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_
     return rocksdb_livefiles_deletions(files, i);
 }
 
+/* Takes time in proportion to the number of files, so a large store keeps its last result. */
+static void keys_measure(struct engine_rocks *r)
+{
+    static const char label[] = "raw key size=";
+    uint64_t size = 0;
+    (void)rocksdb_property_int(r->db, "rocksdb.live-sst-files-size", &size);
+    if (size > MEASURED_BYTES_MAX) return;
+    char *text = rocksdb_property_value(r->db, "rocksdb.aggregated-table-properties");
+    const char *at = text ? strstr(text, label) : NULL;
+    pthread_mutex_lock(&r->lock);
+    if (at) r->key_bytes = strtoull(at + strlen(label), NULL, 10);
+    pthread_mutex_unlock(&r->lock);
+    rocksdb_free(text);
+}
+
 /* Compacts only the best file and the files that overlap it, because a compaction needs space for
  * its output before it deletes its input. */
 static void rocks_reclaim(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
+    rocks_fs_delete_orphans(r->db);
+    keys_measure(r);
     rocks_merge_split_wide_files(r->db, ROCKS_FILE_BYTES, compaction_budget(r));
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
     int count = rocksdb_livefiles_count(files), last = 0, best = -1;
@@ -626,6 +646,7 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source)
         wipe_suggest_compaction(&wipe);
         rocks_reclaim_note_ingest(r->reclaim);
         cache_fit(r);
+        keys_measure(r);
         reserve_create(r);
     }
     wipe_deinit(&wipe);
@@ -748,6 +769,17 @@ static uint64_t rocks_property(struct engine_rocks *r, const char *name)
 static uint64_t rocks_disk_bytes(struct engine *e)
 {
     return rocks_property(rocks_of(e), "rocksdb.total-sst-files-size");
+}
+
+/* A wipe writes every key once more (INV-ROCKS-1), and must leave space for the manifest. */
+static uint64_t rocks_wipe_bytes(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    uint64_t bytes = rocks_disk_bytes(e);
+    pthread_mutex_lock(&r->lock);
+    if (r->key_bytes < bytes) bytes = r->key_bytes;
+    pthread_mutex_unlock(&r->lock);
+    return bytes + (bytes < MANIFEST_RESERVE_BYTES ? bytes : MANIFEST_RESERVE_BYTES);
 }
 
 static uint64_t rocks_plain_bytes(struct engine *e)
@@ -1079,6 +1111,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .ingest = rocks_ingest,
         .stats = rocks_stats,
         .disk_bytes = rocks_disk_bytes,
+        .wipe_bytes = rocks_wipe_bytes,
         .plain_bytes = rocks_plain_bytes,
         .range_bytes = rocks_bytes_between,
         .scrub = rocks_scrub,

@@ -729,10 +729,23 @@ static void flush_start(struct layers *s)
     io_work(s->io, &f->work);
 }
 
+/* Drops the memtable of a failed flush if a later wipe has deleted all its keys. On a full disk it
+ * might never fit, and the wipe could then not free any space. */
+static void drop_wiped_immutable(struct layers *s)
+{
+    if (!s->immutable || layers_has_unflushed_split(s) ||
+        !memtable_last_wipe(s->memtable, s->applied) || MUTANT(wipe_waits_for_failed_flush))
+        return;
+    parts_free(&s->flush.parts);
+    memtable_free(s->immutable);
+    s->immutable = NULL;
+}
+
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record)
 {
     layers_set_applied(s, applied);
     if (s->flush.running) return false;
+    drop_wiped_immutable(s);
     if (!s->immutable) {
         if (s->flush.position == applied && !memtable_has_applied(s->memtable)) return false;
         layers_freeze(s, record);

@@ -222,7 +222,8 @@ size_t layers_memtable_bytes(const struct layers *s);
  * running, or if neither the data nor the applied position has changed since the last one.
  *
  * After a failed flush, this call retries the same immutable memtable with its original record and
- * position. Writes applied since then wait for the following flush. */
+ * position. Writes applied since then wait for the following flush, unless they include a wipe,
+ * which makes that memtable obsolete. */
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record);
 bool layers_flushing(const struct layers *s);
 

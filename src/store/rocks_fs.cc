@@ -109,6 +109,18 @@ class Guard : public rocksdb::FileSystemWrapper
         return change(ROCKS_FS_WRITE, f, [&] { return target()->Truncate(f, size, o, d); });
     }
 
+    /* Once a compaction has met a full disk, RocksDB rejects all that have more input than there is
+     * free space (findings/rocksdb-full-disk-blocks-shrinking-compaction.sh). A merge knows better
+     * how much it will write. */
+    static inline thread_local bool thread_merges = false;
+    IOStatus GetFreeSpace(const std::string &path, const IOOptions &o, uint64_t *bytes,
+                          IODebugContext *d) override
+    {
+        if (!thread_merges) return target()->GetFreeSpace(path, o, bytes, d);
+        *bytes = INT64_MAX;
+        return IOStatus::OK();
+    }
+
     /* A failed deletion only wastes space, so it does not stop the store. Once the store has
      * stopped, deletions are skipped silently. */
     IOStatus DeleteFile(const std::string &f, const IOOptions &o, IODebugContext *d) override
@@ -509,5 +521,19 @@ bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t coun
     options.compression = rocksdb::kDisableCompressionOption; /* Use the store's compression. */
     options.output_file_size_limit = file_bytes;
     std::vector<std::string> files(names, names + count);
-    return db->rep->CompactFiles(options, files, level).ok();
+    Guard::thread_merges = true;
+    bool merged = db->rep->CompactFiles(options, files, level).ok();
+    Guard::thread_merges = false;
+    return merged;
+}
+
+void rocks_fs_pause_compactions(rocksdb_t *db, bool paused)
+{
+    (void)(paused ? db->rep->PauseBackgroundWork() : db->rep->ContinueBackgroundWork());
+}
+
+/* RocksDB searches its directory when deletions are enabled again. */
+void rocks_fs_delete_orphans(rocksdb_t *db)
+{
+    if (db->rep->DisableFileDeletions().ok()) (void)db->rep->EnableFileDeletions();
 }

@@ -116,6 +116,10 @@ bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size
  * file is gone or is being compacted, or if the merge failed. RocksDB's C API lacks this call. */
 bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
                             uint64_t file_bytes);
+/* Pauses RocksDB's own compactions and waits for the running ones, or lets them continue. */
+void rocks_fs_pause_compactions(rocksdb_t *db, bool paused);
+/* Deletes the SSTs that are not part of the store, such as the output of a failed compaction. */
+void rocks_fs_delete_orphans(rocksdb_t *db);
 
 #ifdef __cplusplus
 }

@@ -82,6 +82,16 @@ enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes)
     return levels.level0_files < ROCKS_MERGE_FILES ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;
 }
 
+bool rocks_merge_all(rocksdb_t *db)
+{
+    rocks_fs_pause_compactions(db, true);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    bool merged = merge_into(db, files, 0, ROCKS_LEVELS - 1);
+    rocksdb_livefiles_destroy(files);
+    rocks_fs_pause_compactions(db, false);
+    return merged;
+}
+
 bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);

@@ -49,6 +49,10 @@ enum rocks_merge_result {
  * grows while it waits. */
 enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
 
+/* Merges all files in one pass, which needs disk space only for the live rows. Returns false if
+ * the merge failed. */
+bool rocks_merge_all(rocksdb_t *db);
+
 /* Speeds up the reads of a store that no longer receives flushes. Merges the upper levels before
  * level 0 is full, if that combines at least four sorted runs. Returns true if it did. */
 bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes);

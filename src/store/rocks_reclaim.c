@@ -144,7 +144,7 @@ static bool is_stopping(struct rocks_reclaim *r)
     return stopping;
 }
 
-static void compact(struct rocks_reclaim *r, const struct span *region)
+static void compact_by_level(struct rocks_reclaim *r, const struct span *region)
 {
     rocksdb_compactoptions_t *o = rocksdb_compactoptions_create();
     rocksdb_compactoptions_set_exclusive_manual_compaction(o, 0);
@@ -153,9 +153,20 @@ static void compact(struct rocks_reclaim *r, const struct span *region)
     rocksdb_compact_range_opt(r->options.db, o, (const char *)region->lo, SPAN_KEY_BYTES,
                               (const char *)region->hi, SPAN_KEY_BYTES);
     rocksdb_compactoptions_destroy(o);
+}
+
+/* A compaction by level copies the deletions once for each level, for which a full disk may have no
+ * space. Returns false if it must be repeated. */
+static bool compact(struct rocks_reclaim *r, const struct span *region)
+{
+    if (region->bits || r->options.budget(r->options.ctx) >= region->bytes)
+        compact_by_level(r, region);
+    else if (!rocks_merge_all(r->options.db))
+        return false;
     pthread_mutex_lock(&r->lock);
     r->stats.compactions++;
     pthread_mutex_unlock(&r->lock);
+    return true;
 }
 
 static void survey_region(struct rocks_reclaim *r, const struct span *region, struct survey *s)
@@ -178,7 +189,7 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
     else if ((double)r->options.budget(r->options.ctx) < live + pinned + (rewritten - bytes))
         s->again = true;
     else
-        compact(r, region);
+        s->again |= !compact(r, region);
 }
 
 static void survey_span(struct rocks_reclaim *r, const struct span *span, struct survey *s)

@@ -78,6 +78,28 @@ TEST(a_failed_flush_keeps_its_memtable_and_the_next_call_retries)
     world_deinit(&w);
 }
 
+TEST(a_wipe_replaces_the_memtable_of_a_failed_flush)
+{
+    struct world w;
+    world_init(&w, false, 0, 1);
+    world_put(&w, 1, "a1", "one");
+    engine_mem_set_full(w.disk, true);
+    assert_true(layers_flush(w.layers, 1, BYTES("at 1")));
+    pool_finish(&w.pool);
+    layers_wipe(w.layers, 2);
+    world_put(&w, 2, "a2", "two");
+
+    engine_mem_set_full(w.disk, false);
+    assert_true(layers_flush(w.layers, 2, BYTES("at 2")));
+    pool_finish(&w.pool);
+    assert_int_equal(w.flushed, 2);
+    EXPECT_BYTES(layers_record(w.layers), "at 2");
+    EXPECT_BYTES(world_get(&w, "a2", true), "two");
+    struct bytes value;
+    assert_int_equal(layers_get(w.layers, BYTES("a1"), true, &value), ENGINE_ABSENT);
+    world_deinit(&w);
+}
+
 TEST(a_wipe_hides_all_layers_at_once_and_the_flush_carries_it)
 {
     BOTH(w, 0)

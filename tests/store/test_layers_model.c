@@ -39,7 +39,7 @@ struct model {
     struct prng r;
     struct state applied, now, frozen, durable; /* `frozen` is the state that is being flushed. */
     uint64_t applied_at, last, frozen_at, durable_at;
-    bool has_frozen;
+    bool has_frozen, wiped;            /* A wipe was applied after `frozen`. */
     struct change change[CHANGES_MAX]; /* The pending changes. */
     size_t changes;
     uint32_t values;
@@ -130,8 +130,10 @@ static void step_change(struct model *m)
 static void model_apply(struct model *m, uint64_t position)
 {
     size_t i = 0;
-    for (; i < m->changes && m->change[i].position <= position; i++)
+    for (; i < m->changes && m->change[i].position <= position; i++) {
         state_change(&m->applied, &m->change[i]);
+        m->wiped |= m->change[i].type == WIPE;
+    }
     memmove(m->change, m->change + i, (m->changes - i) * sizeof *m->change);
     m->changes -= i;
     m->applied_at = position;
@@ -155,12 +157,13 @@ static void step_drop(struct model *m)
 static void step_flush(struct model *m)
 {
     char record[32];
-    bool fresh = !m->has_frozen;
+    bool fresh = !m->has_frozen || m->wiped;
     (void)snprintf(record, sizeof record, "%llu", (unsigned long long)m->applied_at);
     if (!layers_flush(m->w.layers, m->applied_at, bytes_str(record)) || !fresh) return;
     m->frozen = m->applied;
     m->frozen_at = m->applied_at;
     m->has_frozen = true;
+    m->wiped = false;
 }
 
 /* Runs the queued background jobs. A flush that has run survives a crash. */

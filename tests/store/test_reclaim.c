@@ -120,6 +120,18 @@ TEST(a_few_large_deleted_rows_among_many_small_ones_are_reclaimed_after_a_restar
     store_deinit(&s);
 }
 
+TEST(the_deletion_of_all_keys_takes_no_more_space_than_the_engine_estimates)
+{
+    struct store s;
+    store_init(&s);
+    assert_int_equal(try_ingest(&s, 0, 100000, 1, 8), 0);
+    uint64_t before = s.engine->ops->disk_bytes(s.engine);
+    uint64_t estimate = s.engine->ops->wipe_bytes(s.engine);
+    assert_int_equal(try_ingest(&s, 0, 100000, 1, 0), 0);
+    assert_in_range(s.engine->ops->disk_bytes(s.engine) - before, before / 8, estimate / 2);
+    store_deinit(&s);
+}
+
 TEST(a_third_of_the_rows_is_reclaimed_once_the_store_is_quiet)
 {
     struct store s;
