@@ -91,7 +91,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->eviction = (struct view_eviction){0};
-    v->feed.notes = v->feed.may_refuse = v->feed.deletes_dropped = false;
+    v->feed.notes = v->feed.may_refuse = v->feed.may_wipe = v->feed.deletes_dropped = false;
     v->feed.op = NULL;
     v->feed.txn[0] = v->feed.txn[1] = 0;
     v->follow = (struct view_follow){0};

@@ -229,6 +229,7 @@ struct view_follow {
 struct view_feed {
     bool notes;            /* Changes of keys must be noted. */
     bool may_refuse;       /* The evaluation can be refused if its events are too large. */
+    bool may_wipe;         /* The disk is full, so a flush wipes the group and ends the feeds. */
     bool deletes_dropped;  /* The leader is still deleting the events of a dropped feed. */
     const char *op;        /* The name of the running operation; NULL if it is unknown. */
     uint64_t used_dbs;     /* For FEED-SCAN and FLUSHALL: the set of databases that have keys. */

@@ -136,6 +136,8 @@ enum wal_space_state {
     WAL_SPACE_NONE,
 };
 enum wal_space_state wal_space_state(const struct wal *l);
+/* Returns true if the disk has no space for another segment, and half of the last one is used. */
+bool wal_is_near_end(const struct wal *l);
 
 /* Tells the WAL how much disk space to leave for the storage engine. A segment can be recycled only
  * after its entries are flushed to the engine, so a WAL that filled the disk could never shrink.
@@ -147,6 +149,10 @@ enum wal_space_state wal_space_state(const struct wal *l);
  * WAL_SPACE_NONE if little more than flush_bytes is free. This function queries the file system;
  * call it a few times per second. */
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes);
+/* Returns the size up to which the WAL can grow without bringing the disk near WAL_SPACE_LOW, as of
+ * the last wal_set_reserve that found enough space. It is at least two segments, and limits the
+ * WAL like its quota. */
+uint64_t wal_room_bytes(const struct wal *l);
 /* Call when a memtable flush failed because other files have filled the disk. Deletes a
  * preallocated WAL segment file to free space for the flush, if there is one and at least a quarter
  * of the current segment is free. */

@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "store/wal_internal.h"
 
 #define ERASE_BYTES (1u << 20) /* per write */
@@ -213,6 +214,27 @@ static void adjust_spares(struct wal *l, uint64_t now)
     }
 }
 
+static uint64_t segments_bytes(const struct wal *l)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < l->segment_count; i++) bytes += l->segment[i]->bytes;
+    return bytes;
+}
+
+/* The WAL leaves a quarter of the space that it could take to the engine, whose size varies between
+ * two checks. It also leaves room for the spares, and for the tail to grow during a flush. */
+static uint64_t room_for_segments(const struct wal *l, uint64_t unreserved_bytes)
+{
+    uint64_t segment = l->options.segment_bytes, extra = (l->options.spare_segments + 2) * segment;
+    uint64_t usable = (unreserved_bytes + segments_bytes(l) + l->spare_count * segment) / 4 * 3;
+    return usable > extra + 2 * segment ? usable - extra : 2 * segment;
+}
+
+uint64_t wal_room_bytes(const struct wal *l)
+{
+    return l->room_bytes && !MUTANT(wal_fills_disk) ? l->room_bytes : UINT64_MAX;
+}
+
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes)
 {
     int64_t free_bytes = io_disk_free_bytes(l->io);
@@ -222,6 +244,8 @@ void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_by
     if (l->space_low) enough += margin(l) / 2;
     l->reserve = flush_bytes;
     l->space_low = (uint64_t)free_bytes < enough;
+    /* A sudden shortage may be brief, and puts pressure on the WAL by itself. */
+    if (!l->space_low) l->room_bytes = room_for_segments(l, (uint64_t)free_bytes - enough);
     l->space_critical = (uint64_t)free_bytes < flush_bytes + margin(l) / 2;
 }
 
@@ -230,14 +254,24 @@ void wal_release_spare(struct wal *l)
     l->release_spare = true;
 }
 
+static bool has_no_next_segment(const struct wal *l)
+{
+    return l->create_failed && !spare_find(l, next_file_bytes(l));
+}
+
 /* The last sixteenth of the last segment is reserved for promises and for entries that are copied
  * to the tail. Without those writes, the oldest segment could not be recycled. */
 static enum wal_space_state current_space_state(const struct wal *l)
 {
-    bool no_segment = l->create_failed && !spare_find(l, next_file_bytes(l));
+    bool no_segment = has_no_next_segment(l);
     if (no_segment && tail_free_bytes(l) < l->options.segment_bytes / 16) return WAL_SPACE_NONE;
     if (l->space_critical) return WAL_SPACE_NONE;
     return no_segment || l->space_low ? WAL_SPACE_LOW : WAL_SPACE_OK;
+}
+
+bool wal_is_near_end(const struct wal *l)
+{
+    return has_no_next_segment(l) && tail_free_bytes(l) < l->options.segment_bytes / 2;
 }
 
 enum wal_space_state wal_space_state(const struct wal *l)
@@ -367,10 +401,9 @@ static void start_rewrite(struct wal *l, const struct wal_group *g)
 
 static bool over_limit(const struct wal *l)
 {
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < l->segment_count; i++) bytes += l->segment[i]->bytes;
-    return bytes > l->options.quota_bytes || l->space_state != WAL_SPACE_OK ||
-           l->segment[0]->needs_erasing;
+    uint64_t bytes = segments_bytes(l);
+    return bytes > l->options.quota_bytes || bytes > wal_room_bytes(l) ||
+           l->space_state != WAL_SPACE_OK || l->segment[0]->needs_erasing;
 }
 
 static void relieve_pressure(struct wal *l)

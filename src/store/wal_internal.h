@@ -175,6 +175,7 @@ struct wal {
     uint64_t reserve;        /* Bytes that the engine has yet to flush (wal_set_reserve). */
     /* True if the free disk space is less than memtable flushes and compactions need, plus a
      * margin. */
+    uint64_t room_bytes; /* See wal_room_bytes; 0 while the free space is unknown. */
     bool space_low;
     bool space_critical; /* The free disk space barely covers `reserve`, or is less. */
     bool release_spare;  /* wal_release_spare has requested the deletion of a spare segment. */

@@ -546,6 +546,23 @@ TEST(a_full_disk_releases_the_log_beyond_the_quota_at_once_and_the_rest_later)
     }
 }
 
+TEST(an_outage_of_the_target_does_not_fill_a_small_disk)
+{
+    struct fixture t;
+    start_with_quota(&t, 1u << 30);
+    int64_t free_bytes = io_disk_free_bytes(world_io(t.c.w, 0));
+    world_disk(t.c.w, 0)->taken = (uint64_t)free_bytes - (8u << 20);
+    set_reachable(&t, false);
+    cluster_run(&t.c, 6000);
+    for (int i = 0; i < 300; i++) {
+        client_sendf(t.client, "SET k %050000d", i);
+        client_expect(t.client, "+OK\r\n");
+        cluster_run(&t.c, 20);
+    }
+    assert_false(has_first_unshipped_entry(&t));
+    stop(&t);
+}
+
 /* The test gives the archive to the new coordinator, which would otherwise be fenced. An unsafe
  * recovery of another group than group 0 replaces a log in the same way. */
 TEST(a_log_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)

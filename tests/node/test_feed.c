@@ -360,6 +360,109 @@ TEST(writers_and_expiry_wait_for_a_relay_that_makes_progress)
     tear_down(&f);
 }
 
+/* The events of the 40 transactions have about four times the size of the backlog. */
+TEST(prepared_transactions_wait_for_the_relay_instead_of_ending_the_feed)
+{
+    struct fixture f = {.last_id = "0"};
+    struct client *writer[40];
+    cluster_init_unbatched(&f.c, 3, GROUPS, 3);
+    f.k = client_open(&f.c, 0);
+    run(&f, "FEED CREATE f MATCH * BACKLOG 32768");
+    for (int i = 0; i < 40; i++) writer[i] = client_open(&f.c, 0);
+    for (int i = 0; i < 40; i++)
+        client_sendf(writer[i],
+                     "EVAL \"for i=1,2 do redis.call('set',KEYS[i],('x'):rep(3000)) end\" 2 "
+                     "{a}%d {b}%d",
+                     i, i);
+    for (int i = 0; i < 40; i++) client_expect(writer[i], "$-1\r\n");
+    cluster_run(&f.c, 1000);
+    expect_reply(&f, "FEED INFO f", "active");
+    assert_int_equal(occurrences(events(&f), "set 0 "), 80);
+    tear_down(&f);
+}
+
+/* Lets other files fill the disk, or deletes them. */
+static void set_disk_full(struct fixture *f, bool full)
+{
+    struct world_disk *disk = world_disk(f->c.w, 0);
+    for (int i = 0; i < 3; i++) { /* the WAL shrinks in response */
+        int64_t free_bytes = io_disk_free_bytes(world_io(f->c.w, 0));
+        disk->taken = full ? disk->taken + (uint64_t)free_bytes - (400u << 10) : 0;
+        cluster_run(&f->c, 1200);
+    }
+    assert_int_equal(f->c.member[0].node->wal_status.full, full);
+}
+
+/* The outboxes of this node may grow by 1,024 small events on a full disk. */
+static void set_up_full_disk(struct fixture *f)
+{
+    *f = (struct fixture){.last_id = "0"};
+    cluster_init(&f->c, 1, GROUPS, 1);
+    f->k = client_open(&f->c, 0);
+    write_many(f, 3000);
+    run(f, "FEED CREATE f MATCH *");
+    set_disk_full(f, true);
+}
+
+TEST(a_few_deletes_on_a_full_disk_reach_the_stream_once_there_is_space)
+{
+    struct fixture f;
+    set_up_full_disk(&f);
+    expect_events(&f, "DEL {a}1", "");
+    set_disk_full(&f, false);
+    expect_events(&f, "", "del 0 {a}1 none;");
+    tear_down(&f);
+}
+
+TEST(many_deletes_on_a_full_disk_end_the_feed_instead_of_using_up_the_reserve)
+{
+    struct fixture f;
+    set_up_full_disk(&f);
+    run(&f, "DELMATCH *");
+    expect_reply(&f, "DBSIZE", ":0\r");
+    expect_reply(&f, "INFO feeds", "feed_overflows:1\r");
+    assert_in_range(feed_rows(group_of_key(&f, 0, "{a}")), 1024, 1600);
+    run(&f, "FEED DROP f");
+    assert_int_equal(feed_rows(group_of_key(&f, 0, "{a}")), 0);
+    tear_down(&f);
+}
+
+TEST(flushall_on_a_full_disk_wipes_the_groups_and_ends_the_feed)
+{
+    struct fixture f;
+    set_up_full_disk(&f);
+    run(&f, "DEL {a}1;FLUSHALL");
+    expect_reply(&f, "DBSIZE", ":0\r");
+    assert_in_range(feed_rows(group_of_key(&f, 0, "{a}")), 1, 2);
+    expect_reply(&f, "FEED INFO f", "overflowed");
+    expect_reply(&f, "XREAD STREAMS __feed__:f $", "-FEEDGAP");
+    set_disk_full(&f, false);
+    expect_reply(&f, "INFO feeds", "feed_backlog_events:0\r");
+    expect_events(&f, "FEED DROP f;FEED CREATE f MATCH *;SET {a} 1", "set 0 {a} string 1;");
+    tear_down(&f);
+}
+
+TEST(deletes_that_cannot_be_flushed_leave_room_for_feed_drop_and_flushall)
+{
+    struct fixture f = {0};
+    cluster_init(&f.c, 1, 1, 1);
+    f.k = client_open(&f.c, 0);
+    struct client *deleter = client_open(&f.c, 0);
+    run(&f, "FEED CREATE f MATCH other");
+    for (int i = 0; i < 4000; i++) client_sendf(f.k, "SET %0900d 1", i);
+    for (int i = 0; i < 4000; i++) client_expect(f.k, OK);
+    set_disk_full(&f, true);
+    engine_mem_set_full(f.c.member[0].disk, true);
+    for (int i = 0; i < 4000; i++) {
+        client_sendf(deleter, "DEL %0900d", i);
+        world_disk(f.c.w, 0)->taken += (uint64_t)io_disk_free_bytes(world_io(f.c.w, 0));
+        if (i % 20 == 0) cluster_run(&f.c, 20);
+    }
+    run(&f, "FEED DROP f;FLUSHALL");
+    expect_reply(&f, "DBSIZE", ":0\r");
+    tear_down(&f);
+}
+
 /* Returns a cluster of two nodes without replication, in which {a} and the stream are on
  * different nodes. */
 static void set_up_apart(struct fixture *f, const char *create)

@@ -9,7 +9,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-/* How long a nearly full disk waits for the upload of entries that are within the WAL's quota. */
+/* Uploads count as stopped after this long, and a nearly full disk waits this long for them. */
 #define FULL_DISK_WAIT_MS 5000
 
 static void free_values(struct map *m)
@@ -103,12 +103,17 @@ void logs_watch_disk(struct backup *b)
         b->logs.full_since = b->node->now;
 }
 
-/* Returns true if neither free space nor an upload after `cursor` (may be NULL) came in time. */
-static bool full_disk_has_waited(const struct backup *b, const struct log_cursor *cursor)
+/* Returns the bytes of WAL that the disk can spare for the entries after `cursor` (may be NULL).
+ * Uploads that keep up are worth a short rejection of writes, because they end it. Otherwise the
+ * entries must go before they fill the disk. */
+static uint64_t spare_bytes(const struct backup *b, const struct log_cursor *cursor)
 {
     const struct node *n = b->node;
-    if (!b->logs.full_since || n->now < b->logs.full_since + FULL_DISK_WAIT_MS * MS) return false;
-    return !cursor || backup_now_ms(n) >= commit_ts_ms(cursor->ts) + FULL_DISK_WAIT_MS;
+    uint64_t bytes = n->wal_status.full ? n->config.wal_quota_bytes : UINT64_MAX;
+    if (cursor && backup_now_ms(n) < commit_ts_ms(cursor->ts) + FULL_DISK_WAIT_MS) return bytes;
+    if (b->logs.full_since && n->now >= b->logs.full_since + FULL_DISK_WAIT_MS * MS) return 0;
+    uint64_t room = wal_room_bytes(n->wal);
+    return room < bytes ? room : bytes;
 }
 
 /* Keeps the cursor's own entry too, so that an upload can check it. A group without a cursor keeps
@@ -121,13 +126,8 @@ static uint64_t position_needed(struct backup *b, uint32_t group, uint64_t last)
     if (cursor && cursor->entry.position > needed) needed = cursor->entry.position;
     uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
     needed = first_within(n, group, needed, last, limit);
-    if (!n->wal_status.full) return needed;
-
-    /* Writes need the space. The WAL may fill its quota without a backup too, so that part waits.
-     */
-    uint64_t kept = full_disk_has_waited(b, cursor)
-                        ? UINT64_MAX
-                        : first_within(n, group, needed, last, n->config.wal_quota_bytes);
+    uint64_t spare = spare_bytes(b, cursor);
+    uint64_t kept = spare ? first_within(n, group, needed, last, spare) : UINT64_MAX;
     b->logs.released_for_space |= kept > needed && (!cursor || cursor->entry.position < last);
     return kept;
 }

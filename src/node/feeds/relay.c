@@ -9,6 +9,7 @@
 #define MARK_INTERVAL_MS  1000
 #define READ_RETRY_NS     (1000 * MS)
 #define RETRY_NS          (50 * MS)
+#define NO_SPACE_RETRY_NS (500 * MS)
 #define BATCH_BYTES_MAX   (512u << 10)
 #define BATCH_PARTIAL_MAX 8    /* the deletion of each such row reads a part of a hash */
 #define DELETIONS_MAX     2048 /* per evaluation, for a dropped feed */
@@ -136,7 +137,7 @@ static void on_appended(void *ctx, struct parsed_reply got)
     group_mark_active(q->outbox->group);
     if (!same_feed) return;
     if (got.type != REPLY_TYPE_INTEGER) {
-        r->retry_at = n->now + RETRY_NS;
+        r->retry_at = n->now + (bytes_starts_with(got.bytes, "OOM") ? NO_SPACE_RETRY_NS : RETRY_NS);
         return;
     }
     n->replicas.feeds.relayed += r->sent;
@@ -264,6 +265,7 @@ static void relay(struct feed_queue *q)
 
 void feed_relay_tick(struct feed_outbox *o)
 {
+    if (!o->node->wal_status.full) o->full_disk_bytes = 0;
     if (!feed_outbox_is_loaded(o) || !o->catalog.count) return;
     mark_tick(o);
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)

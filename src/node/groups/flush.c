@@ -8,19 +8,22 @@
 #define COMPACTION_RESERVE_DIVISOR 4 /* 1/4 of the engine's size is kept free for compaction */
 #define COMPACTION_RESERVE_MAX     (1ull << 30) /* enough for nearly every compaction */
 #define RECLAIM_EVERY              (200 * MS)   /* on a full disk */
+#define FAILING_FOR                (5000 * MS)  /* after the time of a failed flush's retry */
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
 
 /* Reserves the disk space that the engine needs regardless of client load: all memtables, plus one
  * compaction. A compaction writes its output before it deletes its input, and without compaction
- * deleted data is never freed. */
+ * deleted data is never freed. The deletion of all keys must fit too. */
 static void reserve_disk_space(struct node *n, size_t memory)
 {
     struct engine *e = n->config.engine;
     if (e && n->now >= n->storage.flush.engine_bytes_at) {
         n->storage.flush.engine_bytes_at = n->now + ENGINE_SIZE_INTERVAL;
         n->storage.flush.engine_bytes = e->ops->disk_bytes(e);
+        n->storage.flush.wipe_bytes = e->ops->wipe_bytes ? e->ops->wipe_bytes(e) : 0;
     }
     uint64_t compaction = (n->storage.flush.engine_bytes + memory) / COMPACTION_RESERVE_DIVISOR;
+    if (compaction < n->storage.flush.wipe_bytes) compaction = n->storage.flush.wipe_bytes;
     wal_set_reserve(n->wal, memory,
                     compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
 }
@@ -60,6 +63,32 @@ static bool must_stall(struct node *n, size_t total)
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 
+static bool has_failing_flush(const struct group *g)
+{
+    uint64_t retry_at = g->retention.flush_retry_at;
+    return g->shard && !g->lifecycle.dropping && retry_at && g->node->now < retry_at + FAILING_FOR;
+}
+
+/* Each deleted key takes space until it is compacted. While flushes fail, deletes free nothing, and
+ * must leave the rest of the WAL and of the memory to FLUSHALL and FEED DROP, which need little. */
+static bool must_stall_deletes(const struct node *n)
+{
+    bool scarce = n->storage.flush.memtables_over_limit || wal_is_near_end(n->wal);
+    for (uint32_t i = 0; n->wal_status.full && scarce && i < n->group_count; i++)
+        if (has_failing_flush(n->group[i])) return !MUTANT(deletes_use_up_wal);
+    return false;
+}
+
+static void update_stalls(struct node *n, size_t total)
+{
+    struct flush_state *f = &n->storage.flush;
+    bool writes = must_stall(n, total), deletes = must_stall_deletes(n);
+    bool ended = (f->write_stall && !writes) || (f->delete_stall && !deletes);
+    f->write_stall = writes;
+    f->delete_stall = deletes;
+    for (uint32_t i = 0; ended && i < n->group_count; i++) group_mark_active(n->group[i]);
+}
+
 /* Returns true if the memtables must be checked in this tick, regardless of CHECK_INTERVAL. Stalled
  * writers wait for the next flush to start, and fast writers must not cross the stall's margin
  * between two checks. */
@@ -84,8 +113,8 @@ void groups_flush_tick(struct node *n)
     uint32_t oldest;
     bool flushing = false;
     if (n->replicas.applied_bytes == n->storage.flush.applied_bytes_at_check &&
-        !n->storage.flush.memtables_over_limit && !n->wal_status.full &&
-        !wal_pressure(n->wal, &oldest))
+        !n->storage.flush.memtables_over_limit && !n->storage.flush.delete_stall &&
+        !n->wal_status.full && !wal_pressure(n->wal, &oldest))
         return; /* nothing was applied, and no work is pending */
     if (is_check_urgent(n)) n->storage.flush.check_at = n->now;
     if (!node_every(n, &n->storage.flush.check_at, CHECK_INTERVAL)) return;
@@ -100,10 +129,7 @@ void groups_flush_tick(struct node *n)
             largest = g;
     }
     n->storage.flush.memtables_over_limit = total > n->config.memtable_bytes;
-    bool was_full = n->storage.flush.write_stall;
-    n->storage.flush.write_stall = must_stall(n, total);
-    for (uint32_t i = 0; was_full && !n->storage.flush.write_stall && i < n->group_count; i++)
-        group_mark_active(n->group[i]);
+    update_stalls(n, total);
     reserve_disk_space(n, total);
     if (flushing) return; /* one at a time */
     bool begun = false;

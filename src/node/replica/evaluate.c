@@ -6,6 +6,7 @@
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
+#include "redis/feed/sink.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/internal/job.h"
 #include "redis/command/multi.h"
@@ -400,5 +401,14 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    return n->wal_status.full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a));
+    return n->wal_status.full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a) ||
+                                  feed_sink_needs_disk_space(cmd, a));
+}
+
+bool replica_changes_keys(const struct command *cmd)
+{
+    bool for_client = !(cmd->flags & CMD_INTERNAL) || cmd->flags & CMD_DENYOOM ||
+                      cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE ||
+                      cmd->fn == txn_prepare || cmd->fn == txn_apply;
+    return for_client && cmd->flags & CMD_WRITE && !(cmd->flags & CMD_SYSTEM);
 }

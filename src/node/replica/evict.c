@@ -394,7 +394,8 @@ static enum shard_result evict_next(struct node *n, struct evictor *e)
 /* Eviction leaves half of each log entry to clients. */
 static bool may_write(struct group *g, size_t batch_before)
 {
-    return group_accepts_commands(g) && group_can_write(g) && !feed_outbox_delays_changes(g) &&
+    return group_accepts_commands(g) && group_can_write(g) &&
+           !g->node->storage.flush.delete_stall && !feed_outbox_delays_changes(g) &&
            !shard_is_following(g->shard) &&
            g->shard->batch.size - batch_before < g->shard->batch_max / 2;
 }

@@ -202,7 +202,8 @@ bool expiry_turn(struct node *n)
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
-    if (g && group_can_write(g) && !feed_outbox_delays_changes(g) && !shard_is_following(g->shard))
+    if (g && group_can_write(g) && !n->storage.flush.delete_stall &&
+        !feed_outbox_delays_changes(g) && !shard_is_following(g->shard))
         run_step(x, g, budget_ns);
     if (!x->prefetch && (g = queue_pop(&x->needs_prefetch))) prefetch_start(x, g);
     return !list_empty(&x->ready);

@@ -15,6 +15,9 @@
 #define STALL_NS          (2000 * MS)
 #define LOAD_RETRY_NS     (1000 * MS)
 #define SCRATCH_BYTES_MAX (1u << 20)
+/* On a full disk, a node's outboxes may grow by this part of a WAL segment. The disk then still has
+ * most of its margin (wal_set_reserve), which deletes need in order to free space. */
+#define FULL_DISK_SEGMENT_DIVISOR 8
 
 /* ---- queues ---- */
 
@@ -30,10 +33,30 @@ static bool is_recording(const struct feed_queue *q)
     return q->feed && q->feed->state != FEED_DROPPING && !q->overflowed;
 }
 
+/* Returns true if the disk is full, and the node's outboxes have since grown by more than
+ * 1 / `divisor` of their allowance. */
+static bool exceeds_full_disk_allowance(const struct node *n, uint64_t divisor)
+{
+    const struct list *all = &n->replicas.feeds.outboxes;
+    uint64_t bytes = 0;
+    if (!n->wal_status.full || MUTANT(feed_fills_full_disk)) return false;
+    for (const struct list *i = all->next; i != all; i = i->next)
+        bytes += LIST_OF(i, struct feed_outbox, link)->full_disk_bytes;
+    return bytes > n->config.wal_segment_bytes / FULL_DISK_SEGMENT_DIVISOR / divisor;
+}
+
 static bool is_behind(const struct feed_queue *q)
 {
     return is_recording(q) &&
-           (q->bytes >= DELAY_BYTES || q->bytes >= q->feed->backlog_bytes_max / 4);
+           (q->bytes >= DELAY_BYTES || q->bytes >= q->feed->backlog_bytes_max / 4 ||
+            (q->bytes && exceeds_full_disk_allowance(q->outbox->node, 4)));
+}
+
+/* Returns true if the next change would end the feed. */
+static bool is_full(const struct feed_queue *q)
+{
+    return is_recording(q) && (q->bytes > q->feed->backlog_bytes_max ||
+                               exceeds_full_disk_allowance(q->outbox->node, 1));
 }
 
 static struct feed_item item_of(const struct feed_event_key *k, struct bytes value)
@@ -65,6 +88,8 @@ void feed_queue_pop(struct feed_queue *q, size_t count)
         q->bytes -= feed_queue_at(q, i)->bytes;
         q->partial -= feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL;
     }
+    uint64_t *grown = &q->outbox->full_disk_bytes;
+    *grown -= before - q->bytes < *grown ? before - q->bytes : *grown;
     bool stalled = q->outbox->node->now >= q->progress_at + STALL_NS;
     if (q->credit_bytes > 0 || stalled || !is_behind(q)) q->credit_bytes = 0;
     q->credit_bytes += (int64_t)(before - q->bytes) / 2;
@@ -105,6 +130,8 @@ void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, 
 {
     v->feed.may_refuse = true;
     v->feed.deletes_dropped = cmd->kind == CMD_IS_FEED_CATALOG && has_dropped(g->leadership.feeds);
+    v->feed.may_wipe =
+        g->node->wal_status.full && !g->leadership.feeds->load && !MUTANT(feed_flush_needs_space);
     v->feed.used_dbs = 0;
     bool needs_dbs = cmd->kind == CMD_IS_FEED_SCAN || cmd->fanout == CMD_FANOUT_OK;
     for (uint8_t db = 0; needs_dbs && db < KEYS_DATABASES; db++) {
@@ -125,8 +152,19 @@ bool feed_outbox_delays_changes(struct group *g)
     return false;
 }
 
+/* Any number of writes may have been admitted before the first of them records its events. They
+ * hold locks, so they wait again only if they would otherwise end a feed. */
+static bool delays_admitted(struct group *g)
+{
+    const struct feed_outbox *o = g->leadership.feeds;
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->bytes && is_full(q) && !group_due(g, q->progress_at + STALL_NS))
+            return !MUTANT(feed_commit_never_waits);
+    return false;
+}
+
 /* The scan of the initial data can wait for as long as necessary. */
-bool feed_outbox_delays(struct group *g, const struct command *cmd)
+bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks)
 {
     const struct feed_outbox *o = g->leadership.feeds;
     if (cmd->kind == CMD_IS_FEED_SCAN) {
@@ -134,9 +172,9 @@ bool feed_outbox_delays(struct group *g, const struct command *cmd)
             if (is_behind(q)) return true;
         return o->load;
     }
-    bool for_client = !(cmd->flags & CMD_INTERNAL) || cmd->flags & CMD_DENYOOM ||
-                      cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
-    return cmd->flags & CMD_WRITE && for_client && feed_outbox_delays_changes(g);
+    if (!(cmd->flags & CMD_WRITE)) return false;
+    if (holds_locks || cmd->fn == txn_decide || cmd->fn == txn_finish) return delays_admitted(g);
+    return replica_changes_keys(cmd) && feed_outbox_delays_changes(g);
 }
 
 /* ---- recording ---- */
@@ -163,6 +201,7 @@ static uint32_t put_rows(struct feed_outbox *o, struct view *v, uint32_t skipped
         if (skipped & bit_of(q)) continue;
         view_put(v, key, value);
         queue_push(q, &item);
+        if (o->node->wal_status.full) o->full_disk_bytes += item.bytes;
         o->node->replicas.feeds.recorded++;
     }
     ASSERT(!v->missed);
@@ -205,6 +244,22 @@ static void check_prepared(struct feed_builder *b, struct view *v)
     view_deinit(&commit);
 }
 
+/* A wipe deletes the outbox rows. The relay must forget them, and also the marks that would declare
+ * them delivered. */
+static void record_wipe(struct feed_outbox *o, struct view *v)
+{
+    uint32_t ended = 0;
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!q->feed) continue;
+        feed_queue_pop(q, feed_queue_count(q));
+        q->relay = (struct feed_relay){.sending = q->relay.sending ? UINT64_MAX : 0,
+                                       .read = q->relay.read,
+                                       .reported_ms = o->mark.ms};
+        if (q->feed->state != FEED_DROPPING) ended |= bit_of(q);
+    }
+    overflow(o, v, ended, "all keys were flushed on a full disk");
+}
+
 /* Adds the events of an evaluation to its effects. This is the function of a shard_recorder. */
 static void record(struct shard_recorder *recorder, struct view *v)
 {
@@ -215,12 +270,13 @@ static void record(struct shard_recorder *recorder, struct view *v)
     uint32_t recording = 0, full = 0;
     if (b->next.entry != s->objid_base + s->next)
         b->next = (struct feed_position){s->objid_base + s->next};
+    if (v->wiped) return record_wipe(o, v);
     b->feeds = 0;
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_recording(q)) continue;
         b->feed[b->feeds++] = q->feed;
         recording |= bit_of(q);
-        if (q->bytes > q->feed->backlog_bytes_max) full |= bit_of(q);
+        if (is_full(q)) full |= bit_of(q);
     }
     check_prepared(b, v);
     feed_builder_run(b, v, room);
@@ -229,7 +285,9 @@ static void record(struct shard_recorder *recorder, struct view *v)
         overflow(o, v, recording, "the events of one transaction do not fit in a log entry");
     else if (!v->missed)
         overflow(o, v, put_rows(o, v, b->has_changes ? full : 0),
-                 "its events that await delivery exceed its BACKLOG");
+                 exceeds_full_disk_allowance(o->node, 1)
+                     ? "this node's disk is too full for its events"
+                     : "its events that await delivery exceed its BACKLOG");
     if (b->rows.capacity + b->notes.capacity + b->names.capacity > SCRATCH_BYTES_MAX)
         feed_builder_deinit(b);
 }

@@ -43,8 +43,8 @@ void feed_read_free(struct feed_read *r); /* NULL is allowed */
 
 /* The state of node/feeds/relay.c for one queue. */
 struct feed_relay {
-    uint64_t sending;       /* the feed of the batch that is in flight; 0: none */
-    size_t sent;            /* the items in that batch */
+    uint64_t sending; /* the feed of the batch that is in flight; 0: none; UINT64_MAX: wiped */
+    size_t sent;      /* the items in that batch */
     struct feed_read *read; /* NULL unless that batch is still being read */
     bool sent_mark;
     size_t delivered;      /* the first items, which the stream has and which await deletion */
@@ -92,7 +92,8 @@ struct feed_outbox {
 
     struct feed_builder builder;
     struct feed_queue queue[FEEDS_MAX];
-    struct feed_load *load; /* NULL once the queues have the earlier rows */
+    struct feed_load *load;   /* NULL once the queues have the earlier rows */
+    uint64_t full_disk_bytes; /* the growth of the queues since the node's disk became full */
 
     struct feed_mark mark; /* the newest */
     int64_t next_mark_ms;  /* a mark that waits for prepared transactions; 0: none */
@@ -118,8 +119,9 @@ bool feed_outbox_release(struct feed_outbox *o);
 void feed_outboxes_free(struct node *n);
 
 /* Returns true if the command must wait, because the relay has fallen behind. Writers wait only
- * while the relay makes progress, so that the outage of the stream's group does not spread. */
-bool feed_outbox_delays(struct group *g, const struct command *cmd);
+ * while the relay makes progress, so that the outage of the stream's group does not spread.
+ * `holds_locks` is true for an offloaded command that returns with its result. */
+bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks);
 /* The same test for expiry and eviction. The group need not have an outbox. */
 bool feed_outbox_delays_changes(struct group *g);
 /* Fills in view.feed for a command at a leader that has an outbox. */

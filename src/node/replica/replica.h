@@ -367,6 +367,9 @@ void replica_reply_io_error(struct reply *out);
  * full. */
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a);
+/* Returns true if the command begins a change of keys for a client. Such a command may be delayed,
+ * because the cluster's own work does not depend on it. */
+bool replica_changes_keys(const struct command *cmd);
 /* Deducts the cost of a command that just ran on the event loop from the loop's current time
  * allowance (slice), which keeps each iteration short. */
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v);

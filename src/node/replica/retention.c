@@ -186,6 +186,7 @@ void group_flush_done(void *ctx, struct shard *s, int error)
         if (error == -ENOSPC) wal_release_spare(n->wal);
         return;
     }
+    g->retention.flush_retry_at = 0;
     if (s->sealed)
         node_send_state_now(n); /* the leader waits for the report that the seal is flushed */
     n->storage.flush.engine_bytes_at = 0; /* the engine has grown */

@@ -61,10 +61,12 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (!group_has_slot(g, q.slot) || (q.slot_hi && !obstacle_range_fits(g, &q)))
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
+    if (n->storage.flush.delete_stall && replica_changes_keys(cmd) &&
+        cmd->fanout == CMD_FANOUT_NONE)
+        return OBSTACLE_LOG_FULL;
     if (data_limit_delays(n, cmd, q.db) && !q.holds_locks && !shard_is_following(g->shard))
         return OBSTACLE_LOG_FULL;
-    if (g->leadership.feeds && !q.holds_locks && feed_outbox_delays(g, cmd))
-        return OBSTACLE_LOG_FULL;
+    if (g->leadership.feeds && feed_outbox_delays(g, cmd, q.holds_locks)) return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&
         handoff_delays(g, cmd, q.args, q.writer, q.delayed_until))
         return OBSTACLE_HANDOFF;

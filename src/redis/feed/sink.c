@@ -216,12 +216,27 @@ void feed_sink_append(struct view *v, const struct cmd_args *a, struct reply *ou
     progress_deinit(&p);
 }
 
+bool feed_sink_needs_disk_space(const struct command *cmd, const struct cmd_args *a)
+{
+    return cmd->fn == feed_sink_append && a->v[4].size && !MUTANT(feed_appends_on_full_disk);
+}
+
 /* ---- creating, deleting and inspecting ---- */
 
 static struct bytes name_of(struct bytes stream_key)
 {
     return stream_key_is_feed(stream_key) ? keys_suffix(stream_key, sizeof STREAM_FEED_PREFIX - 1)
                                           : (struct bytes){0};
+}
+
+static bool create_stream(struct view *v, struct bytes key, const struct feed *feed)
+{
+    struct buf pattern = buf_copy(feed->pattern);
+    struct feed_stream_spec spec = {feed->id, buf_bytes(&pattern), feed->databases,
+                                    feed->max_entries, feed->max_bytes};
+    bool created = feed_stream_create(v, key, &spec);
+    buf_deinit(&pattern);
+    return created;
 }
 
 void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -238,12 +253,30 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
         (void)feed_stream_drop(v, a->v[2]);
         view_del(v, buf_bytes(&row));
     } else if (feed && !exists && feed->state != FEED_DROPPING) {
-        struct feed_stream_spec spec = {feed->id, feed->pattern, feed->databases, feed->max_entries,
-                                        feed->max_bytes};
-        (void)feed_stream_create(v, a->v[2], &spec);
+        (void)create_stream(v, a->v[2], feed);
     }
     buf_deinit(&row);
     reply_ok(out);
+}
+
+void feed_sink_end_wiped(struct view *v)
+{
+    struct feed_catalog catalog;
+    struct feed_stream f;
+    struct buf key = {0};
+    /* The catalog is borrowed from the view, so it is read again after each write. */
+    for (uint32_t i = 0; !v->missed && feed_catalog_get(v, &catalog) && i < catalog.count; i++) {
+        buf_clear(&key);
+        feed_stream_key(&key, catalog.feed[i].name);
+        uint16_t slot = view_slot(v, buf_bytes(&key));
+        if (catalog.feed[i].state == FEED_DROPPING || slot < v->slot_lo || slot >= v->slot_hi ||
+            !create_stream(v, buf_bytes(&key), &catalog.feed[i]) ||
+            !feed_stream_open(v, buf_bytes(&key), &f))
+            continue;
+        feed_stream_fail(&f);
+        feed_stream_end(&f);
+    }
+    buf_deinit(&key);
 }
 
 static void reply_text(struct reply *out, const char *name, struct bytes text)

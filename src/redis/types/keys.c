@@ -9,6 +9,7 @@
 #include "redis/command/scan.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/tables.h"
+#include "redis/feed/sink.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -523,12 +524,14 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 
 /* FLUSHALL [ASYNC|SYNC]: wipes the whole group with a single effect. In both modes the disk space
  * is reclaimed in the background. Feeds need an event for each key, so a group with feeds replies
- * with the bit set of its databases that have keys, which are then deleted as for FLUSHDB. */
+ * with the bit set of its databases that have keys, which are then deleted as for FLUSHDB. That
+ * needs disk space for every key, so a full disk wipes the group anyway and ends the feeds. */
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!database_flush_parse(a, out)) return;
-    if (v->feed.notes) return reply_i64(out, (int64_t)v->feed.used_dbs);
+    if (v->feed.notes && !v->feed.may_wipe) return reply_i64(out, (int64_t)v->feed.used_dbs);
     view_wipe(v);
+    if (v->feed.notes) feed_sink_end_wiped(v);
     reply_ok(out);
 }
 
