@@ -164,9 +164,11 @@ static void configure(struct http_client *c, struct transfer *t, struct curl_sli
     SET(CURLOPT_URL, call->url);
     SET(CURLOPT_CUSTOMREQUEST, call->method);
     SET(CURLOPT_HTTPHEADER, headers);
-    SET(CURLOPT_AWS_SIGV4, c->options.signing);
-    SET(CURLOPT_USERNAME, c->options.access_key);
-    SET(CURLOPT_PASSWORD, c->options.secret_key);
+    if (call->signing) {
+        SET(CURLOPT_AWS_SIGV4, call->signing);
+        SET(CURLOPT_USERNAME, call->access_key);
+        SET(CURLOPT_PASSWORD, call->secret_key);
+    }
     SET(CURLOPT_USERAGENT, "synod/" SYNOD_VERSION);
     SET(CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     SET(CURLOPT_NOSIGNAL, 1L);
@@ -185,7 +187,7 @@ static void configure(struct http_client *c, struct transfer *t, struct curl_sli
         SET(CURLOPT_CAINFO, c->options.ca_file);
         SET(CURLOPT_CAPATH, (char *)NULL); /* The bundle replaces the system's certificates. */
     }
-    if (strcmp(call->method, "PUT") == 0) {
+    if (strcmp(call->method, "PUT") == 0 || strcmp(call->method, "POST") == 0) {
         SET(CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)call->body.size);
         SET(CURLOPT_POSTFIELDS, call->body.size ? (const char *)call->body.data : "");
     }
@@ -217,9 +219,10 @@ static enum http_outcome outcome_of(struct http_client *c, const struct transfer
     if (atomic_load(c->options.cancelled)) return HTTP_CANCELLED;
     bool certificate = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE;
     object_fail(error, "%s; %s", *t->detail ? t->detail : c->curl.easy_strerror(code),
-                certificate ? "check the endpoint's name, and set AWS_CA_BUNDLE to the "
-                              "certificate of its CA"
-                            : "check the S3 endpoint and the network");
+                certificate        ? "check the endpoint's name, and set AWS_CA_BUNDLE to the "
+                                     "certificate of its CA"
+                : t->call->signing ? "check the S3 endpoint and the network"
+                                   : "check the endpoint and the network");
     return certificate || code == CURLE_URL_MALFORMAT ? HTTP_PERMANENT : HTTP_TRANSIENT;
 }
 

@@ -14,8 +14,6 @@ struct http_client;
 
 /* The strings must outlive the client. */
 struct http_client_options {
-    /* For AWS Signature Version 4: the value of CURLOPT_AWS_SIGV4, and the credentials. */
-    const char *signing, *access_key, *secret_key;
     const char *ca_file;          /* NULL: the system's certificates */
     uint32_t stall_timeout_s;     /* limits connecting, and transfers below 1 KiB/s */
     const atomic_bool *cancelled; /* ends all requests when it becomes true */
@@ -23,8 +21,11 @@ struct http_client_options {
 
 struct http_call {
     const char *method, *url;
-    const char *headers;   /* lines of "name: value", each followed by a NUL; "" ends the list */
-    struct bytes body;     /* sent with PUT */
+    const char *headers; /* lines of "name: value", each followed by a NUL; "" ends the list */
+    /* For AWS Signature Version 4: the value of CURLOPT_AWS_SIGV4, and the credentials. NULL: the
+     * request is not signed. */
+    const char *signing, *access_key, *secret_key;
+    struct bytes body;     /* sent with PUT and POST */
     size_t reply_size_max; /* for the body of a 200 reply; other bodies are truncated instead */
     struct buf *reply;     /* receives the body */
 

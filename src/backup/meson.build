@@ -15,9 +15,10 @@ backup_dep = declare_dependency(link_with: backup_lib, dependencies: backup_depe
 # The stores that do real I/O. libcurl is loaded at run time (http_client.h), so only its headers
 # are needed here.
 curl_headers = dependency('libcurl', version: '>= 7.88').partial_dependency(compile_args: true)
-backup_target_dependencies = [backup_dep, crypto, dependency('dl')]
+backup_target_dependencies = [backup_dep, crypto, jansson, dependency('dl')]
 backup_target_lib = static_library('synod_backup_target',
-  files('target.c', 'object_directory.c', 'object_s3.c', 's3_protocol.c', 'http_client.c'),
+  files('target.c', 'object_directory.c', 'object_s3.c', 's3_credentials.c', 's3_protocol.c',
+    'http_client.c'),
   include_directories: inc, dependencies: [backup_target_dependencies, curl_headers])
 backup_target_dep = declare_dependency(link_with: backup_target_lib,
   dependencies: backup_target_dependencies)

@@ -7,6 +7,7 @@
  * A reply counts only if it is recognizably from S3. A wrong endpoint or a proxy's error page must
  * not look like a stored object, a missing object or an empty folder. */
 #include "backup/http_client.h"
+#include "backup/s3_credentials.h"
 #include "backup/s3_protocol.h"
 #include "backup/target.h"
 #include "base/mem.h"
@@ -31,16 +32,12 @@ enum {
     KEY_SIZE = 2 * OBJECT_NAME_MAX + 2,
 };
 
-struct s3_credentials {
-    const char *access_key, *secret_key, *region;
-    const char *session_token; /* may be NULL */
-};
-
 struct s3_store {
     struct object_store store;
     struct http_client *http;
-    struct s3_credentials credentials; /* owns its strings */
-    char signing[96];                  /* the value of CURLOPT_AWS_SIGV4 */
+    struct s3_credentials *credentials;
+    char region[64], sts_url[HOST_SIZE + 16];
+    char signing[96]; /* the value of CURLOPT_AWS_SIGV4 */
     char *ca_file;
     const char *scheme;
     char host[HOST_SIZE];
@@ -56,7 +53,8 @@ struct s3_store {
 struct exchange {
     struct s3_request request;
     struct http_call http;
-    char code[64]; /* the error code in the reply, such as "NoSuchKey", or "" */
+    struct s3_keys keys; /* of the last attempt */
+    char code[64];       /* the error code in the reply, such as "NoSuchKey", or "" */
 };
 
 static uint64_t monotonic_ns(void)
@@ -75,17 +73,31 @@ static void back_off(struct s3_store *s, uint64_t limit_ms)
         nanosleep(&(struct timespec){.tv_nsec = 20 * 1000000}, NULL);
 }
 
-static const char *remedy_of(const struct exchange *x)
+/* MinIO and SeaweedFS report expired credentials as InvalidAccessKeyId. */
+static bool rejects_keys(const struct exchange *x)
+{
+    static const char *const codes[] = {"ExpiredToken",          "InvalidAccessKeyId",
+                                        "InvalidToken",          "InvalidTokenId",
+                                        "SignatureDoesNotMatch", "TokenRefreshRequired"};
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
+        if (strcmp(x->code, codes[i]) == 0) return true;
+    return false;
+}
+
+static const char *remedy_of(const struct s3_store *s, const struct exchange *x)
 {
     static const char *const remedies[][2] = {
         {"NoSuchBucket", "create the bucket, or correct the target"},
         {"InvalidBucketName", "correct the bucket in the target"},
         {"InvalidAccessKeyId", "check AWS_ACCESS_KEY_ID"},
         {"SignatureDoesNotMatch", "check AWS_SECRET_ACCESS_KEY"},
-        {"ExpiredToken", "renew AWS_SESSION_TOKEN and restart the process"},
+        {"ExpiredToken",
+         "renew AWS_SESSION_TOKEN and restart the process, or use SYNOD_S3_CREDENTIAL_COMMAND"},
         {"RequestTimeTooSkewed", "check the clocks of this machine and the server"},
         {"AuthorizationHeaderMalformed", "check AWS_REGION"},
     };
+    const char *renewable = s3_credentials_remedy(s->credentials);
+    if (renewable && rejects_keys(x)) return renewable;
     for (size_t i = 0; i < sizeof remedies / sizeof *remedies; i++)
         if (strcmp(x->code, remedies[i][0]) == 0) return remedies[i][1];
     if (x->http.status == 403)
@@ -98,20 +110,18 @@ static const char *remedy_of(const struct exchange *x)
 static enum object_status unexpected_reply(const struct s3_store *s, const struct exchange *x,
                                            struct object_error *error)
 {
-    char message[160], token_start[17];
-    const char *token = s->credentials.session_token, *region = x->http.bucket_region;
-    if (*region && strcmp(region, s->credentials.region) != 0 && x->http.status / 100 != 5)
+    char message[160] = "";
+    const char *region = x->http.bucket_region;
+    if (*region && strcmp(region, s->region) != 0 && x->http.status / 100 != 5)
         return object_fail(error,
                            "HTTP status %ld %s: the bucket is in the region %s; set AWS_REGION",
                            x->http.status, x->code, region);
-    (void)s3_xml_text(buf_bytes(x->http.reply), "Message", message, sizeof message);
-    snprintf(token_start, sizeof token_start, "%s", token ? token : "");
-    if (!*x->code || (token && strstr(message, token_start))) *message = 0;
-    size_t size = strlen(message);
-    if (size && message[size - 1] == '.') message[size - 1] = 0;
+    if (*x->code)
+        s3_quote_error(buf_bytes(x->http.reply), "Message", bytes_str(x->keys.session_token),
+                       message, sizeof message);
     return object_fail(error, "unexpected reply from %s: HTTP status %ld%s%s%s%s; %s", s->host,
                        x->http.status, *x->code ? " " : "", x->code, *message ? ": " : "", message,
-                       remedy_of(x));
+                       remedy_of(s, x));
 }
 
 static bool is_transient(const struct exchange *x)
@@ -122,15 +132,33 @@ static bool is_transient(const struct exchange *x)
            strcmp(x->code, "ConditionalRequestConflict") == 0;
 }
 
-static enum http_outcome attempt(struct s3_store *s, struct exchange *x, struct object_error *error)
+static enum http_outcome call_signed(struct s3_store *s, struct exchange *x,
+                                     struct object_error *error)
 {
-    enum http_outcome outcome = http_client_call(s->http, &x->http, error);
+    struct buf headers = {0};
     *x->code = 0;
+    enum http_outcome outcome = s3_credentials_get(s->credentials, s->http, &x->keys, error);
+    if (outcome != HTTP_REPLIED) return outcome;
+    s3_append_headers(&headers, &x->request, *x->keys.session_token ? x->keys.session_token : NULL);
+    x->http.headers = (const char *)headers.data;
+    x->http.signing = s->signing;
+    x->http.access_key = x->keys.access_key;
+    x->http.secret_key = x->keys.secret_key;
+    outcome = http_client_call(s->http, &x->http, error);
+    buf_deinit(&headers);
     if (outcome != HTTP_REPLIED) return outcome;
     atomic_store(&s->has_replied, true);
     if (x->http.status >= 300)
         (void)s3_xml_text(buf_bytes(x->http.reply), "Code", x->code, sizeof x->code);
-    if (!is_transient(x)) return HTTP_REPLIED;
+    return HTTP_REPLIED;
+}
+
+static enum http_outcome attempt(struct s3_store *s, struct exchange *x, struct object_error *error)
+{
+    enum http_outcome outcome = call_signed(s, x, error);
+    if (rejects_keys(x) && s3_credentials_reject(s->credentials, &x->keys))
+        outcome = call_signed(s, x, error);
+    if (outcome != HTTP_REPLIED || !is_transient(x)) return outcome;
     (void)unexpected_reply(s, x, error);
     return HTTP_TRANSIENT;
 }
@@ -141,16 +169,14 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
                                        struct object_error *error)
 {
     const struct s3_request *r = &x->request;
-    struct buf url = {0}, headers = {0};
+    struct buf url = {0};
     buf_printf(&url, "%s%s%s", s->scheme, s->host, s->bucket_path);
     if (name)
         buf_printf(&url, "/%s%s%c", s->prefix, name, 0);
     else
         buf_printf(&url, "%s?%s%c", *s->bucket_path ? "" : "/", r->query, 0);
-    s3_append_headers(&headers, r, s->credentials.session_token);
     x->http.method = r->method;
     x->http.url = (const char *)url.data;
-    x->http.headers = (const char *)headers.data;
     x->http.body = r->body;
     enum http_outcome outcome = attempt(s, x, error);
     /* The time counts from the first failure, so that a timeout is also retried. */
@@ -163,7 +189,6 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
         outcome = attempt(s, x, error);
     }
     buf_deinit(&url);
-    buf_deinit(&headers);
     if (outcome == HTTP_TOO_LARGE) return OBJECT_TOO_LARGE;
     if (outcome == HTTP_CANCELLED) return OBJECT_CANCELLED;
     return outcome == HTTP_REPLIED ? OBJECT_DONE : OBJECT_FAILED;
@@ -363,34 +388,14 @@ static bool consists_of(const char *text, const char *characters)
     return text[strspn(text, characters)] == 0;
 }
 
-/* Copies a credential. Returns false if it has a character that would break an HTTP header. */
-static bool read_credential(const char *name, bool required, const char **out,
-                            struct object_error *error)
-{
-    const char *value = variable(name, NULL);
-    if (!value && required)
-        object_fail(error,
-                    "an S3 target needs credentials, but %s is not set; set "
-                    "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-                    name);
-    if (!value) return !required;
-    *out = mem_strdup(value);
-    while ((uint8_t)*value >= ' ') value++;
-    if (*value) object_fail(error, "%s contains a line break or another control character", name);
-    return !*value;
-}
-
-static bool read_credentials(struct s3_credentials *c, struct object_error *error)
+static bool read_region(struct s3_store *s, struct object_error *error)
 {
     const char *region = variable("AWS_REGION", "AWS_DEFAULT_REGION");
-    c->region = mem_strdup(region ? region : "us-east-1");
-    if (strlen(c->region) > 63 || !consists_of(c->region, ALPHANUMERIC "-_")) {
-        object_fail(error, "AWS_REGION is not the name of a region, such as us-east-1");
-        return false;
-    }
-    return read_credential("AWS_ACCESS_KEY_ID", true, &c->access_key, error) &&
-           read_credential("AWS_SECRET_ACCESS_KEY", true, &c->secret_key, error) &&
-           read_credential("AWS_SESSION_TOKEN", false, &c->session_token, error);
+    if (!region) region = "us-east-1";
+    snprintf(s->region, sizeof s->region, "%s", region);
+    if (strlen(region) < sizeof s->region && consists_of(region, ALPHANUMERIC "-_")) return true;
+    object_fail(error, "AWS_REGION is not the name of a region, such as us-east-1");
+    return false;
 }
 
 /* Neither this error nor the next quotes the URL, which might contain a password. */
@@ -421,7 +426,7 @@ static bool parse_target(struct s3_store *s, const char *target, struct object_e
 /* AWS prefers the bucket in the host name, but its certificates do not cover names with dots. */
 static void use_aws_endpoint(struct s3_store *s)
 {
-    const char *region = s->credentials.region;
+    const char *region = s->region;
     bool in_host = consists_of(s->bucket_path + 1, "abcdefghijklmnopqrstuvwxyz0123456789-");
     s->scheme = "https://";
     snprintf(s->host, sizeof s->host, "%s%ss3.%s.amazonaws.com%s",
@@ -430,30 +435,48 @@ static void use_aws_endpoint(struct s3_store *s)
     if (in_host) *s->bucket_path = 0;
 }
 
+/* Returns false unless the URL consists of a scheme, a host and perhaps a port. */
+static bool split_url(const char *url, const char **scheme, char host[HOST_SIZE])
+{
+    *scheme = bytes_starts_with(bytes_str(url), "http://") ? "http://" : "https://";
+    if (!bytes_starts_with(bytes_str(url), *scheme)) return false;
+    url += strlen(*scheme);
+    size_t size = strspn(url, ALPHANUMERIC "-_.:[]");
+    snprintf(host, HOST_SIZE, "%.*s", (int)size, url);
+    return size && size < HOST_SIZE && consists_of(url + size, "/");
+}
+
 static bool parse_endpoint(struct s3_store *s, const char *url, struct object_error *error)
 {
     if (!url) url = variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
     if (!url) return use_aws_endpoint(s), true;
-    s->scheme = bytes_starts_with(bytes_str(url), "http://") ? "http://" : "https://";
-    if (bytes_starts_with(bytes_str(url), s->scheme)) {
-        const char *host = url + strlen(s->scheme);
-        size_t size = strspn(host, ALPHANUMERIC "-_.:[]");
-        snprintf(s->host, sizeof s->host, "%.*s", (int)size, host);
-        if (size && size < sizeof s->host && consists_of(host + size, "/")) return true;
-    }
+    if (split_url(url, &s->scheme, s->host)) return true;
     object_fail(error, "the S3 endpoint must have the form https://HOST[:PORT] or "
                        "http://HOST[:PORT], without a user, a bucket or a path");
     return false;
+}
+
+/* As in the AWS tools, an endpoint for S3 alone does not receive the web identity token. */
+static bool parse_sts_endpoint(struct s3_store *s, struct object_error *error)
+{
+    const char *url = variable("AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"), *scheme = "https://";
+    char host[HOST_SIZE];
+    snprintf(host, sizeof host, "sts.%s.amazonaws.com%s", s->region,
+             strncmp(s->region, "cn-", 3) == 0 ? ".cn" : "");
+    if (url && variable("AWS_WEB_IDENTITY_TOKEN_FILE", NULL) && !split_url(url, &scheme, host)) {
+        object_fail(error, "AWS_ENDPOINT_URL_STS must have the form https://HOST[:PORT] or "
+                           "http://HOST[:PORT], without a user or a path");
+        return false;
+    }
+    snprintf(s->sts_url, sizeof s->sts_url, "%s%s/", scheme, host);
+    return true;
 }
 
 static void s3_close(struct object_store *store)
 {
     struct s3_store *s = (struct s3_store *)store;
     http_client_free(s->http);
-    mem_free((char *)s->credentials.access_key);
-    mem_free((char *)s->credentials.secret_key);
-    mem_free((char *)s->credentials.session_token);
-    mem_free((char *)s->credentials.region);
+    s3_credentials_free(s->credentials);
     mem_free(s->ca_file);
     mem_free(s);
 }
@@ -467,16 +490,16 @@ struct object_store *object_s3_open(const struct target_options *o, struct objec
     s->retry_ms = o->retry_ms ? o->retry_ms : RETRY_DEFAULT_MS;
     const char *ca_file = variable("AWS_CA_BUNDLE", NULL);
     s->ca_file = ca_file ? mem_strdup(ca_file) : NULL;
-    if (parse_target(s, o->target, error) && read_credentials(&s->credentials, error) &&
-        parse_endpoint(s, o->s3_endpoint, error)) {
-        snprintf(s->signing, sizeof s->signing, "aws:amz:%s:s3", s->credentials.region);
+    uint32_t stall_s = o->stall_timeout_s ? o->stall_timeout_s : STALL_TIMEOUT_DEFAULT_S;
+    struct s3_credentials_options credentials = {.sts_url = s->sts_url,
+                                                 .command_timeout_ms = 2 * stall_s * 1000,
+                                                 .cancelled = &s->store.cancelled};
+    if (parse_target(s, o->target, error) && read_region(s, error) &&
+        (s->credentials = s3_credentials_new(&credentials, error)) &&
+        parse_endpoint(s, o->s3_endpoint, error) && parse_sts_endpoint(s, error)) {
+        snprintf(s->signing, sizeof s->signing, "aws:amz:%s:s3", s->region);
         struct http_client_options http = {
-            .signing = s->signing,
-            .access_key = s->credentials.access_key,
-            .secret_key = s->credentials.secret_key,
-            .ca_file = s->ca_file,
-            .stall_timeout_s = o->stall_timeout_s ? o->stall_timeout_s : STALL_TIMEOUT_DEFAULT_S,
-            .cancelled = &s->store.cancelled};
+            .ca_file = s->ca_file, .stall_timeout_s = stall_s, .cancelled = &s->store.cancelled};
         s->http = http_client_new(&http, error);
     }
     if (s->http) return &s->store;

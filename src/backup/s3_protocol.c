@@ -5,6 +5,9 @@
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
+
+#define SECRET_PART_BYTES 16
 
 void s3_append_headers(struct buf *out, const struct s3_request *r, const char *session_token)
 {
@@ -88,4 +91,26 @@ bool s3_xml_text(struct bytes xml, const char *name, char *out, size_t out_size)
     }
     *out = 0;
     return found && !text.size;
+}
+
+void s3_quote_error(struct bytes xml, const char *name, struct bytes secret, char *out,
+                    size_t out_size)
+{
+    size_t part = secret.size < SECRET_PART_BYTES ? secret.size : SECRET_PART_BYTES;
+    (void)s3_xml_text(xml, name, out, out_size);
+    size_t size = strlen(out);
+    for (size_t at = 0; part && at + part <= size; at++)
+        if (memmem(secret.data, secret.size, out + at, part)) size = 0;
+    out[size - (size && out[size - 1] == '.')] = 0;
+}
+
+bool s3_parse_time(const char *text, int64_t *unix_s)
+{
+    struct tm time = {0}, zone = {0};
+    const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &time);
+    if (rest && *rest == '.') rest += 1 + strspn(rest + 1, "0123456789");
+    if (rest) rest = strptime(rest, "%z", &zone);
+    if (!rest || *rest) return false;
+    *unix_s = (int64_t)timegm(&time) - zone.tm_gmtoff;
+    return *unix_s > 0;
 }

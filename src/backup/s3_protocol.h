@@ -31,4 +31,13 @@ bool s3_xml_next(struct bytes *xml, const char *name, struct bytes *contents);
  * had to be truncated. */
 bool s3_xml_text(struct bytes xml, const char *name, char *out, size_t out_size);
 
+/* Like s3_xml_text, for a part of an error reply that is shown to the user. Leaves `out` empty if
+ * the text repeats a part of `secret`. */
+void s3_quote_error(struct bytes xml, const char *name, struct bytes secret, char *out,
+                    size_t out_size);
+
+/* Parses a time of RFC 3339, such as 2030-01-31T12:00:00.5+01:00, into whole seconds since 1970.
+ * Returns false if it is malformed or not later than 1970. */
+bool s3_parse_time(const char *text, int64_t *unix_s);
+
 #endif

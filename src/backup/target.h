@@ -16,7 +16,8 @@ struct target_options {
     bool create_directory;
     /* S3: how long a call retries once the server has been reached; 0: 5 s. */
     uint32_t retry_ms;
-    /* S3: a request is abandoned after this long below 1 KiB/s; 0: 15 s. */
+    /* S3: a request is abandoned after this long below 1 KiB/s; 0: 15 s. The command that prints
+     * credentials may take twice as long. */
     uint32_t stall_timeout_s;
 };
 

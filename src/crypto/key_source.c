@@ -17,16 +17,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#define TEXT_BYTES_MAX (64u << 10)
-#define TIMEOUT_MS     30000
+#define TIMEOUT_MS      30000
+#define CANCEL_CHECK_MS 50
 
 #define FAIL(...) (snprintf(error, error_size, __VA_ARGS__), false)
-
-/* A buffer that is never reallocated, so that it leaves no copies of the keys in memory. */
-struct key_text {
-    size_t size;
-    uint8_t data[TEXT_BYTES_MAX];
-};
 
 static void system_fill(void *ctx, void *out, size_t size)
 {
@@ -50,13 +44,20 @@ static int64_t monotonic_ms(void)
     return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
+static bool is_set(const atomic_bool *flag)
+{
+    return flag && atomic_load(flag);
+}
+
 /* Reads until the end of the input. Returns 0 or a negative errno. */
-static int read_all(int fd, int64_t deadline_ms, struct key_text *text)
+static int read_all(int fd, int64_t deadline_ms, const atomic_bool *cancelled,
+                    struct secret_text *text)
 {
     while (text->size < sizeof text->data) {
-        int64_t left_ms = deadline_ms - monotonic_ms();
-        int ready = left_ms > 0 ? poll(&(struct pollfd){fd, POLLIN}, 1, (int)left_ms) : 0;
-        if (!ready) return -ETIMEDOUT;
+        if (is_set(cancelled)) return -ECANCELED;
+        if (monotonic_ms() >= deadline_ms) return -ETIMEDOUT;
+        int ready = poll(&(struct pollfd){fd, POLLIN}, 1, CANCEL_CHECK_MS);
+        if (!ready) continue;
         ssize_t got =
             ready < 0 ? -1 : read(fd, text->data + text->size, sizeof text->data - text->size);
         if (got == 0) return 0;
@@ -66,27 +67,36 @@ static int read_all(int fd, int64_t deadline_ms, struct key_text *text)
     return -EFBIG;
 }
 
-/* The file's group may read it, because Kubernetes gives a mounted secret to the pod's group. */
-static bool read_key_file(const char *path, struct key_text *text, char *error, size_t error_size)
+int secret_file_read(const char *path, struct secret_text *text, uint32_t *mode)
 {
     struct stat st = {0};
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     int failed = fd < 0 || fstat(fd, &st) != 0 ? -errno : 0;
-    if (!failed) failed = read_all(fd, monotonic_ms() + TIMEOUT_MS, text);
+    if (!failed) failed = read_all(fd, monotonic_ms() + TIMEOUT_MS, NULL, text);
     if (fd >= 0) close(fd);
+    if (mode) *mode = st.st_mode;
+    return failed;
+}
+
+/* The file's group may read it, because Kubernetes gives a mounted secret to the pod's group. */
+static bool read_key_file(const char *path, struct secret_text *text, char *error,
+                          size_t error_size)
+{
+    uint32_t mode;
+    int failed = secret_file_read(path, text, &mode);
     if (failed)
         return FAIL("cannot read the encryption key file %s: %s; check --encryption-key-file", path,
                     strerror(-failed));
-    if (st.st_mode & (S_IWGRP | S_IROTH | S_IWOTH))
+    if (mode & (S_IWGRP | S_IROTH | S_IWOTH))
         return FAIL("other users can access the encryption key file %s (mode %04o); restrict it "
                     "with chmod 600",
-                    path, st.st_mode & 07777);
+                    path, mode & 07777);
     return true;
 }
 
 /* Starts the command in its own process group, so that a timeout can end its children too. Returns
  * 0 or a negative errno. */
-static int spawn_shell(const char *command, int output, pid_t *pid)
+static int spawn_shell(const struct secret_command *command, int output, pid_t *pid)
 {
     posix_spawn_file_actions_t files;
     posix_spawnattr_t attributes;
@@ -96,13 +106,15 @@ static int spawn_shell(const char *command, int output, pid_t *pid)
     posix_spawn_file_actions_init(&files);
     posix_spawn_file_actions_adddup2(&files, output, STDOUT_FILENO);
     posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    if (command->discards_stderr)
+        posix_spawn_file_actions_addopen(&files, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
     posix_spawn_file_actions_addclosefrom_np(&files, STDERR_FILENO + 1);
     posix_spawnattr_init(&attributes);
     posix_spawnattr_setsigmask(&attributes, &none);
     posix_spawnattr_setsigdefault(&attributes, &all);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK |
                                               POSIX_SPAWN_SETSIGDEF);
-    char *argv[] = {"sh", "-c", (char *)command, NULL};
+    char *argv[] = {"sh", "-c", (char *)command->line, NULL};
     int failed = posix_spawn(pid, "/bin/sh", &files, &attributes, argv, environ);
     posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&files);
@@ -110,42 +122,41 @@ static int spawn_shell(const char *command, int output, pid_t *pid)
 }
 
 /* Waits for the process to exit, and kills it at the deadline. Returns 0 or a negative errno. */
-static int reap(pid_t pid, int64_t deadline_ms, int *status)
+static int reap(pid_t pid, int64_t deadline_ms, const atomic_bool *cancelled, int *status)
 {
     do {
         pid_t ended = waitpid(pid, status, WNOHANG);
         if (ended) return ended < 0 ? -errno : 0;
         (void)poll(NULL, 0, 2);
-    } while (monotonic_ms() < deadline_ms);
+    } while (monotonic_ms() < deadline_ms && !is_set(cancelled));
     kill(-pid, SIGKILL);
     while (waitpid(pid, status, 0) < 0 && errno == EINTR) continue;
     return -ETIMEDOUT;
 }
 
-/* The messages omit the command, because it may contain credentials. */
-static bool run_key_command(const char *command, struct key_text *text, char *error,
-                            size_t error_size)
+bool secret_command_run(const struct secret_command *c, struct secret_text *text, char *error,
+                        size_t error_size)
 {
-    int64_t deadline_ms = monotonic_ms() + TIMEOUT_MS;
+    int64_t deadline_ms = monotonic_ms() + c->timeout_ms;
     int ends[2], status = 0;
     pid_t pid;
     if (pipe2(ends, O_CLOEXEC) != 0)
-        return FAIL("cannot run --encryption-key-command: %s; check the open-file limit",
-                    strerror(errno));
-    int failed = spawn_shell(command, ends[1], &pid);
+        return FAIL("cannot run %s: %s; check the open-file limit", c->name, strerror(errno));
+    int failed = spawn_shell(c, ends[1], &pid);
     close(ends[1]);
     if (!failed) {
-        failed = read_all(ends[0], deadline_ms, text);
-        int not_reaped = reap(pid, failed ? 0 : deadline_ms, &status);
+        failed = read_all(ends[0], deadline_ms, c->cancelled, text);
+        if (failed) kill(-pid, SIGKILL); /* the shell may have exited and left children */
+        int not_reaped = reap(pid, deadline_ms, c->cancelled, &status);
         if (!failed) failed = not_reaped;
     }
     close(ends[0]);
     if (failed)
-        return FAIL("--encryption-key-command failed: %s; it must print the keys and exit within "
-                    "%d s",
-                    strerror(-failed), TIMEOUT_MS / 1000);
+        return FAIL("%s failed: %s; it must print the keys and exit within %u s", c->name,
+                    failed == -EFBIG ? "its output exceeds 64 KiB" : strerror(-failed),
+                    c->timeout_ms / 1000);
     if (status)
-        return FAIL("--encryption-key-command %s %d; run it by hand to find the cause",
+        return FAIL("%s %s %d; run it by hand to find the cause", c->name,
                     WIFEXITED(status) ? "exited with status" : "was killed by signal",
                     WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
     return true;
@@ -169,9 +180,10 @@ bool key_source_load(const struct key_source *source, struct master_keys **out, 
                     "only one");
     if (!source->file && !source->command) return true;
     if (!source->allows_core_dumps) key_source_forbid_core_dumps();
-    struct key_text *text = mem_zalloc(sizeof *text);
+    struct secret_command command = {"--encryption-key-command", source->command, TIMEOUT_MS};
+    struct secret_text *text = mem_zalloc(sizeof *text);
     bool good = source->file ? read_key_file(source->file, text, error, error_size)
-                             : run_key_command(source->command, text, error, error_size);
+                             : secret_command_run(&command, text, error, error_size);
     if (good)
         *out = master_keys_parse(bytes_of(text->data, text->size), crypto_system_random(), why,
                                  sizeof why);

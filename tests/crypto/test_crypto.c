@@ -110,7 +110,7 @@ TEST(a_key_command_must_succeed_and_print_a_bounded_list_of_keys)
 {
     static const char *const failures[][2] = {{"echo " KEY_A "exit 3", "exited with status 3"},
                                               {"true", "there is no key"},
-                                              {"yes '#'", "too large"}};
+                                              {"yes '#'", "exceeds 64 KiB"}};
     struct master_keys *m;
     char error[512];
     for (size_t i = 0; i < sizeof failures / sizeof *failures; i++) {

@@ -6,6 +6,7 @@ Usage: object_stores.py SYNOD [--long]
 The programs test_object_store and object_drive (tests/backup) must be in SYNOD's build directory.
 """
 import http.server
+import json
 import os
 import pathlib
 import signal
@@ -14,10 +15,12 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.parse
+from unittest import mock
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import die_with_parent, expect, main, refused, run, scenario, until
-from s3_servers import Minio, SeaweedFs
+from s3_servers import Minio, MinioWithWebIdentity, SeaweedFs
 
 SECRET, TOKEN = "planted-secret", "planted-session-token"
 NO_AWS = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
@@ -144,14 +147,14 @@ class ScriptedServer:
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def serve(self):
-                self.rfile.read(int(self.headers.get("content-length", 0)))
+                self.body = self.rfile.read(int(self.headers.get("content-length", 0)))
                 reply = script.replies.pop(0) if len(script.replies) > 1 else script.replies[0]
                 script.requests.append(self)
                 if reply is HANG:
                     ended.wait()
                 else:
                     self.wfile.write(reply.encode())
-            do_GET = do_PUT = do_DELETE = serve
+            do_GET = do_PUT = do_POST = do_DELETE = serve
 
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         if tls:
@@ -236,7 +239,147 @@ def https_trusts_only_the_given_ca(env):
     server.store().expect("get a/1", "done x")
 
 
+# ---- credentials that are renewed ----
+
+NEVER, PAST = "2999-01-01T00:00:00Z", "2001-01-01T00:00:00Z"
+
+
+def printed_keys(key, expiration=NEVER):
+    return json.dumps({"Version": 1, "AccessKeyId": key, "SecretAccessKey": SECRET, "SessionToken": TOKEN + key, "Expiration": expiration})
+
+
+def with_command(server, command, **limits):
+    server.variables["SYNOD_S3_CREDENTIAL_COMMAND"] = command
+    return server.store(**limits)
+
+
+def with_keys_in_file(env, server, text):
+    path = pathlib.Path(env.dir, "keys")
+    path.write_text(text)
+    return with_command(server, f"echo >>{path}.runs; cat {path}"), path
+
+
+def last_key(server):
+    return server.requests[-1].headers["authorization"].split("Credential=")[1].split("/")[0]
+
+
+def gets_with_key(store, server, key):
+    store.expect("get a/1", "done x")
+    return last_key(server) == key and server.requests[-1].headers["x-amz-security-token"] == TOKEN + key
+
+
+@scenario(needs_server=False)
+def the_command_runs_again_only_when_the_server_rejects_its_credentials(env):
+    server = ScriptedServer(env, stored("x"), stored("x"), s3_error(403, "InvalidAccessKeyId"), stored("x"))
+    store, path = with_keys_in_file(env, server, printed_keys("first", "2999-01-01T00:00:00.123+01:00"))
+    expect(gets_with_key(store, server, "first"), last_key(server))
+    path.write_text(printed_keys("second"))
+    expect(gets_with_key(store, server, "first"), last_key(server))
+    expect(gets_with_key(store, server, "second"), last_key(server))
+    expect(pathlib.Path(f"{path}.runs").read_text() == "\n\n", "the command did not run twice")
+    with_keys_in_file(env, ScriptedServer(env, s3_error(400, "ExpiredToken", TOKEN)), printed_keys("a"))[0].expect_all_fail("COMMAND prints")
+
+
+@scenario(needs_server=False)
+def expiring_credentials_are_renewed_also_after_the_command_has_failed(env):
+    server = ScriptedServer(env, stored("x"))
+    store, path = with_keys_in_file(env, server, printed_keys("first", PAST))
+    expect(gets_with_key(store, server, "first"), last_key(server))
+    path.unlink()
+    until(30, "the failure is reported", lambda: store.send("get a/1") or "exited with status 1" in store.reply())
+    path.write_text(printed_keys("second"))
+    until(30, "the command runs again", lambda: store.send("get a/1") or store.reply() == "done x")
+    expect(last_key(server) == "second", last_key(server))
+
+
+@scenario(needs_server=False)
+def a_bad_command_gives_an_error_without_its_output(env):
+    server = ScriptedServer(env, stored("x"))
+    good = printed_keys("key")
+    for text in ("", SECRET, good[:-1], good.replace(": 1", ": 2"), good.replace("key", "a\\r\\nb"), printed_keys("k" * 2000),
+                 printed_keys("key", "tomorrow"), printed_keys("key", 5), printed_keys("key", NEVER[:-1])):
+        with_keys_in_file(env, server, text)[0].expect_failure("get a/1", "printed no valid credentials")
+    with_command(server, f"yes {SECRET}").expect_failure("get a/1", "exceeds 64 KiB")
+    with_command(server, "sleep 600", stall_s=1).expect_failure("get a/1", "within 2 s")
+    done = run([env.synod, "backup", "list", "--from", "s3://bucket"],
+               env={**NO_AWS, **server.variables, "SYNOD_S3_CREDENTIAL_COMMAND": f"echo {SECRET}; echo {SECRET} >&2; exit 3"})
+    expect("exited with status 3" in done.stderr and SECRET not in done.stdout + done.stderr, done.stderr)
+    expect(not server.requests, "a request was sent without credentials")
+
+
+@scenario(needs_server=False)
+def cancelling_ends_a_hanging_command(env):
+    started = pathlib.Path(env.dir, "started")
+    store = with_command(ScriptedServer(env, stored("x")), f"touch {started}; sleep 600", stall_s=3600)
+    store.send("get a/1")
+    until(30, "the command starts", started.exists)
+    store.process.send_signal(signal.SIGUSR1)
+    expect(store.reply().startswith("cancelled"), "the call was not cancelled")
+
+
+def granted(key):
+    fields = {"AccessKeyId": key, "SecretAccessKey": SECRET, "SessionToken": TOKEN + key, "Expiration": NEVER}
+    return answer(200, "<R><Credentials>" + "".join(f"<{name}>{value}</{name}>" for name, value in fields.items()) + "</Credentials></R>")
+
+
+def with_web_identity(env, *replies):
+    server, path = ScriptedServer(env, *replies), pathlib.Path(env.dir, "token")
+    path.write_text(f"header.{TOKEN}\n")
+    server.variables.update(AWS_ACCESS_KEY_ID="", AWS_WEB_IDENTITY_TOKEN_FILE=str(path), AWS_ROLE_ARN="arn:aws:iam::1:role/a+b")
+    return server, server.store(), path
+
+
+@scenario(needs_server=False)
+def each_exchange_of_a_web_identity_reads_the_newest_token(env):
+    server, store, path = with_web_identity(env, granted("first"), stored("x"), s3_error(400, "ExpiredToken"), granted("second"), stored("x"))
+    expect(gets_with_key(store, server, "first"), last_key(server))
+    path.write_text("newer")
+    expect(gets_with_key(store, server, "second"), last_key(server))
+    for request, token in ((server.requests[0], f"header.{TOKEN}"), (server.requests[3], "newer")):
+        form = dict(urllib.parse.parse_qsl(request.body.decode()))
+        expect(form == {"Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": "arn:aws:iam::1:role/a+b",
+                        "RoleSessionName": "synod", "WebIdentityToken": token}, form)
+        expect(request.path == "/" and "authorization" not in request.headers, request.path, request.headers)
+
+
+@scenario(needs_server=False)
+def a_rejected_web_identity_gives_an_error_without_the_token(env):
+    with_web_identity(env, s3_error(400, "InvalidIdentityToken", f"Bad: {TOKEN}"))[1].expect_all_fail("InvalidIdentityToken", "AWS_ROLE_ARN")
+    with_web_identity(env, answer(200, "<html>A web page</html>"))[1].expect_all_fail("AWS_ENDPOINT_URL_STS")
+    _, store, path = with_web_identity(env, granted("first"))
+    path.unlink()
+    store.expect_failure("get a/1", "check AWS_WEB_IDENTITY_TOKEN_FILE")
+
+
 # ---- only with --long ----
+
+def a_node_and_the_tools_use_a_web_identity_that_expires(env):
+    """MinIO's credentials expire with the token. The node must get over several expiries, and over a time without a valid token."""
+    server = MinioWithWebIdentity(env)
+    tokens = [server.provider.write_token(server.token_file, 8)]
+    with mock.patch.dict(os.environ, server.variables):
+        c = env.cluster(nodes=1, groups=1, log_mib=8)
+        node = c.nodes[0]
+        node.extra = ["--backup-target", server.target]
+        c.up()
+
+        def status():
+            return dict(line.split(":", 1) for line in node.do("INFO", "backup").decode().splitlines() if ":" in line)
+
+        def renew_until(what, unix_s):
+            def reached():
+                tokens.append(server.provider.write_token(server.token_file, 8))
+                return int(status()["backup_last_point_ms"]) > unix_s * 1000
+            until(90, what, reached, pause=1)
+
+        renew_until("the backup outlives three tokens", time.time() + 24)
+        until(60, "the expired token is reported", lambda: "web identity" in status()["backup_last_error"])
+        renew_until("the backup resumes", time.time())
+        tokens.append(server.provider.write_token(server.token_file, 600))
+        done = run([env.synod, "backup", "verify", "--from", server.target])
+        expect(done.returncode == 0, done.stdout, done.stderr)
+    expect(not any(token.split(".")[2] in node.log_text() for token in tokens), "the log contains a token")
+
 
 def a_hanging_server_times_out_and_is_retried(env):
     ScriptedServer(env, HANG, stored("x")).store(stall_s=2).expect("get a/1", "done x")
@@ -275,6 +418,7 @@ def loses_nothing_when_it_is_killed(env, server):
 
 def register_long_scenarios():
     scenario(needs_server=False)(a_hanging_server_times_out_and_is_retried)
+    scenario(limit=300)(a_node_and_the_tools_use_a_web_identity_that_expires)
     for kind in (Minio, SeaweedFs):
         for check in (keeps_the_contract, reports_wrong_credentials_and_a_missing_bucket, loses_nothing_when_it_is_killed):
             def with_server(env, kind=kind, check=check):

@@ -1,12 +1,17 @@
 """Real S3 servers for tests. `make backup-test` installs them and puts them on the PATH."""
+import base64
 import datetime
 import hashlib
 import hmac
 import http.client
+import http.server
 import json
 import os
+import re
 import shutil
 import subprocess
+import threading
+import time
 
 from harness import Skip, die_with_parent, expect, free_ports, until
 
@@ -82,6 +87,72 @@ class Minio(S3Server):
     def command(self):
         return ["env", f"MINIO_ROOT_USER={self.access_key}", f"MINIO_ROOT_PASSWORD={self.secret_key}", "MINIO_BROWSER=off",
                 "MINIO_UPDATE=off", "minio", "server", "--quiet", "--certs-dir", "certs", "--address", f"127.0.0.1:{self.port}", "data"]
+
+
+class IdentityProvider:
+    """An OpenID Connect issuer, like that of a Kubernetes cluster. It serves its public key on loopback."""
+    audience = "synod-test"
+
+    def __init__(self, env):
+        self.key = os.path.join(env.dir, "issuer.pem")
+        self.openssl("genrsa", "-out", self.key, "2048")
+        modulus = bytes.fromhex(self.openssl("rsa", "-in", self.key, "-noout", "-modulus").decode().split("=")[1])
+        documents = {}
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(json.dumps(documents.get(self.path)).encode())
+
+            def log_message(self, *_):
+                pass
+
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{server.server_port}"
+        documents["/.well-known/openid-configuration"] = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
+        documents["/keys"] = {"keys": [{"kty": "RSA", "alg": "RS256", "kid": "1", "e": "AQAB", "n": self.encode(modulus)}]}
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        env.cleanup(lambda: (server.shutdown(), server.server_close()))
+
+    @staticmethod
+    def openssl(*args, data=None):
+        return subprocess.run(["openssl", *args], input=data, capture_output=True, check=True).stdout
+
+    @staticmethod
+    def encode(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+    def write_token(self, path, seconds):
+        """Replaces the file by a token that expires after `seconds`. Returns the token."""
+        claims = {"iss": self.url, "aud": self.audience, "sub": "system:serviceaccount:default:synod", "exp": int(time.time()) + seconds}
+        text = ".".join(self.encode(json.dumps(part).encode()) for part in ({"alg": "RS256", "typ": "JWT", "kid": "1"}, claims))
+        token = text + "." + self.encode(self.openssl("dgst", "-sha256", "-sign", self.key, data=text.encode()))
+        with open(path + ".new", "w", encoding="ascii") as out:
+            out.write(token)
+        os.rename(path + ".new", path)
+        return token
+
+
+class MinioWithWebIdentity(Minio):
+    """Its `variables` have no keys. The credentials that it issues expire with the token in `token_file`."""
+
+    def __init__(self, env):
+        self.provider = IdentityProvider(env)
+        self.token_file = os.path.join(env.dir, "token")
+        super().__init__(env)
+
+        def role():
+            with open(os.path.join(self.dir, "log"), encoding="utf-8") as log:
+                return re.search(r"arn:minio:iam:\S+", log.read())
+        self.variables.update(AWS_ACCESS_KEY_ID="", AWS_SECRET_ACCESS_KEY="", AWS_ENDPOINT_URL_STS=self.endpoint,
+                              AWS_ROLE_ARN=until(60, "MinIO prints its role", role)[0], AWS_WEB_IDENTITY_TOKEN_FILE=self.token_file)
+
+    def command(self):
+        settings = {"CONFIG_URL": f"{self.provider.url}/.well-known/openid-configuration", "CLIENT_ID": self.provider.audience,
+                    "ROLE_POLICY": "readwrite"}
+        return ["env", *(f"MINIO_IDENTITY_OPENID_{name}={value}" for name, value in settings.items()),
+                *(word for word in super().command() if word != "--quiet")]
 
 
 class SeaweedFs(S3Server):

@@ -54,6 +54,13 @@ backup:
   # For S3: a Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID,
   # AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
   existingSecret: ""
+  # For S3 without keys: the pods exchange a token of their service account for the temporary
+  # credentials of this role.
+  webIdentity:
+    roleArn: ""
+    audience: sts.amazonaws.com
+    # An existing service account. If this is empty, the chart creates one.
+    serviceAccount: ""
   # For a directory: a ReadWriteMany claim, which all pods mount at /backup.
   existingClaim: ""
 

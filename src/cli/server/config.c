@@ -181,9 +181,11 @@ static void add_backup_options(struct buf *all, struct server_options *o)
 {
     const struct option table[] = {
         {"backup-target", OPTION_TEXT, &o->backup_target, .value = "TARGET", .may_be_empty = true,
-         .help = "Back the cluster up continuously to a directory that all nodes share, or to "
-                 "s3://BUCKET/PREFIX with the credentials in AWS_ACCESS_KEY_ID and "
-                 "AWS_SECRET_ACCESS_KEY. Give every node the same target. Default: no backups."},
+         .help =
+             "Back the cluster up continuously to a directory that all nodes share, or to "
+             "s3://BUCKET/PREFIX with the credentials in AWS_ACCESS_KEY_ID and "
+             "AWS_SECRET_ACCESS_KEY, from AWS_WEB_IDENTITY_TOKEN_FILE, or from "
+             "SYNOD_S3_CREDENTIAL_COMMAND. Give every node the same target. Default: no backups."},
         {"backup-s3-endpoint", OPTION_TEXT, &o->backup_s3_endpoint, .value = "URL",
          .may_be_empty = true,
          .help = "The S3-compatible server for --backup-target. Default: AWS_ENDPOINT_URL_S3, "

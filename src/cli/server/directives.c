@@ -221,12 +221,15 @@ static int read_file(struct reading *r, enum directive_source source, const char
 
 #define VARIABLE_PREFIX "SYNOD_"
 
-/* Returns true for the variables that the command-line clients or bugs.c read, and for those that
- * Kubernetes defines for a Service named synod, such as SYNOD_PORT=tcp://10.0.0.1:6379. */
+/* Returns true for the variables that the command-line clients, bugs.c or the S3 store read, and
+ * for those that Kubernetes defines for a Service named synod, such as
+ * SYNOD_PORT=tcp://10.0.0.1:6379. */
 static bool is_foreign_variable(const char *entry)
 {
-    static const char *const patterns[] = {
-        "PASSWORD=*", "USER=*", "CACERT=*", "CERT=*", "FATAL_ASSERTIONS=*", "*PORT=tcp://*"};
+    static const char *const patterns[] = {"PASSWORD=*",         "USER=*",
+                                           "CACERT=*",           "CERT=*",
+                                           "FATAL_ASSERTIONS=*", "S3_CREDENTIAL_COMMAND=*",
+                                           "*PORT=tcp://*"};
     struct bytes rest = bytes_str(entry + strlen(VARIABLE_PREFIX));
     for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
         if (bytes_glob(bytes_str(patterns[i]), rest, false)) return true;

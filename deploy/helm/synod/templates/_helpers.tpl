@@ -91,9 +91,18 @@ user admin on ~* &* +@all >$(SYNOD_PASSWORD)
 user metrics on +info >$(METRICS_PASSWORD)
 {{- end }}
 
+{{/* The variables of backup.webIdentity, for the server and the restore. */}}
+{{- define "synod.webIdentityEnv" -}}
+- {name: AWS_ROLE_ARN, value: {{ .Values.backup.webIdentity.roleArn | quote }}}
+- {name: AWS_WEB_IDENTITY_TOKEN_FILE, value: /etc/synod/web-identity/token}
+{{- end }}
+
 {{/* The mounts that the server and the restore share. */}}
 {{- define "synod.dataMounts" -}}
 - {name: data, mountPath: /data}
+{{- if ((.Values.backup).webIdentity).roleArn }}
+- {name: web-identity, mountPath: /etc/synod/web-identity, readOnly: true}
+{{- end }}
 {{- if (.Values.backup).existingClaim }}
 - {name: backup, mountPath: /backup}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "synod.name" . }}
+{{- $identity := (.Values.backup).webIdentity }}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.existingSecret) }}
 {{- if lt (int .Values.replicas) (int .Values.seeds) }}
 {{- fail "replicas must be at least seeds; for a new single node, set both to 1" }}
@@ -33,6 +34,9 @@ spec:
       annotations: {{- merge (dict "checksum/options" (include "synod.options" . | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "synod.pod" . | nindent 6 }}
+      {{- if ($identity).roleArn }}
+      serviceAccountName: {{ $identity.serviceAccount | default $name | quote }}
+      {{- end }}
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
         {{- range $key, $action := dict "kubernetes.io/hostname" .Values.spread.hosts "topology.kubernetes.io/zone" .Values.spread.zones }}
@@ -62,6 +66,9 @@ spec:
           {{- with (.Values.backup).existingSecret }}
           envFrom:
             - secretRef: {name: {{ . | quote }}}
+          {{- end }}
+          {{- if ($identity).roleArn }}
+          env: {{- include "synod.webIdentityEnv" . | nindent 12 }}
           {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts: {{- include "synod.dataMounts" . | nindent 12 }}
@@ -99,6 +106,9 @@ spec:
             {{- if .Values.tls.existingSecret }}
             - name: SYNOD_CACERT
               value: /etc/synod/tls/ca.crt
+            {{- end }}
+            {{- if ($identity).roleArn }}
+            {{- include "synod.webIdentityEnv" . | nindent 12 }}
             {{- end }}
           ports:
             - {name: client, containerPort: 6379}
@@ -145,6 +155,15 @@ spec:
           secret:
             secretName: {{ . | quote }}
             defaultMode: 288  # 0440
+        {{- end }}
+        {{- if ($identity).roleArn }}
+        - name: web-identity
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+                  audience: {{ $identity.audience | default "sts.amazonaws.com" | quote }}
+                  expirationSeconds: 3600
         {{- end }}
         {{- with (.Values.backup).existingClaim }}
         - name: backup
