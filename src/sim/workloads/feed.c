@@ -374,6 +374,7 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
         return STEP_FINISHED;
     case STEP_DROP:
         end_copy(w->readers.s, r);
+        r->snapshot = true; /* the writers have started */
         if (++r->restarts == RESTARTS_MAX || w->quiet) r->max_entries = 1000000, r->pauses = false;
         return STEP_CREATE;
     default: return STEP_READ;
@@ -386,7 +387,7 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
     struct consumer *r = &w->consumer[c->id];
     /* The pool takes BUSYGROUP for a rejection with BUSY. */
     if (how != OUTCOME_DONE && !bytes_starts_with(raw, "BUSYGROUP")) return;
-    if (bytes_starts_with(raw, "-FEEDGAP")) {
+    if (bytes_starts_with(raw, "-FEEDGAP") || bytes_starts_with(raw, "-NOGROUP")) {
         SIM_COUNT(w->readers.s, feed_gaps);
         if (reply_find(raw, "has stopped").data) SIM_COUNT(w->readers.s, feed_overflows);
         r->step = STEP_DROP;
@@ -397,7 +398,12 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
 
 static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
-    const struct consumer *r = &((struct feeds *)ctx)->consumer[c->id];
+    const struct feeds *w = ctx;
+    const struct consumer *r = &w->consumer[c->id];
+    /* A full disk may end any feed. A flush there also deletes the stream's entries and groups. */
+    if (w->readers.s->result->cover.disk_full &&
+        (bytes_starts_with(text, "FEEDGAP") || (w->flushes && bytes_starts_with(text, "NOGROUP"))))
+        return true;
     return r->pauses && bytes_starts_with(text, "FEEDGAP") &&
            reply_find(text, r->backlog_bytes ? "the feed" : "no longer retains").data;
 }
