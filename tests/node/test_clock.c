@@ -105,6 +105,19 @@ TEST(one_permanently_wrong_clock_expires_no_key_or_token)
     }
 }
 
+/* Checks that the last integer in the reply is `ms`, apart from rounding. */
+static void check_time(struct client *k, const char *command, int64_t ms)
+{
+    struct buf storage = {0};
+    client_sendf(k, "%s", command);
+    struct buf text = buf_copy(client_reply(k, &storage));
+    buf_u8(&text, 0);
+    const char *number = strrchr((const char *)text.data, ':');
+    assert_non_null(number);
+    assert_in_range(strtoll(number + 1, NULL, 10), ms - 10, ms + 10);
+    buf_deinit(&storage), buf_deinit(&text);
+}
+
 static int64_t data_time_ahead_ms(struct client *k)
 {
     struct buf storage = {0};
@@ -153,9 +166,16 @@ TEST(absolute_expiry_times_hold_after_the_clock_was_ahead)
     client_check(k, command, "+OK\r\n");
     client_check(k, "EXISTS expired past", ":0\r\n");
     cluster_run(&c, 18000);
+    check_time(k, "PEXPIRETIME a", now_ms + 20000);
+    check_time(k, "HPEXPIRETIME c FIELDS 1 f", now_ms + 20000);
+    client_check(k,
+                 "EVAL redis.call([[restore]],KEYS[2],0,redis.call([[dump]],KEYS[1])) 2 c {c}copy",
+                 "$-1\r\n");
+    check_time(k, "HPEXPIRETIME {c}copy FIELDS 1 f", now_ms + 20000);
     client_check(k, "EXISTS a b c d {b}e f", ":6\r\n");
     cluster_run(&c, 2700);
     client_check(k, "HLEN c", ":0\r\n");
+    client_check(k, "HLEN {c}copy", ":0\r\n");
     client_check(k, "EXISTS a b d {b}e f", ":0\r\n");
     cluster_deinit(&c);
 }

@@ -8,6 +8,7 @@
 #include "redis/types/stream_dump.h"
 #include "redis/types/stream_restore.h"
 #include "redis/command/tables.h"
+#include "redis/types/expiry_time.h"
 #include "redis/encoding/zset.h"
 
 /* ---- values ---- */
@@ -40,8 +41,9 @@ struct hash_writer {
     bool begun;
 };
 
-static int64_t loadable_expiry(int64_t ms)
+static int64_t loadable_expiry(const struct view *v, int64_t stored_ms)
 {
+    int64_t ms = expiry_time_to_unix(v, stored_ms);
     return ms < RDB_FIELD_EXPIRY_MAX_MS ? ms : RDB_FIELD_EXPIRY_MAX_MS;
 }
 
@@ -49,7 +51,7 @@ static int64_t loadable_expiry(int64_t ms)
 static int64_t first_expiry(struct view *v, const struct object *o)
 {
     int64_t ms = fields_next_expiry(v, o);
-    return ms == INT64_MAX ? 0 : loadable_expiry(ms);
+    return ms == INT64_MAX ? 0 : loadable_expiry(v, ms);
 }
 
 /* Fields with the same scan position must stay in one part, because the next part resumes at a
@@ -67,7 +69,7 @@ static bool put_field(void *ctx, struct bytes name, struct bytes value)
     f->begun = true;
     f->position = position;
     if (f->type != RDB_HASH) (void)fields_expiry(f->view, f->o, name, &expire_ms);
-    expire_ms = loadable_expiry(expire_ms);
+    expire_ms = loadable_expiry(f->view, expire_ms);
     if (f->type == RDB_HASH_TTL)
         rdb_put_length(out, expire_ms < 0 ? 0 : (uint64_t)(expire_ms - f->first_ms) + 1);
     rdb_put_string(out, name);

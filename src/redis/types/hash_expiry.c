@@ -4,6 +4,7 @@
 #include "rdb/format.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/tables.h"
+#include "redis/types/expiry_time.h"
 
 enum condition { ALWAYS, ONLY_NONE, ONLY_SOME, GREATER, LESS };
 
@@ -229,6 +230,7 @@ static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t ms;
         bool exists = fields_expiry(v, &o, f.v[i], &ms) == VIEW_FOUND;
+        if (exists && !base_ms) ms = expiry_time_to_unix(v, ms);
         int64_t left = exists && ms > base_ms ? ms - base_ms : 0;
         reply_i64(out, !exists ? -2 : ms < 0 ? -1 : (left + unit_ms - 1) / unit_ms);
     }

@@ -10,6 +10,7 @@
 #include "redis/command/scan_txn.h"
 #include "redis/command/tables.h"
 #include "redis/feed/sink.h"
+#include "redis/types/expiry_time.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -156,7 +157,8 @@ static void ttl(struct view *v, const struct cmd_args *a, struct reply *out, int
     if (object_peek(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_i64(out, -2);
     if (o.expire_ms < 0) return reply_i64(out, -1);
-    int64_t left = o.expire_ms > base_ms ? o.expire_ms - base_ms : 0;
+    int64_t ms = base_ms ? o.expire_ms : expiry_time_to_unix(v, o.expire_ms);
+    int64_t left = ms > base_ms ? ms - base_ms : 0;
     reply_i64(out, left / unit_ms + (left % unit_ms >= 500));
 }
 

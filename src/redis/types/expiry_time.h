@@ -1,0 +1,23 @@
+/* Converts stored expiry times for clients. A stored time goes by the group's time, which is ahead
+ * of the time of day after the clocks were ahead (shard/view.h).
+ *
+ * Threading: that of the view. */
+#ifndef SYNOD_REDIS_TYPES_EXPIRY_TIME_H
+#define SYNOD_REDIS_TYPES_EXPIRY_TIME_H
+
+#include "base/mutant.h"
+#include "shard/view.h"
+
+/* Returns the Unix time at which the group's time reaches `stored_ms`. This inverts
+ * view_time_from_unix to within a few milliseconds, and keeps the order of times. The result is
+ * `stored_ms` if that is negative, or if the group's time is not ahead. */
+static inline int64_t expiry_time_to_unix(const struct view *v, int64_t stored_ms)
+{
+    int64_t today_ms = view_unix_ms(v);
+    if (stored_ms <= today_ms || MUTANT(expiry_shown_in_group_time)) return stored_ms;
+    if (stored_ms <= v->now_ms) return today_ms;
+    int64_t ahead_ms = v->now_ms - today_ms - (stored_ms - v->now_ms) / (VIEW_CATCH_UP_DIVISOR - 1);
+    return ahead_ms > 0 ? stored_ms - ahead_ms : stored_ms;
+}
+
+#endif
