@@ -79,7 +79,7 @@ if is_variable('synod')
     'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],
     'migrate_once': ['--io', 'epoll', '--only', 'a_one_time_copy'],
     'migrate_rdb': ['--io', 'epoll'],
-    'migrate_verify': ['--io', 'epoll', '--only', 'verify_names_each_difference'],
+    'migrate_verify': ['--io', 'epoll', '--clock', clock, '--only', 'verify_names_'],
     'outages': ['--clock', clock],
     'partial_restore': [],
     'partitions': [],

@@ -9,6 +9,7 @@ import os
 import pathlib
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import threading
@@ -17,7 +18,7 @@ import urllib.parse
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb"))
 from authority import Authority
-from harness import Err, ThreadGroup, die_with_parent, expect, free_ports, main, run, scenario, until
+from harness import Err, Skip, ThreadGroup, die_with_parent, expect, free_ports, main, run, scenario, until
 from migration import Migration, Workload, expect_same_data
 from random_states import random_commands
 from sources import KINDS, REDIS_7, Replicated, Server, SourceCluster, contents, expect_equal, programs
@@ -165,6 +166,29 @@ def random_states_are_equal_after_either_kind_of_copy(env):
             expect(not findings(output), kind, output)
             m.kill()
             cluster.down()
+
+
+@scenario(limit=300, backends=("epoll",))
+def verify_names_only_real_differences_after_the_clock_was_ahead(env):
+    if not env.options.clock:
+        raise Skip("the clock-shifting library was not given (--clock)")
+    cluster, source, offset = env.cluster(nodes=1, groups=2), Server(env, REDIS_7), pathlib.Path(env.dir, "clock")
+    offset.write_bytes(struct.pack("<q", 3600 * 10**9))
+    node = cluster.nodes[0]
+    node.prefix = ["env", f"LD_PRELOAD={env.options.clock}", f"SYNOD_TEST_CLOCK={offset}"]
+    cluster.up()
+    for i in range(20):
+        cluster.execute("SET", i, 1), cluster.execute("DEL", i)
+    cluster.down()
+    node.prefix = []
+    cluster.up()
+    with source.conn() as c:
+        c.pipeline([*(("SET", i, 1, "PX", 3_000_000 + i) for i in range(200)), ("SET", "late", 1, "PXAT", LATER_MS)])
+    m = following(env, cluster, source.url)
+    tool(m, "--verify", has=["clocks were ahead", "compared 201 keys", "no differences"])
+    with attached(cluster) as c:
+        do_all(c, f"PERSIST 7; PEXPIREAT late {LATER_MS + 1}")
+    tool(m, "--verify", status=1, has=['"7" has a different expiry time', '"late" has a different expiry time', "2 differ"])
 
 
 @scenario(limit=600)

@@ -23,12 +23,14 @@
 
 struct request {
     uint64_t size; /* The size of the payload, which follows. */
-    int64_t expire_ms, horizon_ms;
+    int64_t expire_ms;
+    struct digest_times times;
 };
 
 struct digesting {
     struct value_digest digest;
     uint64_t position;
+    int64_t exact_from_ms;
 };
 
 /* ---- hashing ---- */
@@ -106,6 +108,19 @@ static void add_items(struct digesting *t, uint8_t kind, const struct bytes *arg
     }
 }
 
+static uint64_t compared_time(const struct digesting *t, int64_t ms)
+{
+    return (uint64_t)(ms >= 0 && ms < t->exact_from_ms ? t->exact_from_ms : ms);
+}
+
+/* The arguments are those of HPEXPIREAT after the key. */
+static void add_field_expiry(struct digesting *t, const struct bytes *arg, size_t count)
+{
+    int64_t ms = -1;
+    (void)bytes_to_i64(arg[0], &ms);
+    t->digest.part[DIGEST_FIELD_EXPIRY] += hash_args(arg + 1, count - 1, compared_time(t, ms));
+}
+
 static bool add_command(void *ctx, const struct rdb_command *c)
 {
     struct digesting *t = ctx;
@@ -116,7 +131,7 @@ static bool add_command(void *ctx, const struct rdb_command *c)
     if (bytes_equal(c->arg[0], BYTES("XRESTORE")))
         add_stream_state(&t->digest, arg, count);
     else if (bytes_equal(c->arg[0], BYTES("HPEXPIREAT")))
-        t->digest.part[DIGEST_FIELD_EXPIRY] += hash_args(arg, count, 0);
+        add_field_expiry(t, arg, count);
     else
         add_items(t, c->kind, arg, count);
     return true;
@@ -124,11 +139,12 @@ static bool add_command(void *ctx, const struct rdb_command *c)
 
 static struct value_digest digest_of(const struct request *q, struct bytes payload)
 {
-    struct digesting t = {0};
-    struct rdb_reading r = {.options = {q->horizon_ms, true}, .on_command = add_command, .ctx = &t};
-    if (!payload.size || (q->expire_ms >= 0 && q->expire_ms < q->horizon_ms)) return t.digest;
+    int64_t horizon_ms = q->times.horizon_ms;
+    struct digesting t = {.exact_from_ms = q->times.exact_from_ms};
+    struct rdb_reading r = {.options = {horizon_ms, true}, .on_command = add_command, .ctx = &t};
+    if (!payload.size || (q->expire_ms >= 0 && q->expire_ms < horizon_ms)) return t.digest;
     t.digest.malformed = !rdb_payload_read(payload, BYTES("key"), &r);
-    if (t.digest.part[DIGEST_TYPE]) t.digest.part[DIGEST_EXPIRY] = (uint64_t)q->expire_ms;
+    if (t.digest.part[DIGEST_TYPE]) t.digest.part[DIGEST_EXPIRY] = compared_time(&t, q->expire_ms);
     return t.digest;
 }
 
@@ -218,10 +234,10 @@ static bool child_died(char error[SOURCE_ERROR_MAX])
                               "needs more than 2 GiB of memory, or seccomp is unavailable");
 }
 
-bool digester_send(struct digester *d, const struct key_copy *copy, int64_t horizon_ms,
+bool digester_send(struct digester *d, const struct key_copy *copy, struct digest_times times,
                    char error[SOURCE_ERROR_MAX])
 {
-    struct request q = {copy->payload.size, copy->expire_ms, horizon_ms};
+    struct request q = {copy->payload.size, copy->expire_ms, times};
     return (write_all(d->to, &q, sizeof q) && write_all(d->to, copy->payload.data, q.size)) ||
            child_died(error);
 }

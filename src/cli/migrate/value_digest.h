@@ -28,6 +28,12 @@ struct value_digest {
     bool malformed;
 };
 
+/* Unix times that limit what a digest says about expiry. */
+struct digest_times {
+    int64_t horizon_ms;    /* A key or field that expires earlier counts as absent. */
+    int64_t exact_from_ms; /* All earlier expiry times count as equal. */
+};
+
 struct digester {
     int pid, to, from;
 };
@@ -35,9 +41,8 @@ struct digester {
 /* Starts the child process. Returns false with a message in `error`. */
 bool digester_open(struct digester *d, char error[SOURCE_ERROR_MAX]);
 void digester_close(struct digester *d);
-/* Requests the digest of a copy. A key or field that expires before the Unix time horizon_ms counts
- * as absent. Returns false with a message in `error` if the child has died. */
-bool digester_send(struct digester *d, const struct key_copy *copy, int64_t horizon_ms,
+/* Requests the digest of a copy. Returns false with a message in `error` if the child has died. */
+bool digester_send(struct digester *d, const struct key_copy *copy, struct digest_times times,
                    char error[SOURCE_ERROR_MAX]);
 /* Returns the oldest requested digest, or false with a message in `error`. */
 bool digester_receive(struct digester *d, struct value_digest *out, char error[SOURCE_ERROR_MAX]);

@@ -23,6 +23,11 @@
 #define LISTED_MAX     100 /* The most keys that the report names, of each sort. */
 /* Data that expires this soon is ignored on both sides, because their clocks differ. */
 #define EXPIRY_MARGIN_MS 2000
+/* synod's expiry times may be a few milliseconds off (read_time_ahead), so a key can lie on
+ * different sides of the horizon. A trial therefore uses another horizon than the first comparison.
+ */
+#define TRIAL_SHIFT_MS  500
+#define CATCH_UP_FACTOR 16 /* VIEW_CATCH_UP_DIVISOR in shard/view.h */
 
 enum verdict {
     EQUAL,
@@ -61,7 +66,7 @@ struct verification {
     unsigned db;
     struct source_master *master;
     bool source_has_db;
-    int64_t horizon_ms;
+    struct digest_times times;
 
     uint64_t keys, expected_keys, libraries, different, repaired, changing;
     bool functions_change;
@@ -115,7 +120,7 @@ static bool read_digests(struct verification *v, struct client *c, const struct 
             report_unreadable(v, b->item[sent], which);
         }
         if (result == KEY_COPY_MOVED || result == KEY_COPY_BROKEN ||
-            !digester_send(&v->digester, &v->copy, v->horizon_ms, error))
+            !digester_send(&v->digester, &v->copy, v->times, error))
             break;
     }
     for (size_t i = 0; i < sent; i++)
@@ -162,7 +167,7 @@ static bool read_synod(struct verification *v, struct client *c, void *batch)
         v->copy.expire_ms = item->expire_ms;
         if (!large_value_read(v->sides, v->db, item->key, &v->copy.payload))
             report_unreadable(v, item, READ_SYNOD);
-        else if (!digester_send(&v->digester, &v->copy, v->horizon_ms, error) ||
+        else if (!digester_send(&v->digester, &v->copy, v->times, error) ||
                  !digester_receive(&v->digester, &item->synod, error))
             return false;
     }
@@ -170,14 +175,14 @@ static bool read_synod(struct verification *v, struct client *c, void *batch)
 }
 
 /* The source's clock decides what has expired. */
-static bool read_horizon(struct verification *v)
+static bool read_horizon(struct verification *v, int64_t shift_ms)
 {
     int64_t seconds;
     const struct client_reply *r = client_call(v->master->client, "TIME");
     if (!r || r->count != 2 || !bytes_to_i64(r->items[0].text, &seconds) ||
         (uint64_t)seconds > UINT32_MAX * 100ull)
         return source_call_failed(v->master->client, r, "read the source's time", v->sides->error);
-    v->horizon_ms = (seconds + 1) * 1000 + EXPIRY_MARGIN_MS;
+    v->times.horizon_ms = (seconds + 1) * 1000 + EXPIRY_MARGIN_MS + shift_ms;
     return true;
 }
 
@@ -224,8 +229,8 @@ static bool end_watch(struct verification *v, bool *unchanged)
 static bool run_trial(struct verification *v, struct batch *b)
 {
     bool unchanged;
-    if (!watch(v, b) || !read_horizon(v) || !read_source(v, b, READ_SOURCE) || !catch_up(v) ||
-        !in_synod(v, read_synod, b) || !end_watch(v, &unchanged) ||
+    if (!watch(v, b) || !read_horizon(v, TRIAL_SHIFT_MS) || !read_source(v, b, READ_SOURCE) ||
+        !catch_up(v) || !in_synod(v, read_synod, b) || !end_watch(v, &unchanged) ||
         (!unchanged && !read_source(v, b, READ_AGAIN)))
         return false;
     for (size_t i = 0; i < b->count; i++) {
@@ -336,7 +341,7 @@ static bool compare(struct verification *v, const struct bytes *keys, size_t cou
     struct item items[BATCH];
     struct batch b = {.count = count};
     for (size_t i = 0; i < count; i++) *(b.item[i] = &items[i]) = (struct item){.key = keys[i]};
-    if (!read_horizon(v) || !read_source(v, &b, READ_SOURCE) || !in_synod(v, read_synod, &b))
+    if (!read_horizon(v, 0) || !read_source(v, &b, READ_SOURCE) || !in_synod(v, read_synod, &b))
         return false;
     for (struct item *item = items; item < items + count; item++) {
         if (item->verdict != EQUAL || !value_digest_difference(&item->source, &item->synod))
@@ -490,12 +495,45 @@ static bool compare_functions(struct verification *v)
 
 /* ---- the command ---- */
 
+/* Returns the Unix time until which the node's data is ahead of its clock, or 0. */
+static int64_t time_ahead_until_ms(const char *address)
+{
+    char error[SOURCE_ERROR_MAX];
+    int64_t ahead_ms;
+    struct client *c = client_connect(address, SOURCE_TIMEOUT_MS, error, sizeof error);
+    if (c) client_set_timeout(c, SOURCE_TIMEOUT_MS);
+    const struct client_reply *r = c ? client_call(c, "INFO server") : NULL;
+    bool is_ahead = r &&
+                    bytes_to_i64(source_info_field(r->text, "data_time_ahead_ms"), &ahead_ms) &&
+                    ahead_ms > 0 && ahead_ms < INT64_MAX / 2 / CATCH_UP_FACTOR;
+    client_free(c);
+    return is_ahead ? clock_wall_ms() + (ahead_ms + 1) * CATCH_UP_FACTOR : 0;
+}
+
+/* After its clocks were ahead, synod converts the expiry times that lie before it has caught up,
+ * and that conversion rounds. Each node reports only the groups that it leads. */
+static void read_time_ahead(struct verification *v)
+{
+    const struct retry_client *synod = &v->sides->synod;
+    int64_t until_ms = 0;
+    for (unsigned i = 0; i < synod->addresses; i++) {
+        int64_t ms = time_ahead_until_ms(synod->address[i]);
+        if (ms > until_ms) until_ms = ms;
+    }
+    int64_t left_ms = until_ms - clock_wall_ms();
+    if (left_ms < EXPIRY_MARGIN_MS) return;
+    v->times.exact_from_ms = until_ms + EXPIRY_MARGIN_MS;
+    printf("synod's clocks were ahead, so expiry times within the next %lld s count as equal\n",
+           (long long)(left_ms + EXPIRY_MARGIN_MS) / 1000);
+}
+
 static bool verify(struct verification *v)
 {
     struct sides *s = v->sides;
     if (v->repair && !sides_is_following(s))
         return source_fail(s->error, "--repair needs a running migration, because synod may now "
                                      "have newer data than the source");
+    read_time_ahead(v);
     if (!sides_connect_source(s) || !compare_functions(v)) return false;
     for (unsigned i = 0; i < s->layout.shards; i++) {
         v->expected_keys += s->master[i].info.keys;
