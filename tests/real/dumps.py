@@ -145,6 +145,28 @@ def import_leaves_a_key_unchanged_that_appears_after_its_check(env):
 
 
 @scenario(limit=120, backends=("epoll",))
+def import_reports_what_a_limited_user_may_not_write(env):
+    c, path = env.cluster(nodes=1, groups=2).up(), f"{env.dir}/databases.rdb"
+    with open(path, "wb") as f:  # the strings app:a and app:b in the databases 0 to 2, and one set
+        f.write(b"REDIS0009" + b"".join(b"\xfe%c\0\5app:a\1%d\0\5app:b\1%d" % (db, db, db) for db in range(3)))
+        f.write(b"\2\5app:s\1\1x\xff" + bytes(8))
+
+    def import_as(*rules):
+        c.execute("FLUSHALL")
+        expect(c.execute("ACL", "SETUSER", "u", "reset", "on", ">p", "+@all", "-@dangerous", "+info", *rules) == b"OK")
+        done = run(command_line(c, "import", path, "--replace"), timeout=90, env={**os.environ, "SYNOD_USER": "u", "SYNOD_PASSWORD": "p"})
+        expect(c.execute("MGET", "app:a", "app:b") == [b"0", b"0"], rules, done.stderr)
+        return done
+
+    done = import_as("~*")
+    expect(done.returncode == 0 and "imported 7 keys" in done.stdout, done.stdout, done.stderr)
+    done = import_as("~*", "db=0,2")
+    expect(done.returncode == 1 and "imported 5 keys" in done.stdout and "cannot select database 1: NOPERM" in done.stderr, done.stdout, done.stderr)
+    done = import_as("~app:*")
+    expect(done.returncode == 1 and "the ACL rule ~synod-import:*" in done.stderr, done.stdout, done.stderr)
+
+
+@scenario(limit=120, backends=("epoll",))
 def a_large_key_is_imported_whole_or_not_at_all(env):
     c, items = env.cluster(nodes=1, groups=2).up(), [b"x" * (3 << 20), *numbered(8000, 1000)]
     path = write_dump(f"{env.dir}/large.rdb", ("queue", "list", items))

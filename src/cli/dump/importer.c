@@ -26,6 +26,7 @@
 #define BYTES_MAX        (128u << 20)
 #define STAGING_TTL_MS   "600000" /* Renewed by each step, and far longer than STUCK_MS. */
 #define STAGING_NAME_MAX 64
+#define DATABASES_MAX    64
 
 enum step_kind {
     STEP_CHECK,   /* EXISTS, which only avoids sending a key that would not be published. */
@@ -82,6 +83,9 @@ struct importer {
     bool absent;         /* No key exists, so none needs to be checked or deleted. */
     int64_t follow_run;  /* The migration to which connections attach, or 0. */
     uint64_t run, steps; /* A random id and a counter, which form tokens and staging names. */
+    /* A bit set of the databases for which SELECT was rejected, and the latest such error. */
+    uint64_t refused_databases;
+    char select_error[256];
     struct colocation rules;
     uint32_t slot_tag[SLOT_COUNT]; /* For each slot, a number whose digits hash to it. */
 
@@ -428,8 +432,11 @@ static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
 static void key_reject(struct importer *i, struct key *k, const char *error)
 {
     k->rejected = true;
-    (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s",
-                   (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data, error);
+    bool lacks_access = strstr(error, "NOPERM") && strstr(error, IMPORTER_STAGING_PREFIX);
+    (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s%s",
+                   (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data, error,
+                   lacks_access ? "; give the user the ACL rule ~" IMPORTER_STAGING_PREFIX "*"
+                                : "");
     terminal_clean_line(i->counts.error);
 }
 
@@ -488,6 +495,24 @@ static void step_finished(struct importer *i, struct key *k, const struct client
         key_end(i, k);
 }
 
+static uint64_t database_bit(uint64_t database)
+{
+    return database < DATABASES_MAX ? 1ull << database : 0;
+}
+
+/* Rejects a key instead of sending its step, because its database cannot be selected. */
+static void key_reject_database(struct importer *i, struct key *k)
+{
+    char error[320];
+    (void)snprintf(error, sizeof error, "cannot select database %llu: %s",
+                   (unsigned long long)k->database, i->select_error);
+    key_reject(i, k, error);
+    while (k->first) step_drop(i, k);
+    k->busy = false;
+    i->progress_ms = clock_ms();
+    if (k->complete) key_end(i, k);
+}
+
 static void note_error(struct conn *c, const struct client_reply *r)
 {
     if (r->type == CLIENT_ERROR && !c->error[0])
@@ -496,16 +521,24 @@ static void note_error(struct conn *c, const struct client_reply *r)
     for (size_t n = 0; r->type == CLIENT_ARRAY && n < r->count; n++) note_error(c, &r->items[n]);
 }
 
-static void reply_take(struct importer *i, struct conn *c, const struct client_reply *r)
+/* Returns false if the connection must be dropped, because SELECT has failed on it. The node closes
+ * such a connection, so that the steps that follow cannot run in the wrong database. */
+static bool reply_take(struct importer *i, struct conn *c, const struct client_reply *r)
 {
     struct key *k = c->sent[c->first];
     note_error(c, r);
-    if (++c->replies_received < k->first->replies + k->selects) return;
+    if (k->selects && !c->replies_received && c->error[0]) {
+        if (!is_transient_error(c->error)) i->refused_databases |= database_bit(k->database);
+        memcpy(i->select_error, c->error, sizeof i->select_error);
+        return false;
+    }
+    if (++c->replies_received < k->first->replies + k->selects) return true;
     c->first = (c->first + 1) % WINDOW;
     c->count--;
     c->replies_received = 0;
     step_finished(i, k, r, c->error);
     c->error[0] = 0;
+    return true;
 }
 
 /* ---- connections ---- */
@@ -580,6 +613,10 @@ static void conn_send(struct importer *i, struct conn *c, uint64_t now)
     size_t bytes = 0;
     if (c->count == 0) c->received_ms = now;
     for (; share && c->count < WINDOW && bytes < STEP_BYTES && (k = next_ready(i, now)); share--) {
+        if (i->refused_databases & database_bit(k->database)) {
+            key_reject_database(i, k);
+            continue;
+        }
         k->selects = k->database != c->database;
         if (k->selects) conn_select(c, k->database);
         client_append_raw(c->client, buf_bytes(&k->first->request));
@@ -594,7 +631,8 @@ static void conn_receive(struct importer *i, struct conn *c, uint64_t now)
     const struct client_reply *r;
     int got = client_receive(c->client, 0), parsed = 0;
     if (got > 0) c->received_ms = now;
-    while (c->count && (parsed = client_next(c->client, &r)) > 0) reply_take(i, c, r);
+    while (c->count && (parsed = client_next(c->client, &r)) > 0)
+        if (!reply_take(i, c, r)) return conn_drop(i, c, now);
     bool timed_out = c->count && now - c->received_ms > REPLY_TIMEOUT_MS;
     if (got < 0 || parsed < 0 || timed_out) conn_drop(i, c, now);
 }
@@ -634,11 +672,13 @@ static bool has_command(struct retry_client *l, const char *command)
     return r && r->type == CLIENT_ARRAY && r->count == 1 && r->items[0].type == CLIENT_ARRAY;
 }
 
+/* If the user may not read the number, assumes the maximum and lets SELECT decide. */
 static uint64_t count_databases(struct retry_client *l)
 {
     const struct bytes args[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
     const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
     int64_t count;
+    if (client_reply_failed(r, "NOPERM")) return DATABASES_MAX;
     bool valid =
         r && r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
     return valid ? (uint64_t)count : 1;
