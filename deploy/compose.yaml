@@ -20,7 +20,7 @@ x-environment: &environment
   SYNOD_REQUIREPASS: ${SYNOD_PASSWORD:?set SYNOD_PASSWORD to the password for applications}
   # The cluster's first users; `default` gets the password above. After a change, run ACL LOAD.
   SYNOD_ACL_USERS: |
-    user default on nopass ~* &* +@all -@admin -flushall -flushdb -swapdb +config|get
+    user default on nopass ~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get
     user admin on ~* &* +@all >${SYNOD_ADMIN_PASSWORD:?set SYNOD_ADMIN_PASSWORD to the password for administrators}
     user metrics on +info >${SYNOD_METRICS_PASSWORD:?set SYNOD_METRICS_PASSWORD to the password for Prometheus}
   # For commands such as `docker compose exec node1 synod status`.

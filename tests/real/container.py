@@ -154,6 +154,7 @@ def test_cluster(secret, nodes):
     wait_until("all are up", first.sees_three_nodes)
     assert "NOAUTH" in first.redis("GET", "key", password=None)
     assert "NOPERM" in first.redis("CONFIG", "SET", "timeout", "1") and "NOPERM" in first.redis("FLUSHALL")
+    assert "NOPERM" in first.redis("DELMATCH", "*")
     assert "NOPERM" in first.redis("--user", "metrics", "GET", "key", password="for-metrics")
     print("ok three nodes become healthy, and give each password only its own rights")
 

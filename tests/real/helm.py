@@ -155,7 +155,7 @@ def check_service_monitor(r):
 def check_users(r):
     secret = r.pod(0).data("secrets", NAME + "-auth")
     with r.conn() as c:
-        for command in (["CONFIG", "SET", "timeout", 0], ["FLUSHALL"], ["SYNOD", "BACKUP", "CREATE"], ["ACL", "SETUSER", "default", "+@all"]):
+        for command in (["CONFIG", "SET", "timeout", 0], ["FLUSHALL"], ["DELMATCH", "*"], ["SYNOD", "BACKUP", "CREATE"], ["ACL", "SETUSER", "default", "+@all"]):
             expect(c.do(*command).startswith("NOPERM"), "an application may run", command)
         expect(c.do("AUTH", "admin", r.password).startswith("WRONGPASS"))
         expect(c.do("AUTH", "metrics", secret["metrics-password"]) == b"OK" and c.do("GET", "key").startswith("NOPERM"))

@@ -27,7 +27,7 @@ auth:
   # empty, the chart generates one and keeps it after `helm uninstall`.
   existingSecret: ""
   # The ACL rules of the applications' user `default`. After a change, run ACL LOAD as `admin`.
-  # If this is empty: ~* &* +@all -@admin -flushall -flushdb -swapdb +config|get
+  # If this is empty: ~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get
   applicationRules: ""
 
 # Only the cluster's own pods can reach the peer port. The lists restrict the other ports too. Their

@@ -86,7 +86,7 @@ securityContext:
 {{/* The cluster's first users. `default` gets its password from SYNOD_REQUIREPASS, so that the
 Secret alone decides it. */}}
 {{- define "synod.users" -}}
-user default on nopass {{ .Values.auth.applicationRules | default "~* &* +@all -@admin -flushall -flushdb -swapdb +config|get" }}
+user default on nopass {{ .Values.auth.applicationRules | default "~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get" }}
 user admin on ~* &* +@all >$(SYNOD_PASSWORD)
 user metrics on +info >$(METRICS_PASSWORD)
 {{- end }}
