@@ -180,6 +180,39 @@ TEST(absolute_expiry_times_hold_after_the_clock_was_ahead)
     cluster_deinit(&c);
 }
 
+static struct client *restart_with_clocks(struct cluster *c, unsigned nodes, int64_t jump_ms)
+{
+    for (unsigned i = 0; i < nodes; i++) cluster_kill(c, i), world_wall_jump(c->w, i, jump_ms);
+    for (unsigned i = 0; i < nodes; i++) cluster_start(c, i);
+    cluster_settle(c);
+    return client_open(c, 0);
+}
+
+TEST(new_keys_survive_in_groups_that_were_idle_while_the_clocks_were_ahead)
+{
+    for (unsigned nodes = 1; nodes <= 3; nodes += 2) {
+        struct cluster c;
+        char command[32];
+        cluster_init(&c, nodes, 8, 1);
+        client_check(restart_with_clocks(&c, nodes, HOUR_MS), "SET other 1", "+OK\r\n");
+        struct client *k = restart_with_clocks(&c, nodes, -HOUR_MS);
+        for (char name = 'a'; name <= 'h'; name++) {
+            (void)snprintf(command, sizeof command, "SET %c 1 EX 20", name);
+            client_check(k, command, "+OK\r\n");
+        }
+        int64_t ahead_ms = data_time_ahead_ms(k);
+        for (int i = 0; i < 160; i++) {
+            client_check(k, "EXISTS other a b c d e f g h", ":9\r\n");
+            client_check(k, "MSET other 1 x 1 y 1 z 1", "+OK\r\n");
+            cluster_run(&c, 100);
+        }
+        assert_true(data_time_ahead_ms(k) < ahead_ms - 900); /* the clock catches up */
+        cluster_run(&c, 6000);
+        client_check(k, "EXISTS a b c d e f g h", ":0\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 /* On resuming, the old leader receives a read before it learns of its successor. */
 TEST(a_leader_paused_beyond_its_lease_serves_no_stale_read)
 {

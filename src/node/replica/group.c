@@ -178,6 +178,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     }
     if (!MUTANT(commit_clock_ignores_log))
         commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
+    commit_clock_observe_expiry(&n->commit_clock, g->shard->now_ms, n->now);
     if (n->config.callbacks.on_applied)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);

@@ -94,14 +94,16 @@ void group_term_begin(struct group *g)
 
 /* The node's clock may be behind the time of the group's entries, because it jumped back or an
  * earlier leader's clock was ahead. The group's time then keeps advancing at 15/16 of real time
- * until the clock has caught up. Otherwise keys would live longer by the whole difference. */
+ * until the clock has caught up. Otherwise keys would live longer by the whole difference. A group
+ * that had no entry while the clocks were ahead adopts the time of the others. */
 int64_t group_time_ms(struct group *g)
 {
     const struct node *n = g->node;
     int64_t passed = (int64_t)((n->now - g->leadership.time_at) / MS);
     int64_t t = g->leadership.time_ms + passed - passed / VIEW_CATCH_UP_DIVISOR;
-    if (t >= n->wall_ms && t >= g->shard->now_ms) return t;
-    t = n->wall_ms > g->shard->now_ms ? n->wall_ms : g->shard->now_ms;
+    int64_t lowest_ms = commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now);
+    if (t >= lowest_ms && t >= g->shard->now_ms) return t;
+    t = lowest_ms > g->shard->now_ms ? lowest_ms : g->shard->now_ms;
     g->leadership.time_ms = t;
     g->leadership.time_at = n->now;
     return t;
