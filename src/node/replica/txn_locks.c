@@ -77,12 +77,16 @@ static uint64_t overdue_at(const struct lock_owner *o)
 
 /* Returns true if a LOCK for all keys of the group must stop waiting, because its transaction
  * blocks the writers of other groups meanwhile. It waits longer for locks that were taken recently.
- * They are about to be released, which takes several round trips between the nodes. */
+ * They are about to be released, which takes several round trips between the nodes. That is not so
+ * if an interactive transaction holds them, because its client may be idle. */
 static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at)
 {
     uint64_t until = arrived_at + SCAN_WAIT_MAX;
-    for (const struct lock_owner *o = g->locks.first; o; o = o->next)
-        if (!txn_equal(o->id, id) && overdue_at(o) < until) until = overdue_at(o);
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
+        bool interactive = o->state == LOCK_OPEN && !o->committing && o->active_at;
+        uint64_t due = interactive ? 0 : overdue_at(o);
+        if (!txn_equal(o->id, id) && due < until) until = due;
+    }
     if (until < arrived_at + SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
         until = arrived_at + SCAN_WAIT_MIN;
     return group_due(g, until);
