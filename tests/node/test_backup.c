@@ -1125,6 +1125,52 @@ TEST(a_copy_of_a_disk_neither_writes_nor_prunes_the_backup_of_the_original)
     }
 }
 
+static void restart_with_target(struct fixture *t, bool has_target)
+{
+    for (uint32_t i = 0; i < t->c.nodes; i++) {
+        if (t->c.member[i].node) cluster_kill(&t->c, i);
+        t->c.member[i].config.backup_store = has_target ? t->store[i] : NULL;
+    }
+    boot(t);
+}
+
+TEST(a_copy_that_first_runs_without_a_target_does_not_take_the_backup_over)
+{
+    struct fixture t;
+    start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
+    write_keys(&t, 5);
+    cluster_copy_disk(&t.c, 0);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    cluster_kill(&t.c, 0);
+    cluster_restore_disk(&t.c, 0);
+    restart_with_target(&t, false);
+    t.keys = 5;
+    write_keys(&t, 40);
+    assert_int_equal(status(&t)->state, BACKUP_OFF);
+    set_reachable(&t, false);
+    restart_with_target(&t, true);
+    expect_fenced_until_fork(&t, t.moment[1]);
+    stop(&t);
+}
+
+TEST(a_cluster_continues_its_backup_after_a_period_without_a_target)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    uint64_t folder = status(&t)->cluster;
+    for (int i = 0; i < 2; i++) {
+        write_keys(&t, 5);
+        restart_with_target(&t, false);
+        write_keys(&t, 5);
+        restart_with_target(&t, true);
+        AWAIT(&t, status(&t)->point_ms > t.moment[t.moment_count - 1].ms);
+        assert_int_equal(restored_keys(&t, status(&t)->point_ms), t.keys);
+    }
+    assert_int_equal(status(&t)->cluster, folder);
+    stop(&t);
+}
+
 TEST(a_running_cluster_stops_when_another_writer_claims_its_backup)
 {
     struct fixture t;

@@ -14,7 +14,7 @@ static struct backup *backup_of(struct node *n)
     if (n->backup) return n->backup;
     n->backup = mem_zalloc(sizeof *n->backup);
     n->backup->node = n;
-    n->backup->status.state = BACKUP_STARTING;
+    n->backup->status.state = n->config.backup_store ? BACKUP_STARTING : BACKUP_OFF;
     n->backup->claim.polled_at = n->now;
     return n->backup;
 }
@@ -237,12 +237,13 @@ static void receive_own_messages(struct backup *b)
 
 void backup_tick(struct node *n)
 {
-    struct backup *b = n->backup;
+    struct backup *b = n->ring.backup_id ? backup_of(n) : n->backup;
     if (!b) return;
     logs_watch_disk(b);
     if (!n->lifecycle.active) return;
     receive_own_messages(b);
     custody_fork_tick(b);
+    custody_bystander_tick(b);
     coordinator_tick(b);
     receive_own_messages(b);
     ship_base_tick(b);

@@ -157,6 +157,8 @@ void coordinator_free(struct backup *b);
 void custody_request_id(struct backup *b);
 /* Pursues backup_request_fork. It runs on every node. */
 void custody_fork_tick(struct backup *b);
+/* Records the election of a leader of group 0 that has no backup target. It runs on every node. */
+void custody_bystander_tick(struct backup *b);
 /* Brings the cluster map's record up to date. Returns true if this node may write to the archive as
  * far as master keys are concerned. */
 bool custody_tick(struct backup_coordinator *c);

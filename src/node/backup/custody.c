@@ -138,6 +138,21 @@ static void update_writers(const struct backup_coordinator *c, struct ring_custo
     }
 }
 
+/* A copy of the disks may run without a target until its log is longer than the original's. */
+void custody_bystander_tick(struct backup *b)
+{
+    struct node *n = b->node;
+    if (n->config.backup_store || !n->ring.backup_id || n->ring.custody.election.ballot ||
+        n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION || !n->group_count ||
+        MUTANT(backup_forgets_idle_copy))
+        return;
+    const struct group *g = n->group[0];
+    if (!g->leading || g->shard->last_valid.origin != g->leadership.ballot) return;
+    struct ring_custody next = n->ring.custody;
+    next.election = (struct ring_election){g->leadership.ballot, g->shard->applied};
+    propose(b, n->ring.backup_id, next);
+}
+
 /* ---- master keys ---- */
 
 static bool has_data(struct node *n, uint16_t id)
