@@ -1321,6 +1321,24 @@ TEST(a_new_full_backup_follows_if_the_nodes_drop_a_key_that_the_newest_one_needs
     stop(&t);
 }
 
+TEST(a_dropped_key_is_also_found_at_a_low_check_rate)
+{
+    struct fixture t;
+    start_with_keys(&t, (const char *[]){"1", "1", "1"});
+    command(&t, "CONFIG SET backup-check-rate 64kb");
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "21");
+    write_keys(&t, 10);
+    cluster_run(&t.c, 2000);
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "2");
+    master_keys_free(t.restore_keys);
+    t.restore_keys = keys_new("2");
+    /* A new coordinator starts the patrol again. */
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
+    boot(&t);
+    expect_repair(&t, 1);
+    stop(&t);
+}
+
 TEST(backup_waits_for_the_cluster_version)
 {
     struct fixture t;

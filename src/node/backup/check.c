@@ -118,6 +118,9 @@ static void on_checked(void *ctx)
     k->due_at = n->now + (is_behind ? 0 : backup_interval(n));
     if (j->patrols) schedule_patrol(k, n);
     if (!passed && k->patrol_at < k->due_at) k->patrol_at = k->due_at;
+    /* A step without the patrol would pass, and so restart the wait in key_stays_missing. */
+    if (j->result == ARCHIVE_NO_KEY && !MUTANT(backup_slow_check_misses_key))
+        k->patrol_at = k->due_at;
     if (j->result == ARCHIVE_FAILED) {
         c->errors++;
         backup_set_error(k->error, "the backup cannot be checked: %s", j->error.text);
