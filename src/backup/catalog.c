@@ -314,7 +314,8 @@ static enum archive_result check_keys(const struct summary *s, struct object_err
     return archive_error(
         error, ARCHIVE_NO_KEY,
         "cannot write to the backup: its index is signed with master key %016" PRIx64
-        "; give that key with --encryption-key-file or --encryption-key-command",
+        "; give that key with --encryption-key-file or --encryption-key-command; if it is lost, "
+        "run SYNOD BACKUP FORK to start a new backup folder",
         s->missing_key);
 }
 

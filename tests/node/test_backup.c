@@ -1339,6 +1339,22 @@ TEST(a_dropped_key_is_also_found_at_a_low_check_rate)
     stop(&t);
 }
 
+TEST(a_fork_resumes_the_backup_if_the_key_of_its_newest_index_is_lost)
+{
+    struct fixture t;
+    start_with_keys(&t, (const char *[]){"1", "1", "1"});
+    write_keys(&t, 10);
+    for (uint32_t i = 0; i < 3; i++) rotate(&t, i, "2");
+    master_keys_free(t.restore_keys);
+    t.restore_keys = keys_new("2");
+    AWAIT(&t, strstr(status(&t)->error, "SYNOD BACKUP FORK"));
+    uint64_t folder = status(&t)->cluster;
+    command(&t, "SYNOD BACKUP FORK");
+    AWAIT(&t, status(&t)->cluster != folder && status(&t)->state == BACKUP_RUNNING);
+    assert_int_equal(restored_keys(&t, status(&t)->point_ms), t.keys);
+    stop(&t);
+}
+
 TEST(backup_waits_for_the_cluster_version)
 {
     struct fixture t;
