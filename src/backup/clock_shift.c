@@ -5,8 +5,9 @@
 #include "backup/index.h"
 #include "base/mutant.h"
 
-#define FOLDER_CLOCK "clock"
-#define RECORD_BYTES 24
+#define FOLDER_CLOCK      "clock"
+#define RECORD_BYTES      24
+#define PRUNE_RECORDS_MAX 256 /* per call */
 
 int64_t clock_shift_point_ms(const struct clock_shift *s, int64_t ms)
 {
@@ -74,6 +75,33 @@ static bool take_first(void *ctx, uint64_t number, const struct object_entry *en
     (void)entry;
     *(uint64_t *)ctx = number;
     return false;
+}
+
+/* The latest expired reading stays, because it may override a record that has not expired. */
+enum archive_result clock_shift_prune(const struct catalog *c, struct object_error *error)
+{
+    const struct archive *a = catalog_archive(c);
+    uint32_t count;
+    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    uint64_t oldest_ms = count ? fulls[0].base_ts_min >> 16 : 0, from = 1;
+    struct clock_shift s, kept = {0};
+    for (int i = 0; i < PRUNE_RECORDS_MAX; i++) {
+        char name[OBJECT_NAME_MAX];
+        uint64_t end_ms = 0;
+        if (archive_list(a, FOLDER_CLOCK, from, take_first, &end_ms, error) != ARCHIVE_OK)
+            return ARCHIVE_FAILED;
+        if (!end_ms || end_ms >= oldest_ms) break;
+        if (read_record(a, end_ms, &s, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+        from = end_ms + 1;
+        if (s.wall_ms > kept.wall_ms) {
+            end_ms = (uint64_t)clock_shift_end_ms(&kept);
+            kept = s;
+        }
+        if (!end_ms) continue;
+        archive_name(a->cluster, FOLDER_CLOCK, end_ms, name);
+        if (object_store_delete(a->store, name, error) != OBJECT_DONE) return ARCHIVE_FAILED;
+    }
+    return ARCHIVE_OK;
 }
 
 /* The commit clock stands still while the cluster is down, so a shift may end earlier than its

@@ -34,6 +34,9 @@ int64_t clock_shift_point_ms(const struct clock_shift *s, int64_t ms);
 /* Stores a shift that matters. Ignores shift.trusted_ms, which follows from the indexes. */
 enum archive_result clock_shift_record(const struct catalog *c, struct clock_shift shift,
                                        struct object_error *error);
+/* Deletes records that end before the oldest kept full backup. One of them stays, and so do those
+ * beyond a limit per call. */
+enum archive_result clock_shift_prune(const struct catalog *c, struct object_error *error);
 /* Finds a shift that covers the time `ms`, and returns ARCHIVE_END if there is none. A newest
  * restore point far ahead of `wall_ms`, the present time, also counts as a shift, because the
  * cluster may have ended before its clocks were corrected. */

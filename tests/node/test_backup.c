@@ -784,6 +784,41 @@ TEST(times_that_a_wrong_clock_has_shifted_are_recognized)
     stop(&t);
 }
 
+static bool has_shift_record(struct fixture *t, struct clock_shift shift)
+{
+    char name[OBJECT_NAME_MAX];
+    struct buf raw = {0};
+    archive_name(status(t)->cluster, "clock", (uint64_t)clock_shift_end_ms(&shift), name);
+    enum object_status got =
+        object_store_get(t->reader, name, SIZE_MAX, &raw, &(struct object_error){0});
+    buf_deinit(&raw);
+    return got == OBJECT_DONE;
+}
+
+/* The first shift has not ended by its own record, but the last reading overrides it. */
+TEST(expired_records_of_wrong_clocks_are_pruned_except_for_the_latest_reading)
+{
+    const int64_t ms = WORLD_EPOCH_MS;
+    const struct clock_shift shifts[] = {{ms - 900000, ms + 900000},
+                                         {ms - 800000, ms - 780000},
+                                         {ms - 700000, ms - 400000},
+                                         {ms - 600000, ms - 580000}};
+    struct fixture t;
+    start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
+    struct catalog *catalog = load(&t);
+    for (int i = 0; i < 4; i++)
+        assert_int_equal(clock_shift_record(catalog, shifts[i], &(struct object_error){0}),
+                         ARCHIVE_OK);
+    catalog_free(catalog);
+    command(&t, "CONFIG SET backup-full-interval-seconds 1");
+    AWAIT(&t, !has_shift_record(&t, shifts[1]) && !has_shift_record(&t, shifts[2]));
+    write_keys(&t, 1);
+    cluster_run(&t.c, 1000);
+    assert_true(has_shift_record(&t, shifts[0]) && has_shift_record(&t, shifts[3]));
+    assert_false(is_shifted(&t, 0, &(struct clock_shift){0}));
+    stop(&t);
+}
+
 TEST(a_restore_point_that_ages_without_an_error_is_reported)
 {
     struct fixture t;

@@ -311,6 +311,12 @@ static enum archive_result append_batch(struct index_job *j)
     return catalog_append(j->catalog, &batch, &j->error);
 }
 
+static enum archive_result prune(struct index_job *j)
+{
+    enum archive_result result = catalog_prune(j->catalog, j->retention, j->now_ms, &j->error);
+    return result == ARCHIVE_OK ? clock_shift_prune(j->catalog, &j->error) : result;
+}
+
 static void run_index_job(void *ctx) /* on a pool thread */
 {
     struct index_job *j = &((struct backup_coordinator *)ctx)->index;
@@ -319,9 +325,7 @@ static void run_index_job(void *ctx) /* on a pool thread */
                 : j->task == INDEX_CLAIM
                     ? catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error)
                     : append_batch(j);
-    j->prune_result = j->result == ARCHIVE_OK && j->prune
-                          ? catalog_prune(j->catalog, j->retention, j->now_ms, &j->error)
-                          : ARCHIVE_OK;
+    j->prune_result = j->result == ARCHIVE_OK && j->prune ? prune(j) : ARCHIVE_OK;
 }
 
 /* Discards the job's objects. From now on, the catalog tells which slots have a base. */
