@@ -188,6 +188,24 @@ static struct client *restart_with_clocks(struct cluster *c, unsigned nodes, int
     return client_open(c, 0);
 }
 
+TEST(an_expiry_time_stays_the_same_within_a_transaction_after_the_clock_was_ahead)
+{
+    struct cluster c;
+    char command[64];
+    cluster_init(&c, 1, 1, 1);
+    client_check(restart_with_clocks(&c, 1, HOUR_MS), "SET other 1", "+OK\r\n");
+    struct client *k = restart_with_clocks(&c, 1, -HOUR_MS);
+    long long at_ms = c.member[0].node->wall_ms + 600000;
+    (void)snprintf(command, sizeof command, "SET a 1 PXAT %lld", at_ms);
+    client_check(k, "BEGIN", "+OK\r\n");
+    client_check(k, command, "+OK\r\n");
+    client_check(k, "SAVEPOINT t", "+OK\r\n");
+    cluster_run(&c, 2000);
+    client_check(k, "ROLLBACK TO t", "+OK\r\n");
+    check_time(k, "PEXPIRETIME a", at_ms);
+    cluster_deinit(&c);
+}
+
 TEST(new_keys_survive_in_groups_that_were_idle_while_the_clocks_were_ahead)
 {
     for (unsigned nodes = 1; nodes <= 3; nodes += 2) {

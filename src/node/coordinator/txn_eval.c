@@ -384,6 +384,7 @@ void transaction_set_view_time(const struct transaction *t, struct view *v)
 {
     if (t->interactive.time_fixed) return;
     v->now_ms = t->now_ms;
+    v->wall_ms = t->node->wall_ms;
     v->lifetime.until_ms = INT64_MAX;
     v->lifetime.tracked = t->view || t->eval.script;
 }
@@ -402,7 +403,9 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = replica_reply_max(t->node, t->r->command);
     v->scripts = script_engine_runner(t->node->scripts.engine);
+    int64_t wall_ms = v->wall_ms; /* both times stand still in an interactive transaction */
     node_prepare_view(t->node, t->r->user_id, v);
+    v->wall_ms = wall_ms;
     transaction_prepare_follow(t, v);
     v->db = t->r->db;
     v->touch = touch;
