@@ -99,8 +99,8 @@ bool index_decode(struct reader *body, struct index *x);
 /* Returns ARCHIVE_END, with a message, if the index does not exist. */
 enum archive_result index_read(const struct archive *a, uint64_t number, struct index *x,
                                struct object_error *error);
-/* Calls index_read and then envelope_check_trust. Whoever uses the pieces of an index must read it
- * with this function. `signed_since` is as in struct catalog_status. */
+/* Calls index_read and then envelope_check_trust. A caller that uses the pieces of an index must
+ * read it with this function. `signed_since` is as in struct catalog_status. */
 enum archive_result index_read_trusted(const struct archive *a, uint64_t signed_since,
                                        uint64_t number, struct index *x,
                                        struct object_error *error);

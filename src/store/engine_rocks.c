@@ -86,7 +86,7 @@ struct engine_rocks {
     bool needs_reopen;
     pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
-    uint64_t key_bytes;            /* Of all stored keys, uncompressed; see keys_measure. */
+    uint64_t key_bytes;            /* The uncompressed size of all stored keys (keys_measure). */
     uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
     char last_error[400];
