@@ -192,6 +192,22 @@ static uint64_t moment_of_pinned_state(const struct serial_history *h, struct pr
     return h->clock;
 }
 
+/* A read of a pinned state runs at the time at which it was offloaded. Moves it before the leader's
+ * reads of the same state at later times, which may have found further keys expired. */
+static void place_by_time(const struct serial_history *h, struct serial_event *pinned)
+{
+    struct serial_event **all = (void *)h->events.data;
+    struct proposal p = pinned->proposal;
+    for (size_t i = h->events.size / sizeof *all; i--;) {
+        const struct serial_event *e = all[i];
+        if (e->txn || e->proposal.group != p.group || e->proposal.ballot != p.ballot) continue;
+        if (e->wrote && e->proposal.position <= p.position) return;
+        if (e->at.now_ms > pinned->at.now_ms && e->moment <= pinned->moment &&
+            e->reported == e->moment)
+            pinned->moment = e->moment - 1;
+    }
+}
+
 static struct serial_event *evaluation_new(struct serial_history *h, struct serial_request *r,
                                            const struct node_evaluation *e)
 {
@@ -311,8 +327,9 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (r->kind == SERIAL_MULTI) on_deletions(h, e, false); /* it also reads its watched keys */
     struct serial_event *event = evaluation_new(h, r, e);
     if (event->wrote) note_write(h, event->proposal);
-    if (e->site == EVALUATION_OF_PINNED_STATE)
-        event->moment = moment_of_pinned_state(h, event->proposal);
+    if (e->site != EVALUATION_OF_PINNED_STATE) return;
+    event->moment = moment_of_pinned_state(h, event->proposal);
+    place_by_time(h, event);
 }
 
 void serial_history_on_eviction(struct serial_history *h, const struct node_eviction *key)
