@@ -50,10 +50,10 @@ static void writes_clear(struct view *v)
     v->writes.undo.size = 0;
 }
 
-int64_t view_unix_ms(const struct view *v)
+int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
 {
-    bool is_ahead = v->wall_ms > 0 && v->now_ms - v->wall_ms > TIME_AHEAD_MS_MAX;
-    return is_ahead && !MUTANT(expiry_ignores_time_ahead) ? v->wall_ms : v->now_ms;
+    bool is_ahead = wall_ms > 0 && now_ms - wall_ms > TIME_AHEAD_MS_MAX;
+    return is_ahead && !MUTANT(expiry_ignores_time_ahead) ? wall_ms : now_ms;
 }
 
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms)

@@ -512,7 +512,11 @@ static inline int64_t view_expiry_ms(const struct view *v)
 #define VIEW_CATCH_UP_DIVISOR 16
 /* Returns the time of day as clients know it. That is now_ms, unless now_ms is further ahead of the
  * node's clock than G15 (docs/concepts/guarantees.md) allows. */
-int64_t view_unix_ms(const struct view *v);
+int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms);
+static inline int64_t view_unix_ms(const struct view *v)
+{
+    return view_unix_ms_at(v->now_ms, v->wall_ms);
+}
 /* Converts a client's absolute expiry time to the time that the group will have at that moment. The
  * result is `unix_ms` unless the group's time is ahead, and is never lower. */
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms);

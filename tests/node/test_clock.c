@@ -105,30 +105,37 @@ TEST(one_permanently_wrong_clock_expires_no_key_or_token)
     }
 }
 
-/* Checks that the last integer in the reply is `ms`, apart from rounding. */
-static void check_time(struct client *k, const char *command, int64_t ms)
+/* Sends a command and returns its reply as a C string, which the caller frees. */
+static struct buf reply_text(struct client *k, const char *command)
 {
     struct buf storage = {0};
     client_sendf(k, "%s", command);
     struct buf text = buf_copy(client_reply(k, &storage));
     buf_u8(&text, 0);
-    const char *number = strrchr((const char *)text.data, ':');
-    assert_non_null(number);
-    assert_in_range(strtoll(number + 1, NULL, 10), ms - 10, ms + 10);
-    buf_deinit(&storage), buf_deinit(&text);
+    buf_deinit(&storage);
+    return text;
+}
+
+/* Returns the number that follows `prefix` in the command's reply. */
+static int64_t number_after(struct client *k, const char *command, const char *prefix)
+{
+    struct buf text = reply_text(k, command);
+    const char *at = strstr((const char *)text.data, prefix);
+    assert_non_null(at);
+    int64_t number = strtoll(at + strlen(prefix), NULL, 10);
+    buf_deinit(&text);
+    return number;
+}
+
+/* Checks that the only integer in the reply is `ms`, apart from rounding. */
+static void check_time(struct client *k, const char *command, int64_t ms)
+{
+    assert_in_range(number_after(k, command, ":"), ms - 10, ms + 10);
 }
 
 static int64_t data_time_ahead_ms(struct client *k)
 {
-    struct buf storage = {0};
-    client_sendf(k, "INFO server");
-    struct buf text = buf_copy(client_reply(k, &storage));
-    buf_u8(&text, 0);
-    const char *field = strstr((const char *)text.data, "data_time_ahead_ms:");
-    assert_non_null(field);
-    int64_t ms = strtoll(strchr(field, ':') + 1, NULL, 10);
-    buf_deinit(&storage), buf_deinit(&text);
-    return ms;
+    return number_after(k, "INFO server", "data_time_ahead_ms:");
 }
 
 TEST(absolute_expiry_times_hold_after_the_clock_was_ahead)
@@ -193,6 +200,7 @@ TEST(an_expiry_time_stays_the_same_within_a_transaction_after_the_clock_was_ahea
     struct cluster c;
     char command[64];
     cluster_init(&c, 1, 1, 1);
+    c.member[0].config.inline_read_ns = 1; /* moves reads to a worker thread */
     client_check(restart_with_clocks(&c, 1, HOUR_MS), "SET other 1", "+OK\r\n");
     struct client *k = restart_with_clocks(&c, 1, -HOUR_MS);
     long long at_ms = c.member[0].node->wall_ms + 600000;
@@ -203,6 +211,29 @@ TEST(an_expiry_time_stays_the_same_within_a_transaction_after_the_clock_was_ahea
     cluster_run(&c, 2000);
     client_check(k, "ROLLBACK TO t", "+OK\r\n");
     check_time(k, "PEXPIRETIME a", at_ms);
+    cluster_deinit(&c);
+}
+
+TEST(feeds_and_snapshots_show_true_expiry_times_after_the_clock_was_ahead)
+{
+    struct cluster c;
+    char command[96];
+    cluster_init(&c, 1, 1, 1);
+    client_check(restart_with_clocks(&c, 1, HOUR_MS), "SET other 1 PX 1", "+OK\r\n");
+    struct client *k = restart_with_clocks(&c, 1, -HOUR_MS);
+    client_check(k, "FEED CREATE f MATCH a*", "+OK\r\n");
+    long long at_ms = c.member[0].node->wall_ms + 600000;
+    (void)snprintf(command, sizeof command, "SET a 1 PXAT %lld", at_ms);
+    client_check(k, command, "+OK\r\n");
+    cluster_run(&c, 2000);
+    assert_in_range(number_after(k, "XRANGE __feed__:f - +", "expire\r\n$13\r\n"), at_ms - 10,
+                    at_ms + 10);
+    struct buf id = reply_text(k, "SNAPSHOT CREATE");
+    cluster_run(&c, 2000);
+    (void)snprintf(command, sizeof command, "SNAPSHOT SCAN %.16s 0-16383 0 MATCH a WITHDUMPS",
+                   (const char *)id.data + strlen("$16\r\n"));
+    assert_in_range(number_after(k, command, "$1\r\na\r\n:"), at_ms - 20, at_ms + 20);
+    buf_deinit(&id);
     cluster_deinit(&c);
 }
 

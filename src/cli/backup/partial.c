@@ -12,6 +12,7 @@
 #include "redis/encoding/fields.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/types/dump.h"
+#include "redis/types/expiry_time.h"
 #include "shard/key_layout.h"
 #include "shard/row_copies.h"
 
@@ -106,6 +107,7 @@ static void view_open(struct partial *p, int64_t backup_ms)
     view_init(&p->view);
     view_begin(&p->view, &(struct view_source){source_get, source_range, p},
                now_ms > backup_ms ? now_ms : backup_ms, 0, 0, 0, SLOT_COUNT);
+    p->view.wall_ms = now_ms;
     if (map_get_row(&p->view, RING_ROW_COLOCATION, 0, &row) == ROW_FOUND) p->rules = row.colocation;
     p->view.colocation = &p->rules;
 }
@@ -176,8 +178,9 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
     if (p->view.db >= p->target.databases) return p->other_db_keys++, true;
     p->part = (struct dump_part){.target = RDB_FOR_REDIS, .bytes_max = PART_BYTES};
     p->has_more_parts = true;
-    return rdb_parts_read(
-        &(struct rdb_parts){p->view.db, p->key.key, p->key.expire_ms, next_part, p}, &reading);
+    int64_t expire_ms = expiry_time_to_unix(&p->view, p->key.expire_ms);
+    return rdb_parts_read(&(struct rdb_parts){p->view.db, p->key.key, expire_ms, next_part, p},
+                          &reading);
 }
 
 struct key_copy {

@@ -234,6 +234,7 @@ static void stream_overlay(struct snapshot_stream *s)
     s->view.colocation = s->colocation;
     view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0,
                OVERLAY_OBJID_FIRST, p->slot_lo, p->slot_hi);
+    s->view.wall_ms = p->wall_ms;
     s->failed = !db_snapshot_apply_prepared(&s->view, buf_bytes(&p->transactions));
 }
 

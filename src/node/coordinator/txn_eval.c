@@ -403,9 +403,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = replica_reply_max(t->node, t->r->command);
     v->scripts = script_engine_runner(t->node->scripts.engine);
-    int64_t wall_ms = v->wall_ms; /* both times stand still in an interactive transaction */
     node_prepare_view(t->node, t->r->user_id, v);
-    v->wall_ms = wall_ms;
     transaction_prepare_follow(t, v);
     v->db = t->r->db;
     v->touch = touch;

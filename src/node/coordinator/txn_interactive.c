@@ -359,9 +359,7 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
     struct view *v = s->t->view;
     v->reply = NULL;
     v->work_max = UINT64_MAX; /* the last command's limit would stop the deletion of expired data */
-    int64_t wall_ms = v->wall_ms;
     node_prepare_view(s->t->node, s->client->user_id, v);
-    v->wall_ms = wall_ms;
     if (MUTANT(rollback_revives_expired))
         view_rewind(v, s->savepoint[i - 1].mark);
     else

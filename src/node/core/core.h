@@ -261,11 +261,12 @@ static inline uint16_t node_slot(const struct node *n, struct bytes key)
     return colocation_slot(&n->identity.colocation, key);
 }
 /* Prepares a command's execution context (its view): fills in the cluster settings and the ACL user
- * whose id is `user_id`. */
+ * whose id is `user_id`. The view keeps its time of day if it has one, because that time must
+ * match its now_ms, which stands still in an interactive transaction. */
 static inline void node_prepare_view(const struct node *n, uint32_t user_id, struct view *v)
 {
     v->user = users_by_request_id(n->access.users, user_id);
-    v->wall_ms = n->wall_ms;
+    if (!v->wall_ms || MUTANT(begin_time_of_day_moves)) v->wall_ms = n->wall_ms;
     v->cluster_version = node_cluster_version(n);
     v->colocation = &n->identity.colocation;
     v->containment = n->config.containment;

@@ -272,6 +272,7 @@ static void record(struct shard_recorder *recorder, struct view *v)
         b->next = (struct feed_position){s->objid_base + s->next};
     if (v->wiped) return record_wipe(o, v);
     b->feeds = 0;
+    b->wall_ms = o->node->wall_ms;
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_recording(q)) continue;
         b->feed[b->feeds++] = q->feed;

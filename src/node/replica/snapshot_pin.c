@@ -82,6 +82,7 @@ void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint6
                       .slot_lo = s->slot_lo,
                       .slot_hi = s->slot_hi,
                       .now_ms = s->entry_ms,
+                      .wall_ms = g->node->wall_ms,
                       .state = layers_pin_new(s->layers)};
     if (ttl_ms > DB_SNAPSHOT_TTL_MAX_MS) ttl_ms = DB_SNAPSHOT_TTL_MAX_MS;
     uint64_t now = io_now(n->io),

@@ -11,7 +11,8 @@ struct pin {
     uint64_t snapshot_id, position, expires_at;
     uint64_t listed_by; /* if group 0 has no row for the snapshot after this time, none will come */
     uint16_t slot_lo, slot_hi;
-    int64_t now_ms; /* the SNAP entry's time, so that all replicas agree on expired keys */
+    int64_t now_ms;  /* the SNAP entry's time, so that all replicas agree on expired keys */
+    int64_t wall_ms; /* this node's time of day when it applied that entry */
     struct layers_pin *state;
     uint32_t readers;
     bool dropped; /* freed when its last reader finishes */

@@ -3,6 +3,7 @@
 #include "base/mutant.h"
 #include "redis/encoding/fields.h"
 #include "redis/encoding/string_value.h"
+#include "redis/types/expiry_time.h"
 #include "shard/effects.h"
 
 #include <stdlib.h>
@@ -79,6 +80,7 @@ struct change {
     uint8_t db;
     struct object object; /* the key's final state */
     int64_t time_ms;
+    int64_t expire_ms; /* the key's expiry time as clients know it */
     bool replaced;
     struct feed_hash_rest rest; /* the objid is 0 unless a further event must follow */
     size_t bytes_max;           /* of all rows of the evaluation */
@@ -122,7 +124,7 @@ static void event_begin(const struct change *c)
     put_pair(out, "pos", buf_bytes(&b->string));
     put_number(out, "time", c->time_ms);
     put_pair(out, "txn", buf_bytes(&b->txn));
-    if (c->object.expire_ms >= 0) put_number(out, "expire", c->object.expire_ms);
+    if (c->object.expire_ms >= 0) put_number(out, "expire", c->expire_ms);
 }
 
 static void event_end(const struct change *c)
@@ -247,6 +249,7 @@ static bool change_open(struct change *c, const struct feed_note *note)
     enum view_result found = view_get(c->view, note->row, &value);
     bool valid = found != VIEW_FOUND || object_decode_value(value, &c->object);
     ASSERT(valid);
+    c->expire_ms = expiry_time_to_unix_at(c->time_ms, c->builder->wall_ms, c->object.expire_ms);
     return found != VIEW_MISS;
 }
 

@@ -65,6 +65,7 @@ struct feed_builder {
     const struct feed *feed[FEEDS_MAX]; /* input: the feeds that record */
     uint32_t feeds;
     uint32_t group;            /* input: part of the id of a single-group transaction */
+    int64_t wall_ms;           /* input: the node's time of day */
     struct feed_position next; /* input and output: the position of the next event */
     struct buf rows;           /* output: the key and the value of each row, as blobs */
     bool has_changes; /* output: some events are not initial data or parts of a large hash */

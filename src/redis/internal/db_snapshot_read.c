@@ -5,6 +5,7 @@
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/types/dump.h"
+#include "redis/types/expiry_time.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/scan.h"
 #include "redis/encoding/stream_rows.h"
@@ -145,7 +146,7 @@ static void put_dump(struct reading *r, const struct object *o)
     (void)dump_put(r->view, o, &part, &dump);
     if (part.next) buf_clear(&dump);
     buf_blob(r->records, o->key);
-    buf_varint(r->records, (uint64_t)o->expire_ms + 1);
+    buf_varint(r->records, (uint64_t)expiry_time_to_unix(r->view, o->expire_ms) + 1);
     buf_blob(r->records, buf_bytes(&dump));
     buf_deinit(&dump);
 }

@@ -58,9 +58,10 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     struct commit_log *l = s->commit_log;
     if (host >= s->nodes || !s->member[host].node) return;
     const struct node *n = s->member[host].node;
+    int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s), shift_ms = l->ahead_ms - ahead_ms;
+    if (shift_ms > CLOCK_SKEW_MAX_MS && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
     if (n->commit_clock.latest == l->clock_seen[host]) return; /* it issued no timestamp */
     l->clock_seen[host] = n->commit_clock.latest;
-    int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
     if (ahead_ms > l->ahead_ms) l->ahead_ms = ahead_ms;
     if (-ahead_ms > l->behind_ms) l->behind_ms = -ahead_ms;
 }

@@ -45,6 +45,10 @@ struct commit_log {
     uint64_t newest_ts;
     /* The largest differences so far between the true time and the time that a node used. */
     int64_t ahead_ms, behind_ms;
+    /* The most by which a group's time can have been ahead of a node's clock, or 0 if that was
+     * never more than G15 allows. Nodes subtract up to this from the expiry times that they show.
+     */
+    int64_t shift_ms;
     uint64_t clock_seen[WORLD_HOSTS_MAX]; /* each node's commit clock when it was last measured */
 };
 

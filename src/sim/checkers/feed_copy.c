@@ -6,6 +6,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
 
@@ -224,14 +225,14 @@ static bool fields_match(const struct feed_key *k, struct parsed_reply pairs)
 }
 
 /* Returns the part of the key that differs, or NULL. */
-static const char *difference(const struct feed_key *k, struct bytes item)
+static const char *difference(const struct feed_key *k, struct bytes item, int64_t shift_ms)
 {
     static const char *const types[] = {"none", "string", "hash"};
     struct bytes part[3];
     if (!reply_items(item, part, 3) || !is(reply_parse(part[0]).bytes, types[k->type]))
         return "type";
     if (k->type == FEED_KEY_NONE) return NULL;
-    if (reply_parse(part[1]).number != k->expire_ms) return "expiry time";
+    if (llabs(reply_parse(part[1]).number - k->expire_ms) > shift_ms) return "expiry time";
     if (k->type == FEED_KEY_HASH) return fields_match(k, reply_parse(part[2])) ? NULL : "fields";
     return text_matches(k->string, reply_parse(part[2]).bytes) ? NULL : "value";
 }
@@ -261,12 +262,12 @@ bool feed_copy_is_whole(struct feed_copy *c, bool needs_markers)
     return has_all_writes(c);
 }
 
-bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents)
+bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents, int64_t shift_ms)
 {
     struct bytes item[FEED_SIM_DBS];
     if (!reply_items(contents, item, FEED_SIM_DBS)) return fail(c, "the audit is malformed");
     for (unsigned db = 0; db < FEED_SIM_DBS; db++) {
-        const char *part = difference(&c->key[db][key], item[db]);
+        const char *part = difference(&c->key[db][key], item[db], shift_ms);
         if (part)
             return fail(c, "F5: fed:%u in database %u differs from the copy in its %s", key,
                         FEED_SIM_DB + db, part);

@@ -69,7 +69,8 @@ bool feed_copy_apply(struct feed_copy *c, struct bytes fields);
  * have ended the initial data, and be later than every event. */
 bool feed_copy_is_whole(struct feed_copy *c, bool needs_markers);
 /* Compares the key "fed:`key`" with `contents`, a RESP array with an item [type, expiry time,
- * value] for each database. The value of a hash is an array of names and values. */
-bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents);
+ * value] for each database. The value of a hash is an array of names and values. Expiry times may
+ * differ by `shift_ms` (see struct commit_log). */
+bool feed_copy_matches(struct feed_copy *c, uint32_t key, struct bytes contents, int64_t shift_ms);
 
 #endif

@@ -198,16 +198,16 @@ void sequential_expire(struct sequential *m, struct bytes key)
     }
 }
 
-uint64_t sequential_digest(struct bytes dump, int64_t expire_ms)
+uint64_t sequential_digest(struct bytes dump)
 {
-    return hash64_numbered(dump, (uint64_t)expire_ms) | 1;
+    return hash64(dump, 0) | 1;
 }
 
-uint64_t sequential_outline(struct bytes type, int64_t expire_ms, struct bytes string)
+uint64_t sequential_outline(struct bytes type, struct bytes string)
 {
     if (bytes_equal(type, BYTES("none"))) return 0;
     if (!string.size || string.size > OUTLINE_STRING_MAX) string = BYTES("");
-    return hash64(string, hash64_numbered(type, (uint64_t)expire_ms)) | 1;
+    return hash64(string, hash64(type, 0)) | 1;
 }
 
 /* Returns the text of a command's reply, which is stored in `reply`. */
@@ -245,8 +245,8 @@ struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct b
         struct bytes payload = read_key(&v, "dump", key, &dump), value = {0};
         payload.size -= payload.size < DUMP_FOOTER_BYTES ? 0 : DUMP_FOOTER_BYTES;
         if (o.type == OBJECT_STRING) value = read_key(&v, "get", key, &string);
-        state.digest = sequential_digest(payload, o.expire_ms);
-        state.outline = sequential_outline(read_key(&v, "type", key, &type), o.expire_ms, value);
+        state.digest = sequential_digest(payload);
+        state.outline = sequential_outline(read_key(&v, "type", key, &type), value);
         state.has_tokens = o.type == OBJECT_STREAM && dump_shrinks(&v, &o, payload.size);
     }
     buf_deinit(&dump), buf_deinit(&type), buf_deinit(&string);

@@ -18,7 +18,7 @@ struct circumstances {
 
 /* A key as it is stored, even if it has expired. */
 struct key_state {
-    uint64_t digest;   /* of the value and the expiry times; 0 if the key does not exist */
+    uint64_t digest;   /* of the value with its fields' expiry times; 0 if the key does not exist */
     bool expires;      /* the key or one of its fields has an expiry time */
     int64_t expire_ms; /* of the key; -1 if it has none */
     bool fields_expire;
@@ -30,10 +30,10 @@ struct key_state {
 #define OUTLINE_STRING_MAX 4096
 
 /* Returns the digest of a key. `dump` is the reply of DUMP without the version and checksum. */
-uint64_t sequential_digest(struct bytes dump, int64_t expire_ms);
-/* Returns a digest of what every event of a feed shows: the reply of TYPE, the expiry time, and a
+uint64_t sequential_digest(struct bytes dump);
+/* Returns a digest of what every event of a feed shows: the reply of TYPE, and a
  * string of at most OUTLINE_STRING_MAX bytes. It is 0 if the key does not exist. */
-uint64_t sequential_outline(struct bytes type, int64_t expire_ms, struct bytes string);
+uint64_t sequential_outline(struct bytes type, struct bytes string);
 
 struct sequential;
 

@@ -20,6 +20,7 @@ struct version {
 
 struct feed_event {
     uint64_t txn, outline;
+    int64_t expire_ms;
 };
 
 struct key {
@@ -29,6 +30,7 @@ struct key {
     struct buf feed;     /* an array of struct feed_event: the last one of each transaction */
     /* While a cut is checked: the key's state in it, and the range of the possible versions. */
     struct key_state seen;
+    int64_t shift_ms; /* by how much the cut may show earlier expiry times than are stored */
     size_t first, end;
 };
 
@@ -143,7 +145,7 @@ void serial_copies_begin_snapshot(struct serial_copies *c, uint64_t sent, uint64
 void serial_copies_add_snapshot_key(struct serial_copies *c, struct bytes name, int64_t expire_ms,
                                     struct bytes dump)
 {
-    struct key_state state = {.digest = sequential_digest(dump, expire_ms)};
+    struct key_state state = {.digest = sequential_digest(dump), .expire_ms = expire_ms};
     cut_add(&c->snapshot, key_get(c, SERIAL_DB, name), state);
 }
 
@@ -181,10 +183,20 @@ static bool may_contain(const struct cut *cut, const struct serial_event *write)
                             : write->reported_ms - cut->behind_ms <= cut->point_ms;
 }
 
+/* Returns true if a node may show the key's expiry time as `shown_ms`. See commit_log.shift_ms. */
+static bool shows_expiry(const struct key_state *state, int64_t shown_ms, int64_t shift_ms)
+{
+    if (!state->digest) return true;
+    return shown_ms <= state->expire_ms && shown_ms >= state->expire_ms - shift_ms;
+}
+
 static bool is_seen(const struct key *k, size_t version)
 {
     const struct version *v = ITEMS(struct version, k->versions) + version;
-    if (v->state.digest == k->seen.digest || v->state.fields_expire) return true;
+    if (v->state.fields_expire) return true;
+    if (v->state.digest == k->seen.digest &&
+        shows_expiry(&v->state, k->seen.expire_ms, k->shift_ms))
+        return true;
     if (!k->seen.digest) return v->state.expires && !v->never_expired;
     return v->state.has_tokens || (version && !v->write && is_seen(k, version - 1));
 }
@@ -249,7 +261,10 @@ static void check_cut(struct serial_copies *c, const struct cut *cut)
     snprintf(name, sizeof name, "%s %" PRIu64,
              cut->is_snapshot ? "the snapshot requested at moment" : "restore point",
              cut->is_snapshot ? cut->sent : (uint64_t)cut->point_ms);
-    for (size_t i = 0; i < keys; i++) key[i]->seen = (struct key_state){0};
+    for (size_t i = 0; i < keys; i++) {
+        key[i]->seen = (struct key_state){0};
+        key[i]->shift_ms = cut->is_snapshot ? c->h->s->commit_log->shift_ms : 0;
+    }
     for (size_t i = 0; i < COUNT(struct seen_key, cut->keys); i++) {
         if (seen[i].key->seen.digest) fail(c, name, seen[i].key, "appears twice", NULL);
         seen[i].key->seen = seen[i].state;
@@ -273,10 +288,10 @@ void serial_copies_begin_feed(struct serial_copies *c, uint64_t replied)
 }
 
 void serial_copies_add_feed_event(struct serial_copies *c, struct bytes name, struct bytes txn,
-                                  uint64_t outline)
+                                  uint64_t outline, int64_t expire_ms)
 {
     struct key *k = key_get(c, SERIAL_DB, name);
-    struct feed_event event = {hash64(txn, 0), outline};
+    struct feed_event event = {hash64(txn, 0), outline, expire_ms};
     size_t count = COUNT(struct feed_event, k->feed);
     if (count && ITEMS(struct feed_event, k->feed)[count - 1].txn == event.txn)
         ITEMS(struct feed_event, k->feed)[count - 1] = event;
@@ -289,9 +304,10 @@ void serial_copies_feed_reached(struct serial_copies *c, uint64_t moment)
     c->feed_reached = moment;
 }
 
-static bool is_reported(const struct version *v, uint64_t outline)
+static bool is_reported(const struct version *v, struct feed_event e, int64_t shift_ms)
 {
-    return v->state.outline == outline || (!outline && v->state.expires);
+    if (v->state.outline == e.outline) return shows_expiry(&v->state, e.expire_ms, shift_ms);
+    return !e.outline && v->state.expires;
 }
 
 /* Adds the versions that need no event of their own to the set `at`, and returns its last member.
@@ -300,7 +316,8 @@ static size_t skip_silent(const struct version *v, size_t count, bool *at)
 {
     size_t last = 0;
     for (size_t i = 0; i < count; i++) {
-        at[i] |= i && at[i - 1] && is_reported(&v[i - 1], v[i].state.outline);
+        struct feed_event e = {.outline = v[i].state.outline, .expire_ms = v[i].state.expire_ms};
+        at[i] |= i && at[i - 1] && is_reported(&v[i - 1], e, 0);
         if (at[i]) last = i;
     }
     return last;
@@ -313,6 +330,7 @@ static void check_feed(struct serial_copies *c, const struct key *k)
     const struct version *v = ITEMS(struct version, k->versions);
     const struct feed_event *event = ITEMS(struct feed_event, k->feed);
     size_t count = COUNT(struct version, k->versions), events = COUNT(struct feed_event, k->feed);
+    int64_t shift_ms = c->h->s->commit_log->shift_ms;
     bool *at = mem_zalloc(count * sizeof *at), matches = true;
     for (size_t i = 0; i < count && (!v[i].write || v[i].write->moment < c->feed_created); i++)
         at[i] = true;
@@ -320,7 +338,7 @@ static void check_feed(struct serial_copies *c, const struct key *k)
     for (; matches && done < events; done++) {
         matches = false;
         for (size_t i = count; i--;) {
-            at[i] = (at[i] || (i && at[i - 1])) && is_reported(&v[i], event[done].outline);
+            at[i] = (at[i] || (i && at[i - 1])) && is_reported(&v[i], event[done], shift_ms);
             matches |= at[i];
         }
         if (matches) last = skip_silent(v, count, at);

@@ -71,7 +71,7 @@ static struct tracked_key *key_find(struct replay *p, uint8_t db, struct bytes n
 static void key_refresh(struct replay *p, struct tracked_key *k, const struct serial_event *e)
 {
     struct key_state state = sequential_key_state(p->model, k->db, buf_bytes(&k->name));
-    if (state.digest == k->state.digest) return;
+    if (state.digest == k->state.digest && state.expire_ms == k->state.expire_ms) return;
     if (!state.digest || !k->state.digest || (e->request && e->request->writes && e->wrote))
         k->written = k->hidden && !state.digest ? k->hidden : e->moment;
     k->hidden = 0;

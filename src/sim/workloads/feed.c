@@ -367,7 +367,8 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
         return after_read(w, r);
     case STEP_ACKNOWLEDGE: buf_clear(&r->unacknowledged); return after_read(w, r);
     case STEP_AUDIT:
-        if (!feed_copy_matches(&r->copy, r->audited, raw)) return STEP_READ;
+        if (!feed_copy_matches(&r->copy, r->audited, raw, w->readers.s->commit_log->shift_ms))
+            return STEP_READ;
         if (++r->audited < FEED_SIM_KEYS) return STEP_AUDIT;
         SIM_COUNT(w->readers.s, feed_copies);
         end_copy(w->readers.s, r);

@@ -212,7 +212,7 @@ static void take_entry(struct general_copies *w, struct parsed_reply fields)
         if (!bytes_to_i64(field_of(fields, "expire"), &ms)) ms = -1;
         serial_copies_add_feed_event(
             w->h->copies, key, field_of(fields, "txn"),
-            sequential_outline(field_of(fields, "type"), ms, field_of(fields, "value")));
+            sequential_outline(field_of(fields, "type"), field_of(fields, "value")), ms);
     } else if (is(op, "overflow")) {
         r->step = FEED_ENDED;
     } else if (r->drain_moment && bytes_to_i64(field_of(fields, "time"), &ms) && ms > r->drain_ms) {
