@@ -1226,6 +1226,34 @@ TEST(a_running_cluster_stops_when_another_writer_claims_its_backup)
     stop(&t);
 }
 
+/* After a pause, an isolated leader needs a moment to notice that it was deposed. */
+TEST(a_deposed_coordinator_does_not_mistake_its_successor_for_another_cluster)
+{
+    struct fixture t;
+    start(&t, 3, 1, 3);
+    uint32_t old = cluster_leader(&t.c, 0);
+    struct node *deposed = t.c.member[old].node;
+    connect_to(&t, (old + 1) % 3);
+    object_memory_set_faults(t.store[old], (struct object_faults){.unreachable = true});
+    AWAIT(&t, deposed->backup->coordinator->index_error[0]); /* it will retry this index */
+    cluster_isolate(&t.c, old, true);
+    world_pause(t.c.w, old, 10 * SECOND);
+    AWAIT(&t, status(&t)->coordinator && status(&t)->coordinator != deposed->identity.node);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    set_reachable(&t, true);
+    AWAIT(&t, !world_paused(t.c.w, old));
+    for (int i = 0; i < 100; i++) {
+        cluster_run(&t.c, 50);
+        assert_false(backup_status(deposed)->fenced);
+    }
+    cluster_isolate(&t.c, old, false);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    AWAIT(&t, backup_status(deposed)->state == BACKUP_RUNNING);
+    stop(&t);
+}
+
 TEST(coordinators_that_could_not_claim_the_backup_do_not_lock_the_cluster_out)
 {
     struct fixture t;

@@ -349,6 +349,7 @@ static void on_index_job_done(void *ctx)
     node_schedule_tick(n, 0);
     j->running = false;
     c->loaded = j->task == INDEX_LOAD && j->result == ARCHIVE_OK;
+    c->record = RECORD_UNCONFIRMED;
     if (c->loaded) return;
     backup_set_error(c->index_error, "%s", j->result == ARCHIVE_OK ? "" : j->error.text);
     if (j->prune_result != ARCHIVE_OK) backup_set_error(c->prune_error, "%s", j->error.text);

@@ -117,6 +117,8 @@ struct backup_coordinator {
     uint64_t owner;
     struct ring_election election; /* of this term */
     bool loaded;                   /* index.catalog was loaded, and awaits custody_decide */
+    /* Whether this node's custody record is known to be at least as new as that catalog. */
+    enum { RECORD_UNCONFIRMED, RECORD_CONFIRMING, RECORD_CURRENT } record;
     bool claimed, fenced;
     uint64_t polled_key, hand_over_at;
     uint64_t claim_at;

@@ -23,8 +23,10 @@
 static void on_map_reply(void *ctx, struct parsed_reply reply)
 {
     struct node *n = ctx;
-    (void)reply;
     if (!n->backup) return;
+    struct backup_coordinator *c = n->backup->coordinator;
+    if (c && c->record == RECORD_CONFIRMING)
+        c->record = reply.number == 1 ? RECORD_CURRENT : RECORD_UNCONFIRMED;
     n->backup->map_requested = false;
     n->backup->map_request_at = n->now + RETRY_MS * MS;
     node_schedule_tick(n, 0);
@@ -42,13 +44,14 @@ static bool request(struct backup *b, const char *verb, uint64_t number, struct 
     return true;
 }
 
-static void propose(struct backup *b, uint64_t id, struct ring_custody next)
+static bool propose(struct backup *b, uint64_t id, struct ring_custody next)
 {
     struct buf record = {0};
     next.revision = b->node->ring.custody.revision + 1;
     ring_custody_encode(&next, &record);
-    (void)request(b, "CUSTODY", id, buf_bytes(&record));
+    bool sent = request(b, "CUSTODY", id, buf_bytes(&record));
     buf_deinit(&record);
+    return sent;
 }
 
 static uint64_t new_id(struct node *n)
@@ -66,9 +69,10 @@ void custody_fork_tick(struct backup *b)
 {
     struct node *n = b->node;
     if (!b->fork_from) return;
-    if (b->fork_from == n->ring.backup_id)
-        return propose(b, new_id(n),
-                       (struct ring_custody){.damage.count = n->ring.custody.damage.count});
+    if (b->fork_from == n->ring.backup_id) {
+        propose(b, new_id(n), (struct ring_custody){.damage.count = n->ring.custody.damage.count});
+        return;
+    }
     node_log(n, LOG_LEVEL_WARN,
              "backup: continuing in the new folder %016" PRIx64 "; this cluster no longer prunes "
              "the folder %016" PRIx64,
@@ -105,6 +109,17 @@ static bool archive_is_ahead(const struct backup_coordinator *c)
            !MUTANT(backup_ignores_longer_log);
 }
 
+/* A deposed leader's map lacks its successor, which would look like a foreign writer. The record is
+ * therefore written again unchanged, which succeeds only if it is not older than the catalog. */
+static enum custody_verdict confirm_foreign(struct backup_coordinator *c)
+{
+    struct node *n = c->backup->node;
+    if (c->fenced || c->record == RECORD_CURRENT || MUTANT(backup_fenced_by_successor))
+        return CUSTODY_FOREIGN;
+    if (propose(c->backup, n->ring.backup_id, n->ring.custody)) c->record = RECORD_CONFIRMING;
+    return CUSTODY_WAIT;
+}
+
 /* The coordinator is recorded before it claims, so a crash in between locks nobody out. Its own
  * entry also proves that the map is newer than the election. */
 enum custody_verdict custody_decide(struct backup_coordinator *c)
@@ -121,7 +136,7 @@ enum custody_verdict custody_decide(struct backup_coordinator *c)
         return CUSTODY_WAIT;
     }
     if (!newest || newest == c->owner) return CUSTODY_OURS;
-    return knows_writer(&next, newest) && !archive_is_ahead(c) ? CUSTODY_OURS : CUSTODY_FOREIGN;
+    return knows_writer(&next, newest) && !archive_is_ahead(c) ? CUSTODY_OURS : confirm_foreign(c);
 }
 
 static void update_writers(const struct backup_coordinator *c, struct ring_custody *r)

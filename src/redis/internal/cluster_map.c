@@ -403,7 +403,8 @@ static void map_backup(struct view *v, const struct cmd_args *a, struct reply *o
 }
 
 /* MAP CUSTODY id record: replaces the name of the backup archive and the struct ring_custody, if
- * the record is the next revision. A sender with an outdated map therefore changes nothing. */
+ * the record is the next revision. A sender with an outdated map therefore changes nothing. Replies
+ * with 1 if it did, and otherwise with 0. */
 static void map_custody(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -414,14 +415,15 @@ static void map_custody(struct view *v, const struct cmd_args *a, struct reply *
     ring_custody_decode(&in, &custody);
     if (c.settings.cluster_version < RING_CUSTODY_CLUSTER_VERSION || id <= 0 || in.bad)
         return reply_error(out, ERR_SYNTAX);
-    if (custody.revision == c.settings.custody.revision + 1) {
+    bool is_next = custody.revision == c.settings.custody.revision + 1;
+    if (is_next) {
         c.settings.backup_id = (uint64_t)id;
         c.settings.custody = custody;
         c.settings.epoch++;
         c.changed = true;
         map_change_end(&c);
     }
-    reply_ok(out);
+    reply_i64(out, is_next);
 }
 
 /* MAP LEVEL n: raises the cluster version to n, which all nodes support. */
