@@ -49,9 +49,11 @@ static void layout_put(const struct ring_layout *l, struct buf *out)
 void ring_custody_encode(const struct ring_custody *c, struct buf *out)
 {
     buf_varint(out, c->revision);
-    for (int i = 0; i < RING_CUSTODY_WRITERS; i++) buf_varint(out, c->writer[i]);
-    buf_varint(out, c->election.ballot);
-    buf_varint(out, c->election.position);
+    for (int i = 0; i < RING_CUSTODY_WRITERS; i++) {
+        buf_varint(out, c->writer[i].id);
+        buf_varint(out, c->writer[i].ballot);
+        buf_varint(out, c->writer[i].end_position);
+    }
     buf_varint(out, c->key);
     for (int i = 0; i < RING_CUSTODY_KEYS; i++)
         buf_varint(out, c->used[i].id), buf_varint(out, (uint64_t)c->used[i].until_ms);
@@ -63,9 +65,11 @@ void ring_custody_encode(const struct ring_custody *c, struct buf *out)
 void ring_custody_decode(struct reader *r, struct ring_custody *c)
 {
     c->revision = reader_bounded(r, INT64_MAX);
-    for (int i = 0; i < RING_CUSTODY_WRITERS; i++) c->writer[i] = reader_varint(r);
-    c->election.ballot = reader_varint(r);
-    c->election.position = reader_varint(r);
+    for (int i = 0; i < RING_CUSTODY_WRITERS; i++) {
+        c->writer[i].id = reader_varint(r);
+        c->writer[i].ballot = reader_varint(r);
+        c->writer[i].end_position = reader_varint(r);
+    }
     c->key = reader_varint(r);
     for (int i = 0; i < RING_CUSTODY_KEYS; i++) {
         c->used[i].id = reader_varint(r);

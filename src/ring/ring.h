@@ -143,12 +143,12 @@ struct ring_sentinel {
 struct ring_custody {
     uint64_t revision; /* the number of changes */
     /* The coordinators that this cluster has started, newest first. */
-    uint64_t writer[RING_CUSTODY_WRITERS];
-    /* Set by the first leader of group 0 that could not claim the archive: the group has no valid
-     * entry from a lower ballot after this position. */
-    struct ring_election {
-        uint64_t ballot, position;
-    } election;
+    struct ring_writer {
+        uint64_t id, ballot; /* the ballot with which it led group 0 */
+        /* Group 0 has no valid entry from that ballot or a lower one after this position. It is 0
+         * until a later leader sets it. */
+        uint64_t end_position;
+    } writer[RING_CUSTODY_WRITERS];
     uint64_t key; /* the id of the master key that a node needs to upload; 0 if none is needed */
     /* The master keys that nodes have uploaded with, newest first. until_ms is 0 while in use. */
     struct ring_used_key {

@@ -1169,23 +1169,69 @@ static void restart_with_target(struct fixture *t, bool has_target)
     boot(t);
 }
 
+/* Restarts the only node with a store of its own, writes to it, and restarts it again. */
+static void back_up_elsewhere(struct fixture *t)
+{
+    struct object_bucket *bucket = object_bucket_new(2);
+    struct object_store *usual = t->store[0];
+    t->store[0] = object_memory_open(bucket);
+    for (int i = 0; i < 2; i++) {
+        restart_with_target(t, true);
+        write_keys(t, 20);
+        AWAIT(t, status(t)->point_ms >= t->moment[t->moment_count - 1].ms);
+    }
+    cluster_kill(&t->c, 0);
+    object_store_close(t->store[0]);
+    object_bucket_free(bucket);
+    t->store[0] = usual;
+}
+
+/* Backs up 10 keys, and then gives the stopped node a copy of its disk that has 5 of them. */
+static void start_and_set_back(struct fixture *t)
+{
+    start_with_option(t, 1, 1, "backup-retention-seconds", "1");
+    write_keys(t, 5);
+    cluster_copy_disk(&t->c, 0);
+    write_keys(t, 5);
+    expect_continuous(t);
+    cluster_kill(&t->c, 0);
+    cluster_restore_disk(&t->c, 0);
+    t->keys = 5;
+}
+
 TEST(a_copy_that_first_runs_without_a_target_does_not_take_the_backup_over)
 {
     struct fixture t;
-    start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
-    write_keys(&t, 5);
-    cluster_copy_disk(&t.c, 0);
-    write_keys(&t, 5);
-    expect_continuous(&t);
-    cluster_kill(&t.c, 0);
-    cluster_restore_disk(&t.c, 0);
+    start_and_set_back(&t);
     restart_with_target(&t, false);
-    t.keys = 5;
     write_keys(&t, 40);
     assert_int_equal(status(&t)->state, BACKUP_OFF);
     set_reachable(&t, false);
     restart_with_target(&t, true);
     expect_fenced_until_fork(&t, t.moment[1]);
+    stop(&t);
+}
+
+TEST(a_copy_that_first_uses_another_target_does_not_take_the_backup_over)
+{
+    struct fixture t;
+    start_and_set_back(&t);
+    back_up_elsewhere(&t);
+    set_reachable(&t, false);
+    restart_with_target(&t, true);
+    expect_fenced_until_fork(&t, t.moment[1]);
+    stop(&t);
+}
+
+TEST(a_cluster_continues_its_backup_after_a_period_with_another_target)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    back_up_elsewhere(&t);
+    restart_with_target(&t, true);
+    write_keys(&t, 1);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING && status(&t)->point_ms > t.moment[2].ms);
+    assert_int_equal(restored_keys(&t, status(&t)->point_ms), t.keys);
     stop(&t);
 }
 

@@ -596,8 +596,7 @@ static struct backup_coordinator *coordinator_new(struct backup *b)
     c->backup = b;
     c->term = n->group[0]->term;
     c->owner = io_random(n->io) | 1;
-    c->election =
-        (struct ring_election){n->group[0]->leadership.ballot, n->group[0]->shard->applied};
+    c->election = (struct election){n->group[0]->leadership.ballot, n->group[0]->shard->applied};
     c->index.archive = backup_archive(n, n->ring.backup_id);
     c->round.poll_at = n->now + backup_interval(n); /* or as soon as the claim succeeds */
     return c;

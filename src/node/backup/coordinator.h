@@ -111,12 +111,17 @@ struct round {
     uint64_t idle_count;      /* the consecutive rounds that have found no write */
 };
 
+/* A leader's ballot in group 0, and a position after which no entry of a lower ballot is valid. */
+struct election {
+    uint64_t ballot, position;
+};
+
 struct backup_coordinator {
     struct backup *backup;
     uint32_t term; /* of group 0 */
     uint64_t owner;
-    struct ring_election election; /* of this term */
-    bool loaded;                   /* index.catalog was loaded, and awaits custody_decide */
+    struct election election; /* of this term */
+    bool loaded;              /* index.catalog was loaded, and awaits custody_decide */
     /* Whether this node's custody record is known to be at least as new as that catalog. */
     enum { RECORD_UNCONFIRMED, RECORD_CONFIRMING, RECORD_CURRENT } record;
     bool claimed, fenced;

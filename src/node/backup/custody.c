@@ -82,31 +82,42 @@ void custody_fork_tick(struct backup *b)
 
 /* ---- writers ---- */
 
-static bool knows_writer(const struct ring_custody *r, uint64_t owner)
+static const struct ring_writer *find_writer(const struct ring_custody *r, uint64_t owner)
 {
     for (int i = 0; i < RING_CUSTODY_WRITERS; i++)
-        if (r->writer[i] == owner) return true;
-    return false;
+        if (r->writer[i].id == owner) return &r->writer[i];
+    return NULL;
 }
 
-/* Makes room by forgetting the oldest writer other than `kept`. */
-static void add_writer(struct ring_custody *r, uint64_t owner, uint64_t kept)
+/* Adds the coordinator. Makes room by forgetting the oldest writer other than `kept`. */
+static void add_writer(struct ring_custody *r, const struct backup_coordinator *c, uint64_t kept)
 {
     size_t forgotten = RING_CUSTODY_WRITERS - 1;
-    if (kept && r->writer[forgotten] == kept) forgotten--;
+    if (kept && r->writer[forgotten].id == kept) forgotten--;
     memmove(r->writer + 1, r->writer, forgotten * sizeof *r->writer);
-    r->writer[0] = owner;
+    r->writer[0] = (struct ring_writer){c->owner, c->election.ballot};
 }
 
-/* Returns true if the archive has an entry of an earlier term of group 0 that this leader lacks. A
- * copy of a running cluster knows the newest writer, but not what that has written since. */
-static bool archive_is_ahead(const struct backup_coordinator *c)
+/* Records where the terms of earlier writers ended. Only the first election after a term is of use,
+ * because a copy's log may later be longer than the original's. The position is final once the
+ * leader has a valid entry of its own. */
+static void end_terms(struct ring_custody *r, const struct group *g, struct election e)
 {
-    const struct ring_election *e = &c->backup->node->ring.custody.election;
+    if (g->shard->last_valid.origin != e.ballot) return;
+    for (struct ring_writer *w = r->writer; w < r->writer + RING_CUSTODY_WRITERS; w++)
+        if (w->id && w->ballot < e.ballot && (!w->end_position || MUTANT(backup_moves_term_end)))
+            w->end_position = e.position;
+}
+
+/* Returns true if the archive has an entry of group 0 from the writer's term that this cluster
+ * lacks. A copy of a running cluster knows the newest writer, but not what that has written since.
+ */
+static bool archive_is_ahead(const struct backup_coordinator *c, const struct ring_writer *w)
+{
     struct catalog_span first = catalog_span_at(c->index.catalog, 0);
-    if (!e->ballot) e = &c->election;
-    return first.group == 0 && first.position > e->position && first.origin < e->ballot &&
-           !MUTANT(backup_ignores_longer_log);
+    uint64_t end_position = w->end_position ? w->end_position : c->election.position;
+    return w->ballot < c->election.ballot && first.group == 0 && first.position > end_position &&
+           first.origin <= w->ballot && !MUTANT(backup_ignores_longer_log);
 }
 
 /* A deposed leader's map lacks its successor, which would look like a foreign writer. The record is
@@ -129,43 +140,35 @@ enum custody_verdict custody_decide(struct backup_coordinator *c)
     uint64_t newest = catalog_status(c->index.catalog).owner;
     if (n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION || MUTANT(backup_any_writer))
         return CUSTODY_OURS;
-    if (!knows_writer(&next, c->owner)) {
-        if (!next.writer[0]) next.writer[0] = newest; /* from before the upgrade */
-        add_writer(&next, c->owner, newest);
+    if (!find_writer(&next, c->owner)) {
+        if (!next.writer[0].id && newest) /* from before the upgrade */
+            next.writer[0] = (struct ring_writer){newest, c->election.ballot - 1};
+        add_writer(&next, c, newest);
         propose(c->backup, n->ring.backup_id, next);
         return CUSTODY_WAIT;
     }
     if (!newest || newest == c->owner) return CUSTODY_OURS;
-    return knows_writer(&next, newest) && !archive_is_ahead(c) ? CUSTODY_OURS : confirm_foreign(c);
+    const struct ring_writer *writer = find_writer(&next, newest);
+    return writer && !archive_is_ahead(c, writer) ? CUSTODY_OURS : confirm_foreign(c);
 }
 
 static void update_writers(const struct backup_coordinator *c, struct ring_custody *r)
 {
-    const struct shard *shard = c->backup->node->group[0]->shard;
-    if (c->claimed) {
-        r->election = (struct ring_election){0};
-        if (!knows_writer(r, c->owner)) add_writer(r, c->owner, 0); /* from before the upgrade */
-    } else if ((c->fenced || c->index_error[0]) && !r->election.ballot &&
-               shard->last_valid.origin == c->election.ballot) {
-        /* The next leader cannot use its own election, because a copy's log may by then be longer
-         * than the original's. */
-        r->election = c->election;
-    }
+    if (c->claimed && !find_writer(r, c->owner)) add_writer(r, c, 0); /* from before the upgrade */
+    end_terms(r, c->backup->node->group[0], c->election);
 }
 
 /* A copy of the disks may run without a target until its log is longer than the original's. */
 void custody_bystander_tick(struct backup *b)
 {
     struct node *n = b->node;
-    if (n->config.backup_store || !n->ring.backup_id || n->ring.custody.election.ballot ||
-        n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION || !n->group_count ||
-        MUTANT(backup_forgets_idle_copy))
+    if (n->config.backup_store || !n->ring.custody.revision || !n->group_count ||
+        !n->group[0]->leading || MUTANT(backup_forgets_idle_copy))
         return;
     const struct group *g = n->group[0];
-    if (!g->leading || g->shard->last_valid.origin != g->leadership.ballot) return;
     struct ring_custody next = n->ring.custody;
-    next.election = (struct ring_election){g->leadership.ballot, g->shard->applied};
-    propose(b, n->ring.backup_id, next);
+    end_terms(&next, g, (struct election){g->leadership.ballot, g->shard->applied});
+    if (memcmp(&next, &n->ring.custody, sizeof next) != 0) propose(b, n->ring.backup_id, next);
 }
 
 /* ---- master keys ---- */

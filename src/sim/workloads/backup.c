@@ -298,7 +298,7 @@ static void inject_lasting_fault(struct backup_workload *b)
         b->points.is_damaged = true;
     }
     /* A cluster that has recorded no writer yet accepts any. */
-    if (b->wants_intruder && n && n->ring.custody.writer[0]) {
+    if (b->wants_intruder && n && n->ring.custody.writer[0].id) {
         b->wants_intruder = false;
         b->intruder_index = faulty_store_intrude(b->store, &b->points.archive);
         b->points.may_fork = true;
