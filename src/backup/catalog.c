@@ -7,6 +7,7 @@
  * again and compares the number with the floor (INV-CATALOG-2). */
 #include "backup/catalog.h"
 
+#include "backup/dispute.h"
 #include "backup/summary.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -548,7 +549,9 @@ enum archive_result catalog_prune(struct catalog *c, struct retention retention,
                                   struct object_error *error)
 {
     enum archive_result result = check_keys(&c->summary, error);
-    if (result == ARCHIVE_OK) result = raise_floor(c, retention, now_ms, error);
+    if (result == ARCHIVE_OK) result = dispute_check(&c->archive, error);
+    if (result != ARCHIVE_OK) return result;
+    result = raise_floor(c, retention, now_ms, error);
     for (int attempt = 1; result == ARCHIVE_REFUSED && attempt < ATTEMPTS_MAX; attempt++) {
         /* The coordinator has appended something that needs a lower floor. */
         result = reload(c, error);

@@ -162,7 +162,7 @@ struct retention {
 uint32_t catalog_expired_fulls(const struct catalog *c, struct retention retention);
 /* Removes those from the catalog and raises the floor. Deletes nothing, and writes nothing if
  * nothing would change. Needs no claim, and does not fence the coordinator. Returns ARCHIVE_FENCED
- * if this catalog had the claim and has lost it. */
+ * if this catalog had the claim and has lost it, and ARCHIVE_REFUSED in a dispute (dispute.h). */
 enum archive_result catalog_prune(struct catalog *c, struct retention retention, int64_t now_ms,
                                   struct object_error *error);
 

@@ -4,6 +4,7 @@
 
 #include "backup/catalog.h"
 #include "backup/clock_shift.h"
+#include "backup/dispute.h"
 #include "backup/index.h"
 #include "backup/object_memory.h"
 #include "backup/replay.h"
@@ -1113,20 +1114,41 @@ TEST(lastsave_is_the_newest_restore_point)
 
 /* ---- other writers ---- */
 
-/* Checks that the cluster leaves the archive alone, and that a fork backs it up elsewhere. */
+static bool is_disputed(struct fixture *t, uint64_t folder)
+{
+    return dispute_check(&(struct archive){t->reader, folder}, &(struct object_error){0}) ==
+           ARCHIVE_REFUSED;
+}
+
+static uint64_t newest_index(struct fixture *t, uint64_t folder)
+{
+    struct catalog *catalog;
+    assert_int_equal(
+        catalog_load(&(struct archive){t->reader, folder}, &catalog, &(struct object_error){0}),
+        ARCHIVE_OK);
+    uint64_t number = catalog_status(catalog).last_index;
+    catalog_free(catalog);
+    return number;
+}
+
+/* Checks that the cluster adds only a dispute to the archive, and that a fork backs it up
+ * elsewhere.
+ */
 static void expect_fenced_until_fork(struct fixture *t, struct moment original)
 {
+    uint64_t folder = node_of(t)->ring.backup_id;
     struct object_bucket_stats before = object_bucket_stats(t->bucket);
+    uint64_t last_index = newest_index(t, folder);
     set_reachable(t, true);
     command(t, "CONFIG SET backup-full-interval-seconds 1");
     AWAIT(t, status(t)->fenced);
     cluster_run(&t->c, 5000);
     assert_true(status(t)->state == BACKUP_FAILING && !status(t)->point_ms);
-    assert_int_equal(object_bucket_stats(t->bucket).put_bytes, before.put_bytes);
-    assert_int_equal(object_bucket_stats(t->bucket).objects, before.objects);
+    assert_true(is_disputed(t, folder));
+    assert_in_range(object_bucket_stats(t->bucket).objects, before.objects, before.objects + 1);
+    assert_int_equal(newest_index(t, folder), last_index);
     assert_int_equal(restored_keys(t, original.ms), original.keys);
 
-    uint64_t folder = status(t)->cluster;
     client_check(t->client, "SYNOD BACKUP FORK", "+OK\r\n");
     AWAIT(t, status(t)->state == BACKUP_RUNNING);
     assert_int_not_equal(status(t)->cluster, folder);
@@ -1269,6 +1291,33 @@ TEST(a_running_cluster_stops_when_another_writer_claims_its_backup)
     assert_int_equal(catalog_status(catalog = load(&t)).last_index, claim);
     catalog_free(catalog);
     expect_fenced_until_fork(&t, t.moment[0]);
+    stop(&t);
+}
+
+/* The cluster plays the copy that started first. The fenced original has opened the dispute. */
+TEST(nothing_prunes_a_disputed_backup_until_the_operator_resolves_it)
+{
+    struct fixture t;
+    struct object_error error;
+    start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
+    write_keys(&t, 5);
+    struct archive archive = {t.reader, status(&t)->cluster};
+    assert_int_equal(dispute_open(&archive, &error), ARCHIVE_OK);
+    make_fulls(&t);
+    restart_with_target(&t, true);
+    make_fulls(&t);
+    struct catalog *catalog = load(&t);
+    assert_int_equal(catalog_prune(catalog, (struct retention){.fulls = 1}, 0, &error),
+                     ARCHIVE_REFUSED);
+    catalog_free(catalog);
+    write_keys(&t, 5);
+    expect_moments(&t, 0);
+    assert_int_equal(status(&t)->state, BACKUP_FAILING);
+    assert_string_equal(status(&t)->error, DISPUTE_TEXT);
+
+    assert_int_equal(dispute_resolve(&archive, &error), ARCHIVE_OK);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING && status(&t)->fulls <= 2);
+    assert_int_equal(restored_keys(&t, t.moment[0].ms), -1);
     stop(&t);
 }
 

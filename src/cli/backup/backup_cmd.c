@@ -11,6 +11,7 @@ static const char usage[] =
     "       synod backup list --from TARGET [--json]\n"
     "       synod backup verify --from TARGET [--encryption-key-file FILE]\n"
     "       synod backup prune --from TARGET [--keep N] [--keep-for DURATION] [--dry-run]\n"
+    "       synod backup resolve --from TARGET\n"
     "\n"
     "A cluster whose nodes have a --backup-target takes full backups, ships its log and\n"
     "prunes by itself. `create` starts a full backup now, and waits until it is restorable.\n"
@@ -19,7 +20,10 @@ static const char usage[] =
     "and the restorable times. `verify` reads every object, names each one that is missing,\n"
     "truncated or altered, and rehearses a restore from each full backup. `prune` deletes the\n"
     "full backups that neither --keep nor --keep-for keeps, and the log that only they need.\n"
-    "It may run while the cluster does, and always keeps the newest restorable backup.\n";
+    "It may run while the cluster does, and always keeps the newest restorable backup.\n"
+    "\n"
+    "If two clusters have tried to continue one backup, it is disputed and nothing prunes it.\n"
+    "`resolve` ends that. Stop the unwanted cluster first, or it objects again.\n";
 
 static const struct verb {
     const char *name;
@@ -35,6 +39,8 @@ static const struct verb {
     {"prune", backup_prune,
      " from cluster-id s3-endpoint encryption-key-file encryption-key-command keep keep-for "
      "dry-run "},
+    {"resolve", backup_resolve,
+     " from cluster-id s3-endpoint encryption-key-file encryption-key-command "},
 };
 
 const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])
@@ -95,7 +101,7 @@ int cmd_backup(int argc, char **argv)
     int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0)
-        return cli_usage(argv[0], "missing subcommand: create, list, verify or prune");
+        return cli_usage(argv[0], "missing subcommand: create, list, verify, prune or resolve");
     if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
     return run_verb(argv[1], table, &q);
 }

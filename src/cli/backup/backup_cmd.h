@@ -19,6 +19,7 @@ int backup_create(const struct backup_request *q);
 int backup_list(const struct backup_request *q);
 int backup_verify(const struct backup_request *q);
 int backup_prune(const struct backup_request *q);
+int backup_resolve(const struct backup_request *q);
 
 #define BACKUP_BYTES_SIZE 24
 

@@ -1,5 +1,7 @@
 /* `synod backup prune`: removes old full backups from the catalog, and deletes the objects that no
- * remaining restore point needs. If it is interrupted, the next prune deletes the rest. */
+ * remaining restore point needs. If it is interrupted, the next prune deletes the rest.
+ * `synod backup resolve` allows pruning again after a dispute. */
+#include "backup/dispute.h"
 #include "cli/backup/backup_cmd.h"
 #include "cli/clock.h"
 #include "cli/progress.h"
@@ -58,8 +60,31 @@ int backup_prune(const struct backup_request *q)
     struct backup_source source;
     int status = backup_source_open(q->command, &q->args, &source);
     if (status != EXIT_DONE) return status;
-    uint64_t bytes = show_expired(source.catalog, retention, q->dry_run);
-    if (!q->dry_run) status = prune_catalog(source.catalog, retention, bytes);
+    struct object_error error;
+    if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
+        uint64_t bytes = show_expired(source.catalog, retention, q->dry_run);
+        if (!q->dry_run) status = prune_catalog(source.catalog, retention, bytes);
+    } else {
+        status = cli_fail("cannot prune: %s", error.text);
+    }
+    backup_source_close(&source);
+    return status;
+}
+
+int backup_resolve(const struct backup_request *q)
+{
+    struct backup_source source;
+    struct object_error error;
+    int status = backup_source_open(q->command, &q->args, &source);
+    if (status != EXIT_DONE) return status;
+    const struct archive *a = catalog_archive(source.catalog);
+    enum archive_result result = dispute_check(a, &error);
+    if (result == ARCHIVE_OK)
+        printf("The backup of cluster %016" PRIx64 " is not disputed.\n", a->cluster);
+    else if (result == ARCHIVE_REFUSED && dispute_resolve(a, &error) == ARCHIVE_OK)
+        printf("The backup of cluster %016" PRIx64 " can be pruned again.\n", a->cluster);
+    else
+        status = cli_fail("cannot resolve the dispute: %s", error.text);
     backup_source_close(&source);
     return status;
 }

@@ -2,6 +2,7 @@
  * (docs/how-to/disaster-recovery.md). It needs no running node. With --at, it copies
  * keys into a running cluster instead (partial.h). */
 #include "backup/clock_shift.h"
+#include "backup/dispute.h"
 #include "backup/replay.h"
 #include "cli/backup/backup_args.h"
 #include "cli/backup/partial.h"
@@ -250,6 +251,10 @@ static int check_newest(const struct restore_args *args, const struct catalog *c
     struct object_error error;
     char time[BACKUP_TIME_SIZE];
     int64_t newest_ms = catalog_status(catalog).restorable_ms;
+    if (dispute_check(catalog_archive(catalog), &error) == ARCHIVE_REFUSED)
+        fputs("warning: two clusters have tried to continue this backup, so its later restore "
+              "points may be those of a copy; check the restored data\n",
+              stderr);
     enum archive_result result =
         wants_newest(args) ? catalog_check_newest(catalog, &error) : ARCHIVE_OK;
     if (result == ARCHIVE_OK) return EXIT_DONE;

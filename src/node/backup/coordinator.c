@@ -8,6 +8,7 @@
  * be ordered again, because every decision is made from the catalog. */
 #include "node/backup/coordinator.h"
 
+#include "backup/dispute.h"
 #include "base/mem.h"
 
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 #define ORDER_INTERVALS_MAX 5
 #define AVOID_INTERVALS     10
 #define SLOW_INTERVALS      10   /* the age of the last restore point that is reported */
+#define SURVEY_INTERVALS    10   /* between two looks for objects that others have added */
 #define SWEEP_OBJECTS_MAX   1000 /* per job */
 /* After this many rounds without a write, only every IDLE_ROUNDS_PER_INDEX-th round appends. */
 #define IDLE_ROUNDS_MIN       60
@@ -149,6 +151,7 @@ static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_
         if (error[0] && assign_is_present(c, u))
             return backup_set_error(text, "node %u: %s", u->node, error);
     }
+    if (c->disputed) backup_set_error(text, DISPUTE_TEXT);
 }
 
 /* Describes a problem that makes no operation fail. */
@@ -317,14 +320,33 @@ static enum archive_result prune(struct index_job *j)
     return result == ARCHIVE_OK ? clock_shift_prune(j->catalog, &j->error) : result;
 }
 
+static enum archive_result survey(struct index_job *j)
+{
+    enum archive_result result = dispute_check(&j->archive, &j->error);
+    if (result == ARCHIVE_FAILED) return result;
+    j->disputed = result == ARCHIVE_REFUSED;
+    return ARCHIVE_OK;
+}
+
+static enum archive_result run_task(struct index_job *j)
+{
+    switch (j->task) {
+    case INDEX_LOAD:
+        catalog_free(j->catalog);
+        return catalog_load(&j->archive, &j->catalog, &j->error);
+    case INDEX_CLAIM: return catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error);
+    case INDEX_DISPUTE: return dispute_open(&j->archive, &j->error);
+    case INDEX_APPEND: break;
+    }
+    enum archive_result result = j->surveys ? survey(j) : ARCHIVE_OK;
+    j->prune &= !j->disputed;
+    return result == ARCHIVE_OK ? append_batch(j) : result;
+}
+
 static void run_index_job(void *ctx) /* on a pool thread */
 {
     struct index_job *j = &((struct backup_coordinator *)ctx)->index;
-    if (j->task == INDEX_LOAD) catalog_free(j->catalog);
-    j->result = j->task == INDEX_LOAD ? catalog_load(&j->archive, &j->catalog, &j->error)
-                : j->task == INDEX_CLAIM
-                    ? catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error)
-                    : append_batch(j);
+    j->result = run_task(j);
     j->prune_result = j->result == ARCHIVE_OK && j->prune ? prune(j) : ARCHIVE_OK;
 }
 
@@ -340,6 +362,15 @@ static void end_batch(struct backup_coordinator *c)
     j->begin_full = false;
 }
 
+static void on_dispute_done(struct backup_coordinator *c)
+{
+    if (c->index.result == ARCHIVE_OK) return;
+    c->errors++;
+    node_log(c->backup->node, LOG_LEVEL_WARN,
+             "backup: cannot stop the other cluster from pruning; stop that cluster: %s",
+             c->index.error.text);
+}
+
 static void on_index_job_done(void *ctx)
 {
     struct backup_coordinator *c = ctx;
@@ -348,12 +379,14 @@ static void on_index_job_done(void *ctx)
     node_begin_event(n);
     node_schedule_tick(n, 0);
     j->running = false;
+    if (j->task == INDEX_DISPUTE) return on_dispute_done(c);
     c->loaded = j->task == INDEX_LOAD && j->result == ARCHIVE_OK;
     c->record = RECORD_UNCONFIRMED;
     if (c->loaded) return;
     backup_set_error(c->index_error, "%s", j->result == ARCHIVE_OK ? "" : j->error.text);
     if (j->prune_result != ARCHIVE_OK) backup_set_error(c->prune_error, "%s", j->error.text);
     if (j->result == ARCHIVE_OK && j->prune && j->prune_result == ARCHIVE_OK) c->prune_error[0] = 0;
+    c->disputed = j->disputed;
     c->errors += j->result != ARCHIVE_OK || j->prune_result != ARCHIVE_OK;
     buf_deinit(&j->starts);
     if (j->result != ARCHIVE_FAILED) end_batch(c);
@@ -380,6 +413,9 @@ static void start_index_job(struct backup_coordinator *c, enum index_task task)
     j->shift = (struct clock_shift){n->wall_ms, j->now_ms};
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
     if (task != INDEX_APPEND) j->prune = false;
+    j->surveys = task == INDEX_APPEND &&
+                 (j->prune || n->now >= c->surveyed_at + backup_patience(n, SURVEY_INTERVALS));
+    if (j->surveys) c->surveyed_at = n->now;
     j->work =
         (struct io_work){.run = run_index_job, .done = on_index_job_done, .ctx = c, .remote = true};
     io_work(n->io, &j->work);
@@ -473,7 +509,8 @@ static void append(struct backup_coordinator *c)
     /* Pruning does not wait for an upload, which cannot succeed if the target is full. */
     j->retention = retention_of(c->backup->node);
     /* An older full backup may be the only one that can still be restored. */
-    j->prune = catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c);
+    j->prune =
+        catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c) && !c->disputed;
     if (skips_idle_round(c)) end_batch(c);
     if (j->objects.size || j->starts.size || j->begin_full || j->prune)
         start_index_job(c, INDEX_APPEND);
@@ -611,7 +648,7 @@ void coordinator_reload_index(struct backup *b)
 }
 
 /* A fenced coordinator looks again now and then, because the other cluster's folder may be moved.
- */
+ * It renews the dispute each time, so it stays resolved only if the conflict has ended. */
 static void take_over(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
@@ -620,10 +657,8 @@ static void take_over(struct backup_coordinator *c)
     if (verdict == CUSTODY_WAIT) return;
     c->loaded = false;
     c->fenced = verdict == CUSTODY_FOREIGN;
-    if (c->fenced)
-        c->claim_at = n->now + backup_patience(n, AVOID_INTERVALS);
-    else
-        start_index_job(c, INDEX_CLAIM);
+    if (c->fenced) c->claim_at = n->now + backup_patience(n, AVOID_INTERVALS);
+    start_index_job(c, c->fenced ? INDEX_DISPUTE : INDEX_CLAIM);
 }
 
 static bool is_current(const struct backup_coordinator *c)

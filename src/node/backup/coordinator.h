@@ -37,7 +37,7 @@ struct catalog_view {
     struct archive_floor floor;
 };
 
-enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_APPEND /* and then prune */ };
+enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_DISPUTE, INDEX_APPEND /* and then prune */ };
 
 struct index_job {
     struct io_work work;
@@ -52,6 +52,8 @@ struct index_job {
     struct buf objects;       /* struct data_object; kept after a failure, for another attempt */
     struct buf starts;        /* struct piece, from assign_logs */
     bool begin_full, prune;
+    bool surveys;  /* it also looks for objects that others have added */
+    bool disputed; /* as of the last survey (backup/dispute.h) */
     struct retention retention;
     enum archive_result result, prune_result;
     struct object_error error;
@@ -126,7 +128,8 @@ struct backup_coordinator {
     enum { RECORD_UNCONFIRMED, RECORD_CONFIRMING, RECORD_CURRENT } record;
     bool claimed, fenced;
     uint64_t polled_key, hand_over_at;
-    uint64_t claim_at;
+    uint64_t claim_at, surveyed_at;
+    bool disputed;        /* index.disputed, which the event loop may read while a job runs */
     uint64_t last_number; /* see struct backup_message */
 
     struct round round;
