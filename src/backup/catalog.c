@@ -21,6 +21,9 @@
 #define ATTEMPTS_MAX 32
 /* A load tries this many of the newest checkpoints, and then reads all indexes. */
 #define CHECKPOINTS_TRIED 8
+/* An index or ticket this far beyond the end is ignored. No writer has got there, and continuing
+ * after it could exhaust the numbers. */
+#define JUMP_MAX (INDEX_NUMBER_MAX / 4)
 
 struct catalog {
     struct archive archive;
@@ -122,7 +125,7 @@ static enum archive_result load_indexes(struct catalog *c, struct object_error *
         listed = 0;
         result = archive_list(&c->archive, FOLDER_INDEX, unread + 1, note_first, &listed, error);
         if (result != ARCHIVE_OK) return result;
-        if (listed == 0) break;
+        if (listed == 0 || listed - unread >= JUMP_MAX) break;
     }
     if (s->last_index < c->checkpoint) {
         summary_skip_to(s, c->checkpoint);
@@ -271,16 +274,58 @@ static enum archive_result report_lost(const struct catalog *c, uint64_t number,
     return archive_damaged(error, name, "is missing, damaged or forged");
 }
 
-/* A ticket is the number of the next index, so it proves that the index before it existed. A
- * running cluster may have written both since the load. */
+struct highest {
+    uint64_t below, number;
+};
+
+static bool note_highest(void *ctx, uint64_t number, const struct object_entry *entry)
+{
+    (void)entry;
+    struct highest *h = ctx;
+    if (number < h->below) h->number = number;
+    return number < h->below;
+}
+
+/* Sets *stray to the highest number in the folder if that implies the next index, although it does
+ * not exist. Otherwise sets it to 0. A ticket is the number of the next index, so like an index it
+ * implies all lower numbers. The listing comes first, because a writer may be adding both. */
+static enum archive_result find_stray(const struct catalog *c, const char *folder, uint64_t *stray,
+                                      struct object_error *error)
+{
+    uint64_t next = c->summary.last_index + 1, owner;
+    struct highest h = {next + JUMP_MAX};
+    *stray = 0;
+    enum archive_result result =
+        archive_list(&c->archive, folder, next + 1, note_highest, &h, error);
+    if (result != ARCHIVE_OK || !h.number) return result;
+    result = archive_index_owner(&c->archive, next, &owner, error);
+    if (result == ARCHIVE_OK && !owner) *stray = h.number;
+    return result;
+}
+
 static enum archive_result check_tickets(const struct catalog *c, struct object_error *error)
 {
-    uint64_t next = c->summary.last_index + 1, ticket = 0, owner;
-    enum archive_result result =
-        archive_list(&c->archive, FOLDER_DATA, next + 1, note_first, &ticket, error);
-    if (result != ARCHIVE_OK || !ticket) return result;
-    result = archive_index_owner(&c->archive, next, &owner, error);
-    return result == ARCHIVE_OK && !owner ? report_lost(c, next, error) : result;
+    uint64_t ticket;
+    enum archive_result result = find_stray(c, FOLDER_DATA, &ticket, error);
+    return ticket && result == ARCHIVE_OK ? report_lost(c, c->summary.last_index + 1, error)
+                                          : result;
+}
+
+enum archive_result catalog_check_end(const struct catalog *c, struct object_error *error)
+{
+    static const char *const folders[] = {FOLDER_INDEX, FOLDER_DATA};
+    for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
+        char name[OBJECT_NAME_MAX];
+        uint64_t stray;
+        if (find_stray(c, folders[i], &stray, error) == ARCHIVE_FAILED) return ARCHIVE_FAILED;
+        if (!stray || MUTANT(backup_overlooks_stray)) continue;
+        archive_name(c->archive.cluster, folders[i], stray, name);
+        return archive_error(error, ARCHIVE_FENCED,
+                             "backup object %s%s has a higher number than the newest index, so the "
+                             "backup continues after it; check who else writes to the target",
+                             name, strcmp(folders[i], FOLDER_DATA) ? "" : "-*");
+    }
+    return ARCHIVE_OK;
 }
 
 enum archive_result catalog_check_newest(const struct catalog *c, struct object_error *error)
@@ -446,13 +491,26 @@ enum archive_result catalog_claim(struct catalog *c, uint64_t owner, int64_t now
     return result == ARCHIVE_OK ? write_checkpoint(c, error) : result;
 }
 
+/* Continues the numbers after a stray ticket, as a load does after a stray index. If there is a new
+ * checkpoint, the next index may only have been pruned. */
+static enum archive_result pass_stray_tickets(struct catalog *c, struct object_error *error)
+{
+    uint64_t ticket;
+    bool same = false;
+    if (find_stray(c, FOLDER_DATA, &ticket, error) == ARCHIVE_FAILED) return ARCHIVE_FAILED;
+    enum archive_result result = ticket ? compare_checkpoint(c, &same, error) : ARCHIVE_OK;
+    if (result == ARCHIVE_OK && same) summary_skip_to(&c->summary, ticket - 1);
+    return result;
+}
+
 enum archive_result catalog_succeed(struct catalog *c, uint64_t owner, int64_t now_ms,
                                     struct object_error *error)
 {
     ASSERT(owner != 0);
     struct index x = {.owner = owner, .now_ms = now_ms};
     c->owner = c->summary.owner;
-    enum archive_result result = append_index(c, &x, WRITER_SUCCESSOR, error);
+    enum archive_result result = pass_stray_tickets(c, error);
+    if (result == ARCHIVE_OK) result = append_index(c, &x, WRITER_SUCCESSOR, error);
     c->owner = owner;
     return result == ARCHIVE_OK ? write_checkpoint(c, error) : result;
 }

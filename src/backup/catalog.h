@@ -110,6 +110,11 @@ struct catalog_span catalog_span_at(const struct catalog *c, uint16_t slot);
  * any other result describes the sign. Makes at most two requests. */
 enum archive_result catalog_check_newest(const struct catalog *c, struct object_error *error);
 
+/* Returns ARCHIVE_FENCED if an index or a data object has a number beyond the end of the archive,
+ * which catalog_check_newest would take for such a sign. A new load and catalog_succeed move the
+ * end past that object. */
+enum archive_result catalog_check_end(const struct catalog *c, struct object_error *error);
+
 /* ---- appending ---- */
 
 /* Makes the caller the coordinator, so that the appends of earlier ones return ARCHIVE_FENCED.

@@ -509,6 +509,21 @@ TEST(a_stray_index_with_a_huge_number_does_not_make_readers_count_up_to_it)
     fixture_deinit(&f);
 }
 
+TEST(stray_objects_with_the_highest_numbers_are_ignored)
+{
+    struct fixture f;
+    char name[OBJECT_NAME_MAX];
+    fixture_init(&f, 1, false);
+    make_history(&f, 1);
+    index_name(&f, INDEX_NUMBER_MAX - 1, name);
+    put(&f, name, BYTES("stray"));
+    data_object_name(f.archive.cluster, &(struct data_object){INDEX_NUMBER_MAX - 1}, name);
+    put(&f, name, BYTES("stray"));
+    EXPECT_OK(&f, check_newest(&f, &f.archive));
+    EXPECT_OK(&f, catalog_check_end(f.catalog, &f.error));
+    fixture_deinit(&f);
+}
+
 /* ---- signatures ---- */
 
 /* Restores with a catalog that is loaded through `a`. */

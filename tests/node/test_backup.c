@@ -1050,6 +1050,41 @@ TEST(an_index_that_was_replaced_by_a_valid_one_is_reported)
     stop(&t);
 }
 
+static enum archive_result check_newest(struct fixture *t)
+{
+    struct catalog *catalog = load(t);
+    enum archive_result result = catalog_check_newest(catalog, &(struct object_error){0});
+    catalog_free(catalog);
+    return result;
+}
+
+TEST(a_stray_object_with_a_high_number_is_reported_and_stops_casting_doubt_on_restores)
+{
+    static const char *const strays[] = {"index/0000000100000000", "checkpoint/0000000100000000",
+                                         "data/0000000100000000-0000000000000001"};
+    for (size_t i = 0; i < sizeof strays / sizeof *strays; i++) {
+        struct fixture t;
+        char name[OBJECT_NAME_MAX];
+        start(&t, 1, 1, 1);
+        write_keys(&t, 5);
+        snprintf(name, sizeof name, "%016llx/%s", (unsigned long long)status(&t)->cluster,
+                 strays[i]);
+        assert_int_equal(
+            object_store_put(t.reader, name, BYTES("stray"), &(struct object_error){0}),
+            OBJECT_DONE);
+        assert_int_equal(check_newest(&t), ARCHIVE_DAMAGED);
+        AWAIT(&t, status(&t)->state == BACKUP_FAILING);
+        write_keys(&t, 5);
+        AWAIT(&t, status(&t)->state == BACKUP_RUNNING && status(&t)->point_ms > t.moment[1].ms);
+        assert_int_equal(check_newest(&t), ARCHIVE_OK);
+        cluster_run(&t.c, 20000);
+        assert_true(status(&t)->state == BACKUP_RUNNING && status(&t)->damages <= 1);
+        assert_int_equal(check_newest(&t), ARCHIVE_OK);
+        expect_moments(&t, 0);
+        stop(&t);
+    }
+}
+
 TEST(repeated_repairs_back_off_also_across_a_restart)
 {
     struct fixture t;

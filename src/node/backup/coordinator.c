@@ -325,7 +325,7 @@ static enum archive_result survey(struct index_job *j)
     enum archive_result result = dispute_check(&j->archive, &j->error);
     if (result == ARCHIVE_FAILED) return result;
     j->disputed = result == ARCHIVE_REFUSED;
-    return ARCHIVE_OK;
+    return catalog_check_end(j->catalog, &j->error);
 }
 
 static enum archive_result run_task(struct index_job *j)
