@@ -1,12 +1,12 @@
-/* A record is the object clock/END, where END is clock_shift_end_ms. It has wall_ms:8, commit_ms:8
- * and trusted_ms:8. A damaged record covers all times up to END. */
+/* A record is the object clock/END, where END is clock_shift_end_ms. Its envelope (index.h) has
+ * wall_ms:8, commit_ms:8 and trusted_ms:8. A record that is damaged or not authentic covers all
+ * times up to END, and overrides no other. */
 #include "backup/clock_shift.h"
 
 #include "backup/index.h"
 #include "base/mutant.h"
 
 #define FOLDER_CLOCK      "clock"
-#define RECORD_BYTES      24
 #define PRUNE_RECORDS_MAX 256 /* per call */
 
 int64_t clock_shift_point_ms(const struct clock_shift *s, int64_t ms)
@@ -43,27 +43,40 @@ enum archive_result clock_shift_record(const struct catalog *c, struct clock_shi
     struct buf record = {0};
     if (MUTANT(clock_shift_not_recorded)) return ARCHIVE_OK;
     if (find_trusted(c, &shift, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+    uint64_t end_ms = (uint64_t)clock_shift_end_ms(&shift);
+    envelope_begin(&record, FOLDER_CLOCK, a->cluster, end_ms);
     buf_u64(&record, (uint64_t)shift.wall_ms);
     buf_u64(&record, (uint64_t)shift.commit_ms);
     buf_u64(&record, (uint64_t)shift.trusted_ms);
-    archive_name(a->cluster, FOLDER_CLOCK, (uint64_t)clock_shift_end_ms(&shift), name);
-    /* An existing record of the same period began earlier, so it covers more. */
-    enum object_status put = object_store_put_if_absent(a->store, name, buf_bytes(&record), error);
+    envelope_end(&record);
+    struct signature signature = {catalog_status(c).signed_since, a->signing_key};
+    enum archive_result result =
+        signature.since && signature.key ? envelope_sign(a, signature, &record, error) : ARCHIVE_OK;
+    archive_name(a->cluster, FOLDER_CLOCK, end_ms, name);
+    if (result == ARCHIVE_OK) {
+        /* An existing record of the same period began earlier, so it covers more. */
+        enum object_status put =
+            object_store_put_if_absent(a->store, name, buf_bytes(&record), error);
+        if (put != OBJECT_DONE && put != OBJECT_EXISTS) result = ARCHIVE_FAILED;
+    }
     buf_deinit(&record);
-    return put == OBJECT_DONE || put == OBJECT_EXISTS ? ARCHIVE_OK : ARCHIVE_FAILED;
+    return result;
 }
 
 static enum archive_result read_record(const struct archive *a, uint64_t end_ms,
                                        struct clock_shift *s, struct object_error *error)
 {
-    char name[OBJECT_NAME_MAX];
     struct buf raw = {0};
-    archive_name(a->cluster, FOLDER_CLOCK, end_ms, name);
-    enum archive_result result = archive_get(a, name, RECORD_BYTES, &raw, error);
-    struct reader r = reader_of(buf_bytes(&raw));
+    struct reader r = reader_of(BYTES(""));
+    struct signature signature;
+    enum archive_result result =
+        envelope_read(a, FOLDER_CLOCK, end_ms, &raw, &r, &signature, error);
     uint64_t wall_ms = reader_u64(&r), commit_ms = reader_u64(&r), trusted_ms = reader_u64(&r);
-    bool valid = result == ARCHIVE_OK && !r.bad && trusted_ms <= wall_ms && wall_ms < commit_ms &&
-                 commit_ms < end_ms && 2 * commit_ms - wall_ms == end_ms;
+    /* A checkpoint has the same letter in its envelope, but is longer. */
+    bool valid = result == ARCHIVE_OK && !r.bad && !reader_remaining(&r) && trusted_ms <= wall_ms &&
+                 wall_ms < commit_ms && commit_ms < end_ms && 2 * commit_ms - wall_ms == end_ms &&
+                 envelope_check_trust(a, FOLDER_CLOCK, signature, false, (int64_t)commit_ms,
+                                      error) == ARCHIVE_OK;
     *s = valid ? (struct clock_shift){(int64_t)wall_ms, (int64_t)commit_ms, (int64_t)trusted_ms}
                : (struct clock_shift){0};
     buf_deinit(&raw);

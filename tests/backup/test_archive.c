@@ -1,6 +1,8 @@
 /* Data objects, the catalog, pruning and verification. */
 #include "archive_fixture.h"
 
+#include "backup/clock_shift.h"
+
 #include <pthread.h>
 
 static struct buf get(struct fixture *f, const char *name)
@@ -544,6 +546,24 @@ static void put_unsigned(struct fixture *f, struct index *x)
     index_name(f, x->number, name);
     put(f, name, buf_bytes(&raw));
     buf_deinit(&raw);
+}
+
+TEST(a_forged_record_of_a_wrong_clock_neither_overrides_a_signed_one_nor_suggests_a_time)
+{
+    struct fixture f;
+    struct clock_shift found, real = {100000, 900000}, forged = {200000, 220000};
+    fixture_init(&f, 1, true);
+    make_history(&f, 1);
+    EXPECT_OK(&f, clock_shift_record(f.catalog, real, &f.error));
+    struct catalog *keyless = load(&f, &(struct archive){f.archive.store, f.archive.cluster});
+    EXPECT_OK(&f, clock_shift_record(keyless, forged, &f.error));
+    EXPECT_RESULT(&f, clock_shift_find(keyless, 500000, 2000000, &found, &f.error), ARCHIVE_END);
+    for (int64_t ms = 210000; ms < 600000; ms += 290000) {
+        EXPECT_OK(&f, clock_shift_find(f.catalog, ms, 2000000, &found, &f.error));
+        assert_int_equal(found.commit_ms, real.commit_ms);
+    }
+    catalog_free(keyless);
+    fixture_deinit(&f);
 }
 
 TEST(any_change_to_a_signed_index_or_checkpoint_is_noticed_despite_a_correct_checksum)
