@@ -651,14 +651,22 @@ TEST(no_client_command_expires_a_restore_point_within_the_default_retention)
     stop(&t);
 }
 
+/* Starts three nodes. The last has the given retention, in `options`, and the others 1 s. */
+static void boot_with_odd_retention(struct fixture *t, uint32_t replicas, struct buf *options,
+                                    const char *seconds)
+{
+    prepare(t, 3, 1, replicas);
+    *options = buf_copy(buf_bytes(&t->settings));
+    give_option(t, 0, 1, &t->settings, "backup-retention-seconds", "1");
+    give_option(t, 2, 2, options, "backup-retention-seconds", seconds);
+    boot(t);
+}
+
 TEST(the_longest_retention_of_any_node_counts_even_while_that_node_is_down)
 {
     struct fixture t;
-    prepare(&t, 3, 1, 3);
-    struct buf longer = buf_copy(buf_bytes(&t.settings));
-    give_option(&t, 0, 1, &t.settings, "backup-retention-seconds", "1");
-    give_option(&t, 2, 2, &longer, "backup-retention-seconds", "1000");
-    boot(&t);
+    struct buf longer;
+    boot_with_odd_retention(&t, 3, &longer, "1000");
     AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
     write_keys(&t, 5);
     command(&t, "CONFIG SET backup-retention-seconds 1");
@@ -681,11 +689,8 @@ TEST(the_longest_retention_of_any_node_counts_even_while_that_node_is_down)
 TEST(the_retention_of_a_removed_node_counts_until_another_node_starts)
 {
     struct fixture t;
-    prepare(&t, 3, 1, 1);
-    struct buf all = buf_copy(buf_bytes(&t.settings));
-    give_option(&t, 0, 1, &t.settings, "backup-retention-seconds", "1");
-    give_option(&t, 2, 2, &all, "backup-retention-seconds", "0");
-    boot(&t);
+    struct buf all;
+    boot_with_odd_retention(&t, 1, &all, "0");
     AWAIT(&t, retention_of(node_of(&t)).duration_ms == 0);
     cluster_run(&t.c, 3000); /* until each node has checked the records once */
     command(&t, "SYNOD SET moves-max 4");
