@@ -3,7 +3,7 @@
  * in JSON and as a reply in RESP. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/frontend/console.h"
+#include "node/features/console/console.h"
 #include "redis/protocol/reply_parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,15 +1,15 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
-#include "node/backup/backup.h"
+#include "node/features/backup/backup.h"
 #include "node/frontend/client_bus.h"
-#include "node/frontend/encryption_status.h"
-#include "node/frontend/sentinel.h"
+#include "node/frontend/report/encryption_status.h"
+#include "node/features/sentinel/sentinel.h"
 #include "node/loop.h"
-#include "node/groups/data_limit.h"
-#include "node/replica/evict.h"
+#include "node/features/eviction/data_limit.h"
+#include "node/features/eviction/evict.h"
 #include "node/groups/recount.h"
 #include "base/mem.h"
-#include "node/feeds/feeds.h"
+#include "node/features/feeds/feeds.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)

@@ -1,10 +1,10 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
-#include "node/backup/backup.h"
+#include "node/features/backup/backup.h"
 #include "node/core/event_log.h"
-#include "node/groups/data_limit.h"
-#include "node/replica/evict.h"
+#include "node/features/eviction/data_limit.h"
+#include "node/features/eviction/evict.h"
 #include "node/groups/recount.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
@@ -14,7 +14,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "ring/slot.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 #include <stdarg.h>
 #include <stdio.h>

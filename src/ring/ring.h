@@ -138,8 +138,8 @@ struct ring_sentinel {
 #define RING_CUSTODY_WRITERS         8
 #define RING_CUSTODY_KEYS            16
 
-/* The cluster's own record of its backup archive (node/backup/custody.c). All members have 64 bits,
- * so memcmp can compare two records. Unused elements are 0, and times are Unix ms. */
+/* The cluster's own record of its backup archive (node/features/backup/custody.c). All members have
+ * 64 bits, so memcmp can compare two records. Unused elements are 0, and times are Unix ms. */
 struct ring_custody {
     uint64_t revision; /* the number of changes */
     /* The coordinators that this cluster has started, newest first. */

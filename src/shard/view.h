@@ -210,7 +210,8 @@ struct view_objids {
     uint64_t run_id_start;
 };
 
-/* The state of data limits and eviction (node/groups/data_limit.h). Zero after view_begin. */
+/* The state of data limits and eviction (node/features/eviction/data_limit.h). Zero after
+ * view_begin. */
 struct view_eviction {
     uint64_t full_dbs; /* The bit set of the databases that accept no more data. */
     uint64_t lfu_dbs;  /* The bit set of the databases with an LFU policy. */

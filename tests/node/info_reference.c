@@ -2,12 +2,13 @@
  * tools/reference writes and checks those pages with this program.
  *
  * Usage: info_reference info|metrics */
-#include "node/frontend/info_fields.h"
+#include "node/frontend/report/info_fields.h"
 
 #include <stdio.h>
 
 #define GENERATED                                                                                  \
-    "This page is generated from `src/node/frontend/info_fields.c` by `tools/reference`. Do not "  \
+    "This page is generated from `src/node/frontend/report/info_fields.c` by `tools/reference`. "  \
+    "Do not "                                                                                      \
     "edit it\nby hand.\n\n"
 
 static const char info_intro[] =

@@ -1,7 +1,7 @@
 /* Implements internal_requests.h. */
 #include "internal_requests.h"
 #include "node/cluster/cluster.h"
-#include "node/jobs/internal.h"
+#include "node/features/jobs/internal.h"
 #include "node/frontend/frontend.h"
 
 void internal_send(struct node *n, const char *name, const struct cmd_args *a,

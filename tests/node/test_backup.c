@@ -11,7 +11,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "crypto/keyring.h"
-#include "node/backup/coordinator.h"
+#include "node/features/backup/coordinator.h"
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
 #include "ring/parameters.h"

@@ -2,7 +2,7 @@
 #include "test.h"
 
 #include "base/hash.h"
-#include "node/frontend/console.h"
+#include "node/features/console/console.h"
 
 static void expect_like_jansson(struct bytes s)
 {

@@ -2,7 +2,7 @@
 #include "test.h"
 
 #include "base/mem.h"
-#include "node/frontend/console.h"
+#include "node/features/console/console.h"
 
 /* The sessions need only a clock and a user. */
 static struct node *node_with_user(void)

@@ -1,5 +1,5 @@
-/* Live bytes, maxmemory and eviction (node/groups/data_limit.h, evict.h and recount.h), in
- * simulated clusters. */
+/* Live bytes, maxmemory and eviction (node/features/eviction/data_limit.h, evict.h and recount.h),
+ * in simulated clusters. */
 #include "cluster.h"
 
 #include "node/groups/groups.h"

@@ -1,7 +1,7 @@
 /* The writing side of change feeds (docs/internals/feeds.md). All times are simulated. With GROUPS
  * groups, the keys {a} and {b} are in different groups. */
 #include "cluster.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 #include "redis/protocol/reply_parse.h"
 
 #define OK     "+OK\r\n"

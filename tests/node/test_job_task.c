@@ -8,7 +8,7 @@
 #include "base/prng.h"
 #include "job/fork_server.h"
 #include "job/task_value.h"
-#include "node/jobs/task.h"
+#include "node/features/jobs/task.h"
 #include "redis/internal/db_snapshot.h"
 
 #include <sys/mount.h>

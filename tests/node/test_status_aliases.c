@@ -1,5 +1,5 @@
 /* The deprecated names in the JSON of SYNOD STATUS. */
-#include "node/frontend/status_aliases.h"
+#include "node/frontend/report/status_aliases.h"
 #include "test.h"
 
 /* Parses JSON that is written with single quotes. */

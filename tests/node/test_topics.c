@@ -1,6 +1,6 @@
 /* The search for the subscriptions that a message matches. */
 #include "test.h"
-#include "node/frontend/pubsub_bus.h"
+#include "node/frontend/pubsub/pubsub_bus.h"
 
 static void note_topic(void *ctx, struct topic *t)
 {

@@ -237,7 +237,7 @@ def check_documented(page, values, optional):
         expect(results or name in optional, f"{page} lists {name}, but the node does not report it")
         expect(not alias or values.get(alias) == values.get(name), f"{alias} differs from {name}", values)
         undocumented -= results | {alias}
-    expect(not undocumented, "add these to src/node/frontend/info_fields.c and run tools/reference:", undocumented)
+    expect(not undocumented, "add these to src/node/frontend/report/info_fields.c and run tools/reference:", undocumented)
 
 
 @scenario(backends=("epoll",))

@@ -4,7 +4,7 @@
  * are current; those of other nodes come from their last reports. Fields are always present unless
  * marked optional. Readers must ignore unknown fields. Numbers are integers, and sizes are in
  * bytes. Renamed fields also appear under their deprecated names, which
- * node/frontend/status_aliases.c lists.
+ * node/frontend/report/status_aliases.c lists.
  *
  * "cluster": an object
  *   id             16 hex digits, generated at bootstrap

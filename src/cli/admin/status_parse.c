@@ -2,7 +2,7 @@
 #include "cli/admin/status_parse.h"
 
 #include "base/mem.h"
-#include "node/frontend/status_aliases.h"
+#include "node/frontend/report/status_aliases.h"
 
 #include <jansson.h>
 #include <stdio.h>

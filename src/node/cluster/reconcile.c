@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "paxos/msg.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 #include <stdio.h>
 

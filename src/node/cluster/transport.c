@@ -4,7 +4,7 @@
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
-#include "node/groups/data_limit.h"
+#include "node/features/eviction/data_limit.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

@@ -388,7 +388,7 @@ struct transaction *transaction_new(struct node *n, struct request *r);
 /* Starts an attempt that has been admitted: plans its keys and requests their locks. */
 void transaction_begin(struct transaction *t);
 /* Returns false if a new request must wait for eviction before it takes locks or joins a batch
- * (groups/data_limit.h). It waits for at most half of its time. */
+ * (features/eviction/data_limit.h). It waits for at most half of its time. */
 bool transaction_has_room(struct transaction *t);
 /* Frees the transaction if it has ended and no request to a group is still in flight. */
 void transaction_free_if_over(struct transaction *t);

@@ -95,14 +95,14 @@ struct node {
     struct lease_table leases;
     struct transport_state transport;
     struct cluster_state cluster;
-    struct backup *backup; /* NULL if the cluster makes no backups (node/backup) */
+    struct backup *backup; /* NULL if the cluster makes no backups (node/features/backup) */
 
     /* The fields below hold the state of client connections and of commands, transactions and jobs
      * in progress. */
     struct router_state router;
     struct coordinator_state coordinator;
-    struct jobs
-        *jobs; /* jobs that this node owns, and job commands in progress (jobs/internal.h) */
+    struct jobs *jobs;   /* jobs that this node owns, and job commands in progress
+                            (features/jobs/internal.h) */
     struct tasks *tasks; /* task attempts of jobs on this node (task.c) */
     struct clients_state clients;
     struct access access;

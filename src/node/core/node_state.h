@@ -132,7 +132,7 @@ struct memory_budget { /* memory use, and offloaded work that waits for memory (
 };
 
 /* Invalidation messages for Redis client-side caching (CLIENT TRACKING). replica/key_watchers.c
- * collects the written keys, and frontend/pubsub_bus.c sends them. */
+ * collects the written keys, and frontend/pubsub/pubsub_bus.c sends them. */
 struct cache_invalidation {
     bool enabled; /* some node has a tracking client */
     /* The keys written on this node in this event loop iteration, which clients must drop from
@@ -249,7 +249,7 @@ struct command_stats {            /* since startup or CONFIG RESETSTAT (command_
 };
 
 /* Estimate, from a sample, of how many keys of one database have a TTL
- * (frontend/expiry_stats.c). */
+ * (frontend/report/expiry_stats.c). */
 struct expiry_stats {
     double share, ttl_ms;           /* fraction of keys with a TTL, and their mean TTL */
     double keys, expiring, ttl_sum; /* sums over the groups' replies in the current round */

@@ -17,8 +17,8 @@
 
 #include "node/coordinator/coordinator.h"
 #include "node/cluster/cluster.h"
-#include "node/frontend/pubsub_bus.h"
-#include "node/jobs/jobs.h"
+#include "node/frontend/pubsub/pubsub_bus.h"
+#include "node/features/jobs/jobs.h"
 
 /* The result of fetching the script code or decoding the RESTORE payload that a command needs. */
 enum resolve_result {
@@ -233,7 +233,7 @@ void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
 /* Returns the resident memory of the process in bytes, or 0 if it is unknown. */
 uint64_t info_memory_bytes(struct node *n);
 
-/* ---- job_command.c ---- */
+/* ---- features/jobs/command.c ---- */
 /* For clients whose JOB command waits for a map-reduce job to end: periodically polls group 0,
  * which stores the state of all jobs. */
 void job_commands_tick(struct node *n);

@@ -1,7 +1,7 @@
 /* The HTTP port: the web console (console.h), the health checks and /metrics. /metrics requires a
  * user that may run INFO. Each connection serves one request. This subset of HTTP needs no library,
  * and running it over io.h gives it the node's TLS. */
-#include "node/frontend/console.h"
+#include "node/features/console/console.h"
 #include "base/mem.h"
 #include "console/assets.h"
 #include "node/cluster/stop_check.h"

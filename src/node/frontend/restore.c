@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/frontend/frontend.h"
-#include "node/jobs/task.h"
+#include "node/features/jobs/task.h"
 #include "rdb/read.h"
 #include "redis/types/dump.h"
 

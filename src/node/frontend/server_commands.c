@@ -1,9 +1,9 @@
 /* Connection and server commands that a node handles itself. Each handler is registered under the
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
-#include "node/backup/backup.h"
+#include "node/features/backup/backup.h"
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
-#include "node/frontend/sentinel.h"
+#include "node/features/sentinel/sentinel.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/command.h"

@@ -13,7 +13,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)

@@ -6,7 +6,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/internal/staged_copy.h"
 #include "shard/key_layout.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 #define STEP_NS 500000u /* of estimated work: about 100 keys */
 /* added per command; the cost of expiring a key that is alone in its slot */

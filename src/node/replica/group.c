@@ -6,7 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 #include <errno.h>
 #include <stdio.h>

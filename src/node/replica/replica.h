@@ -37,7 +37,7 @@ struct replica_hooks {
      * snapshot, and for the backup. */
     uint64_t (*log_needed)(const struct group *g);
     waits_wake *wake; /* a key that a blocked client waits for was written */
-    /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub_bus.h) */
+    /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub/pubsub_bus.h) */
     int64_t (*publish)(struct node *n, struct bytes messages, struct bytes stamps,
                        struct message_receipt *receipt);
     bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);

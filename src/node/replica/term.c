@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/access_table.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 /* Discards the changes that this leader planned to propose. */
 static void drop_pending_changes(struct group *g)

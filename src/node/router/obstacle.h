@@ -6,9 +6,9 @@
 
 #include "node/core/memory_budget.h"
 #include "node/core/time_slice.h"
-#include "node/groups/data_limit.h"
+#include "node/features/eviction/data_limit.h"
 #include "node/replica/replica.h"
-#include "node/replica/feed_outbox.h"
+#include "node/features/feeds/feed_outbox.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
  * checked. */

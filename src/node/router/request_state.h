@@ -46,7 +46,7 @@ struct request_callback {
 };
 
 /* The module that executes the request instead of the router: a transaction
- * (coordinator/txn_coordinator.c) or a dump (frontend/sync.c). */
+ * (coordinator/txn_coordinator.c) or a dump (features/export/sync.c). */
 struct request_owner {
     /* The router fires this timer to wake the owner when the client's earlier commands may have
      * finished, or the client has disconnected. NULL if the request has no owner. */

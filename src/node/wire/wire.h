@@ -41,17 +41,19 @@ enum wire_type {
     WIRE_SNAP_BEGIN,   /* from a group's leader: a snapshot for the receiver's replica follows */
     WIRE_SNAP_CHUNK,
     WIRE_SNAP_ACK, /* the receiver's progress in a snapshot transfer */
-    WIRE_JOB,      /* a job_msg (node/jobs/jobs.h) */
+    WIRE_JOB,      /* a job_msg (node/features/jobs/jobs.h) */
     WIRE_CHUNK,    /* part of a large frame: position and bytes (node/wire/chunking.h) */
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
-    WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
-    WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
-    WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 4 */
-    WIRE_USAGE,    /* live bytes and used keys (groups/data_limit.c); since cluster version 4 */
-    WIRE_PROBE,    /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
-    WIRE_SEED,     /* reply to PROBE */
+    WIRE_PUBSUB, /* subscriptions and messages (frontend/pubsub/pubsub_bus.c); since cluster version
+                    1 */
+    WIRE_LOAD,   /* the sender's load and data size (ring/layout.h); since cluster version 3 */
+    WIRE_CLIENTS, /* about client connections (frontend/client_bus.c); since cluster version 4 */
+    WIRE_USAGE,  /* live bytes and used keys (features/eviction/data_limit.c); since cluster version
+                    4 */
+    WIRE_PROBE,  /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
+    WIRE_SEED,   /* reply to PROBE */
     WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c); since cluster version 5 */
-    WIRE_BACKUP, /* a message of node/backup/message.h; since cluster version 5 */
+    WIRE_BACKUP, /* a message of node/features/backup/message.h; since cluster version 5 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

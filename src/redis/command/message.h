@@ -15,9 +15,9 @@
 enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
 
 /* The kind of a pseudo-message that is not delivered to subscribers. It records for client-side
- * caching (node/frontend/tracking.c) that a script read the key in its `channel` field. No more are
- * added once the command's messages reach MESSAGE_READS_BYTES_MAX bytes. One with a payload
- * records that this limit was reached. */
+ * caching (node/frontend/pubsub/tracking.c) that a script read the key in its `channel` field. No
+ * more are added once the command's messages reach MESSAGE_READS_BYTES_MAX bytes. One with a
+ * payload records that this limit was reached. */
 #define MESSAGE_KEY_READ        TOPIC_KINDS
 #define MESSAGE_READS_BYTES_MAX (1u << 20)
 /* Limits the bytes of pub/sub messages that one command or transaction publishes. */

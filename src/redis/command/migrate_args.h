@@ -1,5 +1,5 @@
 /* The arguments of MIGRATE. The command table needs them to find the keys, and the client's node to
- * run the command (node/frontend/migrate.c). */
+ * run the command (node/features/export/migrate.c). */
 #ifndef SYNOD_REDIS_COMMAND_MIGRATE_ARGS_H
 #define SYNOD_REDIS_COMMAND_MIGRATE_ARGS_H
 

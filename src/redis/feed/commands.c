@@ -1,5 +1,5 @@
 /* FEED LIST, and the internal commands that create and drop feeds and scan their initial data.
- * node/feeds/driver.c sends most of them. Each may be repeated. Numbers are decimal.
+ * node/features/feeds/driver.c sends most of them. Each may be repeated. Numbers are decimal.
  *
  *   SYNOD FEED-CREATE name MATCH ...    group 0; replies with the feed's id unless it is active
  *   SYNOD FEED-DROP name                group 0; replies with the feed's id unless it is gone

@@ -1,7 +1,7 @@
 #include "sim/workloads/backup.h"
 
 #include "crypto/master_keys.h"
-#include "node/backup/internal.h"
+#include "node/features/backup/internal.h"
 #include "node/core/core.h"
 #include "node/core/setting_table.h"
 #include "redis/encoding/object.h"

@@ -1,0 +1,533 @@
+#include "node/features/feeds/feed_outbox.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/replica/replica.h"
+#include "redis/internal/participant.h"
+#include "shard/effects.h"
+
+#include <stdlib.h>
+
+/* An event counts at least this much against the backlog, which thus bounds the index too. */
+#define ITEM_BYTES_MIN 128
+/* Writers wait beyond this backlog, or a quarter of the limit if that is less. */
+#define DELAY_BYTES (4u << 20)
+/* A relay that has delivered nothing for this long no longer delays writers. */
+#define STALL_NS          (2000 * MS)
+#define LOAD_RETRY_NS     (1000 * MS)
+#define SCRATCH_BYTES_MAX (1u << 20)
+/* On a full disk, a node's outboxes may grow by this part of a WAL segment. The disk then still has
+ * most of its margin (wal_set_reserve), which deletes need in order to free space. */
+#define FULL_DISK_SEGMENT_DIVISOR 8
+
+/* ---- queues ---- */
+
+static struct feed_queue *queue_of(struct feed_outbox *o, uint64_t id)
+{
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->id == id) return q;
+    return NULL;
+}
+
+static bool is_recording(const struct feed_queue *q)
+{
+    return q->feed && q->feed->state != FEED_DROPPING && !q->overflowed;
+}
+
+/* Returns true if the disk is full, and the node's outboxes have since grown by more than
+ * 1 / `divisor` of their allowance. */
+static bool exceeds_full_disk_allowance(const struct node *n, uint64_t divisor)
+{
+    const struct list *all = &n->replicas.feeds.outboxes;
+    uint64_t bytes = 0;
+    if (!n->wal_status.full || MUTANT(feed_fills_full_disk)) return false;
+    for (const struct list *i = all->next; i != all; i = i->next)
+        bytes += LIST_OF(i, struct feed_outbox, link)->full_disk_bytes;
+    return bytes > n->config.wal_segment_bytes / FULL_DISK_SEGMENT_DIVISOR / divisor;
+}
+
+static bool is_behind(const struct feed_queue *q)
+{
+    return is_recording(q) &&
+           (q->bytes >= DELAY_BYTES || q->bytes >= q->feed->backlog_bytes_max / 4 ||
+            (q->bytes && exceeds_full_disk_allowance(q->outbox->node, 4)));
+}
+
+/* Returns true if the next change would end the feed. */
+static bool is_full(const struct feed_queue *q)
+{
+    return is_recording(q) && (q->bytes > q->feed->backlog_bytes_max ||
+                               exceeds_full_disk_allowance(q->outbox->node, 1));
+}
+
+static struct feed_item item_of(const struct feed_event_key *k, struct bytes value)
+{
+    struct feed_event e;
+    bool valid = feed_event_decode(value, &e);
+    ASSERT(valid);
+    uint32_t bytes = value.size > ITEM_BYTES_MIN ? (uint32_t)value.size : ITEM_BYTES_MIN;
+    return (struct feed_item){k->position.entry, e.time_ms, k->position.index, bytes,
+                              k->slot,           e.kind};
+}
+
+static void queue_push(struct feed_queue *q, const struct feed_item *item)
+{
+    if (!feed_queue_count(q)) q->progress_at = q->outbox->node->now;
+    buf_append(&q->items, item, sizeof *item);
+    q->bytes += item->bytes;
+    q->credit_bytes -= item->bytes;
+    q->partial += item->kind == FEED_EVENT_PARTIAL;
+    q->overflowed |= item->kind == FEED_EVENT_OVERFLOW;
+}
+
+/* Writers may replace half of what the relay removes. They thus continue while a large backlog
+ * shrinks. */
+void feed_queue_pop(struct feed_queue *q, size_t count)
+{
+    uint64_t before = q->bytes;
+    for (size_t i = 0; i < count; i++) {
+        q->bytes -= feed_queue_at(q, i)->bytes;
+        q->partial -= feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL;
+    }
+    uint64_t *grown = &q->outbox->full_disk_bytes;
+    *grown -= before - q->bytes < *grown ? before - q->bytes : *grown;
+    bool stalled = q->outbox->node->now >= q->progress_at + STALL_NS;
+    if (q->credit_bytes > 0 || stalled || !is_behind(q)) q->credit_bytes = 0;
+    q->credit_bytes += (int64_t)(before - q->bytes) / 2;
+    size_t at = (q->head + count) * sizeof(struct feed_item);
+    buf_drop_consumed(&q->items, &at);
+    q->head = at / sizeof(struct feed_item);
+    q->progress_at = q->outbox->node->now;
+    group_signal(q->outbox->group, WAIT_APPLY);
+}
+
+/* Gives each feed of the catalog a queue. A batch may still be in flight for a freed queue. */
+static void assign_queues(struct feed_outbox *o)
+{
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if ((q->feed = feed_catalog_find(&o->catalog, q->id))) continue;
+        buf_deinit(&q->items);
+        *q = (struct feed_queue){
+            .outbox = o, .relay.sending = q->relay.sending, .relay.read = q->relay.read};
+    }
+    for (const struct feed *f = o->catalog.feed; f < o->catalog.feed + o->catalog.count; f++) {
+        if (queue_of(o, f->id)) continue;
+        struct feed_queue *q = queue_of(o, 0);
+        q->feed = f;
+        q->id = f->id;
+    }
+}
+
+/* Returns true while the group may have outbox rows of a feed that is being dropped. */
+static bool has_dropped(const struct feed_outbox *o)
+{
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->feed && q->feed->state == FEED_DROPPING && (o->load || feed_queue_count(q)))
+            return true;
+    return false;
+}
+
+void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v)
+{
+    v->feed.may_refuse = true;
+    v->feed.deletes_dropped = cmd->kind == CMD_IS_FEED_CATALOG && has_dropped(g->leadership.feeds);
+    v->feed.may_wipe =
+        g->node->wal_status.full && !g->leadership.feeds->load && !MUTANT(feed_flush_needs_space);
+    v->feed.used_dbs = 0;
+    bool needs_dbs = cmd->kind == CMD_IS_FEED_SCAN || cmd->fanout == CMD_FANOUT_OK;
+    for (uint8_t db = 0; needs_dbs && db < KEYS_DATABASES; db++) {
+        struct key_counts_db counted = key_counts_get(&g->shard->key_counts, db);
+        if (counted.keys + counted.pending > 0) v->feed.used_dbs |= 1ull << db;
+    }
+}
+
+bool feed_outbox_delays_changes(struct group *g)
+{
+    const struct feed_outbox *o = g->leadership.feeds;
+    for (int i = 0; o && i < FEEDS_MAX; i++) {
+        const struct feed_queue *q = &o->queue[i];
+        if (!is_behind(q) || (q->credit_bytes > 0 && q->bytes < q->feed->backlog_bytes_max / 2))
+            continue;
+        if (!group_due(g, q->progress_at + STALL_NS)) return true;
+    }
+    return false;
+}
+
+/* Any number of writes may have been admitted before the first of them records its events. They
+ * hold locks, so they wait again only if they would otherwise end a feed. */
+static bool delays_admitted(struct group *g)
+{
+    const struct feed_outbox *o = g->leadership.feeds;
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->bytes && is_full(q) && !group_due(g, q->progress_at + STALL_NS))
+            return !MUTANT(feed_commit_never_waits);
+    return false;
+}
+
+/* The scan of the initial data can wait for as long as necessary. */
+bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks)
+{
+    const struct feed_outbox *o = g->leadership.feeds;
+    if (cmd->kind == CMD_IS_FEED_SCAN) {
+        for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+            if (is_behind(q)) return true;
+        return o->load;
+    }
+    if (!(cmd->flags & CMD_WRITE)) return false;
+    if (holds_locks || cmd->fn == txn_decide || cmd->fn == txn_finish) return delays_admitted(g);
+    return replica_changes_keys(cmd) && feed_outbox_delays_changes(g);
+}
+
+/* ---- recording ---- */
+
+/* The sets of feeds in this section have one bit for each queue. */
+static uint32_t bit_of(const struct feed_queue *q)
+{
+    return 1u << (q - q->outbox->queue);
+}
+
+/* Writes the builder's rows, except those of the feeds in `skipped`. Returns the feeds that have
+ * lost a row. */
+static uint32_t put_rows(struct feed_outbox *o, struct view *v, uint32_t skipped)
+{
+    uint32_t lost = 0;
+    v->effects_max = SIZE_MAX;
+    for (struct reader r = reader_of(buf_bytes(&o->builder.rows)); reader_remaining(&r);) {
+        struct bytes key = reader_blob(&r), value = reader_blob(&r);
+        struct feed_event_key k;
+        (void)feed_event_key_decode(key, &k);
+        struct feed_queue *q = queue_of(o, k.feed);
+        struct feed_item item = item_of(&k, value);
+        lost |= skipped & bit_of(q);
+        if (skipped & bit_of(q)) continue;
+        view_put(v, key, value);
+        queue_push(q, &item);
+        if (o->node->wal_status.full) o->full_disk_bytes += item.bytes;
+        o->node->replicas.feeds.recorded++;
+    }
+    ASSERT(!v->missed);
+    return lost;
+}
+
+static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, const char *cause)
+{
+    if (!feeds || MUTANT(feed_overflows_silently)) return;
+    buf_clear(&o->builder.rows);
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!(feeds & bit_of(q))) continue;
+        feed_builder_overflow(&o->builder, v, q->id);
+        o->node->replicas.feeds.overflows++;
+        node_log(o->node, LOG_LEVEL_ERROR,
+                 "group %u: the feed %.*s has stopped, because %s; drop it and create it again",
+                 o->group->id, (int)q->feed->name.size, (const char *)q->feed->name.data, cause);
+    }
+    (void)put_rows(o, v, 0);
+}
+
+static size_t room_in(const struct view *v, size_t bytes_max)
+{
+    size_t used = v->effects.size - v->overwritten;
+    return used < bytes_max ? bytes_max - used : 0;
+}
+
+/* A commit cannot be refused, so an evaluation that prepares a transaction is refused if the events
+ * of its commit would not fit. The transaction's locks keep its keys unchanged until then. An
+ * eighth of the limit is left for the transaction's record and for longer positions. */
+static void check_prepared(struct feed_builder *b, struct view *v)
+{
+    struct view commit;
+    if (!txn_preview_commit(v, &commit)) return;
+    struct feed_position next = b->next;
+    size_t room = room_in(&commit, v->effects_max - v->effects_max / 8);
+    feed_builder_run(b, &commit, room);
+    b->next = next;
+    if (commit.missed || b->rows.size > room) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
+    view_deinit(&commit);
+}
+
+/* A wipe deletes the outbox rows. The relay must forget them, and also the marks that would declare
+ * them delivered. */
+static void record_wipe(struct feed_outbox *o, struct view *v)
+{
+    uint32_t ended = 0;
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!q->feed) continue;
+        feed_queue_pop(q, feed_queue_count(q));
+        q->relay = (struct feed_relay){.sending = q->relay.sending ? UINT64_MAX : 0,
+                                       .read = q->relay.read,
+                                       .reported_ms = o->mark.ms};
+        if (q->feed->state != FEED_DROPPING) ended |= bit_of(q);
+    }
+    overflow(o, v, ended, "all keys were flushed on a full disk");
+}
+
+/* Adds the events of an evaluation to its effects. This is the function of a shard_recorder. */
+static void record(struct shard_recorder *recorder, struct view *v)
+{
+    struct feed_outbox *o = LIST_OF(recorder, struct feed_outbox, recorder);
+    struct feed_builder *b = &o->builder;
+    const struct shard *s = o->group->shard;
+    size_t room = room_in(v, v->effects_max);
+    uint32_t recording = 0, full = 0;
+    if (b->next.entry != s->objid_base + s->next)
+        b->next = (struct feed_position){s->objid_base + s->next};
+    if (v->wiped) return record_wipe(o, v);
+    b->feeds = 0;
+    b->wall_ms = o->node->wall_ms;
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!is_recording(q)) continue;
+        b->feed[b->feeds++] = q->feed;
+        recording |= bit_of(q);
+        if (is_full(q)) full |= bit_of(q);
+    }
+    check_prepared(b, v);
+    feed_builder_run(b, v, room);
+    if (b->rows.size > room && v->feed.may_refuse) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
+    if (!v->missed && b->rows.size > room)
+        overflow(o, v, recording, "the events of one transaction do not fit in a log entry");
+    else if (!v->missed)
+        overflow(o, v, put_rows(o, v, b->has_changes ? full : 0),
+                 exceeds_full_disk_allowance(o->node, 1)
+                     ? "this node's disk is too full for its events"
+                     : "its events that await delivery exceed its BACKLOG");
+    if (b->rows.capacity + b->notes.capacity + b->names.capacity > SCRATCH_BYTES_MAX)
+        feed_builder_deinit(b);
+}
+
+/* ---- loading the rows of earlier leaders ---- */
+
+struct loaded_item {
+    uint64_t feed;
+    struct feed_item item;
+};
+
+struct feed_load {
+    struct io_work work;
+    struct layers_pin *pin;
+    uint16_t slot, slot_hi;
+    struct buf items; /* an array of struct loaded_item */
+    bool failed;
+    uint64_t retry_at; /* after a failure; 0 while the work runs */
+};
+
+/* On any other row, the scan seeks to the next place where outbox rows may be. */
+static bool load_row(void *ctx, struct bytes key, struct bytes value)
+{
+    struct feed_load *l = ctx;
+    struct feed_event_key k;
+    if (!feed_event_key_decode(key, &k)) {
+        l->slot = (uint16_t)(be16_get(key.data) + (key.data[2] >= KEYS_FEED_EVENT));
+        return false;
+    }
+    struct loaded_item loaded = {k.feed, item_of(&k, value)};
+    buf_append(&l->items, &loaded, sizeof loaded);
+    return true;
+}
+
+static int loaded_compare(const void *x, const void *y)
+{
+    const struct feed_item *a = &((const struct loaded_item *)x)->item,
+                           *b = &((const struct loaded_item *)y)->item;
+    int order = feed_position_compare(feed_item_position(a), feed_item_position(b));
+    return order ? order : a->slot - b->slot;
+}
+
+static void load_run(void *ctx) /* on a pool thread */
+{
+    struct feed_load *l = ((struct feed_outbox *)ctx)->load;
+    struct buf lo = {0}, hi = {0};
+    enum engine_result result = ENGINE_FOUND;
+    keys_slot(&hi, l->slot_hi);
+    while (result == ENGINE_FOUND && l->slot < l->slot_hi) {
+        keys_kind(&lo, l->slot, KEYS_FEED_EVENT);
+        result = layers_pin_range(l->pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
+    }
+    l->failed = result == ENGINE_E_IO;
+    if (l->items.size)
+        qsort(l->items.data, l->items.size / sizeof(struct loaded_item), sizeof(struct loaded_item),
+              loaded_compare);
+    buf_deinit(&lo), buf_deinit(&hi);
+}
+
+static void load_free(struct feed_outbox *o)
+{
+    if (!o->load) return;
+    layers_pin_free(o->load->pin);
+    buf_deinit(&o->load->items);
+    mem_free(o->load);
+    o->load = NULL;
+}
+
+/* The loaded rows precede those that this leader has added meanwhile. */
+static void queue_prepend(struct feed_queue *q, const struct buf *loaded)
+{
+    struct buf newer = q->items;
+    q->items = (struct buf){0};
+    for (size_t at = 0; at < loaded->size; at += sizeof(struct loaded_item)) {
+        const struct loaded_item *l = (const void *)(loaded->data + at);
+        if (l->feed == q->id) queue_push(q, &l->item);
+    }
+    buf_append_bytes(&q->items, buf_bytes(&newer));
+    buf_deinit(&newer);
+}
+
+static void load_done(void *ctx)
+{
+    struct feed_outbox *o = ctx;
+    node_begin_event(o->node);
+    if (!feed_outbox_release(o)) return;
+    struct group *g = o->group;
+    if (o->load->failed) {
+        o->load->retry_at = o->node->now + LOAD_RETRY_NS;
+        group_mark_active(g);
+        (void)rebuild_on_read_error(g);
+        return;
+    }
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->feed && !MUTANT(feed_forgets_outbox)) queue_prepend(q, &o->load->items);
+    load_free(o);
+    group_mark_active(g);
+}
+
+static void load_start(struct feed_outbox *o)
+{
+    const struct shard *s = o->group->shard;
+    if (!o->load) o->load = mem_zalloc(sizeof *o->load);
+    struct feed_load *l = o->load;
+    l->work = (struct io_work){.run = load_run, .done = load_done, .ctx = o};
+    if (!l->pin) l->pin = layers_pin_new(s->layers);
+    buf_clear(&l->items);
+    l->retry_at = 0;
+    l->slot = s->slot_lo;
+    l->slot_hi = s->slot_hi;
+    o->references++;
+    io_work(o->node->io, &l->work);
+}
+
+bool feed_outbox_is_loaded(struct feed_outbox *o)
+{
+    if (o->load && o->load->retry_at && group_due(o->group, o->load->retry_at)) load_start(o);
+    return !o->load;
+}
+
+/* ---- opening and closing ---- */
+
+void feed_read_free(struct feed_read *r)
+{
+    if (!r) return;
+    layers_pin_free(r->pin);
+    buf_deinit(&r->keys), buf_deinit(&r->rows);
+    mem_free(r);
+}
+
+static void destroy(struct feed_outbox *o)
+{
+    list_remove(&o->link);
+    load_free(o);
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        buf_deinit(&q->items);
+        feed_read_free(q->relay.read);
+    }
+    feed_builder_deinit(&o->builder);
+    buf_deinit(&o->catalog_row);
+    mem_free(o);
+}
+
+bool feed_outbox_release(struct feed_outbox *o)
+{
+    o->references--;
+    if (o->group) return true;
+    if (!o->references) destroy(o);
+    return false;
+}
+
+void feed_outbox_close(struct group *g)
+{
+    struct feed_outbox *o = g->leadership.feeds;
+    if (!o) return;
+    g->leadership.feeds = NULL;
+    g->shard->recorder = NULL;
+    o->group = NULL;
+    if (!o->references) destroy(o);
+}
+
+void feed_outboxes_free(struct node *n)
+{
+    for (struct list *all = &n->replicas.feeds.outboxes; !list_empty(all);) {
+        struct feed_outbox *o = LIST_OF(all->next, struct feed_outbox, link);
+        if (o->group) o->group->leadership.feeds = NULL;
+        destroy(o);
+    }
+}
+
+/* Group 0 keeps its outbox until the last feed's removal has been installed everywhere. */
+static void set_catalog(struct group *g, struct bytes row, uint64_t position)
+{
+    struct feed_catalog c;
+    bool valid = feed_catalog_decode(row, &c);
+    ASSERT(valid);
+    if (!c.count && (c.settled || g->shard->slot_lo)) return feed_outbox_close(g);
+    struct feed_outbox *o = g->leadership.feeds;
+    if (!o) {
+        o = g->leadership.feeds = mem_zalloc(sizeof *o);
+        o->node = g->node;
+        o->group = g;
+        o->builder.group = g->id;
+        o->recorder.record = record;
+        list_push(&g->node->replicas.feeds.outboxes, &o->link);
+    }
+    buf_clear(&o->catalog_row);
+    buf_append_bytes(&o->catalog_row, row);
+    (void)feed_catalog_decode(buf_bytes(&o->catalog_row), &o->catalog);
+    o->catalog_position = position;
+    assign_queues(o);
+    g->shard->recorder = c.count ? &o->recorder : NULL;
+    group_mark_active(g);
+}
+
+bool feed_outbox_open(struct group *g)
+{
+    struct buf key = {0};
+    struct bytes row;
+    feed_outbox_close(g);
+    keys_kind(&key, g->shard->slot_lo, KEYS_FEED_CATALOG);
+    enum engine_result result = layers_get(g->shard->layers, buf_bytes(&key), true, &row);
+    buf_deinit(&key);
+    if (result == ENGINE_FOUND) set_catalog(g, row, g->shard->applied);
+    if (g->leadership.feeds) load_start(g->leadership.feeds);
+    return result != ENGINE_E_IO;
+}
+
+void feed_outbox_reshaped(struct group *g)
+{
+    struct feed_outbox *old = g->leadership.feeds;
+    struct buf row = buf_copy(buf_bytes(&old->catalog_row));
+    feed_outbox_close(g);
+    set_catalog(g, buf_bytes(&row), g->shard->applied);
+    buf_deinit(&row);
+    load_start(g->leadership.feeds);
+}
+
+void feed_outbox_note_catalog(struct group *g, const struct view *v)
+{
+    struct effect e;
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_PUT && e.key.data[2] == KEYS_FEED_CATALOG)
+            set_catalog(g, e.value, g->shard->next);
+}
+
+static void copy_catalog(void *ctx, struct view *v)
+{
+    uint16_t at = *(const uint16_t *)ctx;
+    if (at > v->slot_lo && at < v->slot_hi && !MUTANT(feed_lost_in_split)) feed_catalog_copy(v, at);
+}
+
+bool feed_outbox_prepare_split(struct group *g, uint16_t at)
+{
+    struct view *v = &g->node->view;
+    struct shard_task task = {copy_catalog, &at, .block = true};
+    uint64_t position;
+    if (shard_evaluate(g->shard, v, &task, group_time_ms(g), 0, &position) != SHARD_DONE)
+        return false;
+    if (view_wrote(v)) (void)group_barrier(g, position, true);
+    return !view_wrote(v);
+}

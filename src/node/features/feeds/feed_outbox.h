@@ -1,0 +1,145 @@
+/* A leader's outbox of change feed events (docs/internals/feeds.md).
+ *
+ * The events are rows in the slots of their keys (redis/feed/event.h). This module writes them in
+ * the same log entry as the changes, and keeps an index of them in memory: one queue per feed, in
+ * order of position. After an election, a split or a merge, the index is rebuilt from the rows on a
+ * pool thread. node/features/feeds relays the events.
+ *
+ * A group has an outbox only while this node leads it and its catalog has feeds.
+ *
+ * INV-FEED-2: once loaded, the queues hold exactly the group's outbox rows, including pending ones.
+ *
+ * Threading: event loop only. */
+#ifndef SYNOD_NODE_REPLICA_FEED_OUTBOX_H
+#define SYNOD_NODE_REPLICA_FEED_OUTBOX_H
+
+#include "node/replica/group.h"
+#include "redis/feed/event.h"
+
+struct feed_item { /* one outbox row */
+    uint64_t entry;
+    int64_t time_ms;
+    uint32_t index, bytes;
+    uint16_t slot;
+    uint8_t kind; /* enum feed_event_kind */
+};
+
+/* A log entry after which all events have a time of at least `ms`. */
+struct feed_mark {
+    int64_t ms;      /* 0: none */
+    int64_t made_ms; /* the entry's time */
+    uint64_t entry;
+};
+
+/* The reading of a batch's rows on a pool thread. */
+struct feed_read {
+    struct io_work work;
+    struct feed_queue *queue;
+    struct layers_pin *pin;
+    struct buf keys, rows;
+    bool failed;
+};
+void feed_read_free(struct feed_read *r); /* NULL is allowed */
+
+/* The state of node/features/feeds/relay.c for one queue. */
+struct feed_relay {
+    uint64_t sending; /* the feed of the batch that is in flight; 0: none; UINT64_MAX: wiped */
+    size_t sent;      /* the items in that batch */
+    struct feed_read *read; /* NULL unless that batch is still being read */
+    bool sent_mark;
+    size_t delivered;      /* the first items, which the stream has and which await deletion */
+    struct feed_mark mark; /* the next mark to report */
+    int64_t reported_ms;
+    uint64_t retry_at;
+};
+
+struct feed_queue {
+    struct feed_outbox *outbox;
+    const struct feed *feed; /* NULL if the queue is unused */
+    uint64_t id;             /* of that feed, or 0 */
+    struct buf items;        /* an array of struct feed_item */
+    size_t head;             /* the number of removed items at its start */
+    uint64_t bytes;
+    int64_t credit_bytes; /* how much writers may add although the relay is behind */
+    uint64_t partial;     /* items of kind FEED_EVENT_PARTIAL */
+    bool overflowed;      /* no more events are recorded */
+    uint64_t progress_at; /* when items were last removed, or the queue was last empty */
+    struct feed_relay relay;
+};
+
+/* The state of node/features/feeds/driver.c, in group 0. */
+struct feed_driver {
+    bool sending;
+    uint64_t retry_at;
+    uint64_t version;  /* of the catalog that is being installed */
+    uint32_t slot;     /* the next slot that needs it */
+    uint32_t streams;  /* the number of feeds whose streams reflect it */
+    uint64_t scanning; /* the feed whose initial data is being scanned, or 0 */
+    struct feed_scan scan;
+    uint64_t save_at;
+};
+
+struct feed_outbox {
+    struct list link; /* in node->replicas.feeds.outboxes */
+    struct node *node;
+    struct group *group; /* NULL once it is closed, and only waits for its references */
+    uint32_t references; /* requests and work in flight */
+    struct shard_recorder recorder;
+
+    struct buf catalog_row;
+    struct feed_catalog catalog;
+    uint64_t catalog_position; /* the log position that must be applied to rely on it */
+
+    struct feed_builder builder;
+    struct feed_queue queue[FEEDS_MAX];
+    struct feed_load *load;   /* NULL once the queues have the earlier rows */
+    uint64_t full_disk_bytes; /* the growth of the queues since the node's disk became full */
+
+    struct feed_mark mark; /* the newest */
+    int64_t next_mark_ms;  /* a mark that waits for prepared transactions; 0: none */
+    uint64_t next_mark_at;
+    struct feed_driver driver;
+};
+
+/* Opens the outbox from the applied state, if the group has feeds. Call it when a leader term
+ * begins. Blocks to read one row, and returns false if the storage engine failed. */
+bool feed_outbox_open(struct group *g);
+/* Call when a leader with an outbox has applied a split or a merge. */
+void feed_outbox_reshaped(struct group *g);
+/* Returns true if the queues are complete. Otherwise retries a load that has failed. */
+bool feed_outbox_is_loaded(struct feed_outbox *o);
+void feed_outbox_close(struct group *g);
+/* Call after a CMD_IS_FEED_CATALOG command has joined the batch. */
+void feed_outbox_note_catalog(struct group *g, const struct view *v);
+/* Gives the slots from `at` on a copy of the catalog. Returns true if a split at `at` may be
+ * evaluated now. */
+bool feed_outbox_prepare_split(struct group *g, uint16_t at);
+/* Ends a reference. Returns false if the outbox is closed; it may then have been freed. */
+bool feed_outbox_release(struct feed_outbox *o);
+void feed_outboxes_free(struct node *n);
+
+/* Returns true if the command must wait, because the relay has fallen behind. Writers wait only
+ * while the relay makes progress, so that the outage of the stream's group does not spread.
+ * `holds_locks` is true for an offloaded command that returns with its result. */
+bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks);
+/* The same test for expiry and eviction. The group need not have an outbox. */
+bool feed_outbox_delays_changes(struct group *g);
+/* Fills in view.feed for a command at a leader that has an outbox. */
+void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
+
+static inline size_t feed_queue_count(const struct feed_queue *q)
+{
+    return q->items.size / sizeof(struct feed_item) - q->head;
+}
+static inline const struct feed_item *feed_queue_at(const struct feed_queue *q, size_t i)
+{
+    return (const struct feed_item *)(const void *)q->items.data + q->head + i;
+}
+static inline struct feed_position feed_item_position(const struct feed_item *item)
+{
+    return (struct feed_position){item->entry, item->index};
+}
+/* Removes the first items, once the deletion of their rows has joined the batch. */
+void feed_queue_pop(struct feed_queue *q, size_t count);
+
+#endif

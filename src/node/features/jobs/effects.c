@@ -1,0 +1,307 @@
+/* Executes the effects that a job's state machine emits (job_state.h), and feeds their outcomes
+ * back to it as events. */
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "node/features/jobs/internal.h"
+#include "node/coordinator/coordinator.h"
+#include "redis/internal/db_snapshot.h"
+
+#include <inttypes.h>
+
+#define SNAPSHOT_TTL_MARGIN_MS                                                                     \
+    (60 * 1000ull) /* A job's snapshot expires this long after the job's time limit. */
+#define TEXT_NO_SNAPSHOT "there is no snapshot with that id; it may have expired, see SNAPSHOT LIST"
+
+static void step_event(struct owned_job *o, enum job_event_type type)
+{
+    owned_step(o, (struct job_event){.type = (uint8_t)type});
+}
+
+/* ---- tasks ---- */
+
+static void put_inputs(const struct owned_job *o, struct buf *out)
+{
+    for (uint32_t i = 0; i < o->state.maps; i++) {
+        const struct job_task *t = &o->state.task[i];
+        job_input_put(out, &(struct job_input){(uint16_t)t->winner_node, t->winner});
+    }
+}
+
+void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t node)
+{
+    const struct job *j = &o->state;
+    struct buf inputs = {0};
+    struct job_msg m = {.type = JOB_MSG_START,
+                        .job = o->id,
+                        .epoch = j->epoch,
+                        .task = task,
+                        .number = number,
+                        .maps = j->maps,
+                        .reduces = j->reduces,
+                        .snapshot = j->snapshot,
+                        .spec = buf_bytes(&o->spec_bytes)};
+    if (!job_is_map(j, task))
+        put_inputs(o, &inputs);
+    else if (task < o->ranges)
+        m.slot_lo = o->range[task].slot_lo, m.slot_hi = o->range[task].slot_hi;
+    /* The snapshot no longer exists. The node that receives this START will report that. */
+    else if (o->spec.kind != JOB_KIND_TASKS)
+        m.snapshot = 0, m.slot_hi = SLOT_COUNT;
+    m.inputs = buf_bytes(&inputs);
+    (void)job_send(o->node, (uint16_t)node, &m);
+    buf_deinit(&inputs);
+}
+
+static void kill_run(struct owned_job *o, const struct job_effect *fx)
+{
+    struct job_msg m = {.type = JOB_MSG_KILL,
+                        .job = o->id,
+                        .epoch = fx->attempt.epoch,
+                        .task = fx->task,
+                        .number = fx->attempt.number};
+    (void)job_send(o->node, (uint16_t)fx->node, &m);
+    if (job_is_map(&o->state, fx->task)) return;
+    jobs_call_numbers(o->node, "synod|job", "UNSTAGE",
+                      (uint64_t[]){o->id, fx->task, fx->attempt.epoch, fx->attempt.number}, 4,
+                      (struct bytes){0}, NULL, NULL);
+}
+
+static void broadcast(struct owned_job *o, enum job_msg_type type)
+{
+    struct job_msg m = {.type = (uint8_t)type, .job = o->id, .epoch = o->state.epoch};
+    NODE_FOR_EACH (o->node, id)
+        if (id == o->node->identity.node || node_peer(o->node, id)) (void)job_send(o->node, id, &m);
+}
+
+void owned_fence(struct owned_job *o)
+{
+    broadcast(o, JOB_MSG_FENCE);
+}
+
+/* ---- database snapshot ---- */
+
+void jobs_drop_snapshot(struct node *n, uint64_t snapshot)
+{
+    jobs_call_numbers(n, "synod|snapshot", "DROP", &snapshot, 1, (struct bytes){0}, NULL, NULL);
+    db_snapshot_release(n, snapshot);
+}
+
+static void snapshot_failed(struct owned_job *o, struct bytes why)
+{
+    owned_log(o, "cannot get a snapshot: %.*s", (int)why.size, (const char *)why.data);
+    owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_FAILED, .text = why});
+}
+
+static void on_snapshot_ranges(struct owned_job *o, int32_t count)
+{
+    uint64_t snapshot = o->new_snapshot;
+    bool own = !o->spec.snapshot;
+    o->new_snapshot = 0;
+    bool kept = MUTANT(job_new_db_snapshot) && (uint32_t)count == o->state.maps;
+    if (count > 0 && (kept || job_set_maps(&o->state, (uint32_t)count))) {
+        ranges_set_holders(o);
+        owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_CREATED, .snapshot = snapshot});
+        return;
+    }
+    if (own) jobs_drop_snapshot(o->node, snapshot);
+    if (count > 0)
+        snapshot_failed(o, BYTES("the snapshot has more slot ranges than a job may have tasks; "
+                                 "merge groups or lower PARTITIONS"));
+    else
+        snapshot_failed(o, count == RANGES_NO_SNAPSHOT
+                               ? BYTES(TEXT_NO_SNAPSHOT)
+                               : BYTES("the snapshot's metadata could not be read from group 0; "
+                                       "check `synod status` and submit the job again"));
+}
+
+static void on_snapshot_created(void *ctx, struct parsed_reply got)
+{
+    struct owned_job *o = ctx;
+    if (got.type != REPLY_TYPE_STRING || !db_snapshot_name_get(got.bytes, &o->new_snapshot))
+        snapshot_failed(o, got.bytes);
+    else
+        ranges_load(o, o->new_snapshot, on_snapshot_ranges);
+}
+
+static void create_snapshot(struct owned_job *o)
+{
+    uint64_t ttl_ms = o->spec.limits.time_ms + SNAPSHOT_TTL_MARGIN_MS;
+    o->new_snapshot = o->spec.snapshot;
+    if (o->new_snapshot)
+        ranges_load(o, o->new_snapshot, on_snapshot_ranges);
+    else
+        db_snapshot_create(
+            o->node, jobs_request(o->node, "snapshot|create", on_snapshot_created, o),
+            ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? ttl_ms : DB_SNAPSHOT_TTL_MAX_MS, o->id);
+}
+
+bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got)
+{
+    if (got.type != REPLY_TYPE_NIL) return false;
+    broadcast(o, JOB_MSG_DROP);
+    step_event(o, JOB_EV_DEPOSED);
+    return true;
+}
+
+/* ---- job record ---- */
+
+static void record_written(void *ctx, struct parsed_reply got)
+{
+    struct owned_job *o = ctx;
+    struct job_event ev = {.type = JOB_EV_WRITE_UNKNOWN, .revision = o->state.revision};
+    if (owned_end_if_deleted(o, got)) return;
+    if (reply_is_integer(got, 1)) ev.type = JOB_EV_WRITTEN;
+    if (reply_is_integer(got, 0)) ev.type = JOB_EV_DEPOSED;
+    owned_step(o, ev);
+}
+
+static void write_record(struct owned_job *o, const struct job_effect *fx)
+{
+    jobs_call_numbers(
+        o->node, "synod|job", "RECORD",
+        (uint64_t[]){o->id, o->state.epoch, fx->revision, fx->base_epoch, fx->base_revision}, 5,
+        buf_bytes(&o->record), record_written, o);
+}
+
+/* ---- publishing ---- */
+
+static void publish_failed(struct owned_job *o, struct bytes why, bool retry)
+{
+    owned_log(o, "cannot publish the result: %.*s", (int)why.size, (const char *)why.data);
+    owned_step(o, (struct job_event){.type = JOB_EV_PUBLISH_FAILED, .text = why, .retry = retry});
+}
+
+static void published(void *ctx, struct parsed_reply got)
+{
+    struct owned_job *o = ctx;
+    bool transient = reply_is_retryable(got) || got.status == REPLY_STATUS_OOM;
+    if (reply_is_integer(got, 1))
+        step_event(o, JOB_EV_PUBLISHED);
+    else if (reply_is_integer(got, 0))
+        step_event(o, JOB_EV_DEPOSED);
+    else if (got.status == REPLY_STATUS_UNKNOWN)
+        step_event(o, JOB_EV_PUBLISH_UNKNOWN);
+    else
+        publish_failed(o, got.bytes, transient);
+}
+
+struct publication {
+    /* `numbers` holds the encoded job id, epoch and revision that the first arguments point
+     * into. */
+    struct buf numbers, texts;
+    struct bytes *v;
+    uint32_t count, capacity;
+};
+
+static void publication_add(struct publication *p, struct bytes s)
+{
+    if (p->count == p->capacity) {
+        p->capacity = 2 * p->capacity + 16;
+        p->v = mem_realloc(p->v, p->capacity * sizeof *p->v);
+    }
+    p->v[p->count++] = s;
+}
+
+/* Appends each result pair to `texts` as two blobs: the key with the INTO prefix, and the value as
+ * text. Returns the number of pairs. */
+static uint32_t put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts)
+{
+    struct reader r = reader_of(pairs);
+    struct gather_pair pair;
+    char number[40];
+    uint32_t count = 0;
+    while (reader_remaining(&r) && gather_next(&r, &pair)) {
+        if (pair.note) continue;
+        buf_varint(texts, o->spec.prefix.size + pair.key.size);
+        buf_append_bytes(texts, o->spec.prefix);
+        buf_append_bytes(texts, pair.key);
+        buf_blob(texts, task_value_text(&pair.value, number));
+        count++;
+    }
+    return count;
+}
+
+static void send_publication(struct owned_job *o, struct bytes texts)
+{
+    struct publication p = {0};
+    struct reader r = reader_of(texts);
+    buf_u64(&p.numbers, o->id);
+    buf_u64(&p.numbers, o->state.epoch);
+    buf_u64(&p.numbers, o->state.revision);
+    for (int i = 0; i < 3; i++) publication_add(&p, bytes_of(p.numbers.data + 8 * i, 8));
+    publication_add(&p, buf_bytes(&o->record));
+    while (reader_remaining(&r)) publication_add(&p, reader_blob(&r));
+    jobs_publish(o->node, &(struct cmd_args){p.v, p.count}, published, o);
+    buf_deinit(&p.numbers);
+    mem_free(p.v);
+}
+
+static void gathered(void *ctx, struct buf *pairs, const char *error)
+{
+    struct owned_job *o = ctx;
+    struct buf texts = {0};
+    o->gather = NULL;
+    if (error) {
+        publish_failed(o, bytes_str(error), !bytes_starts_with(bytes_str(error), "ERR"));
+        return;
+    }
+    if (put_keys(o, buf_bytes(pairs), &texts) > JOB_PUBLISH_KEYS)
+        publish_failed(o,
+                       BYTES("the result has more than 10000 keys, the limit for INTO; emit fewer "
+                             "keys or use RETURN"),
+                       false);
+    else
+        send_publication(o, buf_bytes(&texts));
+    buf_deinit(&texts);
+}
+
+static void publish(struct owned_job *o)
+{
+    const struct job *j = &o->state;
+    if (!o->spec.into) {
+        send_publication(o, (struct bytes){0});
+        return;
+    }
+    struct gather_winner *w = mem_alloc(j->reduces * sizeof *w);
+    for (uint32_t i = 0; i < j->reduces; i++)
+        w[i] = (struct gather_winner){j->maps + i, j->task[j->maps + i].winner};
+    o->gather = gather_begin(o->node, o->id, w, j->reduces, JOB_PUBLISH_BYTES, gathered, o);
+    mem_free(w);
+}
+
+/* ---- cleanup ---- */
+
+static void cleaned(void *ctx, struct parsed_reply got)
+{
+    struct owned_job *o = ctx;
+    if (owned_end_if_deleted(o, got)) return;
+    if (reply_is_integer(got, 0)) {
+        step_event(o, JOB_EV_DEPOSED);
+    } else if (!reply_is_integer(got, 1)) {
+        step_event(o, JOB_EV_DROP_FAILED);
+    } else {
+        if (o->state.snapshot && !o->spec.snapshot) jobs_drop_snapshot(o->node, o->state.snapshot);
+        step_event(o, JOB_EV_DROPPED);
+    }
+}
+
+static void drop(struct owned_job *o)
+{
+    broadcast(o, JOB_MSG_DROP);
+    jobs_call_numbers(o->node, "synod|job", "CLEAN", (uint64_t[]){o->id, o->state.epoch}, 2,
+                      (struct bytes){0}, cleaned, o);
+}
+
+void owned_execute_effect(struct owned_job *o, const struct job_effect *fx)
+{
+    switch ((enum job_effect_type)fx->type) {
+    case JOB_FX_FENCE: owned_fence(o); break;
+    case JOB_FX_SNAPSHOT: create_snapshot(o); break;
+    case JOB_FX_START: owned_start(o, fx->task, fx->attempt.number, fx->node); break;
+    case JOB_FX_KILL: kill_run(o, fx); break;
+    case JOB_FX_WRITE: write_record(o, fx); break;
+    case JOB_FX_PUBLISH: publish(o); break;
+    case JOB_FX_DROP: drop(o); break;
+    case JOB_FX_FINISHED: o->finished = true; break;
+    }
+}

@@ -1,0 +1,162 @@
+/* Private interface of the code that schedules map-reduce jobs and of the client JOB commands. The
+ * scheduling node, called the owner, is the leader of the meta group (replication group 0, which
+ * stores cluster metadata). Task execution uses task.h instead. Everything here runs on the event
+ * loop thread. */
+#ifndef SYNOD_NODE_JOBS_INTERNAL_H
+#define SYNOD_NODE_JOBS_INTERNAL_H
+
+#include "job/task_value.h"
+#include "node/features/jobs/jobs.h"
+#include "redis/internal/job.h"
+
+/* The availability of one node (possibly this one) for running tasks, as reported to the jobs'
+ * state machines. */
+struct job_node_status {
+    uint16_t node;
+    bool up;
+    uint16_t slots;
+    uint64_t incarnation, silent_since;
+};
+
+struct jobs { /* The node's state for scheduling jobs, stored in node->jobs. */
+    /* Job messages that this node has sent to itself and not handled yet, and a scratch buffer for
+     * encoding job messages. */
+    struct buf loopback, scratch;
+    struct list owned;           /* The jobs that this node owns (struct owned_job). */
+    struct list meta_calls;      /* Requests to the meta group that await a reply. */
+    struct list client_commands; /* Client JOB commands in progress (features/jobs/command.c). */
+    /* Whether the scheduling node must reload the list of unfinished jobs from replicated storage,
+     * and whether such a reload is in flight. */
+    bool poll_needed, polling;
+    bool listed; /* The list of active jobs has been loaded at least once in this leader term. */
+    /* The term, as leader of the group that stores all jobs (group 0), in which this node took over
+     * the jobs that it now schedules. */
+    uint32_t term;
+    uint64_t poll_at, fence_at, orphans_at;
+    struct job_node_status node_status[NODE_POSITIONS + 1]; /* Indexed by position. */
+};
+
+/* ---- requests to the replication group that stores all jobs (group 0) ---- */
+
+/* Sends the internal command `name` with `count` arguments to the leader of the replication group
+ * that stores all jobs (group 0). Calls `done` with the reply exactly once, and never before this
+ * function returns. jobs_cancel_calls() with the same `ctx` cancels the callback. */
+void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
+               router_done_fn *done, void *ctx);
+/* Sends the internal command `name` to the leader of the replication group that stores all jobs,
+ * and passes the reply to `done` (see jobs_call()). The arguments are the subcommand `word`, then
+ * `numbers` integers of 8 bytes each, and then `last` unless its data pointer is NULL. */
+void jobs_call_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
+                       uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx);
+/* Creates a request for an internal command that the job scheduler issues, instead of a client. Its
+ * reply goes to the callback `done`, which jobs_cancel_calls() with the same `ctx` cancels. */
+struct request *jobs_request(struct node *n, const char *name, router_done_fn *done, void *ctx);
+/* Runs the transaction that atomically makes a job's result visible and marks the job as done.
+ * Passes the reply to the callback `done`. */
+void jobs_publish(struct node *n, const struct cmd_args *a, router_done_fn *done, void *ctx);
+/* Cancels the callbacks of all outstanding job requests that were made with `ctx`. The requests
+ * themselves may still execute. */
+void jobs_cancel_calls(struct node *n, const void *ctx);
+void jobs_meta_calls_free(struct node *n);
+
+/* ---- collecting the output of reduce tasks ---- */
+
+struct gather;
+/* Called when the output of all reduce tasks has been collected. On success, `error` is NULL and
+ * `pairs` holds the encoded key-value pairs in task order. Otherwise `error` is an error reply for
+ * the client. The struct gather has already been freed. */
+/* The callback may take ownership of the `pairs` buffer. */
+typedef void gather_done(void *ctx, struct buf *pairs, const char *error);
+struct gather_winner {
+    uint32_t task;
+    struct job_attempt attempt;
+};
+/* Starts collecting a job's result from the replication group that stores it (group 0). `winner`
+ * lists, for each of the `count` reduce tasks, the execution whose output counts; the array is
+ * copied. Calls `done` with the concatenated output. Fails if the output exceeds `bytes_max`
+ * bytes. */
+struct gather *gather_begin(struct node *n, uint64_t job, const struct gather_winner *winner,
+                            uint32_t count, size_t bytes_max, gather_done *done, void *ctx);
+void gather_cancel(struct gather *g);
+/* One decoded key-value pair of a job's output: a line of the result or, if `note` is set, a
+ * statistic about the result, such as the count of skipped values. gather_next() decodes the next
+ * pair and returns false at the end. */
+struct gather_pair {
+    struct bytes key;
+    struct task_value value; /* The key and the value point into the buffer being read. */
+    bool note;
+};
+bool gather_next(struct reader *pairs, struct gather_pair *out);
+
+/* ---- a job that this node schedules ---- */
+
+struct job_range {
+    uint32_t group;
+    uint16_t slot_lo, slot_hi;
+};
+
+struct owned_job {
+    struct list link;
+    struct node *node;
+    uint64_t id;
+    bool begun, cancelled;
+    bool finished; /* The state machine has finished, and the next tick frees this job. */
+    /* Reentrancy guard: true while owned_step() executes the actions that the job's state machine
+     * requested. Nested calls then only queue their actions. */
+    bool executing;
+    struct buf spec_bytes;
+    struct job_spec spec; /* Points into `spec_bytes`. */
+    struct job state;
+    struct job_task *task;
+    struct job_node nodes[NODE_POSITIONS + 1];
+    /* The range of hash slots that each map task reads. NULL if the tasks read no keys or the
+     * ranges are not loaded yet. */
+    struct job_range *range;
+    uint32_t ranges;
+    void (*on_ranges)(struct owned_job *o, int32_t count);
+    /* A database snapshot that was created for the job, but not yet reported to its state
+     * machine. */
+    uint64_t new_snapshot;
+    struct job_effect *fx;
+    uint32_t fx_count, fx_at, fx_capacity;
+    struct buf record; /* The encoded job record that is being written or published. */
+    struct gather *gather;
+    struct buf log; /* Lines of the job's log that have not been sent to the meta group yet. */
+    bool sending_progress;
+    uint8_t logged_phase;
+    uint64_t progress_at, tick_at, resend_at, ranges_at;
+};
+
+/* Feeds one event to the job's state machine and executes the actions that it requests, such as
+ * starting a task or saving the job's state. */
+void owned_step(struct owned_job *o, struct job_event ev);
+/* Appends a line to the job's log, which JOB LOG returns. */
+void owned_log(struct owned_job *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+/* Reloads the list of unfinished jobs if it may have changed or the poll interval has passed.
+ * Applies only to the node that schedules jobs (the leader of group 0). */
+void jobs_poll(struct node *n);
+
+/* Functions that execute the actions requested by a job's state machine (defined in effects.c). */
+void owned_execute_effect(struct owned_job *o, const struct job_effect *fx);
+void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t node);
+void owned_fence(struct owned_job *o);
+void jobs_drop_snapshot(struct node *n, uint64_t snapshot);
+/* Checks whether a request about a job's stored state got a nil reply, which means that a client
+ * deleted the job (JOB FORGET). If so, notifies all nodes to discard the job, stops its state
+ * machine and returns true. A periodic check in owner.c later deletes the job's database
+ * snapshot. */
+bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got);
+
+/* ranges_load() loads a database snapshot's metadata and divides the snapshot into slot ranges, one
+ * per map task. It then calls `done` with the number of ranges, with RANGES_NO_SNAPSHOT, or with
+ * RANGES_UNKNOWN if the metadata could not be read. */
+#define RANGES_NO_SNAPSHOT (-1) /* The snapshot does not exist, or no longer exists. */
+#define RANGES_UNKNOWN     (-2)
+void ranges_load(struct owned_job *o, uint64_t snapshot,
+                 void (*done)(struct owned_job *o, int32_t count));
+/* Records in the job's state machine which nodes can run each map task, namely those with a replica
+ * of the hash slots that the task reads. */
+void ranges_set_holders(struct owned_job *o);
+
+#endif

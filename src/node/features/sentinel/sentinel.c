@@ -1,0 +1,327 @@
+/* The SENTINEL commands. A node replies from its own copy of the cluster map, without contacting
+ * another node. Only SENTINEL FAILOVER changes anything.
+ *
+ * A node that is cut off must make each library continue with its next sentinel. That takes a nil
+ * from GET-MASTER-ADDR-BY-NAME (ioredis, redis-rb), the flag s_down from MASTERS (redis-py, which
+ * gives up on an error), and an error from MASTER (node-redis, which retries on s_down). */
+#include "node/features/sentinel/sentinel.h"
+#include "node/core/settings.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+/* ---- the cluster as Sentinel shows it ---- */
+
+const char *sentinel_role_name(enum sentinel_role role)
+{
+    return role == SENTINEL_MASTER ? "master" : role == SENTINEL_REPLICA ? "slave" : "sentinel";
+}
+
+static bool is_counted(const struct node *n, uint16_t id)
+{
+    return node_is_member(n, id) && node_row(n, id)->state != RING_NODE_DEAD;
+}
+
+bool sentinel_lists(const struct node *n, uint16_t id, enum sentinel_role role)
+{
+    bool self = id == n->identity.node;
+    if (!self && !(node_peer(n, id) && node_client_address(n, id)[0])) return false;
+    if (role == SENTINEL_MASTER) return id == sentinel_master(n);
+    if (role == SENTINEL_PEER) return is_counted(n, id) && !self;
+    return is_counted(n, id) && id != sentinel_master(n) && !node_row(n, id)->witness;
+}
+
+bool sentinel_is_down(struct node *n, uint16_t id)
+{
+    const struct peer *p = node_peer(n, id);
+    if (node_is_reachable(n, id)) return false;
+    if (p && p->watch.reachable) return false; /* it was reachable at the last tick */
+    return !p || !p->watch.lost_at || n->now - p->watch.lost_at >= SENTINEL_DOWN_AFTER_MS * MS;
+}
+
+bool sentinel_reports_replica(const struct node *n)
+{
+    return setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
+           node_cluster_version(n) >= RING_SENTINEL_CLUSTER_VERSION &&
+           sentinel_master(n) != n->identity.node &&
+           sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
+}
+
+struct bytes sentinel_next_name(struct bytes *names)
+{
+    size_t start = 0, end;
+    while (start < names->size && names->data[start] == ' ') start++;
+    for (end = start; end < names->size && names->data[end] != ' ';) end++;
+    if (start == end) return (struct bytes){0};
+    struct bytes name = bytes_of(names->data + start, end - start);
+    *names = bytes_of(names->data + end, names->size - end);
+    return name;
+}
+
+static struct sentinel_endpoint parse_endpoint(const char *address)
+{
+    struct sentinel_endpoint e = {""};
+    const char *colon = strrchr(address, ':');
+    if (!colon) return e;
+    int size = (int)(colon - address), bracket = size > 2 && address[0] == '[';
+    snprintf(e.host, sizeof e.host, "%.*s", size - 2 * bracket, address + bracket);
+    e.port = atoi(colon + 1);
+    return e;
+}
+
+struct sentinel_endpoint sentinel_master_endpoint(const struct node *n)
+{
+    return parse_endpoint(node_client_address(n, sentinel_master(n)));
+}
+
+struct sentinel_endpoint sentinel_endpoint_of(const struct client *c, const char *address)
+{
+    struct sentinel_endpoint e = parse_endpoint(address);
+    if (e.port && c->conn->tls) e.port += c->node->config.tls_port_offset;
+    return e;
+}
+
+static struct sentinel_endpoint endpoint_of_node(const struct client *c, uint16_t id)
+{
+    return sentinel_endpoint_of(c, node_client_address(c->node, id));
+}
+
+void sentinel_put_node_name(const struct client *c, uint16_t id, enum sentinel_role role,
+                            struct buf *out)
+{
+    buf_append_bytes(out, role == SENTINEL_PEER ? bytes_str(cluster_node_name(c->node, id).text)
+                                                : bytes_str(client_address_of(c, id).text));
+}
+
+struct tally {
+    uint32_t nodes, up, quorum;
+};
+
+static struct tally tally_of(struct node *n)
+{
+    struct tally s = {0};
+    NODE_FOR_EACH (n, id)
+        if (is_counted(n, id)) s.nodes++, s.up += !sentinel_is_down(n, id);
+    s.quorum = s.nodes / 2 + 1;
+    return s;
+}
+
+/* Returns true if this node reaches a majority of group 0, which stores the name of the master. */
+static bool reaches_map(struct node *n)
+{
+    const struct paxos_config *config = &n->group[0]->config;
+    int margin = 0;
+    for (int i = 0; i < config->count; i++)
+        if (config->member[i].role != PAXOS_LEARNER)
+            margin += sentinel_is_down(n, config->member[i].node) ? -1 : 1;
+    return margin > 0;
+}
+
+bool sentinel_is_cut_off(struct node *n)
+{
+    struct tally s = tally_of(n);
+    return s.up < s.quorum && !reaches_map(n);
+}
+
+static uint32_t count_listed(const struct node *n, enum sentinel_role role)
+{
+    uint32_t count = 0;
+    NODE_FOR_EACH (n, id) count += sentinel_lists(n, id, role);
+    return count;
+}
+
+/* ---- replies ---- */
+
+static void field_text(struct reply *out, const char *name, const char *value)
+{
+    reply_bulk_str(out, name), reply_bulk_str(out, value);
+}
+
+static void field_number(struct reply *out, const char *name, int64_t value)
+{
+    reply_bulk_str(out, name), reply_bulk_i64(out, value);
+}
+
+/* Starts the description of a node with the fields of every role. The caller adds `more`. */
+static void reply_node(struct local_context *l, struct bytes name, uint16_t id,
+                       enum sentinel_role role, size_t more)
+{
+    struct sentinel_endpoint at = endpoint_of_node(l->c, id);
+    bool down = sentinel_is_down(l->n, id) || (role != SENTINEL_PEER && sentinel_is_cut_off(l->n));
+    char flags[40];
+    snprintf(flags, sizeof flags, down ? "s_down,%s,disconnected" : "%s", sentinel_role_name(role));
+    reply_map(l->out, 6 + more);
+    reply_bulk_str(l->out, "name"), reply_bulk(l->out, name);
+    field_text(l->out, "ip", at.host);
+    field_number(l->out, "port", at.port);
+    field_text(l->out, "runid", cluster_node_name(l->n, id).text);
+    field_text(l->out, "flags", flags);
+    field_number(l->out, "down-after-milliseconds", SENTINEL_DOWN_AFTER_MS);
+}
+
+static void reply_master(struct local_context *l, struct bytes name)
+{
+    reply_node(l, name, sentinel_master(l->n), SENTINEL_MASTER, 5);
+    field_text(l->out, "role-reported", "master");
+    field_number(l->out, "config-epoch", (int64_t)l->n->ring.sentinel.epoch);
+    field_number(l->out, "num-slaves", count_listed(l->n, SENTINEL_REPLICA));
+    field_number(l->out, "num-other-sentinels", count_listed(l->n, SENTINEL_PEER));
+    field_number(l->out, "quorum", tally_of(l->n).quorum);
+}
+
+static void reply_other(struct local_context *l, uint16_t id, enum sentinel_role role)
+{
+    struct buf name = {0};
+    sentinel_put_node_name(l->c, id, role, &name);
+    reply_node(l, buf_bytes(&name), id, role, role == SENTINEL_REPLICA ? 5 : 0);
+    buf_deinit(&name);
+    if (role != SENTINEL_REPLICA) return;
+    struct sentinel_endpoint master = endpoint_of_node(l->c, sentinel_master(l->n));
+    field_text(l->out, "role-reported", "slave");
+    field_text(l->out, "master-link-status", sentinel_is_down(l->n, id) ? "err" : "ok");
+    field_text(l->out, "master-host", master.host);
+    field_number(l->out, "master-port", master.port);
+    field_number(l->out, "slave-priority", 100);
+}
+
+/* ---- commands ---- */
+
+/* Returns the names under which the master is known. There are none if this node does not know the
+ * master's address, or replies with MOVED, which Sentinel clients do not follow. Also records that
+ * Sentinel is in use. */
+static struct bytes master_names(struct node *n)
+{
+    n->frontend.sentinel.used = true;
+    if (n->config.redirect || !sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER))
+        return (struct bytes){0};
+    return setting_text(n, SETTING_SENTINEL_MASTER_NAMES);
+}
+
+static bool is_master_name(struct node *n, struct bytes wanted)
+{
+    for (struct bytes rest = master_names(n), name; (name = sentinel_next_name(&rest)).size;)
+        if (bytes_equal(name, wanted)) return true;
+    return false;
+}
+
+/* Returns true if the command names a known master. Otherwise writes Sentinel's error. */
+static bool check_name(struct local_context *l)
+{
+    if (is_master_name(l->n, l->a->v[2])) return true;
+    reply_error(l->out, "ERR No such master with that name");
+    return false;
+}
+
+static void sentinel_address(struct local_context *l)
+{
+    if (!is_master_name(l->n, l->a->v[2]) || sentinel_is_cut_off(l->n))
+        return reply_nil_array(l->out);
+    struct sentinel_endpoint at = endpoint_of_node(l->c, sentinel_master(l->n));
+    reply_array(l->out, 2);
+    reply_bulk_str(l->out, at.host);
+    reply_bulk_i64(l->out, at.port);
+}
+
+static void sentinel_one_master(struct local_context *l)
+{
+    if (!check_name(l)) return;
+    if (sentinel_is_cut_off(l->n))
+        return reply_error(l->out, "NOQUORUM this node is cut off from the majority, which may "
+                                   "have named another master; query another node");
+    reply_master(l, l->a->v[2]);
+}
+
+static void sentinel_masters(struct local_context *l)
+{
+    size_t count = 0;
+    for (struct bytes rest = master_names(l->n); sentinel_next_name(&rest).size;) count++;
+    reply_array(l->out, count);
+    for (struct bytes rest = master_names(l->n); count--;)
+        reply_master(l, sentinel_next_name(&rest));
+}
+
+/* SENTINEL REPLICAS and SENTINELS. The handler's variant is the role. */
+static void sentinel_others(struct local_context *l)
+{
+    enum sentinel_role role = (enum sentinel_role)l->handler->variant;
+    if (!check_name(l)) return;
+    reply_array(l->out, count_listed(l->n, role));
+    NODE_FOR_EACH (l->n, id)
+        if (sentinel_lists(l->n, id, role)) reply_other(l, id, role);
+}
+
+static void sentinel_check_quorum(struct local_context *l)
+{
+    char text[96];
+    if (!check_name(l)) return;
+    uint32_t up = tally_of(l->n).up;
+    if (!reaches_map(l->n))
+        return reply_errorf(l->out,
+                            "NOQUORUM %u usable Sentinels. They are not a majority of group 0, so "
+                            "no other master can be named; run `synod status`",
+                            up);
+    snprintf(text, sizeof text, "OK %u usable Sentinels. Another master can be named", up);
+    reply_simple(l->out, text);
+}
+
+/* The reply comes once all reachable nodes name the new master. */
+static void sentinel_failover(struct local_context *l)
+{
+    char epoch[24], node[8];
+    if (!check_name(l)) return;
+    uint16_t successor = sentinel_successor(l->n);
+    if (!successor) return reply_error(l->out, "NOGOODSLAVE No suitable replica to promote");
+    snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)l->n->ring.sentinel.epoch);
+    snprintf(node, sizeof node, "%u", successor);
+    cluster_config_change(l, (struct bytes[]){BYTES("master"), bytes_str(epoch), bytes_str(node)},
+                          3);
+}
+
+static void sentinel_myid(struct local_context *l)
+{
+    reply_bulk_str(l->out, cluster_node_name(l->n, l->n->identity.node).text);
+}
+
+/* A node keeps no discovered state that could be stale, so this only counts the matching names. */
+static void sentinel_reset(struct local_context *l)
+{
+    int64_t count = 0;
+    struct glob_meter meter = {0};
+    for (struct bytes rest = master_names(l->n), name; (name = sentinel_next_name(&rest)).size;)
+        count += glob_metered(&meter, l->a->v[2], name, false);
+    meter.exhausted ? reply_error(l->out, GLOB_TOO_COSTLY) : reply_i64(l->out, count);
+}
+
+static void sentinel_flush_config(struct local_context *l)
+{
+    reply_ok(l->out);
+}
+
+static void sentinel_unsupported(struct local_context *l)
+{
+    reply_error(l->out, "ERR synod monitors only its own cluster, and failover needs no "
+                        "configuration; to add or remove a master name, use CONFIG SET "
+                        "sentinel-master-names");
+}
+
+const struct local_handler sentinel_handlers[] = {
+    {"sentinel|ckquorum", sentinel_check_quorum},
+    {"sentinel|config", sentinel_unsupported},
+    {"sentinel|failover", sentinel_failover},
+    {"sentinel|flushconfig", sentinel_flush_config},
+    {"sentinel|get-master-addr-by-name", sentinel_address},
+    {"sentinel|get-primary-addr-by-name", sentinel_address},
+    {"sentinel|master", sentinel_one_master},
+    {"sentinel|masters", sentinel_masters},
+    {"sentinel|monitor", sentinel_unsupported},
+    {"sentinel|myid", sentinel_myid},
+    {"sentinel|primaries", sentinel_masters},
+    {"sentinel|primary", sentinel_one_master},
+    {"sentinel|remove", sentinel_unsupported},
+    {"sentinel|replicas", sentinel_others, SENTINEL_REPLICA},
+    {"sentinel|reset", sentinel_reset},
+    {"sentinel|sentinels", sentinel_others, SENTINEL_PEER},
+    {"sentinel|set", sentinel_unsupported},
+    {"sentinel|slaves", sentinel_others, SENTINEL_REPLICA},
+    {0},
+};

@@ -1,0 +1,149 @@
+/* The table of pub/sub topics. It holds each subscription of this node's clients, and only the
+ * number of subscribers for other nodes. */
+#include "node/frontend/pubsub/pubsub_bus.h"
+#include "base/hash.h"
+#include "base/mem.h"
+
+#define LOOKUP_STEPS  50 /* the cost of finding a channel by name */
+#define PATTERN_STEPS 10 /* the cost of a pattern, apart from matching it */
+
+struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind, struct bytes name)
+{
+    struct topic *t = map_get(&p->by_name, hash64(name, p->seed));
+    while (t && !(t->kind == kind && bytes_equal(t->name, name))) t = t->hash_next;
+    return t;
+}
+
+static struct topic *topic_of(struct pubsub_bus *p, uint8_t kind, struct bytes name)
+{
+    struct topic *t = topic_find(p, kind, name);
+    if (t) return t;
+    uint64_t hash = hash64(name, p->seed);
+    t = mem_alloc(sizeof *t + name.size);
+    *t = (struct topic){.hash_next = map_get(&p->by_name, hash),
+                        .id = ++p->topic_id,
+                        .kind = kind,
+                        .name = {(uint8_t *)(t + 1), name.size}};
+    if (name.size) memcpy(t + 1, name.data, name.size);
+    list_init(&t->changed), list_init(&t->subscriptions);
+    list_push(&p->topics[kind], &t->link);
+    map_put(&p->by_name, hash, t);
+    return t;
+}
+
+void topic_free_if_unused(struct pubsub_bus *p, struct topic *t)
+{
+    if (!list_empty(&t->subscriptions) || t->remote_count || !list_empty(&t->changed)) return;
+    uint64_t hash = hash64(t->name, p->seed);
+    struct topic *first = map_remove(&p->by_name, hash), **at = &first;
+    while (*at != t) at = &(*at)->hash_next;
+    *at = t->hash_next;
+    if (first) map_put(&p->by_name, hash, first);
+    if (p->delivery.next == &t->link) p->delivery = (struct topic_search){t->link.next};
+    list_remove(&t->link);
+    mem_free(t->count_by_node);
+    mem_free(t);
+}
+
+void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes name, uint16_t node,
+                            uint32_t count)
+{
+    struct topic *t = topic_of(p, kind, name);
+    if (node >= t->nodes)
+        t->count_by_node = mem_realloc(t->count_by_node, (node + 1u) * sizeof *t->count_by_node);
+    while (t->nodes <= node) t->count_by_node[t->nodes++] = 0;
+    t->remote_count += count - t->count_by_node[node];
+    t->count_by_node[node] = count;
+    topic_free_if_unused(p, t);
+}
+
+bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
+                   const struct message *message, int64_t *steps,
+                   void (*each)(void *ctx, struct topic *t), void *ctx)
+{
+    const struct list *patterns = &p->topics[TOPIC_PATTERN];
+    if (!s->next) {
+        struct topic *t = topic_find(p, message->kind, message->channel);
+        if (t) each(ctx, t);
+        *steps -= LOOKUP_STEPS;
+        s->next = message->kind == TOPIC_CHANNEL ? patterns->next : patterns;
+    }
+    while (s->next != patterns) {
+        struct topic *t = LIST_OF(s->next, struct topic, link);
+        enum glob_result result = glob_run(&s->glob, t->name, message->channel, false, steps);
+        if (result == GLOB_SUSPENDED) return false;
+        if (result == GLOB_MATCH) each(ctx, t);
+        *steps -= PATTERN_STEPS;
+        *s = (struct topic_search){s->next->next};
+    }
+    *s = (struct topic_search){0};
+    return true;
+}
+
+/* ---- subscriptions of this node's clients ---- */
+
+static void add_local_count(struct client *c, struct topic *t, uint32_t delta)
+{
+    struct pubsub_bus *p = c->node->pubsub.bus;
+    p->used[t->kind] -= t->local_count > 0;
+    t->local_count += delta;
+    p->used[t->kind] += t->local_count > 0;
+    c->subscriber->count[t->kind] += delta;
+    if (list_empty(&t->changed)) list_push(&p->changed, &t->changed);
+}
+
+void subscriber_add(struct client *c, uint8_t kind, struct bytes name)
+{
+    struct topic *t = topic_of(c->node->pubsub.bus, kind, name);
+    if (!c->subscriber) {
+        c->subscriber = mem_zalloc(sizeof *c->subscriber);
+        for (int i = 0; i < TOPIC_KINDS; i++) list_init(&c->subscriber->subscriptions[i]);
+        list_init(&c->subscriber->leaving);
+    }
+    if (map_get(&c->subscriber->by_topic, t->id)) return;
+    struct subscription *s = mem_alloc(sizeof *s);
+    *s = (struct subscription){.topic = t, .client = c};
+    list_push(&t->subscriptions, &s->topic_link);
+    list_push(&c->subscriber->subscriptions[kind], &s->subscriber_link);
+    map_put(&c->subscriber->by_topic, t->id, s);
+    add_local_count(c, t, 1);
+}
+
+void subscriber_remove(struct client *c, const struct topic *t)
+{
+    struct subscription *s =
+        c->subscriber && t ? map_remove(&c->subscriber->by_topic, t->id) : NULL;
+    if (!s) return;
+    add_local_count(c, s->topic, -1u);
+    list_remove(&s->subscriber_link);
+    list_push(&c->subscriber->leaving, &s->subscriber_link);
+}
+
+void subscriber_finish_leaving(struct client *c)
+{
+    if (!c->subscriber) return;
+    for (struct list *l; (l = list_pop(&c->subscriber->leaving));) {
+        struct subscription *s = LIST_OF(l, struct subscription, subscriber_link);
+        list_remove(&s->topic_link);
+        topic_free_if_unused(c->node->pubsub.bus, s->topic);
+        mem_free(s);
+    }
+    if (c->subscriber->by_topic.count) return;
+    map_deinit(&c->subscriber->by_topic);
+    mem_free(c->subscriber);
+    c->subscriber = NULL;
+}
+
+struct topic *subscriber_first(const struct client *c, uint8_t kind)
+{
+    if (!subscriber_count(c, kind)) return NULL;
+    return LIST_OF(c->subscriber->subscriptions[kind].next, struct subscription, subscriber_link)
+        ->topic;
+}
+
+void subscriber_free(struct client *c)
+{
+    for (uint8_t kind = 0; kind < TOPIC_KINDS; kind++)
+        while (subscriber_count(c, kind)) subscriber_remove(c, subscriber_first(c, kind));
+    subscriber_finish_leaving(c);
+}

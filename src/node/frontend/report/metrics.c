@@ -1,0 +1,74 @@
+/* The /metrics page. Most values are parsed from the output of INFO, so the two cannot disagree. A
+ * metric has the same name as in the usual Redis exporter, if that exports it. */
+#include "node/frontend/frontend.h"
+#include "base/assert.h"
+#include "node/frontend/report/info_fields.h"
+#include "shard/key_layout.h"
+
+/* Appends the HELP and TYPE lines for `name`, which is the row's metric or its deprecated alias. */
+static void put_head(const struct info_field *f, const char *name, struct buf *out)
+{
+    buf_printf(out, "# HELP %s ", name);
+    if (name == f->metric_alias) buf_printf(out, "Deprecated: use %s. ", f->metric);
+    buf_printf(out, "%s", f->description);
+    if (f->unit) buf_printf(out, " Unit: %s.", info_units[f->unit].in_metric);
+    buf_printf(out, "\n# TYPE %s %s\n", name, info_type_names[f->type]);
+}
+
+void metrics_head(struct buf *out, const char *name)
+{
+    const struct info_field *f = info_fields;
+    while (f->type != INFO_END && (!f->metric || strcmp(f->metric, name) != 0)) f++;
+    ASSERT(f->type != INFO_END);
+    put_head(f, f->metric, out);
+}
+
+/* Appends the metric that mirrors an INFO field, and its alias. An absent field has no metric. */
+static void put_field(const struct info_field *f, struct bytes info, struct buf *out)
+{
+    const char *names[] = {f->metric, f->metric_alias};
+    struct bytes value;
+    if (!info_find_value(info, f->name, &value)) return;
+    for (size_t i = 0; i < 2 && names[i]; i++) {
+        put_head(f, names[i], out);
+        buf_printf(out, "%s %.*s%s\n", names[i], (int)value.size, (const char *)value.data,
+                   info_units[f->unit].exponent);
+    }
+}
+
+/* Covers only the groups that this node leads, so that a sum over all nodes counts each group
+ * once. */
+static void put_groups(struct node *n, struct buf *out)
+{
+    long long keys[KEYS_DATABASES] = {0};
+    metrics_head(out, "synod_group_commands_total");
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (!g->leading) continue;
+        for (uint8_t db = 0; db < g->shard->key_counts.dbs; db++)
+            keys[db] += g->shard->key_counts.db[db].keys;
+        buf_printf(out, "synod_group_commands_total{group=\"%u\",slots=\"%u-%u\"} %llu\n", g->id,
+                   g->slot_lo, g->slot_hi - 1, (unsigned long long)g->load.total);
+    }
+    metrics_head(out, "redis_db_keys");
+    for (int db = 0; db < KEYS_DATABASES; db++)
+        if (!db || keys[db]) buf_printf(out, "redis_db_keys{db=\"db%d\"} %lld\n", db, keys[db]);
+    metrics_head(out, "redis_db_keys_expiring");
+    for (int db = 0; db < KEYS_DATABASES; db++)
+        if (!db || keys[db])
+            buf_printf(out, "redis_db_keys_expiring{db=\"db%d\"} %.0f\n", db,
+                       keys[db] ? expiry_stats_get(n, db)->share * (double)keys[db] : 0);
+}
+
+void metrics_put(struct node *n, struct buf *out)
+{
+    struct buf info = {0};
+    info_put(n, 0, &(struct cmd_args){.count = 1}, &info);
+    metrics_head(out, "redis_up");
+    buf_printf(out, "redis_up %d\n", n->lifecycle.active);
+    for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
+        if (f->name && f->metric) put_field(f, buf_bytes(&info), out);
+    buf_deinit(&info);
+    put_groups(n, out);
+    command_stats_put_metrics(n, out);
+}

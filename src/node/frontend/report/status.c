@@ -1,0 +1,343 @@
+/* SYNOD STATUS, whose JSON is described in cli/admin/status.h, and SYNOD DIGEST. */
+#include "node/frontend/server_commands.h"
+#include "base/mem.h"
+#include "node/features/backup/backup.h"
+#include "node/cluster/stop_check.h"
+#include "node/coordinator/txn_coordinator.h"
+#include "node/frontend/report/encryption_status.h"
+#include "node/frontend/report/status_aliases.h"
+#include "node/frontend/report/status_summary.h"
+
+#include <jansson.h>
+
+#define TRANSACTIONS_MAX 64 /* listed per group */
+
+void status_report(struct node *n, struct wire_report *r)
+{
+    struct wal_stats s;
+    wal_stats(n->wal, &s);
+    *r = (struct wire_report){.wal_bytes = s.segments * n->config.wal_segment_bytes,
+                              .disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io),
+                              .memory_bytes = info_memory_bytes(n),
+                              .ops_per_s = n->loop.ops_per_s,
+                              .uptime_s = (n->now - n->lifecycle.started_at) / (1000 * MS),
+                              .uring = n->config.backend_name &&
+                                       strcmp(n->config.backend_name, "io_uring") == 0};
+    r->epoch = n->cluster.map.known ? n->ring.epoch : 0;
+    r->write_us = n->cluster.health.write_us;
+    r->slow_wal = n->cluster.health.slow_wal.unhealthy;
+    r->partitioned = n->cluster.health.partitioned.unhealthy;
+    r->disk_full = n->cluster.health.disk_full.unhealthy;
+    r->stopping = n->frontend.shutdown.stopping;
+    r->catching_up = node_cluster_version(n) >= STOP_CHECK_CLUSTER_VERSION &&
+                     !stop_check_caught_up(n, &(struct stop_verdict){0});
+    r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
+    r->reachable_nodes = n->cluster.health.reachable_nodes;
+    r->workers = tasks_slots(n);
+    struct tasks_load load = tasks_load(n);
+    r->tasks = load.running + load.waiting;
+    r->pins = n->replicas.pin_count;
+    r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
+    if (node_cluster_version(n) < ENCRYPTION_REPORT_CLUSTER_VERSION) return;
+    struct encryption_status encryption = encryption_status(n);
+    r->master_key_id = encryption.master_key_id;
+    r->encrypted_ppm = encryption.encrypted_ppm;
+}
+
+static void count_groups(const struct node *n, struct wire_report *r)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        r->leads += n->group[i]->leading;
+        if (n->group[i]->shard) r->keys += (uint64_t)n->group[i]->shard->keys;
+    }
+}
+
+static bool node_is_up(struct node *n, uint16_t id)
+{
+    return node_is_reachable(n, id);
+}
+
+/* Returns the state of a node. A state such as draining in the cluster map takes precedence.
+ * Otherwise the state reflects this node's own view of reachability and health. */
+static const char *node_state(struct node *n, uint16_t id)
+{
+    uint8_t state = node_row(n, id)->state;
+    bool plain = state == RING_NODE_SERVING || state == RING_NODE_DOWN;
+    if (!plain) return ring_node_state_name(state);
+    if (!node_is_up(n, id)) return "down";
+    bool here = id == n->identity.node;
+    if (here ? n->cluster.health.slow_wal.unhealthy : node_peer(n, id)->report.slow_wal)
+        return "slow";
+    if (here ? n->cluster.health.disk_full.unhealthy : node_peer(n, id)->report.disk_full)
+        return "full";
+    return (here ? n->cluster.health.partitioned.unhealthy : node_peer(n, id)->report.partitioned)
+               ? "partitioned"
+               : "up";
+}
+
+static json_t *encryption_json(const struct wire_report *r)
+{
+    char id[17];
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)r->master_key_id);
+    return json_pack("{s:s, s:i}", "key_id", id, "percent", (int)(r->encrypted_ppm / 10000));
+}
+
+static json_t *node_json(struct node *n, uint16_t id)
+{
+    struct wire_report own;
+    const struct ring_node *row = node_row(n, id);
+    struct peer *p = node_peer(n, id);
+    const struct wire_report *r = p ? &p->report : &own;
+    uint32_t follows = 0;
+    if (!p) status_report(n, &own), count_groups(n, &own);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        for (int m = 0; m < n->group[i]->config.count; m++)
+            follows += n->group[i]->config.member[m].node == id;
+    if (follows >= r->leads) follows -= (uint32_t)r->leads;
+    uint64_t age = p ? (p->report_at ? (n->now - p->report_at) / MS : 0) : 0;
+    const char *zone = row->zone[0] ? row->zone : p ? p->zone : n->advertised.zone;
+    const char *client = p && p->client[0] ? p->client : p ? row->client : n->advertised.client;
+    json_t *j = json_pack(
+        "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
+        "s:I, s:I, s:I, s:I, s:I, s:s}",
+        "id", (int)id, "address", client, "peer", row->peer, "zone", zone[0] ? zone : "default",
+        "status", node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness,
+        "capacity", (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
+        "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
+        (json_int_t)r->disk_bytes, "wal_bytes", (json_int_t)r->wal_bytes, "disk_free_bytes",
+        (json_int_t)r->disk_free_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
+        (json_int_t)r->ops_per_s, "uptime_s", (json_int_t)r->uptime_s, "tasks",
+        (json_int_t)r->tasks, "snapshot_pins", (json_int_t)r->pins, "io",
+        r->uring ? "io_uring" : "epoll");
+    if (r->master_key_id) json_object_set_new(j, "encryption", encryption_json(r));
+    return j;
+}
+
+static const char *role_name(struct group *g, const struct paxos_member *m)
+{
+    if (!node_is_up(g->node, m->node)) return "down";
+    if (m->role == PAXOS_LEARNER) return "learner";
+    if (m->role == PAXOS_WITNESS) return "witness";
+    return availability_leader(g) == m->node ? "leader" : "follower";
+}
+
+/* Describes a member of a group that has no replica on this node, from the cluster map. */
+static json_t *replica_json_from_map(struct group *g, const struct paxos_member *m)
+{
+    return json_pack("{s:i, s:i, s:s, s:b, s:i, s:i}", "node", (int)m->node, "replica",
+                     (int)m->replica, "role", role_name(g, m), "votes", m->role != PAXOS_LEARNER,
+                     "applied", 0, "lag", -1);
+}
+
+static json_t *replica_json(struct group *g, const struct paxos_member *m, uint64_t chosen)
+{
+    struct node *n = g->node;
+    bool self = m->node == n->identity.node;
+    const struct group_peer *gp = self ? NULL : group_peer(g, m->node);
+    uint64_t applied = self ? paxos_chosen(g->px) : gp ? gp->chosen : 0;
+    if (!self && g->leading && paxos_match(g->px, m->replica) > applied)
+        applied = paxos_match(g->px, m->replica);
+    if (applied > chosen) applied = chosen;
+    json_int_t lag = !self && (!gp || !gp->reported_at) ? -1 : (json_int_t)(chosen - applied);
+    json_t *j = json_pack("{s:i, s:i, s:s, s:b, s:I, s:I}", "node", (int)m->node, "replica",
+                          (int)m->replica, "role", role_name(g, m), "votes",
+                          m->role != PAXOS_LEARNER, "applied", (json_int_t)applied, "lag", lag);
+    if (self && g->rebuild.suspect)
+        json_object_set_new(j, "rebuild", json_string(g->rebuild.reason));
+    else if (self && !g->shard && paxos_is_voter(g->px))
+        json_object_set_new(j, "rebuild",
+                            json_string("its data is being copied from another replica"));
+    else if (gp && gp->suspect)
+        json_object_set_new(j, "rebuild", json_string("see that node's log for the reason"));
+    struct transfer_progress t;
+    if (transfer_progress(g, m->node, &t)) {
+        json_object_set_new(j, "snapshot_percent", json_integer(t.percent));
+        json_object_set_new(j, "snapshot_bytes", json_integer((json_int_t)t.bytes));
+        json_object_set_new(j, "snapshot_ms", json_integer((json_int_t)t.ms));
+    }
+    return j;
+}
+
+/* Lists the transactions that hold locks in a group that this node leads. */
+static json_t *transactions_json(struct group *g)
+{
+    static const char *const states[] = {
+        [LOCK_OPEN] = "open", [LOCK_PREPARED] = "prepared", [LOCK_DECIDED] = "decided"};
+    json_t *all = json_array();
+    for (const struct lock_owner *o = g->locks.first; o && json_array_size(all) < TRANSACTIONS_MAX;
+         o = o->next) {
+        struct buf id = {0};
+        txn_put_name(&id, o->id);
+        const char *state = txn_is_in_doubt(g, o) ? "in doubt" : states[o->state];
+        json_array_append_new(all, json_pack("{s:s%, s:s, s:I}", "id", (const char *)id.data,
+                                             id.size, "state", state, "age_ms",
+                                             (json_int_t)txn_age_ms(g->node, o->start)));
+        buf_deinit(&id);
+    }
+    return all;
+}
+
+/* Describes a group. The members come from this node's replica, or from the cluster map if there is
+ * none. */
+static json_t *group_json(struct group *g)
+{
+    char ballot[48] = "";
+    uint64_t chosen = 0;
+    json_t *replicas = json_array(), *target = json_array();
+    if (g->px) {
+        paxos_ballot b = paxos_promised(g->px);
+        snprintf(ballot, sizeof ballot, "%llu.%u", (unsigned long long)paxos_ballot_round(b),
+                 paxos_ballot_replica(b));
+        chosen = paxos_chosen(g->px);
+        for (int i = 0; i < GROUP_PEERS; i++)
+            if (g->peer[i].chosen > chosen) chosen = g->peer[i].chosen;
+    }
+    for (int i = 0; i < g->config.count; i++) {
+        const struct paxos_member *m = &g->config.member[i];
+        json_array_append_new(replicas,
+                              g->px ? replica_json(g, m, chosen) : replica_json_from_map(g, m));
+    }
+    for (int i = 0; i < g->row.target_count; i++)
+        json_array_append_new(target, json_integer(g->row.target[i]));
+    json_t *j = json_pack(
+        "{s:i, s:[[i,i]], s:i, s:s, s:I, s:I, s:I, s:o}", "id", (int)g->id, "slots", g->slot_lo,
+        g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot", ballot, "chosen",
+        (json_int_t)chosen, "keys",
+        (json_int_t)(g->shard ? (uint64_t)g->shard->keys
+                              : placement_driver_group_keys(g->node, g->id)),
+        "ops_per_s",
+        (json_int_t)(g->leading ? g->load.rate : placement_driver_group_load(g->node, g->id)),
+        "replicas", replicas);
+    if (json_array_size(target))
+        json_object_set_new(j, "target", target);
+    else
+        json_decref(target);
+    if (g->leading && g->locks.owners) json_object_set_new(j, "transactions", transactions_json(g));
+    if (g->shard && g->shard->recovered_ms)
+        json_object_set_new(j, "recovered_ms", json_integer((json_int_t)g->shard->recovered_ms));
+    if (g->row.split_id) json_object_set_new(j, "splits_at", json_integer(g->row.split_at));
+    if (g->row.merge_id) json_object_set_new(j, "merges_with", json_integer(g->row.merge_id));
+    return j;
+}
+
+static bool group_exists(const struct group *g)
+{
+    return g->row.state == RING_GROUP_SERVING || g->px;
+}
+
+static bool member_is_healthy(struct group *g, const struct paxos_member *m)
+{
+    const struct group_peer *gp = g->px ? group_peer(g, m->node) : NULL;
+    bool suspect = m->node == g->node->identity.node ? g->rebuild.suspect != REPLICA_HEALTHY
+                                                     : gp && gp->suspect;
+    return node_is_up(g->node, m->node) && !suspect;
+}
+
+static const char *cluster_state(struct node *n)
+{
+    const char *state = "ok";
+    if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
+    if (!n->lifecycle.active) return "joining";
+    if (cluster_leaderless_groups(n)) return "failing";
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (!group_exists(g)) continue;
+        for (int m = 0; m < g->config.count; m++)
+            if (!member_is_healthy(n->group[i], &g->config.member[m])) state = "degraded";
+    }
+    return state;
+}
+
+static json_t *layout_json(struct node *n)
+{
+    struct layout_input in;
+    load_report_describe(n, &in);
+    struct layout_limits limits = layout_limits(&n->ring.layout);
+    json_t *j = json_pack(
+        "{s:b, s:i, s:i, s:i, s:b, s:I, s:I, s:i}", "automatic", (int)n->ring.layout.automatic,
+        "groups", (int)layout_data_groups(&in), "goal", (int)n->ring.layout.goal,
+        "multi_slot_percent", layout_spread_percent(&in), "faster_in_one_group",
+        (int)layout_should_warn(&in), "period_ms", (json_int_t)limits.period_ms, "split_bytes",
+        (json_int_t)limits.split_bytes, "split_busy_percent", (int)limits.busy_percent);
+    mem_free(in.group);
+    return j;
+}
+
+/* Returns NULL if backup is off. */
+static json_t *backup_json(const struct node *n)
+{
+    const struct backup_status *b = backup_status(n);
+    if (b->state == BACKUP_OFF) return NULL;
+    /* An error may quote a path or a server's reply, and JSON allows only UTF-8. */
+    char error[sizeof b->error];
+    memcpy(error, b->error, sizeof error);
+    for (char *c = error; *c; c++)
+        if (*c < ' ' || *c > '~') *c = '?';
+    struct buf keys = {0};
+    backup_put_keys(n, &keys);
+    json_t *key_ids = json_stringn(keys.size ? (const char *)keys.data : "", keys.size);
+    buf_deinit(&keys);
+    return json_pack("{s:s, s:I, s:I, s:i, s:s, s:o}", "state", backup_state_name(b->state),
+                     "last_point_ms", (json_int_t)b->point_ms, "last_point_age_ms",
+                     (json_int_t)(b->point_ms ? backup_point_age_ms(n) : 0), "full_percent",
+                     b->full_in_progress ? b->full_percent : -1, "error", error, "key_ids",
+                     key_ids);
+}
+
+static json_t *safe_to_stop_json(struct node *n)
+{
+    struct stop_verdict v;
+    bool safe = stop_check_cluster(n, &v);
+    return json_pack("{s:b, s:s}", "safe", (int)safe, "reason", v.reason);
+}
+
+void status_json(struct node *n, struct buf *out)
+{
+    char id[17];
+    json_t *nodes = json_array(), *groups = json_array();
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
+    NODE_FOR_EACH (n, i)
+        if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
+    struct group **sorted = groups_sorted_by_id(n);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (group_exists(sorted[i])) json_array_append_new(groups, group_json(sorted[i]));
+    mem_free(sorted);
+    json_t *whole = json_pack(
+        "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster", "id", id,
+        "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state", cluster_state(n),
+        "self", (int)n->identity.node, "replicas", (int)n->ring.replicas, "dead_node_timeout_ms",
+        (json_int_t)n->ring.dead_node_timeout_ms, "moves_max", (int)n->ring.moves_max, "split_keys",
+        (json_int_t)n->ring.split_keys, "snapshot_pins", (json_int_t)n->replicas.pin_count, "nodes",
+        nodes, "groups", groups);
+    if (n->identity.node)
+        json_object_set_new(json_object_get(whole, "cluster"), "colocate",
+                            json_string(colocation_name(&n->identity.colocation)));
+    json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
+    if (follow_local_epoch(n) % 2)
+        json_object_set_new(json_object_get(whole, "cluster"), "following", json_true());
+    json_t *backup = backup_json(n);
+    if (backup) json_object_set_new(json_object_get(whole, "cluster"), "backup", backup);
+    json_object_set_new(json_object_get(whole, "cluster"), "summary", status_summary(whole));
+    json_object_set_new(json_object_get(whole, "cluster"), "safe_to_stop", safe_to_stop_json(n));
+    if (n->frontend.host_info.certificate_expiry_s)
+        json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
+                            json_integer(n->frontend.host_info.certificate_expiry_s));
+    status_aliases_fill(whole);
+    char *text = json_dumps(whole, JSON_COMPACT);
+    if (text) buf_append_bytes(out, bytes_str(text));
+    free(text);
+    json_decref(whole);
+}
+
+/* Appends one line per group: "group position digest keys". UINT32_MAX selects all groups that have
+ * a replica on this node. */
+void status_digest(struct node *n, uint32_t group, struct buf *out)
+{
+    uint64_t position, digest, keys;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        uint32_t id = n->group[i]->id;
+        if ((group == UINT32_MAX || group == id) && node_digest(n, id, &position, &digest, &keys))
+            buf_printf(out, "%u %llu %016llx %llu\n", id, (unsigned long long)position,
+                       (unsigned long long)digest, (unsigned long long)keys);
+    }
+}
