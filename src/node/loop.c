@@ -7,7 +7,6 @@
 #include "node/loop.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
-#include "node/groups/recount.h"
 #include "base/mem.h"
 #include "node/features/feeds/feeds.h"
 
@@ -107,7 +106,6 @@ void node_on_timer(struct timer *a)
     scrub_tick(n);
     groups_flush_tick(n);
     shadows_tick(n);
-    recount_tick(n);
     health_rebalance_leaders(n);
     update_rates(n);
     ring_tick(n);

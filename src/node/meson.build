@@ -42,7 +42,6 @@ node_sources = files(
   'groups/flush.c',
   'groups/groups.c',
   'groups/inspect.c',
-  'groups/recount.c',
   'groups/scrub.c',
   'groups/shadow.c',
   'router/client_queue.c',

@@ -5,7 +5,6 @@
 #include "node/core/event_log.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
-#include "node/groups/recount.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
@@ -269,7 +268,6 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     expiry_init(n);
     list_init(&n->replicas.feeds.outboxes);
     evict_init(n);
-    recount_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
@@ -409,7 +407,6 @@ void node_free(struct node *n)
     script_deinit(n);
     scrub_free(n);
     expiry_free(n);
-    recount_free(n);
     evict_free(n);
     data_limit_free(n);
     shadows_free(n);

@@ -4,7 +4,7 @@
  *
  * The live bytes of a key are a function of its meta row (redis/encoding/object.h), and every write
  * logs their change. Writes before cluster version 4 log no such change, so they mark their slot as
- * *inexact*. A later recount corrects the slot (node/groups/recount.h).
+ * *inexact*.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_SHARD_KEY_COUNTS_H

@@ -1,9 +1,8 @@
-/* Live bytes, maxmemory and eviction (node/features/eviction/data_limit.h, evict.h and recount.h),
- * in simulated clusters. */
+/* Live bytes, maxmemory and eviction (node/features/eviction/data_limit.h and evict.h), in
+ * simulated clusters. */
 #include "cluster.h"
 
 #include "node/groups/groups.h"
-#include "node/groups/recount.h"
 #include "node/replica/replica.h"
 #include "redis/encoding/object.h"
 
@@ -159,71 +158,6 @@ TEST(live_bytes_survive_splits_merges_rebuilds_and_restarts)
         assert_int_equal(used_bytes(client_in(&c, 1, 0)), 30 * KEY_BYTES);
         assert_counts_match_data(&c);
     }
-    cluster_deinit(&c);
-}
-
-TEST(data_from_before_the_upgrade_is_recounted)
-{
-    struct cluster c;
-    cluster_init_held(&c, 1, 2, 1);
-    struct client *k = client_open(&c, 0);
-    fill(k, 'k', 0, 600, "");
-    for (int i = 0; i < 100; i++) client_sendf(k, "RPUSH list %0997d", i);
-    for (int i = 0; i < 100; i++) expect_reply_with(k, "", ":", NULL);
-    assert_int_equal(used_bytes(k), 0);
-    cluster_kill(&c, 0);
-    c.member[0].config.hold_cluster_version = false;
-    cluster_start(&c, 0);
-    cluster_settle(&c);
-    k = client_open(&c, 0);
-    for (int i = 0; i < 300; i++, cluster_run(&c, 10)) /* while the recount runs */
-        assert_int_equal(sum_over(k, "DEL", 'k', i, i + 1), 1);
-    cluster_run(&c, 2000);
-    assert_int_equal(used_bytes(k), 300 * KEY_BYTES + 31 + 100 * 1000);
-    assert_counts_match_data(&c);
-    cluster_deinit(&c);
-}
-
-static void put_without_bytes(void *value, struct view *v)
-{
-    struct object o;
-    v->cluster_version = 0;
-    if (object_get(v, BYTES("k"), &o) != OBJECT_MISSED)
-        object_put_string(v, &o, bytes_of(value, strlen(value)), -1);
-}
-
-/* Writes a key like a transaction that was prepared before the upgrade. */
-static void write_without_bytes(struct group *g, char *value)
-{
-    struct shard_task task = {put_without_bytes, value, .block = true};
-    uint64_t position;
-    assert_int_equal(
-        shard_evaluate(g->shard, &g->node->view, &task, group_time_ms(g), 0, &position),
-        SHARD_DONE);
-    g->leadership.dirty = true;
-    group_wake(g);
-}
-
-TEST(a_recount_includes_an_uncommitted_write_from_before_the_upgrade)
-{
-    struct cluster c;
-    cluster_init(&c, 3, 1, 3);
-    cluster_run(&c, 2500);
-    uint32_t leader = cluster_leader(&c, 0);
-    struct node *n = c.member[leader].node;
-    struct group *g = group_of(n, 0);
-    write_without_bytes(g, "short");
-    while (!g->shard->key_counts.inexact_slots) cluster_run(&c, 1);
-    cluster_isolate(&c, leader, true);
-    write_without_bytes(g, "much longer");
-    recount_free(n), recount_init(n); /* starts the next search at once */
-    node_schedule_tick(n, 0);
-    cluster_run(&c, 20);
-    cluster_isolate(&c, leader, false);
-    cluster_run(&c, 3000);
-    assert_int_equal(g->shard->key_counts.inexact_slots, 0);
-    assert_counts_match_data(&c);
-    assert_int_equal(used_bytes(client_open(&c, leader)), 28 + strlen("much longer"));
     cluster_deinit(&c);
 }
 

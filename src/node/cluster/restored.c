@@ -91,8 +91,6 @@ static void survey_objid(struct survey *s, uint64_t objid)
     if (objid > s->objid_max) s->objid_max = objid;
 }
 
-/* A collection from before cluster version 4 may lack its size. Its slot is marked as inexact, so
- * that the new cluster measures it (node/groups/recount.h). */
 static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
 {
     struct object o;
