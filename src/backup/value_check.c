@@ -2,14 +2,13 @@
 
 #include "redis/encoding/fields.h"
 #include "redis/encoding/string_value.h"
+#include "redis/types/value_type.h"
 #include "rdb/format.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
 
 #define NAME_BYTES_MAX 64 /* of a key in a message */
-#define ID_BYTES       16 /* of a stream entry */
-#define SCORE_BYTES    8
 
 struct walk {
     struct engine *engine;
@@ -21,63 +20,17 @@ struct walk {
     struct map inner_runs; /* those visited; shared runs could make the walk exponentially long */
 };
 
-/* ---- entries ---- */
-
-static bool begins_with_varints(struct bytes value, unsigned count)
-{
-    struct reader r = reader_of(value);
-    while (count--) (void)reader_varint(&r);
-    return !r.bad;
-}
-
-/* Returns the number of pairs of blobs, or UINT64_MAX if there is anything else. */
-static uint64_t count_pairs(struct bytes blobs)
-{
-    uint64_t count = 0;
-    struct reader r = reader_of(blobs);
-    for (; !r.bad && reader_remaining(&r); count++) (void)reader_blob(&r), (void)reader_blob(&r);
-    return r.bad ? UINT64_MAX : count;
-}
-
-/* See redis/encoding/stream_rows.h. */
-static bool stream_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
-{
-    if (map == 0) return key.size == ID_BYTES && count_pairs(value) != UINT64_MAX;
-    if (map == 1) return key.size || begins_with_varints(value, 8);
-    switch (key.size ? key.data[0] : 0) {
-    case 0: return false;
-    case 'g': return begins_with_varints(value, 4) && value.data[0];
-    case 'n': return begins_with_varints(value, 2);
-    case 'p': return !value.size || begins_with_varints(value, 3);
-    default: return true;
-    }
-}
-
-static bool entry_is_valid(const struct walk *w, struct bytes key, struct bytes value)
-{
-    bool has_prefix = key.size >= COLLECTION_PREFIX_SIZE;
-    switch (w->o.type) {
-    case OBJECT_LIST: return true;
-    case OBJECT_SET: return has_prefix;
-    case OBJECT_ZSET: return has_prefix && (w->map == 0 || value.size == SCORE_BYTES);
-    case OBJECT_HASH:
-        return w->map == 0 ? has_prefix && begins_with_varints(value, 1)
-                           : key.size >= 2 * COLLECTION_PREFIX_SIZE;
-    default: return stream_entry_is_valid(w->map, key, value);
-    }
-}
+/* ---- counted maps ---- */
 
 static bool is_in_order(struct walk *w, struct bytes key)
 {
-    if (w->o.type == OBJECT_LIST) return true;
+    if (value_type_of(w->o.type)->is_sequence) return true;
     bool ascends = !w->has_last || bytes_compare(buf_bytes(&w->last_key), key) < 0;
     w->has_last = true;
     buf_clear(&w->last_key);
     buf_append_bytes(&w->last_key, key);
     return ascends;
 }
-
-/* ---- counted maps ---- */
 
 static bool run_is_valid(struct walk *w, struct bytes run, unsigned depth, uint64_t count);
 
@@ -108,7 +61,8 @@ static bool run_is_valid(struct walk *w, struct bytes run, unsigned depth, uint6
         if (r.bad || child.bad || entries > count) return false;
         count -= entries;
         if (depth ? !child_is_valid(w, id, depth - 1, entries)
-                  : !entry_is_valid(w, key, value) || !is_in_order(w, key))
+                  : !value_type_of(w->o.type)->entry_is_valid(w->map, key, value) ||
+                        !is_in_order(w, key))
             return false;
     }
     return count == 0;
@@ -116,14 +70,15 @@ static bool run_is_valid(struct walk *w, struct bytes run, unsigned depth, uint6
 
 static bool maps_are_valid(struct walk *w)
 {
+    const struct value_type *type = value_type_of(w->o.type);
     struct reader heads = reader_of(w->o.string);
     (void)reader_varint(&heads);
-    for (w->map = 0; w->map < collection_maps(w->o.type); w->map++) {
+    for (w->map = 0; w->map < type->maps; w->map++) {
         struct counted_map m;
         w->has_last = false;
         if (!counted_map_decode(&m, NULL, &heads) || !run_is_valid(w, m.root, m.depth, m.count))
             return false;
-        if (w->map == 0 && m.count + (w->o.type == OBJECT_STREAM) != w->o.count) return false;
+        if (w->map == 0 && m.count + type->keeps_empty != w->o.count) return false;
     }
     return w->map && !reader_remaining(&heads);
 }
@@ -159,7 +114,7 @@ static bool object_is_valid(struct walk *w)
     if (o->maps) return maps_are_valid(w);
     if (!o->objid)
         return o->type == OBJECT_STRING ||
-               (o->string.size <= FIELDS_PACKED_MAX && count_pairs(o->string) == o->count);
+               (o->string.size <= FIELDS_PACKED_MAX && value_count_pairs(o->string) == o->count);
     if (o->type == OBJECT_STRING && o->count > RDB_STRING_MAX) return false;
     return !w->engine || rows_are_valid(w);
 }

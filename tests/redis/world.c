@@ -6,6 +6,7 @@
 #include "redis/encoding/string_value.h"
 #include "redis/protocol/reply_parse.h"
 #include "redis/types/dump.h"
+#include "redis/types/value_type.h"
 #include "redis/encoding/zset.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
@@ -516,8 +517,8 @@ static size_t collection_check(struct world *w, const struct object *o, uint8_t 
     w->injects_misses = false;
     view_begin(&w->view, &source, w->now_ms, 1, 1, 0, SLOT_COUNT);
     collection_open(&w->view, o, &c);
-    assert_int_equal(collection_count(&c), o->count);
-    for (unsigned i = 0; i < collection_maps(o->type); i++) {
+    assert_int_equal(c.map[0].count + value_type_of(o->type)->keeps_empty, o->count);
+    for (unsigned i = 0; i < value_type_of(o->type)->maps; i++) {
         assert_true(counted_map_is_valid(&c.map[i], &runs));
         all += runs;
     }

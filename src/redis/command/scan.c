@@ -1,6 +1,7 @@
 #include "redis/command/scan.h"
 #include "shard/lock_table.h"
 #include "redis/acl/user.h"
+#include "redis/types/value_type.h"
 
 #include "base/assert.h"
 #include "base/assert_scope.h"
@@ -32,14 +33,6 @@ bool scan_cursor_parse(struct bytes text, uint64_t *cursor, struct reply *out)
     return true;
 }
 
-/* Parses the TYPE option of SCAN. As in Redis, an unknown type matches no key. */
-static uint8_t parse_type(struct bytes name)
-{
-    for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++)
-        if (bytes_equal_nocase(name, object_type_name(type))) return type;
-    return OBJECT_NONE;
-}
-
 bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32_t at, uint8_t of,
                         struct reply *out)
 {
@@ -55,7 +48,7 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
             s->pattern = a->v[++i];
             s->has_pattern = true;
         } else if (more && !of && bytes_equal_nocase(a->v[i], "type")) {
-            s->type = parse_type(a->v[++i]);
+            s->type = value_type_named(a->v[++i]); /* as in Redis, an unknown type matches no key */
             s->has_type = true;
         } else if (bytes_equal_nocase(a->v[i], "novalues")) {
             if (of != OBJECT_HASH)

@@ -1,6 +1,7 @@
 #include "redis/encoding/collection.h"
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "redis/types/value_type.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -86,7 +87,7 @@ static void write_heads(struct collection *c)
     }
     (void)buf_reserve(&heads, c->heads.size + HEADS_SPARE);
     buf_varint(&heads, c->rows.last_id);
-    for (unsigned i = 0; i < collection_maps(c->o.type); i++)
+    for (unsigned i = 0; i < value_type_of(c->o.type)->maps; i++)
         counted_map_encode(&c->map[i], &heads);
     c->o.string = buf_bytes(&heads);
     c->o.element_bytes = element_bytes_of(c);
@@ -114,7 +115,7 @@ void collection_end(struct collection *c)
     if (!c->rows.view->missed && changed && !ids_are_writable(&c->rows))
         view_refuse(c->rows.view, VIEW_NO_RUN_IDS);
     if (!c->rows.view->missed && changed) {
-        c->o.count = collection_count(c);
+        c->o.count = c->map[0].count + value_type_of(c->o.type)->keeps_empty;
         if (c->o.count) counted_map_write(&c->rows);
         if (c->original.type && !c->replaces) notify_record(c->rows.view, EVENT_WROTE, c->o.key);
         c->o.objid = c->rows.objid;
@@ -123,6 +124,17 @@ void collection_end(struct collection *c)
     buf_deinit(&c->heads);
     for (unsigned i = 0; i < COLLECTION_MAPS; i++) counted_map_deinit(&c->map[i]);
     counted_map_rows_deinit(&c->rows);
+}
+
+void collection_each(struct view *v, const struct object *o, uint64_t rank, collection_visit *visit,
+                     void *ctx)
+{
+    struct collection c;
+    struct counted_map_cursor p;
+    collection_open(v, o, &c);
+    bool more = rank < c.map[0].count && counted_map_at(&c.map[0], rank, &p);
+    while (more && visit(ctx, &p)) more = counted_map_next(&c.map[0], &p);
+    collection_end(&c);
 }
 
 /* ---- size estimation ---- */
@@ -170,7 +182,7 @@ uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t sampl
     if (!o->objid) return bytes;
     if (samples == 0 || samples >= o->count) return bytes + bytes_of_rows(v, o);
     collection_open(v, o, &c);
-    for (unsigned i = 0; i < collection_maps(o->type); i++)
+    for (unsigned i = 0; i < value_type_of(o->type)->maps; i++)
         bytes += estimate_rows(&c.map[i], samples);
     collection_end(&c);
     return bytes;

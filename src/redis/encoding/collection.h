@@ -41,27 +41,15 @@ void collection_new(struct view *v, const struct object *o, uint8_t type, struct
 
 /* Closes a collection: adds its changes to the command's writes, and frees its memory. Writes
  * nothing if the command must be rerun because data was not in memory. A collection without
- * elements is deleted, unless it is a stream. */
+ * elements is deleted, unless its type keeps empty values. The element count of such a type is
+ * stored plus one, because a count of 0 deletes the key. */
 void collection_end(struct collection *c);
 
-/* Returns the element count to store in the key's metadata. For a stream this is the number of
- * entries plus one, because a stream may be empty and a count of 0 deletes the key. */
-static inline uint64_t collection_count(const struct collection *c)
-{
-    return c->map[0].count + (c->o.type == OBJECT_STREAM);
-}
-
-/* Returns the number of B+ trees (counted maps) in which a Redis type stores its elements, or 0 for
- * strings. */
-static inline unsigned collection_maps(uint8_t type)
-{
-    static const uint8_t maps[OBJECT_TYPES] = {[OBJECT_HASH] = 2,
-                                               [OBJECT_LIST] = 1,
-                                               [OBJECT_SET] = 1,
-                                               [OBJECT_ZSET] = 2,
-                                               [OBJECT_STREAM] = 3};
-    return maps[type];
-}
+/* Calls `visit` for the entries of the first map of the collection `o`, starting at `rank`, until
+ * it returns false. May leave the view with a miss. */
+typedef bool collection_visit(void *ctx, const struct counted_map_cursor *p);
+void collection_each(struct view *v, const struct object *o, uint64_t rank, collection_visit *visit,
+                     void *ctx);
 
 /* Sets, sorted sets and hashes store each member in a B+ tree, under a key that starts with an
  * 8-byte prefix. The prefix determines the order, and is either a hash of the member or its score.

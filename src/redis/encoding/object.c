@@ -326,13 +326,6 @@ enum object_result object_get_typed(struct view *v, struct bytes key, uint8_t ty
     return OBJECT_MISSED;
 }
 
-const char *object_type_name(uint8_t type)
-{
-    static const char *const name[OBJECT_TYPES] = {"none", "string", "hash",  "list",
-                                                   "set",  "zset",   "stream"};
-    return name[type < OBJECT_TYPES ? type : OBJECT_NONE];
-}
-
 /* ---- writing ---- */
 
 static uint8_t database_of(const struct view *v, const struct object *o)

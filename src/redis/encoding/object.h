@@ -31,6 +31,7 @@
 #include "redis/command/notify.h"
 #include "shard/access_table.h"
 
+/* The numbers are stored. Each type has a row in redis/types/value_type.h. */
 enum object_type {
     OBJECT_NONE = 0,
     OBJECT_STRING = 1,
@@ -125,7 +126,6 @@ void object_note_elements(struct view *v, const struct object *original, struct 
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms);
 /* Deletes a Redis key and all its stored elements. Does nothing if the key is absent. */
 void object_delete(struct view *v, const struct object *o);
-const char *object_type_name(uint8_t type);
 
 /* Decodes a Redis key's meta record (the stored record with its type, expiry and inline data), as
  * found by a range scan of the storage. Returns false if the record is corrupt. */

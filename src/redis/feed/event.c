@@ -2,8 +2,8 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/encoding/fields.h"
-#include "redis/encoding/string_value.h"
 #include "redis/types/expiry_time.h"
+#include "redis/types/value_type.h"
 #include "shard/effects.h"
 
 #include <stdlib.h>
@@ -118,7 +118,7 @@ static void event_begin(const struct change *c)
     put_pair(out, "op", c->op);
     put_number(out, "db", c->db);
     put_pair(out, "key", c->object.key);
-    put_pair(out, "type", bytes_str(object_type_name(c->object.type)));
+    put_pair(out, "type", bytes_str(value_type_of(c->object.type)->name));
     buf_clear(&b->string);
     append_position(&b->string, b->next);
     put_pair(out, "pos", buf_bytes(&b->string));
@@ -134,14 +134,16 @@ static void event_end(const struct change *c)
     add_row(c->builder, c->feed->id, c->object.slot, &e);
 }
 
-static void put_string(const struct change *c)
+static void put_whole_value(const struct change *c)
 {
-    struct feed_builder *b = c->builder;
-    struct bytes value;
-    if (string_value_size(&c->object) > c->feed->value_bytes_max)
-        put_pair(&b->fields, "omitted", BYTES("1"));
-    else if (string_value_get(c->view, &c->object, &b->string, &value))
-        put_pair(&b->fields, "value", value);
+    struct buf *out = &c->builder->fields;
+    size_t start = out->size;
+    buf_blob(out, BYTES("value"));
+    struct value_items to = {out, out->size + c->feed->value_bytes_max};
+    value_type_of(c->object.type)->put_items(c->view, &c->object, &to);
+    if (!to.too_large) return;
+    out->size = start;
+    put_pair(out, "omitted", BYTES("1"));
 }
 
 /* `value` is NULL for a deleted field. */
@@ -210,8 +212,8 @@ static void report(struct change *c)
 {
     c->rest = (struct feed_hash_rest){0};
     event_begin(c);
-    if (c->object.type == OBJECT_STRING)
-        put_string(c);
+    if (value_type_of(c->object.type)->shape == VALUE_WHOLE)
+        put_whole_value(c);
     else if (c->object.type == OBJECT_HASH && (c->replaced || !c->object.objid))
         put_fields_from(c, 0, "all");
     else if (c->object.type == OBJECT_HASH)

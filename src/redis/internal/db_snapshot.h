@@ -137,10 +137,8 @@ enum db_snapshot_read_result {
  * always returned by the same call.
  *
  * A record is the type (1 byte), the key as a blob (a length followed by the bytes), and the value
- * unless no_values is set. A string is one blob. A collection is the number of items (LEB128),
- * followed by one blob per item. The items alternate between field and value for a hash, member and
- * score (an IEEE double) for a sorted set, and id (as text) and the entry's fields and values (as
- * blobs) for a stream. */
+ * unless no_values is set. The value is its number of items (LEB128), followed by one blob per item
+ * (redis/types/value_type.h). The number is omitted for the shape VALUE_WHOLE. */
 enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, uint16_t slot_end,
                                               const struct db_snapshot_read_options *options,
                                               struct buf *records);

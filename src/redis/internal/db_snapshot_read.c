@@ -1,20 +1,15 @@
 /* Reads the keys and values of a database snapshot, in the formats that jobs, SNAPSHOT SCAN and
  * exports need. */
 #include "base/mutant.h"
-#include "redis/encoding/collection.h"
-#include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/types/dump.h"
 #include "redis/types/expiry_time.h"
+#include "redis/types/value_type.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/scan.h"
-#include "redis/encoding/stream_rows.h"
 #include "redis/internal/participant.h"
-#include "redis/encoding/zset.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
-
-#include <stdio.h>
 
 /* ---- prepared transactions ---- */
 
@@ -69,74 +64,21 @@ struct reading {
     struct buf *records;
     uint64_t visited, cursor, next;
     bool too_large;
-    size_t value_from; /* offset in `records` at which the current value starts */
-    uint64_t items;
+    struct buf items; /* of the current value */
 };
 
-static bool put_one(struct reading *r, struct bytes item)
+/* A whole value is exempt from the size limit, and has no item count. */
+static void put_value(struct reading *r, const struct object *o)
 {
-    buf_blob(r->records, item);
-    r->items++;
-    r->too_large |= r->records->size - r->value_from > r->options->value_max;
-    return !r->too_large;
-}
-
-static bool put_item(void *ctx, struct bytes name, struct bytes value)
-{
-    struct reading *r = ctx;
-    return put_one(r, name) && put_one(r, value);
-}
-
-static bool put_element(struct reading *r, uint8_t type, const struct counted_map_cursor *p)
-{
-    char id[2 * REPLY_I64_MAX + 4];
-    uint8_t score[8];
-    switch (type) {
-    case OBJECT_LIST: return put_one(r, p->value);
-    case OBJECT_SET: return put_one(r, collection_member(p->key));
-    case OBJECT_ZSET: {
-        struct zset_entry entry = zset_at(p);
-        memcpy(score, &entry.score, sizeof score);
-        return put_one(r, entry.member) && put_one(r, bytes_of(score, sizeof score));
-    }
-    default: {
-        struct stream_id at = stream_entry_id(p);
-        int size = snprintf(id, sizeof id, "%llu-%llu", (unsigned long long)at.ms,
-                            (unsigned long long)at.seq);
-        return put_one(r, bytes_of(id, (size_t)size)) && put_one(r, p->value);
-    }
-    }
-}
-
-static void put_elements(struct reading *r, const struct object *o)
-{
-    struct collection c;
-    struct counted_map_cursor p;
-    collection_open(r->view, o, &c);
-    bool more = counted_map_at(&c.map[0], 0, &p);
-    while (more && put_element(r, o->type, &p)) more = counted_map_next(&c.map[0], &p);
-    collection_end(&c);
-}
-
-static void put_items(struct reading *r, const struct object *o)
-{
-    struct buf whole = {0}, *records = r->records;
-    if (fields_packed(o)) { /* a packed hash already has the right encoding */
-        buf_varint(records, 2 * o->count);
-        buf_append_bytes(records, o->string);
-        r->too_large |= o->string.size > r->options->value_max;
-        return;
-    }
-    r->records = &whole;
-    r->value_from = r->items = 0;
-    if (o->type == OBJECT_HASH)
-        (void)fields_each(r->view, o, 0, put_item, r);
-    else
-        put_elements(r, o);
-    r->records = records;
-    buf_varint(records, r->items);
-    buf_append_bytes(records, buf_bytes(&whole));
-    buf_deinit(&whole);
+    const struct value_type *type = value_type_of(o->type);
+    if (type->shape == VALUE_WHOLE)
+        return type->put_items(r->view, o, &(struct value_items){r->records, SIZE_MAX});
+    struct value_items to = {&r->items, r->options->value_max};
+    buf_clear(&r->items);
+    type->put_items(r->view, o, &to);
+    r->too_large |= to.too_large;
+    buf_varint(r->records, to.count);
+    buf_append_bytes(r->records, buf_bytes(&r->items));
 }
 
 static void put_dump(struct reading *r, const struct object *o)
@@ -156,13 +98,7 @@ static void put_record(struct reading *r, const struct object *o)
     if (r->options->dumps) return put_dump(r, o);
     buf_u8(r->records, o->type);
     buf_blob(r->records, o->key);
-    if (r->options->no_values) return;
-    if (o->type == OBJECT_STRING) {
-        buf_varint(r->records, string_value_size(o));
-        (void)string_value_read(r->view, o, 0, string_value_size(o), r->records);
-    } else {
-        put_items(r, o);
-    }
+    if (!r->options->no_values) put_value(r, o);
 }
 
 /* A hash whose fields have all expired keeps its record until it is swept. */
@@ -197,6 +133,7 @@ enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, 
     struct reading r = {
         .view = v, .options = options, .records = records, .next = DB_SNAPSHOT_CURSOR_END};
     bool whole = scan_slots(v, *cursor, slot_end, read_key, &r);
+    buf_deinit(&r.items);
     if (!whole) return DB_SNAPSHOT_READ_MISSED;
     if (r.too_large) return DB_SNAPSHOT_READ_TOO_LARGE;
     *cursor = r.next;
@@ -227,8 +164,9 @@ bool db_snapshot_record_next(struct reader *r, bool no_values, struct db_snapsho
     if (!reader_remaining(r)) return false;
     *out = (struct db_snapshot_record){.type = reader_u8(r)};
     out->key = reader_blob(r);
-    if (no_values) return !r->bad;
-    if (out->type == OBJECT_STRING) {
+    r->bad |= out->type == OBJECT_NONE || out->type >= OBJECT_TYPES;
+    if (no_values || r->bad) return !r->bad;
+    if (value_type_of(out->type)->shape == VALUE_WHOLE) {
         out->value = reader_blob(r);
         return !r->bad;
     }

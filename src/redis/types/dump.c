@@ -1,149 +1,37 @@
 #include "redis/types/dump.h"
 
 #include "base/mutant.h"
-#include "redis/encoding/collection.h"
-#include "redis/encoding/string_value.h"
 #include "redis/encoding/fields.h"
 #include "rdb/read.h"
-#include "redis/types/stream_dump.h"
 #include "redis/types/stream_restore.h"
 #include "redis/command/tables.h"
-#include "redis/types/expiry_time.h"
-#include "redis/encoding/zset.h"
+#include "redis/types/value_type.h"
 
 /* ---- values ---- */
 
-struct dump_writer {
-    struct buf *out;
-    struct dump_part *part;
-    size_t end; /* the part is complete when `out` reaches this size */
-};
-
-static bool put_string(struct view *v, const struct object *o, struct buf *out)
-{
-    struct buf scratch = {0};
-    struct bytes value;
-    bool found = string_value_get(v, o, &scratch, &value);
-    if (found) rdb_put_string(out, value);
-    buf_deinit(&scratch);
-    return found;
-}
-
-/* ---- hashes ---- */
-
-struct hash_writer {
-    struct view *view;
-    const struct object *o;
-    struct dump_writer to;
-    int64_t first_ms; /* earliest field expiry, or 0 if no field expires */
-    uint8_t type;     /* an enum rdb_type */
-    uint64_t position;
-    bool begun;
-};
-
-static int64_t loadable_expiry(const struct view *v, int64_t stored_ms)
-{
-    int64_t ms = expiry_time_to_unix(v, stored_ms);
-    return ms < RDB_FIELD_EXPIRY_MAX_MS ? ms : RDB_FIELD_EXPIRY_MAX_MS;
-}
-
-/* Returns the earliest expiry among the unexpired fields, or 0 if none has an expiry. */
-static int64_t first_expiry(struct view *v, const struct object *o)
-{
-    int64_t ms = fields_next_expiry(v, o);
-    return ms == INT64_MAX ? 0 : loadable_expiry(v, ms);
-}
-
-/* Fields with the same scan position must stay in one part, because the next part resumes at a
- * position. */
-static bool put_field(void *ctx, struct bytes name, struct bytes value)
-{
-    struct hash_writer *f = ctx;
-    struct buf *out = f->to.out;
-    uint64_t position = fields_scan_position(f->o, name);
-    int64_t expire_ms = -1;
-    if (f->begun && out->size >= f->to.end && position != f->position) {
-        f->to.part->next = position + 1;
-        return false;
-    }
-    f->begun = true;
-    f->position = position;
-    if (f->type != RDB_HASH) (void)fields_expiry(f->view, f->o, name, &expire_ms);
-    expire_ms = loadable_expiry(f->view, expire_ms);
-    if (f->type == RDB_HASH_TTL)
-        rdb_put_length(out, expire_ms < 0 ? 0 : (uint64_t)(expire_ms - f->first_ms) + 1);
-    rdb_put_string(out, name);
-    rdb_put_string(out, value);
-    if (f->type == RDB_HASH_VALKEY) buf_u64(out, (uint64_t)expire_ms);
-    return true;
-}
-
-static bool put_hash(struct view *v, const struct object *o, const struct dump_writer *to)
-{
-    uint64_t count, from = to->part->from;
-    struct hash_writer f = {.view = v, .o = o, .to = *to, .first_ms = first_expiry(v, o)};
-    if (!fields_count(v, o, &count)) return false;
-    f.type = !f.first_ms                          ? RDB_HASH
-             : to->part->target == RDB_FOR_VALKEY ? RDB_HASH_VALKEY
-                                                  : RDB_HASH_TTL;
-    if (!from && count) {
-        buf_u8(to->out, f.type);
-        if (f.type == RDB_HASH_TTL) buf_u64(to->out, (uint64_t)f.first_ms);
-        rdb_put_length(to->out, count);
-    }
-    return fields_each(v, o, from ? from - 1 : 0, put_field, &f);
-}
-
-/* ---- lists, sets and sorted sets ---- */
-
-static void put_item(const struct object *o, const struct counted_map_cursor *p, struct buf *out)
-{
-    uint64_t bits;
-    struct zset_entry e;
-    if (o->type == OBJECT_LIST) {
-        rdb_put_string(out, p->value);
-    } else if (o->type == OBJECT_SET) {
-        rdb_put_string(out, collection_member(p->key));
-    } else {
-        e = zset_at(p);
-        memcpy(&bits, &e.score, sizeof bits);
-        rdb_put_string(out, e.member);
-        buf_u64(out, bits);
-    }
-}
-
-/* Writes the elements in the order of the collection's first map. */
-static bool put_items(struct view *v, const struct object *o, struct dump_writer *to)
-{
-    struct collection c;
-    struct counted_map_cursor p;
-    collection_open(v, o, &c);
-    struct counted_map *e = &c.map[0];
-    uint64_t rank = to->part->from;
-    bool more = rank < e->count && counted_map_at(e, rank, &p);
-    for (; more && to->out->size < to->end; more = counted_map_next(e, &p), rank++)
-        put_item(o, &p, to->out);
-    if (rank < e->count) to->part->next = rank;
-    collection_end(&c);
-    return !v->missed;
-}
-
 bool dump_put(struct view *v, const struct object *o, struct dump_part *part, struct buf *out)
 {
-    static const uint8_t type[OBJECT_TYPES] = {[OBJECT_STRING] = RDB_STRING,
-                                               [OBJECT_LIST] = RDB_LIST,
-                                               [OBJECT_SET] = RDB_SET,
-                                               [OBJECT_ZSET] = RDB_ZSET};
-    struct dump_writer to = {
-        out, part, part->bytes_max < SIZE_MAX - out->size ? out->size + part->bytes_max : SIZE_MAX};
+    size_t end = part->bytes_max < SIZE_MAX - out->size ? out->size + part->bytes_max : SIZE_MAX;
     part->next = 0;
-    if (o->type == OBJECT_HASH) return put_hash(v, o, &to);
-    if (o->type == OBJECT_STREAM) return stream_dump(v, o, part, to.end, out);
-    if (!part->from) {
-        buf_u8(out, type[o->type]);
-        if (o->type != OBJECT_STRING) rdb_put_length(out, o->count);
-    }
-    return o->type == OBJECT_STRING ? put_string(v, o, out) : put_items(v, o, &to);
+    return value_type_of(o->type)->dump(v, o, part, end, out);
+}
+
+static bool put_element(void *ctx, const struct counted_map_cursor *p)
+{
+    struct dump_elements *d = ctx;
+    bool fits = d->out->size < d->end;
+    if (fits)
+        d->put(p, d->out);
+    else
+        d->part->next = p->rank;
+    return fits;
+}
+
+bool dump_put_elements(struct view *v, const struct object *o, struct dump_elements d)
+{
+    if (!d.part->from) buf_u8(d.out, d.type), rdb_put_length(d.out, o->count);
+    collection_each(v, o, d.part->from, put_element, &d);
+    return !v->missed;
 }
 
 void dump_put_footer(struct buf *out)

@@ -5,7 +5,7 @@
 #define SYNOD_REDIS_TYPES_DUMP_H
 
 #include "rdb/format.h"
-#include "redis/encoding/object.h"
+#include "redis/encoding/collection.h"
 
 struct dump_part {
     uint8_t target;   /* input: an enum rdb_target, the same for all parts */
@@ -21,6 +21,18 @@ bool dump_put(struct view *v, const struct object *o, struct dump_part *part, st
 /* Appends the RDB version (2 bytes) and a CRC-64 (8 bytes), which turns the value in `out` into a
  * DUMP payload. */
 void dump_put_footer(struct buf *out);
+
+/* A part of a value that is dumped as its element count, followed by the entries of its first map.
+ */
+struct dump_elements {
+    uint8_t type; /* an enum rdb_type */
+    void (*put)(const struct counted_map_cursor *p, struct buf *out);
+    /* The arguments of the type's dump function (value_type.h). */
+    struct dump_part *part;
+    size_t end;
+    struct buf *out;
+};
+bool dump_put_elements(struct view *v, const struct object *o, struct dump_elements d);
 
 /* ---- RESTORE ---- */
 

@@ -5,6 +5,9 @@
 #include "redis/encoding/fields.h"
 #include "redis/command/scan.h"
 #include "redis/command/tables.h"
+#include "redis/types/dump.h"
+#include "redis/types/expiry_time.h"
+#include "redis/types/value_type.h"
 
 #include <limits.h>
 #include <math.h>
@@ -494,6 +497,120 @@ static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *ou
     }
     buf_deinit(&items);
 }
+
+/* ---- the data type ---- */
+
+#define LISTPACK_FIELDS 512
+
+static bool fits_listpack(void *ctx, struct bytes name, struct bytes value)
+{
+    bool *fits = ctx;
+    *fits = name.size <= LISTPACK_VALUE && value.size <= LISTPACK_VALUE;
+    return *fits;
+}
+
+static const char *hash_encoding(struct view *v, const struct object *o)
+{
+    bool fits = o->count <= LISTPACK_FIELDS;
+    if (fits) (void)fields_each(v, o, 0, fits_listpack, &fits);
+    return !fits ? "hashtable" : fields_may_expire(v, o) ? "listpackex" : "listpack";
+}
+
+struct hash_writer {
+    struct view *view;
+    const struct object *o;
+    struct dump_part *part;
+    size_t end;
+    struct buf *out;
+    int64_t first_ms; /* earliest field expiry, or 0 if no field expires */
+    uint8_t type;     /* an enum rdb_type */
+    uint64_t position;
+    bool begun;
+};
+
+static int64_t loadable_expiry(const struct view *v, int64_t stored_ms)
+{
+    int64_t ms = expiry_time_to_unix(v, stored_ms);
+    return ms < RDB_FIELD_EXPIRY_MAX_MS ? ms : RDB_FIELD_EXPIRY_MAX_MS;
+}
+
+/* Returns the earliest expiry among the unexpired fields, or 0 if none has an expiry. */
+static int64_t first_expiry(struct view *v, const struct object *o)
+{
+    int64_t ms = fields_next_expiry(v, o);
+    return ms == INT64_MAX ? 0 : loadable_expiry(v, ms);
+}
+
+/* Fields with the same scan position must stay in one part, because the next part resumes at a
+ * position. */
+static bool dump_field(void *ctx, struct bytes name, struct bytes value)
+{
+    struct hash_writer *f = ctx;
+    struct buf *out = f->out;
+    uint64_t position = fields_scan_position(f->o, name);
+    int64_t expire_ms = -1;
+    if (f->begun && out->size >= f->end && position != f->position) {
+        f->part->next = position + 1;
+        return false;
+    }
+    f->begun = true;
+    f->position = position;
+    if (f->type != RDB_HASH) (void)fields_expiry(f->view, f->o, name, &expire_ms);
+    expire_ms = loadable_expiry(f->view, expire_ms);
+    if (f->type == RDB_HASH_TTL)
+        rdb_put_length(out, expire_ms < 0 ? 0 : (uint64_t)(expire_ms - f->first_ms) + 1);
+    rdb_put_string(out, name);
+    rdb_put_string(out, value);
+    if (f->type == RDB_HASH_VALKEY) buf_u64(out, (uint64_t)expire_ms);
+    return true;
+}
+
+static bool hash_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
+                      struct buf *out)
+{
+    uint64_t count, from = part->from;
+    struct hash_writer f = {v, o, part, end, out, .first_ms = first_expiry(v, o)};
+    if (!fields_count(v, o, &count)) return false;
+    f.type = !f.first_ms                      ? RDB_HASH
+             : part->target == RDB_FOR_VALKEY ? RDB_HASH_VALKEY
+                                              : RDB_HASH_TTL;
+    if (!from && count) {
+        buf_u8(out, f.type);
+        if (f.type == RDB_HASH_TTL) buf_u64(out, (uint64_t)f.first_ms);
+        rdb_put_length(out, count);
+    }
+    return fields_each(v, o, from ? from - 1 : 0, dump_field, &f);
+}
+
+static bool put_field_items(void *to, struct bytes name, struct bytes value)
+{
+    return value_items_put(to, name) && value_items_put(to, value);
+}
+
+static void hash_put_items(struct view *v, const struct object *o, struct value_items *to)
+{
+    if (!fields_packed(o)) return (void)fields_each(v, o, 0, put_field_items, to);
+    buf_append_bytes(to->out, o->string); /* a packed hash already consists of blobs */
+    to->count += 2 * o->count;
+    to->too_large = to->out->size > to->end;
+}
+
+static bool hash_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
+{
+    struct reader r = reader_of(value);
+    if (map == 1) return key.size >= 2 * COLLECTION_PREFIX_SIZE;
+    (void)reader_varint(&r);
+    return key.size >= COLLECTION_PREFIX_SIZE && !r.bad;
+}
+
+const struct value_type hash_type = {.name = "hash",
+                                     .shape = VALUE_FIELDS,
+                                     .record_type = RECORD_HASH,
+                                     .maps = 2,
+                                     .encoding = hash_encoding,
+                                     .dump = hash_dump,
+                                     .put_items = hash_put_items,
+                                     .entry_is_valid = hash_entry_is_valid};
 
 /* ---- command table ---- */
 

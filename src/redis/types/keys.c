@@ -11,6 +11,7 @@
 #include "redis/command/tables.h"
 #include "redis/feed/sink.h"
 #include "redis/types/expiry_time.h"
+#include "redis/types/value_type.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -57,7 +58,7 @@ static void cmd_touch(struct view *v, const struct cmd_args *a, struct reply *ou
 static void cmd_type(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    if (object_peek(v, a->v[1], &o) == OBJECT_OK) reply_simple(out, object_type_name(o.type));
+    if (object_peek(v, a->v[1], &o) == OBJECT_OK) reply_simple(out, value_type_of(o.type)->name);
 }
 
 /* ---- expiry ---- */
@@ -350,83 +351,12 @@ static void cmd_move(struct view *v, const struct cmd_args *a, struct reply *out
 
 /* ---- OBJECT and MEMORY ---- */
 
-/* Redis's default size limits for its compact encodings. They only select the name that OBJECT
- * ENCODING reports, and do not affect storage. */
-#define LISTPACK_FIELDS 512
-#define LISTPACK_VALUE  64
-#define EMBSTR_BYTES    44
-
-static bool fits_listpack(void *ctx, struct bytes name, struct bytes value)
-{
-    bool *fits = ctx;
-    *fits = name.size <= LISTPACK_VALUE && value.size <= LISTPACK_VALUE;
-    return *fits;
-}
-
-static const char *hash_encoding(struct view *v, const struct object *o)
-{
-    bool fits = o->count <= LISTPACK_FIELDS;
-    if (!fits) return "hashtable";
-    (void)fields_each(v, o, 0, fits_listpack, &fits);
-    return !fits ? "hashtable" : fields_may_expire(v, o) ? "listpackex" : "listpack";
-}
-
-#define INTSET_MEMBERS   512
-#define LISTPACK_MEMBERS 128  /* of a set or a sorted set */
-#define LISTPACK_BYTES   8192 /* of a list, with about two more bytes for each element */
-
-static const char *list_encoding(struct counted_map *list)
-{
-    struct counted_map_cursor p;
-    uint64_t bytes = 2 * list->count;
-    bool more = bytes <= LISTPACK_BYTES && counted_map_at(list, 0, &p);
-    for (; more && bytes <= LISTPACK_BYTES; more = counted_map_next(list, &p))
-        bytes += p.value.size;
-    return bytes <= LISTPACK_BYTES ? "listpack" : "quicklist";
-}
-
-static const char *set_encoding(struct counted_map *set, bool scored)
-{
-    struct counted_map_cursor p;
-    int64_t n;
-    bool integers = !scored && set->count <= INTSET_MEMBERS, fits = set->count <= LISTPACK_MEMBERS;
-    bool more = (integers || fits) && counted_map_at(set, 0, &p);
-    for (; more && (integers || fits); more = counted_map_next(set, &p)) {
-        struct bytes member = collection_member(p.key);
-        integers = integers && bytes_to_i64(member, &n);
-        fits = fits && member.size <= LISTPACK_VALUE;
-    }
-    return integers ? "intset" : fits ? "listpack" : scored ? "skiplist" : "hashtable";
-}
-
-static const char *collection_encoding(struct view *v, const struct object *o)
-{
-    struct collection c;
-    if (o->type == OBJECT_STREAM) return "stream";
-    collection_open(v, o, &c);
-    const char *name = o->type == OBJECT_LIST ? list_encoding(&c.map[0])
-                                              : set_encoding(&c.map[0], o->type == OBJECT_ZSET);
-    collection_end(&c);
-    return name;
-}
-
-/* Returns the name of the encoding that Redis would use for this value. */
-static const char *encoding_of(struct view *v, struct object *o)
-{
-    int64_t n;
-    if (o->type == OBJECT_HASH) return hash_encoding(v, o);
-    if (o->type >= OBJECT_LIST) return collection_encoding(v, o);
-    return bytes_to_i64(o->string, &n)            ? "int"
-           : string_value_size(o) <= EMBSTR_BYTES ? "embstr"
-                                                  : "raw";
-}
-
 static void cmd_object_encoding(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
     if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
-    const char *name = encoding_of(v, &o);
+    const char *name = value_type_of(o.type)->encoding(v, &o);
     if (!v->missed) reply_bulk_str(out, name);
 }
 
@@ -436,7 +366,7 @@ static void cmd_debug_object(struct view *v, const struct cmd_args *a, struct re
     char line[128];
     if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_error(out, ERR_NO_KEY);
-    const char *name = encoding_of(v, &o);
+    const char *name = value_type_of(o.type)->encoding(v, &o);
     if (v->missed) return;
     snprintf(line, sizeof line, "Value at:0x%llx refcount:1 encoding:%s slot:%u",
              (unsigned long long)o.objid, name, o.slot);

@@ -6,6 +6,8 @@
 #include "redis/command/args.h"
 #include "redis/encoding/collection.h"
 #include "redis/command/tables.h"
+#include "redis/types/dump.h"
+#include "redis/types/value_type.h"
 
 static bool list_get(struct view *v, struct bytes key, struct collection *c, struct reply *out)
 {
@@ -508,6 +510,61 @@ static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_ok(out);
     collection_end(&c);
 }
+
+/* ---- the data type ---- */
+
+#define LISTPACK_BYTES 8192 /* with about two more bytes for each element */
+
+static bool add_size(void *ctx, const struct counted_map_cursor *p)
+{
+    uint64_t *bytes = ctx;
+    *bytes += p->value.size;
+    return *bytes <= LISTPACK_BYTES;
+}
+
+static const char *list_encoding(struct view *v, const struct object *o)
+{
+    uint64_t bytes = 2 * o->count;
+    if (bytes <= LISTPACK_BYTES) collection_each(v, o, 0, add_size, &bytes);
+    return bytes <= LISTPACK_BYTES ? "listpack" : "quicklist";
+}
+
+static void dump_element(const struct counted_map_cursor *p, struct buf *out)
+{
+    rdb_put_string(out, p->value);
+}
+
+static bool list_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
+                      struct buf *out)
+{
+    return dump_put_elements(v, o, (struct dump_elements){RDB_LIST, dump_element, part, end, out});
+}
+
+static bool put_element_items(void *to, const struct counted_map_cursor *p)
+{
+    return value_items_put(to, p->value);
+}
+
+static void list_put_items(struct view *v, const struct object *o, struct value_items *to)
+{
+    collection_each(v, o, 0, put_element_items, to);
+}
+
+static bool list_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
+{
+    (void)map, (void)key, (void)value;
+    return true;
+}
+
+const struct value_type list_type = {.name = "list",
+                                     .shape = VALUE_ELEMENTS,
+                                     .record_type = RECORD_LIST,
+                                     .maps = 1,
+                                     .is_sequence = true,
+                                     .encoding = list_encoding,
+                                     .dump = list_dump,
+                                     .put_items = list_put_items,
+                                     .entry_is_valid = list_entry_is_valid};
 
 /* ---- command table ---- */
 

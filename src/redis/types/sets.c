@@ -7,6 +7,8 @@
 #include "redis/encoding/collection.h"
 #include "redis/command/scan.h"
 #include "redis/command/tables.h"
+#include "redis/types/dump.h"
+#include "redis/types/value_type.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -649,6 +651,67 @@ static void cmd_sdiffcard(struct view *v, const struct cmd_args *a, struct reply
 {
     count(v, a, subtract, false, out);
 }
+
+/* ---- the data type ---- */
+
+#define INTSET_MEMBERS 512
+
+struct set_fit {
+    bool intset, listpack;
+};
+
+static bool check_fit(void *ctx, const struct counted_map_cursor *p)
+{
+    struct set_fit *fit = ctx;
+    struct bytes member = collection_member(p->key);
+    int64_t n;
+    fit->intset = fit->intset && bytes_to_i64(member, &n);
+    fit->listpack &= member.size <= LISTPACK_VALUE;
+    return fit->intset || fit->listpack;
+}
+
+static const char *set_encoding(struct view *v, const struct object *o)
+{
+    struct set_fit fit = {o->count <= INTSET_MEMBERS, o->count <= LISTPACK_MEMBERS};
+    if (fit.intset || fit.listpack) collection_each(v, o, 0, check_fit, &fit);
+    return fit.intset ? "intset" : fit.listpack ? "listpack" : "hashtable";
+}
+
+static void dump_element(const struct counted_map_cursor *p, struct buf *out)
+{
+    rdb_put_string(out, collection_member(p->key));
+}
+
+static bool set_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
+                     struct buf *out)
+{
+    return dump_put_elements(v, o, (struct dump_elements){RDB_SET, dump_element, part, end, out});
+}
+
+static bool put_element_items(void *to, const struct counted_map_cursor *p)
+{
+    return value_items_put(to, collection_member(p->key));
+}
+
+static void set_put_items(struct view *v, const struct object *o, struct value_items *to)
+{
+    collection_each(v, o, 0, put_element_items, to);
+}
+
+static bool set_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
+{
+    (void)map, (void)value;
+    return key.size >= COLLECTION_PREFIX_SIZE;
+}
+
+const struct value_type set_type = {.name = "set",
+                                    .shape = VALUE_ELEMENTS,
+                                    .record_type = RECORD_SET,
+                                    .maps = 1,
+                                    .encoding = set_encoding,
+                                    .dump = set_dump,
+                                    .put_items = set_put_items,
+                                    .entry_is_valid = set_entry_is_valid};
 
 /* ---- command table ---- */
 

@@ -4,6 +4,7 @@
 #include "rdb/format.h"
 #include "rdb/pack.h"
 #include "redis/encoding/stream_rows.h"
+#include "redis/types/value_type.h"
 
 #include <stdlib.h>
 
@@ -127,7 +128,7 @@ static uint64_t rough_bytes(struct view *v, const struct object *o)
     struct counted_map_cursor p;
     uint64_t bytes = 0;
     collection_open(v, o, &c);
-    for (unsigned i = 0; i < collection_maps(o->type); i++) {
+    for (unsigned i = 0; i < stream_type.maps; i++) {
         struct counted_map *e = &c.map[i];
         uint64_t n = 0, size = 0;
         bool more = e->depth && counted_map_at(e, 0, &p);

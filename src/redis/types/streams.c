@@ -4,6 +4,10 @@
 #include "redis/command/args.h"
 #include "redis/feed/feed_stream.h"
 #include "redis/command/tables.h"
+#include "redis/types/stream_dump.h"
+#include "redis/types/value_type.h"
+
+#include <stdio.h>
 
 /* ---- trimming ---- */
 
@@ -525,6 +529,58 @@ static void cmd_xidmprecord(struct view *v, const struct cmd_args *a, struct rep
     record_token(&s, &(struct stream_token){a->v[2], a->v[3]}, id, out);
     stream_end(&s);
 }
+
+/* ---- the data type ---- */
+
+static const char *stream_encoding(struct view *v, const struct object *o)
+{
+    (void)v, (void)o;
+    return "stream";
+}
+
+static bool put_entry_items(void *to, const struct counted_map_cursor *p)
+{
+    char id[2 * REPLY_I64_MAX + 4];
+    struct stream_id at = stream_entry_id(p);
+    (void)snprintf(id, sizeof id, "%llu-%llu", (unsigned long long)at.ms,
+                   (unsigned long long)at.seq);
+    return value_items_put(to, bytes_str(id)) && value_items_put(to, p->value);
+}
+
+static void stream_put_items(struct view *v, const struct object *o, struct value_items *to)
+{
+    collection_each(v, o, 0, put_entry_items, to);
+}
+
+static bool begins_with_varints(struct bytes value, unsigned count)
+{
+    struct reader r = reader_of(value);
+    while (count--) (void)reader_varint(&r);
+    return !r.bad;
+}
+
+static bool stream_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
+{
+    if (map == 0) return key.size == 2 * sizeof(uint64_t) && value_count_pairs(value) != UINT64_MAX;
+    if (map == 1) return key.size || begins_with_varints(value, 8);
+    switch (key.size ? key.data[0] : 0) {
+    case 0: return false;
+    case 'g': return begins_with_varints(value, 4) && value.data[0];
+    case 'n': return begins_with_varints(value, 2);
+    case 'p': return !value.size || begins_with_varints(value, 3);
+    default: return true;
+    }
+}
+
+const struct value_type stream_type = {.name = "stream",
+                                       .shape = VALUE_ENTRIES,
+                                       .record_type = VALUE_NO_RECORD,
+                                       .maps = 3,
+                                       .keeps_empty = true,
+                                       .encoding = stream_encoding,
+                                       .dump = stream_dump,
+                                       .put_items = stream_put_items,
+                                       .entry_is_valid = stream_entry_is_valid};
 
 /* ---- command table ---- */
 

@@ -5,6 +5,8 @@
 #include "redis/encoding/string_value.h"
 #include "redis/types/increx.h"
 #include "redis/types/set_options.h"
+#include "redis/types/dump.h"
+#include "redis/types/value_type.h"
 #include "redis/command/tables.h"
 
 #include <math.h>
@@ -418,6 +420,49 @@ static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct
     object_put_string(v, &o, sum, o.expire_ms);
     reply_bulk(out, sum);
 }
+
+/* ---- the data type ---- */
+
+#define EMBSTR_BYTES 44 /* the longest string that Redis encodes as "embstr" */
+
+static const char *string_encoding(struct view *v, const struct object *o)
+{
+    int64_t n;
+    (void)v;
+    if (bytes_to_i64(o->string, &n)) return "int";
+    return string_value_size(o) <= EMBSTR_BYTES ? "embstr" : "raw";
+}
+
+static bool string_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
+                        struct buf *out)
+{
+    struct buf scratch = {0};
+    struct bytes value;
+    (void)end; /* a string is never split */
+    if (!part->from) buf_u8(out, RDB_STRING);
+    bool found = string_value_get(v, o, &scratch, &value);
+    if (found) rdb_put_string(out, value);
+    buf_deinit(&scratch);
+    return found;
+}
+
+/* Reads no chunks of a string that is too large. */
+static void string_put_items(struct view *v, const struct object *o, struct value_items *to)
+{
+    size_t size = string_value_size(o);
+    to->too_large = to->out->size + size > to->end;
+    if (to->too_large) return;
+    buf_varint(to->out, size);
+    (void)string_value_read(v, o, 0, size, to->out);
+    to->count++;
+}
+
+const struct value_type string_type = {.name = "string",
+                                       .shape = VALUE_WHOLE,
+                                       .record_type = RECORD_STRING,
+                                       .encoding = string_encoding,
+                                       .dump = string_dump,
+                                       .put_items = string_put_items};
 
 /* ---- command table ---- */
 

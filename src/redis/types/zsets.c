@@ -6,6 +6,8 @@
 #include "redis/command/args.h"
 #include "redis/command/scan.h"
 #include "redis/command/tables.h"
+#include "redis/types/dump.h"
+#include "redis/types/value_type.h"
 #include "redis/encoding/zset.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -427,6 +429,62 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
     buf_deinit(&items);
     collection_end(&c);
 }
+
+/* ---- the data type ---- */
+
+static bool fits_listpack(void *ctx, const struct counted_map_cursor *p)
+{
+    bool *fits = ctx;
+    *fits = collection_member(p->key).size <= LISTPACK_VALUE;
+    return *fits;
+}
+
+static const char *zset_encoding(struct view *v, const struct object *o)
+{
+    bool fits = o->count <= LISTPACK_MEMBERS;
+    if (fits) collection_each(v, o, 0, fits_listpack, &fits);
+    return fits ? "listpack" : "skiplist";
+}
+
+static void dump_element(const struct counted_map_cursor *p, struct buf *out)
+{
+    struct zset_entry e = zset_at(p);
+    uint64_t bits;
+    memcpy(&bits, &e.score, sizeof bits);
+    rdb_put_string(out, e.member);
+    buf_u64(out, bits);
+}
+
+static bool zset_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
+                      struct buf *out)
+{
+    return dump_put_elements(v, o, (struct dump_elements){RDB_ZSET, dump_element, part, end, out});
+}
+
+static bool put_element_items(void *to, const struct counted_map_cursor *p)
+{
+    struct zset_entry e = zset_at(p);
+    return value_items_put(to, e.member) && value_items_put(to, bytes_of(&e.score, sizeof e.score));
+}
+
+static void zset_put_items(struct view *v, const struct object *o, struct value_items *to)
+{
+    collection_each(v, o, 0, put_element_items, to);
+}
+
+static bool zset_entry_is_valid(unsigned map, struct bytes key, struct bytes value)
+{
+    return key.size >= COLLECTION_PREFIX_SIZE && (map == 0 || value.size == sizeof(double));
+}
+
+const struct value_type zset_type = {.name = "zset",
+                                     .shape = VALUE_SCORED,
+                                     .record_type = RECORD_ZSET,
+                                     .maps = 2,
+                                     .encoding = zset_encoding,
+                                     .dump = zset_dump,
+                                     .put_items = zset_put_items,
+                                     .entry_is_valid = zset_entry_is_valid};
 
 /* ---- command table ---- */
 

@@ -6,6 +6,7 @@
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
 #include "redis/types/dump.h"
+#include "redis/types/value_type.h"
 #include "redis/command/scan.h"
 
 #include <stdio.h>
@@ -367,19 +368,20 @@ static void put_record(const struct scan *s, struct db_snapshot_record *rec, str
 {
     reply_bulk(out, rec->key);
     if (!s->values) return;
-    reply_bulk_str(out, object_type_name(rec->type));
-    if (rec->type == OBJECT_STRING) {
+    const struct value_type *type = value_type_of(rec->type);
+    reply_bulk_str(out, type->name);
+    if (type->shape == VALUE_WHOLE) {
         reply_bulk(out, rec->value);
         return;
     }
-    bool scored = rec->type == OBJECT_ZSET, is_stream = rec->type == OBJECT_STREAM;
-    reply_array(out, is_stream ? rec->items / 2 : rec->items);
+    bool scored = type->shape == VALUE_SCORED, entries = type->shape == VALUE_ENTRIES;
+    reply_array(out, entries ? rec->items / 2 : rec->items);
     for (uint64_t i = 0; i < rec->items; i++) {
         struct bytes item = reader_blob(&rec->item);
-        if (is_stream && i % 2 == 0) reply_array(out, 2);
+        if (entries && i % 2 == 0) reply_array(out, 2);
         if (scored && i % 2)
             put_score(item, out);
-        else if (is_stream && i % 2)
+        else if (entries && i % 2)
             put_fields(item, out);
         else
             reply_bulk(out, item);

@@ -4,7 +4,7 @@
  * during a computation. */
 #include "node/features/jobs/task.h"
 #include "base/assert.h"
-#include "redis/encoding/object.h"
+#include "redis/types/value_type.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -105,25 +105,13 @@ static void end_input(struct task_attempt *a)
 
 /* ---- map tasks ---- */
 
-static int record_type_of(uint8_t object)
-{
-    switch (object) {
-    case OBJECT_STRING: return RECORD_STRING;
-    case OBJECT_HASH: return RECORD_HASH;
-    case OBJECT_LIST: return RECORD_LIST;
-    case OBJECT_SET: return RECORD_SET;
-    case OBJECT_ZSET: return RECORD_ZSET;
-    default: return -1;
-    }
-}
-
 static bool key_selected(void *ctx, struct bytes key, uint8_t type)
 {
     struct task_attempt *a = ctx;
-    int record = record_type_of(type);
+    int record = value_type_of(type)->record_type;
     buf_clear(&a->step.key);
     buf_append_bytes(&a->step.key, key);
-    return record >= 0 && job_spec_matches(&a->spec, key, (uint8_t)record);
+    return record != VALUE_NO_RECORD && job_spec_matches(&a->spec, key, (uint8_t)record);
 }
 
 /* A plain COUNT needs only keys, so it can skip reading values. */
@@ -154,14 +142,14 @@ static void feed_records(struct task_attempt *a, bool values)
     struct db_snapshot_record rec;
     struct buf scored = {0};
     while (!a->step.failed && db_snapshot_record_next(&r, !values, &rec)) {
-        struct record to = {.type = (uint8_t)record_type_of(rec.type), .count = 1, .key = rec.key};
-        if (rec.type == OBJECT_STRING) {
+        const struct value_type *type = value_type_of(rec.type);
+        struct record to = {.type = (uint8_t)type->record_type, .count = 1, .key = rec.key};
+        if (type->shape == VALUE_WHOLE) {
             to.rest = rec.value;
         } else if (values) {
-            bool pairs = rec.type == OBJECT_HASH || rec.type == OBJECT_ZSET;
-            to.count = (uint32_t)(pairs ? rec.items / 2 : rec.items);
+            to.count = (uint32_t)(type->shape == VALUE_ELEMENTS ? rec.items : rec.items / 2);
             to.rest = bytes_of(rec.item.at, (size_t)(r.at - rec.item.at));
-            if (rec.type == OBJECT_ZSET) to.rest = scored_items(to.rest, &scored);
+            if (type->shape == VALUE_SCORED) to.rest = scored_items(to.rest, &scored);
         }
         task_engine_record(a->step.engine, &to);
     }
