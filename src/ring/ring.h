@@ -186,7 +186,7 @@ struct ring_settings {
      * serve, because clusters that are created at the same addresses share it. */
     uint64_t backup_id;
     struct ring_custody custody;
-    /* A change feed exists, so coordinators of transactions add notes (redis/feed/note.h). */
+    /* A change feed exists, so coordinators of transactions add notes (redis/encoding/change.h). */
     bool has_feeds;
 };
 

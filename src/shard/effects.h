@@ -19,7 +19,7 @@
  *   MERGE        group:4, sealed:8
  *   MERGE_DENSE  as MERGE
  *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:8
- *   NOTE         key blob, value blob     never in a log entry (redis/feed/note.h)
+ *   NOTE         key blob, value blob     never in a log entry (redis/encoding/change.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
  *
  * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only

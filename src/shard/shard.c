@@ -650,7 +650,7 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     view_begin(v, &src, next_time_ms(s, wall_ms), random, objid_first(s) | s->objects, s->slot_lo,
                s->slot_hi);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
-    v->feed.notes = s->recorder;
+    v->changes.notes = s->recorder;
     v->mixed = key_counts_is_mixed(&s->key_counts) || s->recorder;
     v->effects_max = s->effects_max;
     v->leader.config = buf_bytes(&s->config);

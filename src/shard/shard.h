@@ -55,8 +55,9 @@
  * other replicas. */
 #define SHARD_CHECKPOINT_INTERVAL 1024
 
-/* Turns the notes of an evaluation (redis/feed/note.h) into further writes. `record` is the last
- * step of an evaluation that has effects. Its reads wait for the disk, and it may refuse the view.
+/* Turns the notes of an evaluation (redis/encoding/change.h) into further writes. `record` is the
+ * last step of an evaluation that has effects. Its reads wait for the disk, and it may refuse the
+ * view.
  */
 struct shard_recorder {
     void (*record)(struct shard_recorder *r, struct view *v);

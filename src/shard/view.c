@@ -32,8 +32,8 @@ void view_deinit(struct view *v)
     buf_deinit(&v->effects);
     buf_deinit(&v->messages);
     buf_deinit(&v->event_facts);
-    buf_deinit(&v->feed.row);
-    buf_deinit(&v->feed.value);
+    buf_deinit(&v->changes.row);
+    buf_deinit(&v->changes.value);
     buf_deinit(&v->miss.lo);
     buf_deinit(&v->miss.hi);
     buf_deinit(&v->miss.locked);
@@ -91,8 +91,9 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->eviction = (struct view_eviction){0};
-    v->feed.notes = v->feed.may_refuse = v->feed.may_wipe = v->feed.deletes_dropped = false;
-    v->feed.op = NULL;
+    v->changes.notes = false;
+    v->feed.may_refuse = v->feed.may_wipe = v->feed.deletes_dropped = false;
+    v->changes.op = NULL;
     v->feed.txn[0] = v->feed.txn[1] = 0;
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;

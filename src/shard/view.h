@@ -226,16 +226,20 @@ struct view_follow {
     uint32_t attached; /* For a command of a migration, the epoch of its run; otherwise 0. */
 };
 
-/* The state for change feeds (redis/feed/note.h). view_begin resets it. */
-struct view_feed {
-    bool notes;            /* Changes of keys must be noted. */
-    bool may_refuse;       /* The evaluation can be refused if its events are too large. */
-    bool may_wipe;         /* The disk is full, so a flush wipes the group and ends the feeds. */
-    bool deletes_dropped;  /* The leader is still deleting the events of a dropped feed. */
+/* The state for notes about changed keys (redis/encoding/change.h). view_begin resets it. */
+struct view_changes {
+    bool notes;            /* Every change of a key must have a note. */
     const char *op;        /* The name of the running operation; NULL if it is unknown. */
-    uint64_t used_dbs;     /* For FEED-SCAN and FLUSHALL: the set of databases that have keys. */
-    uint64_t txn[2];       /* The id of the prepared transaction that commits; otherwise zero. */
     struct buf row, value; /* Scratch space for one note. */
+};
+
+/* The state for change feeds (redis/feed/event.h). view_begin resets it. */
+struct view_feed {
+    bool may_refuse;      /* The evaluation can be refused if its events are too large. */
+    bool may_wipe;        /* The disk is full, so a flush wipes the group and ends the feeds. */
+    bool deletes_dropped; /* The leader is still deleting the events of a dropped feed. */
+    uint64_t used_dbs;    /* For FEED-SCAN and FLUSHALL: the set of databases that have keys. */
+    uint64_t txn[2];      /* The id of the prepared transaction that commits; otherwise zero. */
 };
 
 /* Records for how long the stored data that a transaction has read stays live. Locks do not stop
@@ -280,6 +284,7 @@ struct view {
     struct view_staged staged;
     struct view_counts counts;
     struct view_eviction eviction;
+    struct view_changes changes;
     struct view_feed feed;
     struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
@@ -457,7 +462,8 @@ void view_reserve_effects(struct view *v, size_t bytes);
  * even if it exceeds the node's WAL segments. */
 void view_lift_effects_max(struct view *v);
 void view_del(struct view *v, struct bytes key);
-/* Adds a note about the key whose meta row is `row`, which may be empty (redis/feed/note.h). */
+/* Adds a note about the key whose meta row is `row`, which may be empty (redis/encoding/change.h).
+ */
 void view_note(struct view *v, struct bytes row, struct bytes value);
 /* Marks all stored records with this key prefix as garbage, such as the elements of a deleted
  * collection. They must not be accessed again, and a later memtable flush deletes them. */

@@ -9,7 +9,7 @@
 #include "node/coordinator/txn_inspect.h"
 #include "redis/command/scan_txn.h"
 #include "redis/internal/staged_copy.h"
-#include "redis/feed/note.h"
+#include "redis/encoding/change.h"
 
 #define MEMBER_KEYS_MAX   256u
 #define KEYS_MAX          1000u
@@ -209,7 +209,7 @@ static size_t effects_bytes_max(const struct node *n)
 
 static bool has_room_to_write(const struct transaction *t, const struct view *v)
 {
-    size_t superseded = v->feed.notes ? 0 : v->overwritten; /* see split_effects */
+    size_t superseded = v->changes.notes ? 0 : v->overwritten; /* see split_effects */
     return v->effects.size - superseded <= effects_bytes_max(t->node) / 2;
 }
 
@@ -353,7 +353,7 @@ static void evaluate_member(struct transaction *t, const struct transaction *m)
     prng_init(&v->random, m->seed);
     transaction_prepare_view(t, v);
     v->effects_max = effects_bytes_max(t->node);
-    feed_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
+    change_note_boundary(v, (uint8_t)(1 + t->batching.batch->next));
     transaction_run_inline(t, v, true);
     t->r = own;
 }

@@ -19,7 +19,7 @@
 #include "redis/command/script.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
-#include "redis/feed/note.h"
+#include "redis/encoding/change.h"
 
 #include <stdio.h>
 
@@ -93,11 +93,11 @@ static bool split_effects(struct transaction *t, const struct view *v)
     struct effect e;
     uint32_t at = UINT32_MAX, i = 0;
     uint8_t member = 0;
-    bool keeps_all = v->feed.notes && txn_batch_size(t) > 1;
+    bool keeps_all = v->changes.notes && txn_batch_size(t) > 1;
     for (uint32_t p = 0; p < t->parts; p++) t->part[p].feed_member = 0;
     while (effects_next(&r, &e) == 1) {
-        if (feed_note_member(&e)) {
-            member = feed_note_member(&e);
+        if (change_boundary_member(&e)) {
+            member = change_boundary_member(&e);
             continue;
         }
         if (!keeps_all && !view_is_last(v, &e)) continue;
@@ -363,7 +363,7 @@ static void view_open(struct transaction *t, struct view *v)
 {
     struct view_source source = remote_rows_source(t->rows);
     view_begin(v, &source, t->now_ms, t->seed, WRITE_SET_TEMP_ID_MIN, 0, SLOT_COUNT);
-    v->feed.notes = t->node->ring.has_feeds;
+    v->changes.notes = t->node->ring.has_feeds;
 }
 
 void transaction_open_view(struct transaction *t)

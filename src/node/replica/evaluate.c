@@ -151,7 +151,7 @@ static void run_command(void *ctx, struct view *v)
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;
     }
-    if (v->feed.notes) feed_outbox_prepare_view(r->group, r->command, v);
+    if (v->changes.notes) feed_outbox_prepare_view(r->group, r->command, v);
     v->staged.write_set = r->o->staged_effects;
     if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
     if (r->o->offloaded)
@@ -182,7 +182,7 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
             out,
             "ERR the command would write more than %zu KiB at once%s; nothing was changed, "
             "do it in parts",
-            effects_max >> 10, v->feed.notes ? ", including change feed events" : "");
+            effects_max >> 10, v->changes.notes ? ", including change feed events" : "");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_error(out, ERR_DATA_LIMIT);
     else if (follow_error(v->refused))

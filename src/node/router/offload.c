@@ -396,7 +396,7 @@ static void pin_state(struct offload *a, struct group *g)
         v->watches_unchanged = a->watches_valid;
         v->lifetime.tracked = true;
         v->effects_max = s->effects_max;
-        v->feed.notes = s->recorder;
+        v->changes.notes = s->recorder;
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;

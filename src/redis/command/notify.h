@@ -72,13 +72,13 @@ static inline void command_run(const struct command *c, struct view *v, const st
 {
     struct reply limited = {out->out, out->version, v};
     size_t memory = v->memory;
-    const char *op = v->feed.op;
+    const char *op = v->changes.op;
     if (!follow_admits(v, c, a)) return;
     if (v->eviction.full_dbs >> v->db & 1 && command_adds_data(c))
         return view_refuse(v, VIEW_DATA_LIMIT);
-    v->feed.op = c->flags & CMD_INTERNAL ? NULL : c->parent ? c->parent : c->name;
+    v->changes.op = c->flags & CMD_INTERNAL ? NULL : c->parent ? c->parent : c->name;
     contain_run(notify_run, c, v, a, &limited);
-    v->feed.op = op;
+    v->changes.op = op;
     v->memory = memory; /* a command frees its working memory before it returns */
 }
 

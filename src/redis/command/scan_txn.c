@@ -385,7 +385,7 @@ void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args
                             "ERR '%s' is not allowed between BEGIN and COMMIT, because it would "
                             "block all writers until this client commits; use MULTI or a script",
                             c->name);
-    v->feed.op = c->name;
+    v->changes.op = c->name;
     switch (c->fanout) {
     case CMD_FANOUT_CONCAT: keys(&f, a->v[1], out); break;
     case CMD_FANOUT_CURSOR: scan(&f, a, out); break;

@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
-#include "redis/feed/note.h"
+#include "redis/encoding/change.h"
 
 /* ---- packed format ---- */
 
@@ -357,7 +357,7 @@ void fields_begin(struct fields_edit *e, struct view *v, const struct object *o)
 /* A change feed reports a new or packed hash whole, so its fields need no note. */
 static void note_field(struct fields_edit *e, struct bytes name)
 {
-    if (e->v->feed.notes && e->original.objid) buf_blob(&e->noted, name);
+    if (e->v->changes.notes && e->original.objid) buf_blob(&e->noted, name);
 }
 
 static struct bytes due_key(struct buf *out, uint64_t ms, struct bytes field)
@@ -571,7 +571,7 @@ void fields_end(struct fields_edit *e)
     } else if (e->changed && !e->v->missed) {
         object_put_collection(e->v, &e->original, &e->o);
     }
-    if (e->noted.size) feed_note_add(e->v, &e->original, FEED_NOTE_FIELDS, buf_bytes(&e->noted));
+    if (e->noted.size) change_note_key(e->v, &e->original, CHANGE_FIELDS, buf_bytes(&e->noted));
     buf_deinit(&e->noted);
     buf_deinit(&e->key);
     buf_deinit(&e->value);
@@ -627,10 +627,10 @@ static bool sweep(struct view *v, struct bytes key, int max)
     }
     uint64_t left = e.maps.map[0].count;
     bool more = left < o.count && !v->missed && is_expired(v, earliest_expiry(due));
-    const char *op = v->feed.op;
-    v->feed.op = "hexpired";
+    const char *op = v->changes.op;
+    v->changes.op = "hexpired";
     fields_end(&e);
-    v->feed.op = op;
+    v->changes.op = op;
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish_fields(v, "hexpired", key, buf_bytes(&names));
     buf_deinit(&names);

@@ -7,7 +7,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lock_table.h"
-#include "redis/feed/note.h"
+#include "redis/encoding/change.h"
 #include "redis/internal/write_set.h"
 
 #define FLAG_EXPIRES 1
@@ -162,10 +162,10 @@ void object_encode(struct buf *out, const struct object *o, uint64_t objid)
 static void expire(struct view *v, const struct object *o)
 {
     size_t facts = v->event_facts.size;
-    const char *op = v->feed.op;
-    v->feed.op = FEED_OP_EXPIRED;
+    const char *op = v->changes.op;
+    v->changes.op = CHANGE_OP_EXPIRED;
     object_delete(v, o);
-    v->feed.op = op;
+    v->changes.op = op;
     v->counts.expired++;
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish(v, 'x', "expired", o->key);
@@ -424,15 +424,15 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     put_meta(v, o, &n); /* must come first: a write invalidates a borrowed `value` */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
-    feed_note(v, o, FEED_NOTE_REPLACED);
+    change_describe(v, o, CHANGE_REPLACED);
 }
 
 /* A write set without notes must name the key by its meta record, because a feed may have been
- * created by the time it is applied (feed_note_unnoted). */
+ * created by the time it is applied (change_describe_write_set). */
 void object_note_elements(struct view *v, const struct object *original, struct object *o)
 {
-    if (!v->feed.notes && v->objids.next >= WRITE_SET_TEMP_ID_MIN) put_meta(v, original, o);
-    feed_note(v, original, FEED_NOTE_EDITED);
+    if (!v->changes.notes && v->objids.next >= WRITE_SET_TEMP_ID_MIN) put_meta(v, original, o);
+    change_describe(v, original, CHANGE_EDITED);
 }
 
 void object_put_collection(struct view *v, const struct object *original, struct object *o)
@@ -453,7 +453,7 @@ void object_put_collection(struct view *v, const struct object *original, struct
     put_meta(v, original, o); /* must come first: a write invalidates borrowed packed data */
     if (original->objid != o->objid) trash_elements(v, original);
     index_expiry(v, original, original->expire_ms, o->expire_ms);
-    feed_note(v, original, in_place ? FEED_NOTE_EDITED : FEED_NOTE_REPLACED);
+    change_describe(v, original, in_place ? CHANGE_EDITED : CHANGE_REPLACED);
 }
 
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
@@ -464,7 +464,7 @@ void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
     o->expire_ms = expire_ms;
     put_meta(v, o, o);
     index_expiry(v, o, was_ms, expire_ms);
-    feed_note(v, o, FEED_NOTE_EDITED);
+    change_describe(v, o, CHANGE_EDITED);
 }
 
 void object_delete(struct view *v, const struct object *o)
@@ -480,6 +480,6 @@ void object_delete(struct view *v, const struct object *o)
     index_expiry(v, o, o->expire_ms, -1);
     trash_elements(v, o);
     count_change(v, o, 0);
-    feed_note(v, o, FEED_NOTE_REPLACED);
+    change_describe(v, o, CHANGE_REPLACED);
     notify_record(v, EVENT_DELETED, o->key);
 }

@@ -207,7 +207,7 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
         return view_refuse(v, VIEW_CROSS_GROUP);
     if (!feed_catalog_get(v, &c)) return;
     struct page p = {v, feed_catalog_find(&c, id), .cursor = from, .bytes_max = SCAN_BYTES_MAX};
-    if (!p.feed || !v->feed.notes) return reply_error(out, "NOFEED the group has no such feed");
+    if (!p.feed || !v->changes.notes) return reply_error(out, "NOFEED the group has no such feed");
     if (p.bytes_max > v->effects_max / 8) p.bytes_max = v->effects_max / 8;
     if (p.bytes_max > p.feed->backlog_bytes_max / 4) p.bytes_max = p.feed->backlog_bytes_max / 4;
     view_lift_effects_max(v); /* a page has at least one key, however large its event is */

@@ -233,6 +233,42 @@ static void report_rest(struct change *c, struct feed_hash_rest rest)
 
 /* ---- from notes to changes ---- */
 
+struct feed_note {
+    uint8_t kind;
+    struct bytes row, op;
+    struct bytes fields;        /* CHANGE_FIELDS */
+    uint64_t feed;              /* CHANGE_REQUESTED */
+    struct feed_hash_rest rest; /* CHANGE_REQUESTED */
+};
+
+void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct feed_hash_rest rest)
+{
+    struct buf detail = {0};
+    buf_varint(&detail, feed);
+    buf_varint(&detail, rest.objid);
+    buf_varint(&detail, rest.position);
+    buf_varint(&detail, (uint64_t)rest.time_ms);
+    change_note_row(v, row, CHANGE_REQUESTED, "snapshot", buf_bytes(&detail));
+    buf_deinit(&detail);
+}
+
+/* Returns false unless the effect is a valid note about a key of a database. */
+static bool feed_note_decode(const struct effect *e, struct feed_note *n)
+{
+    struct key_change c;
+    if (e->op != EFFECT_NOTE || !change_decode(e, &c) || c.db == KEYS_HIDDEN_DB) return false;
+    struct reader r = reader_of(c.detail);
+    *n = (struct feed_note){c.kind, c.row, c.op};
+    if (c.kind == CHANGE_REQUESTED) {
+        n->feed = reader_varint(&r);
+        n->rest.objid = reader_varint(&r);
+        n->rest.position = reader_varint(&r);
+        n->rest.time_ms = (int64_t)reader_varint(&r);
+    }
+    n->fields = reader_take(&r, reader_remaining(&r));
+    return !r.bad;
+}
+
 static bool feed_matches(const struct feed *f, const struct change *c)
 {
     return f->databases >> c->db & 1 && bytes_glob(f->pattern, c->object.key, false);
@@ -258,7 +294,7 @@ static bool change_open(struct change *c, const struct feed_note *note)
 /* A command that finds its key expired deletes it first, which is an event of its own. */
 static void report_expiry(struct change c)
 {
-    c.op = BYTES(FEED_OP_EXPIRED);
+    c.op = BYTES(CHANGE_OP_EXPIRED);
     c.object = (struct object){.slot = c.object.slot, .key = c.object.key, .expire_ms = -1};
     report(&c);
 }
@@ -270,7 +306,7 @@ static void report_notes(struct change c, const struct feed_note *first,
     struct feed_builder *b = c.builder;
     buf_clear(&b->names);
     for (const struct feed_note *n = first; n < end; n++) {
-        c.replaced |= n->kind == FEED_NOTE_REPLACED || n->kind == FEED_NOTE_SNAPSHOT;
+        c.replaced |= n->kind == CHANGE_REPLACED || n->kind == CHANGE_REQUESTED;
         buf_append_bytes(&b->names, n->fields);
     }
     b->has_changes |= !first->feed;
@@ -278,7 +314,7 @@ static void report_notes(struct change c, const struct feed_note *first,
     for (uint32_t i = 0; i < b->feeds; i++) {
         c.feed = b->feed[i];
         if ((first->feed && first->feed != c.feed->id) || !feed_matches(c.feed, &c)) continue;
-        if (end - first > 1 && bytes_equal(first->op, BYTES(FEED_OP_EXPIRED))) report_expiry(c);
+        if (end - first > 1 && bytes_equal(first->op, BYTES(CHANGE_OP_EXPIRED))) report_expiry(c);
         first->rest.objid ? report_rest(&c, first->rest) : report(&c);
     }
 }
@@ -340,9 +376,9 @@ static void report_batch(struct feed_builder *b, struct view *v, size_t bytes_ma
         if (e.op == EFFECT_PUT) view_put(&past, e.key, e.value);
         if (e.op == EFFECT_DEL) view_del(&past, e.key);
         if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
-        if (!feed_note_member(&e)) continue;
+        if (!change_boundary_member(&e)) continue;
         report_transaction(b, &past, member, bytes_max);
-        member = feed_note_member(&e);
+        member = change_boundary_member(&e);
     }
     report_transaction(b, &past, member, bytes_max);
     v->missed |= past.missed;
@@ -358,7 +394,7 @@ void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
     b->fields_max = feed_event_fields_max(v);
     b->has_changes = false;
     for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
-        if (feed_note_member(&e)) return report_batch(b, v, bytes_max);
+        if (change_boundary_member(&e)) return report_batch(b, v, bytes_max);
         if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
     }
     report_transaction(b, v, 0, bytes_max);

@@ -10,8 +10,8 @@
 #ifndef SYNOD_REDIS_FEED_EVENT_H
 #define SYNOD_REDIS_FEED_EVENT_H
 
+#include "redis/encoding/change.h"
 #include "redis/feed/catalog.h"
-#include "redis/feed/note.h"
 
 /* An event's commit position. `entry` is the log position plus the group's objid_base, which grows
  * within a slot across splits and merges. `index` counts the events of that entry. */
@@ -25,6 +25,17 @@ static inline int feed_position_compare(struct feed_position a, struct feed_posi
     if (a.entry != b.entry) return a.entry < b.entry ? -1 : 1;
     return (a.index > b.index) - (a.index < b.index);
 }
+
+/* The fields of a large hash that a feed has not reported yet. */
+struct feed_hash_rest {
+    uint64_t objid;    /* 0 stands for the whole value of any key */
+    uint64_t position; /* a scan position (redis/encoding/fields.h) */
+    int64_t time_ms;   /* the time of the event that began the hash */
+};
+
+/* Requests an event with the current value of the key whose meta row is `row`, for one feed. The
+ * request is a CHANGE_REQUESTED note, whose detail has the feed's id and `rest` as varints. */
+void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct feed_hash_rest);
 
 enum feed_event_kind {
     FEED_EVENT_WHOLE,

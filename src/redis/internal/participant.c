@@ -312,12 +312,12 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
     /* The commit cannot be refused, and also writes the events of change feeds. The leader measures
      * those of the present feeds (txn_preview_commit), but further feeds may begin meanwhile. */
     size_t room = v->effects_max > RECORD_SPARE ? v->effects_max - RECORD_SPARE : 0;
-    size_t record_max = v->feed.notes ? room / 3 : room;
+    size_t record_max = v->changes.notes ? room / 3 : room;
     if (a->v[4].size > record_max) {
         reply_errorf(out,
                      "ERR the command would write more than %zu KiB in one group, the limit for a "
                      "cross-group or BEGIN transaction%s; nothing was changed, do it in parts",
-                     record_max >> 10, v->feed.notes ? " while a change feed exists" : "");
+                     record_max >> 10, v->changes.notes ? " while a change feed exists" : "");
         return;
     }
     if (v->objids.exhausted && write_set_needs_objids(r.effects)) {
@@ -351,7 +351,7 @@ bool txn_preview_commit(const struct view *v, struct view *commit)
         view_init(commit);
         view_begin(commit, &v->source, v->now_ms, 0, v->objids.next, v->slot_lo, v->slot_hi);
         commit->effects_max = v->effects_max;
-        commit->feed.notes = v->feed.notes;
+        commit->changes.notes = v->changes.notes;
         commit_effects(commit, id, r.effects);
         return true;
     }

@@ -4,7 +4,7 @@
 #include "shard/access_table.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
-#include "redis/feed/note.h"
+#include "redis/encoding/change.h"
 
 #define STAGED_OBJECTS_MAX 1024 /* each staged object costs one read in the final entry */
 
@@ -99,7 +99,7 @@ static void apply_effect(struct binding *b, const struct effect *e)
     case EFFECT_DEL: view_del(b->v, key); break;
     case EFFECT_TRASH: view_trash(b->v, key); break;
     case EFFECT_NOTE:
-        if (b->v->feed.notes) view_note(b->v, key, e->value);
+        if (b->v->changes.notes) view_note(b->v, key, e->value);
         break;
     case EFFECT_COUNT:
         b->v->db = e->db;
@@ -175,6 +175,6 @@ bool write_set_apply(struct view *v, struct bytes effects)
     while (!v->missed && effects_next(&r, &e) == 1)
         if (!b.before->count || !map_get(b.before, effect_temp_id(&e))) apply_effect(&b, &e);
     binding_deinit(&b);
-    if (v->feed.notes) feed_note_unnoted(v, effects);
+    if (v->changes.notes) change_describe_write_set(v, effects);
     return !v->missed;
 }

@@ -461,9 +461,9 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!database_flush_parse(a, out)) return;
-    if (v->feed.notes && !v->feed.may_wipe) return reply_i64(out, (int64_t)v->feed.used_dbs);
+    if (v->changes.notes && !v->feed.may_wipe) return reply_i64(out, (int64_t)v->feed.used_dbs);
     view_wipe(v);
-    if (v->feed.notes) feed_sink_end_wiped(v);
+    if (v->changes.notes) feed_sink_end_wiped(v);
     reply_ok(out);
 }
 

@@ -343,7 +343,7 @@ static void delete_if_eligible(void *ctx, struct view *v)
     if (is_volatile(e->policy) && o.expire_ms < 0) return;
     d->deferred = (double)prng_below(&v->random, o.live_bytes << 8) >= e->debt_bytes * 256;
     if (d->deferred) return;
-    v->feed.op = "evicted";
+    v->changes.op = "evicted";
     object_delete(v, &o);
     notify_publish(v, 'e', "evicted", o.key);
     d->key.expire_ms = o.expire_ms;
