@@ -1,6 +1,6 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
-#include "node/features/backup/backup.h"
+#include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/features/sentinel/sentinel.h"
@@ -111,12 +111,13 @@ void node_on_timer(struct timer *a)
     ring_tick(n);
     load_report_tick(n);
     placement_driver_tick(n);
-    backup_tick(n);
     seeds_tick(n);
     if (n->lifecycle.dead) return;
     join_tick(n);
     health_tick(n);
     availability_tick(n);
+    FEATURE_FOR_EACH (n, f)
+        if (f->tick) f->tick(n);
     sentinel_tick(n);
     group_log_tick(n);
     if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
@@ -193,6 +194,8 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     txn_publish_turn(n);
     bool more = jobs_end_iteration(n);
     more |= expiry_turn(n);
+    FEATURE_FOR_EACH (n, f)
+        if (f->end_iteration) more |= f->end_iteration(n);
     if (n->replicas.limits.limited_dbs) more |= evict_turn(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;

@@ -190,6 +190,7 @@ node_sources = files(
   'features/jobs/wire.c',
   'features/sentinel/sentinel.c',
   'features/sentinel/sentinel_events.c',
+  'features.c',
   'node.c',
   'loop.c')
 node_dependencies = [backup_dep, console_dep, paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, wal_dep, worker_dep, jansson, crypto]

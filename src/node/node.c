@@ -3,6 +3,7 @@
 #include "node/loop.h"
 #include "node/features/backup/backup.h"
 #include "node/core/event_log.h"
+#include "node/features/features.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
 #include "node/replica/hot_session.h"
@@ -190,7 +191,6 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
 static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
                                                    .pubsub_frame = pubsub_on_frame,
                                                    .clients_frame = client_frame_receive,
-                                                   .backup_frame = backup_on_frame,
                                                    .keep_log = backup_keep_log,
                                                    .save_log = backup_save_log,
                                                    .drop_log = backup_drop_log,
@@ -215,6 +215,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->hooks.replica = &replica_hooks;
     n->hooks.router = &router_hooks;
     n->hooks.cluster = &cluster_hooks;
+    n->hooks.features = features;
     n->config = *config;
     config_defaults(&n->config);
     set_entry_limits(n);
@@ -274,7 +275,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
     data_limit_init(n);
-    backup_init(n);
+    FEATURE_FOR_EACH (n, f)
+        if (f->init) f->init(n);
     return n;
 }
 
@@ -350,6 +352,8 @@ static void free_client_work(struct node *n)
         client_disconnect(c, false);
     }
     map_deinit(&n->clients.by_id);
+    FEATURE_FOR_EACH (n, f)
+        if (f->stop) f->stop(n);
     sync_free_dumps(n);
     client_bus_free(n);
     txn_free_all(n);
@@ -392,7 +396,8 @@ void node_free(struct node *n)
     else if (n->wal)
         wal_free(n->wal);
     group_free_learns(n);
-    backup_free(n);
+    FEATURE_FOR_EACH (n, f)
+        if (f->free) f->free(n);
     feed_outboxes_free(n);
     free_groups(n);
     mem_free(n->group), mem_free(n->group_table.by_position);

@@ -29,7 +29,6 @@ struct cluster_hooks {
     /* Handles a frame about client connections. Returns false if the frame is malformed. */
     bool (*clients_frame)(struct peer *p, struct bytes payload);
     /* These functions are described in node/features/backup/backup.h. */
-    bool (*backup_frame)(struct peer *p, struct bytes payload);
     void (*keep_log)(struct group *g);
     bool (*save_log)(const struct group *g);
     bool (*drop_log)(struct group *g);

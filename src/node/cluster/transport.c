@@ -4,6 +4,7 @@
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
+#include "node/core/feature.h"
 #include "node/features/eviction/data_limit.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -374,6 +375,14 @@ static bool on_replies(struct peer *p, struct io_conn *c, struct bytes payload)
     return c == p->out;
 }
 
+/* Returns false if the frame is malformed, or if no feature has its type. */
+static bool on_feature_frame(struct peer *p, uint8_t type, struct bytes payload)
+{
+    FEATURE_FOR_EACH (p->node, f)
+        if (f->on_frame && f->frame == type) return f->on_frame(p, payload);
+    return false;
+}
+
 /* Dispatches one frame. `whole` is the shared buffer that contains the payload if a reference to it
  * may be kept, otherwise NULL. Returns false if the connection must be closed. */
 static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
@@ -402,9 +411,6 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_CLIENTS:
         if (!n->hooks.cluster->clients_frame(p, payload)) break;
         return true;
-    case WIRE_BACKUP:
-        if (!n->hooks.cluster->backup_frame(p, payload)) break;
-        return true;
     case WIRE_LOAD:
         if (!load_report_on_frame(p, payload)) break;
         return true;
@@ -421,7 +427,8 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         if (!on_replies(p, c, payload)) break;
         return true;
     case WIRE_REFUSE: on_refuse(n, p, payload); return false;
-    default: break;
+    default:
+        if (on_feature_frame(p, type, payload)) return true;
     }
     n->stats.bad_frames++;
     return false;

@@ -111,6 +111,8 @@ struct node {
     struct cache_invalidation invalidation;
     struct command_stats command_stats;
     struct frontend_state frontend;
+
+    void *feature[FEATURES_MAX]; /* the private state of each feature (feature.h) */
 };
 
 /* ---- node_table.c ---- */

@@ -1,5 +1,6 @@
 /* Connection and server commands that a node handles itself. Each handler is registered under the
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
+#include "node/core/feature.h"
 #include "node/features/backup/backup.h"
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
@@ -659,10 +660,13 @@ void local_handlers_init(struct node *n)
         cluster_handlers, config_handlers,   job_handlers,         shutdown_handlers,
         pubsub_handlers,  snapshot_handlers, tracking_handlers,    sentinel_handlers,
         migrate_handlers, hotkeys_handlers,  command_log_handlers, gather_handlers,
-        backup_handlers,  feed_handlers,     follow_handlers,      sync_handlers};
+        feed_handlers,    follow_handlers,   sync_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)
+            bind_handler(n, row->name, row);
+    FEATURE_FOR_EACH (n, f)
+        for (const struct local_handler *row = f->commands; row && row->name; row++)
             bind_handler(n, row->name, row);
     (void)command_children(NULL, bind_help, n);
 }

@@ -54,8 +54,7 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
-    tracking_handlers[], gather_handlers[], backup_handlers[], feed_handlers[], follow_handlers[],
-    sync_handlers[];
+    tracking_handlers[], gather_handlers[], feed_handlers[], follow_handlers[], sync_handlers[];
 
 /* Returns the highest follow epoch (redis/command/follow.h) of this node's replicas. The result may
  * be out of date, so it serves only for reports and early errors. */
@@ -69,8 +68,6 @@ const struct command *follow_resolve(const struct client *c, const struct cmd_ar
  * claimed request `r` with the reply, possibly before it returns (snapshot.c). */
 void snapshot_command_read(struct request *r);
 
-/* Appends the fields of the Backup section of INFO. */
-void backup_put_info(struct node *n, struct buf *out);
 /* Appends the fields of the Feeds section of INFO. */
 void feed_put_info(struct node *n, struct buf *out);
 

@@ -189,6 +189,8 @@ struct group {
     struct txn_pause txn_pause;
     struct freeze freeze;   /* delays replies for a database snapshot (snapshot_freeze.c) */
     struct buf freeze_rows; /* storage for freeze.rows */
+
+    void *feature[FEATURES_MAX]; /* the private state of each feature (core/feature.h) */
 };
 
 /* Returns the id of the group's replica on `node` according to the group's membership, or 0 if

@@ -1,12 +1,16 @@
-/* SYNOD BACKUP and the Backup section of INFO (node/features/backup/backup.h). */
+/* The table of the backup feature (backup.h), with its commands and its fields in INFO and in the
+ * status. */
 #include "node/features/backup/backup.h"
+#include "node/features/features.h"
 #include "node/frontend/server_commands.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 
-void backup_put_info(struct node *n, struct buf *out)
+static void put_info(struct node *n, uint8_t db, struct buf *out)
 {
     const struct backup_status *s = backup_status(n);
+    (void)db;
     buf_printf(out,
                "backup_enabled:%d\r\nbackup_state:%s\r\nbackup_cluster_id:%016" PRIx64 "\r\n"
                "backup_coordinator:%u\r\nbackup_last_point_ms:%" PRId64 "\r\n"
@@ -27,6 +31,33 @@ void backup_put_info(struct node *n, struct buf *out)
                s->state == BACKUP_FAILING, s->fenced, s->damaged, s->damages, s->checked_ms);
     backup_put_keys(n, out);
     buf_printf(out, "\r\n");
+}
+
+static void put_last_save(struct node *n, uint8_t db, struct buf *out)
+{
+    (void)db;
+    buf_printf(out, "rdb_last_save_time:%" PRId64 "\r\n", backup_status(n)->point_ms / 1000);
+}
+
+static void put_status(struct node *n, json_t *cluster)
+{
+    const struct backup_status *b = backup_status(n);
+    if (b->state == BACKUP_OFF) return;
+    /* An error may quote a path or a server's reply, and JSON allows only UTF-8. */
+    char error[sizeof b->error];
+    memcpy(error, b->error, sizeof error);
+    for (char *c = error; *c; c++)
+        if (*c < ' ' || *c > '~') *c = '?';
+    struct buf keys = {0};
+    backup_put_keys(n, &keys);
+    json_t *key_ids = json_stringn(keys.size ? (const char *)keys.data : "", keys.size);
+    buf_deinit(&keys);
+    json_t *backup =
+        json_pack("{s:s, s:I, s:I, s:i, s:s, s:o}", "state", backup_state_name(b->state),
+                  "last_point_ms", (json_int_t)b->point_ms, "last_point_age_ms",
+                  (json_int_t)(b->point_ms ? backup_point_age_ms(n) : 0), "full_percent",
+                  b->full_in_progress ? b->full_percent : -1, "error", error, "key_ids", key_ids);
+    json_object_set_new(cluster, "backup", backup);
 }
 
 static void create_backup(struct local_context *l)
@@ -61,9 +92,22 @@ static void local_backup(struct local_context *l)
     if (!arg_is(l, 2, "status"))
         return reply_error(l->out, "ERR syntax: SYNOD BACKUP CREATE | FORK | STATUS");
     struct buf text = {0};
-    backup_put_info(l->n, &text);
+    put_info(l->n, 0, &text);
     reply_bulk(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
-const struct local_handler backup_handlers[] = {{"synod|backup", local_backup}, {0}};
+static const struct local_handler commands[] = {{"synod|backup", local_backup}, {0}};
+static const struct feature_info info[] = {
+    {"Persistence", put_last_save}, {"Backup", put_info}, {0}};
+
+const struct feature backup_feature = {
+    .init = backup_init,
+    .free = backup_free,
+    .tick = backup_tick,
+    .frame = WIRE_BACKUP,
+    .on_frame = backup_on_frame,
+    .commands = commands,
+    .info = info,
+    .put_status = put_status,
+};

@@ -1,6 +1,6 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
-#include "node/features/backup/backup.h"
+#include "node/core/feature.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/frontend/frontend.h"
 #include "node/features/eviction/data_limit.h"
@@ -139,7 +139,6 @@ static void info_persistence(struct node *n, struct buf *out)
                "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\n"
                "rdb_bgsave_in_progress:0\r\naof_last_write_status:ok\r\n",
                !n->lifecycle.active); /* ioredis waits until `loading` is 0 */
-    buf_printf(out, "rdb_last_save_time:%lld\r\n", (long long)backup_status(n)->point_ms / 1000);
     buf_printf(out,
                "wal_records:%llu\r\nwal_bytes:%llu\r\nwal_writes:%llu\r\nwal_segments:%llu\r\n"
                "wal_segment_bytes:%llu\r\nwal_segments_recycled:%llu\r\n",
@@ -432,8 +431,8 @@ static void info_event_loop(struct node *n, struct buf *out)
     put_iteration(out, "recent_longest", &t.longest_recent);
 }
 
-/* Each title has a heading row in info_fields[], and both tables have the same order. */
-static const struct {
+/* The sections in which the core has fields. The headings in info_fields[] determine the order. */
+static const struct section {
     const char *title;
     info_section *fn;
     bool on_request; /* as in Redis, the section is left out of the default output */
@@ -452,7 +451,6 @@ static const struct {
     {"Cluster", info_cluster},
     {"Snapshots", info_snapshots},
     {"Feeds", feed_put_info},
-    {"Backup", backup_put_info},
     {"Jobs", info_jobs},
     {"Limits", info_limits},
     {"Keyspace", info_keyspace},
@@ -487,21 +485,35 @@ static void put_aliases(const struct info_field *heading, struct buf *text, size
     buf_deinit(&aliases);
 }
 
+/* Returns NULL if only features have fields in the section. */
+static const struct section *core_section(const char *title)
+{
+    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++)
+        if (strcmp(sections[i].title, title) == 0) return &sections[i];
+    return NULL;
+}
+
+static void put_feature_fields(struct node *n, const char *title, uint8_t db, struct buf *text)
+{
+    FEATURE_FOR_EACH (n, f)
+        for (const struct feature_info *i = f->info; i && i->section; i++)
+            if (strcmp(i->section, title) == 0) i->put(n, db, text);
+}
+
 void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text)
 {
-    size_t i = 0;
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
         if (f->type != INFO_SECTION) continue;
-        ASSERT(i < sizeof sections / sizeof *sections && strcmp(sections[i].title, f->name) == 0);
-        const char *title = requested_title(a, f, !sections[i].on_request);
+        const struct section *core = core_section(f->name);
+        const char *title = requested_title(a, f, !core || !core->on_request);
         if (title) {
             size_t start = text->size;
             buf_printf(text, "%s# %s\r\n", start ? "\r\n" : "", title);
-            sections[i].fn(n, text);
-            if (sections[i].fn == info_memory) info_data_limit(n, db, text);
+            if (core) core->fn(n, text);
+            if (core && core->fn == info_memory) info_data_limit(n, db, text);
+            put_feature_fields(n, f->name, db, text);
             put_aliases(f, text, start);
         }
-        i++;
     }
 }
 

@@ -1,7 +1,7 @@
 /* SYNOD STATUS, whose JSON is described in cli/admin/status.h, and SYNOD DIGEST. */
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
-#include "node/features/backup/backup.h"
+#include "node/core/feature.h"
 #include "node/cluster/stop_check.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/frontend/report/encryption_status.h"
@@ -263,27 +263,6 @@ static json_t *layout_json(struct node *n)
     return j;
 }
 
-/* Returns NULL if backup is off. */
-static json_t *backup_json(const struct node *n)
-{
-    const struct backup_status *b = backup_status(n);
-    if (b->state == BACKUP_OFF) return NULL;
-    /* An error may quote a path or a server's reply, and JSON allows only UTF-8. */
-    char error[sizeof b->error];
-    memcpy(error, b->error, sizeof error);
-    for (char *c = error; *c; c++)
-        if (*c < ' ' || *c > '~') *c = '?';
-    struct buf keys = {0};
-    backup_put_keys(n, &keys);
-    json_t *key_ids = json_stringn(keys.size ? (const char *)keys.data : "", keys.size);
-    buf_deinit(&keys);
-    return json_pack("{s:s, s:I, s:I, s:i, s:s, s:o}", "state", backup_state_name(b->state),
-                     "last_point_ms", (json_int_t)b->point_ms, "last_point_age_ms",
-                     (json_int_t)(b->point_ms ? backup_point_age_ms(n) : 0), "full_percent",
-                     b->full_in_progress ? b->full_percent : -1, "error", error, "key_ids",
-                     key_ids);
-}
-
 static json_t *safe_to_stop_json(struct node *n)
 {
     struct stop_verdict v;
@@ -315,8 +294,8 @@ void status_json(struct node *n, struct buf *out)
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
     if (follow_local_epoch(n) % 2)
         json_object_set_new(json_object_get(whole, "cluster"), "following", json_true());
-    json_t *backup = backup_json(n);
-    if (backup) json_object_set_new(json_object_get(whole, "cluster"), "backup", backup);
+    FEATURE_FOR_EACH (n, f)
+        if (f->put_status) f->put_status(n, json_object_get(whole, "cluster"));
     json_object_set_new(json_object_get(whole, "cluster"), "summary", status_summary(whole));
     json_object_set_new(json_object_get(whole, "cluster"), "safe_to_stop", safe_to_stop_json(n));
     if (n->frontend.host_info.certificate_expiry_s)

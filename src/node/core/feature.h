@@ -1,0 +1,65 @@
+/* The table through which the core calls a feature, such as backup or jobs. A feature is a folder
+ * in src/node/features. It uses the core and no other feature, and the core knows it only as a row
+ * of node/features.c. "Adding a feature" in CONTRIBUTING.md lists the steps.
+ *
+ * Every field of a table is optional. The core calls the features in the order of their ids
+ * (node/features/features.h).
+ *
+ * A feature's state is private. It keeps a pointer to it in n->feature[id], and one for each group
+ * in g->feature[id]. The core sets both to NULL at first, and never follows them.
+ *
+ * Threading: all hooks run on the event loop. */
+#ifndef SYNOD_NODE_CORE_FEATURE_H
+#define SYNOD_NODE_CORE_FEATURE_H
+
+#include "node/core/core.h"
+
+struct json_t;
+struct local_handler; /* frontend/server_commands.h */
+struct leader_hooks;  /* for data that a leader derives from keys */
+struct log_hooks;     /* replica/log_hooks.h */
+
+/* A feature's fields in one section of INFO. An array of these ends with {0}. */
+struct feature_info {
+    const char *section; /* the name of a heading in frontend/report/info_fields.c */
+    /* Appends "name:value\r\n" lines after the core's. `db` is the client's database. */
+    void (*put)(struct node *n, uint8_t db, struct buf *out);
+};
+
+struct feature {
+    /* Called once at startup, before the node has read its identity, its groups and its WAL. */
+    void (*init)(struct node *n);
+    /* The first step of the node's end. All clients are gone. The feature's requests and
+     * transactions still exist, and the core frees them next. No I/O completes any more. */
+    void (*stop)(struct node *n);
+    /* The last step. Requests, peers and the WAL are gone, and the groups are freed next. Both
+     * steps also run if startup fails after `init`. */
+    void (*free)(struct node *n);
+
+    /* Called within 10 ms of any event. An idle node does not tick, so use node_due or node_every
+     * to be called at a certain time. */
+    void (*tick)(struct node *n);
+    /* Called in every iteration of the event loop, before its writes are proposed. It must be cheap
+     * when there is no work. Returns true if work remains, so that the loop does not sleep. */
+    bool (*end_iteration)(struct node *n);
+
+    /* The type of the feature's frames between nodes (enum wire_type), and their handler. The
+     * handler returns false if the frame is malformed, which closes the connection. */
+    uint8_t frame;
+    bool (*on_frame)(struct peer *p, struct bytes payload);
+
+    /* The commands that the client's node runs itself. The array ends with {0}. */
+    const struct local_handler *commands;
+    const struct feature_info *info;
+    /* Adds members to the object "cluster" of SYNOD STATUS. */
+    void (*put_status)(struct node *n, struct json_t *cluster);
+
+    const struct leader_hooks *leader;
+    const struct log_hooks *log;
+};
+
+/* Iterates `f` over the tables of all features. The index in n->hooks.features is the id. */
+#define FEATURE_FOR_EACH(n, f)                                                                     \
+    for (const struct feature *const *f##_at = (n)->hooks.features, *f; (f = *f##_at); f##_at++)
+
+#endif
