@@ -1110,6 +1110,38 @@ TEST(repeated_repairs_back_off_also_across_a_restart)
     stop(&t);
 }
 
+/* A clock can be corrected before any commit timestamp has taken its time. */
+TEST(times_from_a_clock_that_was_briefly_ahead_do_not_stop_full_backups)
+{
+    const int64_t year_ms = 365 * 86400000LL;
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    write_keys(&t, 5);
+    struct backup_coordinator *c = node_of(&t)->backup->coordinator;
+
+    /* The beginning of a full backup. */
+    int64_t requested_ms = request_full(&t);
+    while (!c->index.running || !c->index.begin_full) world_step(t.c.w);
+    c->index.now_ms += year_ms;
+    AWAIT(&t, c->view.status.pending_began_ms > requested_ms + year_ms / 2);
+    AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+
+    /* A request. */
+    node_of(&t)->backup->requested_ms = c->requested_ms = requested_ms + year_ms;
+    cluster_run(&t.c, 3000);
+    uint64_t full = c->view.restorable.id;
+    cluster_run(&t.c, 5000);
+    assert_int_equal(c->view.restorable.id, full);
+    requested_ms = request_full(&t);
+    AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
+
+    /* A failed check. */
+    c->check.damage =
+        (struct ring_damage){.count = 1, .streak = 1, .found_ms = requested_ms + year_ms};
+    expect_repair(&t, 1);
+    stop(&t);
+}
+
 TEST(the_check_reads_no_more_than_its_rate_allows)
 {
     struct fixture t;

@@ -64,8 +64,7 @@ int64_t backup_request_full(struct node *n)
 {
     struct backup *b = n->backup;
     /* A full backup that began earlier in this millisecond may lack the client's last write. */
-    int64_t requested_ms = backup_now_ms(n) + 1;
-    if (requested_ms > b->requested_ms) b->requested_ms = requested_ms;
+    b->requested_ms = backup_now_ms(n) + 1;
     return b->requested_ms;
 }
 

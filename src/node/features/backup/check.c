@@ -37,6 +37,14 @@ bool check_wants_full(const struct backup_coordinator *c)
            backup_now_ms(n) >= d->found_ms + backoff_ms(n, d->streak);
 }
 
+/* Returns a time after the beginning of every full backup so far. */
+static int64_t finding_ms(const struct backup_coordinator *c)
+{
+    int64_t now_ms = backup_now_ms(c->backup->node), began_ms = c->view.last_began_ms;
+    if (coordinator_is_future(c, began_ms)) began_ms = c->view.last_full_ms; /* it is pending */
+    return 1 + (now_ms > began_ms ? now_ms : began_ms);
+}
+
 /* The streak ends once a repair has lasted for the longest back-off. */
 static void note_damage(struct backup_coordinator *c)
 {
@@ -48,7 +56,7 @@ static void note_damage(struct backup_coordinator *c)
     if (now_ms > repaired_ms + backoff_ms(n, UINT64_MAX)) k->damage.streak = 0;
     k->damage.count++;
     k->damage.streak++;
-    k->damage.found_ms = 1 + (now_ms > c->view.last_began_ms ? now_ms : c->view.last_began_ms);
+    k->damage.found_ms = finding_ms(c);
     k->is_outdated = true;
     k->checked_ms = 0;
     backup_set_error(k->finding, "%s", k->job.error.text);
@@ -161,6 +169,8 @@ void check_tick(struct backup_coordinator *c)
     struct check *k = &c->check;
     struct check_job *j = &k->job;
     struct node *n = c->backup->node;
+    if (coordinator_is_future(c, k->damage.found_ms) && !MUTANT(backup_keeps_future_finding))
+        k->damage.found_ms = finding_ms(c);
     if (j->running || MUTANT(backup_never_checked)) return;
     if (k->is_outdated) { /* earlier appends are left to the patrol */
         *j = (struct check_job){.fresh.index = c->view.status.last_index};

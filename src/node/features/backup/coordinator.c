@@ -17,6 +17,7 @@
  * after a failure. */
 #define ORDER_INTERVALS_MAX 5
 #define AVOID_INTERVALS     10
+#define SKEW_INTERVALS      10   /* see coordinator_is_future */
 #define SLOW_INTERVALS      10   /* the age of the last restore point that is reported */
 #define SURVEY_INTERVALS    10   /* between two looks for objects that others have added */
 #define SWEEP_OBJECTS_MAX   1000 /* per job */
@@ -66,19 +67,29 @@ static void view_spans(struct catalog_view *v, const struct catalog *catalog)
     }
 }
 
-static void view_fulls(struct catalog_view *v, const struct catalog *catalog)
+bool coordinator_is_future(const struct backup_coordinator *c, int64_t ms)
 {
+    const struct node *n = c->backup->node;
+    int64_t skew_ms = (int64_t)(backup_patience(n, SKEW_INTERVALS) / MS);
+    return ms > backup_now_ms(n) + skew_ms && ms > c->view.status.restorable_ms + skew_ms;
+}
+
+static void view_fulls(struct backup_coordinator *c, const struct catalog *catalog)
+{
+    struct catalog_view *v = &c->view;
     const struct catalog_full *fulls = catalog_fulls(catalog, &v->full_count);
     v->last_began_ms = v->last_full_ms = 0;
     v->last_full_bytes = 0;
     v->restorable = (struct catalog_full){0};
     v->oldest_ms = v->full_count ? commit_ts_ms(fulls[0].base_ts_min) : 0;
     for (uint32_t i = 0; i < v->full_count; i++) {
-        const struct catalog_full *f = &fulls[i];
-        v->last_began_ms = f->began_ms;
-        v->last_full_bytes = f->base_bytes;
-        if (full_is_restorable(f) && f->to_ms == v->status.restorable_ms) v->restorable = *f;
-        if (f->to_ms >= f->from_ms && f->to_ms >= f->began_ms) v->last_full_ms = f->began_ms;
+        struct catalog_full f = fulls[i];
+        if (coordinator_is_future(c, f.began_ms) && !MUTANT(backup_waits_for_future_full))
+            f.began_ms = f.from_ms;
+        v->last_began_ms = f.began_ms;
+        v->last_full_bytes = f.base_bytes;
+        if (full_is_restorable(&f) && f.to_ms == v->status.restorable_ms) v->restorable = f;
+        if (f.to_ms >= f.from_ms && f.to_ms >= f.began_ms) v->last_full_ms = f.began_ms;
     }
     if (v->status.pending_full) v->last_began_ms = v->status.pending_began_ms;
 }
@@ -114,7 +125,7 @@ static void refresh_view(struct backup_coordinator *c)
     struct archive_floor floor = catalog_floor(catalog);
     v->status = catalog_status(catalog);
     view_spans(v, catalog);
-    view_fulls(v, catalog);
+    view_fulls(c, catalog);
     if (floor.index != v->floor.index || floor.ticket != v->floor.ticket) c->sweep.due_at = 0;
     v->floor = floor;
     if (v->status.pending_full != old.pending_full) c->full_bytes = 0;
@@ -237,7 +248,10 @@ static void on_report(struct backup_coordinator *c, struct uploader *u, struct b
     m->report.offers = (struct buf){0};
     u->report_number = m->number;
     u->reported_at = c->backup->node->now;
-    if (u->report.requested_ms > c->requested_ms) c->requested_ms = u->report.requested_ms;
+    /* Every report repeats its request, so a request that is merely early is taken later. */
+    if (u->report.requested_ms > c->requested_ms &&
+        (!coordinator_is_future(c, u->report.requested_ms) || MUTANT(backup_takes_future_request)))
+        c->requested_ms = u->report.requested_ms;
     if (u->log_order < m->number && u->log_order != u->report.log_order) u->log_order = 0;
     if (u->base_order < m->number && u->base_order != u->report.base_order) end_base_order(c, u);
 }
@@ -608,6 +622,8 @@ static void order_bases(struct backup_coordinator *c)
 static void run_rounds(struct backup_coordinator *c)
 {
     struct round *r = &c->round;
+    if (coordinator_is_future(c, c->requested_ms) && !MUTANT(backup_takes_future_request))
+        c->requested_ms = 0;
     if (!c->index.running && !r->orders_deadline && round_is_due(c)) begin_round(c);
     if (r->orders_deadline && orders_have_ended(c)) {
         r->orders_deadline = 0;

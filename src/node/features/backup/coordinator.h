@@ -159,6 +159,9 @@ void coordinator_receive(struct backup *b, uint16_t from, struct backup_message 
 /* Makes this node's coordinator, if any, load and claim the archive again, because its last index
  * is missing or damaged. No node uploads anything until there is a newer one. */
 void coordinator_reload_index(struct backup *b);
+/* Returns true if the Unix time `ms` is further ahead than clock skew explains. It then comes from
+ * a wrong clock, and the restore points may not reach it for years. */
+bool coordinator_is_future(const struct backup_coordinator *c, int64_t ms);
 void coordinator_free(struct backup *b);
 
 /* ---- custody.c ---- */
