@@ -481,6 +481,20 @@ def newest_segment(directory):
     return max(segments)[1:]
 
 
+def has_later_write(directory, path, at):
+    """Returns True if a WAL block has a higher LSN than the one at offset `at` of `path`. Two writes
+    can be in flight, so a killed node may leave such a block behind a hole.
+    """
+    with open(path, "rb") as f:
+        lsn = struct.unpack("<Q", os.pread(f.fileno(), 8, at + 40))[0]
+    for name in os.listdir(directory):
+        if name.startswith("log-") and os.path.getsize(os.path.join(directory, name)):
+            with open(os.path.join(directory, name), "rb") as f, mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as m:
+                if any(m[i:i + 4] == b"SBLK" and struct.unpack_from("<Q", m, i + 40)[0] > lsn for i in range(BLOCK, len(m), BLOCK)):
+                    return True
+    return False
+
+
 @scenario()
 def a_torn_wal_tail_is_truncated_and_logged(env):
     """Damages a killed node's last write as a power loss could. The node must start, log the
@@ -494,6 +508,11 @@ def a_torn_wal_tail_is_truncated_and_logged(env):
         load.wait_progress(50)
     for how in ("zeros", "garbage"):
         path, offsets = newest_segment(n.dir)
+        while has_later_write(n.dir, path, offsets[-1][0]):  # it proves the block, so damage would be corruption
+            n.start()
+            c.wait_ready()
+            n.kill()
+            path, offsets = newest_segment(n.dir)
         at, size = offsets[-1]
         # damage checksummed bytes, not the fields that identify the block
         start = max(80, size // 2) if size > 80 else 8
