@@ -8,8 +8,6 @@ cli_sources = files(
   'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
   'server/config.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c',
   'terminal.c')
-# The CLI shares this one file with the node, and is also linked without the node.
-cli_sources += files('../node/frontend/report/status_aliases.c')
 cli_dependencies = [base_dep, reply_parse_dep, jansson, ssl, crypto]
 cli_lib = static_library('synod_cli', cli_sources, include_directories: inc, dependencies: cli_dependencies)
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)

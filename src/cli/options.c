@@ -90,18 +90,13 @@ bool address_with_port(const char *address, uint32_t port, char *out)
 const struct option *option_find(const struct option *table, struct bytes name)
 {
     for (const struct option *o = table; o->name; o++)
-        if (bytes_equal(name, bytes_str(o->name)) ||
-            (o->alias && bytes_equal(name, bytes_str(o->alias))))
-            return o;
+        if (bytes_equal(name, bytes_str(o->name))) return o;
     return NULL;
 }
 
 void option_suggest(const struct option *table, struct suggestion *s)
 {
-    for (const struct option *o = table; o->name; o++) {
-        suggest_offer(s, o->name);
-        if (o->alias) suggest_offer_alias(s, o->alias, o->name);
-    }
+    for (const struct option *o = table; o->name; o++) suggest_offer(s, o->name);
 }
 
 static int choice_parse(const char *command, const char *label, const char *const *choices,
@@ -189,7 +184,7 @@ int option_set(const char *command, const char *label, const struct option *o, c
 /* ---- help ---- */
 
 /* Appends an option's description, followed by the facts that its table entry implies. */
-static void describe_one(const struct option *o, const char *dashes, struct buf *text)
+static void describe_one(const struct option *o, struct buf *text)
 {
     char min[QUANTITY_TEXT_SIZE], max[QUANTITY_TEXT_SIZE];
     buf_printf(text, "%s", o->help);
@@ -198,7 +193,6 @@ static void describe_one(const struct option *o, const char *dashes, struct buf 
                    quantity_format(o->max, o->unit, max));
     if (o->unit != QUANTITY_COUNT)
         buf_printf(text, " A bare number is in %s.", quantity_unit_name(o->unit));
-    if (o->alias) buf_printf(text, " Former name: %s%s.", dashes, o->alias);
     buf_u8(text, 0);
 }
 
@@ -227,7 +221,7 @@ void options_describe(const struct option *table, const char *dashes, struct buf
         size_t line_start = out->size;
         buf_printf(out, "  %s%s", dashes, o->name);
         if (o->value) buf_printf(out, " %s", o->value);
-        describe_one(o, dashes, &text);
+        describe_one(o, &text);
         put_wrapped(out, out->size - line_start, (const char *)text.data);
         buf_deinit(&text);
     }

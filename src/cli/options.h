@@ -52,7 +52,6 @@ struct option {
     bool *given;       /* If not NULL, set to true when the option is present. */
     enum quantity_unit unit; /* For OPTION_NUMBER: the unit of the target and of its bounds. */
     const char *zero_word;   /* For OPTION_NUMBER: a word such as "auto" that stores 0, or NULL. */
-    const char *alias;       /* A former name that is still accepted, or NULL. */
     /* For the server's OPTION_TEXT: the value may be several arguments; an empty one means NULL. */
     bool words, may_be_empty;
 };
@@ -72,10 +71,10 @@ int options_parse(const struct options *options, int argc, char **argv, int *pos
 /* Prints the usage lines and the options on standard output. */
 void options_help(const struct options *options);
 
-/* Looks up a command-line option in `table` by its name or its former name (alias). Returns NULL if
- * there is no such option. */
+/* Looks up a command-line option in `table` by its name. Returns NULL if there is no such option.
+ */
 const struct option *option_find(const struct option *table, struct bytes name);
-/* Considers every option name and alias in `table` as a candidate for the "did you mean" hint after
+/* Considers every option name in `table` as a candidate for the "did you mean" hint after
  * a mistyped option. */
 void option_suggest(const struct option *table, struct suggestion *s);
 /* Validates the text `value` (NULL if none was given) of a command-line option, and stores the

@@ -38,22 +38,17 @@ static size_t edit_distance(struct bytes a, struct bytes b)
     return d[a.size][b.size];
 }
 
-void suggest_offer_alias(struct suggestion *s, const char *alias, const char *name)
+void suggest_offer(struct suggestion *s, const char *name)
 {
-    struct bytes known = bytes_str(alias);
+    struct bytes known = bytes_str(name);
     if (s->typed.size > NAME_SIZE_MAX || known.size > NAME_SIZE_MAX) return;
     size_t distance = edit_distance(s->typed, known);
     bool is_prefix = s->typed.size >= PREFIX_SIZE_MIN &&
-                     strncasecmp(alias, (const char *)s->typed.data, s->typed.size) == 0;
+                     strncasecmp(name, (const char *)s->typed.data, s->typed.size) == 0;
     if (!is_prefix && distance > (s->typed.size + 1) / 3) return;
     if (s->best && distance >= s->distance) return;
     s->best = name;
     s->distance = distance;
-}
-
-void suggest_offer(struct suggestion *s, const char *name)
-{
-    suggest_offer_alias(s, name, name);
 }
 
 const char *suggest_hint(struct suggestion *s, const char *prefix)

@@ -18,9 +18,6 @@ struct suggestion {
  * if it begins with the typed text, or if at most a third of the typed characters need an edit.
  * Among equally similar names, the first one wins. */
 void suggest_offer(struct suggestion *s, const char *name);
-/* Compares a mistyped name with the deprecated name `alias`. If they are similar, the "did you
- * mean" hint suggests the current name, `name`, instead of the alias. */
-void suggest_offer_alias(struct suggestion *s, const char *alias, const char *name);
 
 /* Returns the hint for a mistyped name, such as " (did you mean '--port'?)", with `prefix` before
  * the suggested name. Returns "" if no valid name was similar enough. The text is stored in *s. */

@@ -226,14 +226,15 @@ static bool step_death(struct scaling *s)
     select_node(s, n);
     s->node = node_id(s, n, &s->replicas);
     s->state[0] = 0;
-    if (!s->node || !send_command(s, "SYNOD SET grace-ms %lld", DEAD_NODE_TIMEOUT_MS, 0))
+    if (!s->node ||
+        !send_command(s, "SYNOD SET dead-node-timeout-ms %lld", DEAD_NODE_TIMEOUT_MS, 0))
         return false;
     demo_print(d, "Killed node %u permanently, with the dead-node timeout lowered to %d s.", n,
                DEAD_NODE_TIMEOUT_MS / 1000);
     step_begin(s);
     if (!demo_kill(d, n) || !watch(s, "rebuilding", progress_death) ||
         !send_command(s, "SYNOD NODE REMOVE %lld", s->node, 0) ||
-        !send_command(s, "SYNOD SET grace-ms %lld", s->dead_node_timeout_ms, 0))
+        !send_command(s, "SYNOD SET dead-node-timeout-ms %lld", s->dead_node_timeout_ms, 0))
         return false;
     print_outcome(s, "The cluster rebuilt its %zu replicas automatically", s->replicas);
     if (cluster_forget(&d->cluster, n) != EXIT_DONE) return false;

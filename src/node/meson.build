@@ -148,7 +148,6 @@ node_sources = files(
   'frontend/report/metrics.c',
   'frontend/report/monitor.c',
   'frontend/report/status.c',
-  'frontend/report/status_aliases.c',
   'frontend/report/status_summary.c',
   'features/backup/assign.c',
   'features/backup/backup.c',

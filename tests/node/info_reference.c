@@ -8,8 +8,7 @@
 
 #define GENERATED                                                                                  \
     "This page is generated from `src/node/frontend/report/info_fields.c` by `tools/reference`. "  \
-    "Do not "                                                                                      \
-    "edit it\nby hand.\n\n"
+    "Do not\nedit it by hand.\n\n"
 
 static const char info_intro[] =
     "# INFO fields\n\n" GENERATED "`INFO [section ...]` reports on the node that receives the "
@@ -21,10 +20,7 @@ static const char info_intro[] =
     "most\n"
     "counters. A **gauge** can rise and fall. **Text** is a string, an id, a constant or a list "
     "of\n"
-    "`name=value` pairs.\n\n"
-    "A renamed field is also printed under its deprecated alias, with the same value, at the end "
-    "of its\n"
-    "section. A later release may remove the aliases.\n";
+    "`name=value` pairs.\n";
 
 static const char metrics_intro[] =
     "# Metrics\n\n" GENERATED
@@ -37,10 +33,7 @@ static const char metrics_intro[] =
     "unit.\n\n"
     "[Monitor a cluster](../how-to/monitor.md) explains the [alert rules](../../deploy/alerts.yml) "
     "and\n"
-    "the [Grafana dashboard](../../deploy/grafana.json).\n\n"
-    "A renamed metric is also served under its deprecated alias, with the same value. A later "
-    "release\n"
-    "may remove the aliases.\n";
+    "the [Grafana dashboard](../../deploy/grafana.json).\n";
 
 /* Prints a table cell with a name in code font. NULL gives an empty cell. */
 static void print_name(const char *name)
@@ -67,13 +60,10 @@ static void print_info(void)
         if (f->type == INFO_SECTION) {
             printf("\n## %s\n\n", f->name);
             print_paragraph(f->description);
-            if (f->alias) printf("Deprecated alias of this section: `%s`.\n\n", f->alias);
-            puts("| Field | Type | Unit | Description | Deprecated alias |\n|---|---|---|---|---|");
+            puts("| Field | Type | Unit | Description |\n|---|---|---|---|");
         } else if (f->name) {
-            printf("| `%s` | %s | %s | %s |", f->name, info_type_names[f->type],
+            printf("| `%s` | %s | %s | %s |\n", f->name, info_type_names[f->type],
                    info_units[f->unit].in_info, f->description);
-            print_name(f->alias);
-            putchar('\n');
         }
     }
 }
@@ -86,9 +76,8 @@ static void print_metrics(void)
         if (f->type == INFO_SECTION) section = f->name;
         if (!f->metric) continue;
         if (section)
-            printf("\n## %s\n\n| Metric | Type | Unit | Description | INFO field | Deprecated "
-                   "alias |\n"
-                   "|---|---|---|---|---|---|\n",
+            printf("\n## %s\n\n| Metric | Type | Unit | Description | INFO field |\n"
+                   "|---|---|---|---|---|\n",
                    section);
         section = NULL;
         printf("| `%s` | %s | %s | %s", f->metric, info_type_names[f->type],
@@ -96,7 +85,6 @@ static void print_metrics(void)
         if (f->labels) printf(" Labels: %s.", f->labels);
         printf(" |");
         print_name(f->name);
-        print_name(f->metric_alias);
         putchar('\n');
     }
 }

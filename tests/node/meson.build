@@ -1,7 +1,7 @@
 # Tests of one part of the node, without a cluster.
 test('read_ahead', executable('test_read_ahead', 'test_read_ahead.c', include_directories: test_inc,
   dependencies: [node_dep, cmocka], link_args: '-Wl,--wrap=layers_pin_range'), suite: 'unit')
-foreach name : ['console_json', 'console_session', 'identity', 'job_wire', 'status_aliases', 'topics', 'wire']
+foreach name : ['console_json', 'console_session', 'identity', 'job_wire', 'topics', 'wire']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, cmocka]), suite: 'unit')
 endforeach

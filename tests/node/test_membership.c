@@ -182,7 +182,7 @@ TEST(a_dead_node_keeps_its_replicas_until_there_is_a_replacement)
     cluster_init(&c, 3, 1, 3);
     await_booted(&c);
     struct client *k = client_open(&c, 0);
-    client_sendf(k, "SYNOD SET grace-ms 1000");
+    client_sendf(k, "SYNOD SET dead-node-timeout-ms 1000");
     client_expect(k, "+OK\r\n");
     cluster_kill(&c, 2);
     cluster_run(&c, 8000);
@@ -599,7 +599,7 @@ TEST(a_witness_behind_all_logs_restarts_at_the_leaders_position)
     two_and_a_witness(&c, true);
     assert_int_equal(c.member[2].installs, 1);
     struct client *k = client_open(&c, 0);
-    client_sendf(k, "SYNOD SET grace-ms 1000");
+    client_sendf(k, "SYNOD SET dead-node-timeout-ms 1000");
     client_expect(k, "+OK\r\n");
     cluster_kill(&c, 2);
     for (int i = 0; i < 3000; i += 100) {
@@ -678,7 +678,7 @@ TEST(a_third_node_with_data_takes_the_place_of_the_witness)
     two_and_a_witness(&c, false);
     struct client *k = client_open(&c, 0);
     fill(k, 0, 50);
-    client_sendf(k, "SYNOD SET grace-ms 1000");
+    client_sendf(k, "SYNOD SET dead-node-timeout-ms 1000");
     client_expect(k, "+OK\r\n");
     join(&c, 3);
     await_replica(&c, 3, 0, true);

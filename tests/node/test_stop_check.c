@@ -141,7 +141,7 @@ TEST(a_replacement_node_catches_up_only_with_all_its_replicas)
     start_safe(&c, 3, GROUPS);
     struct client *k = client_open(&c, 0);
     write_keys(k, 100);
-    client_check(k, "SYNOD SET grace-ms 1000", "+OK\r\n");
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
     cluster_kill(&c, 2);
     world_format(c.w, 2);
     engine_mem_disk_free(c.member[2].disk);

@@ -65,9 +65,9 @@ def cluster_up_fails_when_another_cluster_uses_the_ports(env):
 @scenario(backends=("epoll",))
 def the_dead_node_timeout_is_set_under_either_name(env):
     n = env.cluster(nodes=1).up().nodes[0]
-    for name, value, wanted_ms in (("dead-node-timeout-ms", "2m", 120000), ("grace-ms", "7000", 7000)):
+    for name, value, wanted_ms in (("dead-node-timeout-ms", "2m", 120000), ("dead-node-timeout-ms", "7000", 7000)):
         run([env.synod, "set", name, value, "--at", f"{n.host}:{n.port}"], check=True)
-        until(10, f"{name} is {value}", lambda: json.loads(n.do("SYNOD", "STATUS"))["cluster"]["grace_ms"] == wanted_ms)
+        until(10, f"{name} is {value}", lambda: json.loads(n.do("SYNOD", "STATUS"))["cluster"]["dead_node_timeout_ms"] == wanted_ms)
     expect(n.do("SYNOD", "SET", "dead-node-timeout-ms", 8000) == b"OK")
 
 
@@ -80,7 +80,7 @@ def former_option_names_in_cluster_conf_still_work(env):
     env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
     run([env.synod, "cluster", "up", "--dir", home], check=True)
     status = [env.synod, "status", "--json", "--at", f"127.0.0.1:{port}"]
-    until(10, "the timeout is 7 s", lambda: json.loads(run(status).stdout)["cluster"].get("grace_ms") == 7000)
+    until(10, "the timeout is 7 s", lambda: json.loads(run(status).stdout)["cluster"].get("dead_node_timeout_ms") == 7000)
 
 
 @scenario(backends=("epoll",))

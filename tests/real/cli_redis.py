@@ -68,7 +68,7 @@ def check_hints():
                            ("log chek d", "did you mean 'check'?"),
                            ("set replica 3", "did you mean 'replicas'?"),
                            ("explain --txet GET a", "did you mean '--text'?"),
-                           ("server --fuond x", "did you mean '--initial-cluster'?"),
+                           ("server --intial-cluster x", "did you mean '--initial-cluster'?"),
                            ("server --io epol", "did you mean 'epoll'?"),
                            ("job query COUNT --limit memroy=1gb", "did you mean 'memory'?"),
                            (f"server --config {config.name}", ":2: unknown option 'memroy' (did you mean 'memory'?)"),
@@ -99,7 +99,7 @@ def check_against_redis(port):
     case("a fill writes each key once", done.returncode == 0 and count == "1234", (done, count))
 
     redis(port, "config", "set", "maxmemory", "1")
-    done = synod("bench", "--at", at, "--json", "--ms", "300", "--warmup-ms", "0", "--mix", "set")
+    done = synod("bench", "--at", at, "--json", "--duration", "300", "--warmup", "0", "--mix", "set")
     case("errors are counted by kind and not as operations", done.returncode == 1 and
          json.loads(done.stdout)["ops"] == 0 and json.loads(done.stdout)["errors"].get("OOM", 0) > 0, done)
     done = demo("--at", at, "--file", SAMPLE)

@@ -244,7 +244,7 @@ def changes_that_would_endanger_data_are_rejected(env):
             expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"DRAIN of node {victim} while another is down returned", reply)
         for args in (("NODE", "DRAIN", 9), ("NODE", "DRAIN", 0), ("NODE", "DRAIN", "x"), ("NODE", "DRAIN"), ("GROUP", "SPLIT", 99),
                      ("GROUP", "SPLIT", 0, 0), ("GROUP", "SPLIT", 0, 16384), ("GROUP", "MOVE", 0, 1, 1), ("GROUP", "MOVE", 0, 9, 4),
-                     ("GROUP", "TRANSFER", 0, 9), ("SET", "replicas", 0), ("SET", "grace-ms", 10), ("SET", "nosuch", 1), ("MAP", "BOOT")):
+                     ("GROUP", "TRANSFER", 0, 9), ("SET", "replicas", 0), ("SET", "dead-node-timeout-ms", 10), ("SET", "nosuch", 1), ("MAP", "BOOT")):
             reply = c.execute("SYNOD", *args)
             expect(isinstance(reply, Err), args, "returned", reply)
         down.start()
@@ -260,7 +260,7 @@ def a_killed_node_is_replaced_after_the_dead_node_timeout_and_can_return(env):
     c = env.cluster(nodes=4, replicas=3).up()
     victim = env.rng.choice(c.nodes)
     rest = c.others(victim)
-    expect(c.execute("SYNOD", "SET", "grace-ms", 5000) == b"OK")
+    expect(c.execute("SYNOD", "SET", "dead-node-timeout-ms", 5000) == b"OK")
     c.settled(shares(1, 2, 3, 4))
     with Load(rest, pause=0.001) as load:
         load.wait_progress(200)
@@ -284,7 +284,7 @@ def a_killed_node_is_replaced_after_the_dead_node_timeout_and_can_return(env):
 def a_new_node_that_dies_during_rebalancing_is_replaced(env):
     """The node dies as a learner in some groups and a voter in others. No group may wait for it."""
     c = env.cluster(spares=2).up()
-    expect(c.execute("SYNOD", "SET", "grace-ms", 4000) == b"OK")
+    expect(c.execute("SYNOD", "SET", "dead-node-timeout-ms", 4000) == b"OK")
     with Load(c.nodes, pause=0.001) as load:
         load.wait_progress(100)
         n = c.newcomer().start()

@@ -271,7 +271,7 @@ def hello_of_another_cluster(env):
     other = env.cluster(nodes=1, groups=1)
     port = listener.getsockname()[1]
     process = subprocess.Popen([env.synod, "server", "--data", other.nodes[0].dir, "--listen", f"127.0.0.1:{other.nodes[0].port}",
-                                "--found", f"{other.nodes[0].peer},127.0.0.1:{port}", "--io", env.io],
+                                "--initial-cluster", f"{other.nodes[0].peer},127.0.0.1:{port}", "--io", env.io],
                                stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
     try:
         conn = listener.accept()[0]
@@ -356,7 +356,7 @@ def a_node_with_a_different_initial_cluster_is_rejected_and_exits(env):
     c = env.cluster().up()
     other_cluster = env.cluster(nodes=1)
     n = other_cluster.nodes[0]
-    n.extra = ["--found", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
+    n.extra = ["--initial-cluster", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
     n.start()
     expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
     expect("cluster" in n.log_text() and "--initial-cluster" in n.log_text(), n.log_text()[-300:])
@@ -372,7 +372,7 @@ def wrong_arguments_are_reported_in_one_line(env):
     base = [env.synod, "server", "--data", f"{env.dir}/w", "--listen", f"127.0.0.1:{port}"]
     for args, status, text in (
             (["--groups", "0"], 2, "groups"), (["--groups", "many"], 2, "groups"), (["--io", "kqueue"], 2, "io"), (["--nosuch"], 2, "nosuch"),
-            (["--found", f"127.0.0.1:{port + 1},127.0.0.1:{port + 2}"], 2, "--initial-cluster"), (["--read-mode", "guess"], 2, "read-mode"),
+            (["--initial-cluster", f"127.0.0.1:{port + 1},127.0.0.1:{port + 2}"], 2, "--initial-cluster"), (["--read-mode", "guess"], 2, "read-mode"),
             (["--colocate", "app:*"], 2, "must not end with *"), (["--colocate", "-bul:*:"], 2, "does not exist"),
             (["--replicas", "3"], 1, "replicas"), (["--fault", "gremlins=1"], 1, "fault"), (["--config", f"{env.dir}/none"], 1, "none")):
         refused(base + args, text, status=status)

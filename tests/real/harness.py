@@ -208,7 +208,7 @@ class Node:
     def command(self, extra=()):
         how = self.cluster.bootstrap_args if self.start_args is None else self.start_args
         return [*self.prefix, self.cluster.synod, "server", "--data", self.dir, "--listen", f"{self.host}:{self.port}",
-                "--peer", self.peer, *how, *self.cluster.security_args, "--io", self.cluster.io, "--log-segment", str(self.cluster.log_mib), *self.extra, *extra]
+                "--peer", self.peer, *how, *self.cluster.security_args, "--io", self.cluster.io, "--wal-segment-size", str(self.cluster.log_mib), *self.extra, *extra]
 
     def start(self, *extra):
         expect(not self.alive(), f"node {self.number} is already running")
@@ -329,7 +329,7 @@ class Cluster:
         self.spares = addresses
         for _ in range(len(addresses) - spares):
             self._add()
-        self.bootstrap_args = ["--found", ",".join(n.peer for n in self.nodes)]
+        self.bootstrap_args = ["--initial-cluster", ",".join(n.peer for n in self.nodes)]
         self.bootstrap_args += ["--groups", str(groups)] if groups != "auto" else []
         self.bootstrap_args += ["--replicas", str(replicas)] if replicas else []
         env.clusters.append(self)

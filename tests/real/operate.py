@@ -71,7 +71,7 @@ def every_usage_error_is_reported_in_one_line(env):
                  ["group", "move", "1", "2", "x"], ["group", "split"], ["group", "split", "1", "2", "3"], ["group", "merge"], ["group", "merge", "1", "2"], ["group", "transfer", "1"],
                  ["group", "list", "1"], ["group", "split", "-1"], ["rebalance", "now"], ["rebalance", "--dry-run", "x"], ["set"],
                  ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
-                 ["set", "replicas", "6"], ["set", "grace-ms", "1"]):
+                 ["set", "replicas", "6"], ["set", "dead-node-timeout-ms", "1"]):
         c.execute(*args, status=2)
     for args in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "drain", "x"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
                  ["group", "move", "0", "1", "9"], ["group", "move", "7", "1", "1"], ["group", "move", "0", "1", "1"],

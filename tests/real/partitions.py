@@ -119,7 +119,7 @@ def only_the_majority_finishes_a_move_during_a_partition(env):
             for command in (("SYNOD", "GROUP", "SPLIT", 9), ("SYNOD", "NODE", "DRAIN", rest[0].id), ("SYNOD", "GROUP", "TRANSFER", 0, victim.id)):
                 threads.append(send_in_background(victim, answers, *command))
             time.sleep(1.5)  # wait for the victim's leases to expire; until then it may reply
-            for command in (("SYNOD", "SET", "grace-ms", 60000), ("SYNOD", "GROUP", "TRANSFER", 1, next(
+            for command in (("SYNOD", "SET", "dead-node-timeout-ms", 60000), ("SYNOD", "GROUP", "TRANSFER", 1, next(
                     r["node"] for r in groups[1]["replicas"] if r["node"] != victim.id))):
                 reply = c.execute(*command, node=rest[0])
                 expect(reply == b"OK" or "no voting replica" in reply, *command, "on the majority side returned", reply)

@@ -100,7 +100,7 @@ def a_new_node_does_not_hide_the_data_of_redis(env):
     for name in ("old.rdb", "appendonly.aof"):
         refused([env.synod, "server", conf], write(f"{env.dir}/{name}", "data"), "synod import")
     expect(not os.path.exists(f"{env.dir}/synod-data"))
-    seeds = [env.synod, "server", conf, "--seeds", "127.0.0.1", "--log-segment", "8"]
+    seeds = [env.synod, "server", conf, "--seeds", "127.0.0.1", "--wal-segment-size", "8"]
     refused(seeds, "synod import")  # it could create an empty cluster
     with open(f"{env.dir}/log", "wb") as log:
         process = subprocess.Popen([*seeds, "--bootstrap", "no"], stdout=log, stderr=log)

@@ -28,7 +28,7 @@ def wal_sizes(node):
 def use_small_profile(node):
     """Replaces the harness's explicit segment size, which would override the profile."""
     command = node.command()
-    at = command.index("--log-segment")
+    at = command.index("--wal-segment-size")
     command[at:at + 2] = ["--profile", "small"]
     node.command = lambda extra=(): [*command, *extra]
 

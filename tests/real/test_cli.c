@@ -61,7 +61,8 @@ TEST(a_bootstrapping_node_finds_itself_in_the_initial_cluster)
 {
     struct server_options o;
     struct options_text text = {0};
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "localhost:7002", "--found",
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "localhost:7002",
+                                  "--initial-cluster",
                                   "127.0.0.1:17001,localhost:17002,127.0.0.1:17003"),
                      EXIT_DONE);
     assert_int_equal(o.initial_count, 3);
@@ -76,7 +77,8 @@ TEST(a_node_announces_an_address_that_peers_can_reach)
 {
     struct server_options o;
     struct options_text text = {0};
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002", "--found",
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002",
+                                  "--initial-cluster",
                                   "192.0.2.7:17002,127.0.0.1:17002,127.0.0.1:17003"),
                      EXIT_DONE);
     assert_int_equal(o.initial_self, 1); /* 192.0.2.7 is not an address of this machine */
@@ -111,14 +113,15 @@ TEST(usage_errors_and_failures_have_different_exit_statuses)
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "nowhere"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "h:60000"),
                      EXIT_USAGE); /* peer port > 65535 */
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--found", "h:1,h:2"),
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--initial-cluster", "h:1,h:2"),
                      EXIT_USAGE); /* this node is not in the list */
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--found", "h:1,,h:2"), EXIT_USAGE);
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--found", "h:1,h:1"),
-                     EXIT_USAGE);
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--initial-cluster", "h:1,,h:2"), EXIT_USAGE);
     assert_int_equal(
-        SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--found", "h:1", "--join", "h:2"),
+        SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--initial-cluster", "h:1,h:1"),
         EXIT_USAGE);
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--initial-cluster", "h:1",
+                                  "--join", "h:2"),
+                     EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "stray"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--config", "/nonexistent"), EXIT_FAILED);
 }
@@ -141,36 +144,31 @@ TEST(the_command_line_overrides_the_config_file)
     unlink(path);
 }
 
-TEST(former_option_names_are_aliases)
+TEST(cluster_options_work_on_the_command_line_and_in_the_config_file)
 {
-    static const char *const names[2][6] = {
-        {"--initial-cluster", "--hold-cluster-version", "--no-client-handoff",
-         "--restored-from-backup", "--dead-node-timeout", "--wal-segment-size"},
-        {"--found", "--hold-level", "--clients-stay", "--restored", "--grace", "--log-segment"}};
-    for (int i = 0; i < 2; i++) {
-        const char *const *n = names[i];
-        char path[] = "/tmp/synod-test-XXXXXX";
-        int fd = mkstemp(path);
-        dprintf(fd, "%s 127.0.0.1:16379\n%s\n%s yes\n%s\n%s 2m\n%s 16mb\n", n[0] + 2, n[1] + 2,
-                n[2] + 2, n[3] + 2, n[4] + 2, n[5] + 2);
-        close(fd);
+    char path[] = "/tmp/synod-test-XXXXXX";
+    int fd = mkstemp(path);
+    dprintf(fd, "initial-cluster 127.0.0.1:16379\nhold-cluster-version\nno-client-handoff yes\n"
+                "restored-from-backup\ndead-node-timeout 2m\nwal-segment-size 16mb\n");
+    close(fd);
 
-        struct server_options o[2];
-        struct options_text text = {0};
-        assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", n[0], "127.0.0.1:16379", n[1], n[2],
-                                      n[3], n[4], "120", n[5], "16"),
-                         EXIT_DONE);
-        assert_int_equal(SERVER_PARSE(&o[1], "--data", "d", "--config", path), EXIT_DONE);
-        for (int k = 0; k < 2; k++) {
-            assert_int_equal(o[k].initial_count, 1);
-            assert_true(o[k].hold_cluster_version && o[k].no_client_handoff &&
-                        o[k].restored_from_backup);
-            assert_int_equal(o[k].dead_node_timeout_s, 120);
-            assert_int_equal(o[k].wal_segment, 16u << 20);
-        }
-        options_text_free(&text);
-        unlink(path);
+    struct server_options o[2];
+    struct options_text text = {0};
+    assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", "--initial-cluster", "127.0.0.1:16379",
+                                  "--hold-cluster-version", "--no-client-handoff",
+                                  "--restored-from-backup", "--dead-node-timeout", "120",
+                                  "--wal-segment-size", "16"),
+                     EXIT_DONE);
+    assert_int_equal(SERVER_PARSE(&o[1], "--data", "d", "--config", path), EXIT_DONE);
+    for (int k = 0; k < 2; k++) {
+        assert_int_equal(o[k].initial_count, 1);
+        assert_true(o[k].hold_cluster_version && o[k].no_client_handoff &&
+                    o[k].restored_from_backup);
+        assert_int_equal(o[k].dead_node_timeout_s, 120);
+        assert_int_equal(o[k].wal_segment, 16u << 20);
     }
+    options_text_free(&text);
+    unlink(path);
 }
 
 /* ---- units and suggestions ---- */
@@ -544,9 +542,9 @@ TEST(a_status_is_printed_with_a_summary)
 {
     char *text = status_text(
         CLUSTER
-        "'nodes':[{'id':1,'address':'127.0.0.1:7001','peer':'p','zone':'z','state':'up',"
-        "'age_ms':0,'leads':1,'follows':0,'disk_bytes':1500000000,'log_bytes':1,"
-        "'room_bytes':2,'memory_bytes':3,'uptime_s':4,'io':'epoll'}],"
+        "'nodes':[{'id':1,'address':'127.0.0.1:7001','peer':'p','zone':'z','status':'up',"
+        "'age_ms':0,'leads':1,'follows':0,'disk_bytes':1500000000,'wal_bytes':1,"
+        "'disk_free_bytes':2,'memory_bytes':3,'uptime_s':4,'io':'epoll'}],"
         "'groups':[{'id':0,'slots':[[0,8191],[9000,9000]],'leader':1,'chosen':57,'replicas':["
         "{'node':1,'role':'leader','applied':57,'lag':0},"
         "{'node':2,'role':'follower','applied':50,'lag':7}]},"
@@ -575,17 +573,17 @@ TEST(transactions_are_counted_once)
 }
 
 #define FIGURES                                                                                    \
-    "'zone':'z','age_ms':0,'leads':1,'follows':0,'disk_bytes':1,'log_bytes':1,'room_bytes':2,"     \
-    "'memory_bytes':3,'uptime_s':4,'io':'epoll'}"
+    "'zone':'z','age_ms':0,'leads':1,'follows':0,'disk_bytes':1,'wal_bytes':1,"                    \
+    "'disk_free_bytes':2,'memory_bytes':3,'uptime_s':4,'io':'epoll'}"
 
 TEST(a_move_shows_its_source_target_and_progress)
 {
     char *text = status_text(
         CLUSTER
-        "'nodes':[{'id':1,'address':'a:1','state':'draining','up':true," FIGURES ","
-        "{'id':2,'address':'a:2','state':'up','up':true," FIGURES ","
-        "{'id':3,'address':'a:3','state':'down','up':false," FIGURES ","
-        "{'id':4,'address':'a:4','state':'gone','up':false," FIGURES "],"
+        "'nodes':[{'id':1,'address':'a:1','status':'draining','up':true," FIGURES ","
+        "{'id':2,'address':'a:2','status':'up','up':true," FIGURES ","
+        "{'id':3,'address':'a:3','status':'down','up':false," FIGURES ","
+        "{'id':4,'address':'a:4','status':'dead','up':false," FIGURES "],"
         "'groups':[{'id':3,'slots':[[0,8191]],'leader':1,'chosen':57,'target':[2,5],'replicas':["
         "{'node':1,'role':'leader','applied':57,'lag':0},"
         "{'node':2,'role':'follower','applied':57,'lag':0},"

@@ -82,7 +82,7 @@ def cluster_version(node):
     """Returns the node's cluster version. Releases before cluster version 1 report none, which
     counts as 0.
     """
-    match = re.search(rb"cluster_level:(\d+)", node.do("INFO", "server"))
+    match = re.search(rb"cluster_version:(\d+)", node.do("INFO", "server"))
     return int(match[1]) if match else 0
 
 
@@ -273,7 +273,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         fill_database(c.any(), 4), fill_database(c.any(), 6)
         do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
     with Load(c.nodes, pause=0.002) as load:
-        for c.synod, args in ((env.synod, ["--hold-level"]), (old, []), (env.synod, [])):
+        for c.synod, args in ((env.synod, ["--hold-cluster-version"]), (old, []), (env.synod, [])):
             for n in c.nodes:
                 load.wait_progress(1000)
                 expect(all(cluster_version(other) == old_version for other in c.nodes), "the cluster version rose too early")

@@ -228,20 +228,19 @@ def metrics_need_the_info_permission_and_cover_the_shipped_dashboards(env):
 
 
 def check_documented(page, values, optional):
-    """Checks that `values` has exactly the names of a generated reference page, except for the `optional` ones, and that aliases match."""
-    rows = re.findall(r"^\| `(\S+)` \| (\w+) \|[^|]*\| \S.*\|(?: `(\w+)`)? \|$", (REFERENCE / page).read_text(), re.M)
+    """Checks that `values` has exactly the names of a generated reference page, except for the `optional` ones."""
+    rows = re.findall(r"^\| `(\S+)` \| (\w+) \|[^|]*\| \S.*\|$", (REFERENCE / page).read_text(), re.M)
     undocumented = set(values)
-    for name, kind, alias in rows:
+    for name, kind in rows:
         pattern = re.sub(r"<\w+>", r"\\S+", name) + ("_(bucket|sum|count)" if kind == "histogram" else "")
         results = {key for key in values if re.fullmatch(pattern, key)}
         expect(results or name in optional, f"{page} lists {name}, but the node does not report it")
-        expect(not alias or values.get(alias) == values.get(name), f"{alias} differs from {name}", values)
-        undocumented -= results | {alias}
+        undocumented -= results
     expect(not undocumented, "add these to src/node/frontend/report/info_fields.c and run tools/reference:", undocumented)
 
 
 @scenario(backends=("epoll",))
-def every_info_field_and_metric_is_documented_and_equals_its_alias(env):
+def every_info_field_and_metric_is_documented(env):
     n, _, _ = node_with_acl_file(env)
     admin = authenticated(n, "admin", "sesame1")
     expect(admin.do("SET", "a", 1) == b"OK" and "WRONGTYPE" in admin.do("LPOP", "a"))  # fills Keyspace and Errorstats
@@ -249,7 +248,6 @@ def every_info_field_and_metric_is_documented_and_equals_its_alias(env):
     check_documented("info.md", dict(line.split(":", 1) for line in lines if line and line[0] != "#"),
                      optional={"tls_certificate_expiry", "engine_gets", "engine_last_error", "master_host", "master_port",
                                "master_link_status"})
-    expect(b"\nturns_over_10ms:" in admin.do("INFO", "turns"), "the deprecated section name does not work")
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = dict(re.findall(r"^(\w+)\S* (\S+)$", text, re.M))
     check_documented("metrics.md", values, optional={"synod_certificate_expiry_timestamp_seconds"})
@@ -293,7 +291,7 @@ def a_thousand_users_reach_a_new_node_and_need_the_new_cluster_version(env):
     c, users = env.cluster(nodes=1, spares=1), pathlib.Path(env.dir, "users")
     users.write_text("".join(f"user u{i} on >{i} ~a ~{'x' * 120} +@read\n" for i in range(999)), "ascii")
     n = c.nodes[0]
-    n.extra = ["--aclfile", str(users), "--hold-level"]
+    n.extra = ["--aclfile", str(users), "--hold-cluster-version"]
     expect("upgraded" in authenticated(c.up().any(), "u1", 1).do("GET", "a"))
     n.extra.pop()
     c.restart_all()

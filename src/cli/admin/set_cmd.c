@@ -40,8 +40,7 @@ static int parse_arguments(const struct option *settings, struct change *change,
         option_suggest(settings, &nearest);
         return cli_unknown(argv[0], "setting", &nearest);
     }
-    /* Nodes of every release accept the former name. */
-    change->name = setting->alias ? setting->alias : setting->name;
+    change->name = setting->name;
     change->unit = setting->unit;
     change->zero_word = setting->zero_word;
     return option_set(argv[0], argv[1], setting, argv[2]);
@@ -55,7 +54,7 @@ static int parse_change(struct change *change, int argc, char **argv)
          .help = "The number of replicas per group, as far as there are enough nodes. Default: the "
                  "value of --replicas at bootstrap."},
         {"dead-node-timeout-ms", OPTION_NUMBER, value, 1000, 86400000, .value = "DURATION",
-         .unit = QUANTITY_MILLISECONDS, .alias = "grace-ms",
+         .unit = QUANTITY_MILLISECONDS,
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
                  "Default: the value of --dead-node-timeout at bootstrap, normally 5m."},
         {"moves-max", OPTION_NUMBER, value, 0, 16384, .value = "N",

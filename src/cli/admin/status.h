@@ -3,8 +3,7 @@
  * Any node replies to SYNOD STATUS with one JSON object in a bulk string. The node's own figures
  * are current; those of other nodes come from their last reports. Fields are always present unless
  * marked optional. Readers must ignore unknown fields. Numbers are integers, and sizes are in
- * bytes. Renamed fields also appear under their deprecated names, which
- * node/frontend/report/status_aliases.c lists.
+ * bytes.
  *
  * "cluster": an object
  *   id             16 hex digits, generated at bootstrap

@@ -2,7 +2,6 @@
 #include "cli/admin/status_parse.h"
 
 #include "base/mem.h"
-#include "node/frontend/report/status_aliases.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -238,7 +237,6 @@ bool status_parse(struct cluster_status *o, struct bytes json, char *error, size
     json_error_t why;
     *o = (struct cluster_status){0};
     json_t *root = json_loadb((const char *)json.data, json.size, 0, &why);
-    status_aliases_fill(root); /* a node of the previous release sends only the old names */
     bool good = root && read_all(o, root, &why);
     if (!good) {
         snprintf(

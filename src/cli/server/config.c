@@ -292,7 +292,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
                  "quarters, the node rejects client commands. Default: half of the memory of the "
                  "machine or control group."},
         {"wal-segment-size", OPTION_NUMBER, &t->wal_segment, 8, 1024, .value = "SIZE",
-         .unit = QUANTITY_MIB, .alias = "log-segment",
+         .unit = QUANTITY_MIB,
          .help = "The size of each write-ahead log file. One command can write at most three "
                  "quarters of this size. Default: 64mb."},
         {"databases", OPTION_NUMBER, &t->databases, 1, KEYS_DATABASES, .value = "N",
@@ -396,8 +396,7 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"bootstrap", OPTION_CHOICE, &s->bootstrap, .choices = no_yes_choices, .value = "yes|no",
          .help = "With --seeds: whether a new cluster may be created if no seed knows of one. Set "
                  "it to no after installation. Default: yes."},
-        {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .alias = "found",
-         .value = "HOST:PORT,...",
+        {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .value = "HOST:PORT,...",
          .help = "Bootstrap a new cluster from the nodes with these peer addresses. Give every "
                  "node the same list, including its own address. Default: a single-node cluster."},
         {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT",
@@ -406,13 +405,13 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"witness", OPTION_FLAG, &o->witness,
          .help = "With --join or --seeds: vote and store the replicated log, but store no data and "
                  "never lead."},
-        {"hold-cluster-version", OPTION_FLAG, &o->hold_cluster_version, .alias = "hold-level",
+        {"hold-cluster-version", OPTION_FLAG, &o->hold_cluster_version,
          .help = "During a rolling upgrade, keep the cluster from enabling new formats, so that "
                  "you can still roll back to the previous release."},
-        {"no-client-handoff", OPTION_FLAG, &o->no_client_handoff, .alias = "clients-stay",
+        {"no-client-handoff", OPTION_FLAG, &o->no_client_handoff,
          .help = "Do not direct clients to another node before this node stops. Use it if clients "
                  "cannot reach the other nodes' addresses."},
-        {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup, .alias = "restored",
+        {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup,
          .help = "Start after restoring every node from backup. Writes made after the backup are "
                  "lost."},
         {"groups", OPTION_NUMBER, &s->groups, 1, 16384, .value = "N", .zero_word = "auto",
@@ -430,7 +429,7 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
          .help = "The node's relative share of the data, recorded when it joins. A node with 200 "
                  "receives twice as much as a node with 100. Default: 100."},
         {"dead-node-timeout", OPTION_NUMBER, &s->dead_node_timeout_s, 1, 86400, .value = "DURATION",
-         .unit = QUANTITY_SECONDS, .alias = "grace",
+         .unit = QUANTITY_SECONDS,
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
                  "Applies to a new cluster; change it later with `synod set`. Default: 5m."},
     };

@@ -120,7 +120,7 @@ static void put_status(const struct status_query *q, struct reply *out)
     int64_t primary = q->recorded ? (int64_t)q->primary : -1;
     struct buf name = {0};
     txn_put_name(&name, q->id);
-    reply_map(out, 9);
+    reply_map(out, 8);
     reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
     reply_bulk_str(out, "state"), reply_bulk_str(out, state_of(q, t));
     reply_bulk_str(out, "note"), reply_bulk_str(out, note_of(q, t));
@@ -133,7 +133,6 @@ static void put_status(const struct status_query *q, struct reply *out)
     reply_bulk_str(out, "age-ms"), reply_i64(out, start ? txn_age_ms(q->node, start) : -1);
     reply_bulk_str(out, "primary"), reply_i64(out, primary);
     reply_bulk_str(out, "groups"), put_groups(q, out);
-    reply_bulk_str(out, "anchor"), reply_i64(out, primary); /* deprecated alias */
     buf_deinit(&name);
 }
 

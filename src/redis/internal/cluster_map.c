@@ -739,8 +739,8 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     int64_t value;
     if (!map_change_begin(&c, v, out) || map_set_layout(&c, a) || !arg_i64(&c, a, 3, &value))
         return;
-    if (arg_is(a, 2, "replicas") && value >= 1 && value <= 5)
-        c.settings.replicas = (uint32_t)value;
+    if (arg_is(a, 2, "replicas") && value >= 1 && value <= 5) c.settings.replicas = (uint32_t)value;
+    /* `synod set` of release 0.10 sends the name grace-ms. */
     else if ((arg_is(a, 2, "dead-node-timeout-ms") || arg_is(a, 2, "grace-ms")) && value >= 1000 &&
              value <= 86400000)
         c.settings.dead_node_timeout_ms = (uint32_t)value;
@@ -801,7 +801,7 @@ const struct command ring_commands[] = {
      CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
      "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
-           "<replicas | dead-node-timeout-ms | grace-ms | moves-max | split-keys | split-ops | "
+           "<replicas | dead-node-timeout-ms | moves-max | split-keys | split-ops | "
            "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",

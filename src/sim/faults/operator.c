@@ -219,7 +219,8 @@ static void send_setting(struct operator* o)
         send_command(o, "SYNOD SET merge-keys %u", (unsigned)(draw(o, 0, 1) ? draw(o, 5, 100) : 0));
         break;
     case 3:
-        send_command(o, "SYNOD SET grace-ms %u", (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
+        send_command(o, "SYNOD SET dead-node-timeout-ms %u",
+                     (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
         break;
     default: /* With fewer than three replicas, the fault budget would allow no data loss. */
         send_command(o, "SYNOD SET replicas %u", o->s->initial_nodes == 5 && draw(o, 0, 1) ? 5 : 3);

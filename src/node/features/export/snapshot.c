@@ -138,7 +138,7 @@ static void reply_no_snapshot(struct reply *out)
 }
 
 /* Writes a snapshot as a map: for SNAPSHOT INFO if `details` is set, otherwise for SNAPSHOT LIST.
- * The deprecated names come last. */
+ */
 static void put_snapshot(const struct node *n, const struct db_snapshot_meta *s, bool details,
                          struct reply *out)
 {
@@ -147,26 +147,22 @@ static void put_snapshot(const struct node *n, const struct db_snapshot_meta *s,
     const struct {
         const char *name;
         int64_t value;
-        const char *alias;
     } field[] = {
-        {"created-ms", (int64_t)s->created_ms, "made-ms"},
+        {"created-ms", (int64_t)s->created_ms},
         {"ttl-ms", left_ms > 0 ? left_ms : 0},
-        {"freeze-us", (int64_t)(s->freeze_ns / 1000), "hold-us"},
+        {"freeze-us", (int64_t)(s->freeze_ns / 1000)},
         {"groups", s->parts},
-        {"local-pins", groups_count_pins(n, s->id), "kept-here"},
+        {"local-pins", groups_count_pins(n, s->id)},
         /* The last two fields are the details. */
         {"coordinator", s->node},
         {"transactions", (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES)},
     };
-    size_t count = sizeof field / sizeof *field - (details ? 0 : 2), aliases = 0;
-    for (size_t i = 0; i < count; i++) aliases += field[i].alias != NULL;
+    size_t count = sizeof field / sizeof *field - (details ? 0 : 2);
     db_snapshot_name_put(id, s->id);
-    reply_map(out, 1 + count + aliases);
+    reply_map(out, 1 + count);
     reply_bulk_str(out, "id"), reply_bulk_str(out, id);
     for (size_t i = 0; i < count; i++)
         reply_bulk_str(out, field[i].name), reply_i64(out, field[i].value);
-    for (size_t i = 0; i < count; i++)
-        if (field[i].alias) reply_bulk_str(out, field[i].alias), reply_i64(out, field[i].value);
 }
 
 static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s,

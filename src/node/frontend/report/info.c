@@ -456,33 +456,15 @@ static const struct section {
     {"Keyspace", info_keyspace},
 };
 
-/* Returns the title under which the arguments request the section, or NULL if they do not. */
-static const char *requested_title(const struct cmd_args *a, const struct info_field *heading,
-                                   bool by_default)
+static bool is_requested(const struct cmd_args *a, const char *section, bool by_default)
 {
-    if (a->count == 1) return by_default ? heading->name : NULL;
-    for (uint32_t i = 1; i < a->count; i++) {
-        if (bytes_equal_nocase(a->v[i], heading->name) || bytes_equal_nocase(a->v[i], "all") ||
+    if (a->count == 1) return by_default;
+    for (uint32_t i = 1; i < a->count; i++)
+        if (bytes_equal_nocase(a->v[i], section) || bytes_equal_nocase(a->v[i], "all") ||
             bytes_equal_nocase(a->v[i], "everything") ||
             (by_default && bytes_equal_nocase(a->v[i], "default")))
-            return heading->name;
-        if (heading->alias && bytes_equal_nocase(a->v[i], heading->alias)) return heading->alias;
-    }
-    return NULL;
-}
-
-/* Repeats each renamed field of a section under its deprecated name. The section's text begins at
- * offset `start`. */
-static void put_aliases(const struct info_field *heading, struct buf *text, size_t start)
-{
-    struct bytes section = bytes_of(text->data + start, text->size - start), value;
-    struct buf aliases = {0};
-    for (const struct info_field *f = heading + 1; f->type > INFO_SECTION; f++)
-        if (f->alias && info_find_value(section, f->name, &value))
-            buf_printf(&aliases, "%s:%.*s\r\n", f->alias, (int)value.size,
-                       (const char *)value.data);
-    buf_append_bytes(text, buf_bytes(&aliases));
-    buf_deinit(&aliases);
+            return true;
+    return false;
 }
 
 /* Returns NULL if only features have fields in the section. */
@@ -505,15 +487,11 @@ void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
         if (f->type != INFO_SECTION) continue;
         const struct section *core = core_section(f->name);
-        const char *title = requested_title(a, f, !core || !core->on_request);
-        if (title) {
-            size_t start = text->size;
-            buf_printf(text, "%s# %s\r\n", start ? "\r\n" : "", title);
-            if (core) core->fn(n, text);
-            if (core && core->fn == info_memory) info_data_limit(n, db, text);
-            put_feature_fields(n, f->name, db, text);
-            put_aliases(f, text, start);
-        }
+        if (!is_requested(a, f->name, !core || !core->on_request)) continue;
+        buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", f->name);
+        if (core) core->fn(n, text);
+        if (core && core->fn == info_memory) info_data_limit(n, db, text);
+        put_feature_fields(n, f->name, db, text);
     }
 }
 

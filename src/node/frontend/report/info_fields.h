@@ -1,5 +1,5 @@
-/* The catalog of INFO fields and Prometheus metrics: names, types, units, descriptions and
- * deprecated aliases. INFO takes its aliases from this table, /metrics its names and HELP lines,
+/* The catalog of INFO fields and Prometheus metrics: names, types, units and descriptions.
+ * INFO takes the order of its sections from this table, /metrics its names and HELP lines,
  * and docs/reference/info.md and docs/reference/metrics.md are generated from it.
  *
  * Every field that INFO prints and every metric needs a row; tests/real/users.py checks that. The
@@ -29,10 +29,8 @@ struct info_field {
     /* The help text of the INFO field and its metric. The text must not name the unit, because the
      * Prometheus metric converts the value to seconds or to a ratio. */
     const char *description;
-    const char *alias;        /* deprecated name in INFO, or NULL */
-    const char *metric;       /* name in /metrics, or NULL */
-    const char *metric_alias; /* deprecated name in /metrics, or NULL */
-    const char *labels;       /* of the metric, separated by commas; NULL: none */
+    const char *metric; /* name in /metrics, or NULL */
+    const char *labels; /* of the metric, separated by commas; NULL: none */
 };
 extern const struct info_field info_fields[];
 

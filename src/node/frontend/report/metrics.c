@@ -5,14 +5,12 @@
 #include "node/frontend/report/info_fields.h"
 #include "shard/key_layout.h"
 
-/* Appends the HELP and TYPE lines for `name`, which is the row's metric or its deprecated alias. */
-static void put_head(const struct info_field *f, const char *name, struct buf *out)
+/* Appends the HELP and TYPE lines of the row's metric. */
+static void put_head(const struct info_field *f, struct buf *out)
 {
-    buf_printf(out, "# HELP %s ", name);
-    if (name == f->metric_alias) buf_printf(out, "Deprecated: use %s. ", f->metric);
-    buf_printf(out, "%s", f->description);
+    buf_printf(out, "# HELP %s %s", f->metric, f->description);
     if (f->unit) buf_printf(out, " Unit: %s.", info_units[f->unit].in_metric);
-    buf_printf(out, "\n# TYPE %s %s\n", name, info_type_names[f->type]);
+    buf_printf(out, "\n# TYPE %s %s\n", f->metric, info_type_names[f->type]);
 }
 
 void metrics_head(struct buf *out, const char *name)
@@ -20,20 +18,17 @@ void metrics_head(struct buf *out, const char *name)
     const struct info_field *f = info_fields;
     while (f->type != INFO_END && (!f->metric || strcmp(f->metric, name) != 0)) f++;
     ASSERT(f->type != INFO_END);
-    put_head(f, f->metric, out);
+    put_head(f, out);
 }
 
-/* Appends the metric that mirrors an INFO field, and its alias. An absent field has no metric. */
+/* Appends the metric that mirrors an INFO field. An absent field has no metric. */
 static void put_field(const struct info_field *f, struct bytes info, struct buf *out)
 {
-    const char *names[] = {f->metric, f->metric_alias};
     struct bytes value;
     if (!info_find_value(info, f->name, &value)) return;
-    for (size_t i = 0; i < 2 && names[i]; i++) {
-        put_head(f, names[i], out);
-        buf_printf(out, "%s %.*s%s\n", names[i], (int)value.size, (const char *)value.data,
-                   info_units[f->unit].exponent);
-    }
+    put_head(f, out);
+    buf_printf(out, "%s %.*s%s\n", f->metric, (int)value.size, (const char *)value.data,
+               info_units[f->unit].exponent);
 }
 
 /* Covers only the groups that this node leads, so that a sum over all nodes counts each group

@@ -5,7 +5,6 @@
 #include "node/cluster/stop_check.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/frontend/report/encryption_status.h"
-#include "node/frontend/report/status_aliases.h"
 #include "node/frontend/report/status_summary.h"
 
 #include <jansson.h>
@@ -301,7 +300,6 @@ void status_json(struct node *n, struct buf *out)
     if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
                             json_integer(n->frontend.host_info.certificate_expiry_s));
-    status_aliases_fill(whole);
     char *text = json_dumps(whole, JSON_COMPACT);
     if (text) buf_append_bytes(out, bytes_str(text));
     free(text);
