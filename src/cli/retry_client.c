@@ -66,6 +66,7 @@ static bool is_stopped(struct retry_client *rc)
 {
     struct pollfd p = {.fd = rc->stop_fd, .events = POLLIN};
     if (rc->stop_fd >= 0 && poll(&p, 1, 0) > 0) rc->stopped = true;
+    if (rc->should_stop && rc->should_stop(rc->ctx)) rc->stopped = true;
     return rc->stopped;
 }
 
@@ -96,13 +97,14 @@ static void connection_lost(struct retry_client *rc, const char *why, char *erro
     rc->client = NULL;
 }
 
-/* Returns NULL if the wait was interrupted or the connection was lost. */
-static const struct client_reply *wait_for_reply(struct retry_client *rc, uint32_t timeout_ms,
-                                                 char *error, size_t error_size)
+const struct client_reply *retry_client_wait(struct retry_client *rc, uint32_t timeout_ms,
+                                             char *error, size_t error_size)
 {
     const struct client_reply *r;
+    int got = client_next(rc->client, &r);
+    if (got > 0) return r;
     uint64_t received_ms = clock_ms();
-    int got = client_flush(rc->client) ? 0 : -1;
+    if (!client_flush(rc->client)) got = -1;
     while (got >= 0 && !is_stopped(rc)) {
         got = client_next(rc->client, &r);
         if (got > 0) return r;
@@ -110,28 +112,42 @@ static const struct client_reply *wait_for_reply(struct retry_client *rc, uint32
         if (got > 0) received_ms = clock_ms();
         if (got >= 0 && timeout_ms && clock_ms() - received_ms > timeout_ms) break;
     }
-    if (rc->stopped) return NULL;
+    /* The next call would mistake the outstanding reply for its own. */
+    if (rc->stopped) return retry_client_close(rc), NULL;
     connection_lost(rc, got < 0 ? client_error(rc->client) : "timed out waiting for a reply", error,
                     error_size);
     return NULL;
 }
 
+enum retry_class retry_client_classify(struct bytes error)
+{
+    static const struct {
+        const char *code;
+        enum retry_class class;
+    } transient[] = {{"TRYAGAIN", RETRY_SAFE},     {"CLUSTERDOWN", RETRY_SAFE},
+                     {"TXNABORT", RETRY_SAFE},     {"LOADING", RETRY_SAFE},
+                     {"BUSY", RETRY_SAFE},         {"MASTERDOWN", RETRY_SAFE},
+                     {"UNKNOWN", RETRY_UNCERTAIN}, {"TIMEOUT", RETRY_UNCERTAIN}};
+    struct bytes code = {error.data, 0};
+    while (code.size < error.size && error.data[code.size] != ' ') code.size++;
+    for (size_t i = 0; i < sizeof transient / sizeof *transient; i++)
+        if (bytes_equal(code, bytes_str(transient[i].code))) return transient[i].class;
+    return RETRY_NEVER;
+}
+
 bool retry_client_is_transient(const struct client_reply *r)
 {
-    static const char *const codes[] = {"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "LOADING", "TIMEOUT"};
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
-        if (client_reply_failed(r, codes[i])) return true;
-    return false;
+    return r && r->type == CLIENT_ERROR && retry_client_classify(r->text) != RETRY_NEVER;
 }
 
-bool retry_client_is_uncertain(struct bytes error)
+void retry_client_append_attach(struct client *c, int64_t run)
 {
-    const struct client_reply r = {CLIENT_ERROR, .text = error};
-    return client_reply_failed(&r, "UNKNOWN") || client_reply_failed(&r, "TIMEOUT");
+    client_appendf(c, "SYNOD FOLLOW ATTACH %lld", (long long)run);
 }
 
-const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
-                                             size_t argc, const struct bytes *argv)
+/* `run` is NULL if the connection need not be attached. */
+static const struct client_reply *call(struct retry_client *rc, const int64_t *run,
+                                       uint32_t timeout_ms, size_t argc, const struct bytes *argv)
 {
     char error[300] = "no other node is known";
     uint64_t started_ms = clock_ms();
@@ -146,15 +162,35 @@ const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t t
         }
         if (!rc->client) retry_client_try_connect(rc, error, sizeof error);
         if (!rc->client) continue;
-        client_append(rc->client, argc, argv);
-        const struct client_reply *r = wait_for_reply(rc, timeout_ms, error, sizeof error);
+        const struct client_reply *r = NULL;
+        if (run) {
+            retry_client_append_attach(rc->client, *run);
+            r = retry_client_wait(rc, timeout_ms, error, sizeof error);
+        }
+        if (!run || (argc && r && r->type != CLIENT_ERROR)) {
+            client_append(rc->client, argc, argv);
+            r = retry_client_wait(rc, timeout_ms, error, sizeof error);
+        }
         if (r && (late || !retry_client_is_transient(r))) return r;
-        rc->resends += !r || retry_client_is_uncertain(r->text);
+        rc->resends += !r || retry_client_classify(r->text) == RETRY_UNCERTAIN;
         if (r) sleep_ms(RETRY_DELAY_MS);
         /* An unlimited wait does not count toward the retry limit. */
         if (!r && !timeout_ms) started_ms = clock_ms();
     }
     return NULL;
+}
+
+const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
+                                             size_t argc, const struct bytes *argv)
+{
+    return call(rc, NULL, timeout_ms, argc, argv);
+}
+
+const struct client_reply *retry_client_call_attached(struct retry_client *rc, int64_t run,
+                                                      uint32_t timeout_ms, size_t argc,
+                                                      const struct bytes *argv)
+{
+    return call(rc, &run, timeout_ms, argc, argv);
 }
 
 const struct client_reply *retry_client_call_job(struct retry_client *rc, const char *verb,

@@ -1,7 +1,7 @@
 /* A client that fails over between the nodes of a cluster. If the connected node crashes, hangs or
  * becomes unreachable, the client connects to another node and resends the command. It also retries
- * after transient errors (TRYAGAIN, CLUSTERDOWN, UNKNOWN, LOADING, TIMEOUT). Use it only for
- * commands that are safe to run twice.
+ * after transient errors (retry_client_classify). Use it only for commands that are safe to run
+ * twice.
  *
  * The client discovers nodes with CLUSTER SLOTS on each new connection. All calls block. */
 #ifndef SYNOD_CLI_RETRY_CLIENT_H
@@ -20,11 +20,12 @@ struct retry_client {
     unsigned addresses, next; /* `next` indexes the address to try next. */
     struct client *client;    /* NULL while disconnected. */
     int stop_fd;      /* A wait is interrupted when this descriptor is readable; -1 for none. */
-    bool stopped;     /* The last call was interrupted through stop_fd and has no reply. */
+    bool stopped;     /* The last call was interrupted and has no reply. */
     uint64_t resends; /* Counts the attempts with a lost reply or an uncertain one. */
     /* An optional callback that receives a line of text for the user when the client loses its
      * connection to a node, and when it has switched to another node. */
     void (*report)(void *ctx, const char *line);
+    bool (*should_stop)(void *ctx); /* Optional; interrupts a wait as stop_fd does. */
     void *ctx;
 };
 
@@ -35,6 +36,11 @@ void retry_client_close(struct retry_client *rc);
 /* Tries to connect a disconnected client to its next address, for a caller with its own retry loop.
  * After a failure, writes a message to `error` and pauses. */
 void retry_client_try_connect(struct retry_client *rc, char *error, size_t error_size);
+/* Sends the appended requests and returns the next reply, for a caller with its own retry loop.
+ * Disconnects and returns NULL if the wait is interrupted, or if the connection fails or is silent
+ * for timeout_ms (0 waits forever). The last two cases write a message to `error`. */
+const struct client_reply *retry_client_wait(struct retry_client *rc, uint32_t timeout_ms,
+                                             char *error, size_t error_size);
 
 /* Sends a command, with retries, and returns its reply, which is valid until the next call. The
  * reply may be an error that is permanent or has outlasted the retries. Switches to another node if
@@ -43,10 +49,24 @@ void retry_client_try_connect(struct retry_client *rc, char *error, size_t error
  * replied. */
 const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
                                              size_t argc, const struct bytes *argv);
-/* Returns true if `r` is an error after which a command should be sent again. */
+/* Like retry_client_call, but first attaches the connection to this run of a migration, in each
+ * attempt. Returns the reply of SYNOD FOLLOW ATTACH if that is an error or if `argc` is 0. */
+const struct client_reply *retry_client_call_attached(struct retry_client *rc, int64_t run,
+                                                      uint32_t timeout_ms, size_t argc,
+                                                      const struct bytes *argv);
+/* Appends the request that attaches a connection to this run of a migration. */
+void retry_client_append_attach(struct client *c, int64_t run);
+
+enum retry_class {
+    RETRY_NEVER,    /* The error is permanent. */
+    RETRY_SAFE,     /* The error is transient, and the command did not run. */
+    RETRY_UNCERTAIN /* The error is transient, but the command may still take effect. */
+};
+/* Classifies the text of an error reply from synod, Redis or Valkey. */
+enum retry_class retry_client_classify(struct bytes error);
+/* Returns true if `r` is an error after which a command should be sent again. `r` may be NULL. */
 bool retry_client_is_transient(const struct client_reply *r);
-/* Returns true for the text of an error after which the command may still take effect. */
-bool retry_client_is_uncertain(struct bytes error);
+
 /* Returns the cluster version (ring/ring.h) that INFO reports, or 0 if it reports none. Returns
  * `assumed` if the user may not run INFO, and -1 after printing an error if no node replies. */
 int retry_client_cluster_version(struct retry_client *rc, int assumed);

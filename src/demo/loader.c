@@ -4,8 +4,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "cli/client.h"
 #include "cli/clock.h"
+#include "cli/retry_client.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -84,16 +84,6 @@ static void work_retry(struct pass *p, uint32_t record)
 
 /* ---- replies ---- */
 
-/* Returns true for errors after which a retry can succeed. */
-static bool error_is_transient(const struct client_reply *r)
-{
-    static const char *const prefix[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
-                                         "BUSY",    "MASTERDOWN", "TIMEOUT"};
-    for (size_t i = 0; i < sizeof prefix / sizeof *prefix; i++)
-        if (client_reply_failed(r, prefix[i])) return true;
-    return false;
-}
-
 static void verify_one(struct pass *p, const struct package *package, const struct client_reply *r)
 {
     struct package_field field[PACKAGE_FIELDS_MAX];
@@ -124,7 +114,7 @@ static void reply_take(struct pass *p, struct conn *c, const struct client_reply
     if (r->type == CLIENT_ERROR) {
         snprintf(p->result->example, sizeof p->result->example, "%.*s", (int)r->text.size,
                  (const char *)r->text.data);
-        if (error_is_transient(r)) {
+        if (retry_client_is_transient(r)) {
             p->retry_at_ms = clock_ms() + RETRY_MS;
             work_retry(p, record);
         } else {

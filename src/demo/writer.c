@@ -2,8 +2,8 @@
 #include "demo/writer.h"
 
 #include "base/mem.h"
-#include "cli/client.h"
 #include "cli/clock.h"
+#include "cli/retry_client.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -108,15 +108,6 @@ static void drop(struct writer *w, struct wconn *c, uint64_t now)
     c->connect_at_ms = now + RETRY_MS;
 }
 
-/* Returns true for errors after which a retry can succeed. */
-static bool error_is_transient(const struct client_reply *r)
-{
-    static const char *const prefix[] = {"TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "LOADING", "BUSY"};
-    for (size_t i = 0; i < sizeof prefix / sizeof *prefix; i++)
-        if (client_reply_failed(r, prefix[i])) return true;
-    return false;
-}
-
 static void reply_take(struct writer *w, struct wconn *c, const struct client_reply *r,
                        uint64_t now)
 {
@@ -129,7 +120,7 @@ static void reply_take(struct writer *w, struct wconn *c, const struct client_re
     }
     queue_retry(w, record);
     w->retry_at_ms = now + RETRY_MS;
-    if (error_is_transient(r)) return;
+    if (retry_client_is_transient(r)) return;
     w->report.failed = true;
     snprintf(w->report.error, sizeof w->report.error, "%.*s",
              (int)(r->text.size < 150 ? r->text.size : 150), (const char *)r->text.data);

@@ -411,16 +411,6 @@ void importer_discard(struct importer *i)
 
 /* ---- replies ---- */
 
-/* Returns true for an error after which the step should be retried. */
-static bool is_transient_error(const char *error)
-{
-    static const char *const codes[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
-                                        "BUSY ",   "MASTERDOWN", "TIMEOUT"};
-    for (size_t w = 0; w < sizeof codes / sizeof *codes; w++)
-        if (strncmp(error, codes[w], strlen(codes[w])) == 0) return true;
-    return false;
-}
-
 static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
 {
     k->first->may_repeat = !k->first->has_token;
@@ -477,8 +467,9 @@ static void step_finished(struct importer *i, struct key *k, const struct client
 {
     enum step_kind kind = k->first->kind;
     i->progress_ms = clock_ms();
-    if (*error && is_transient_error(error)) {
-        i->counts.uncertain += retry_client_is_uncertain(bytes_str(error));
+    enum retry_class retry = retry_client_classify(bytes_str(error));
+    if (retry != RETRY_NEVER) {
+        i->counts.uncertain += retry == RETRY_UNCERTAIN;
         schedule_retry(i, k, i->progress_ms);
         return;
     }
@@ -528,7 +519,7 @@ static bool reply_take(struct importer *i, struct conn *c, const struct client_r
     struct key *k = c->sent[c->first];
     note_error(c, r);
     if (k->selects && !c->replies_received && c->error[0]) {
-        if (!is_transient_error(c->error)) i->refused_databases |= database_bit(k->database);
+        if (!retry_client_is_transient(r)) i->refused_databases |= database_bit(k->database);
         memcpy(i->select_error, c->error, sizeof i->select_error);
         return false;
     }
@@ -560,8 +551,8 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
 /* Attaches a new connection to the migration. Frees the client on failure. */
 static void conn_attach(struct importer *i, struct conn *c, char *error, size_t error_size)
 {
-    const struct client_reply *r =
-        client_call(c->client, "SYNOD FOLLOW ATTACH %lld", (long long)i->follow_run);
+    retry_client_append_attach(c->client, i->follow_run);
+    const struct client_reply *r = client_wait(c->client);
     if (r && r->type == CLIENT_INTEGER) return;
     struct bytes why = r ? r->text : bytes_str(client_error(c->client));
     (void)snprintf(error, error_size, "%.*s", (int)why.size, (const char *)why.data);

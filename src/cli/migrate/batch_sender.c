@@ -1,19 +1,22 @@
 #include "cli/migrate/batch_sender.h"
 
 #include "cli/clock.h"
+#include "cli/migrate/control.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
 #define REPLY_TIMEOUT_MS 15000 /* Longer than a node waits for a leader or a lock. */
-#define POLL_MS          100
 #define RETRY_MS         50
 #define WARN_MS          5000 /* An outage is reported after this time, and at this interval. */
 
 void batch_sender_init(struct batch_sender *s, const struct applier_options *options)
 {
     *s = (struct batch_sender){.options = *options,
-                               .nodes = {.addresses = 1, .stop_fd = -1},
+                               .nodes = {.addresses = 1,
+                                         .stop_fd = -1,
+                                         .should_stop = options->should_stop,
+                                         .ctx = options->ctx},
                                .checkpoint = buf_copy(options->checkpoint),
                                .position = *options->position};
     (void)snprintf(s->nodes.address[0], OPTION_ADDRESS_MAX, "%s", options->at);
@@ -55,7 +58,7 @@ static void note_error(struct batch_sender *s, struct bytes text)
 
 static bool is_running(struct batch_sender *s)
 {
-    if (s->options.should_stop(s->options.ctx))
+    if (s->nodes.stopped || s->options.should_stop(s->options.ctx))
         batch_sender_end(s, APPLIER_STOPPED, "the migration was stopped");
     return s->result == APPLIER_OK;
 }
@@ -77,8 +80,6 @@ static void back_off(struct batch_sender *s)
 /* Classifies an error reply, and ends the sender if no later batch can succeed. */
 static enum batch_outcome classify(struct batch_sender *s, const struct client_reply *r)
 {
-    static const char *const busy[] = {"TRYAGAIN", "CLUSTERDOWN", "TXNABORT",
-                                       "LOADING",  "TIMEOUT",     "OOM"};
     int size = (int)r->text.size;
     const char *text = (const char *)r->text.data;
     note_error(s, r->text);
@@ -91,9 +92,10 @@ static enum batch_outcome classify(struct batch_sender *s, const struct client_r
                          "cannot write to synod; give SYNOD_USER all permissions: %.*s", size,
                          text);
     if (s->result != APPLIER_OK) return BATCH_ENDED;
-    for (size_t i = 0; i < sizeof busy / sizeof *busy; i++)
-        if (client_reply_failed(r, busy[i])) return BATCH_BUSY;
-    return client_reply_failed(r, "UNKNOWN") ? BATCH_LOST : BATCH_REJECTED;
+    /* A migration also waits for disk space and memory, because it cannot skip a write. */
+    enum retry_class retry = retry_client_classify(r->text);
+    if (retry == RETRY_SAFE || client_reply_failed(r, "OOM")) return BATCH_BUSY;
+    return retry == RETRY_UNCERTAIN ? BATCH_LOST : BATCH_REJECTED;
 }
 
 /* ---- the connection ---- */
@@ -101,17 +103,14 @@ static enum batch_outcome classify(struct batch_sender *s, const struct client_r
 /* Returns the next reply. Returns NULL, and disconnects, if there will be none. */
 static const struct client_reply *receive(struct batch_sender *s)
 {
-    const struct client_reply *r;
-    struct client *c = s->nodes.client;
-    if (!c) return NULL;
-    int got = client_next(c, &r);
-    if (got > 0) return r;
-    uint64_t deadline = clock_ms() + REPLY_TIMEOUT_MS;
-    if (!client_flush(c)) got = -1;
-    while (got == 0 && is_running(s) && clock_ms() < deadline)
-        got = client_receive(c, POLL_MS) < 0 ? -1 : client_next(c, &r);
-    if (got > 0) return r;
-    note_error(s, bytes_str(got ? client_error(c) : "timed out waiting for a reply"));
+    char error[SOURCE_ERROR_MAX];
+    if (!s->nodes.client) return NULL;
+    if (s->result == APPLIER_OK) {
+        const struct client_reply *r =
+            retry_client_wait(&s->nodes, REPLY_TIMEOUT_MS, error, sizeof error);
+        if (r) return r;
+        if (is_running(s)) note_error(s, bytes_str(error));
+    }
     retry_client_close(&s->nodes);
     return NULL;
 }
@@ -122,8 +121,7 @@ static bool attach(struct batch_sender *s)
     while (is_running(s) && !s->nodes.client) {
         retry_client_try_connect(&s->nodes, s->error, sizeof s->error);
         s->database = 0;
-        if (s->nodes.client)
-            client_appendf(s->nodes.client, "SYNOD FOLLOW ATTACH %lld", (long long)s->options.run);
+        if (s->nodes.client) retry_client_append_attach(s->nodes.client, s->options.run);
         const struct client_reply *r = receive(s);
         if (r && r->type != CLIENT_ERROR) break;
         if (r) (void)classify(s, r);
@@ -173,10 +171,7 @@ uint64_t batch_sender_databases(struct batch_sender *s)
 
 static void append_advance(struct batch_sender *s, struct bytes checkpoint)
 {
-    client_append(s->nodes.client, 6,
-                  (struct bytes[]){BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ADVANCE"),
-                                   bytes_str(s->options.name), buf_bytes(&s->checkpoint),
-                                   checkpoint});
+    control_append_advance(s->nodes.client, s->options.name, buf_bytes(&s->checkpoint), checkpoint);
 }
 
 /* Adds the reply of one command to the outcome of its batch. The outcomes are ordered so that the
@@ -212,22 +207,6 @@ static enum batch_outcome read_replies(struct batch_sender *s, const struct batc
     return outcome;
 }
 
-/* Returns this source's checkpoint in a reply of SYNOD FOLLOW STATUS, or empty bytes. */
-static struct bytes find_checkpoint(const struct client_reply *status, const char *name)
-{
-    for (size_t i = 0; i + 1 < status->count; i += 2) {
-        const struct client_reply *list = &status->items[i + 1];
-        if (!client_reply_is(&status->items[i], CLIENT_BULK, "sources") &&
-            !client_reply_is(&status->items[i], CLIENT_STATUS, "sources"))
-            continue;
-        for (size_t n = 0; n < list->count; n++)
-            if (list->items[n].count >= 2 &&
-                client_reply_is(&list->items[n].items[0], CLIENT_BULK, name))
-                return list->items[n].items[1].text;
-    }
-    return (struct bytes){0};
-}
-
 /* Tries to replace the committed checkpoint with `fence`. Returns true once synod no longer has the
  * committed one. */
 static bool try_fence(struct batch_sender *s, struct bytes fence)
@@ -251,7 +230,9 @@ static enum batch_outcome settle(struct batch_sender *s, struct bytes sent)
     s->options.encode(s->options.ctx, &s->position, &fence);
     while (attach(s) && !try_fence(s, buf_bytes(&fence))) back_off(s);
     const struct client_reply *r = batch_sender_call(s, 0, 3, status);
-    struct bytes stored = r ? find_checkpoint(r, s->options.name) : (struct bytes){0};
+    struct control_status parsed;
+    bool valid = r && control_parse_status(r, &parsed);
+    struct bytes stored = valid ? control_checkpoint(&parsed, s->options.name) : BYTES("");
     if (bytes_equal(stored, sent)) {
         outcome = BATCH_COMMITTED;
     } else if (bytes_equal(stored, buf_bytes(&fence))) {

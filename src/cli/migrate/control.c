@@ -42,16 +42,24 @@ const char *control_live_address(struct control *c)
     return NULL;
 }
 
-const struct client_reply *control_call(struct control *c, size_t argc, const struct bytes *argv)
+static const struct client_reply *call(struct control *c, bool attached, size_t argc,
+                                       const struct bytes *argv)
 {
     /* The client gives up from time to time. The error that it prints then serves as a warning. */
     for (;;) {
-        const struct client_reply *r = retry_client_call(&c->client, CALL_TIMEOUT_MS, argc, argv);
+        const struct client_reply *r =
+            attached ? retry_client_call_attached(&c->client, c->run, CALL_TIMEOUT_MS, argc, argv)
+                     : retry_client_call(&c->client, CALL_TIMEOUT_MS, argc, argv);
         if (c->client.stopped) return NULL;
         if (r && !retry_client_is_transient(r)) return r;
         if (r) migrate_log("still retrying: %.*s", (int)r->text.size, r->text.data);
         c->client.resends++;
     }
+}
+
+const struct client_reply *control_call(struct control *c, size_t argc, const struct bytes *argv)
+{
+    return call(c, false, argc, argv);
 }
 
 const struct client_reply *control_follow(struct control *c, const char *verb)
@@ -61,21 +69,33 @@ const struct client_reply *control_follow(struct control *c, const char *verb)
 
 const struct client_reply *control_write(struct control *c, size_t argc, const struct bytes *argv)
 {
-    char run[24];
-    (void)snprintf(run, sizeof run, "%lld", (long long)c->run);
-    const struct bytes attach[] = {BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ATTACH"),
-                                   bytes_str(run)};
-    for (;;) {
-        const struct client_reply *r = control_call(c, 4, attach);
-        if (!r || r->type == CLIENT_ERROR) return r;
-        uint64_t resends = c->client.resends;
-        r = control_call(c, argc, argv);
-        /* A resent command may have run on a new connection, which is not attached. */
-        if (!r || c->client.resends == resends) return r;
-    }
+    return call(c, true, argc, argv);
 }
 
-static bool parse_status(const struct client_reply *r, struct control_status *status)
+struct advance {
+    struct bytes argv[6];
+};
+
+static struct advance advance_of(struct bytes name, struct bytes old, struct bytes next)
+{
+    return (struct advance){{BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ADVANCE"), name, old, next}};
+}
+
+const struct client_reply *control_advance(struct control *c, struct bytes name, struct bytes old,
+                                           struct bytes next)
+{
+    struct advance a = advance_of(name, old, next);
+    return control_write(c, sizeof a.argv / sizeof *a.argv, a.argv);
+}
+
+void control_append_advance(struct client *c, const char *name, struct bytes old, struct bytes next)
+{
+    struct advance a = advance_of(bytes_str(name), old, next);
+    client_append(c, sizeof a.argv / sizeof *a.argv, a.argv);
+}
+
+/* The reply is ["state", state, "run", run, "sources", [[name, checkpoint, note], ...]]. */
+bool control_parse_status(const struct client_reply *r, struct control_status *status)
 {
     static const char *const states[] = {"off", "starting", "on", "stopping"};
     if (r->type != CLIENT_ARRAY || r->count < 6 || r->items[5].type != CLIENT_ARRAY) return false;
@@ -91,7 +111,7 @@ static bool parse_status(const struct client_reply *r, struct control_status *st
 bool control_status(struct control *c, struct control_status *status)
 {
     const struct client_reply *r = control_follow(c, "STATUS");
-    if (!r || parse_status(r, status)) return r != NULL;
+    if (!r || control_parse_status(r, status)) return r != NULL;
     struct bytes why = r->type == CLIENT_ERROR ? r->text : BYTES("the reply is malformed");
     (void)cli_fail("cannot read the state of follow mode: %.*s; a migration needs a synod cluster "
                    "of version 0.10 or later, and a user with the @admin permission",

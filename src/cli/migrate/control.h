@@ -35,7 +35,16 @@ const struct client_reply *control_follow(struct control *c, const char *verb);
 /* Like control_call, on a connection that is attached to the migration. If c->client.resends grows,
  * an earlier attempt may still take effect until the run ends. */
 const struct client_reply *control_write(struct control *c, size_t argc, const struct bytes *argv);
+/* Like control_write, for SYNOD FOLLOW ADVANCE. The reply is a CHECKPOINT error unless the stored
+ * checkpoint with this name is `old`. */
+const struct client_reply *control_advance(struct control *c, struct bytes name, struct bytes old,
+                                           struct bytes next);
+/* Appends that command to another attached connection, usually as part of a transaction. */
+void control_append_advance(struct client *c, const char *name, struct bytes old,
+                            struct bytes next);
 
+/* Returns false if `r` is not a valid reply of SYNOD FOLLOW STATUS. */
+bool control_parse_status(const struct client_reply *r, struct control_status *status);
 /* Returns false if the call was stopped, or after printing an error. */
 bool control_status(struct control *c, struct control_status *status);
 /* Returns the stored checkpoint with this name, or empty bytes. */

@@ -75,9 +75,7 @@ static bool replace_checkpoint(struct control *c, const struct client_reply *sou
                                struct bytes next)
 {
     struct buf name = buf_copy(source->items[0].text), old = buf_copy(source->items[1].text);
-    const struct bytes argv[] = {BYTES("SYNOD"),   BYTES("FOLLOW"), BYTES("ADVANCE"),
-                                 buf_bytes(&name), buf_bytes(&old), next};
-    const struct client_reply *r = control_write(c, 6, argv);
+    const struct client_reply *r = control_advance(c, buf_bytes(&name), buf_bytes(&old), next);
     buf_deinit(&name), buf_deinit(&old);
     return client_reply_failed(r, "CHECKPOINT") || expect(r, "replace a checkpoint");
 }

@@ -3,6 +3,7 @@
 #include "cli/clock.h"
 #include "cli/dump/dump_reader.h"
 #include "cli/dump/importer.h"
+#include "cli/retry_client.h"
 #include "rdb/format.h"
 
 #include <errno.h>
@@ -35,12 +36,8 @@ const char *key_copy_name(struct bytes key, char out[KEY_COPY_NAME_MAX])
 
 bool key_copy_is_redirect(const struct client_reply *r)
 {
-    static const char *const codes[] = {"MOVED",      "ASK",      "TRYAGAIN", "CLUSTERDOWN",
-                                        "MASTERDOWN", "REDIRECT", "LOADING",  "BUSY",
-                                        "TIMEOUT",    "UNKNOWN"};
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
-        if (client_reply_failed(r, codes[i])) return true;
-    return false;
+    return retry_client_is_transient(r) || client_reply_failed(r, "MOVED ") ||
+           client_reply_failed(r, "ASK ") || client_reply_failed(r, "REDIRECT ");
 }
 
 static enum key_copy_result refused(const struct client *c, const struct client_reply *r,

@@ -110,10 +110,7 @@ static void append_transaction(struct scan *s, struct client *c, struct fetched 
     buf_clear(&s->next);
     checkpoint_encode(&s->checkpoint, &s->next);
     client_appendf(c, "MULTI");
-    client_append(c, 6,
-                  (struct bytes[]){BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("ADVANCE"),
-                                   BYTES(CHECKPOINT_SCAN_NAME), buf_bytes(&s->stored),
-                                   buf_bytes(&s->next)});
+    control_append_advance(c, CHECKPOINT_SCAN_NAME, buf_bytes(&s->stored), buf_bytes(&s->next));
     for (size_t i = 0; i < count; i++)
         client_append(c, key_copy_command(&keys[i].copy, keys[i].key, argv), argv);
     client_appendf(c, "EXEC");

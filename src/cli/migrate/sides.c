@@ -120,6 +120,17 @@ bool sides_select(struct sides *s, struct client *c, unsigned db, bool *exists)
 
 /* ---- synod ---- */
 
+/* Returns `r`, or NULL if it is missing or an error. */
+static const struct client_reply *check_reply(struct sides *s, const char *command,
+                                              const struct client_reply *r)
+{
+    if (r && r->type != CLIENT_ERROR) return r;
+    struct bytes cause = r ? r->text : BYTES("no node replies");
+    source_fail(s->error, "%s failed in synod: %.*s", command, (int)cause.size,
+                (const char *)cause.data);
+    return NULL;
+}
+
 const struct client_reply *sides_call(struct sides *s, const char *format, ...)
 {
     char line[256];
@@ -134,21 +145,20 @@ const struct client_reply *sides_call(struct sides *s, const char *format, ...)
         end = strchrnul(at, ' ');
         argv[argc++] = bytes_of(at, (size_t)(end - at));
     }
-    const struct client_reply *r = retry_client_call(&s->synod, SIDES_TIMEOUT_MS, argc, argv);
-    if (r && r->type != CLIENT_ERROR) return r;
-    struct bytes cause = r ? r->text : BYTES("no node replies");
-    source_fail(s->error, "%s failed in synod: %.*s", line, (int)cause.size,
-                (const char *)cause.data);
-    return NULL;
+    return check_reply(s, line, retry_client_call(&s->synod, SIDES_TIMEOUT_MS, argc, argv));
+}
+
+static bool attach(struct sides *s, int64_t run)
+{
+    if (!sides_is_following(s)) return sides_call(s, "PING");
+    return check_reply(s, "SYNOD FOLLOW ATTACH",
+                       retry_client_call_attached(&s->synod, run, SIDES_TIMEOUT_MS, 0, NULL));
 }
 
 struct client *sides_attach(struct sides *s, int64_t run)
 {
     for (uint64_t deadline = clock_ms() + SIDES_TIMEOUT_MS;; sleep_ms(POLL_MS_MAX)) {
-        if (!sides_is_following(s)
-                ? sides_call(s, "PING")
-                : sides_call(s, "SYNOD FOLLOW ATTACH %lld", (long long)(run ? run : s->run)))
-            break;
+        if (attach(s, run ? run : s->run)) break;
         if (run || clock_ms() > deadline || !sides_read_status(s)) return NULL;
     }
     client_set_timeout(s->synod.client, SIDES_TIMEOUT_MS);
@@ -188,28 +198,21 @@ bool sides_check_maxmemory(struct sides *s)
     return sides_call(s, "SELECT 0") && good;
 }
 
-/* The reply is ["state", state, "run", run, "sources", [[name, checkpoint, note], ...]]. */
 bool sides_read_status(struct sides *s)
 {
-    static const char *const states[] = {"off", "starting", "on", "stopping"};
+    struct control_status status;
     const struct client_reply *r = sides_call(s, "SYNOD FOLLOW STATUS");
     if (!r) return false;
-    int state = FOLLOW_STOPPING;
-    while (r->count >= 6 && state >= 0 && !bytes_equal(r->items[1].text, bytes_str(states[state])))
-        state--;
-    bool good = r->count >= 6 && state >= 0;
-    const struct client_reply *sources = good ? &r->items[5] : NULL;
+    bool good = control_parse_status(r, &status);
     s->checkpoints = 0;
     if (good) {
-        s->state = (enum follow_state)state;
-        s->run = r->items[3].integer;
-        s->checkpoint = mem_realloc(s->checkpoint, (sources->count + 1) * sizeof *s->checkpoint);
+        s->state = status.state;
+        s->run = status.run;
+        s->checkpoint = mem_realloc(s->checkpoint, (status.count + 1) * sizeof *s->checkpoint);
     }
-    for (size_t i = 0; good && i < sources->count; i++) {
-        const struct client_reply *row = &sources->items[i];
-        good = row->count >= 2;
-        if (good && row->items[1].text.size)
-            good = checkpoint_decode(&s->checkpoint[s->checkpoints++], row->items[1].text);
+    for (size_t i = 0; good && i < status.count; i++) {
+        struct bytes stored = status.sources[i].items[1].text;
+        if (stored.size) good = checkpoint_decode(&s->checkpoint[s->checkpoints++], stored);
     }
     return good || source_fail(s->error, "cannot decode SYNOD FOLLOW STATUS; use the version of "
                                          "synod that runs the migration");

@@ -5,14 +5,11 @@
 #ifndef SYNOD_CLI_MIGRATE_SIDES_H
 #define SYNOD_CLI_MIGRATE_SIDES_H
 
-#include "cli/migrate/checkpoint.h"
-#include "cli/retry_client.h"
+#include "cli/migrate/control.h"
 
 #define SIDES_TIMEOUT_MS 30000 /* The longest wait for one reply. */
 #define SIDES_DATABASES  64
 #define EXIT_INCOMPLETE  3 /* The exit status if some keys could not be compared or copied. */
-
-enum follow_state { FOLLOW_OFF, FOLLOW_STARTING, FOLLOW_ON, FOLLOW_STOPPING };
 
 struct source_master {
     const char *address;
@@ -33,7 +30,7 @@ struct sides {
     struct retry_client synod;
     unsigned databases; /* The number of databases that synod has. */
     /* The result of the last sides_read_status(). */
-    enum follow_state state;
+    enum control_state state;
     int64_t run;
     struct checkpoint *checkpoint;
     size_t checkpoints;
@@ -86,7 +83,7 @@ static inline bool sides_is_scanning(const struct sides *s)
 /* The state is "starting" for a moment whenever the migration restarts. */
 static inline bool sides_is_following(const struct sides *s)
 {
-    return s->state == FOLLOW_ON || s->state == FOLLOW_STARTING;
+    return s->state == CONTROL_ON || s->state == CONTROL_STARTING;
 }
 /* Waits until synod has every write that the reachable masters had made at their last
  * sides_read_info(), and no key is waiting to be fetched again. Fails after timeout_ms, or when a

@@ -46,9 +46,8 @@ static bool store_checkpoint(struct migrate_shard *s)
     s->checkpoint.sequence++;
     checkpoint_encode(&s->checkpoint, &next);
     for (;;) {
-        const struct bytes argv[] = {BYTES("SYNOD"),     BYTES("FOLLOW"),       BYTES("ADVANCE"),
-                                     bytes_str(s->name), buf_bytes(&s->stored), buf_bytes(&next)};
-        r = control_write(&s->control, 6, argv);
+        r = control_advance(&s->control, bytes_str(s->name), buf_bytes(&s->stored),
+                            buf_bytes(&next));
         if (!client_reply_failed(r, "CHECKPOINT")) break;
         if (!control_status(&s->control, &status)) {
             if (!s->control.client.stopped) round_end(s->round, ROUND_FAILED);
