@@ -13,6 +13,7 @@ redis_lib = static_library('synod_redis',
   files('command/migrate_args.c'),
   files('command/follow.c'),
   files('types/value_type.c'),
+  files('internal/db_snapshot_walk.c'),
   files('internal/cluster_map_config.c'),
   files('command/key_spec.c', 'command/unsupported.c'),
   include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, crypto, libm])

@@ -2,7 +2,7 @@
 world_lib = static_library('world', 'world.c', include_directories: test_inc, dependencies: [redis_dep, cmocka])
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
-foreach t : ['resp', 'reply', 'table', 'value_type', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo', 'newer', 'feed_stream']
+foreach t : ['resp', 'reply', 'table', 'value_type', 'db_snapshot_walk', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo', 'newer', 'feed_stream']
   test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', dependencies: world_dep), suite: 'unit')
 endforeach
 

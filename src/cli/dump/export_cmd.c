@@ -155,24 +155,12 @@ static bool may_continue(void *ctx)
     return false;
 }
 
-/* An older cluster writes only for Redis 7.0. Returns false after printing an error. */
-static bool check_target(struct export *e)
-{
-    struct exporter *x = &e->exporter;
-    int version = retry_client_cluster_version(&e->client, RDB_EXACT_CLUSTER_VERSION);
-    if (version < 0 || version >= RDB_EXACT_CLUSTER_VERSION) return version >= 0;
-    if (x->target != RDB_FOR_VALKEY) return x->target = RDB_FOR_REDIS_7_0, true;
-    (void)cli_fail("--for valkey needs cluster version %d; upgrade all nodes first",
-                   RDB_EXACT_CLUSTER_VERSION);
-    return false;
-}
-
 static bool save(struct export *e)
 {
     struct exporter *x = &e->exporter;
     x->file.on_wait = may_continue;
     x->file.ctx = e;
-    if (!check_target(e) || !lease_snapshot(e)) return false;
+    if (!lease_snapshot(e)) return false;
     const struct client_reply *r = CALL(e, "FUNCTION", "DUMP");
     if (!r || !dump_file_functions(&x->file, r->text)) return false;
     r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, "128");

@@ -11,13 +11,13 @@
 #define STUCK_MS         60000
 #define RETRY_MS         200
 
-enum reply_outcome { OUTCOME_OK, OUTCOME_UNEXPECTED, OUTCOME_WRITE_FAILED };
-
-/* ---- requests ---- */
-
-static uint8_t db_of(const struct export_reader *r)
+static void put_piece(void *ctx, const struct snapshot_piece *p)
 {
-    return (uint8_t)__builtin_ctzll(r->dbs);
+    struct exporter *x = ctx;
+    if (x->write_failed) return;
+    dump_file_select(&x->file, p->db);
+    x->write_failed = p->continues ? !dump_file_more(&x->file, p->value)
+                                   : !dump_file_key(&x->file, p->key, p->expire_ms, p->value);
 }
 
 static void drop(struct exporter *x, struct export_reader *r, const char *why)
@@ -37,144 +37,47 @@ static void begin(struct exporter *x, struct export_reader *r)
     r->split = x->next < x->splits ? &x->split[x->next++] : NULL;
     r->replica = 0;
     r->connect_at_ms = 0;
-    strcpy(r->cursor, "0");
+    if (r->split) snapshot_walk_begin(&r->walk, x->snapshot, r->split->range);
+}
+
+static bool must_select(const struct export_reader *r)
+{
+    return r->selected != snapshot_walk_database(&r->walk);
 }
 
 static void send_request(struct exporter *x, struct export_reader *r)
 {
-    char number[24];
-    struct reader large = reader_of(buf_bytes(&r->large));
-    struct bytes args[] = {BYTES("SNAPSHOT"),
-                           BYTES("SCAN"),
-                           bytes_str(x->snapshot),
-                           bytes_str(r->split->range),
-                           bytes_str(r->cursor),
-                           BYTES("COUNT"),
-                           BYTES("5000"),
-                           BYTES("WITHDUMPS"),
-                           {0},
-                           {0}};
-    size_t arg_count = 8;
-    if (!r->dbs) {
-        args[1] = BYTES("DATABASES");
-        arg_count = 4;
-    } else if (r->selected != db_of(r)) {
-        (void)snprintf(number, sizeof number, "%u", db_of(r));
-        args[0] = BYTES("SELECT"), args[1] = bytes_str(number);
-        arg_count = 2;
-    } else if (r->large.size) {
-        (void)snprintf(number, sizeof number, "%lld", (long long)r->from);
-        args[1] = BYTES("PART"), args[4] = reader_blob(&large), args[5] = bytes_str(number);
-        arg_count = 6;
-    }
-    /* Older nodes lack FOR, and write for Redis 7.0. */
-    if (r->dbs && r->selected == db_of(r) && x->target != RDB_FOR_REDIS_7_0) {
-        args[arg_count++] = BYTES("FOR");
-        args[arg_count++] = bytes_str(rdb_target_names[x->target]);
-    }
-    client_append(r->client, arg_count, args);
+    struct bytes argv[SNAPSHOT_WALK_ARGS_MAX];
+    if (must_select(r))
+        client_appendf(r->client, "SELECT %u", snapshot_walk_database(&r->walk));
+    else
+        client_append(r->client, snapshot_walk_request(&r->walk, argv), argv);
     r->in_flight = true;
     r->sent_ms = clock_ms();
     if (!client_flush(r->client)) drop(x, r, client_error(r->client));
 }
 
-/* ---- replies ---- */
-
-/* Handles a SNAPSHOT SCAN reply: [cursor, [key, expiry time, type and value, ...]]. */
-static enum reply_outcome take_scan(struct exporter *x, struct export_reader *r,
-                                    const struct client_reply *cursor,
-                                    const struct client_reply *items)
+static void take(struct exporter *x, struct export_reader *r, struct parsed_reply reply)
 {
-    if (cursor->type != CLIENT_BULK || items->type != CLIENT_ARRAY) return OUTCOME_UNEXPECTED;
-    for (size_t i = 0; i + 3 <= items->count; i += 3) {
-        const struct client_reply *item = items->items + i;
-        if (item[2].type == CLIENT_NIL) {
-            buf_blob(&r->large, item[0].text);
-            buf_varint(&r->large, (uint64_t)item[1].integer + 1);
-        } else if (!dump_file_key(&x->file, item[0].text, item[1].integer, item[2].text)) {
-            return OUTCOME_WRITE_FAILED;
-        }
-    }
-    (void)snprintf(r->cursor, sizeof r->cursor, "%.*s", (int)cursor->text.size,
-                   (const char *)cursor->text.data);
-    return OUTCOME_OK;
-}
-
-/* Handles a SNAPSHOT PART reply: [start of the next part, data]. */
-static enum reply_outcome take_part(struct exporter *x, struct export_reader *r,
-                                    const struct client_reply *next,
-                                    const struct client_reply *part)
-{
-    struct reader large = reader_of(buf_bytes(&r->large));
-    struct bytes key = reader_blob(&large);
-    int64_t expire_ms = (int64_t)(reader_varint(&large) - 1);
-    if (next->type != CLIENT_INTEGER || part->type != CLIENT_BULK) return OUTCOME_UNEXPECTED;
-    bool good = r->from ? dump_file_more(&x->file, part->text)
-                        : dump_file_key(&x->file, key, expire_ms, part->text);
-    if (!good) return OUTCOME_WRITE_FAILED;
-    r->from = next->integer;
-    x->file_owner = r->from ? r : NULL;
-    if (r->from) return OUTCOME_OK;
-    buf_drop_front(&r->large, r->large.size - reader_remaining(&large));
-    return OUTCOME_OK;
-}
-
-/* Handles a SNAPSHOT DATABASES reply: [database, ...]. An older node that lacks this subcommand has
- * only database 0. */
-static enum reply_outcome take_databases(struct export_reader *r, const struct client_reply *reply)
-{
-    bool old =
-        reply->type == CLIENT_ERROR && bytes_starts_with(reply->text, "ERR unknown subcommand");
-    uint64_t dbs = old;
-    if (!old && reply->type != CLIENT_ARRAY) return OUTCOME_UNEXPECTED;
-    for (size_t i = 0; !old && i < reply->count; i++) {
-        const struct client_reply *db = &reply->items[i];
-        if (db->type != CLIENT_INTEGER || (uint64_t)db->integer >= 8 * sizeof dbs)
-            return OUTCOME_UNEXPECTED;
-        dbs |= 1ull << db->integer;
-    }
-    r->dbs = dbs;
-    return OUTCOME_OK;
-}
-
-static enum reply_outcome take_reply(struct exporter *x, struct export_reader *r,
-                                     const struct client_reply *reply)
-{
-    const struct client_reply *two = reply->items;
-    if (!r->dbs) return take_databases(r, reply);
-    if (reply->type == CLIENT_ERROR) return OUTCOME_UNEXPECTED;
-    if (r->selected != db_of(r)) return r->selected = db_of(r), OUTCOME_OK;
-    if (reply->type != CLIENT_ARRAY || reply->count != 2) return OUTCOME_UNEXPECTED;
-    dump_file_select(&x->file, r->selected);
-    enum reply_outcome outcome =
-        r->large.size ? take_part(x, r, two, two + 1) : take_scan(x, r, two, two + 1);
-    if (outcome != OUTCOME_OK) return outcome;
-    x->progress_ms = clock_ms();
-    if (!r->large.size && strcmp(r->cursor, "0") == 0) r->dbs &= r->dbs - 1;
-    return OUTCOME_OK;
-}
-
-/* Handles one reply. Returns false if the file cannot be written. */
-static bool take(struct exporter *x, struct export_reader *r, const struct client_reply *reply)
-{
-    char error[256] = "unexpected reply";
-    enum reply_outcome outcome = take_reply(x, r, reply);
+    char error[256];
     r->in_flight = false;
-    if (reply->type == CLIENT_ERROR)
-        (void)snprintf(error, sizeof error, "%.*s", (int)reply->text.size,
-                       (const char *)reply->text.data);
-    if (outcome == OUTCOME_UNEXPECTED) drop(x, r, error);
-    if (outcome != OUTCOME_OK) return outcome == OUTCOME_UNEXPECTED;
-    if (r->dbs) return true;
-    x->progress_ms = clock_ms();
-    x->done++;
-    begin(x, r);
-    return true;
+    if (reply.type == REPLY_TYPE_ERROR) {
+        (void)snprintf(error, sizeof error, "%.*s", (int)reply.bytes.size,
+                       (const char *)reply.bytes.data);
+        drop(x, r, error);
+    } else if (must_select(r)) {
+        r->selected = snapshot_walk_database(&r->walk);
+    } else if (snapshot_walk_take(&r->walk, reply)) {
+        x->progress_ms = clock_ms();
+        x->file_owner = snapshot_walk_is_inside_value(&r->walk) ? r : NULL;
+        if (r->walk.step == WALK_DONE) x->done++, begin(x, r);
+    } else {
+        drop(x, r, "unexpected reply");
+    }
 }
 
-/* ---- the main loop ---- */
-
-/* Advances one reader. While another reader has partly written a value, replies stay unread. */
+/* Advances one reader. While another reader has partly written a value, replies stay unread.
+ * Returns false if the file cannot be written. */
 static bool reader_step(struct exporter *x, struct export_reader *r, uint64_t now)
 {
     char error[256];
@@ -188,8 +91,10 @@ static bool reader_step(struct exporter *x, struct export_reader *r, uint64_t no
     }
     if (r->client && !r->in_flight) send_request(x, r);
     if (!r->client) return true;
-    int got = client_receive(r->client, 0), parsed = got < 0 ? -1 : client_next(r->client, &reply);
-    if (parsed > 0) return take(x, r, reply);
+    int got = client_receive(r->client, 0);
+    struct bytes encoded = client_unread(r->client);
+    int parsed = got < 0 ? -1 : client_next(r->client, &reply);
+    if (parsed > 0) return take(x, r, reply_parse(encoded)), !x->write_failed;
     if (got > 0) r->sent_ms = now;
     if (parsed < 0)
         drop(x, r, client_error(r->client));
@@ -223,6 +128,8 @@ bool exporter_splits(struct exporter *x, const struct client_reply *r)
     if (r->type != CLIENT_ARRAY || !r->count) return false;
     x->split = mem_zalloc(r->count * sizeof *x->split);
     x->progress_ms = clock_ms();
+    for (size_t i = 0; i < EXPORTER_READERS; i++)
+        x->reader[i].walk = (struct snapshot_walk){(uint8_t)x->target, "5000", put_piece, x};
     for (; x->splits < r->count; x->splits++) {
         const struct client_reply *row = &r->items[x->splits], *nodes;
         struct export_split *s = &x->split[x->splits];
@@ -243,7 +150,7 @@ void exporter_deinit(struct exporter *x)
 {
     for (size_t i = 0; i < EXPORTER_READERS; i++) {
         client_free(x->reader[i].client);
-        buf_deinit(&x->reader[i].large);
+        snapshot_walk_deinit(&x->reader[i].walk);
     }
     mem_free(x->split);
     dump_file_close(&x->file);

@@ -9,6 +9,7 @@
 #include "cli/client.h"
 #include "cli/dump/dump_file.h"
 #include "cli/options.h"
+#include "redis/internal/db_snapshot_walk.h"
 
 #define EXPORTER_READERS      6
 #define EXPORTER_REPLICAS_MAX 8
@@ -24,16 +25,8 @@ struct export_reader {
     struct export_split *split; /* NULL if this reader is idle. */
     struct client *client;
     unsigned replica; /* An index into split->address. */
-    /* A bitmap of the numbered databases (as in SELECT) that this connection has yet to export,
-     * lowest first; 0 until the set is known. */
-    uint64_t dbs;
     uint8_t selected; /* The database that is selected on the connection. */
-    char cursor[24];
-    /* The queue of keys whose values are too large for one reply and must be read in parts. Each
-     * entry is the length-prefixed key, followed by its expiry time plus one as a variable-length
-     * integer (LEB128). */
-    struct buf large;
-    int64_t from; /* Where the next part of the first queued value begins. */
+    struct snapshot_walk walk;
     bool in_flight;
     uint64_t sent_ms, connect_at_ms;
 };
@@ -46,6 +39,7 @@ struct exporter {
     size_t splits, next, done;
     struct export_reader reader[EXPORTER_READERS];
     struct export_reader *file_owner; /* The reader that has partly written a value, or NULL. */
+    bool write_failed;
     uint64_t progress_ms;
     char error[512]; /* The last error that caused a switch to another node. */
 };

@@ -2,7 +2,7 @@
  *
  * After REPLCONF RDB-ONLY 1, SYNC creates a database snapshot and streams it as a dump, in the
  * framing of a diskless transfer: "$EOF:", a random mark, the dump, and the mark again. The node
- * reads the snapshot with the same commands as `synod export`, one batch at a time, and only while
+ * reads the snapshot with the same walk as `synod export`, one batch at a time, and only while
  * the client keeps reading. If it lacks a part of the snapshot, it sends the reads to other nodes.
  * After a failure it closes the connection, so the dump lacks its end record, checksum and mark.
  *
@@ -10,7 +10,7 @@
  *
  * Reads travel as notices of the client bus. The node sends a lost read again to the next node.
  *
- *   CLIENT_NOTICE_DUMP_READ   id:8, enum step:1, database:1, then each argument as a blob
+ *   CLIENT_NOTICE_DUMP_READ   id:8, enum snapshot_walk_step:1, database:1, a blob per argument
  *   CLIENT_NOTICE_DUMP_REPLY  id:8, the reply in RESP2
  *
  * Threading: event loop only. */
@@ -18,6 +18,7 @@
 #include "node/frontend/client_bus.h"
 #include "rdb/format.h"
 #include "redis/internal/db_snapshot.h"
+#include "redis/internal/db_snapshot_walk.h"
 
 #include <stdio.h>
 
@@ -33,27 +34,14 @@
 
 enum replconf_flag { REPLCONF_EOF = 1, REPLCONF_RDB_ONLY = 2, REPLCONF_NO_KEYS = 4 };
 
-/* The command that a dump sends next. The first three read from the snapshot. */
+/* The command that a dump sends next. */
 enum step {
-    STEP_DATABASES,
-    STEP_SCAN,
-    STEP_PART,
     STEP_FUNCTIONS,
     STEP_CREATE,
     STEP_META,
+    STEP_READ, /* the next request of the walk */
     STEP_END,  /* the end record is to be written */
     STEP_CLOSE /* the client has yet to read the rest */
-};
-
-/* The position of a dump in its snapshot. */
-struct dump_position {
-    uint32_t part;   /* an index into the snapshot's parts, one for each group */
-    uint64_t dbs;    /* a bit for each database of the part that is not finished */
-    char cursor[24]; /* of SNAPSHOT SCAN, in the lowest of those databases */
-    /* The keys of the last batch that must be read with SNAPSHOT PART, each as a blob that is
-     * followed by its expiry time (8 bytes). */
-    struct buf large;
-    int64_t from; /* the start of the next piece of the first of them */
 };
 
 struct dump {
@@ -63,12 +51,14 @@ struct dump {
     struct timer timer;
     enum step step;
     bool has_keys, failed;
-    uint64_t snapshot_id; /* 0 until the snapshot exists */
-    struct buf meta;      /* its metadata row */
-    struct dump_position at;
-    uint16_t source;       /* the node that receives the reads */
-    bool source_may_exist; /* a node that was tried in this round may still have the part */
-    uint64_t call_id;      /* of the command whose reply is awaited, or 0 */
+    uint64_t snapshot_id;      /* 0 until the snapshot exists */
+    struct buf meta;           /* its metadata row */
+    uint32_t part;             /* an index into the snapshot's parts, one for each group */
+    struct snapshot_walk walk; /* over that part */
+    int db;                    /* the database that the dump selected last, or -1 */
+    uint16_t source;           /* the node that receives the reads */
+    bool source_may_exist;     /* a node that was tried in this round may still have the part */
+    uint64_t call_id;          /* of the command whose reply is awaited, or 0 */
     uint64_t sent_at, progress_at, renew_at;
     size_t unsent;  /* the connection's backlog at progress_at */
     struct buf out; /* bytes of the dump that the connection does not have yet */
@@ -85,11 +75,6 @@ struct call {
     uint64_t id;
     struct request *read; /* NULL unless the command reads from the snapshot */
 };
-
-static bool is_read(enum step step)
-{
-    return step <= STEP_PART;
-}
 
 static void fail(struct dump *d, struct bytes error)
 {
@@ -132,77 +117,36 @@ static struct db_snapshot_meta meta_of(const struct dump *d)
     return meta;
 }
 
-static uint8_t database_of(const struct dump *d)
+static void begin_part(struct dump *d, uint32_t index)
 {
-    return d->at.dbs ? (uint8_t)__builtin_ctzll(d->at.dbs) : 0;
-}
-
-static void begin_part(struct dump *d, uint32_t part)
-{
-    d->at.part = part;
+    struct db_snapshot_meta meta = meta_of(d);
+    char name[DB_SNAPSHOT_NAME_BYTES + 1], range[sizeof d->walk.range];
+    d->part = index;
     d->source = d->node->identity.node;
     d->source_may_exist = false;
-    d->step = part < meta_of(d).parts ? STEP_DATABASES : STEP_END;
+    d->step = index < meta.parts ? STEP_READ : STEP_END;
+    if (d->step == STEP_END) return;
+    struct db_snapshot_meta_part part = db_snapshot_part_get(&meta, index);
+    db_snapshot_name_put(name, d->snapshot_id);
+    (void)snprintf(range, sizeof range, "%u-%d", part.slot_lo, part.slot_hi - 1);
+    snapshot_walk_begin(&d->walk, name, range);
 }
 
-static void begin_database(struct dump *d)
+static void put_piece(void *ctx, const struct snapshot_piece *p)
 {
-    if (!d->at.dbs) return begin_part(d, d->at.part + 1);
-    rdb_put_database(&d->out, database_of(d));
-    strcpy(d->at.cursor, "0");
-    d->step = STEP_SCAN;
-}
-
-static void continue_database(struct dump *d)
-{
-    d->step = d->at.large.size ? STEP_PART : STEP_SCAN;
-    if (d->at.large.size || strcmp(d->at.cursor, "0") != 0) return;
-    d->at.dbs &= d->at.dbs - 1;
-    begin_database(d);
+    struct dump *d = ctx;
+    if (p->continues) return buf_append_bytes(&d->out, p->value);
+    if (d->db != p->db) rdb_put_database(&d->out, p->db);
+    d->db = p->db;
+    rdb_put_key(&d->out, p->key, p->expire_ms, p->value);
 }
 
 /* The take_* functions return false if the reply does not have the expected form. */
-static bool take_databases(struct dump *d, struct parsed_reply got)
+static bool take_read(struct dump *d, struct parsed_reply got)
 {
-    if (got.type != REPLY_TYPE_ARRAY) return false;
-    for (struct parsed_reply db; reply_parse_next(&got, &db);) {
-        if (db.type != REPLY_TYPE_INTEGER || (uint64_t)db.number >= KEYS_DATABASES) return false;
-        d->at.dbs |= 1ull << db.number;
-    }
-    return begin_database(d), true;
-}
-
-static bool take_scan(struct dump *d, struct parsed_reply got)
-{
-    struct parsed_reply cursor, items, key, expiry, value;
-    if (!reply_parse_next(&got, &cursor) || cursor.bytes.size >= sizeof d->at.cursor ||
-        !reply_parse_next(&got, &items) || items.type != REPLY_TYPE_ARRAY)
-        return false;
-    while (reply_parse_next(&items, &key)) {
-        if (!reply_parse_next(&items, &expiry) || !reply_parse_next(&items, &value)) return false;
-        if (value.type == REPLY_TYPE_NIL)
-            buf_blob(&d->at.large, key.bytes), buf_u64(&d->at.large, (uint64_t)expiry.number);
-        else
-            rdb_put_key(&d->out, key.bytes, expiry.number, value.bytes);
-    }
-    copy_to_string(d->at.cursor, sizeof d->at.cursor, cursor.bytes);
-    return continue_database(d), true;
-}
-
-static bool take_part(struct dump *d, struct parsed_reply got)
-{
-    struct parsed_reply next, piece;
-    struct reader large = reader_of(buf_bytes(&d->at.large));
-    struct bytes key = reader_blob(&large);
-    int64_t expire_ms = (int64_t)reader_u64(&large);
-    if (!reply_parse_next(&got, &next) || !reply_parse_next(&got, &piece)) return false;
-    if (d->at.from)
-        buf_append_bytes(&d->out, piece.bytes);
-    else
-        rdb_put_key(&d->out, key, expire_ms, piece.bytes);
-    d->at.from = next.number;
-    if (!d->at.from) buf_drop_front(&d->at.large, d->at.large.size - reader_remaining(&large));
-    return continue_database(d), true;
+    if (!snapshot_walk_take(&d->walk, got)) return false;
+    if (d->walk.step == WALK_DONE) begin_part(d, d->part + 1);
+    return true;
 }
 
 static bool take_functions(struct dump *d, struct parsed_reply got)
@@ -238,12 +182,15 @@ static void note_progress(struct dump *d)
 static void dump_take(struct dump *d, struct parsed_reply got)
 {
     static bool (*const take[])(struct dump *, struct parsed_reply) = {
-        [STEP_DATABASES] = take_databases, [STEP_SCAN] = take_scan,       [STEP_PART] = take_part,
-        [STEP_FUNCTIONS] = take_functions, [STEP_CREATE] = take_snapshot, [STEP_META] = take_meta};
+        [STEP_FUNCTIONS] = take_functions,
+        [STEP_CREATE] = take_snapshot,
+        [STEP_META] = take_meta,
+        [STEP_READ] = take_read,
+    };
     struct node *n = d->node;
     bool pauses = false;
     d->call_id = 0;
-    if (got.type == REPLY_TYPE_ERROR && is_read(d->step))
+    if (got.type == REPLY_TYPE_ERROR && d->step == STEP_READ)
         pauses = !try_next_source(d, got.bytes);
     else if (got.type == REPLY_TYPE_ERROR)
         fail(d, got.bytes);
@@ -295,16 +242,16 @@ static void on_call_done(void *ctx, struct parsed_reply got)
 
 void sync_on_read(struct node *n, uint16_t from, struct reader *r)
 {
-    static const char *const names[] = {[STEP_DATABASES] = "snapshot|databases",
-                                        [STEP_SCAN] = "snapshot|scan",
-                                        [STEP_PART] = "snapshot|part"};
-    static const uint32_t counts[] = {[STEP_DATABASES] = 2, [STEP_SCAN] = 8, [STEP_PART] = 6};
+    static const char *const names[] = {[WALK_DATABASES] = "snapshot|databases",
+                                        [WALK_SCAN] = "snapshot|scan",
+                                        [WALK_PART] = "snapshot|part"};
+    static const uint32_t counts[] = {[WALK_DATABASES] = 2, [WALK_SCAN] = 8, [WALK_PART] = 6};
     struct bytes arg[READ_ARGS_MAX];
     uint32_t count = 0;
     uint64_t id = reader_u64(r);
     uint8_t step = reader_u8(r), db = reader_u8(r);
     while (count < READ_ARGS_MAX && reader_remaining(r)) arg[count++] = reader_blob(r);
-    r->bad |= !is_read(step) || count != counts[step] || db >= KEYS_DATABASES;
+    r->bad |= step >= WALK_DONE || count != counts[step] || db >= KEYS_DATABASES;
     if (r->bad) return;
     struct call *call = call_new(n, from, id);
     call->read = router_new_local(
@@ -322,27 +269,13 @@ void sync_on_reply(struct node *n, struct reader *r)
 
 /* ---- requests ---- */
 
-static void put_read(const struct dump *d, struct buf *out)
+static void put_read(struct dump *d, struct buf *out)
 {
-    struct db_snapshot_meta meta = meta_of(d);
-    struct db_snapshot_meta_part part = db_snapshot_part_get(&meta, d->at.part);
-    struct reader large = reader_of(buf_bytes(&d->at.large));
-    char text[REPLY_I64_MAX + 1];
-    buf_u64(out, d->call_id), buf_u8(out, (uint8_t)d->step), buf_u8(out, database_of(d));
-    db_snapshot_name_put(text, d->snapshot_id);
-    buf_blob(out, bytes_str(text));
-    (void)snprintf(text, sizeof text, "%u-%d", part.slot_lo, part.slot_hi - 1);
-    buf_blob(out, bytes_str(text));
-    if (d->step == STEP_DATABASES) return;
-    if (d->step == STEP_SCAN) {
-        buf_blob(out, bytes_str(d->at.cursor));
-        buf_blob(out, BYTES("COUNT")), buf_blob(out, BYTES("2000"));
-        buf_blob(out, BYTES("WITHDUMPS"));
-    } else {
-        (void)snprintf(text, sizeof text, "%lld", (long long)d->at.from);
-        buf_blob(out, reader_blob(&large)), buf_blob(out, bytes_str(text));
-    }
-    buf_blob(out, BYTES("FOR")), buf_blob(out, bytes_str(rdb_target_names[RDB_FOR_REDIS]));
+    struct bytes argv[SNAPSHOT_WALK_ARGS_MAX];
+    size_t argc = snapshot_walk_request(&d->walk, argv);
+    buf_u64(out, d->call_id), buf_u8(out, (uint8_t)d->walk.step);
+    buf_u8(out, snapshot_walk_database(&d->walk));
+    for (size_t i = 2; i < argc; i++) buf_blob(out, argv[i]); /* the step names the command */
 }
 
 static void on_source_lost(struct dump *d)
@@ -381,7 +314,7 @@ static void send_step(struct dump *d)
     struct node *n = d->node;
     d->call_id = io_random(n->io) | 1; /* unlike a counter, differs from ids before a restart */
     d->sent_at = n->now;
-    if (is_read(d->step)) return send_read(d);
+    if (d->step == STEP_READ) return send_read(d);
     struct call *call = call_new(n, n->identity.node, d->call_id);
     struct router_command create = {"snapshot|create", .done = on_call_done, .ctx = call};
     if (d->step == STEP_FUNCTIONS)
@@ -399,7 +332,7 @@ static void dump_free(struct dump *d)
     d->request->owner = (struct request_owner){0};
     timer_cancel(&d->node->timers, &d->timer);
     list_remove(&d->link);
-    buf_deinit(&d->meta), buf_deinit(&d->at.large), buf_deinit(&d->out);
+    buf_deinit(&d->meta), snapshot_walk_deinit(&d->walk), buf_deinit(&d->out);
     mem_free(d);
 }
 
@@ -473,11 +406,12 @@ static void on_timer(struct timer *timer)
         send_to_meta(d, "RENEW", NULL); /* if the snapshot is gone, the next read fails */
     }
     /* The transfer begins only once the snapshot is readable, so most errors can be replies. */
-    if (d->out.size && (d->step == STEP_SCAN || d->step == STEP_PART)) write_out(d, c->conn);
+    if (d->out.size && d->step == STEP_READ && d->walk.step != WALK_DATABASES)
+        write_out(d, c->conn);
     if (d->step == STEP_END) write_out(d, c->conn), d->step = STEP_CLOSE;
     if (d->step == STEP_CLOSE && !io_conn_backlog(c->conn)) return finish(d);
     if (d->step == STEP_CLOSE) return timer_set(&n->timers, timer, n->now + CLOSE_CHECK_NS);
-    bool remote = is_read(d->step) && d->source != n->identity.node;
+    bool remote = d->step == STEP_READ && d->source != n->identity.node;
     if (!d->call_id && io_conn_backlog(c->conn) <= IO_OUT_HIGH)
         send_step(d);
     else if (d->call_id && remote &&
@@ -519,6 +453,8 @@ static void local_sync(struct local_context *l)
                        .request = request_new_parent(l->c, l->cmd, l->a),
                        .timer.fire = on_timer,
                        .step = STEP_FUNCTIONS,
+                       .walk = {RDB_FOR_REDIS, "2000", put_piece, d},
+                       .db = -1,
                        .has_keys = !(l->c->labels.replconf & REPLCONF_NO_KEYS),
                        .progress_at = l->n->now};
     request_claim_parent(d->request);
