@@ -54,7 +54,7 @@ bool record_item(const struct record *r, struct reader *at, struct record_item *
         if (r->type != RECORD_STRING || r->rest.size || at->at == NULL) return false;
     }
     *item = (struct record_item){0};
-    switch (r->type) {
+    switch ((enum record_type)r->type) {
     case RECORD_STRING:
         item->value = r->rest;
         *at = (struct reader){0};
@@ -67,7 +67,9 @@ bool record_item(const struct record *r, struct reader *at, struct record_item *
         item->name = reader_blob(at);
         item->score = get_double(at);
         break;
-    default: item->value = reader_blob(at);
+    case RECORD_LIST:
+    case RECORD_SET: item->value = reader_blob(at); break;
+    case RECORD_TYPES: return false;
     }
     return !at->bad;
 }

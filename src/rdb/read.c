@@ -437,7 +437,10 @@ static bool read_items(struct rdb_parse *p, uint8_t type)
     case RDB_HASH_LISTPACK: return read_hash_pack(p, RDB_PACK_LISTPACK, false);
     case RDB_HASH_LISTPACK_TTL: (void)reader_u64(&p->in); /* fall through */
     case RDB_HASH_LISTPACK_TTL_OLD: return read_hash_pack(p, RDB_PACK_LISTPACK, true);
-    default: return read_hash(p, type);
+    case RDB_HASH:
+    case RDB_HASH_TTL_OLD:
+    case RDB_HASH_TTL: return read_hash(p, type);
+    default: return rdb_fail(p, "unsupported value type %u", type);
     }
 }
 

@@ -253,25 +253,31 @@ static void put_marker(struct importer *i, struct key *k)
 {
     struct bytes name = bytes_str(k->staging);
     k->has_marker = true;
-    switch (k->kind) {
+    switch ((enum rdb_kind)k->kind) {
     case RDB_KIND_LIST: return PUT(i, BYTES("LPUSH"), name, name);
     case RDB_KIND_SET: return PUT(i, BYTES("SADD"), name, name);
     case RDB_KIND_ZSET: return PUT(i, BYTES("ZADD"), name, BYTES("0"), name);
     case RDB_KIND_HASH: return PUT(i, BYTES("HSET"), name, name, BYTES(""));
-    default:
+    case RDB_KIND_STREAM:
         return PUT(i, BYTES("XGROUP"), BYTES("CREATE"), name, name, BYTES("0"), BYTES("MKSTREAM"));
+    case RDB_KIND_STRING:
+    case RDB_KIND_FUNCTION:
+    case RDB_KINDS: ASSERT(!"only a collection has a marker");
     }
 }
 
 static void put_marker_removal(struct importer *i, const struct key *k)
 {
     struct bytes name = bytes_str(k->staging);
-    switch (k->kind) {
+    switch ((enum rdb_kind)k->kind) {
     case RDB_KIND_LIST: return PUT(i, BYTES("LREM"), name, BYTES("1"), name);
     case RDB_KIND_SET: return PUT(i, BYTES("SREM"), name, name);
     case RDB_KIND_ZSET: return PUT(i, BYTES("ZREM"), name, name);
     case RDB_KIND_HASH: return PUT(i, BYTES("HDEL"), name, name);
-    default: return PUT(i, BYTES("XGROUP"), BYTES("DESTROY"), name, name);
+    case RDB_KIND_STREAM: return PUT(i, BYTES("XGROUP"), BYTES("DESTROY"), name, name);
+    case RDB_KIND_STRING:
+    case RDB_KIND_FUNCTION:
+    case RDB_KINDS: ASSERT(!"only a collection has a marker");
     }
 }
 

@@ -95,16 +95,27 @@ static void add_stream_state(struct value_digest *d, const struct bytes *arg, si
         d->part[DIGEST_PENDING] += hash_args(arg + 5, count - 5, hash_args(arg, 3, 0));
 }
 
-static void add_items(struct digesting *t, uint8_t kind, const struct bytes *arg, size_t count)
+static void add_items(struct digesting *t, enum rdb_kind kind, const struct bytes *arg,
+                      size_t count)
 {
     uint64_t *sum = &t->digest.part[DIGEST_CONTENT];
-    if (kind == RDB_KIND_STRING) *sum = hash_string(arg[0]);
-    if (kind == RDB_KIND_STREAM) *sum += hash_args(arg, count, hash_mix(t->position++));
-    for (size_t i = 0; i < count; i++) {
-        if (kind == RDB_KIND_LIST) *sum += hash64_numbered(arg[i], t->position++);
-        if (kind == RDB_KIND_SET) *sum += hash64(arg[i], 0);
-        if (kind == RDB_KIND_HASH && i % 2) *sum += hash_args(arg + i - 1, 2, 0);
-        if (kind == RDB_KIND_ZSET && i % 2) *sum += hash64(arg[i], hash_score(arg[i - 1]));
+    switch (kind) {
+    case RDB_KIND_STRING: *sum = hash_string(arg[0]); break;
+    case RDB_KIND_STREAM: *sum += hash_args(arg, count, hash_mix(t->position++)); break;
+    case RDB_KIND_LIST:
+        for (size_t i = 0; i < count; i++) *sum += hash64_numbered(arg[i], t->position++);
+        break;
+    case RDB_KIND_SET:
+        for (size_t i = 0; i < count; i++) *sum += hash64(arg[i], 0);
+        break;
+    case RDB_KIND_HASH:
+        for (size_t i = 1; i < count; i += 2) *sum += hash_args(arg + i - 1, 2, 0);
+        break;
+    case RDB_KIND_ZSET:
+        for (size_t i = 1; i < count; i += 2) *sum += hash64(arg[i], hash_score(arg[i - 1]));
+        break;
+    case RDB_KIND_FUNCTION:
+    case RDB_KINDS: break;
     }
 }
 
