@@ -3,7 +3,6 @@
 #include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report/encryption_status.h"
-#include "node/features/sentinel/sentinel.h"
 #include "node/loop.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
@@ -99,10 +98,7 @@ void node_on_timer(struct timer *a)
     monitor_tick(n);
     db_snapshot_creations_tick(n);
     snapshot_leases_tick(n);
-    job_commands_tick(n);
-    jobs_tick(n);
     snapshot_opens_tick(n);
-    tasks_tick(n);
     scrub_tick(n);
     groups_flush_tick(n);
     shadows_tick(n);
@@ -118,7 +114,6 @@ void node_on_timer(struct timer *a)
     availability_tick(n);
     FEATURE_FOR_EACH (n, f)
         if (f->tick) f->tick(n);
-    sentinel_tick(n);
     group_log_tick(n);
     if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
         if (n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)
@@ -192,8 +187,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);
-    bool more = jobs_end_iteration(n);
-    more |= expiry_turn(n);
+    bool more = expiry_turn(n);
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
     if (n->replicas.limits.limited_dbs) more |= evict_turn(n);

@@ -18,4 +18,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now);
 void node_on_timer(struct timer *a);
 void group_on_timer(struct timer *a);
 
+/* The tables of all features by id, followed by NULL (features.c). */
+extern const struct feature *const features[];
+
 #endif

@@ -1,9 +1,9 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
-#include "node/features/backup/backup.h"
 #include "node/core/event_log.h"
-#include "node/features/features.h"
+#include "node/core/feature.h"
+#include "node/replica/log_hooks.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
 #include "node/replica/hot_session.h"
@@ -13,6 +13,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "job/fork_server.h"
 #include "ring/slot.h"
 #include "node/features/feeds/feed_outbox.h"
 
@@ -74,7 +75,7 @@ static void restore_record(void *ctx, const struct wal_record *r)
     struct node *n = ctx;
     struct group *g = group_find(n, r->group);
     if (g && r->type != WAL_MARKER) group_restore(g, r);
-    backup_restore_log(n, r);
+    log_hooks_recovered(n, r);
 }
 
 static void on_wal_synced(void *ctx, uint64_t wal_lsn)
@@ -124,7 +125,7 @@ static void drop_orphaned_logs(struct node *n)
     uint32_t *id = wal_list_groups(n->wal, &count);
     for (size_t i = 0; i < count; i++) {
         const struct group *g = group_find(n, id[i]);
-        if ((!g || !g->px) && !backup_keeps_log(n, id[i])) wal_drop_group(n->wal, id[i]);
+        if ((!g || !g->px) && !log_hooks_keeps_log(n, id[i])) wal_drop_group(n->wal, id[i]);
     }
     mem_free(id);
 }
@@ -158,14 +159,14 @@ static bool open_state(struct node *n, char *error, size_t error_size)
 static bool before_apply(struct group *g, const struct paxos_entry *e)
 {
     if (!merge_before_apply(g, e)) return false;
-    backup_note_entry(g, e);
+    log_hooks_applying(g, e);
     return true;
 }
 
 static uint64_t log_needed(const struct group *g)
 {
-    uint64_t for_transfers = transfer_floor(g), for_backup = backup_log_needed(g);
-    return for_transfers < for_backup ? for_transfers : for_backup;
+    uint64_t for_transfers = transfer_floor(g), for_features = log_hooks_needed(g);
+    return for_transfers < for_features ? for_transfers : for_features;
 }
 
 /* All calls from a lower module to a higher one go through these tables. */
@@ -179,7 +180,6 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .is_confirmed = pubsub_is_confirmed,
                                                    .txn_ended = request_cancel_locks,
                                                    .charge_limits = data_limit_charge,
-                                                   .job_written = jobs_mark_changed,
                                                    .slots_changed = groups_update_routes,
                                                    .unreadable = node_scrub,
                                                    .on_timer = group_on_timer};
@@ -188,12 +188,8 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
                                                  .cross_group = txn_from_request,
                                                  .long_script = txn_from_leader,
                                                  .abandoned = blocked_is_abandoned};
-static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
-                                                   .pubsub_frame = pubsub_on_frame,
+static const struct cluster_hooks cluster_hooks = {.pubsub_frame = pubsub_on_frame,
                                                    .clients_frame = client_frame_receive,
-                                                   .keep_log = backup_keep_log,
-                                                   .save_log = backup_save_log,
-                                                   .drop_log = backup_drop_log,
                                                    .peer_lost = pubsub_peer_lost,
                                                    .fill_report = status_report,
                                                    .users_changed = auth_apply_users};
@@ -248,13 +244,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->coordinator.scripts.spares);
     list_init(&n->slice.waiting);
     list_init(&n->coordinator.db_snapshots);
-    jobs_init(n);
     list_init(&n->coordinator.snapshot_opens);
-    list_init(&n->frontend.snapshot_scans);
-    list_init(&n->frontend.setting_changes), list_init(&n->frontend.restores);
-    list_init(&n->frontend.migrations);
-    list_init(&n->frontend.dumps);
-    list_init(&n->frontend.dump_calls);
+    list_init(&n->frontend.setting_changes);
     n->loop.tick_timer.fire = node_on_timer;
     n->router.deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
@@ -264,7 +255,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     settings_init(n);
     local_handlers_init(n);
     client_bus_init(n);
-    tasks_init(n);
+    if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
+    restore_init(n);
     scrub_init(n);
     expiry_init(n);
     list_init(&n->replicas.feeds.outboxes);
@@ -352,21 +344,16 @@ static void free_client_work(struct node *n)
         client_disconnect(c, false);
     }
     map_deinit(&n->clients.by_id);
-    FEATURE_FOR_EACH (n, f)
-        if (f->stop) f->stop(n);
-    sync_free_dumps(n);
     client_bus_free(n);
     txn_free_all(n);
     txn_scripts_free(n);
     db_snapshot_creations_free(n);
     snapshot_opens_free(n);
     restore_free_all(n);
-    migrate_free_all(n);
-    tasks_free(n);
-    snapshot_scans_free(n);
+    FEATURE_FOR_EACH (n, f)
+        if (f->stop) f->stop(n);
+    fork_server_free(n->fork_server);
     request_free_all(n);
-    sync_free_calls(n);
-    job_commands_free(n);
 }
 
 void node_free(struct node *n)
@@ -383,7 +370,6 @@ void node_free(struct node *n)
     http_free(n);
     if (n->listeners.peer) io_unlisten(n->io, n->listeners.peer);
     free_client_work(n);
-    jobs_free(n);
     pubsub_free(n);
     rollback_free(n);
     handshake_free(n);

@@ -74,10 +74,6 @@ struct node_timing {
 struct node_job_config {
     uint32_t slots;  /* most concurrent task attempts of jobs; 0: run none */
     const char *dir; /* directory for jobs' temporary files; NULL: outputs stay in memory */
-    /* Path of the helper program (the fork server, job/fork_server.h) that starts sandboxed
-     * processes for the Lua code of map-reduce jobs. NULL: that code runs in the node's own
-     * process. */
-    const char *program;
 };
 
 /* The functions through which a node calls the program that contains it. Each receives `ctx`. */
@@ -238,6 +234,9 @@ struct node_config {
     /* This node's values for the settings that the cluster has not set (node/core/settings.h), as a
      * list that setting_append built. node_new copies it. */
     struct bytes startup_settings;
+    /* Path of the helper program (job/fork_server.h) that starts sandboxed processes for untrusted
+     * Lua code and RESTORE payloads. NULL: the node's own process handles them. */
+    const char *fork_server_program;
     struct node_job_config jobs;
     /* The target of continuous backup; borrowed until node_free; NULL: none. Cancel its calls
      * (object_store_cancel) before stopping the I/O backend. */
@@ -345,17 +344,6 @@ bool node_group(struct node *n, uint32_t group, struct node_group_view *out);
 /* The size of the node's table of groups, and the id at an index of it; UINT32_MAX if unused. */
 uint32_t node_group_count(const struct node *n);
 uint32_t node_group_id(const struct node *n, uint32_t index);
-/* The resources that map-reduce jobs hold on this node, for the simulator's checks. node_jobs
- * blocks while it counts them.
- *
- * - `rows`: job records in the local replica of group 0, excluding those that await deletion.
- * - `attempts`: task runs that are in progress or queued.
- * - `bytes`: the size of those tasks' outputs. */
-struct node_jobs {
-    uint32_t rows, attempts;
-    uint64_t bytes;
-};
-void node_jobs(struct node *n, struct node_jobs *out);
 /* Computes a hash of all live data in this node's replica of a group, so that tests can compare
  * replicas. Sets *position to the log index that the hash covers. Blocks. Returns false if the node
  * has no data of the group or a read fails. */

@@ -124,7 +124,7 @@ struct ring_layout {
     uint64_t split_bytes;
 };
 
-/* The node that the SENTINEL commands name as the master (node/cluster/sentinel_master.c). */
+/* The node that the SENTINEL commands name as the master (node/features/sentinel). */
 #define RING_SENTINEL_CLUSTER_VERSION 4
 struct ring_sentinel {
     uint16_t master; /* 0 until the first change; node 1 is the master meanwhile */

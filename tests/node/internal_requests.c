@@ -43,7 +43,7 @@ void internal_hand_over(struct node *n, uint32_t group, uint16_t to)
 
 void internal_disable_job_owner(struct node *n)
 {
-    n->jobs->polling = true;
+    jobs_of(n)->polling = true;
 }
 
 uint64_t internal_next_tick(const struct node *n, uint32_t group)

@@ -33,6 +33,7 @@ foreach name : [
   'disk_rollback',
   'eviction',
   'expiry',
+  'feature_table',
   'feed',
   'follow',
   'health',

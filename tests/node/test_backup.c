@@ -252,10 +252,10 @@ TEST(an_uploader_caches_new_entries_until_it_has_uploaded_them)
     write_keys(&t, 1);
     expect_continuous(&t);
     size_t cached = 0;
-    for (int i = 0; i < 5; i++) write_keys(&t, 1), cached += node_of(&t)->backup->tails.bytes;
+    for (int i = 0; i < 5; i++) write_keys(&t, 1), cached += backup_of(node_of(&t))->tails.bytes;
     assert_true(cached >= 4000);
     expect_continuous(&t);
-    assert_true(node_of(&t)->backup->tails.bytes < 4000);
+    assert_true(backup_of(node_of(&t))->tails.bytes < 4000);
     stop(&t);
 }
 
@@ -359,7 +359,7 @@ static struct backup_coordinator *fake_coordinator_new(struct node *n,
                                                        const struct log_offer *offer)
 {
     struct backup_coordinator *c = mem_zalloc(sizeof *c);
-    c->backup = n->backup;
+    c->backup = backup_of(n);
     buf_append(&c->view.cursors, cursors, 2 * sizeof *cursors);
     struct uploader *u = assign_uploader(c, n->identity.node);
     buf_append(&u->report.offers, offer, sizeof *offer);
@@ -430,7 +430,7 @@ TEST(a_replica_keeps_its_unflushed_entries_until_its_removal_is_durable)
     write_keys(&t, 1);
     command(&t, "SYNOD GROUP MOVE 0 1 4");
     AWAIT(&t, g->lifecycle.dropping);
-    logs_release_former(node_of(&t)->backup);
+    logs_release_former(backup_of(node_of(&t)));
     assert_true(backup_keeps_log(node_of(&t), 0));
     assert_in_range(wal_first(node_of(&t)->wal, 0), 1, g->shard->flushed + 1);
     stop(&t);
@@ -506,7 +506,7 @@ static void set_disk_full(struct fixture *t, bool full)
 
 static bool has_first_unshipped_entry(struct fixture *t)
 {
-    const struct log_cursor *cursor = map_get(&node_of(t)->backup->logs.oldest, 0);
+    const struct log_cursor *cursor = map_get(&backup_of(node_of(t))->logs.oldest, 0);
     uint64_t first = wal_first(node_of(t)->wal, 0);
     return first && first <= cursor->entry.position + 1;
 }
@@ -584,7 +584,7 @@ TEST(a_log_that_was_set_back_causes_a_gap_instead_of_a_mixed_history)
     write_keys(&t, 40);
     AWAIT(&t, status(&t)->cluster);
     struct catalog *catalog = load(&t);
-    assert_int_equal(catalog_claim(catalog, node_of(&t)->backup->coordinator->owner, 0,
+    assert_int_equal(catalog_claim(catalog, backup_of(node_of(&t))->coordinator->owner, 0,
                                    &(struct object_error){0}),
                      ARCHIVE_OK);
     catalog_free(catalog);
@@ -901,10 +901,10 @@ TEST(an_object_whose_predecessor_was_lost_causes_no_gap)
                                s->commit_ts + commit_ts_first(500)};
     struct piece piece = log_piece_at(&ahead);
     struct backup_message m = {.type = BACKUP_RESULT,
-                               .owner = n->backup->claim.owner,
+                               .owner = backup_of(n)->claim.owner,
                                .result.object = {.piece_count = 1, .pieces = &piece}};
     world_enter(t.c.w, leader);
-    backup_send(n->backup, n->identity.node, &m);
+    backup_send(backup_of(n), n->identity.node, &m);
     world_leave(t.c.w, leader);
     write_keys(&t, 5);
     expect_continuous(&t);
@@ -1007,11 +1007,11 @@ TEST(a_lost_upload_is_found_without_a_patrol)
     start(&t, 1, 1, 1);
     command(&t, "CONFIG SET backup-check-rate 0");
     cluster_run(&t.c, 1000);
-    uint64_t uploaded_bytes = node_of(&t)->backup->coordinator->uploaded_bytes;
+    uint64_t uploaded_bytes = backup_of(node_of(&t))->coordinator->uploaded_bytes;
     command(&t, "SET k v");
     t.keys++;
     for (int ms = 0;
-         ms < 1000 && node_of(&t)->backup->coordinator->uploaded_bytes == uploaded_bytes; ms++)
+         ms < 1000 && backup_of(node_of(&t))->coordinator->uploaded_bytes == uploaded_bytes; ms++)
         cluster_run(&t.c, 1);
     damage_last(&t, FOLDER_DATA, true);
     expect_repair(&t, 1);
@@ -1026,7 +1026,7 @@ TEST(a_lost_index_is_reported_and_a_new_full_backup_replaces_it)
     write_keys(&t, 5);
     expect_continuous(&t);
     archive_name(status(&t)->cluster, FOLDER_INDEX,
-                 node_of(&t)->backup->coordinator->view.restorable.completed_index, name);
+                 backup_of(node_of(&t))->coordinator->view.restorable.completed_index, name);
     assert_int_equal(object_store_delete(t.reader, name, &(struct object_error){0}), OBJECT_DONE);
     expect_repair(&t, 1);
     stop(&t);
@@ -1043,7 +1043,7 @@ TEST(an_index_that_was_replaced_by_a_valid_one_is_reported)
     write_keys(&t, 5);
     expect_continuous(&t);
     struct archive archive = {t.reader, status(&t)->cluster};
-    uint64_t number = node_of(&t)->backup->coordinator->view.restorable.completed_index;
+    uint64_t number = backup_of(node_of(&t))->coordinator->view.restorable.completed_index;
     assert_int_equal(index_read(&archive, number, &x, &error), ARCHIVE_OK);
     x.now_ms++;
     index_encode(&x, archive.cluster, &raw);
@@ -1117,7 +1117,7 @@ TEST(times_from_a_clock_that_was_briefly_ahead_do_not_stop_full_backups)
     struct fixture t;
     start(&t, 1, 1, 1);
     write_keys(&t, 5);
-    struct backup_coordinator *c = node_of(&t)->backup->coordinator;
+    struct backup_coordinator *c = backup_of(node_of(&t))->coordinator;
 
     /* The beginning of a full backup. */
     int64_t requested_ms = request_full(&t);
@@ -1127,7 +1127,7 @@ TEST(times_from_a_clock_that_was_briefly_ahead_do_not_stop_full_backups)
     AWAIT(&t, status(&t)->last_full_ms >= requested_ms);
 
     /* A request. */
-    node_of(&t)->backup->requested_ms = c->requested_ms = requested_ms + year_ms;
+    backup_of(node_of(&t))->requested_ms = c->requested_ms = requested_ms + year_ms;
     cluster_run(&t.c, 3000);
     uint64_t full = c->view.restorable.id;
     cluster_run(&t.c, 5000);
@@ -1402,7 +1402,7 @@ TEST(a_deposed_coordinator_does_not_mistake_its_successor_for_another_cluster)
     struct node *deposed = t.c.member[old].node;
     connect_to(&t, (old + 1) % 3);
     object_memory_set_faults(t.store[old], (struct object_faults){.unreachable = true});
-    AWAIT(&t, deposed->backup->coordinator->index_error[0]); /* it will retry this index */
+    AWAIT(&t, backup_of(deposed)->coordinator->index_error[0]); /* it will retry this index */
     cluster_isolate(&t.c, old, true);
     world_pause(t.c.w, old, 10 * SECOND);
     AWAIT(&t, status(&t)->coordinator && status(&t)->coordinator != deposed->identity.node);
@@ -1612,7 +1612,7 @@ TEST(a_cluster_without_a_target_has_no_backup_state)
     cluster_run(&c, 3000);
     client_check(client_open(&c, 0), "SYNOD BACKUP CREATE",
                  "-ERR backup is off; start every node with --backup-target\r\n");
-    for (uint32_t i = 0; i < 3; i++) assert_null(c.member[i].node->backup);
+    for (uint32_t i = 0; i < 3; i++) assert_null(backup_of(c.member[i].node));
     assert_int_equal(c.member[0].node->ring.backup_id, 0);
     cluster_deinit(&c);
 }

@@ -324,7 +324,7 @@ static void deliver_for_attempt(struct owner *o, uint16_t node, uint8_t type, ui
 
 static uint32_t attempts(struct owner *o, uint16_t node)
 {
-    return node_of(o, node)->tasks->attempt_count;
+    return tasks_of(node_of(o, node))->attempt_count;
 }
 
 TEST(a_report_is_resent_until_acknowledged_and_start_is_idempotent)
@@ -470,7 +470,7 @@ TEST(killed_attempts_end_in_any_state_and_are_not_restarted)
     for (uint32_t i = 0; i < 6; i++) assert_int_equal(report_of(i, 1)->reports, 0);
     assert_int_equal(attempts(&o, 1), 0);
     assert_int_equal(load_of(&o, 1).running + load_of(&o, 1).waiting, 0);
-    assert_true(list_empty(&node_of(&o, 1)->tasks->detached));
+    assert_true(list_empty(&tasks_of(node_of(&o, 1))->detached));
     struct job_msg m = start_of(&o, 0, 2);
     m.maps = 8;
     deliver(&o, 1, m); /* the job slots are free again */
@@ -562,7 +562,7 @@ TEST(a_job_without_messages_from_its_owner_is_dropped_after_a_minute)
     assert_int_equal(attempts(&o, 1), 1);
     cluster_run(&o.c, 12 * 1000);
     assert_int_equal(attempts(&o, 1), 0);
-    assert_true(list_empty(&node_of(&o, 1)->tasks->jobs));
+    assert_true(list_empty(&tasks_of(node_of(&o, 1))->jobs));
     owner_deinit(&o);
 }
 
@@ -664,7 +664,7 @@ TEST(worker_processes_give_the_same_result_and_are_killed_in_endless_loops)
     assert_non_null(getenv("JOB_WORKER"));
     owner_init(&o, KEYS);
     for (uint16_t i = 1; i <= 2; i++) {
-        node_of(&o, i)->tasks->fork_server = fork_server_new(getenv("JOB_WORKER"));
+        node_of(&o, i)->fork_server = fork_server_new(getenv("JOB_WORKER"));
         node_of(&o, i)->config.jobs.dir = "/tmp";
     }
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
@@ -681,7 +681,7 @@ TEST(worker_processes_give_the_same_result_and_are_killed_in_endless_loops)
     deliver_for_attempt(&o, 1, JOB_MSG_KILL, 0, 2);
     cluster_run(&o.c, 300);
     assert_int_equal(load_of(&o, 1).running, 0);
-    assert_true(list_empty(&node_of(&o, 1)->tasks->detached));
+    assert_true(list_empty(&tasks_of(node_of(&o, 1))->detached));
     assert_int_equal(child_count(), 2); /* only the fork servers: the worker was reaped */
     start_map(&o, 0, 3);
     cluster_run(&o.c, 300);
@@ -783,11 +783,11 @@ TEST(a_node_rejects_attempts_that_it_cannot_track_or_run)
     struct owner o;
     owner_init(&o, 10);
     BEGIN(&o, "TASKS", "8", "LUA", "function task() end", "REDUCE", "SUM");
-    node_of(&o, 1)->tasks->attempt_count = TASK_ATTEMPTS_MAX;
+    tasks_of(node_of(&o, 1))->attempt_count = TASK_ATTEMPTS_MAX;
     deliver(&o, 1, start_of(&o, 1, 1));
     assert_int_equal(report_of(1, 1)->status, JOB_REPORT_FAILED);
     assert_non_null(strstr(report_of(1, 1)->text, "limit of job task attempts"));
-    node_of(&o, 1)->tasks->attempt_count = 0;
+    tasks_of(node_of(&o, 1))->attempt_count = 0;
     struct job_msg m = start_of(&o, 1, 2);
     m.slot_lo = 5, m.slot_hi = 3;
     deliver(&o, 1, m);

@@ -1,7 +1,10 @@
 /* Server commands where clients of Redis 8 and Valkey 9 expect them: inside MULTI, inside scripts,
  * in ACL rules and in MONITOR. */
 #include "cluster.h"
-#include "node/core/core.h"
+#include "node/features/features.h"
+#include "node/frontend/report/info_fields.h"
+#include "node/loop.h"
+#include "node/replica/log_hooks.h"
 #include "redis/acl/user.h"
 #include "redis/command/admission.h"
 #include "redis/command/tables.h"
@@ -22,6 +25,31 @@ static void expect_with(struct client *k, const char *line, const char *text)
 {
     client_sendf(k, "%s", line);
     if (!next_reply_has(k, text)) fail_msg("the reply to %s lacks '%s'", line, text);
+}
+
+static bool is_info_section(const char *name)
+{
+    for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
+        if (f->type == INFO_SECTION && strcmp(f->name, name) == 0) return true;
+    return false;
+}
+
+/* The core would silently skip a feature or a hook that breaks one of these rules. */
+TEST(the_tables_of_the_features_are_complete_and_do_not_conflict)
+{
+    bool has_frame[UINT8_MAX + 1] = {0};
+    int log_owners = 0;
+    for (int id = 0; id < FEATURE_COUNT; id++) {
+        const struct feature *f = features[id];
+        assert_non_null(f);
+        assert_int_equal(!f->frame, !f->on_frame);
+        assert_false(f->frame && has_frame[f->frame]);
+        has_frame[f->frame] = true;
+        for (const struct feature_info *i = f->info; i && i->section; i++)
+            assert_true(is_info_section(i->section));
+        log_owners += f->log && (f->log->save_log || f->log->keeps_log || f->log->drop_log);
+    }
+    assert_true(log_owners <= 1);
 }
 
 TEST(a_node_describes_itself_as_a_redis_7_4_master_without_modules)

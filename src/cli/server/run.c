@@ -391,7 +391,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .containment = &s->bugs.containment,
                                  .jobs.slots = job_slots(memory),
                                  .jobs.dir = o->data_dir,
-                                 .jobs.program = "/proc/self/exe",
+                                 .fork_server_program = "/proc/self/exe",
                                  .backend_name = host_backend_name(s->host),
                                  .callbacks.log_line = log_line,
                                  .callbacks.fatal = fatal,

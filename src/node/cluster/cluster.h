@@ -23,17 +23,12 @@
 struct cluster_hooks {
     /* Called when the ACL users, which are stored in the cluster's metadata, have changed. */
     void (*users_changed)(struct node *n, struct bytes row);
-    void (*job_frame)(struct peer *p, struct bytes payload);
     /* Handles a Pub/Sub frame from another node. Returns false if the frame is malformed. */
     bool (*pubsub_frame)(struct peer *p, struct bytes payload);
     /* Handles a frame about client connections. Returns false if the frame is malformed. */
     bool (*clients_frame)(struct peer *p, struct bytes payload);
-    /* These functions are described in node/features/backup/backup.h. */
-    void (*keep_log)(struct group *g);
-    bool (*save_log)(const struct group *g);
-    bool (*drop_log)(struct group *g);
-    /* Called when the incoming connection from another node, which carried that node's job and
-     * Pub/Sub messages, has closed. */
+    /* Called when the incoming connection from another node, which carried that node's Pub/Sub
+     * messages, has closed. */
     void (*peer_lost)(struct peer *p);
     /* Callback that fills in the status (such as disk and memory usage) that this node periodically
      * sends to the other nodes. */
@@ -99,17 +94,6 @@ void placement_driver_describe_plan(struct node *n, struct buf *out);
  * node, or 0 if there is no report. */
 uint64_t placement_driver_group_keys(const struct node *n, uint32_t group);
 uint64_t placement_driver_group_load(const struct node *n, uint32_t group);
-
-/* ---- choosing the master for Sentinel clients (sentinel_master.c) ---- */
-#define SENTINEL_DOWN_AFTER_MS 1000 /* an unreachable master is replaced after this time */
-/* Returns the id of the node that this node's copy of the cluster map names as the master. */
-uint16_t sentinel_master(const struct node *n);
-/* Returns the healthy node that would best take the master's place, or 0 if there is none. */
-uint16_t sentinel_successor(struct node *n);
-/* Returns the node that should become the master now, or 0 if the master should stay. The placement
- * driver calls this at each of its ticks. *suspected_at is the caller's record of when the master
- * became unreachable; it starts as 0. */
-uint16_t sentinel_replacement(struct node *n, uint64_t *suspected_at);
 
 /* ---- measuring load and data size, to choose the number of groups (load_report.c) ---- */
 /* Measures this node and sends the result to the other nodes, once per load_report_interval. */

@@ -32,7 +32,6 @@ struct placement_driver {
     bool leading, command_pending;
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
-    uint64_t master_suspected_at;               /* see sentinel_replacement */
     struct group_report *reports;               /* by group position */
     uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
     uint32_t report_count;
@@ -193,17 +192,6 @@ static bool remove_replaced_node(struct placement_driver *d)
         return true;
     }
     return false;
-}
-
-static bool replace_sentinel_master(struct placement_driver *d)
-{
-    struct node *n = d->node;
-    uint16_t next = sentinel_replacement(n, &d->master_suspected_at);
-    if (!next) return false;
-    node_log(n, LOG_LEVEL_INFO, "naming node %u as the master for Sentinel clients (was node %u)",
-             next, sentinel_master(n));
-    send_command(d, "MASTER", (uint64_t[]){n->ring.sentinel.epoch, next}, 2);
-    return true;
 }
 
 /* ---- planning ---- */
@@ -539,13 +527,12 @@ void placement_driver_tick(struct node *n)
     if (!d->leading) { /* a new leader counts unreachable time from now */
         for (uint16_t i = 1; i <= NODE_POSITIONS; i++) d->seen_at[i] = n->now;
         d->leading = true;
-        d->master_suspected_at = 0;
         d->layout = (struct layout_state){0};
         if (MUTANT(layout_forgets_goal)) send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
-    if (d->command_pending || update_node_states(d) || replace_sentinel_master(d) ||
-        raise_cluster_version(d) || remove_replaced_node(d))
+    if (d->command_pending || update_node_states(d) || raise_cluster_version(d) ||
+        remove_replaced_node(d))
         return;
     if (n->now < d->plan_at && (n->ring.epoch == d->plan_epoch || n->now < d->plan_soonest)) return;
     uint64_t began = io_now(n->io);

@@ -9,6 +9,7 @@
  * merged away, and no replica of it is created from then on. Its tombstone is then erased, so a
  * disk keeps one tombstone per position. */
 #include "node/cluster/cluster.h"
+#include "node/replica/log_hooks.h"
 #include "node/cluster/restored.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -226,7 +227,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
         return;
     }
     /* The leader sends CREATE again, and the old log is durably gone by then. */
-    if (range_is_taken(n, &w) || n->hooks.cluster->drop_log(g)) return;
+    if (range_is_taken(n, &w) || log_hooks_drop_log(g)) return;
     struct replica_creation *b = mem_zalloc(sizeof *b);
     b->group = g;
     buf_append_bytes(&b->config, w.config);
@@ -286,7 +287,7 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
     if (g->px || g->lifecycle.pending || child->replica <= g->lifecycle.tombstone) return;
-    (void)n->hooks.cluster->drop_log(g);
+    (void)log_hooks_drop_log(g);
     /* the parent's configuration predates this replica, or the child was merged away long ago */
     if (!has_replica(child->config, child->replica) || group_newest_successor(n, g->id)) {
         g->replica = child->replica;
@@ -319,7 +320,7 @@ void replica_drop(struct group *g)
 {
     if (g->lifecycle.dropping) return;
     group_log(g->node, g->id, GROUP_EVENT_DROPPED, "replica %u leaves this node", g->replica);
-    g->node->hooks.cluster->keep_log(g);
+    log_hooks_replica_stopping(g);
     transfer_end(g);
     group_stop(g);
     pins_drop(g);
@@ -332,7 +333,7 @@ void replica_drop(struct group *g)
 void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
 {
     group_notify_checker(g, NODE_REPLICA_MERGED);
-    g->node->hooks.cluster->keep_log(g);
+    log_hooks_replica_stopping(g);
     transfer_end(g);
     group_stop(g);
     g->lifecycle.dropping = true;
@@ -354,7 +355,7 @@ static void finish_removal(struct group *g)
     g->config_id = (struct paxos_id){0};
     g->slot_lo = g->row.slot_lo;
     g->slot_hi = g->row.slot_hi;
-    if (!n->hooks.cluster->save_log(g)) wal_drop_group(n->wal, g->id);
+    if (!log_hooks_save_log(g)) wal_drop_group(n->wal, g->id);
     group_mark_active(g);
     wake_predecessors(g);
     node_send_state_now(n);

@@ -404,7 +404,6 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_SNAP_BEGIN: transfer_on_begin(p, payload); return true;
     case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
     case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;
-    case WIRE_JOB: n->hooks.cluster->job_frame(p, payload); return true;
     case WIRE_PUBSUB:
         if (!n->hooks.cluster->pubsub_frame(p, payload)) break;
         return true;

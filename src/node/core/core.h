@@ -72,6 +72,8 @@ struct node {
     struct node_stats stats;
     struct group_log group_log;
     struct trace trace;
+    /* Starts sandboxed worker processes. If it is NULL, untrusted code runs in this process. */
+    struct fork_server *fork_server;
 
     /* The fields below hold the replication groups (one for each range of hash slots) and their
      * storage. */
@@ -95,15 +97,11 @@ struct node {
     struct lease_table leases;
     struct transport_state transport;
     struct cluster_state cluster;
-    struct backup *backup; /* NULL if the cluster makes no backups (node/features/backup) */
 
-    /* The fields below hold the state of client connections and of commands, transactions and jobs
-     * in progress. */
+    /* The fields below hold the state of client connections and of commands and transactions in
+     * progress. */
     struct router_state router;
     struct coordinator_state coordinator;
-    struct jobs *jobs;   /* jobs that this node owns, and job commands in progress
-                            (features/jobs/internal.h) */
-    struct tasks *tasks; /* task attempts of jobs on this node (task.c) */
     struct clients_state clients;
     struct access access;
     struct scripts scripts;

@@ -6,7 +6,8 @@
  * (node/features/features.h).
  *
  * A feature's state is private. It keeps a pointer to it in n->feature[id], and one for each group
- * in g->feature[id]. The core sets both to NULL at first, and never follows them.
+ * in g->feature[id]. The core sets both to NULL at first, and never follows them. Each connection
+ * also has a byte for the feature, c->labels.feature[id], which starts as 0.
  *
  * Threading: all hooks run on the event loop. */
 #ifndef SYNOD_NODE_CORE_FEATURE_H
@@ -14,6 +15,7 @@
 
 #include "node/core/core.h"
 
+struct http_service; /* frontend/http_service.h */
 struct json_t;
 struct local_handler; /* frontend/server_commands.h */
 struct leader_hooks;  /* for data that a leader derives from keys */
@@ -26,11 +28,18 @@ struct feature_info {
     void (*put)(struct node *n, uint8_t db, struct buf *out);
 };
 
+/* The server of which a node claims to be a replica. */
+struct reported_master {
+    char host[RING_ADDRESS_BYTES];
+    int port;
+    bool reachable;
+};
+
 struct feature {
     /* Called once at startup, before the node has read its identity, its groups and its WAL. */
     void (*init)(struct node *n);
-    /* The first step of the node's end. All clients are gone. The feature's requests and
-     * transactions still exist, and the core frees them next. No I/O completes any more. */
+    /* The first step of the node's end. Clients and transactions are gone, and no I/O completes any
+     * more. The feature's requests still exist, and the core frees them next. */
     void (*stop)(struct node *n);
     /* The last step. Requests, peers and the WAL are gone, and the groups are freed next. Both
      * steps also run if startup fails after `init`. */
@@ -56,6 +65,26 @@ struct feature {
 
     const struct leader_hooks *leader;
     const struct log_hooks *log;
+    const struct http_service *http;
+
+    /* Few features need the hooks below. */
+
+    /* Called at a group's leader after it has evaluated a CMD_INTERNAL command. The command's write
+     * is not committed yet. */
+    void (*internal_command_ran)(struct group *g, const struct command *cmd,
+                                 const struct cmd_args *a);
+    /* Returns true if a nearly full disk must reject the command although it lacks CMD_DENYOOM. */
+    bool (*needs_disk_space)(const struct command *cmd, const struct cmd_args *a);
+    /* Handles a notice of the client bus (frontend/client_bus.h). Returns false, without reading
+     * from `r`, if the notice is not the feature's. Sets r->bad if it is malformed. */
+    bool (*on_notice)(struct peer *p, uint8_t message, struct reader *r);
+    /* Adds to the status that this node sends to the other nodes. */
+    void (*fill_report)(struct node *n, struct wire_report *r);
+    /* Returns true, and sets *out, if HELLO, INFO and ROLE must show this node as a replica. */
+    bool (*reports_replica)(struct node *n, struct reported_master *out);
+    /* Returns true if a graceful shutdown should keep the client port open for now. The shutdown
+     * waits for a few seconds at most. */
+    bool (*delays_shutdown)(struct node *n);
 };
 
 /* Iterates `f` over the tables of all features. The index in n->hooks.features is the id. */

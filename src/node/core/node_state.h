@@ -69,15 +69,6 @@ struct shutdown_state { /* progress of a graceful shutdown (shutdown.c) */
     uint64_t peer_commands; /* commands received from peers, as of the last check */
 };
 
-struct sentinel_state { /* the cluster as last reported to subscribers (sentinel_events.c) */
-    bool used;          /* a client has queried this node as a sentinel */
-    bool serving;       /* this node is the master, and is not cut off */
-    uint64_t epoch;
-    uint64_t listed, down; /* bit sets of node ids; `listed` is 0 before the first report */
-    char master_address[RING_ADDRESS_BYTES];
-    uint64_t close_at; /* when this former master closes its remaining clients, or 0 */
-};
-
 struct snapshot_poll { /* the periodic read of snapshot leases (coordinator/snapshot_lease.c) */
     uint64_t next_at, requested_at;
     bool pending;

@@ -1,5 +1,4 @@
-/* The list of features (node/core/feature.h). Only the features, features.c and node.c include
- * it. */
+/* The list of features (node/core/feature.h). Only the features and features.c include it. */
 #ifndef SYNOD_NODE_FEATURES_FEATURES_H
 #define SYNOD_NODE_FEATURES_FEATURES_H
 
@@ -9,12 +8,17 @@
  * are neither stored nor sent, so they may change. */
 enum feature_id {
     FEATURE_BACKUP,
+    FEATURE_CONSOLE,
+    FEATURE_EXPORT,
+    FEATURE_JOBS,
+    FEATURE_SENTINEL,
     FEATURE_COUNT,
 };
 
 extern const struct feature backup_feature;
-
-/* The tables by id, followed by NULL. */
-extern const struct feature *const features[FEATURE_COUNT + 1];
+extern const struct feature console_feature;
+extern const struct feature export_feature;
+extern const struct feature jobs_feature;
+extern const struct feature sentinel_feature;
 
 #endif

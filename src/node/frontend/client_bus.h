@@ -14,7 +14,8 @@
  *   monitor.c             MONITOR
  *   hotkeys_command.c     HOTKEYS
  *   gather.c              SYNOD GATHER
- *   sync.c                reads of a snapshot for SYNC
+ *
+ * A feature receives its own notices through its table (core/feature.h).
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_CLIENT_BUS_H
@@ -134,10 +135,6 @@ void redirect_on_invalidate(struct peer *p, struct reader *r);
 void redirect_on_gone(struct peer *p, struct reader *r);
 /* Periodic work: flushes the caches of listeners while invalidations may not arrive. */
 void redirect_tick(struct node *n);
-
-/* ---- sync.c ---- */
-void sync_on_read(struct node *n, uint16_t from, struct reader *r);
-void sync_on_reply(struct node *n, struct reader *r);
 
 /* ---- monitor.c ---- */
 void monitor_on_line(struct node *n, struct bytes line);

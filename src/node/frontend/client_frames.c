@@ -13,6 +13,13 @@ static const struct client_call_type *call_type_of(uint8_t message)
     return NULL;
 }
 
+static bool on_feature_notice(struct peer *p, uint8_t message, struct reader *r)
+{
+    FEATURE_FOR_EACH (p->node, f)
+        if (f->on_notice && f->on_notice(p, message, r)) return true;
+    return false;
+}
+
 bool client_frame_receive(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
@@ -21,15 +28,15 @@ bool client_frame_receive(struct peer *p, struct bytes payload)
     case CLIENT_MESSAGE_ANSWER: client_bus_on_answer(p, &r); break;
     case CLIENT_NOTICE_INVALIDATE: redirect_on_invalidate(p, &r); break;
     case CLIENT_NOTICE_REDIRECT_GONE: redirect_on_gone(p, &r); break;
-    case CLIENT_NOTICE_DUMP_READ: sync_on_read(p->node, p->id, &r); break;
-    case CLIENT_NOTICE_DUMP_REPLY: sync_on_reply(p->node, &r); break;
     case CLIENT_NOTICE_MONITORING: monitor_on_monitoring(p->node, p->id); break;
     case CLIENT_NOTICE_MONITOR_LINE:
         monitor_on_line(p->node, reader_take(&r, reader_remaining(&r)));
         break;
     default:
-        if (!call_type_of(message)) return false;
-        client_bus_on_call(p, call_type_of(message), &r);
+        if (call_type_of(message))
+            client_bus_on_call(p, call_type_of(message), &r);
+        else if (!on_feature_notice(p, message, &r))
+            return false;
     }
     return !r.bad;
 }

@@ -18,7 +18,7 @@
 #include "node/coordinator/coordinator.h"
 #include "node/cluster/cluster.h"
 #include "node/frontend/pubsub/pubsub_bus.h"
-#include "node/features/jobs/jobs.h"
+#include "node/core/feature.h"
 
 /* The result of fetching the script code or decoding the RESTORE payload that a command needs. */
 enum resolve_result {
@@ -210,7 +210,7 @@ bool frontend_on_reply(struct request *r);
 
 /* ---- http.c, metrics.c ---- */
 extern const struct io_handler http_handler;
-/* Advances the console's commands, and closes connections that have sent no request in time. */
+/* Polls pending responses, and closes connections that have sent no request in time. */
 void http_tick(struct node *n);
 void http_free(struct node *n);
 /* Appends all metrics in the Prometheus text format. */
@@ -230,14 +230,10 @@ uint32_t cluster_leaderless_groups(struct node *n);
 /* Appends the INFO sections that the arguments of the INFO command `a` select. */
 void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text);
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
+/* Returns true, and sets *out, if a feature shows this node as a replica of another one. */
+bool info_reports_replica(struct node *n, struct reported_master *out);
 /* Returns the resident memory of the process in bytes, or 0 if it is unknown. */
 uint64_t info_memory_bytes(struct node *n);
-
-/* ---- features/jobs/command.c ---- */
-/* For clients whose JOB command waits for a map-reduce job to end: periodically polls group 0,
- * which stores the state of all jobs. */
-void job_commands_tick(struct node *n);
-void job_commands_free(struct node *n);
 
 /* ---- shutdown.c ---- */
 /* Before this node shuts down, sends a MOVING push message, with the address of another node to
@@ -324,16 +320,9 @@ static inline bool monitor_is_on(const struct node *n)
 void monitor_describe_script_call(void *node, uint8_t db, const struct command *cmd,
                                   const struct cmd_args *a, struct buf *lines);
 void monitor_report_script_calls(void *node, struct bytes lines);
-/* ---- sync.c ---- */
-/* At shutdown, free the dumps before the node's requests, and their calls afterwards. */
-void sync_free_dumps(struct node *n);
-void sync_free_calls(struct node *n);
-
-/* ---- migrate.c ---- */
-/* Abandons all MIGRATE commands in progress, at shutdown. */
-void migrate_free_all(struct node *n);
 
 /* ---- restore.c ---- */
+void restore_init(struct node *n);
 /* Replaces the payload argument of RESTORE with the commands that rebuild its value. The first call
  * starts the decoding in the background and makes the client wait; the second call takes the
  * result. */
@@ -397,9 +386,6 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
 /* Appends one line of tab-separated fields for each CONFIG parameter: its name, its scope (cluster,
  * node, read-only or ignored), and its description or, if it is ignored, its initial value. */
 void config_describe(struct buf *out);
-
-/* ---- snapshot.c ---- */
-void snapshot_scans_free(struct node *n);
 
 /* ---- status.c ---- */
 /* Fills in the status that this node reports to other nodes, except for two totals: its number of

@@ -1,15 +1,16 @@
-/* The HTTP port: the web console (console.h), the health checks and /metrics. /metrics requires a
- * user that may run INFO. Each connection serves one request. This subset of HTTP needs no library,
- * and running it over io.h gives it the node's TLS. */
-#include "node/features/console/console.h"
+/* The HTTP port: the health checks, /metrics and the paths of features (http_service.h). /metrics
+ * requires a user that may run INFO. Each connection serves one request. This subset of HTTP needs
+ * no library, and running it over io.h gives it the node's TLS. */
+#include "node/frontend/frontend.h"
+#include "node/frontend/http_service.h"
+#include "node/core/feature.h"
 #include "base/mem.h"
-#include "console/assets.h"
 #include "node/cluster/stop_check.h"
 
 #define HEAD_MAX 8192
 /* open connections; above this, the oldest is closed */
 #define CONNECTIONS_MAX           64
-#define IMMEDIATE_REPLY_BYTES_MAX (16u << 10) /* larger console replies wait for a tick */
+#define IMMEDIATE_REPLY_BYTES_MAX (16u << 10) /* larger responses wait for a tick */
 #define REQUEST_TIMEOUT_NS        (5000 * MS)
 
 /* A connection, from its opening until its response is written. */
@@ -17,14 +18,15 @@ struct exchange {
     struct list link;
     struct io_conn *conn;
     uint64_t connected_at;
-    struct console_batch *batch; /* the commands of a console request, while they run */
+    const struct http_service *service;
+    void *pending; /* the state of the service's response, or NULL */
 };
 
 static void closed(void *ctx, struct io_conn *conn, int error)
 {
     struct exchange *s = conn->user;
     (void)ctx, (void)error;
-    if (s->batch) console_batch_free(s->batch);
+    if (s->pending) s->service->free(s->pending);
     list_remove(&s->link);
     mem_free(s);
 }
@@ -47,7 +49,7 @@ static struct exchange *oldest(const struct node *n)
 static void evict_one(struct node *n)
 {
     struct list *all = &n->frontend.http_clients, *l = all->next;
-    while (l != all && LIST_OF(l, struct exchange, link)->batch) l = l->next;
+    while (l != all && LIST_OF(l, struct exchange, link)->pending) l = l->next;
     close_connection((l == all ? oldest(n) : LIST_OF(l, struct exchange, link))->conn, false);
 }
 
@@ -114,25 +116,27 @@ static const char *handle_request(struct node *n, const struct io_conn *conn,
     return "200 OK";
 }
 
-static bool is_for_console(const struct http_request *r)
+static const struct http_service *service_for(const struct node *n, const struct http_request *r)
 {
-    return bytes_starts_with(r->path, "/api/") || console_asset_find(r->path);
+    FEATURE_FOR_EACH (n, f)
+        if (f->http && f->http->claims(r)) return f->http;
+    return NULL;
 }
 
 /* Returns the number of bytes consumed, which is 0 until the body is complete. The head is checked
- * again whenever more arrives, so the checks still hold when the commands start. */
-static size_t serve_console(struct node *n, struct exchange *s, const struct http_request *r,
-                            struct bytes in, size_t head_size)
+ * again whenever more arrives, so the checks still hold when the service starts. */
+static size_t run_service(struct node *n, struct exchange *s, const struct http_request *r,
+                          struct bytes in, size_t head_size)
 {
-    int64_t size = console_check(n, s->conn, r);
+    int64_t size = s->service->check(n, s->conn, r);
     if (size > (int64_t)(in.size - head_size)) {
         io_conn_set_limit(s->conn, head_size + (size_t)size);
         return 0;
     }
     if (size >= 0)
-        s->batch = console_serve(n, s->conn, r, bytes_of(in.data + head_size, (size_t)size));
+        s->pending = s->service->serve(n, s->conn, r, bytes_of(in.data + head_size, (size_t)size));
     size_t bytes_left = IMMEDIATE_REPLY_BYTES_MAX;
-    if (!s->batch || console_batch_poll(s->batch, &bytes_left)) close_connection(s->conn, true);
+    if (!s->pending || s->service->poll(s->pending, &bytes_left)) close_connection(s->conn, true);
     return in.size;
 }
 
@@ -142,14 +146,15 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
     struct buf body = {0};
     struct exchange *s = conn->user;
     struct http_request r;
-    if (s->batch) return in.size;
+    if (s->pending) return in.size;
     const uint8_t *end = memmem(in.data, in.size, "\r\n\r\n", 4);
     if (!end) return 0;
     size_t head_size = (size_t)(end - in.data) + 4;
     node_begin_event(n);
     io_set_activity(n->io, "serving an HTTP request", UINT32_MAX);
     bool valid = http_request_parse(bytes_of(in.data, head_size), &r);
-    if (valid && is_for_console(&r)) return serve_console(n, s, &r, in, head_size);
+    s->service = valid ? service_for(n, &r) : NULL;
+    if (s->service) return run_service(n, s, &r, in, head_size);
     const char *status = valid ? handle_request(n, conn, &r, &body) : "400 Bad Request";
     if (!body.size) buf_printf(&body, "%.*s\n", (int)strcspn(status, "\r"), status);
     buf_printf(
@@ -167,14 +172,14 @@ const struct io_handler http_handler = {.opened = opened, .data = data, .closed 
 
 void http_tick(struct node *n)
 {
-    size_t bytes_left = CONSOLE_REPLY_BYTES_MAX; /* so that large responses do not add up */
+    size_t bytes_left = HTTP_TICK_BYTES_MAX; /* so that large responses do not add up */
     struct list *all = &n->frontend.http_clients;
     for (struct list *l = all->next, *next; l != all; l = next) {
         struct exchange *s = LIST_OF(l, struct exchange, link);
         next = l->next;
-        if (s->batch ? console_batch_poll(s->batch, &bytes_left)
-                     : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
-            close_connection(s->conn, s->batch != NULL);
+        if (s->pending ? s->service->poll(s->pending, &bytes_left)
+                       : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
+            close_connection(s->conn, s->pending != NULL);
     }
 }
 
@@ -182,5 +187,4 @@ void http_free(struct node *n)
 {
     if (n->listeners.http) io_unlisten(n->io, n->listeners.http);
     while (oldest(n)) close_connection(oldest(n)->conn, false);
-    console_sessions_free(n);
 }

@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/frontend/frontend.h"
-#include "node/features/jobs/task.h"
 #include "rdb/read.h"
 #include "redis/types/dump.h"
 
@@ -31,16 +30,23 @@ static void restore_task_free(struct restore_task *u)
     mem_free(u);
 }
 
+void restore_init(struct node *n)
+{
+    list_init(&n->frontend.restores);
+    n->frontend.restore_worker = restore_worker_new(n->fork_server);
+}
+
 void restore_free_all(struct node *n)
 {
     while (!list_empty(&n->frontend.restores))
         restore_task_free(LIST_OF(n->frontend.restores.next, struct restore_task, link));
+    restore_worker_free(n->frontend.restore_worker);
 }
 
 static void run(void *ctx)
 {
     struct restore_task *u = ctx;
-    u->result = restore_worker_parse(u->node->tasks->restore_worker, buf_bytes(&u->payload),
+    u->result = restore_worker_parse(u->node->frontend.restore_worker, buf_bytes(&u->payload),
                                      u->options, &u->commands);
 }
 

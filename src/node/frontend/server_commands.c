@@ -1,10 +1,8 @@
 /* Connection and server commands that a node handles itself. Each handler is registered under the
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
-#include "node/features/backup/backup.h"
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
-#include "node/features/sentinel/sentinel.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/command.h"
@@ -197,7 +195,8 @@ static void local_hello(struct local_context *l)
     reply_bulk_str(l->out, "mode"),
         reply_bulk_str(l->out, cluster_mode_enabled(l->n) ? "cluster" : "standalone");
     reply_bulk_str(l->out, "role");
-    reply_bulk_str(l->out, sentinel_reports_replica(l->n) ? "replica" : "master");
+    reply_bulk_str(l->out,
+                   info_reports_replica(l->n, &(struct reported_master){0}) ? "replica" : "master");
     reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
 }
 
@@ -260,11 +259,6 @@ static void local_save(struct local_context *l)
                         "are already on disk; to write an RDB file, run `synod export FILE.rdb`");
 }
 
-static void local_lastsave(struct local_context *l)
-{
-    reply_i64(l->out, backup_status(l->n)->point_ms / 1000);
-}
-
 static void local_lolwut(struct local_context *l)
 {
     reply_verbatim(
@@ -274,20 +268,20 @@ static void local_lolwut(struct local_context *l)
             "\n"));
 }
 
-static void reply_replica_role(struct local_context *l)
+static void reply_replica_role(struct local_context *l, const struct reported_master *master)
 {
-    struct sentinel_endpoint master = sentinel_master_endpoint(l->n);
     reply_array(l->out, 5);
     reply_bulk_str(l->out, "slave");
-    reply_bulk_str(l->out, master.host);
-    reply_i64(l->out, master.port);
-    reply_bulk_str(l->out, sentinel_is_cut_off(l->n) ? "connect" : "connected");
+    reply_bulk_str(l->out, master->host);
+    reply_i64(l->out, master->port);
+    reply_bulk_str(l->out, master->reachable ? "connected" : "connect");
     reply_i64(l->out, 0);
 }
 
 static void local_role(struct local_context *l)
 {
-    if (sentinel_reports_replica(l->n)) return reply_replica_role(l);
+    struct reported_master master;
+    if (info_reports_replica(l->n, &master)) return reply_replica_role(l, &master);
     reply_array(l->out, 3);
     reply_bulk_str(l->out, "master");
     reply_i64(l->out, 0);
@@ -575,7 +569,6 @@ static const struct local_handler server_handlers[] = {
     {"hello", local_hello},
     {"idempotent", local_idempotent},
     {"info", local_info},
-    {"lastsave", local_lastsave},
     {"lolwut", local_lolwut},
     {"multi", local_multi},
     {"quit", local_quit},
@@ -655,12 +648,11 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void local_handlers_init(struct node *n)
 {
-    const struct local_handler *all[] = {
-        server_handlers,  acl_handlers,      monitor_handlers,     client_handlers,
-        cluster_handlers, config_handlers,   job_handlers,         shutdown_handlers,
-        pubsub_handlers,  snapshot_handlers, tracking_handlers,    sentinel_handlers,
-        migrate_handlers, hotkeys_handlers,  command_log_handlers, gather_handlers,
-        feed_handlers,    follow_handlers,   sync_handlers};
+    const struct local_handler *all[] = {server_handlers,   acl_handlers,         monitor_handlers,
+                                         client_handlers,   cluster_handlers,     config_handlers,
+                                         shutdown_handlers, pubsub_handlers,      tracking_handlers,
+                                         hotkeys_handlers,  command_log_handlers, gather_handlers,
+                                         feed_handlers,     follow_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

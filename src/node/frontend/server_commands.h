@@ -52,9 +52,9 @@ struct local_handler {
     const char *text; /* a text for such a function, such as its error message */
 };
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
-    cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
-    snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
-    tracking_handlers[], gather_handlers[], feed_handlers[], follow_handlers[], sync_handlers[];
+    cluster_handlers[], config_handlers[], shutdown_handlers[], pubsub_handlers[],
+    hotkeys_handlers[], command_log_handlers[], tracking_handlers[], gather_handlers[],
+    feed_handlers[], follow_handlers[];
 
 /* Returns the highest follow epoch (redis/command/follow.h) of this node's replicas. The result may
  * be out of date, so it serves only for reports and early errors. */
@@ -63,10 +63,6 @@ uint32_t follow_local_epoch(const struct node *n);
  * arguments it stores in `step`. Returns NULL after writing an error. */
 const struct command *follow_resolve(const struct client *c, const struct cmd_args *a,
                                      struct follow_step *step, struct reply *out);
-
-/* Runs SNAPSHOT SCAN, PART or DATABASES, whose number of arguments is valid, and completes the
- * claimed request `r` with the reply, possibly before it returns (snapshot.c). */
-void snapshot_command_read(struct request *r);
 
 /* Appends the fields of the Feeds section of INFO. */
 void feed_put_info(struct node *n, struct buf *out);

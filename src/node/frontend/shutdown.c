@@ -5,6 +5,7 @@
  * move. A stopping node then stops reading, replies to every command that it has read, and only
  * then exits. A command that got no reply has therefore not run. */
 #include "node/frontend/server_commands.h"
+#include "node/core/feature.h"
 
 #define MOVE_SECONDS      2 /* time for clients and leaderships to move to other nodes */
 #define FINISH_TIMEOUT_NS (2000 * MS)
@@ -97,13 +98,11 @@ static bool transfer_leaderships(struct node *n)
     return any;
 }
 
-/* Returns true if Sentinel clients are still sent to this node, but soon will not be. Closing their
- * connections now would only make them try this node again. */
-static bool awaits_sentinel_switch(struct node *n)
+static bool is_delayed_by_feature(struct node *n)
 {
-    if (!n->frontend.sentinel.serving) return false;
-    if (sentinel_master(n) != n->identity.node) return true; /* the event is not yet published */
-    return sentinel_successor(n) && group_has_majority(n->group[0]);
+    FEATURE_FOR_EACH (n, f)
+        if (f->delays_shutdown && f->delays_shutdown(n)) return true;
+    return false;
 }
 
 /* Returns true if commands wait for the result of an election. Exiting now would leave their
@@ -198,7 +197,7 @@ bool node_stop(struct node *n)
     if (!node_every(n, &v->check_at, TICK)) return false;
     bool leads = transfer_leaderships(n);
     if (n->listeners.client) {
-        if ((shutdown_notify_clients(n) || leads || awaits_sentinel_switch(n)) &&
+        if ((shutdown_notify_clients(n) || leads || is_delayed_by_feature(n)) &&
             n->now < v->since + MOVE_SECONDS * 1000 * MS)
             return false;
         shutdown_close_listeners(n);

@@ -137,7 +137,7 @@ void groups_flush_tick(struct node *n)
         begun = group_flush(largest);
     } else if (wal_pressure(n->wal, &oldest) && may_flush_for_wal(group_find(n, oldest))) {
         struct group *g = group_of(n, oldest);
-        /* A flush frees no segment whose entries a snapshot's receiver or the backup needs. */
+        /* A flush frees no segment whose entries a snapshot's receiver or a feature needs. */
         begun = n->hooks.replica->log_needed(g) > g->shard->flushed && group_flush(g);
         if (!begun) group_update_wal_floor(g);
     }

@@ -8,7 +8,7 @@
 #include "redis/encoding/string_value.h"
 #include "redis/feed/sink.h"
 #include "redis/internal/db_snapshot.h"
-#include "redis/internal/job.h"
+#include "node/core/feature.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
@@ -312,6 +312,13 @@ static void report_command(const struct evaluation *run, size_t reply_at, uint64
     replica_report(run->group, &e, offloaded ? offloaded->seed : seed);
 }
 
+static void features_note_command(struct group *g, const struct command *cmd,
+                                  const struct cmd_args *a)
+{
+    FEATURE_FOR_EACH (g->node, f)
+        if (f->internal_command_ran) f->internal_command_ran(g, cmd, a);
+}
+
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                                   const struct cmd_args *a, struct eval_options o, struct buf *out,
                                   struct reply_barrier *barrier)
@@ -346,7 +353,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         seen_position = txn_after_evaluate(g, cmd, a, seen_position);
     if (result == SHARD_DONE && cmd->kind == CMD_IS_FEED_CATALOG)
         feed_outbox_note_catalog(g, &n->view);
-    if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->hooks.replica->job_written(n);
+    if (result == SHARD_DONE && cmd->flags & CMD_INTERNAL) features_note_command(g, cmd, a);
     if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);
         buf_clear(&n->view.messages);
@@ -401,8 +408,10 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    return n->wal_status.full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a) ||
-                                  feed_sink_needs_disk_space(cmd, a));
+    if (!n->wal_status.full) return false;
+    FEATURE_FOR_EACH (n, f)
+        if (f->needs_disk_space && f->needs_disk_space(cmd, a)) return true;
+    return cmd->flags & CMD_DENYOOM || feed_sink_needs_disk_space(cmd, a);
 }
 
 bool replica_changes_keys(const struct command *cmd)

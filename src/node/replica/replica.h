@@ -34,7 +34,7 @@ struct replica_hooks {
     bool (*can_apply)(struct group *g, const struct paxos_entry *e);
     void (*member_left)(struct group *g, struct group_peer *gp);
     /* Returns the oldest log index that must be kept for followers that are now receiving a
-     * snapshot, and for the backup. */
+     * snapshot, and for features (log_hooks.h). */
     uint64_t (*log_needed)(const struct group *g);
     waits_wake *wake; /* a key that a blocked client waits for was written */
     /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub/pubsub_bus.h) */
@@ -44,7 +44,6 @@ struct replica_hooks {
     void (*txn_ended)(struct group *g, struct txn_id id);
     /* Called with the effects of each command at the leader while a maxmemory limit is set. */
     void (*charge_limits)(struct group *g, struct bytes effects);
-    void (*job_written)(struct node *n);
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n); /* a read from the storage engine failed */
     void (*on_timer)(struct timer *timer);

@@ -135,7 +135,7 @@ struct client_written {
 struct client_labels {
     struct buf name, lib_name, lib_version; /* printable ASCII; empty if not set */
     bool follows_redirects;                 /* CLIENT CAPA redirect */
-    uint8_t replconf;                       /* enum replconf_flag (features/export/sync.c) */
+    uint8_t feature[FEATURES_MAX];          /* a byte for each feature (core/feature.h) */
 };
 
 struct client {

@@ -21,7 +21,6 @@
 #include "redis/command/database.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
-#include "redis/internal/job.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
@@ -852,12 +851,12 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
 /* ---- forwarding ---- */
 
 /* Some requests get a unique id and so are unordered. A transaction's command may wait for locks
- * that another one releases. A job must not wait while another job publishes. The same holds for
- * blocking waits, and for fan-outs without a client. */
+ * that another one releases. The same holds for blocking waits, and for fan-outs without a client.
+ */
 uint64_t request_order_id(const struct request *r)
 {
     if (r->client) return r->client->id;
-    bool alone = txn_is_group_command(r->command) || job_is_internal_command(r->command) ||
+    bool alone = txn_is_group_command(r->command) || r->callback.unordered ||
                  blocking_is_internal(r->command);
     if (alone) return 1ull << 63 | r->id;
     if (!r->parent) return 0;
@@ -1368,7 +1367,7 @@ void request_peer_lost(struct peer *p)
 }
 
 /* The sender answers a client's write with UNKNOWN and goes on with the pipeline, so such a write
- * must not run later. Requests of transactions and jobs are unordered (request_order_id). */
+ * must not run later. Some requests are unordered (request_order_id). */
 static bool survives_its_connection(const struct request *r)
 {
     bool awaits_evaluation = r->state == REQUEST_WAITING || r->state == REQUEST_FETCHING;
@@ -1519,8 +1518,7 @@ void request_free_all(struct node *n)
     list_join(&n->router.requests, &n->router.parked);
     while (!list_empty(&n->router.requests)) {
         struct request *r = LIST_OF(n->router.requests.next, struct request, all);
-        if (r->callback.done &&
-            (txn_is_group_command(r->command) || job_is_internal_command(r->command)))
+        if (r->callback.done && txn_is_group_command(r->command))
             r->callback.done(r->callback.ctx, reply_parse((struct bytes){0}));
         request_free(r);
     }

@@ -43,10 +43,11 @@ struct request_callback {
     /* If not NULL, receives the index of the log entry whose state the reply reflects, before the
      * completion callback is called. */
     uint64_t *visible_position_out;
+    bool unordered; /* as in struct router_command */
 };
 
 /* The module that executes the request instead of the router: a transaction
- * (coordinator/txn_coordinator.c) or a dump (features/export/sync.c). */
+ * (coordinator/txn_coordinator.c) or a feature. */
 struct request_owner {
     /* The router fires this timer to wake the owner when the client's earlier commands may have
      * finished, or the client has disconnected. NULL if the request has no owner. */

@@ -19,8 +19,7 @@ struct request;
 
 /* The callback that receives the result of a command sent through the router to a group's leader.
  * It is called once, and the result's bytes are valid until it returns. When the node shuts down,
- * only commands of transactions, database snapshots and jobs get the callback, with status
- * UNKNOWN. */
+ * only CMD_GROUP commands get the callback, with status UNKNOWN. */
 typedef void router_done_fn(void *ctx, struct parsed_reply outcome);
 
 struct router_command {
@@ -37,6 +36,8 @@ struct router_command {
     uint64_t timeout_ns; /* 0: REQUEST_DEADLINE */
     uint8_t db;
     uint32_t follow_epoch; /* as in struct request */
+    /* The command neither waits for earlier commands of this node, nor delays later ones. */
+    bool unordered;
 };
 
 /* Sends the command to the leader of `group`. The callback runs later, unless this node does not

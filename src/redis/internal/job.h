@@ -135,8 +135,5 @@ bool job_wakes_owner(const struct command *c, const struct cmd_args *a);
  * STAGE), which are rejected when the disk is nearly full. The command table's flag for this,
  * CMD_DENYOOM, cannot be used, because all SYNOD JOB subcommands share one table entry. */
 bool job_needs_disk_space(const struct command *c, const struct cmd_args *a);
-/* Returns true for the internal commands with which nodes read and change the stored state of jobs:
- * SYNOD JOB, SYNOD JOB-READ and SYNOD JOB-PUBLISH. */
-bool job_is_internal_command(const struct command *c);
 
 #endif

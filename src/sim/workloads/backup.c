@@ -259,7 +259,7 @@ static void check_alert(struct backup_workload *b)
 
 static void note_released_log(struct backup_workload *b, const struct node *n)
 {
-    b->released_for_space |= n->backup && n->backup->logs.released_for_space;
+    b->released_for_space |= backup_of(n) && backup_of(n)->logs.released_for_space;
 }
 
 static void load(struct backup_workload *b)

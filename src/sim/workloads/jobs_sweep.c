@@ -1,6 +1,7 @@
 /* The final cleanup of the job workload. It cancels the running jobs and forgets all jobs.
  * Afterwards nothing may remain except the output keys of jobs that succeeded. */
 #include "sim/workloads/jobs_internal.h"
+#include "node/features/jobs/jobs.h"
 
 #define TTL_JOBS (600 * 1000) /* in ms; a snapshot with a longer TTL was created by a job */
 

@@ -9,24 +9,24 @@
 
 /* ---- lifecycle ---- */
 
-static struct backup *backup_of(struct node *n)
+static struct backup *get_or_create(struct node *n)
 {
-    if (n->backup) return n->backup;
-    n->backup = mem_zalloc(sizeof *n->backup);
-    n->backup->node = n;
-    n->backup->status.state = n->config.backup_store ? BACKUP_STARTING : BACKUP_OFF;
-    n->backup->claim.polled_at = n->now;
-    return n->backup;
+    if (backup_of(n)) return backup_of(n);
+    struct backup *b = n->feature[FEATURE_BACKUP] = mem_zalloc(sizeof *b);
+    b->node = n;
+    b->status.state = n->config.backup_store ? BACKUP_STARTING : BACKUP_OFF;
+    b->claim.polled_at = n->now;
+    return b;
 }
 
 void backup_init(struct node *n)
 {
-    if (n->config.backup_store) (void)backup_of(n);
+    if (n->config.backup_store) (void)get_or_create(n);
 }
 
 void backup_free(struct node *n)
 {
-    struct backup *b = n->backup;
+    struct backup *b = backup_of(n);
     if (!b) return;
     coordinator_free(b);
     ship_log_free(b);
@@ -35,7 +35,7 @@ void backup_free(struct node *n)
     tails_deinit(&b->tails);
     buf_deinit(&b->inbox);
     mem_free(b);
-    n->backup = NULL;
+    n->feature[FEATURE_BACKUP] = NULL;
 }
 
 /* ---- status ---- */
@@ -43,7 +43,7 @@ void backup_free(struct node *n)
 const struct backup_status *backup_status(const struct node *n)
 {
     static const struct backup_status off = {.state = BACKUP_OFF};
-    return n->backup ? &n->backup->status : &off;
+    return backup_of(n) ? &backup_of(n)->status : &off;
 }
 
 const char *backup_state_name(uint8_t state)
@@ -62,7 +62,7 @@ int64_t backup_point_age_ms(const struct node *n)
 
 int64_t backup_request_full(struct node *n)
 {
-    struct backup *b = n->backup;
+    struct backup *b = backup_of(n);
     /* A full backup that began earlier in this millisecond may lack the client's last write. */
     b->requested_ms = backup_now_ms(n) + 1;
     return b->requested_ms;
@@ -70,7 +70,7 @@ int64_t backup_request_full(struct node *n)
 
 void backup_request_fork(struct node *n)
 {
-    n->backup->fork_from = n->backup->status.cluster;
+    backup_of(n)->fork_from = backup_of(n)->status.cluster;
 }
 
 static bool is_polled(const struct backup *b)
@@ -208,7 +208,7 @@ static bool receive(struct node *n, uint16_t from, struct bytes payload)
     struct backup_message m;
     bool valid = backup_message_decode(payload, &m);
     if (valid && n->lifecycle.active) {
-        struct backup *b = backup_of(n);
+        struct backup *b = get_or_create(n);
         if (m.type == BACKUP_POLL)
             on_poll(b, from, &m);
         else if (m.type == BACKUP_SHIP_LOG || m.type == BACKUP_SHIP_BASE)
@@ -236,7 +236,7 @@ static void receive_own_messages(struct backup *b)
 
 void backup_tick(struct node *n)
 {
-    struct backup *b = n->ring.backup_id ? backup_of(n) : n->backup;
+    struct backup *b = n->ring.backup_id ? get_or_create(n) : backup_of(n);
     if (!b) return;
     logs_watch_disk(b);
     if (!n->lifecycle.active) return;

@@ -64,28 +64,19 @@ void backup_request_fork(struct node *n);
 /* Appends the ids of the master keys that the kept restore points need, separated by commas. */
 void backup_put_keys(const struct node *n, struct buf *out);
 
-/* ---- for node.c and loop.c ---- */
+/* ---- the hooks of struct feature and struct log_hooks (command.c) ---- */
 
 void backup_init(struct node *n);
 void backup_free(struct node *n);
 void backup_tick(struct node *n);
-/* Handles a WIRE_BACKUP frame. Returns false if it is malformed. */
 bool backup_on_frame(struct peer *p, struct bytes payload);
 
-/* Call before the replica applies a valid DATA entry. */
 void backup_note_entry(struct group *g, const struct paxos_entry *e);
-/* Returns the lowest position that the WAL must keep for the backup, or UINT64_MAX. */
 uint64_t backup_log_needed(const struct group *g);
-/* Call when the local replica is about to stop for good. Its log may then outlive it. */
 void backup_keep_log(struct group *g);
-/* Returns true if the log of the group's former replica must stay in the WAL. */
-bool backup_keeps_log(const struct node *n, uint32_t group);
-/* Call once the replica's tombstone is durable. Returns the same as backup_keeps_log, and makes
- * such a log survive a restart. */
 bool backup_save_log(const struct group *g);
-/* Call for each WAL record at startup. */
 void backup_restore_log(struct node *n, const struct wal_record *r);
-/* Drops such a log, to make way for a new replica. Returns false if there was none. */
+bool backup_keeps_log(const struct node *n, uint32_t group);
 bool backup_drop_log(struct group *g);
 
 #endif

@@ -3,6 +3,7 @@
 #include "node/features/backup/backup.h"
 #include "node/features/features.h"
 #include "node/frontend/server_commands.h"
+#include "node/replica/log_hooks.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -97,9 +98,25 @@ static void local_backup(struct local_context *l)
     buf_deinit(&text);
 }
 
-static const struct local_handler commands[] = {{"synod|backup", local_backup}, {0}};
+static void local_lastsave(struct local_context *l)
+{
+    reply_i64(l->out, backup_status(l->n)->point_ms / 1000);
+}
+
+static const struct local_handler commands[] = {
+    {"lastsave", local_lastsave}, {"synod|backup", local_backup}, {0}};
 static const struct feature_info info[] = {
     {"Persistence", put_last_save}, {"Backup", put_info}, {0}};
+
+static const struct log_hooks log_hooks = {
+    .applying = backup_note_entry,
+    .needed = backup_log_needed,
+    .replica_stopping = backup_keep_log,
+    .save_log = backup_save_log,
+    .recovered = backup_restore_log,
+    .keeps_log = backup_keeps_log,
+    .drop_log = backup_drop_log,
+};
 
 const struct feature backup_feature = {
     .init = backup_init,
@@ -110,4 +127,5 @@ const struct feature backup_feature = {
     .commands = commands,
     .info = info,
     .put_status = put_status,
+    .log = &log_hooks,
 };

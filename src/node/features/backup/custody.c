@@ -23,12 +23,12 @@
 static void on_map_reply(void *ctx, struct parsed_reply reply)
 {
     struct node *n = ctx;
-    if (!n->backup) return;
-    struct backup_coordinator *c = n->backup->coordinator;
+    if (!backup_of(n)) return;
+    struct backup_coordinator *c = backup_of(n)->coordinator;
     if (c && c->record == RECORD_CONFIRMING)
         c->record = reply.number == 1 ? RECORD_CURRENT : RECORD_UNCONFIRMED;
-    n->backup->map_requested = false;
-    n->backup->map_request_at = n->now + RETRY_MS * MS;
+    backup_of(n)->map_requested = false;
+    backup_of(n)->map_request_at = n->now + RETRY_MS * MS;
     node_schedule_tick(n, 0);
 }
 

@@ -9,6 +9,7 @@
 #include "backup/data_object.h"
 #include "node/features/backup/message.h"
 #include "node/features/backup/retention.h"
+#include "node/features/features.h"
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
 
@@ -67,6 +68,12 @@ struct backup {
     uint64_t fork_from;                     /* the archive that the operator wants to leave, or 0 */
     struct backup_coordinator *coordinator; /* set while this node coordinates */
 };
+
+/* Returns NULL if the cluster makes no backups. */
+static inline struct backup *backup_of(const struct node *n)
+{
+    return n->feature[FEATURE_BACKUP];
+}
 
 /* Frees `to`, gives it the memory of `from`, and leaves `from` empty. */
 static inline void buf_replace(struct buf *to, struct buf *from)

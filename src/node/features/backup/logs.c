@@ -140,7 +140,7 @@ static bool keeps_logs(const struct node *n)
 uint64_t backup_log_needed(const struct group *g)
 {
     if (!keeps_logs(g->node) || !g->node->wal || !g->shard) return UINT64_MAX;
-    return position_needed(g->node->backup, g->id, g->shard->applied);
+    return position_needed(backup_of(g->node), g->id, g->shard->applied);
 }
 
 void logs_set_cursors(struct backup *b, struct buf *take_cursors)
@@ -165,7 +165,7 @@ void logs_set_cursors(struct backup *b, struct buf *take_cursors)
 /* The WAL may not be open yet, because its replay can apply a merge. */
 void backup_keep_log(struct group *g)
 {
-    struct backup *b = g->node->backup;
+    struct backup *b = backup_of(g->node);
     struct log_offer offer;
     if (!keeps_logs(g->node) || !describe_replica(g, &offer)) return;
     offer.leads = offer.has_rows = false;
@@ -174,7 +174,7 @@ void backup_keep_log(struct group *g)
 
 bool backup_keeps_log(const struct node *n, uint32_t group)
 {
-    return n->backup && map_get(&n->backup->logs.former, group);
+    return backup_of(n) && map_get(&backup_of(n)->logs.former, group);
 }
 
 /* The description is an entry, so the WAL retains it like the log before it. No other entry has
@@ -184,7 +184,7 @@ bool backup_save_log(const struct group *g)
     struct node *n = g->node;
     struct buf value = {0};
     if (!backup_keeps_log(n, g->id)) return false;
-    const struct log_offer *former = map_get(&n->backup->logs.former, g->id);
+    const struct log_offer *former = map_get(&backup_of(n)->logs.former, g->id);
     log_offer_encode(former, &value);
     struct wal_record r = {.type = WAL_ENTRY,
                            .group = g->id,
@@ -202,13 +202,13 @@ bool backup_save_log(const struct group *g)
 void backup_restore_log(struct node *n, const struct wal_record *r)
 {
     bool describes_log = r->type == WAL_ENTRY && !r->entry.ballot;
-    if (!n->backup || (!describes_log && r->type != WAL_DROP)) return;
+    if (!backup_of(n) || (!describes_log && r->type != WAL_DROP)) return;
     const struct group *g = group_find(n, r->group);
     struct reader in = reader_of(r->value);
-    mem_free(map_remove(&n->backup->logs.former, r->group));
+    mem_free(map_remove(&backup_of(n)->logs.former, r->group));
     if (!describes_log || (g && g->px)) return;
     struct log_offer offer = log_offer_decode(&in);
-    if (!in.bad) map_put(&n->backup->logs.former, r->group, mem_dup(&offer, sizeof offer));
+    if (!in.bad) map_put(&backup_of(n)->logs.former, r->group, mem_dup(&offer, sizeof offer));
 }
 
 /* Until its tombstone is durable, a restart opens the replica again and replays its log. */
@@ -229,7 +229,7 @@ static void release_former(struct backup *b, uint32_t group)
 bool backup_drop_log(struct group *g)
 {
     if (!backup_keeps_log(g->node, g->id)) return false;
-    release_former(g->node->backup, g->id);
+    release_former(backup_of(g->node), g->id);
     return true;
 }
 

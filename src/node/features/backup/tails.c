@@ -52,7 +52,7 @@ void tails_drop_idle(struct backup *b)
 
 void backup_note_entry(struct group *g, const struct paxos_entry *e)
 {
-    struct backup *b = g->node->backup;
+    struct backup *b = backup_of(g->node);
     struct log_tail *t = b ? map_get(&b->tails.by_group, g->id) : NULL;
     if (!t) return;
     size_t bytes = sizeof *e + e->size;

@@ -87,7 +87,7 @@ static int64_t check_post(struct node *n, struct io_conn *conn, const struct htt
     return size;
 }
 
-int64_t console_check(struct node *n, struct io_conn *conn, const struct http_request *r)
+static int64_t check(struct node *n, struct io_conn *conn, const struct http_request *r)
 {
     if (!http_host_is_known(r->host, n->config.http_hosts) &&
         !http_host_is_known(r->host, n->advertised.client))
@@ -160,8 +160,8 @@ static void serve_file(struct io_conn *conn, struct bytes path)
     respond(conn, "200 OK", file->content_type, bytes_of(file->data, file->size));
 }
 
-struct console_batch *console_serve(struct node *n, struct io_conn *conn,
-                                    const struct http_request *r, struct bytes body)
+static void *serve(struct node *n, struct io_conn *conn, const struct http_request *r,
+                   struct bytes body)
 {
     struct console_batch *b = NULL;
     if (!bytes_starts_with(r->path, "/api/")) return serve_file(conn, r->path), NULL;
@@ -184,3 +184,24 @@ struct console_batch *console_serve(struct node *n, struct io_conn *conn,
     json_decref(json);
     return b;
 }
+
+/* ---- the feature's table ---- */
+
+static bool claims(const struct http_request *r)
+{
+    return bytes_starts_with(r->path, "/api/") || console_asset_find(r->path);
+}
+
+static bool poll_batch(void *batch, size_t *bytes_left)
+{
+    return console_batch_poll(batch, bytes_left);
+}
+
+static void free_batch(void *batch)
+{
+    console_batch_free(batch);
+}
+
+static const struct http_service service = {claims, check, serve, poll_batch, free_batch};
+
+const struct feature console_feature = {.free = console_sessions_free, .http = &service};

@@ -4,34 +4,27 @@
  * a new in-memory client connection. Rights, limits and the audit log therefore apply exactly as on
  * the client port.
  *
- *   http.c              connections to the HTTP port
  *   console.c           the checks of a request, static files, and the endpoints
  *   console_session.c   tokens
  *   console_batch.c     runs the commands of one request
  *   console_json.c      converts commands from JSON, and replies to JSON
  *
  * Threading: everything runs on the event loop. */
-#ifndef SYNOD_NODE_FRONTEND_CONSOLE_H
-#define SYNOD_NODE_FRONTEND_CONSOLE_H
+#ifndef SYNOD_NODE_FEATURES_CONSOLE_H
+#define SYNOD_NODE_FEATURES_CONSOLE_H
 
+#include "node/features/features.h"
 #include "node/frontend/frontend.h"
-#include "node/frontend/http_request.h"
+#include "node/frontend/http_service.h"
 
 #include <jansson.h>
 
-#define CONSOLE_TOKEN_SIZE      64         /* hexadecimal digits */
-#define CONSOLE_REPLY_BYTES_MAX (4u << 20) /* of all replies to one request, in RESP */
+#define CONSOLE_TOKEN_SIZE      64                  /* hexadecimal digits */
+#define CONSOLE_REPLY_BYTES_MAX HTTP_TICK_BYTES_MAX /* of all replies to one request, in RESP */
 
 struct console_batch;
 
 /* ---- console.c ---- */
-/* Checks the head of a request for a static file or a path under /api/. Returns the size of the
- * body to wait for, or -1 after writing an error response to the connection. */
-int64_t console_check(struct node *n, struct io_conn *conn, const struct http_request *r);
-/* Serves a request that has passed console_check. Returns NULL after writing the response, or a
- * batch that the caller must poll and then free. */
-struct console_batch *console_serve(struct node *n, struct io_conn *conn,
-                                    const struct http_request *r, struct bytes body);
 /* Writes a response whose body is the JSON text `body`. */
 void console_respond(struct io_conn *conn, const char *status, struct bytes body);
 void console_respond_error(struct io_conn *conn, const char *status, const char *text);

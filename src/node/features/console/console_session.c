@@ -25,6 +25,12 @@ struct console_sessions {
     struct session item[SESSIONS_MAX];
 };
 
+/* Returns NULL before the first login. */
+static struct console_sessions *sessions_of(const struct node *n)
+{
+    return n->feature[FEATURE_CONSOLE];
+}
+
 static void digest_passwords(const struct user *u, uint8_t out[SHA256_DIGEST_LENGTH])
 {
     (void)SHA256(u->hashes.data, u->hashes.size, out);
@@ -35,7 +41,7 @@ static void digest_passwords(const struct user *u, uint8_t out[SHA256_DIGEST_LEN
  * too many. */
 static struct session *entry_for(struct node *n, uint32_t user_id)
 {
-    struct session *all = n->frontend.console->item, *oldest = all, *own = NULL;
+    struct session *all = sessions_of(n)->item, *oldest = all, *own = NULL;
     int count = 0;
     for (struct session *s = all; s < all + SESSIONS_MAX; s++) {
         if (s->expires_at < oldest->expires_at) oldest = s;
@@ -50,7 +56,7 @@ const char *console_session_begin(struct node *n, const struct user *u, bool imp
 {
     uint8_t secret[CONSOLE_TOKEN_SIZE / 2];
     if (RAND_bytes(secret, sizeof secret) != 1) return NULL;
-    if (!n->frontend.console) n->frontend.console = mem_zalloc(sizeof *n->frontend.console);
+    if (!sessions_of(n)) n->feature[FEATURE_CONSOLE] = mem_zalloc(sizeof(struct console_sessions));
     struct session *s = entry_for(n, u->id);
     *s = (struct session){.user_id = u->id,
                           .implicit = implicit,
@@ -63,9 +69,8 @@ const char *console_session_begin(struct node *n, const struct user *u, bool imp
 
 static struct session *find(struct node *n, struct bytes token)
 {
-    for (int i = 0; n->frontend.console && token.size == CONSOLE_TOKEN_SIZE && i < SESSIONS_MAX;
-         i++) {
-        struct session *s = &n->frontend.console->item[i];
+    for (int i = 0; sessions_of(n) && token.size == CONSOLE_TOKEN_SIZE && i < SESSIONS_MAX; i++) {
+        struct session *s = &sessions_of(n)->item[i];
         if (s->expires_at > n->now && !CRYPTO_memcmp(s->token, token.data, token.size)) return s;
     }
     return NULL;
@@ -98,5 +103,5 @@ void console_session_end(struct node *n, struct bytes token)
 
 void console_sessions_free(struct node *n)
 {
-    mem_free(n->frontend.console);
+    mem_free(sessions_of(n));
 }

@@ -10,9 +10,9 @@
  *
  * A migration always waits for exactly one thing: the target, with a timeout, or the router, which
  * always replies. Threading: event loop only. */
+#include "node/features/export/export.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
-#include "node/frontend/server_commands.h"
 #include "redis/command/migrate_args.h"
 #include "redis/command/multi.h"
 
@@ -35,7 +35,7 @@
 enum step { STEP_PING, STEP_AUTH, STEP_SELECT, STEP_RESTORE, STEP_ROUTER };
 
 struct migration {
-    struct list link; /* in node->frontend.migrations */
+    struct list link; /* in exports.migrations */
     struct node *node;
     struct request *request;
     struct migrate_args args; /* point into the request */
@@ -55,7 +55,7 @@ static void migration_free(struct migration *m)
 {
     struct node *n = m->node;
     if (m->unlisted_name && m->step == STEP_PING)
-        (void)rate_limit_admit(&n->frontend.migrate_name_failures, n->now, NAME_FAILURE_NS,
+        (void)rate_limit_admit(&exports_of(n)->migrate_name_failures, n->now, NAME_FAILURE_NS,
                                NAME_FAILURES_MAX + MIGRATIONS_MAX);
     if (m->conn) io_conn_close(m->conn, false);
     timer_cancel(&n->timers, &m->timer);
@@ -66,8 +66,8 @@ static void migration_free(struct migration *m)
 
 void migrate_free_all(struct node *n)
 {
-    while (!list_empty(&n->frontend.migrations))
-        migration_free(LIST_OF(n->frontend.migrations.next, struct migration, link));
+    while (!list_empty(&exports_of(n)->migrations))
+        migration_free(LIST_OF(exports_of(n)->migrations.next, struct migration, link));
 }
 
 /* ---- replies to the client ---- */
@@ -356,7 +356,7 @@ static bool is_unlisted_name(const struct node *n, const char *address)
 
 static bool may_look_up_names(const struct node *n)
 {
-    struct rate_limit trial = n->frontend.migrate_name_failures;
+    struct rate_limit trial = exports_of(n)->migrate_name_failures;
     return rate_limit_admit(&trial, n->now, NAME_FAILURE_NS, NAME_FAILURES_MAX);
 }
 
@@ -364,7 +364,7 @@ static bool may_look_up_names(const struct node *n)
 static bool may_start(struct local_context *l, char address[ADDRESS_MAX])
 {
     struct migrate_args args;
-    const struct list *all = &l->n->frontend.migrations;
+    const struct list *all = &exports_of(l->n)->migrations;
     unsigned running = 0;
     for (const struct list *at = all->next; at != all; at = at->next) running++;
     const char *error = migrate_args_parse(l->a, &args);
@@ -380,7 +380,7 @@ static bool may_start(struct local_context *l, char address[ADDRESS_MAX])
     return !error && command_check_keys(l->cmd, l->a, l->out);
 }
 
-static void local_migrate(struct local_context *l)
+void migrate_command(struct local_context *l)
 {
     static const struct io_handler handler = {on_opened, on_data, .closed = on_closed};
     char address[ADDRESS_MAX];
@@ -394,10 +394,8 @@ static void local_migrate(struct local_context *l)
     request_claim_parent(m->request);
     (void)migrate_args_parse(&m->request->args, &m->args);
     if (m->args.timeout_ms > TIMEOUT_MS_MAX) m->args.timeout_ms = TIMEOUT_MS_MAX;
-    list_push(&l->n->frontend.migrations, &m->link);
+    list_push(&exports_of(l->n)->migrations, &m->link);
     m->conn = io_connect(l->n->io, address, &handler, m);
     io_conn_set_limit(m->conn, TARGET_REPLY_MAX);
     send_to_target(m, STEP_PING, &BYTES("PING"), 1);
 }
-
-const struct local_handler migrate_handlers[] = {{"migrate", local_migrate}, {0}};

@@ -1,10 +1,9 @@
 /* The SNAPSHOT command (docs/internals/snapshots.md). The list of snapshots and their metadata come
  * from group 0. The contents of a snapshot are read from the replica states that this node retains
  * (snapshot_pin.c). */
+#include "node/features/export/export.h"
 #include "node/coordinator/snapshot_read.h"
 #include "base/mem.h"
-#include "node/frontend/server_commands.h"
-#include "node/frontend/frontend.h"
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
 #include "redis/command/scan.h"
@@ -214,7 +213,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
     mem_free(q);
 }
 
-static void list(struct local_context *l)
+void snapshot_list_command(struct local_context *l)
 {
     struct snapshot_lookup *q = mem_zalloc(sizeof *q);
     *q = (struct snapshot_lookup){.node = l->c->node, .r = new_request(l->c, l->cmd, l->a)};
@@ -269,7 +268,7 @@ static void handle_splits(struct snapshot_lookup *q, const struct db_snapshot_me
     }
 }
 
-static void splits(struct local_context *l)
+void snapshot_splits_command(struct local_context *l)
 {
     int64_t wanted;
     if (!bytes_to_i64(l->a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
@@ -307,8 +306,8 @@ static void scan_free(struct scan *s)
 
 void snapshot_scans_free(struct node *n)
 {
-    while (!list_empty(&n->frontend.snapshot_scans))
-        scan_free(LIST_OF(n->frontend.snapshot_scans.next, struct scan, link));
+    while (!list_empty(&exports_of(n)->scans))
+        scan_free(LIST_OF(exports_of(n)->scans.next, struct scan, link));
 }
 
 static bool scan_filter(void *ctx, struct bytes key, uint8_t type)
@@ -524,14 +523,14 @@ static bool get_read(const struct cmd_args *a, struct scan *s, uint16_t lo, uint
     return !error;
 }
 
-void snapshot_command_read(struct request *r)
+void snapshot_start_read(struct request *r)
 {
     uint64_t snapshot_id;
     uint16_t lo, hi;
     struct reply out = {&r->reply, r->version};
     struct scan *s = mem_zalloc(sizeof *s);
     *s = (struct scan){.node = r->node, .r = r};
-    list_push(&s->node->frontend.snapshot_scans, &s->link);
+    list_push(&exports_of(s->node)->scans, &s->link);
     if (get_name(&r->args, &snapshot_id, &out) && get_split(r->args.v[3], &lo, &hi, &out) &&
         get_read(&r->args, s, lo, hi, &out))
         return snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
@@ -541,38 +540,30 @@ void snapshot_command_read(struct request *r)
 
 /* ---- handlers ---- */
 
-static void create(struct local_context *l)
+void snapshot_create_command(struct local_context *l)
 {
     uint64_t ttl_ms;
     if (get_ttl(l->a, &ttl_ms, l->out))
         db_snapshot_create(l->n, new_request(l->c, l->cmd, l->a), ttl_ms, 0);
 }
 
-static void info(struct local_context *l)
+void snapshot_info_command(struct local_context *l)
 {
     send_lookup(l, "GET", 0, handle_info);
 }
 
-static void drop(struct local_context *l)
+void snapshot_drop_command(struct local_context *l)
 {
     send_lookup(l, "DROP", 0, handle_drop);
 }
 
-static void renew(struct local_context *l)
+void snapshot_renew_command(struct local_context *l)
 {
     uint64_t ttl_ms;
     if (get_seconds(l->a->v[3], &ttl_ms, l->out)) send_lookup(l, "RENEW", ttl_ms, handle_renew);
 }
 
-static void start_read(struct local_context *l)
+void snapshot_read_command(struct local_context *l)
 {
-    snapshot_command_read(new_request(l->c, l->cmd, l->a));
+    snapshot_start_read(new_request(l->c, l->cmd, l->a));
 }
-
-const struct local_handler snapshot_handlers[] = {
-    {"snapshot|create", create}, {"snapshot|databases", start_read},
-    {"snapshot|drop", drop},     {"snapshot|info", info},
-    {"snapshot|list", list},     {"snapshot|part", start_read},
-    {"snapshot|renew", renew},   {"snapshot|scan", start_read},
-    {"snapshot|splits", splits}, {0},
-};

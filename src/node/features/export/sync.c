@@ -14,6 +14,7 @@
  *   CLIENT_NOTICE_DUMP_REPLY  id:8, the reply in RESP2
  *
  * Threading: event loop only. */
+#include "node/features/export/export.h"
 #include "base/mem.h"
 #include "node/frontend/client_bus.h"
 #include "rdb/format.h"
@@ -32,6 +33,7 @@
 #define CLOSE_CHECK_NS  (10 * MS)
 #define CHECK_NS        (500 * MS)
 
+/* The feature's byte in each connection holds these flags. */
 enum replconf_flag { REPLCONF_EOF = 1, REPLCONF_RDB_ONLY = 2, REPLCONF_NO_KEYS = 4 };
 
 /* The command that a dump sends next. */
@@ -45,7 +47,7 @@ enum step {
 };
 
 struct dump {
-    struct list link; /* in node->frontend.dumps */
+    struct list link; /* in exports.dumps */
     struct node *node;
     struct request *request;
     struct timer timer;
@@ -69,7 +71,7 @@ struct dump {
 
 /* A command that runs on this node for a dump of node `from`. It may outlive that dump. */
 struct call {
-    struct list link; /* in node->frontend.dump_calls */
+    struct list link; /* in exports.dump_calls */
     struct node *node;
     uint16_t from;
     uint64_t id;
@@ -203,7 +205,7 @@ static void dump_take(struct dump *d, struct parsed_reply got)
 
 static void deliver(struct node *n, uint64_t call_id, struct parsed_reply got)
 {
-    for (struct list *l = n->frontend.dumps.next; l != &n->frontend.dumps; l = l->next) {
+    for (struct list *l = exports_of(n)->dumps.next; l != &exports_of(n)->dumps; l = l->next) {
         struct dump *d = LIST_OF(l, struct dump, link);
         if (call_id && d->call_id == call_id) return dump_take(d, got);
     }
@@ -215,7 +217,7 @@ static struct call *call_new(struct node *n, uint16_t from, uint64_t id)
 {
     struct call *call = mem_zalloc(sizeof *call);
     *call = (struct call){.node = n, .from = from, .id = id};
-    list_push(&n->frontend.dump_calls, &call->link);
+    list_push(&exports_of(n)->dump_calls, &call->link);
     return call;
 }
 
@@ -240,7 +242,7 @@ static void on_call_done(void *ctx, struct parsed_reply got)
     call_free(call);
 }
 
-void sync_on_read(struct node *n, uint16_t from, struct reader *r)
+static void on_read(struct node *n, uint16_t from, struct reader *r)
 {
     static const char *const names[] = {[WALK_DATABASES] = "snapshot|databases",
                                         [WALK_SCAN] = "snapshot|scan",
@@ -256,15 +258,24 @@ void sync_on_read(struct node *n, uint16_t from, struct reader *r)
     struct call *call = call_new(n, from, id);
     call->read = router_new_local(
         n, &(struct router_command){names[step], arg, count, on_call_done, call, .db = db});
-    snapshot_command_read(call->read);
+    snapshot_start_read(call->read);
 }
 
-void sync_on_reply(struct node *n, struct reader *r)
+static void on_reply(struct node *n, struct reader *r)
 {
     uint64_t id = reader_u64(r);
     struct bytes reply = reader_take(r, reader_remaining(r));
     r->bad |= !reply.size || reply_parse_size(reply) != (int64_t)reply.size;
     if (!r->bad) deliver(n, id, reply_parse(reply));
+}
+
+bool sync_on_notice(struct peer *p, uint8_t message, struct reader *r)
+{
+    switch (message) {
+    case CLIENT_NOTICE_DUMP_READ: on_read(p->node, p->id, r); return true;
+    case CLIENT_NOTICE_DUMP_REPLY: on_reply(p->node, r); return true;
+    default: return false;
+    }
 }
 
 /* ---- requests ---- */
@@ -290,7 +301,7 @@ static void send_read(struct dump *d)
     put_read(d, &message);
     struct reader local = reader_of(buf_bytes(&message));
     if (d->source == n->identity.node)
-        sync_on_read(n, d->source, &local);
+        on_read(n, d->source, &local);
     else if (!client_bus_notify(n, d->source, CLIENT_NOTICE_DUMP_READ, buf_bytes(&message),
                                 BYTES("")))
         on_source_lost(d);
@@ -338,14 +349,14 @@ static void dump_free(struct dump *d)
 
 void sync_free_dumps(struct node *n)
 {
-    while (!list_empty(&n->frontend.dumps))
-        dump_free(LIST_OF(n->frontend.dumps.next, struct dump, link));
+    while (!list_empty(&exports_of(n)->dumps))
+        dump_free(LIST_OF(exports_of(n)->dumps.next, struct dump, link));
 }
 
 void sync_free_calls(struct node *n)
 {
-    while (!list_empty(&n->frontend.dump_calls))
-        call_free(LIST_OF(n->frontend.dump_calls.next, struct call, link));
+    while (!list_empty(&exports_of(n)->dump_calls))
+        call_free(LIST_OF(exports_of(n)->dump_calls.next, struct call, link));
 }
 
 /* Before the transfer has begun, an error can still be the reply. */
@@ -423,7 +434,7 @@ static void on_timer(struct timer *timer)
 
 /* A Redis replica takes any other error as a sign that its master is too old for PSYNC, and then
  * sends SYNC. After this one it keeps its data, logs the text and retries. */
-static void local_psync(struct local_context *l)
+void psync_command(struct local_context *l)
 {
     reply_error(l->out, "NOMASTERLINK synod cannot be the master of a Redis replica, which would "
                         "silently go stale; use redis-cli --rdb for a copy, or FEED for changes");
@@ -431,10 +442,10 @@ static void local_psync(struct local_context *l)
 
 static const char *sync_refusal(const struct local_context *l)
 {
-    const struct list *all = &l->n->frontend.dumps;
+    const struct list *all = &exports_of(l->n)->dumps;
     unsigned running = 0, wanted = REPLCONF_EOF | REPLCONF_RDB_ONLY;
     for (const struct list *at = all->next; at != all; at = at->next) running++;
-    if ((l->c->labels.replconf & wanted) != wanted)
+    if ((l->c->labels.feature[FEATURE_EXPORT] & wanted) != wanted)
         return "ERR synod cannot be the master of a Redis replica, which would silently go stale; "
                "for a copy, use `synod export` or redis-cli 7.0 or later with --rdb";
     if (l->c->subscriber || l->c->tracker || !list_empty(&l->c->monitor))
@@ -444,7 +455,7 @@ static const char *sync_refusal(const struct local_context *l)
     return NULL;
 }
 
-static void local_sync(struct local_context *l)
+void sync_command(struct local_context *l)
 {
     const char *refusal = sync_refusal(l);
     if (refusal) return reply_error(l->out, refusal);
@@ -455,20 +466,20 @@ static void local_sync(struct local_context *l)
                        .step = STEP_FUNCTIONS,
                        .walk = {RDB_FOR_REDIS, "2000", put_piece, d},
                        .db = -1,
-                       .has_keys = !(l->c->labels.replconf & REPLCONF_NO_KEYS),
+                       .has_keys = !(l->c->labels.feature[FEATURE_EXPORT] & REPLCONF_NO_KEYS),
                        .progress_at = l->n->now};
     request_claim_parent(d->request);
     d->request->owner.timer = &d->timer;
     l->c->pushes_after = d->request->seq + 1; /* no push may appear inside the dump */
-    list_push(&l->n->frontend.dumps, &d->link);
+    list_push(&exports_of(l->n)->dumps, &d->link);
     timer_set(&l->n->timers, &d->timer, l->n->now);
 }
 
 /* Accepts the options that only describe a replica, so that the replica goes on to PSYNC and logs
  * the reason for its refusal. */
-static void local_replconf(struct local_context *l)
+void replconf_command(struct local_context *l)
 {
-    uint8_t flags = l->c->labels.replconf;
+    uint8_t flags = l->c->labels.feature[FEATURE_EXPORT];
     if (l->a->count % 2 == 0) return reply_error(l->out, ERR_SYNTAX);
     for (uint32_t i = 1; i < l->a->count; i += 2) {
         if (arg_is(l, i, "capa"))
@@ -482,9 +493,6 @@ static void local_replconf(struct local_context *l)
             return reply_error(l->out, "ERR Unrecognized REPLCONF option; synod supports only "
                                        "those of redis-cli --rdb and --functions-rdb");
     }
-    l->c->labels.replconf = flags;
+    l->c->labels.feature[FEATURE_EXPORT] = flags;
     reply_ok(l->out);
 }
-
-const struct local_handler sync_handlers[] = {
-    {"psync", local_psync}, {"replconf", local_replconf}, {"sync", local_sync}, {0}};

@@ -76,8 +76,8 @@ static void job_request_free(struct job_request *c)
 
 void job_commands_free(struct node *n)
 {
-    while (!list_empty(&n->jobs->client_commands))
-        job_request_free(LIST_OF(n->jobs->client_commands.next, struct job_request, link));
+    while (!list_empty(&jobs_of(n)->client_commands))
+        job_request_free(LIST_OF(jobs_of(n)->client_commands.next, struct job_request, link));
 }
 
 static void fetch_next_result(struct node *n);
@@ -261,7 +261,7 @@ static void on_result_fetched(void *ctx, struct buf *pairs, const char *error)
 static void fetch_next_result(struct node *n)
 {
     struct job_request *first = NULL;
-    for (struct list *l = n->jobs->client_commands.prev; l != &n->jobs->client_commands;
+    for (struct list *l = jobs_of(n)->client_commands.prev; l != &jobs_of(n)->client_commands;
          l = l->prev) {
         struct job_request *c = LIST_OF(l, struct job_request, link);
         if (c->fetching) return;
@@ -526,7 +526,8 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
 void job_commands_tick(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->jobs->client_commands.next; l != &n->jobs->client_commands; l = next) {
+    for (struct list *l = jobs_of(n)->client_commands.next; l != &jobs_of(n)->client_commands;
+         l = next) {
         struct job_request *c = LIST_OF(l, struct job_request, link);
         next = l->next;
         if (c->polls && node_due(n, c->poll_at)) request_rows(c);
@@ -543,7 +544,7 @@ static struct job_request *job_request_new(struct client *client, const struct c
                               .began = client->node->now,
                               .until = UINT64_MAX};
     request_claim_parent(c->r);
-    list_push(&c->node->jobs->client_commands, &c->link);
+    list_push(&jobs_of(c->node)->client_commands, &c->link);
     return c;
 }
 

@@ -75,7 +75,7 @@ static void begin(struct task_attempt *a)
                                                .tasks = a->spec.tasks,
                                                .partitions = a->reduces,
                                                .reduces = reduces},
-                                      .fork_server = a->node->tasks->fork_server,
+                                      .fork_server = a->node->fork_server,
                                       .dir = a->node->config.jobs.dir,
                                       .out = job_output_put,
                                       .ctx = a->step.output});

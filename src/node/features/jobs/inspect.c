@@ -1,4 +1,4 @@
-/* Counts the job state that remains on a node (node.h), so that tests and the simulator can check
+/* Counts the job state that remains on a node, so that tests and the simulator can check
  * for leaks. */
 #include "node/features/jobs/jobs.h"
 #include "shard/key_layout.h"

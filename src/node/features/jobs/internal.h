@@ -18,7 +18,7 @@ struct job_node_status {
     uint64_t incarnation, silent_since;
 };
 
-struct jobs { /* The node's state for scheduling jobs, stored in node->jobs. */
+struct jobs { /* The node's state for scheduling jobs. */
     /* Job messages that this node has sent to itself and not handled yet, and a scratch buffer for
      * encoding job messages. */
     struct buf loopback, scratch;

@@ -1,8 +1,10 @@
 /* Runs map-reduce jobs across the nodes of a cluster (docs/internals/jobs.md). A job's result
  * appears exactly once and atomically, even if nodes crash. This header defines the messages
- * between nodes and the entry points for the frontend and the event loop. All functions run on the
+ * between nodes and the entry points for the feature's table. All functions run on the
  * event loop thread.
  *
+ *   jobs.c     the feature's table
+ *   command.c  the JOB command
  *   owner.c    the leader of the meta group (group 0) owns and drives all jobs
  *   effects.c  executes the effects of each job's state machine (job_state.h)
  *   ranges.c   divides a database snapshot into map tasks
@@ -18,9 +20,28 @@
 #ifndef SYNOD_NODE_JOBS_JOBS_H
 #define SYNOD_NODE_JOBS_JOBS_H
 
-#include "node/coordinator/coordinator.h"
+#include "node/frontend/server_commands.h"
+#include "node/features/features.h"
 #include "job/job_state.h"
 #include "job/spec.h"
+
+struct jobs_state {
+    struct jobs *jobs;   /* the jobs that this node owns, and JOB commands (internal.h) */
+    struct tasks *tasks; /* the attempts on this node (task.h); NULL once the node has stopped */
+};
+
+static inline struct jobs_state *jobs_state_of(const struct node *n)
+{
+    return n->feature[FEATURE_JOBS];
+}
+static inline struct jobs *jobs_of(const struct node *n)
+{
+    return jobs_state_of(n)->jobs;
+}
+static inline struct tasks *tasks_of(const struct node *n)
+{
+    return jobs_state_of(n)->tasks;
+}
 
 /* ---- messages between the nodes that schedule and run a job ---- */
 
@@ -133,13 +154,13 @@ bool job_msg_get(struct bytes payload, struct job_msg *m);
  * queued and handled in this or the next event loop iteration. Returns false if the message cannot
  * be sent now. */
 bool job_send(struct node *n, uint16_t to, const struct job_msg *m);
-/* Decodes and handles a job message (a WIRE_JOB frame) received from another node. */
-void job_on_frame(struct peer *p, struct bytes payload);
+/* Decodes and handles a job message (a WIRE_JOB frame) received from another node. A malformed
+ * message is only counted, so the result is always true. */
+bool job_on_frame(struct peer *p, struct bytes payload);
 
 /* ---- running map and reduce tasks on this node (task.c) ---- */
 
-/* Allocates the state with which this node runs map and reduce tasks. node_new() calls it before
- * any other tasks_* function. */
+/* Allocates the state with which this node runs map and reduce tasks. */
 void tasks_init(struct node *n);
 /* At node shutdown, kills the worker processes and frees all map and reduce tasks without waiting
  * for them to finish. */
@@ -176,9 +197,26 @@ void jobs_tick(struct node *n);
 /* Handles the job messages that this node sent to itself; call it once per event loop iteration.
  * Returns true if handling them queued more, so that another iteration is needed. */
 bool jobs_end_iteration(struct node *n);
-/* Signals that this node has executed a command that may have created or cancelled a job. The job
- * scheduler, which runs on this node as the leader of group 0, then reloads the list of unfinished
- * jobs. */
-void jobs_mark_changed(struct node *n);
+
+/* ---- command.c ---- */
+
+extern const struct local_handler job_handlers[];
+/* Polls group 0 for the clients whose JOB command waits for a job to end. */
+void job_commands_tick(struct node *n);
+void job_commands_free(struct node *n);
+
+/* ---- inspect.c ---- */
+
+/* The resources that map-reduce jobs hold on this node, for the simulator's checks. node_jobs
+ * blocks while it counts them.
+ *
+ * - `rows`: job records in the local replica of group 0, excluding those that await deletion.
+ * - `attempts`: task runs that are in progress or queued.
+ * - `bytes`: the size of those tasks' outputs. */
+struct node_jobs {
+    uint32_t rows, attempts;
+    uint64_t bytes;
+};
+void node_jobs(struct node *n, struct node_jobs *out);
 
 #endif

@@ -37,7 +37,7 @@ static void read_piece(void *ctx)
 static void sending_free(struct sending_output *s)
 {
     list_remove(&s->link);
-    s->node->tasks->send_count--;
+    tasks_of(s->node)->send_count--;
     job_output_release(s->output);
     buf_deinit(&s->piece);
     mem_free(s);
@@ -54,7 +54,7 @@ static void piece_read(void *ctx)
 
 static void send_piece(struct node *n, uint16_t to, struct job_output *o, const struct job_msg *m)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     if (t->send_count >= TASK_SENDS_MAX) return; /* The requester will retry. */
     struct sending_output *s = mem_zalloc(sizeof *s);
     *s = (struct sending_output){
@@ -86,7 +86,7 @@ void output_on_fetch(struct node *n, uint16_t from, const struct job_msg *m)
 
 void outputs_free(struct node *n)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     while (!list_empty(&t->sends))
         sending_free(LIST_OF(t->sends.next, struct sending_output, link));
 }

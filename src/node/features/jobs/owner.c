@@ -26,11 +26,11 @@
 
 void jobs_init(struct node *n)
 {
-    n->jobs = mem_zalloc(sizeof *n->jobs);
-    list_init(&n->jobs->owned);
-    list_init(&n->jobs->meta_calls);
-    list_init(&n->jobs->client_commands);
-    n->jobs->poll_needed = true;
+    jobs_state_of(n)->jobs = mem_zalloc(sizeof(struct jobs));
+    list_init(&jobs_of(n)->owned);
+    list_init(&jobs_of(n)->meta_calls);
+    list_init(&jobs_of(n)->client_commands);
+    jobs_of(n)->poll_needed = true;
 }
 
 static void owned_free(struct owned_job *o)
@@ -47,16 +47,16 @@ static void owned_free(struct owned_job *o)
 
 static void disown_all(struct node *n)
 {
-    while (!list_empty(&n->jobs->owned))
-        owned_free(LIST_OF(n->jobs->owned.next, struct owned_job, link));
+    while (!list_empty(&jobs_of(n)->owned))
+        owned_free(LIST_OF(jobs_of(n)->owned.next, struct owned_job, link));
 }
 
 void jobs_free(struct node *n)
 {
     disown_all(n);
     jobs_meta_calls_free(n);
-    buf_deinit(&n->jobs->loopback), buf_deinit(&n->jobs->scratch);
-    mem_free(n->jobs);
+    buf_deinit(&jobs_of(n)->loopback), buf_deinit(&jobs_of(n)->scratch);
+    mem_free(jobs_of(n));
 }
 
 static bool is_owner(const struct node *n)
@@ -66,7 +66,7 @@ static bool is_owner(const struct node *n)
 
 static struct owned_job *owned_find(const struct node *n, uint64_t id)
 {
-    for (struct list *l = n->jobs->owned.next; l != &n->jobs->owned; l = l->next) {
+    for (struct list *l = jobs_of(n)->owned.next; l != &jobs_of(n)->owned; l = l->next) {
         struct owned_job *o = LIST_OF(l, struct owned_job, link);
         if (o->id == id) return o;
     }
@@ -231,7 +231,7 @@ static void update_node_status(struct node *n, uint16_t id, struct job_node_stat
 
 static void lose_if_succeeded(struct owned_job *o, uint32_t node)
 {
-    if (node && o->node->jobs->node_status[node_position((uint16_t)node)].node != node)
+    if (node && jobs_of(o->node)->node_status[node_position((uint16_t)node)].node != node)
         owned_step(o, (struct job_event){.type = JOB_EV_NODE_LOST, .node = node});
 }
 
@@ -242,7 +242,7 @@ static void owned_sync_nodes(struct owned_job *o)
     for (uint32_t i = 0; i < o->state.maps && !o->begun; i++)
         lose_if_succeeded(o, o->task[i].winner_node);
     for (uint16_t position = 1; position <= NODE_POSITIONS; position++) {
-        const struct job_node_status *s = &o->node->jobs->node_status[position];
+        const struct job_node_status *s = &jobs_of(o->node)->node_status[position];
         uint16_t id = s->node;
         if (!id) continue;
         struct job_event ev = {.node = id, .slots = s->slots};
@@ -330,7 +330,7 @@ static void on_own_reply(void *ctx, struct parsed_reply got)
     struct owned_job *o = ctx;
     struct job_owned row;
     if (got.type != REPLY_TYPE_STRING || !job_owned_get(got.bytes, &row)) {
-        o->node->jobs->poll_needed = true; /* Retry with the next poll. */
+        jobs_of(o->node)->poll_needed = true; /* Retry with the next poll. */
         owned_free(o);
     } else if (!owned_load(o, &row)) {
         node_log(o->node, LOG_LEVEL_ERROR,
@@ -350,7 +350,7 @@ static void take_ownership(struct node *n, uint64_t id)
     struct owned_job *o = mem_zalloc(sizeof *o);
     o->node = n;
     o->id = id;
-    list_push(&n->jobs->owned, &o->link);
+    list_push(&jobs_of(n)->owned, &o->link);
     jobs_call_numbers(n, "synod|job", "OWN", &id, 1, (struct bytes){0}, on_own_reply, o);
 }
 
@@ -365,7 +365,7 @@ static void live_job(struct node *n, struct bytes row)
     if (!o || !cancelled || o->cancelled) return;
     if (!o->begun) {
         /* Poll again, to deliver the cancellation once the job has started. */
-        n->jobs->poll_needed = true;
+        jobs_of(n)->poll_needed = true;
         return;
     }
     o->cancelled = true;
@@ -376,9 +376,9 @@ static void live_job(struct node *n, struct bytes row)
 static void on_live_jobs(void *ctx, struct parsed_reply got)
 {
     struct node *n = ctx;
-    n->jobs->polling = false;
+    jobs_of(n)->polling = false;
     if (!is_owner(n) || got.type != REPLY_TYPE_ARRAY) return;
-    n->jobs->listed = true;
+    jobs_of(n)->listed = true;
     for (struct parsed_reply row; reply_parse_next(&got, &row);) live_job(n, row.bytes);
 }
 
@@ -394,18 +394,13 @@ static void on_orphans(void *ctx, struct parsed_reply got)
 
 static void poll_orphans(struct node *n)
 {
-    if (!node_every(n, &n->jobs->orphans_at, POLL_INTERVAL)) return;
+    if (!node_every(n, &jobs_of(n)->orphans_at, POLL_INTERVAL)) return;
     jobs_call(n, "synod|snapshot-read", &BYTES("ORPHANS"), 1, on_orphans, n);
-}
-
-void jobs_mark_changed(struct node *n)
-{
-    n->jobs->poll_needed = true;
 }
 
 void jobs_poll(struct node *n)
 {
-    struct jobs *j = n->jobs;
+    struct jobs *j = jobs_of(n);
     /* Only jobs_tick() starts ownership in a new term. */
     if (!is_owner(n) || j->term != n->group[0]->term) return;
     if (j->polling || (!j->poll_needed && !node_due(n, j->poll_at))) return;
@@ -444,7 +439,7 @@ void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct owned_job *o = is_owner(n) ? owned_find(n, m->job) : NULL;
     /* The job has ended, and the sender missed the DROP message. */
-    if (!o && is_owner(n) && n->jobs->listed) {
+    if (!o && is_owner(n) && jobs_of(n)->listed) {
         (void)job_send(n, from,
                        &(struct job_msg){.type = JOB_MSG_DROP, .job = m->job, .epoch = m->epoch});
         return;
@@ -495,7 +490,7 @@ static void owned_tick(struct owned_job *o, bool fence)
 
 void jobs_tick(struct node *n)
 {
-    struct jobs *j = n->jobs;
+    struct jobs *j = jobs_of(n);
     struct list *next;
     if (!is_owner(n) || j->term != n->group[0]->term) {
         disown_all(n);

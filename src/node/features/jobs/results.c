@@ -30,14 +30,17 @@ static struct meta_call *meta_call_new(struct node *n, router_done_fn *done, voi
     e->node = n;
     e->done = done;
     e->ctx = ctx;
-    list_push(&n->jobs->meta_calls, &e->link);
+    list_push(&jobs_of(n)->meta_calls, &e->link);
     return e;
 }
 
 void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
                router_done_fn *done, void *ctx)
 {
-    router_send_args(n, 0, name, arg, count, on_meta_reply, meta_call_new(n, done, ctx));
+    /* Unordered, because a job must not wait while another job publishes. */
+    router_send(n, 0,
+                &(struct router_command){name, arg, count, on_meta_reply,
+                                         meta_call_new(n, done, ctx), .unordered = true});
 }
 
 #define NUMBERS_MAX 6
@@ -64,12 +67,12 @@ struct request *jobs_request(struct node *n, const char *name, router_done_fn *d
 void jobs_publish(struct node *n, const struct cmd_args *a, router_done_fn *done, void *ctx)
 {
     txn_run(n, &(struct router_command){"synod|job-publish", a->v, a->count, on_meta_reply,
-                                        meta_call_new(n, done, ctx)});
+                                        meta_call_new(n, done, ctx), .unordered = true});
 }
 
 void jobs_cancel_calls(struct node *n, const void *ctx)
 {
-    for (struct list *l = n->jobs->meta_calls.next; l != &n->jobs->meta_calls; l = l->next) {
+    for (struct list *l = jobs_of(n)->meta_calls.next; l != &jobs_of(n)->meta_calls; l = l->next) {
         struct meta_call *e = LIST_OF(l, struct meta_call, link);
         if (e->ctx == ctx) e->done = NULL;
     }
@@ -78,7 +81,7 @@ void jobs_cancel_calls(struct node *n, const void *ctx)
 void jobs_meta_calls_free(struct node *n)
 {
     struct list *l;
-    while ((l = list_pop(&n->jobs->meta_calls))) mem_free(LIST_OF(l, struct meta_call, link));
+    while ((l = list_pop(&jobs_of(n)->meta_calls))) mem_free(LIST_OF(l, struct meta_call, link));
 }
 
 /* ---- collecting results ---- */

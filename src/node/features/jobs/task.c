@@ -3,8 +3,7 @@
 #include "node/features/jobs/task.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "job/fork_server.h"
-#include "job/restore_worker.h"
+#include "node/features/jobs/internal.h"
 #include "ring/slot.h"
 
 #include <stdarg.h>
@@ -34,7 +33,7 @@ static struct task_attempt *find_in(struct task_job *j, uint64_t epoch, uint32_t
 struct task_attempt *attempt_find(struct node *n, uint64_t job, uint64_t epoch, uint32_t task,
                                   uint32_t number)
 {
-    return n->tasks ? find_in(job_find(n->tasks, job), epoch, task, number) : NULL;
+    return tasks_of(n) ? find_in(job_find(tasks_of(n), job), epoch, task, number) : NULL;
 }
 
 /* ---- reports ---- */
@@ -84,7 +83,7 @@ static bool has_slot(const struct task_attempt *a)
 
 static void enter(struct task_attempt *a, enum task_state state)
 {
-    struct tasks *t = a->node->tasks;
+    struct tasks *t = tasks_of(a->node);
     ASSERT(state > a->state || a->state == TASK_OPENING);
     t->running -= has_slot(a);
     a->state = (uint8_t)state;
@@ -101,7 +100,7 @@ static void release_inputs(struct task_attempt *a)
     buf_deinit(&a->step.records_read);
     buf_deinit(&a->step.key);
     buf_deinit(&a->step.pairs);
-    a->node->tasks->held_bytes -= a->inputs.size + a->spec_bytes.size;
+    tasks_of(a->node)->held_bytes -= a->inputs.size + a->spec_bytes.size;
     buf_deinit(&a->inputs);
     buf_deinit(&a->spec_bytes);
 }
@@ -115,6 +114,7 @@ static void release_output(struct task_attempt *a)
 static void attempt_free(struct task_attempt *a)
 {
     ASSERT(!a->step.engine || a->node->lifecycle.dead);
+    jobs_cancel_calls(a->node, a);
     task_engine_free(a->step.engine);
     a->step.engine = NULL;
     release_inputs(a);
@@ -138,13 +138,13 @@ static void free_when_idle(struct task_attempt *a)
 
 static void count_attempts(struct task_attempt *a, int by)
 {
-    a->node->tasks->attempt_count += (uint32_t)by;
+    tasks_of(a->node)->attempt_count += (uint32_t)by;
 }
 
 /* Removes the attempt from its job and schedules it to be freed. */
 static void detach(struct task_attempt *a)
 {
-    struct tasks *t = a->node->tasks;
+    struct tasks *t = tasks_of(a->node);
     if (a->state == TASK_TOMBSTONE)
         t->tombstone_count--;
     else
@@ -160,7 +160,7 @@ static void detach(struct task_attempt *a)
 static void add_tombstone(struct task_job *j, struct node *n, uint64_t epoch, uint32_t task,
                           uint32_t number)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     struct task_attempt *a = mem_zalloc(sizeof *a);
     *a = (struct task_attempt){.node = n,
                                .job = j,
@@ -277,7 +277,7 @@ static void begin(struct task_attempt *a)
 {
     struct node *n = a->node;
     bool reduces = attempt_is_reduce(a), reads = !reduces && a->slot_hi;
-    size_t kept = output_memory(n->tasks);
+    size_t kept = output_memory(tasks_of(n));
     a->step.output = job_output_new(&(struct job_output_options){
         .dir = n->config.jobs.dir,
         .partitions = reduces ? 1 : a->reduces,
@@ -303,7 +303,7 @@ static bool job_runs(const struct task_job *j)
  * Otherwise attempts start in arrival order. */
 static struct task_attempt *next_waiting(struct node *n)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     uint32_t slots = tasks_slots(n);
     uint32_t extra = node_is_small(n) ? 1 : NODE_JOB_EXTRA_SLOTS;
     if (!slots || t->running >= slots + extra) return NULL;
@@ -378,7 +378,7 @@ void attempt_next(struct task_attempt *a)
 
 static struct task_job *job_of(struct node *n, const struct job_msg *m)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     struct task_job *j = job_find(t, m->job);
     if (j || t->job_count >= TASK_JOBS_MAX) return j;
     j = mem_zalloc(sizeof *j);
@@ -446,13 +446,13 @@ static struct task_attempt *attempt_new(struct node *n, struct task_job *j, cons
     list_init(&a->queue);
     list_push(&j->attempts, &a->link);
     count_attempts(a, 1);
-    n->tasks->held_bytes += a->inputs.size + a->spec_bytes.size;
+    tasks_of(n)->held_bytes += a->inputs.size + a->spec_bytes.size;
     return a;
 }
 
 static void start(struct node *n, uint16_t from, const struct job_msg *m)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     struct task_job *j = job_of(n, m);
     struct job_spec spec;
     if (j && !accept_epoch(n, j, from, m->epoch)) return;
@@ -491,7 +491,7 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
 /* Leaves a tombstone even for an unknown attempt, because its START may still be in flight. */
 static void kill_one(struct node *n, const struct job_msg *m)
 {
-    struct task_job *j = job_find(n->tasks, m->job);
+    struct task_job *j = job_find(tasks_of(n), m->job);
     struct task_attempt *a = find_in(j, m->epoch, m->task, m->number);
     if (a)
         attempt_make_tombstone(a);
@@ -519,7 +519,7 @@ static void on_ack(struct node *n, const struct job_msg *m)
 
 static void on_piece(struct node *n, uint16_t from, const struct job_msg *m)
 {
-    struct task_job *j = job_find(n->tasks, m->job);
+    struct task_job *j = job_find(tasks_of(n), m->job);
     struct list *next;
     for (struct list *l = j ? j->attempts.next : NULL; l && l != &j->attempts; l = next) {
         struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
@@ -531,12 +531,12 @@ static void on_piece(struct node *n, uint16_t from, const struct job_msg *m)
 void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct task_job *j;
-    if (!n->tasks || !n->lifecycle.active) return;
+    if (!tasks_of(n) || !n->lifecycle.active) return;
     switch (m->type) {
     case JOB_MSG_START: start(n, from, m); break;
     case JOB_MSG_KILL: kill_one(n, m); break;
     case JOB_MSG_FENCE:
-        j = job_find(n->tasks, m->job);
+        j = job_find(tasks_of(n), m->job);
         if (j) (void)accept_epoch(n, j, from, m->epoch);
         break;
     case JOB_MSG_DROP: drop(n, m); break;
@@ -551,9 +551,7 @@ void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
 
 void tasks_init(struct node *n)
 {
-    struct tasks *t = n->tasks = mem_zalloc(sizeof *t);
-    if (n->config.jobs.program) t->fork_server = fork_server_new(n->config.jobs.program);
-    t->restore_worker = restore_worker_new(t->fork_server);
+    struct tasks *t = jobs_state_of(n)->tasks = mem_zalloc(sizeof *t);
     struct list *all[] = {&t->jobs, &t->waiting, &t->tombstones, &t->detached, &t->sends};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
 }
@@ -565,9 +563,8 @@ static void free_all(struct list *attempts)
 
 void tasks_free(struct node *n)
 {
-    struct tasks *t = n->tasks;
+    struct tasks *t = tasks_of(n);
     ASSERT(n->lifecycle.dead);
-    if (!t) return;
     while (!list_empty(&t->jobs)) {
         struct task_job *j = LIST_OF(list_pop(&t->jobs), struct task_job, link);
         free_all(&j->attempts);
@@ -575,10 +572,8 @@ void tasks_free(struct node *n)
     }
     free_all(&t->detached);
     outputs_free(n);
-    restore_worker_free(t->restore_worker);
-    fork_server_free(t->fork_server);
     mem_free(t);
-    n->tasks = NULL;
+    jobs_state_of(n)->tasks = NULL;
 }
 
 static void attempt_tick(struct task_attempt *a)
@@ -588,7 +583,7 @@ static void attempt_tick(struct task_attempt *a)
     if (a->state == TASK_RUNNING && attempt_is_reduce(a)) {
         fetch_tick(a);
         /* The worker process may have sent output or an error, so run a step to read it. */
-        if (!a->working && n->tasks->fork_server) a->step.more = true;
+        if (!a->working && n->fork_server) a->step.more = true;
     }
     if (a->state == TASK_RUNNING || (a->state == TASK_STAGING && n->now >= a->retry_at))
         attempt_next(a);
@@ -616,10 +611,10 @@ void tasks_tick(struct node *n)
 {
     struct list *next;
     if (!n->lifecycle.active) return;
-    for (struct list *l = n->tasks->jobs.next; l != &n->tasks->jobs; l = next) {
+    for (struct list *l = tasks_of(n)->jobs.next; l != &tasks_of(n)->jobs; l = next) {
         next = l->next;
         node_schedule_tick(n, 0);
-        job_tick(n->tasks, LIST_OF(l, struct task_job, link), n->now);
+        job_tick(tasks_of(n), LIST_OF(l, struct task_job, link), n->now);
     }
     fill_slots(n);
 }
@@ -631,10 +626,10 @@ uint32_t tasks_slots(const struct node *n)
 
 struct tasks_load tasks_load(const struct node *n)
 {
-    struct tasks_load load = {.running = n->tasks->running};
-    for (const struct list *l = n->tasks->waiting.next; l != &n->tasks->waiting; l = l->next)
+    struct tasks_load load = {.running = tasks_of(n)->running};
+    for (const struct list *l = tasks_of(n)->waiting.next; l != &tasks_of(n)->waiting; l = l->next)
         load.waiting++;
-    for (const struct list *j = n->tasks->jobs.next; j != &n->tasks->jobs; j = j->next) {
+    for (const struct list *j = tasks_of(n)->jobs.next; j != &tasks_of(n)->jobs; j = j->next) {
         const struct list *of = &LIST_OF(j, struct task_job, link)->attempts;
         for (const struct list *l = of->next; l != of; l = l->next) {
             const struct task_attempt *a = LIST_OF(l, struct task_attempt, link);

@@ -160,12 +160,6 @@ struct tasks {
     struct list jobs, waiting, tombstones, detached, sends;
     size_t held_bytes; /* Total size of the stored job specifications and reduce input lists. */
     uint32_t job_count, attempt_count, tombstone_count, running, send_count;
-    /* The helper process that forks sandboxed worker processes for tasks. If NULL, user Lua code
-     * runs in this process. */
-    struct fork_server *fork_server;
-    /* The parser for the payloads of RESTORE commands. It runs in a sandboxed worker process, as
-     * the Lua code of tasks does. */
-    struct restore_worker *restore_worker;
 };
 
 static inline bool attempt_is_reduce(const struct task_attempt *a)

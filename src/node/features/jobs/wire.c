@@ -142,9 +142,9 @@ bool job_msg_get(struct bytes payload, struct job_msg *m)
 bool job_send(struct node *n, uint16_t to, const struct job_msg *m)
 {
     if (to == n->identity.node) {
-        buf_clear(&n->jobs->scratch);
-        job_msg_put(&n->jobs->scratch, m);
-        buf_blob(&n->jobs->loopback, buf_bytes(&n->jobs->scratch));
+        buf_clear(&jobs_of(n)->scratch);
+        job_msg_put(&jobs_of(n)->scratch, m);
+        buf_blob(&jobs_of(n)->loopback, buf_bytes(&jobs_of(n)->scratch));
         return true;
     }
     struct buf *out = peer_out_large(n, to);
@@ -166,21 +166,22 @@ static void receive(struct node *n, uint16_t from, struct bytes payload)
         tasks_on_message(n, from, &m);
 }
 
-void job_on_frame(struct peer *p, struct bytes payload)
+bool job_on_frame(struct peer *p, struct bytes payload)
 {
     receive(p->node, p->id, payload);
+    return true;
 }
 
 /* Messages that the node sends to itself during this call are handled in the next iteration. */
 bool jobs_end_iteration(struct node *n)
 {
-    struct buf queued = n->jobs->loopback;
-    if (n->jobs->poll_needed) jobs_poll(n);
+    struct buf queued = jobs_of(n)->loopback;
+    if (jobs_of(n)->poll_needed) jobs_poll(n);
     if (!queued.size) return false;
     struct reader r = reader_of(buf_bytes(&queued));
-    n->jobs->loopback = (struct buf){0};
+    jobs_of(n)->loopback = (struct buf){0};
     while (reader_remaining(&r) && !n->lifecycle.dead)
         receive(n, n->identity.node, reader_blob(&r));
     buf_deinit(&queued);
-    return n->jobs->loopback.size > 0;
+    return jobs_of(n)->loopback.size > 0;
 }

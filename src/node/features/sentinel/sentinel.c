@@ -5,6 +5,7 @@
  * from GET-MASTER-ADDR-BY-NAME (ioredis, redis-rb), the flag s_down from MASTERS (redis-py, which
  * gives up on an error), and an error from MASTER (node-redis, which retries on s_down). */
 #include "node/features/sentinel/sentinel.h"
+#include "base/mem.h"
 #include "node/core/settings.h"
 
 #include <stdio.h>
@@ -39,14 +40,6 @@ bool sentinel_is_down(struct node *n, uint16_t id)
     return !p || !p->watch.lost_at || n->now - p->watch.lost_at >= SENTINEL_DOWN_AFTER_MS * MS;
 }
 
-bool sentinel_reports_replica(const struct node *n)
-{
-    return setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
-           node_cluster_version(n) >= RING_SENTINEL_CLUSTER_VERSION &&
-           sentinel_master(n) != n->identity.node &&
-           sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
-}
-
 struct bytes sentinel_next_name(struct bytes *names)
 {
     size_t start = 0, end;
@@ -67,11 +60,6 @@ static struct sentinel_endpoint parse_endpoint(const char *address)
     snprintf(e.host, sizeof e.host, "%.*s", size - 2 * bracket, address + bracket);
     e.port = atoi(colon + 1);
     return e;
-}
-
-struct sentinel_endpoint sentinel_master_endpoint(const struct node *n)
-{
-    return parse_endpoint(node_client_address(n, sentinel_master(n)));
 }
 
 struct sentinel_endpoint sentinel_endpoint_of(const struct client *c, const char *address)
@@ -191,7 +179,7 @@ static void reply_other(struct local_context *l, uint16_t id, enum sentinel_role
  * Sentinel is in use. */
 static struct bytes master_names(struct node *n)
 {
-    n->frontend.sentinel.used = true;
+    sentinel_of(n)->reported.used = true;
     if (n->config.redirect || !sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER))
         return (struct bytes){0};
     return setting_text(n, SETTING_SENTINEL_MASTER_NAMES);
@@ -304,7 +292,7 @@ static void sentinel_unsupported(struct local_context *l)
                         "sentinel-master-names");
 }
 
-const struct local_handler sentinel_handlers[] = {
+static const struct local_handler commands[] = {
     {"sentinel|ckquorum", sentinel_check_quorum},
     {"sentinel|config", sentinel_unsupported},
     {"sentinel|failover", sentinel_failover},
@@ -324,4 +312,53 @@ const struct local_handler sentinel_handlers[] = {
     {"sentinel|set", sentinel_unsupported},
     {"sentinel|slaves", sentinel_others, SENTINEL_REPLICA},
     {0},
+};
+
+/* ---- the feature's table ---- */
+
+static bool reports_replica(struct node *n, struct reported_master *out)
+{
+    bool is_replica = setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
+                      node_cluster_version(n) >= RING_SENTINEL_CLUSTER_VERSION &&
+                      sentinel_master(n) != n->identity.node &&
+                      sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
+    if (!is_replica) return false;
+    struct sentinel_endpoint master = parse_endpoint(node_client_address(n, sentinel_master(n)));
+    *out = (struct reported_master){.port = master.port, .reachable = !sentinel_is_cut_off(n)};
+    memcpy(out->host, master.host, sizeof out->host);
+    return true;
+}
+
+/* Returns true if Sentinel clients are still sent to this node, but soon will not be. Closing their
+ * connections now would only make them try this node again. */
+static bool awaits_switch(struct node *n)
+{
+    if (!sentinel_of(n)->reported.serving) return false;
+    if (sentinel_master(n) != n->identity.node) return true; /* the event is not yet published */
+    return sentinel_successor(n) && group_has_majority(n->group[0]);
+}
+
+static void sentinel_init(struct node *n)
+{
+    n->feature[FEATURE_SENTINEL] = mem_zalloc(sizeof(struct sentinel));
+}
+
+static void sentinel_free(struct node *n)
+{
+    mem_free(sentinel_of(n));
+}
+
+static void sentinel_tick(struct node *n)
+{
+    sentinel_master_tick(n);
+    sentinel_events_tick(n);
+}
+
+const struct feature sentinel_feature = {
+    .init = sentinel_init,
+    .free = sentinel_free,
+    .tick = sentinel_tick,
+    .commands = commands,
+    .reports_replica = reports_replica,
+    .delays_shutdown = awaits_switch,
 };

@@ -1,15 +1,18 @@
 /* Presents the cluster to Redis Sentinel clients. Every node acts as a sentinel on its client port.
- * One data node is named as the master (cluster/sentinel_master.c), and the other data nodes appear
- * as its replicas.
+ * One data node is named as the master, and the other data nodes appear as its replicas.
  *
- *   sentinel.c          the SENTINEL commands
+ *   sentinel.c          the SENTINEL commands, and the feature's table
+ *   sentinel_master.c   chooses the master
  *   sentinel_events.c   the events, such as +switch-master
  *
  * Threading: everything runs on the event loop. */
-#ifndef SYNOD_NODE_FRONTEND_SENTINEL_H
-#define SYNOD_NODE_FRONTEND_SENTINEL_H
+#ifndef SYNOD_NODE_FEATURES_SENTINEL_H
+#define SYNOD_NODE_FEATURES_SENTINEL_H
 
+#include "node/features/features.h"
 #include "node/frontend/server_commands.h"
+
+#define SENTINEL_DOWN_AFTER_MS 1000 /* an unreachable master is replaced after this time */
 
 /* The roles in which a node is shown. A data node is a sentinel too. */
 enum sentinel_role { SENTINEL_MASTER, SENTINEL_REPLICA, SENTINEL_PEER };
@@ -20,8 +23,37 @@ struct sentinel_endpoint {
     int port;
 };
 
+struct sentinel_state { /* the cluster as last reported to subscribers (sentinel_events.c) */
+    bool used;          /* a client has queried this node as a sentinel */
+    bool serving;       /* this node is the master, and is not cut off */
+    uint64_t epoch;
+    uint64_t listed, down; /* bit sets of node ids; `listed` is 0 before the first report */
+    char master_address[RING_ADDRESS_BYTES];
+    uint64_t close_at; /* when this former master closes its remaining clients, or 0 */
+};
+
+struct sentinel {
+    struct sentinel_state reported;
+    /* The leader of group 0 uses these fields to choose the master. */
+    uint64_t choose_at;
+    uint64_t suspected_at; /* when the master became unreachable, or 0 */
+    bool change_pending;
+};
+
+static inline struct sentinel *sentinel_of(const struct node *n)
+{
+    return n->feature[FEATURE_SENTINEL];
+}
+
+/* ---- sentinel_master.c ---- */
+/* Returns the id of the node that this node's copy of the cluster map names as the master. */
+uint16_t sentinel_master(const struct node *n);
+/* Returns the healthy node that would best take the master's place, or 0 if there is none. */
+uint16_t sentinel_successor(struct node *n);
+/* On the leader of group 0, names another master if a node is fitter than the present one. */
+void sentinel_master_tick(struct node *n);
+
 /* ---- sentinel.c ---- */
-extern const struct local_handler sentinel_handlers[];
 /* Returns Sentinel's word for the role: "master", "slave" or "sentinel". */
 const char *sentinel_role_name(enum sentinel_role role);
 /* Returns true if node `id` is shown in that role. This node is not its own peer. */
@@ -32,13 +64,9 @@ bool sentinel_is_down(struct node *n, uint16_t id);
 /* Returns true if this node is on the minority side of a partition. The other side may have named
  * a new master, so this node names none. */
 bool sentinel_is_cut_off(struct node *n);
-/* Returns true if INFO, ROLE and HELLO describe this node as a replica of the master. */
-bool sentinel_reports_replica(const struct node *n);
 /* Removes the first name from `names`, a list like the setting sentinel-master-names, and returns
  * it. The result is empty at the end of the list. */
 struct bytes sentinel_next_name(struct bytes *names);
-/* Returns the master's address for a connection without TLS. */
-struct sentinel_endpoint sentinel_master_endpoint(const struct node *n);
 /* Converts a node's advertised "host:port". A TLS client gets the TLS port. */
 struct sentinel_endpoint sentinel_endpoint_of(const struct client *c, const char *address);
 /* Appends the name of node `id` as a replica or as a peer: its address or its id, respectively. */
@@ -47,6 +75,6 @@ void sentinel_put_node_name(const struct client *c, uint16_t id, enum sentinel_r
 
 /* ---- sentinel_events.c ---- */
 /* Sends this node's subscribers the events for all changes since the last call. */
-void sentinel_tick(struct node *n);
+void sentinel_events_tick(struct node *n);
 
 #endif

@@ -39,7 +39,7 @@ static void put_epoch(const struct event *e, const struct client *c, struct buf 
 static void put_switch(const struct event *e, const struct client *c, struct buf *out)
 {
     buf_append_bytes(out, e->name);
-    put_endpoint(c, e->n->frontend.sentinel.master_address, out);
+    put_endpoint(c, sentinel_of(e->n)->reported.master_address, out);
     put_endpoint(c, node_client_address(e->n, sentinel_master(e->n)), out);
 }
 
@@ -62,7 +62,7 @@ static void deliver_to(void *ctx, struct topic *t)
     const struct event *e = ctx;
     struct buf payload = {0}, text = {0};
     bool pattern = t->kind == TOPIC_PATTERN;
-    if (bytes_equal(t->name, BYTES("*")) && !e->n->frontend.sentinel.used) return;
+    if (bytes_equal(t->name, BYTES("*")) && !sentinel_of(e->n)->reported.used) return;
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
         struct client *c = LIST_OF(l, struct subscription, topic_link)->client;
         struct reply out = {&text, c->version};
@@ -104,7 +104,7 @@ static void publish_nodes(struct event *e, const char *channel, uint64_t nodes,
  * events that follow it. */
 static void publish_changes(struct event *e, const struct sentinel_state *now)
 {
-    const struct sentinel_state *old = &e->n->frontend.sentinel;
+    const struct sentinel_state *old = &sentinel_of(e->n)->reported;
     bool switched = strcmp(old->master_address, now->master_address) != 0;
     uint64_t added = now->listed & ~old->listed;
     if (now->epoch != old->epoch) publish(e, "+new-epoch", put_epoch);
@@ -121,7 +121,7 @@ static void publish_changes(struct event *e, const struct sentinel_state *now)
  * Administrative connections stay, because they may be waiting for this very change. */
 static void close_clients(struct node *n)
 {
-    n->frontend.sentinel.close_at = 0;
+    sentinel_of(n)->reported.close_at = 0;
     node_log(n, LOG_LEVEL_INFO,
              "this node is no longer the master for Sentinel clients; closing "
              "client connections (sentinel-close-clients)");
@@ -134,9 +134,9 @@ static void close_clients(struct node *n)
     }
 }
 
-void sentinel_tick(struct node *n)
+void sentinel_events_tick(struct node *n)
 {
-    struct sentinel_state *old = &n->frontend.sentinel;
+    struct sentinel_state *old = &sentinel_of(n)->reported;
     if (old->close_at && node_due(n, old->close_at)) close_clients(n);
     struct sentinel_state now = {
         .used = old->used, .epoch = n->ring.sentinel.epoch, .close_at = old->close_at};

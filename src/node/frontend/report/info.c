@@ -10,7 +10,6 @@
 #include "base/mem.h"
 #include "node/frontend/report/info_fields.h"
 #include "node/frontend/server_commands.h"
-#include "node/features/sentinel/sentinel.h"
 #include "redis/command/contain.h"
 #include "shard/key_layout.h"
 
@@ -274,12 +273,19 @@ static long long staleness_ms(struct group *g)
     return ns == UINT64_MAX ? -1 : (long long)(ns / MS);
 }
 
+bool info_reports_replica(struct node *n, struct reported_master *out)
+{
+    FEATURE_FOR_EACH (n, f)
+        if (f->reports_replica && f->reports_replica(n, out)) return true;
+    return false;
+}
+
 static void info_role(struct node *n, struct buf *out)
 {
-    if (!sentinel_reports_replica(n)) return buf_printf(out, "role:master\r\n");
-    struct sentinel_endpoint master = sentinel_master_endpoint(n);
+    struct reported_master master;
+    if (!info_reports_replica(n, &master)) return buf_printf(out, "role:master\r\n");
     buf_printf(out, "role:slave\r\nmaster_host:%s\r\nmaster_port:%d\r\nmaster_link_status:%s\r\n",
-               master.host, master.port, sentinel_is_cut_off(n) ? "down" : "up");
+               master.host, master.port, master.reachable ? "up" : "down");
 }
 
 static void info_replication(struct node *n, struct buf *out)
@@ -400,16 +406,6 @@ static void info_limits(struct node *n, struct buf *out)
     buf_printf(out, "user_ids_used_ppm:%llu\r\n", ppm(n->access.users->last_id, USERS_ID_MAX));
 }
 
-/* Reports the job tasks on this node, and the size of their map output. */
-static void info_jobs(struct node *n, struct buf *out)
-{
-    struct tasks_load load = tasks_load(n);
-    buf_printf(out,
-               "job_tasks_max:%u\r\njob_tasks_running:%u\r\njob_tasks_waiting:%u\r\n"
-               "job_output_bytes:%llu\r\n",
-               tasks_slots(n), load.running, load.waiting, (unsigned long long)load.output_bytes);
-}
-
 static void put_iteration(struct buf *out, const char *name, const struct io_iteration *t)
 {
     buf_printf(out, "eventloop_%s_us:%llu\r\neventloop_%s_cpu_us:%llu\r\neventloop_%s_activity:%s",
@@ -451,7 +447,6 @@ static const struct section {
     {"Cluster", info_cluster},
     {"Snapshots", info_snapshots},
     {"Feeds", feed_put_info},
-    {"Jobs", info_jobs},
     {"Limits", info_limits},
     {"Keyspace", info_keyspace},
 };

@@ -32,9 +32,8 @@ void status_report(struct node *n, struct wire_report *r)
                      !stop_check_caught_up(n, &(struct stop_verdict){0});
     r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
     r->reachable_nodes = n->cluster.health.reachable_nodes;
-    r->workers = tasks_slots(n);
-    struct tasks_load load = tasks_load(n);
-    r->tasks = load.running + load.waiting;
+    FEATURE_FOR_EACH (n, f)
+        if (f->fill_report) f->fill_report(n, r);
     r->pins = n->replicas.pin_count;
     r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
     if (node_cluster_version(n) < ENCRYPTION_REPORT_CLUSTER_VERSION) return;

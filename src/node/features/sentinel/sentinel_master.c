@@ -2,9 +2,14 @@
  *
  * Every node serves every command, so the choice affects no guarantee. It only tells Sentinel
  * clients where to connect. The choice is stored in the cluster map, so all nodes give the same
- * answer, also after a restart. The placement driver changes it only if another node is fitter than
- * the named one. A leader election or the return of a former master therefore changes nothing. */
-#include "node/cluster/cluster.h"
+ * answer, also after a restart. The leader of group 0 changes it only if another node is fitter
+ * than the named one. A leader election or the return of a former master therefore changes nothing.
+ */
+#include "node/features/sentinel/sentinel.h"
+
+#include <stdio.h>
+
+#define CHOOSE_EVERY (100 * MS)
 
 enum fitness {
     UNFIT,       /* unreachable, shutting down, or a witness */
@@ -59,7 +64,16 @@ uint16_t sentinel_successor(struct node *n)
     return best_node(n, LAST_RESORT);
 }
 
-uint16_t sentinel_replacement(struct node *n, uint64_t *suspected_at)
+/* Returns true if the placement driver is about to record that the node serves again. */
+static bool is_returning(struct node *n, uint16_t id)
+{
+    uint8_t state = node_row(n, id)->state;
+    return node_is_reachable(n, id) &&
+           (state == RING_NODE_JOINING || state == RING_NODE_DOWN || state == RING_NODE_DEAD);
+}
+
+/* Returns the node that should become the master now, or 0 if the master should stay. */
+static uint16_t replacement(struct node *n, uint64_t *suspected_at)
 {
     uint16_t master = sentinel_master(n);
     if (node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION) return 0;
@@ -73,5 +87,33 @@ uint16_t sentinel_replacement(struct node *n, uint64_t *suspected_at)
         if (n->now - *suspected_at < SENTINEL_DOWN_AFTER_MS * MS) return 0;
         *suspected_at = 0;
     }
-    return best_node(n, fitness_of(n, master));
+    return is_returning(n, master) ? 0 : best_node(n, fitness_of(n, master));
+}
+
+/* After a failure, the next tick chooses again. */
+static void on_change_reply(void *ctx, struct parsed_reply reply)
+{
+    struct sentinel *s = ctx;
+    (void)reply;
+    s->change_pending = false;
+}
+
+void sentinel_master_tick(struct node *n)
+{
+    struct sentinel *s = sentinel_of(n);
+    char epoch[24], node[8];
+    if (!node_every(n, &s->choose_at, CHOOSE_EVERY) || !n->group_count) return;
+    if (!n->group[0]->leading || !n->ring.epoch) {
+        s->suspected_at = 0;
+        return;
+    }
+    uint16_t next = s->change_pending ? 0 : replacement(n, &s->suspected_at);
+    if (!next) return;
+    node_log(n, LOG_LEVEL_INFO, "naming node %u as the master for Sentinel clients (was node %u)",
+             next, sentinel_master(n));
+    snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)n->ring.sentinel.epoch);
+    snprintf(node, sizeof node, "%u", next);
+    struct bytes arg[] = {BYTES("MASTER"), bytes_str(epoch), bytes_str(node)};
+    s->change_pending = true;
+    router_send_args(n, 0, "synod|map", arg, 3, on_change_reply, s);
 }
