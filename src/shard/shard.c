@@ -628,9 +628,12 @@ static void batch_add(struct shard *s, struct view *v)
     batch_open(s);
     if (v->now_ms > s->now_ms) s->now_ms = v->now_ms;
     entry_value_set_now(&s->batch, s->now_ms);
-    if (!s->recorder) buf_append_bytes(&s->batch, buf_bytes(&v->effects));
+    const uint8_t *copied = r.at; /* The batch gets the effects between the notes. */
     for (const uint8_t *from = r.at; effects_next(&r, &e) == 1; from = r.at) {
-        if (s->recorder && e.op != EFFECT_NOTE) buf_append(&s->batch, from, (size_t)(r.at - from));
+        if (e.op == EFFECT_NOTE) {
+            buf_append(&s->batch, copied, (size_t)(from - copied));
+            copied = r.at;
+        }
         write_effect(s, s->next, &e);
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
@@ -638,6 +641,7 @@ static void batch_add(struct shard *s, struct view *v)
         if (e.op == EFFECT_DB_SNAPSHOT) s->batch_pins = true;
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }
+    buf_append(&s->batch, copied, (size_t)(r.at - copied));
     s->objects = (uint32_t)(v->objids.next - objid_first(s));
     ASSERT(s->objects <= SHARD_OBJECTS_MAX);
 }

@@ -107,7 +107,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->scripts = NULL;
     v->staged.value = NULL;
     v->staged.write_set = NULL;
-    v->watches_unchanged = false;
+    v->watches_unchanged = v->begins_watch = false;
     v->touch = NULL;
     v->containment = NULL;
     v->audience = NULL;
@@ -448,8 +448,7 @@ void view_recount(struct view *v, uint8_t db, uint16_t slot, int64_t bytes)
 }
 
 /* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
- * (shard/key_counts.h). The last database is the least likely to have a WATCH that it could
- * disturb. */
+ * (shard/key_counts.h). */
 void view_prevent_wipe(struct view *v, uint16_t slot)
 {
     ASSERT(!v->structural);

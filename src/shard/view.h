@@ -311,6 +311,7 @@ struct view {
      * participating groups. */
     bool at_coordinator;
     bool watches_unchanged; /* The keys that an EXEC watches were found unchanged. */
+    bool begins_watch;      /* The command is WATCH, which reports its own changes to the table. */
     bool scripted;          /* A script is calling the command. */
     /* The enabled classes of keyspace notifications, as a bit mask (redis/command/notify.h); none
      * by default. */

@@ -22,14 +22,16 @@ struct watch {             /* A zeroed struct is empty. */
 };
 
 /* Starts watching a key for writes (WATCH). Returns the key's current version number, which EXEC
- * later compares and which is never 0. */
-uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key);
+ * later compares. It is never 0, and below 2^63. `expired` means that the key has expired but is
+ * still stored. Its deletion then keeps the version, because clients see no change. */
+uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key, bool expired);
 /* Returns the version number of a key under WATCH, or 0 if the key is not watched or has been
  * written since it was watched. */
 uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key);
-/* Records a write to the key, so that transactions that watch it abort. */
-void watch_written(struct watch *w, uint8_t db, struct bytes key);
-void watch_clear(struct watch *w); /* Discards all versions. Call when the leader term ends. */
+/* Records a write or the deletion of the key, so that transactions that watch it abort. */
+void watch_written(struct watch *w, uint8_t db, struct bytes key, bool deleted);
+/* Discards all versions. Call when another leader may write or may have written the keys. */
+void watch_clear(struct watch *w);
 
 static inline bool watch_any(const struct watch *w)
 {

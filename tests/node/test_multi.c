@@ -235,17 +235,15 @@ TEST(writes_to_other_keys_abort_no_transaction)
 TEST(abandoned_watches_take_bounded_memory)
 {
     struct watch w = {0};
-    uint64_t version = watch_begin(&w, 0, BYTES("first"));
+    uint64_t version = watch_begin(&w, 0, BYTES("first"), false);
     for (uint32_t i = 0; i < 3 * WATCH_KEYS; i++) {
         if (i == WATCH_KEYS) assert_int_equal(watch_version(&w, 0, BYTES("first")), version);
-        (void)watch_begin(&w, 0, bytes_of(&i, sizeof i));
+        (void)watch_begin(&w, 0, bytes_of(&i, sizeof i), false);
     }
     assert_true(w.young.count + w.old.count <= 2 * WATCH_KEYS);
-    assert_int_not_equal(watch_begin(&w, 0, BYTES("first")), version);
+    assert_int_not_equal(watch_begin(&w, 0, BYTES("first"), false), version);
     watch_clear(&w);
 }
-
-TEST_MAIN
 
 /* The two keys have the same XXH3 hash if the database is the seed. */
 TEST(a_write_of_a_similar_key_in_another_database_does_not_fail_exec)
@@ -261,3 +259,208 @@ TEST(a_write_of_a_similar_key_in_another_database_does_not_fail_exec)
     client_check(k, "EXEC", "*1\r\n:1\r\n");
     cluster_deinit(&c);
 }
+
+/* ---- WATCH is exact. With four groups, the keys a, b and c are in different groups. ---- */
+
+/* Sends commands that are separated by semicolons, and checks that none fails. */
+static void run_all(struct client *k, const char *commands)
+{
+    struct buf reply = {0};
+    for (const char *at = commands; *at; at += *at == ';') {
+        int size = (int)strcspn(at, ";");
+        client_sendf(k, "%.*s", size, at);
+        if (client_reply(k, &reply).data[0] == '-')
+            fail_msg("%.*s: %.*s", size, at, (int)reply.size, reply.data);
+        at += size;
+    }
+    buf_deinit(&reply);
+}
+
+static bool exec_runs(struct client *k, const char *command)
+{
+    struct buf reply = {0};
+    run_all(k, "MULTI"), run_all(k, command);
+    client_sendf(k, "EXEC");
+    struct bytes got = client_reply(k, &reply);
+    assert_int_equal(got.data[0], '*');
+    bool runs = !bytes_equal(got, BYTES("*-1\r\n"));
+    buf_deinit(&reply);
+    return runs;
+}
+
+#define FILL(command) "EVAL \"for i = 1, 600 do redis.call(" command ") end\" 1 a"
+#define LARGE_SET     FILL("'sadd', 'a', 'member' .. i")
+#define LARGE_LIST    FILL("'rpush', 'a', 1000 + i")
+#define LARGE_HASH    FILL("'hset', 'a', 'field' .. i, 1")
+#define LONG_STRING   "SETRANGE a 99999 x"
+
+struct change_case {
+    const char *setup, *commands;
+};
+
+/* Checks that WATCH and a client's cache agree on whether the commands change the key a. */
+static void check_changes(const struct change_case *cases, size_t count, bool changes)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        cluster_init(&c, 1, groups, 1);
+        struct client *other = client_open(&c, 0), *watcher = client_open(&c, 0);
+        for (const struct change_case *t = cases; t < cases + count; t++) {
+            run_all(other, "SELECT 0;FLUSHALL"), run_all(other, t->setup);
+            struct client *cache = client_open(&c, 0);
+            run_all(cache, "HELLO 3;CLIENT TRACKING ON;EXISTS a");
+            run_all(watcher, "WATCH a"), run_all(other, t->commands);
+            cluster_run(&c, 10);
+            if (exec_runs(watcher, "PING") == changes)
+                fail_msg("WATCH is wrong about %s with %u groups", t->commands, groups);
+            if ((cache->got.size > 0) != changes)
+                fail_msg("the cache is wrong about %s with %u groups", t->commands, groups);
+            client_close(cache);
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_key_that_a_write_only_names_has_not_changed)
+{
+    static const struct change_case cases[] = {
+        {"SET a 1", "COPY a b"},
+        {LARGE_HASH, "COPY a b"},
+        {"SET b 1", "DEL a b"},
+        {"RPUSH b x", "BLPOP a b 1"},
+        {"ZADD b 1 x", "ZMPOP 2 a b MIN"},
+        {LARGE_SET, "SUNIONSTORE b a"},
+        {LARGE_SET, "ZUNIONSTORE b 1 a"},
+        {LARGE_LIST, "SORT a STORE b"},
+        {LONG_STRING, "BITOP NOT b a"},
+        {"PFADD a x", "PFMERGE b a"},
+        {"SADD a x;SADD b x", "SMOVE b a x"},
+        {"SET a 1", "MULTI;SETNX a 2;SET b 1;EXEC"},
+        {LARGE_SET, "MULTI;SADD a member1;SREM a x;SET b 1;EXEC"},
+        {"SET a 1", "IDEMPOTENT token SETNX a 2"},
+        {"SET a 1", "EVAL \"redis.call('get', 'a') redis.call('set', 'b', 1)\" 2 a b"},
+        {"SET a 1", "EVAL \"redis.call('setnx', 'a', 2) redis.call('set', 'b', 1)\" 0"},
+        {"SET a 1", "BEGIN;SETNX a 2;SET b 1;COMMIT"},
+        {LONG_STRING, "BEGIN;SET b 1;SAVEPOINT s;SETRANGE a 0 y;ROLLBACK TO s;COMMIT"},
+        {"SET a 1", "BEGIN;SET a 2;ROLLBACK"},
+        {"SET a 1;SELECT 1;SET a 2", "MULTI;MOVE a 0;SET b 1;EXEC"},
+    };
+    check_changes(cases, sizeof cases / sizeof *cases, false);
+}
+
+TEST(a_write_that_leaves_the_meta_row_alone_changes_its_key)
+{
+    static const struct change_case cases[] = {
+        {LONG_STRING, "SETRANGE a 0 y"},
+        {LARGE_LIST, "LSET a 300 2000"},
+        {LARGE_HASH, "HINCRBY a field1 1"},
+        {LONG_STRING, "IDEMPOTENT token SETBIT a 0 1"},
+        {LONG_STRING, "MULTI;SETRANGE a 0 y;SET b 1;EXEC"},
+        {LARGE_HASH, "BEGIN;HSET a field1 2;COMMIT"},
+        {LARGE_HASH, "EVAL \"redis.call('hset', 'a', 'field1', 2)\" 0"},
+        /* The evaluation has too many effects to add notes. */
+        {LARGE_HASH, "MULTI;SETRANGE {a}b 40000 x;HSET a field1 2;EXEC"},
+    };
+    check_changes(cases, sizeof cases / sizeof *cases, true);
+}
+
+TEST(a_key_changes_when_it_enters_or_leaves_the_database)
+{
+    static const struct change_case cases[] = {
+        {"SET a 1", "MOVE a 1"},
+        {"SELECT 1;SET a 1", "MOVE a 0"},
+        {"SELECT 1;SET b 1", "COPY b a DB 0"},
+        {"SELECT 1;SET a 1", "SWAPDB 0 1"},
+        {"SET a 1", "SWAPDB 0 1"},
+        {"SET a 1", "SINTERSTORE a b"},
+        {"SET a 1", "DELMATCH *"},
+    };
+    check_changes(cases, sizeof cases / sizeof *cases, true);
+}
+
+TEST(a_transaction_changes_a_key_only_in_the_database_where_it_writes_it)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    run_all(k, "WATCH a");
+    run_all(other, "MULTI;SET b 1;SELECT 1;SET a 1;EXEC");
+    assert_true(exec_runs(k, "PING"));
+    cluster_deinit(&c);
+}
+
+/* At EXEC, the field is still stored, or a read or the background sweep has deleted it. */
+TEST(a_watched_hash_changes_when_one_of_its_fields_expires)
+{
+    static const char *const transactions[] = {"SET {a}x 1", "SET b 1"};
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    for (int i = 0; i < 16; i++) {
+        bool watches_first = i & 1;
+        run_all(other, "HSET a mine 1 yours 1;HPEXPIRE a 50 FIELDS 1 mine");
+        if (watches_first) run_all(k, "WATCH a");
+        cluster_run(&c, 51);
+        if (!watches_first) run_all(k, "WATCH a");
+        if (i & 2) client_check(other, "HGET a mine", "$-1\r\n");
+        if (i & 4) cluster_run(&c, 1000);
+        assert_int_equal(exec_runs(k, transactions[i >> 3]), !watches_first);
+    }
+    run_all(k, "HPEXPIRE a 60000 FIELDS 1 yours;WATCH a");
+    assert_true(exec_runs(k, transactions[1]));
+    cluster_deinit(&c);
+}
+
+/* The leader of a finds the key unchanged and locks it. The transaction runs later, because the
+ * leader of b is far away. */
+TEST(a_watched_key_that_expires_while_exec_takes_its_locks_has_changed)
+{
+    static const char *const setups[] = {"SET a 1 PX 100",
+                                         "HSET a f 1 g 1;HPEXPIRE a 100 FIELDS 1 f"};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 10000);
+    uint32_t near = cluster_leader(&c, 3), far = cluster_leader(&c, 1);
+    assert_int_not_equal(near, far);
+    struct client *k = client_open(&c, near);
+    world_link(c.w, near, far)->latency_ns = 150 * MILLISECOND;
+    for (size_t i = 0; i < sizeof setups / sizeof *setups; i++) {
+        run_all(k, "DEL a"), run_all(k, setups[i]), run_all(k, "WATCH a");
+        assert_false(exec_runs(k, "SET c 1"));
+    }
+    cluster_deinit(&c);
+}
+
+/* WATCH cannot delete the expired key, because a transaction has locked it. */
+TEST(the_late_deletion_of_a_key_that_expired_before_watch_is_not_a_change)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    run_all(other, "SET a 1 PX 20");
+    cluster_run(&c, 21);
+    run_all(other, "BEGIN;GET a");
+    run_all(k, "WATCH a");
+    run_all(other, "ROLLBACK");
+    cluster_run(&c, 1000);
+    client_check(other, "DBSIZE", ":0\r\n");
+    assert_true(exec_runs(k, "SET a 2"));
+    cluster_deinit(&c);
+}
+
+/* Group 1 has the same leader throughout, but does not see the write. */
+TEST(a_write_between_a_split_and_a_merge_aborts_the_transaction)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    run_all(k, "SET a 1;WATCH a");
+    run_all(other, "SYNOD GROUP SPLIT 1");
+    cluster_run(&c, 5000);
+    run_all(other, "SET a 2;SYNOD GROUP MERGE 1");
+    cluster_run(&c, 5000);
+    assert_false(exec_runs(k, "SET a 3"));
+    cluster_deinit(&c);
+}
+
+TEST_MAIN

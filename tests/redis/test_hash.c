@@ -53,7 +53,7 @@ TEST(setting_a_field_that_exists_writes_one_record)
     put_sized(&w, "h", "big", FIELDS_PACKED_MAX);
     size_t first = w.effects.size;
     EXPECT_RUN(&w, "hset h a 3", "0");
-    assert_int_equal(effect_count(&w), 1);
+    assert_int_equal(effect_count(&w), 2); /* The second effect is a note, which is not logged. */
     assert_true(w.effects.size < first / 2);
     world_deinit(&w);
 }

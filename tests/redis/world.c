@@ -189,6 +189,7 @@ void world_apply(struct world *w, struct bytes effects)
             w->live_bytes += e.bytes;
             w->has_inexact_bytes |= !e.exact;
             break;
+        case EFFECT_NOTE: break;
         default: fail_msg("unknown effect type %d", e.op);
         }
     }

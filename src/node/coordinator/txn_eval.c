@@ -43,6 +43,8 @@
 /* locks are guessed only after a script has used this many keys */
 #define GUESS_AFTER  4
 #define GUESS_FACTOR 16u /* guessed locks per key used (script/key_discovery.c) */
+/* the cluster version from which a write set does not begin with its databases */
+#define DATABASES_UNLISTED_VERSION 7
 
 uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, size_t from)
 {
@@ -73,11 +75,11 @@ static void effect_copy(struct buf *out, const struct effect *e)
     }
 }
 
-/* The rows of collection elements do not name their database, but the leader needs it for WATCH. */
+/* A leader of cluster version 6 needs the list of the written databases for WATCH. */
 static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
 {
     struct key_count mark = {slot, .exact = v->cluster_version >= EFFECT_COUNT_BYTES_VERSION};
-    if (v->dbs_written == 1 || MUTANT(db_writes_unreported)) return;
+    if (v->dbs_written == 1 || v->cluster_version >= DATABASES_UNLISTED_VERSION) return;
     for (uint64_t dbs = v->dbs_written; dbs; dbs &= dbs - 1) {
         mark.db = (uint8_t)__builtin_ctzll(dbs);
         effects_count_change(out, mark);

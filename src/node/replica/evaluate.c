@@ -65,7 +65,6 @@ struct evaluation {
     const struct eval_options *o;
     size_t reply_bytes_needed; /* set when the command ends */
     bool at_leader;            /* false for a follower read */
-    struct buf written;        /* keys that scripts accessed for writing, as blobs */
     uint16_t last_slot;        /* of the keys that scripts accessed */
     uint8_t slots;             /* how many slots those keys have, counted up to 2 */
 };
@@ -85,9 +84,6 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
         view_refuse_locked(v, key, writes);
     if (v->refused == VIEW_LOCKED && r->o->wait)
         locks_note_wait(locks, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0, r->o->wait);
-    bool observed = watch_any(&g->watch) || g->waits.count || g->lock_queue.pops ||
-                    g->node->invalidation.enabled || g->node->pubsub.has_subscribers;
-    if (writes && r->at_leader && observed) buf_blob(&r->written, key);
     return !v->refused;
 }
 
@@ -119,7 +115,6 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     if (m->view->refused) return view_refuse(v, m->view->refused);
     (void)write_set_apply(v, m->effects);
     buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
-    if (!MUTANT(write_set_dbs_unreported)) v->dbs_written |= m->view->dbs_written;
     v->counts.hits = m->view->counts.hits, v->counts.keys_absent = m->view->counts.keys_absent,
     v->counts.expired = m->view->counts.expired;
 }
@@ -240,12 +235,6 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     return v->refused == VIEW_CROSS_GROUP ? EVAL_CROSS_GROUP : EVAL_DONE;
 }
 
-static void note_written(struct group *g, struct bytes keys)
-{
-    struct reader r = reader_of(keys);
-    while (reader_remaining(&r)) replica_wrote_key(g, reader_blob(&r));
-}
-
 static void wake_next_waiter(void *ctx, struct bytes key)
 {
     replica_wake_key(ctx, key);
@@ -275,26 +264,28 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     struct group *g = run->group;
     struct node *n = g->node;
     const struct command *cmd = run->command;
-    struct bytes touched = buf_bytes(&run->written);
+    struct bytes announced = txn_announced_effects(cmd, run->args, buf_bytes(&n->view.effects));
     bool wrote = view_wrote(&n->view), blocked = g->waits.count || g->leadership.handoffs.count;
     if (n->view.messages.size) {
         *waits = group_barrier(g, seen_position, wrote);
-        replica_publish(g, cmd, run->args, touched, run->o->publisher, waits);
+        /* A read may be resent after it has run, so its messages must travel with its reply.
+         * Otherwise they could be delivered twice. */
+        if ((wrote || cmd->flags & CMD_WRITE) && !MUTANT(messages_from_origin))
+            replica_publish(g, &n->view.messages, announced, run->o->publisher, waits);
     } else if (cmd->fn == txn_prepare || cmd->fn == txn_prepared) {
         /* the coordinator may publish once it has this vote */
         waits->message_ticket = g->leadership.outbox.added;
     }
     if (blocked) handoff_begin_command(g, cmd, run->args, run->o->writer);
-    if (wrote) {
-        replica_wrote(g, cmd, run->args);
-        note_written(g, touched);
-    }
+    if (wrote && !(cmd->kind == CMD_IS_BATCH && MUTANT(watch_misses_exec)) &&
+        !(txn_is_group_command(cmd) && MUTANT(commit_wakes_nobody)))
+        replica_keys_changed(g, &n->view);
     if (wrote && follow_changes_epoch(cmd)) replica_wake_all(g);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
     if (!wrote || !n->invalidation.enabled) return;
     uint64_t writer = cmd->flags & CMD_WRITE && !n->view.counts.expired ? run->o->writer : 0;
-    waits->invalidation_round = replica_invalidate(g, cmd, run->args, touched, writer);
+    waits->invalidation_round = replica_invalidate(g, announced, writer);
 }
 
 /* The reply starts at the offset `reply_at`. */
@@ -348,7 +339,6 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
-    buf_deinit(&run.written);
     if (result == SHARD_DONE && txn_is_group_command(cmd))
         seen_position = txn_after_evaluate(g, cmd, a, seen_position);
     if (result == SHARD_DONE && cmd->kind == CMD_IS_FEED_CATALOG)

@@ -69,7 +69,6 @@ static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
     if (due.kind == KEYS_STAGED && staged_copy_in_progress(v, &g->locks, row)) return false;
     if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELD_EXPIRY) {
         if (locks_conflict(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
-        if (g->node->invalidation.enabled) replica_invalidate_key(g->node, due.key, 0);
         node_prepare_view(g->node, 0, v);
     }
     return delete_due(NULL, v, row);

@@ -185,6 +185,8 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     g->slot_hi = g->shard->slot_hi;
     if (g->slot_hi != slot_hi && g->leadership.feeds) feed_outbox_reshaped(g);
     if (g->leadership.feeds) group_mark_active(g); /* committed events can be relayed */
+    /* After a split and a merge, another leader may have written the keys that return. */
+    if (g->slot_hi > slot_hi && !MUTANT(watch_survives_merge)) watch_clear(&g->watch);
     /* a merge; after a split the child's creation updates the routes */
     if (g->slot_hi > slot_hi) n->hooks.replica->slots_changed(n);
     node_mark_replies_ready(n);

@@ -163,31 +163,25 @@ uint64_t group_staleness(struct group *g);
  * may have changed or this node has stopped leading. */
 void replica_wake_key(struct group *g, struct bytes key);
 void replica_wake_all(struct group *g);
-/* Leader: call after a command has written. Marks its keys as modified for WATCH and wakes the
- * clients that are blocked on them. */
-void replica_wrote(struct group *g, const struct command *cmd, const struct cmd_args *a);
-void replica_wrote_key(struct group *g, struct bytes key);
-/* Queues client-side cache invalidations (CLIENT TRACKING) for the keys that the command just
- * executed at the leader has changed. `touched` lists the keys that scripts wrote, each with a
- * length prefix. Returns the sequence number of the invalidations, which other nodes must
- * acknowledge before the writer gets its reply, or 0 if there are none. */
-uint64_t replica_invalidate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                            struct bytes touched, uint64_t writer);
-void replica_invalidate_key(struct node *n, struct bytes key, uint64_t writer);
+/* Call after an evaluation on `v` has joined the leader's batch. Marks its changed keys for WATCH,
+ * and wakes the clients that are blocked on them. */
+void replica_keys_changed(struct group *g, const struct view *v);
+/* Queues client-side cache invalidations (CLIENT TRACKING) for the keys that the effects change.
+ * Returns the sequence number of the invalidations, which other nodes must acknowledge before the
+ * writer gets its reply, or 0 if there are none. */
+uint64_t replica_invalidate(struct group *g, struct bytes effects, uint64_t writer);
 /* Returns a cluster-wide id for a client, made of its node's position and its client id. */
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 {
     return (uint64_t)node_position(node) << 56 | client;
 }
 
-/* Gives the messages of a command that has just run on n->view to the group's outbox, unless they
- * must travel with its reply. `touched` is as for replica_invalidate, and `publisher` may be NULL.
- * Updates the barrier. */
-void replica_publish(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                     struct bytes touched, const struct publisher *publisher,
-                     struct reply_barrier *barrier);
+/* Moves an evaluation's messages to the group's outbox, which orders them by the keys that the
+ * effects change. `publisher` may be NULL. Updates the barrier. */
+void replica_publish(struct group *g, struct buf *messages, struct bytes effects,
+                     const struct publisher *publisher, struct reply_barrier *barrier);
 /* Call after an evaluation on `v` that has deleted keys outside a command, such as expired ones.
- * Publishes its messages once the deletions are chosen, and wakes the keys' blocked clients. */
+ * Notifies the keys' observers, and publishes its messages once the deletions are chosen. */
 void replica_publish_deletions(struct group *g, struct view *v);
 
 /* ---- report.c ---- */

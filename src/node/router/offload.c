@@ -229,12 +229,11 @@ static bool delete_expired(struct offload *a)
     if (!view_wrote(&n->view)) return true;
     replica_report_deletions(g, &n->view);
     a->view.counts.expired = n->view.counts.expired;
-    if (n->invalidation.enabled)
-        (void)replica_invalidate(g, r->command, &r->args, (struct bytes){0}, 0);
+    (void)replica_invalidate(g, buf_bytes(&n->view.effects), 0);
     a->barrier = group_barrier(g, seen_position, true);
     a->barrier.visible_position = g->shard->depends_on;
-    replica_wrote(g, r->command, &r->args);
-    replica_publish(g, r->command, &r->args, (struct bytes){0}, NULL, &a->barrier);
+    replica_keys_changed(g, &n->view);
+    replica_publish(g, &n->view.messages, buf_bytes(&n->view.effects), NULL, &a->barrier);
     request_set_messages(r, buf_bytes(&n->view.messages));
     return true;
 }

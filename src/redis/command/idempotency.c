@@ -275,19 +275,6 @@ enum view_result idempotency_commit(struct view *v, struct bytes row, struct rep
     return found;
 }
 
-bool idempotency_wrote_data(const struct view *v)
-{
-    struct reader r = reader_of(buf_bytes(&v->effects));
-    struct effect e;
-    while (effects_next(&r, &e) == 1) {
-        if (e.op == EFFECT_COUNT && !e.delta) continue;
-        if (e.op > EFFECT_TRASH || e.key.size < 3 ||
-            (e.key.data[2] != KEYS_IDEMPOTENCY && e.key.data[2] != KEYS_IDEMPOTENCY_EXPIRY))
-            return true;
-    }
-    return false;
-}
-
 void idempotency_expire(struct view *v, struct bytes index)
 {
     struct buf row = {0};

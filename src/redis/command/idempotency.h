@@ -57,9 +57,6 @@ void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, stru
  * - VIEW_ABSENT: the token is new. The reply is OK, and is stored.
  * - VIEW_MISS: the record must first be loaded from disk, and there is no reply. */
 enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out);
-/* Returns true if the request has written anything besides the records of its idempotency token.
- * The view `v` is the request's private buffer of writes. */
-bool idempotency_wrote_data(const struct view *v);
 /* Deletes the reply that is stored for an idempotency token, if it has expired. `index` is the
  * storage key of the token's entry in the index of expiry times (KEYS_IDEMPOTENCY_EXPIRY). */
 void idempotency_expire(struct view *v, struct bytes index);

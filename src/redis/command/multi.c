@@ -1,7 +1,8 @@
 #include "redis/command/multi.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/database.h"
-#include "redis/encoding/object.h"
+#include "redis/encoding/change.h"
+#include "redis/encoding/fields.h"
 #include "redis/protocol/resp.h"
 #include "shard/key_layout.h"
 #include "shard/watch.h"
@@ -119,25 +120,97 @@ bool multi_accepts(const struct command *c)
            !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
 }
 
-/* ---- evaluation at the leader ---- */
+/* ---- WATCH ---- */
 
-/* A key that has expired since its WATCH counts as changed. */
+static bool is_live(const struct view *v, const struct object *o)
+{
+    return o->type != OBJECT_NONE && (o->expire_ms < 0 || view_expiry_ms(v) <= o->expire_ms);
+}
+
+/* Detects the changes that no effect names: a wipe, and the expiry of data that is still stored.
+ * Also returns false after a cache miss. */
+static bool has_lost_nothing(struct view *v, const struct watched *w)
+{
+    struct object o;
+    uint64_t live_fields;
+    if (!w->existed) return true;
+    if (object_get_stored(v, w->db, w->key, &o) == OBJECT_MISSED || !is_live(v, &o)) return false;
+    if (v->lifetime.tracked) object_note_lifetime(v, &o);
+    if (o.type != OBJECT_HASH || MUTANT(watch_misses_field_expiry)) return !v->missed;
+    return fields_count(v, &o, &live_fields) && live_fields == o.count;
+}
+
 bool multi_watches_unchanged(struct view *v, struct bytes watches)
 {
     struct reader r = reader_of(watches);
     struct watched w;
-    struct object o;
     int more;
     while ((more = watched_next(&r, &w)) == 1) {
-        bool same = v->leader.watch && w.group == v->leader.group &&
-                    w.leadership == v->leader.leadership &&
-                    watch_version(v->leader.watch, w.db, w.key) == w.version;
-        if (!same || object_get_in(v, w.db, w.key, &o) == OBJECT_MISSED ||
-            (o.type != OBJECT_NONE) != w.existed)
-            return false;
+        bool same =
+            v->leader.watch && w.group == v->leader.group && w.leadership == v->leader.leadership &&
+            watch_version(v->leader.watch, w.db, w.key) == (w.version & ~MULTI_VERSION_EXPIRES);
+        if (!same || !has_lost_nothing(v, &w)) return false;
     }
     return more == 0;
 }
+
+/* Locks keep the watched keys from being written after the leaders have checked them. They do not
+ * stop the clock, and the transaction runs at a later time than those checks. */
+static bool watches_still_live(struct view *v, struct bytes watches)
+{
+    struct watched w;
+    if (MUTANT(watch_expires_under_lock)) return true;
+    for (struct reader r = reader_of(watches); watched_next(&r, &w) == 1;)
+        if (w.version & MULTI_VERSION_EXPIRES && !has_lost_nothing(v, &w)) return false;
+    return true;
+}
+
+/* A wipe changes only the keys that existed, so has_lost_nothing detects it instead. A hidden
+ * object has the same name in every database. */
+void multi_report_changes(struct watch *watch, struct bytes effects)
+{
+    struct key_change c;
+    for (struct changes list = changes_of(effects); watch_any(watch) && changes_next(&list, &c);) {
+        if (c.kind == CHANGE_WIPED) continue;
+        if (c.db != KEYS_HIDDEN_DB) watch_written(watch, c.db, c.key, c.kind == CHANGE_DELETED);
+        for (uint8_t db = 0; c.db == KEYS_HIDDEN_DB && db < KEYS_DATABASES; db++)
+            watch_written(watch, db, c.key, false);
+    }
+}
+
+static void begin_watch(struct view *v, struct bytes key, struct buf *out)
+{
+    struct watched w = {v->leader.group, v->leader.leadership, .db = v->db, .key = key};
+    struct object o;
+    if (object_get_stored(v, v->db, key, &o) == OBJECT_MISSED) return;
+    w.existed = is_live(v, &o);
+    if (v->leader.watch)
+        w.version = watch_begin(v->leader.watch, v->db, key, o.type != OBJECT_NONE && !w.existed);
+    if (o.expire_ms >= 0 || fields_may_expire(v, &o)) w.version |= MULTI_VERSION_EXPIRES;
+    watched_put(out, &w);
+}
+
+/* Data that has already expired is deleted first. That is a change for earlier watchers only. If
+ * this evaluation is discarded, they lose nothing, because the data has expired for them too. */
+void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct buf one = {0};
+    struct object o;
+    for (uint32_t i = 2; i < a->count; i++)
+        if (object_get(v, a->v[i], &o) == OBJECT_MISSED || !fields_drop_expired(v, a->v[i], &o))
+            return;
+    if (v->leader.watch) multi_report_changes(v->leader.watch, buf_bytes(&v->effects));
+    v->begins_watch = true;
+    reply_array(out, a->count - 2);
+    for (uint32_t i = 2; i < a->count && !v->missed; i++) {
+        buf_clear(&one);
+        begin_watch(v, a->v[i], &one);
+        reply_bulk(out, buf_bytes(&one));
+    }
+    buf_deinit(&one);
+}
+
+/* ---- EXEC ---- */
 
 /* The client's node has already checked that the database exists. */
 static void run_select(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -211,31 +284,12 @@ void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out)
     uint64_t work_max = v->work_max;
     /* watches cannot be checked on another thread, so do not offload yet */
     v->work_max = UINT64_MAX;
-    v->watches_unchanged = v->watches_unchanged || multi_watches_unchanged(v, a->v[2]);
+    bool unchanged =
+        v->watches_unchanged ? watches_still_live(v, a->v[2]) : multi_watches_unchanged(v, a->v[2]);
+    v->watches_unchanged |= unchanged;
     v->work_max = work_max;
-    if (v->watches_unchanged)
+    if (unchanged)
         run_items(v, a, out);
     else if (!v->missed)
         reply_nil_array(out);
-}
-
-void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    struct buf one = {0};
-    struct object o;
-    reply_array(out, a->count - 2);
-    for (uint32_t i = 2; i < a->count; i++) {
-        if (object_get(v, a->v[i], &o) == OBJECT_MISSED) break;
-        buf_clear(&one);
-        watched_put(
-            &one, &(struct watched){
-                      .group = v->leader.group,
-                      .leadership = v->leader.leadership,
-                      .version = v->leader.watch ? watch_begin(v->leader.watch, v->db, a->v[i]) : 0,
-                      .existed = o.type != OBJECT_NONE,
-                      .db = v->db,
-                      .key = a->v[i]});
-        reply_bulk(out, buf_bytes(&one));
-    }
-    buf_deinit(&one);
 }

@@ -20,6 +20,8 @@
 #include "redis/command/command.h"
 
 enum { MULTI_COMMAND = 'c', MULTI_REPLY = 'r' };
+/* Set in the version of a watched key if the key or one of its fields has an expiry time. */
+#define MULTI_VERSION_EXPIRES (1ull << 63)
 
 /* Encodes a command that was queued after MULTI as one argument of SYNOD EXEC, the internal command
  * that carries a whole transaction to the leader. Appends the result to `out`. */
@@ -44,9 +46,12 @@ void multi_commands(const struct cmd_args *a, multi_each *each, void *ctx);
  * transaction, packed as the arguments of the internal command SYNOD EXEC. */
 void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key), void *ctx);
 
-/* Returns true if no watched key has been written since its WATCH. Also returns false if the leader
- * has changed since then, or if a key must first be loaded from disk. */
+/* Returns true if no watched key has been written, and no watched key or field has expired, since
+ * its WATCH. Also returns false if the leader has changed since then, or after a cache miss. */
 bool multi_watches_unchanged(struct view *v, struct bytes watches);
+/* Makes the EXEC of every client fail that watches a key which the effects change. The leader calls
+ * this after each evaluation, unless view.begins_watch is set. */
+void multi_report_changes(struct watch *watch, struct bytes effects);
 /* Returns true if a group's leader can evaluate the command as part of a transaction: it is a data
  * command with keys, or it publishes a message. */
 bool multi_accepts(const struct command *c);

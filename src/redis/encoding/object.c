@@ -20,6 +20,9 @@
 /* The assumed size of an element of a collection that has no element_bytes. */
 #define ELEMENT_BYTES_GUESS 64
 
+/* Beyond this many bytes of effects, a key is named by its meta row instead of an optional note. */
+#define NOTED_EFFECTS_MAX (32u << 10)
+
 /* A temporary buffer that uses the stack if the data fits, as most keys and values do. `size_max`
  * is an upper bound on the bytes that will be written. */
 struct scratch {
@@ -224,17 +227,23 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     return OBJECT_OK;
 }
 
-enum object_result object_get_hidden(struct view *v, struct bytes key, struct object *o)
+enum object_result object_get_stored(struct view *v, uint8_t db, struct bytes key, struct object *o)
 {
     struct buf meta = {0};
     struct bytes value;
-    *o = (struct object){.hidden = true, .slot = view_slot(v, key), .key = key, .expire_ms = -1};
-    keys_meta(&meta, o->slot, KEYS_HIDDEN_DB, key);
+    *o = (struct object){
+        .hidden = db == KEYS_HIDDEN_DB, .slot = view_slot(v, key), .key = key, .expire_ms = -1};
+    keys_meta(&meta, o->slot, db, key);
     enum view_result r = view_get(v, buf_bytes(&meta), &value);
     buf_deinit(&meta);
     bool valid = r != VIEW_FOUND || decode_value(value, o);
     ASSERT(valid);
     return r == VIEW_MISS ? OBJECT_MISSED : OBJECT_OK;
+}
+
+enum object_result object_get_hidden(struct view *v, struct bytes key, struct object *o)
+{
+    return object_get_stored(v, KEYS_HIDDEN_DB, key, o);
 }
 
 enum object_result object_peek(struct view *v, struct bytes key, struct object *o)
@@ -427,12 +436,17 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     change_describe(v, o, CHANGE_REPLACED);
 }
 
-/* A write set without notes must name the key by its meta record, because a feed may have been
- * created by the time it is applied (change_describe_write_set). */
+/* A note is cheaper than the meta row, because it stays out of the log. But a write set has either
+ * all notes or none (change_describe_write_set), and a script's loop would add notes without end.
+ */
 void object_note_elements(struct view *v, const struct object *original, struct object *o)
 {
-    if (!v->changes.notes && v->objids.next >= WRITE_SET_TEMP_ID_MIN) put_meta(v, original, o);
-    change_describe(v, original, CHANGE_EDITED);
+    bool is_write_set = v->objids.next >= WRITE_SET_TEMP_ID_MIN;
+    if (MUTANT(elements_name_no_key)) return;
+    if (v->changes.notes || (!is_write_set && v->effects.size <= NOTED_EFFECTS_MAX))
+        return change_note_key(v, original, CHANGE_EDITED, (struct bytes){0});
+    keys_meta(&v->changes.row, o->slot, database_of(v, o), o->key);
+    if (!view_has_written(v, buf_bytes(&v->changes.row))) put_meta(v, original, o);
 }
 
 void object_put_collection(struct view *v, const struct object *original, struct object *o)

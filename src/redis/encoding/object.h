@@ -78,6 +78,9 @@ enum object_result { OBJECT_OK, OBJECT_MISSED };
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
 /* Looks up a Redis key as object_get does, but does not count as a use of the key for eviction. */
 enum object_result object_peek(struct view *v, struct bytes key, struct object *o);
+/* Looks up a key of database `db` as it is stored, even if it has expired. Has no side effects. */
+enum object_result object_get_stored(struct view *v, uint8_t db, struct bytes key,
+                                     struct object *o);
 /* Looks up a hidden object, such as the stream of a change feed. Hidden objects are in no database,
  * so scans and the other lookup functions do not find them. They have no expiry, and are left out
  * of the counts of keys and live bytes. */
@@ -119,7 +122,8 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
  * the count is 0, deletes only the key itself; the caller must already have deleted the
  * elements. */
 void object_put_collection(struct view *v, const struct object *original, struct object *o);
-/* Call instead if elements have changed but the meta record has not. Feeds need an event anyway. */
+/* Call instead if elements have changed but the meta record has not. Adds the key to the list of
+ * changes (change.h). */
 void object_note_elements(struct view *v, const struct object *original, struct object *o);
 /* Changes only the key's expiry. As in Redis, this counts as a write for WATCH even if the expiry
  * is unchanged. Afterwards the key's inline data (o->string) must not be used. */

@@ -672,37 +672,13 @@ struct bytes txn_apply_effects(const struct lock_table *l, const struct command 
     return applies ? a->v[4] : (struct bytes){0};
 }
 
-bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
-                     struct bytes *items)
+struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,
+                                   struct bytes effects)
 {
     struct txn_record r;
-    if (c->fn == txn_apply) return *effects = a->v[4], *items = a->v[5], locks_items_valid(*items);
-    if (c->fn != txn_prepare || !txn_record_get(a->v[4], &r)) return false;
-    return *effects = r.effects, *items = r.items, true;
-}
-
-struct written {
-    void (*each)(void *ctx, struct bytes key);
-    void *ctx;
-};
-
-static void written_item(void *ctx, enum lock_mode mode, struct bytes key)
-{
-    const struct written *w = ctx;
-    if (mode == LOCK_EXCLUSIVE) w->each(w->ctx, key);
-}
-
-void txn_written(const struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                 void (*each)(void *ctx, struct bytes key), void *ctx)
-{
-    struct written w = {each, ctx};
-    struct txn_record r;
-    struct lock_owner *o = locks_find(l, id_of(a));
-    bool done = c->fn == txn_decide || (c->fn == txn_finish && number_of(a->v[3]));
-    if (MUTANT(wakeup_on_prepare)) done = c->fn == txn_prepare;
-    if (c->fn == txn_apply && locks_items_valid(a->v[5])) locks_items(a->v[5], written_item, &w);
-    if (done && o && o->state == LOCK_PREPARED && txn_record_get(o->record, &r))
-        locks_items(r.items, written_item, &w);
+    if (c->fn == txn_decide || c->fn == txn_finish) return (struct bytes){0};
+    return c->fn == txn_prepare && effects.size && txn_record_get(a->v[4], &r) ? r.effects
+                                                                               : effects;
 }
 
 #define TXN(name, arity, flags, fn, summary, ...)                                                  \

@@ -22,24 +22,17 @@
  *   STAGE txn token ...
  *       Writes part of a large copy (redis/internal/staged_copy.h).
  *   APPLY txn token effects items
- *       Commits in one phase, if this is the only group that writes.
- *   PREPARE txn token record
- *       Stores the record. From now on, only the primary's decision can end the transaction.
- *   DECIDE txn
- *       Commits at the primary, which must be prepared. Replies 1, or 0 if it is not.
- *   FINISH txn commit
- *       Applies (commit = 1) or discards (commit = 0) the prepared writes, and releases the locks.
- *   PREPARED txn
- *       Replies 2 if the transaction is prepared here, 1 if this is the primary and it has
- *       committed, or 0 if it is not prepared here and never will be.
- *   RESOLVE txn
- *       Sent to the primary once some participant is known not to be prepared. Replies 1 if the
- *       transaction had already committed, 0 if it is now aborted, or -1 if it is unknown here
- *       and will stay so.
- *   FORGET txn txn ...
- *       Deletes decisions at the primary once all participants have them. The ids are one argument.
- *   STATE txn
- *       Replies with an encoded struct txn_state, or nil if the transaction is unknown here.
+ *       Commits in one phase, if this is the only group that writes. Only leaders of cluster
+ * version 6 read the lock items. PREPARE txn token record Stores the record. From now on, only the
+ * primary's decision can end the transaction. DECIDE txn Commits at the primary, which must be
+ * prepared. Replies 1, or 0 if it is not. FINISH txn commit Applies (commit = 1) or discards
+ * (commit = 0) the prepared writes, and releases the locks. PREPARED txn Replies 2 if the
+ * transaction is prepared here, 1 if this is the primary and it has committed, or 0 if it is not
+ * prepared here and never will be. RESOLVE txn Sent to the primary once some participant is known
+ * not to be prepared. Replies 1 if the transaction had already committed, 0 if it is now aborted,
+ * or -1 if it is unknown here and will stay so. FORGET txn txn ... Deletes decisions at the primary
+ * once all participants have them. The ids are one argument. STATE txn Replies with an encoded
+ * struct txn_state, or nil if the transaction is unknown here.
  *
  * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). From cluster version 3,
  * a LOCK for a command between BEGIN and COMMIT appends one byte to it, an enum txn_command. From
@@ -194,16 +187,10 @@ struct bytes txn_apply_effects(const struct lock_table *l, const struct command 
  * transaction's own writes get a later one. */
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                        uint64_t read_position, uint64_t now);
-/* Extracts a transaction's encoded writes and its list of locked keys from a prepare request (SYNOD
- * PREPARE) or a one-phase commit (SYNOD APPLY). Returns false for other commands and for malformed
- * ones. */
-bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
-                     struct bytes *items);
-/* If the command that has just run committed a transaction in this replication group, calls `each`
- * for every key that the transaction locked for writing, so that WATCH notices the change. Call
- * this before txn_evaluated updates the lock table. */
-void txn_written(const struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                 void (*each)(void *ctx, struct bytes key), void *ctx);
+/* Returns the writes that client-side caches and message order attribute to a command that has made
+ * `effects`. They see the writes of a transaction when it prepares, and not when it commits. */
+struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,
+                                   struct bytes effects);
 
 /* The handlers of the internal two-phase commit commands at a participant's leader: SYNOD LOCK,
  * HOLDS (txn_validate), RELEASE, APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and

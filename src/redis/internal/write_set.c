@@ -98,11 +98,8 @@ static void apply_effect(struct binding *b, const struct effect *e)
         break;
     case EFFECT_DEL: view_del(b->v, key); break;
     case EFFECT_TRASH: view_trash(b->v, key); break;
-    case EFFECT_NOTE:
-        if (b->v->changes.notes) view_note(b->v, key, e->value);
-        break;
+    case EFFECT_NOTE: view_note(b->v, key, e->value); break;
     case EFFECT_COUNT:
-        b->v->db = e->db;
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
             view_count(b->v, effect_count_change(e));
         break;

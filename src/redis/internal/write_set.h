@@ -18,9 +18,8 @@
  * deletes, deletions by key prefix and changes to the count of keys. */
 bool write_set_valid(struct bytes effects);
 /* Applies a write set (an encoded list of writes) to the view `v`, the running command's buffer of
- * writes. Skips the records that write_set_stage has written in advance. A write set that uses any
- * database other than 0 starts with a key count change for each database that it writes; one of
- * those databases stays selected in `v`. Returns false if data must first be loaded from disk. */
+ * writes. Skips the records that write_set_stage has written in advance. Returns false if data must
+ * first be loaded from disk. */
 bool write_set_apply(struct view *v, struct bytes effects);
 /* Returns true if applying the write set needs a new object id from the leader, because it creates
  * a collection or long string whose contents are stored under such an id. */

@@ -355,8 +355,6 @@ static void announce(struct group *g, const struct deletion *d)
 {
     struct node *n = g->node;
     const struct node_callbacks *callbacks = &n->config.callbacks;
-    replica_wrote_key(g, d->key.name);
-    if (n->invalidation.enabled) replica_invalidate_key(n, d->key.name, 0);
     replica_publish_deletions(g, &n->view);
     n->stats.expired += n->view.counts.expired;
     n->stats.evicted += d->freed_bytes > 0;
