@@ -36,7 +36,9 @@ static void on_evaluation(void *ctx, const struct node_evaluation *e)
     /* A node with an erased disk repeats transaction ids. No group ever sees them, because the node
      * cannot rejoin, but it still answers requests that need no group. */
     if (m->damaged && !node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
-    if (!world_dead(m->s->w, m->host)) serial_history_on_evaluation(m->s->serial, &copy);
+    if (world_dead(m->s->w, m->host)) return;
+    changed_keys_check(m->s, &m->s->changed_keys, e);
+    serial_history_on_evaluation(m->s->serial, &copy);
 }
 
 static void on_eviction(void *ctx, const struct node_eviction *key)

@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "node/node.h"
+#include "sim/checkers/changed_keys.h"
 #include "sim/encryption.h"
 #include "sim/checkers/batch_cases.h"
 #include "sim/checkers/history.h"
@@ -229,6 +230,7 @@ struct sim {
     struct append_workload *append;
     struct general *general;
     struct serial_history *serial; /* of the general workload */
+    struct changed_keys changed_keys;
     struct queues *queues;
     struct caches *caches;
     struct follow_workload *follow;

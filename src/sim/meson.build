@@ -19,6 +19,7 @@ sim_lib = static_library('synod_sim',
   files('run.c', 'members.c', 'encryption.c', 'checkers/agreement.c', 'checkers/commit_log.c', 'checkers/cut_model.c', 'checkers/restore_points.c', 'faults/faulty_store.c', 'workloads/backup.c', 'faults/nemesis.c', 'faults/scenarios.c', 'faults/aimed.c', 'checkers/batch_cases.c', 'workloads/registers.c', 'workloads/client.c', 'workloads/bank.c', 'workloads/db_snapshot.c', 'workloads/append.c', 'workloads/append_requests.c', 'workloads/append_replies.c', 'workloads/queue.c', 'workloads/cache.c', 'workloads/follow.c', 'workloads/readers.c', 'workloads/visibility.c', 'workloads/pubsub.c', 'workloads/overload.c', 'workloads/jobs.c', 'workloads/jobs_answers.c', 'workloads/jobs_sweep.c', 'faults/operator.c', 'checkers/convergence.c', 'checkers/group_index.c', 'checkers/layout_cover.c', 'faults/faulty_engine.c', 'checkers/history.c'),
   files('workloads/general_copies.c', 'checkers/serial_copies.c'),
   files('workloads/general.c', 'checkers/sequential.c', 'checkers/serial_history.c', 'checkers/serial_replay.c'),
+  files('checkers/changed_keys.c'),
   files('workloads/feed.c', 'checkers/feed_copy.c', 'features.c'),
   files('checkers/progress.c', 'checkers/majority.c', 'faults/outage.c'),
   link_with: grammar_lib, include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])

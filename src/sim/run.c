@@ -573,6 +573,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     world_free(s->w);
     nemesis_free(s->nemesis);
     history_deinit(&s->history);
+    changed_keys_deinit(&s->changed_keys);
     agreement_deinit(&s->agreement);
     commit_log_free(s->commit_log);
     mem_free(s);

@@ -240,7 +240,10 @@ struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct b
     (void)object_get(&v, key, &o);
     if (o.type != OBJECT_NONE) {
         state.expire_ms = o.expire_ms;
-        state.fields_expire = fields_next_expiry(&v, &o) != INT64_MAX;
+        state.first_expiry_ms = fields_next_expiry(&v, &o);
+        state.fields_expire = state.first_expiry_ms != INT64_MAX;
+        if (o.expire_ms >= 0 && o.expire_ms < state.first_expiry_ms)
+            state.first_expiry_ms = o.expire_ms;
         state.expires = o.expire_ms >= 0 || state.fields_expire;
         struct bytes payload = read_key(&v, "dump", key, &dump), value = {0};
         payload.size -= payload.size < DUMP_FOOTER_BYTES ? 0 : DUMP_FOOTER_BYTES;

@@ -21,6 +21,7 @@ struct key_state {
     uint64_t digest;   /* of the value with its fields' expiry times; 0 if the key does not exist */
     bool expires;      /* the key or one of its fields has an expiry time */
     int64_t expire_ms; /* of the key; -1 if it has none */
+    int64_t first_expiry_ms; /* if `expires` is set: the earliest of those times */
     bool fields_expire;
     bool
         has_tokens; /* it is a stream with idempotency tokens, which DUMP omits once they are old */

@@ -229,9 +229,8 @@ static struct serial_txn *txn_get(struct serial_history *h, struct txn_id id)
     return t;
 }
 
-/* Records the keys that an evaluation may have found expired. `deletes` is false if a request
- * explains any other change of them. */
-static void on_deletions(struct serial_history *h, const struct node_evaluation *e, bool deletes)
+/* Records the keys that an evaluation has deleted or shortened, although no request explains it. */
+static void on_deletions(struct serial_history *h, const struct node_evaluation *e)
 {
     struct effect effect;
     for (struct reader r = reader_of(e->effects); effects_next(&r, &effect) == 1;) {
@@ -244,8 +243,7 @@ static void on_deletions(struct serial_history *h, const struct node_evaluation 
         event->wrote = true;
         event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
         event->db = db;
-        event->by_watch = !deletes;
-        event->whole_key = deletes && effect.op == EFFECT_DEL;
+        event->whole_key = effect.op == EFFECT_DEL;
         if (e->site == EVALUATION_AT_COORDINATOR)
             event->txn = txn_get(h, e->txn);
         else
@@ -257,8 +255,7 @@ static void on_coordinator_run(struct serial_history *h, const struct node_evalu
 {
     struct serial_txn *t = map_get(&h->txns, txn_key(e->txn));
     struct serial_request *r = t && t->session ? t->session->request : request_of(h, e);
-    if (!r)
-        return on_deletions(h, e, true); /* a step of FLUSHDB whose keys a split has separated */
+    if (!r) return on_deletions(h, e); /* a step of FLUSHDB whose keys a split has separated */
     t = txn_get(h, e->txn);
     struct serial_event *event = t->session ? t->session : evaluation_new(h, r, e);
     event->txn = t;
@@ -323,8 +320,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (on_participant_step(h, e)) return;
     if (e->command && e->command->fn == multi_watch) on_watch(h, e);
     struct serial_request *r = request_of(h, e);
-    if (!r) return on_deletions(h, e, true);
-    if (r->kind == SERIAL_MULTI) on_deletions(h, e, false); /* it also reads its watched keys */
+    if (!r) return on_deletions(h, e);
     struct serial_event *event = evaluation_new(h, r, e);
     if (event->wrote) note_write(h, event->proposal);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;

@@ -8,7 +8,7 @@
  * M1. A reply equals the model's reply for an evaluation between the request and the reply.
  * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
  * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
- * M4. An EXEC runs only if its watched keys have not changed (G3).
+ * M4. An EXEC runs only if its watched keys have not changed, and no data of them has expired (G3).
  * M5. The pipelined requests of a connection to one key run in order (G6).
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
@@ -107,7 +107,6 @@ struct serial_event {
     struct buf key;
     uint8_t db;
     bool whole_key, evicted;
-    bool by_watch; /* the key was only looked up, which deletes no field */
 };
 
 /* A write or a RELEASE by a participant of a transaction. */

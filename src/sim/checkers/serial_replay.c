@@ -66,14 +66,11 @@ static struct tracked_key *key_find(struct replay *p, uint8_t db, struct bytes n
     return NULL;
 }
 
-/* WATCH misses the expiry of a hash field (an exception of G3), so only a write request or a change
- * of the key's existence counts for it. */
 static void key_refresh(struct replay *p, struct tracked_key *k, const struct serial_event *e)
 {
     struct key_state state = sequential_key_state(p->model, k->db, buf_bytes(&k->name));
     if (state.digest == k->state.digest && state.expire_ms == k->state.expire_ms) return;
-    if (!state.digest || !k->state.digest || (e->request && e->request->writes && e->wrote))
-        k->written = k->hidden && !state.digest ? k->hidden : e->moment;
+    k->written = k->hidden && !state.digest ? k->hidden : e->moment;
     k->hidden = 0;
     if (k->settled < e->settled) k->settled = e->settled;
     k->lingers = !e->wrote;
@@ -179,20 +176,33 @@ static bool is_watched(const struct serial_attempt *a)
     return a->pipelined && a->pipelined->request->kind == SERIAL_WATCH;
 }
 
-/* M4. An EXEC may also fail because the leader has changed, but not without a WATCH. */
-static void check_watch(struct replay *p, const struct serial_attempt *a,
-                        const struct serial_event *e)
+/* Returns why the attempt's WATCH cannot explain the evaluation, or NULL if it can. */
+static const char *watch_problem(struct replay *p, const struct serial_attempt *a,
+                                 const struct serial_event *e)
 {
     const struct serial_attempt *watch = a->pipelined;
-    bool watches = is_watched(a);
-    if (a->request->kind != SERIAL_MULTI || a->request->has_token) return;
-    if (e->watch_failed && !watches) fail(p, a, "EXEC failed without a WATCH");
-    if (e->watch_failed || !watches || watch->outcome != OUTCOME_DONE) return;
+    if (!is_watched(a)) return e->watch_failed ? "EXEC failed without a WATCH" : NULL;
+    if (e->watch_failed || watch->outcome != OUTCOME_DONE) return NULL;
     const struct cmd_args *keys = &watch->request->step[0].args;
     for (uint32_t i = 1; i < keys->count; i++) {
         const struct tracked_key *k = key_find(p, SERIAL_DB, keys->v[i]);
-        if (k && k->written > watch->ended) fail(p, a, "EXEC ran although a watched key changed");
+        if (k && k->written > watch->ended) return "EXEC ran although a watched key changed";
+        bool was_live = k && k->state.expires && (!k->hidden || k->hidden > watch->ended);
+        if (was_live && k->state.first_expiry_ms < e->at.now_ms)
+            return "EXEC ran although a watched key or one of its fields expired";
     }
+    return NULL;
+}
+
+/* M4. The evaluation may belong to an earlier attempt with the same token that got no reply. */
+static void check_watch(struct replay *p, const struct serial_attempt *a,
+                        const struct serial_event *e)
+{
+    if (a->request->kind != SERIAL_MULTI || a->request->completed) return;
+    const char *problem = watch_problem(p, a, e);
+    for (const struct serial_attempt *b = a->earlier; problem && b; b = b->earlier)
+        if (b->outcome == OUTCOME_UNKNOWN && !watch_problem(p, b, e)) return;
+    if (problem) fail(p, a, problem);
 }
 
 /* The commands of a repeated BEGIN transaction run again, and only its COMMIT does nothing. */
@@ -324,7 +334,7 @@ static void on_deletion(struct replay *p, const struct serial_event *e)
 {
     struct view *v = sequential_begin(p->model, e->db, &e->at);
     struct object o;
-    if (!e->by_watch) sequential_expire(p->model, buf_bytes(&e->key));
+    sequential_expire(p->model, buf_bytes(&e->key));
     (void)object_get(v, buf_bytes(&e->key), &o);
     if (e->whole_key && o.type != OBJECT_NONE) {
         if (!e->evicted && !flush_covers(p, e))
