@@ -18,6 +18,7 @@ node_sources = files(
   'core/setting_table.c',
   'core/settings.c',
   'core/time_slice.c',
+  'replica/background.c',
   'replica/consistency_check.c',
   'replica/evaluate.c',
   'replica/expire.c',

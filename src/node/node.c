@@ -6,6 +6,7 @@
 #include "node/replica/log_hooks.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
+#include "node/replica/background.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
@@ -232,6 +233,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->memory.waiting[0]), list_init(&n->memory.waiting[1]);
     list_init(&n->memory.waiting_with_locks);
     list_init(&n->replicas.learns);
+    list_init(&n->replicas.reads);
     list_init(&n->replicas.batching_groups);
     list_init(&n->cluster.join_requests);
     list_init(&n->cluster.handshake.pending);
@@ -382,6 +384,7 @@ void node_free(struct node *n)
     else if (n->wal)
         wal_free(n->wal);
     group_free_learns(n);
+    replica_reads_free(n);
     FEATURE_FOR_EACH (n, f)
         if (f->free) f->free(n);
     feed_outboxes_free(n);

@@ -13,7 +13,6 @@ struct key_sample *key_sample_new(struct shard *s, uint64_t dbs, enum key_sample
                                   struct bytes cursor)
 {
     struct key_sample *k = mem_zalloc(sizeof *k);
-    k->pin = layers_pin_new(s->layers);
     k->dbs = dbs;
     k->source = source;
     k->slot_hi = s->slot_hi;
@@ -31,7 +30,6 @@ struct key_sample *key_sample_new(struct shard *s, uint64_t dbs, enum key_sample
 void key_sample_free(struct key_sample *k)
 {
     if (!k) return;
-    layers_pin_free(k->pin);
     buf_deinit(&k->keys), buf_deinit(&k->cursor), buf_deinit(&k->meta);
     mem_free(k);
 }
@@ -115,7 +113,7 @@ static bool seek(struct key_sample *k)
     return false;
 }
 
-void key_sample_run(struct key_sample *k)
+bool key_sample_run(struct key_sample *k, const struct layers_pin *pin)
 {
     struct buf from = {0}, end = {0};
     enum engine_result result = ENGINE_FOUND;
@@ -128,10 +126,10 @@ void key_sample_run(struct key_sample *k)
         buf_clear(&from);
         buf_append_bytes(&from, buf_bytes(&k->cursor));
         k->skipped = 0;
-        result = layers_pin_range(k->pin, buf_bytes(&from), buf_bytes(&end), visit, k);
+        result = layers_pin_range(pin, buf_bytes(&from), buf_bytes(&end), visit, k);
         k->rows += SKIPS_MAX;
     }
     if (result == ENGINE_ABSENT) buf_clear(&k->cursor);
-    k->failed = result != ENGINE_FOUND && result != ENGINE_ABSENT;
     buf_deinit(&from), buf_deinit(&end);
+    return result == ENGINE_FOUND || result == ENGINE_ABSENT;
 }

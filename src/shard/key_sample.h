@@ -22,10 +22,8 @@ struct key_sample {
     struct buf keys;
     uint32_t count;
     struct buf cursor; /* Where the next sample starts; empty after the group's last slot. */
-    bool failed;       /* The storage engine failed to read. */
 
     /* The remaining fields are private to key_sample.c. */
-    struct layers_pin *pin;
     uint64_t dbs;
     enum key_sample_source source;
     uint16_t slot_hi, slot;
@@ -36,10 +34,12 @@ struct key_sample {
 };
 
 /* Prepares a sample of the applied keys in the bit set of databases `dbs`. `cursor` comes from the
- * previous sample, or is empty. The sample may outlive the shard, but not the storage engine. */
+ * previous sample, or is empty. The sample may outlive the shard. */
 struct key_sample *key_sample_new(struct shard *s, uint64_t dbs, enum key_sample_source source,
                                   struct bytes cursor);
-void key_sample_run(struct key_sample *k);  /* Blocks on the disk. */
+/* Reads the sample from a pin of the state for which it was prepared. Blocks on the disk, and
+ * returns false if the storage engine failed. */
+bool key_sample_run(struct key_sample *k, const struct layers_pin *pin);
 void key_sample_free(struct key_sample *k); /* NULL is allowed. */
 /* Returns true if a sample would report this row: a meta row of one of the databases or, if
  * `expiring` is set, the row of such a key in the expiry index. */

@@ -216,7 +216,7 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
         chunk_commit(s, &c, v);
     else if (result != SHARD_MISS)
         visit_end(w); /* Skip the slot so that it does not delay the others. Its hint stays due. */
-    if (result == SHARD_DONE && view_wrote(v) && step->deleted) step->deleted(step->ctx, v);
+    if (result == SHARD_DONE && view_wrote(v) && step->deleted) step->deleted(step->ctx);
     buf_deinit(&c.to);
     if (result == SHARD_MISS) {
         if (MUTANT(sweep_counts_missed)) w->pending.keys += v->counts.expired;
@@ -282,7 +282,7 @@ void sweep_collect(struct shard *s, uint64_t *keys)
 /* ---- prefetching ---- */
 
 struct sweep_prefetch {
-    struct layers_pin *pin;
+    const struct layers_pin *pin;
     sweep_fn *fn;
     int64_t now_ms;
     size_t effects_max;
@@ -304,7 +304,6 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
                                           const struct colocation *rules)
 {
     struct sweep_prefetch *p = mem_zalloc(sizeof *p);
-    p->pin = layers_pin_new(s->layers);
     p->fn = fn;
     p->now_ms = now_ms;
     p->effects_max = s->effects_max;
@@ -373,9 +372,10 @@ static bool prefetch_chunk(struct sweep_prefetch *p, uint64_t hint_ms)
     return !p->view.missed && !c.within_row && p->spent_ns < PREFETCH_NS;
 }
 
-bool sweep_prefetch_run(struct sweep_prefetch *p)
+bool sweep_prefetch_run(struct sweep_prefetch *p, const struct layers_pin *pin)
 {
     bool more = true;
+    p->pin = pin;
     for (uint32_t i = 0; i < p->due_count && more; i++) {
         if (i > 0) index_key(&p->from, p->due[i].slot, KEYS_EXPIRY, p->due[i].hint_ms);
         while (more && p->from.size) more = prefetch_chunk(p, p->due[i].hint_ms);
@@ -386,7 +386,6 @@ bool sweep_prefetch_run(struct sweep_prefetch *p)
 void sweep_prefetch_free(struct sweep_prefetch *p)
 {
     if (!p) return;
-    layers_pin_free(p->pin);
     view_deinit(&p->view);
     buf_deinit(&p->from);
     mem_free(p->values);

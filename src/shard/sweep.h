@@ -16,6 +16,7 @@
 
 #include "shard/view.h"
 
+struct layers_pin;
 struct shard;
 
 /* The progress of the leader's background scan that deletes expired keys (active expiry). It is
@@ -44,9 +45,9 @@ typedef bool sweep_fn(void *ctx, struct view *v, struct bytes row);
 
 struct sweep_step {
     sweep_fn *fn;
-    /* If not NULL, is called with the view of each evaluation whose deletions have joined the next
-     * log entry. The view holds their effects and keyspace notifications. */
-    void (*deleted)(void *ctx, struct view *v);
+    /* If not NULL, is called after each evaluation whose deletions have joined the next log entry.
+     * The step's view then holds their effects and keyspace notifications. */
+    void (*deleted)(void *ctx);
     void *ctx;
     int64_t now_ms;     /* The group's time. */
     uint64_t random;    /* Random seed for the view. */
@@ -74,15 +75,14 @@ uint64_t sweep_due_ms(const struct shard *s);
 void sweep_collect(struct shard *s, uint64_t *keys);
 
 /* A dry run of the next deletions of expired keys, which loads their data from disk into the cache
- * so that the real deletions need not wait. It reads a snapshot of the replica, so it may outlive
- * the replica but not the storage engine. The deletion callback `fn` gets a NULL context and must
- * access data only through its view argument. */
+ * so that the real deletions need not wait. It may outlive the shard. The deletion callback `fn`
+ * gets a NULL context and must access data only through its view argument. */
 struct sweep_prefetch;
 struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms,
                                           const struct colocation *rules);
-/* Loads the data of the next expired keys into the cache. May run on any thread, and blocks on the
- * disk. Returns false if the storage engine failed to read. */
-bool sweep_prefetch_run(struct sweep_prefetch *p);
+/* Loads the data of the next expired keys into the cache, through a pin of the same shard. May run
+ * on any thread, and blocks on the disk. Returns false if the storage engine failed to read. */
+bool sweep_prefetch_run(struct sweep_prefetch *p, const struct layers_pin *pin);
 void sweep_prefetch_free(struct sweep_prefetch *p); /* NULL is allowed */
 
 /* ---- for shard.c ---- */

@@ -789,7 +789,9 @@ TEST(active_expiry_after_a_restart_prefetches_rows_from_disk)
         assert_int_equal(result, SWEEP_MISS);
         assert_int_equal(++fetches, 1); /* One prefetch covers all slots. */
         struct sweep_prefetch *p = sweep_prefetch_new(r->leader.shard, touch, r->now_ms, NULL);
-        assert_true(sweep_prefetch_run(p));
+        struct layers_pin *pin = layers_pin_new(r->leader.shard->layers);
+        assert_true(sweep_prefetch_run(p, pin));
+        layers_pin_free(pin);
         sweep_prefetch_free(p);
     }
     assert_true(fetches > 0);

@@ -10,6 +10,7 @@
 #include "base/mutant.h"
 #include "paxos/msg.h"
 #include "node/features/feeds/feed_outbox.h"
+#include "node/replica/background.h"
 
 #include <stdio.h>
 
@@ -251,14 +252,10 @@ void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct 
         g->reconcile.drain_since = n->now;
     }
     if (s->batch.size || !paxos_can_propose(g->px, 64)) return;
-    struct shard_task task = {.run = run, .ctx = g, .on_sealed = g->reconcile.may_unseal};
-    uint64_t position;
-    if (shard_evaluate(s, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &position) !=
-        SHARD_DONE)
-        return;
-    g->reconcile.reshape_position = position;
-    g->leadership.dirty = true;
-    group_wake(g);
+    struct leader_write w = {run, g, .admitted = true, .on_sealed = g->reconcile.may_unseal};
+    struct reply_barrier barrier = {0};
+    if (replica_write(g, &w, &barrier) == SHARD_DONE)
+        g->reconcile.reshape_position = barrier.position;
 }
 
 static void run_split(void *ctx, struct view *v)

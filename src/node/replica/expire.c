@@ -6,7 +6,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/internal/staged_copy.h"
 #include "shard/key_layout.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/background.h"
 
 #define STEP_NS 500000u /* of estimated work: about 100 keys */
 /* added per command; the cost of expiring a key that is alone in its slot */
@@ -24,9 +24,6 @@ struct expiry {
 
     struct sweep_prefetch *prefetch; /* NULL: none is running */
     struct group *prefetch_group;
-    uint32_t prefetch_term;
-    bool prefetch_failed;
-    struct io_work work;
 };
 
 void expiry_init(struct node *n)
@@ -39,7 +36,6 @@ void expiry_init(struct node *n)
 
 void expiry_free(struct node *n)
 {
-    sweep_prefetch_free(n->replicas.expiry->prefetch);
     mem_free(n->replicas.expiry);
 }
 
@@ -74,9 +70,9 @@ static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
     return delete_due(NULL, v, row);
 }
 
-static void announce(void *ctx, struct view *v)
+static void announce(void *ctx)
 {
-    replica_publish_deletions(ctx, v);
+    (void)replica_end_write(ctx, true);
 }
 
 /* ---- scheduling ---- */
@@ -116,24 +112,18 @@ void group_expire(struct group *g)
     list_push(&x->ready, &g->expiry.link);
 }
 
-static void prefetch_run(void *ctx) /* on a pool thread */
+static bool prefetch_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
 {
-    struct expiry *x = ctx;
-    x->prefetch_failed = !sweep_prefetch_run(x->prefetch);
+    return sweep_prefetch_run(((struct expiry *)ctx)->prefetch, pin);
 }
 
-static void prefetch_done(void *ctx)
+static void prefetch_done(void *ctx, enum read_result result)
 {
     struct expiry *x = ctx;
-    struct group *g = x->prefetch_group;
-    node_begin_event(x->node);
     sweep_prefetch_free(x->prefetch);
     x->prefetch = NULL;
-    if (x->prefetch_failed && is_leading(g) && g->term == x->prefetch_term) {
-        pause_for(g, RETRY_MS);
-        (void)rebuild_on_read_error(g);
-    }
-    group_expire(g);
+    if (result == READ_FAILED) pause_for(x->prefetch_group, RETRY_MS);
+    group_expire(x->prefetch_group);
 }
 
 static void prefetch_start(struct expiry *x, struct group *g)
@@ -142,10 +132,8 @@ static void prefetch_start(struct expiry *x, struct group *g)
     x->prefetch =
         sweep_prefetch_new(g->shard, delete_due, group_time_ms(g), &g->node->identity.colocation);
     x->prefetch_group = g;
-    x->prefetch_term = g->term;
-    x->work = (struct io_work){.run = prefetch_run, .done = prefetch_done, .ctx = x};
     x->node->stats.expiry_prefetches++;
-    io_work(x->node->io, &x->work);
+    replica_read(g, prefetch_run, prefetch_done, x);
 }
 
 static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
@@ -160,15 +148,10 @@ static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
                               .random = io_random(n->io),
                               .budget_ns = block ? 1 : budget_ns,
                               .block = block};
-    size_t batch_before = g->shard->batch.size;
     io_set_activity(n->io, "expiring keys", g->id);
     collect(g);
     enum sweep_result result = sweep_step(g->shard, &n->view, &step);
     if (step.advanced) g->expiry.prefetches = 0;
-    if (g->shard->batch.size != batch_before) {
-        g->leadership.dirty = true;
-        group_wake(g);
-    }
     switch (result) {
     case SWEEP_MORE: list_push(&x->ready, &g->expiry.link); break;
     case SWEEP_MISS: list_push(&x->needs_prefetch, &g->expiry.link); break;
@@ -201,9 +184,7 @@ bool expiry_turn(struct node *n)
 
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
-    if (g && group_can_write(g) && !n->storage.flush.delete_stall &&
-        !feed_outbox_delays_changes(g) && !shard_is_following(g->shard))
-        run_step(x, g, budget_ns);
+    if (g && replica_may_write(g, true)) run_step(x, g, budget_ns);
     if (!x->prefetch && (g = queue_pop(&x->needs_prefetch))) prefetch_start(x, g);
     return !list_empty(&x->ready);
 }

@@ -25,7 +25,7 @@ struct group_expiry {
 };
 
 void expiry_init(struct node *n);
-void expiry_free(struct node *n); /* after the pool has stopped, before the engine is closed */
+void expiry_free(struct node *n); /* after replica_reads_free */
 /* Queues the group for background deletion of expired keys if it has any. Otherwise sets the
  * group's timer to check again later. */
 void group_expire(struct group *g);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/features/feeds/feed_outbox.h"
+#include "node/replica/background.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -183,6 +184,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
+    if (g->slot_hi != slot_hi) replica_reads_invalidate(g);
     if (g->slot_hi != slot_hi && g->leadership.feeds) feed_outbox_reshaped(g);
     if (g->leadership.feeds) group_mark_active(g); /* committed events can be relayed */
     /* After a split and a merge, another leader may have written the keys that return. */

@@ -44,14 +44,13 @@ void replica_publish(struct group *g, struct buf *messages, struct bytes effects
     buf_deinit(&keys);
 }
 
-void replica_publish_deletions(struct group *g, struct view *v)
+void replica_publish_deletions(struct group *g, struct view *v, struct reply_barrier *barrier)
 {
-    struct reply_barrier barrier = {.group = g->id, .term = g->term, .position = g->shard->next};
     replica_report_deletions(g, v);
     replica_keys_changed(g, v);
     (void)replica_invalidate(g, buf_bytes(&v->effects), 0);
-    if (MUTANT(expired_early)) barrier.position = g->shard->applied;
-    if (v->messages.size) replica_publish(g, &v->messages, buf_bytes(&v->effects), NULL, &barrier);
+    if (MUTANT(expired_early)) barrier->position = g->shard->applied;
+    if (v->messages.size) replica_publish(g, &v->messages, buf_bytes(&v->effects), NULL, barrier);
 }
 
 /* ---- client-side cache invalidation ---- */

@@ -182,7 +182,7 @@ void replica_publish(struct group *g, struct buf *messages, struct bytes effects
                      const struct publisher *publisher, struct reply_barrier *barrier);
 /* Call after an evaluation on `v` that has deleted keys outside a command, such as expired ones.
  * Notifies the keys' observers, and publishes its messages once the deletions are chosen. */
-void replica_publish_deletions(struct group *g, struct view *v);
+void replica_publish_deletions(struct group *g, struct view *v, struct reply_barrier *barrier);
 
 /* ---- report.c ---- */
 

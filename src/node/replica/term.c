@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "shard/access_table.h"
 #include "node/features/feeds/feed_outbox.h"
+#include "node/replica/background.h"
 
 /* Discards the changes that this leader planned to propose. */
 static void drop_pending_changes(struct group *g)
@@ -56,6 +57,7 @@ void group_term_end(struct group *g)
     handoffs_clear(&g->leadership.handoffs);
     txn_term_end(g);
     group_freeze_term_end(g);
+    replica_reads_invalidate(g);
     feed_outbox_close(g);
     drop_pending_changes(g);
     shard_end_leading(g->shard);

@@ -14,6 +14,8 @@
  * still read them. If it still holds the locks afterwards, an ordinary evaluation applies its
  * effects. Otherwise it restarts and keeps its age. */
 #include "node/router/request.h"
+#include "node/replica/background.h"
+#include "redis/encoding/change.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/core/evaluation.h"
@@ -201,7 +203,6 @@ static void expire(void *ctx, struct view *v)
     struct reader r = reader_of(buf_bytes(&a->view.effects));
     struct effect e;
     struct object o;
-    node_prepare_view(g->node, 0, v);
     while (effects_next(&r, &e) == 1) {
         bool changed = e.op == EFFECT_DEL || e.op == EFFECT_PUT;
         if (!changed || !keys_is_meta(e.key)) continue;
@@ -217,23 +218,14 @@ static bool delete_expired(struct offload *a)
     struct request *r = a->r;
     struct node *n = r->node;
     struct group *g = group_of(n, r->group);
-    struct shard_task task = {.run = expire, .ctx = a, .block = true, .db = r->db};
-    uint64_t seen_position;
+    struct leader_write w = {expire, a, CHANGE_OP_EXPIRED, r->db, .block = true, .admitted = true};
     if (!view_wrote(&a->view)) return true;
     a->view.counts.expired =
         0; /* the sweep or another command may have deleted the keys meanwhile */
     if (a->term != g->term || !group_accepts_commands(g)) return false;
-    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &seen_position) !=
-        SHARD_DONE)
-        return false;
+    if (replica_write(g, &w, &a->barrier) != SHARD_DONE) return false;
     if (!view_wrote(&n->view)) return true;
-    replica_report_deletions(g, &n->view);
     a->view.counts.expired = n->view.counts.expired;
-    (void)replica_invalidate(g, buf_bytes(&n->view.effects), 0);
-    a->barrier = group_barrier(g, seen_position, true);
-    a->barrier.visible_position = g->shard->depends_on;
-    replica_keys_changed(g, &n->view);
-    replica_publish(g, &n->view.messages, buf_bytes(&n->view.effects), NULL, &a->barrier);
     request_set_messages(r, buf_bytes(&n->view.messages));
     return true;
 }

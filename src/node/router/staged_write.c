@@ -7,6 +7,7 @@
  * of equal length follows, which leaves them half of the disk's time. Staged data is invisible
  * until the command runs. After a change of leader or group, staging starts over. */
 #include "base/mem.h"
+#include "node/replica/background.h"
 #include "node/router/request.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/write_set.h"
@@ -94,18 +95,16 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
         return false;
     }
 
-    struct shard_task task = {.run = write_piece, .ctx = a};
-    uint64_t seen_position;
+    struct reply_barrier barrier;
     io_set_activity(n->io, "staging a large write", g->id);
-    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random),
-                       &seen_position) != SHARD_DONE) {
+    if (replica_write(g, &(struct leader_write){write_piece, a, .admitted = true}, &barrier) !=
+        SHARD_DONE) {
         staged_free(r);
         return n->view.refused != VIEW_RETRY_LATER; /* running the command will report the error */
     }
     if (!view_wrote(&n->view)) return true;
-    a->position = seen_position;
+    a->position = barrier.position;
     a->sent_at = n->now;
     a->evaluated_before = n->stats.evaluated;
-    (void)group_barrier(g, seen_position, true);
     return false;
 }

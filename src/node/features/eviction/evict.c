@@ -1,10 +1,10 @@
 #include "node/features/eviction/evict.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
+#include "node/replica/background.h"
 #include "node/replica/replica.h"
 #include "redis/encoding/object.h"
 #include "shard/key_sample.h"
-#include "node/features/feeds/feed_outbox.h"
 
 #include <stdlib.h>
 
@@ -60,7 +60,6 @@ struct eviction {
     struct evictor *reader;    /* the owner of the running read; NULL if it was discarded */
     struct key_sample *sample; /* NULL unless the read is a sample */
     uint64_t sample_position;  /* the log position whose state is sampled */
-    struct io_work work;
     struct layers_fetch fetch;
 };
 
@@ -96,7 +95,6 @@ void evict_free(struct node *n)
 {
     struct eviction *x = n->replicas.limits.eviction;
     evict_reset(n);
-    key_sample_free(x->sample);
     buf_deinit(&x->fetch.lo), buf_deinit(&x->fetch.extra_keys), buf_deinit(&x->fetch.value);
     mem_free(x->of_group);
     mem_free(x);
@@ -260,27 +258,25 @@ static bool add_sample(struct node *n, struct evictor *e, const struct key_sampl
 
 /* ---- background reads ---- */
 
-static void sample_run(void *ctx) /* on a pool thread */
+static bool sample_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
 {
-    key_sample_run(((struct eviction *)ctx)->sample);
+    return key_sample_run(((struct eviction *)ctx)->sample, pin);
 }
 
 static struct evictor *read_end(struct eviction *x)
 {
     struct evictor *e = x->reader;
-    node_begin_event(x->node);
     x->reading = false;
     x->reader = NULL;
     return e && is_current(e) ? e : NULL;
 }
 
-static void sample_done(void *ctx)
+static void sample_done(void *ctx, enum read_result result)
 {
     struct eviction *x = ctx;
     struct evictor *e = read_end(x);
     const struct key_sample *sample = x->sample;
-    if (e && sample->failed) (void)rebuild_on_read_error(e->group);
-    if (e && !sample->failed) {
+    if (e && result == READ_DONE) {
         bool complete = x->sample_position >= e->eligible_position;
         bool chosen = add_sample(x->node, e, sample);
         if (!e->cursor.size) e->empty_passes++;
@@ -299,12 +295,12 @@ static void sample_start(struct eviction *x, struct evictor *e)
                                                                       : KEY_SAMPLE_EXPIRING;
     x->sample = key_sample_new(e->group->shard, e->dbs, source, buf_bytes(&e->cursor));
     x->sample_position = e->group->shard->applied;
-    x->work = (struct io_work){.run = sample_run, .done = sample_done, .ctx = x};
-    io_work(x->node->io, &x->work);
+    replica_read(e->group, sample_run, sample_done, x);
 }
 
 static void prefetch_done(void *ctx, struct layers_fetch *f)
 {
+    node_begin_event(((struct eviction *)ctx)->node);
     struct evictor *e = read_end(ctx);
     (void)f; /* the deletion meets any read error again */
     if (e) enqueue(ctx, e);
@@ -338,12 +334,10 @@ static void delete_if_eligible(void *ctx, struct view *v)
     struct deletion *d = ctx;
     const struct evictor *e = d->evictor;
     struct object o;
-    node_prepare_view(e->group->node, 0, v);
     if (object_get(v, d->key.name, &o) == OBJECT_MISSED || o.type == OBJECT_NONE) return;
     if (is_volatile(e->policy) && o.expire_ms < 0) return;
     d->deferred = (double)prng_below(&v->random, o.live_bytes << 8) >= e->debt_bytes * 256;
     if (d->deferred) return;
-    v->changes.op = "evicted";
     object_delete(v, &o);
     notify_publish(v, 'e', "evicted", o.key);
     d->key.expire_ms = o.expire_ms;
@@ -355,12 +349,9 @@ static void announce(struct group *g, const struct deletion *d)
 {
     struct node *n = g->node;
     const struct node_callbacks *callbacks = &n->config.callbacks;
-    replica_publish_deletions(g, &n->view);
     n->stats.expired += n->view.counts.expired;
     n->stats.evicted += d->freed_bytes > 0;
     if (d->freed_bytes && callbacks->on_eviction) callbacks->on_eviction(callbacks->ctx, &d->key);
-    g->leadership.dirty = true;
-    group_wake(g);
 }
 
 /* Evicts the worst candidate, or drops it if it may not be evicted. Returns the result of the
@@ -377,10 +368,8 @@ static enum shard_result evict_next(struct node *n, struct evictor *e)
         e->candidates--;
         return SHARD_DONE;
     }
-    struct shard_task task = {delete_if_eligible, &d, .block = e->prefetched, .db = d.key.db};
-    uint64_t position;
-    enum shard_result result = shard_evaluate(g->shard, &n->view, &task, group_time_ms(g),
-                                              prng_u64(&n->random), &position);
+    struct leader_write w = {delete_if_eligible, &d, "evicted", d.key.db, .block = e->prefetched};
+    enum shard_result result = replica_write(g, &w, NULL);
     if (result != SHARD_DONE) return result;
     if (view_wrote(&n->view)) announce(g, &d), access_forget(n->replicas.limits.access, row);
     e->debt_bytes = d.deferred ? 0 : e->debt_bytes - (double)d.freed_bytes;
@@ -392,9 +381,7 @@ static enum shard_result evict_next(struct node *n, struct evictor *e)
 /* Eviction leaves half of each log entry to clients. */
 static bool may_write(struct group *g, size_t batch_before)
 {
-    return group_accepts_commands(g) && group_can_write(g) &&
-           !g->node->storage.flush.delete_stall && !feed_outbox_delays_changes(g) &&
-           !shard_is_following(g->shard) &&
+    return replica_may_write(g, true) &&
            g->shard->batch.size - batch_before < g->shard->batch_max / 2;
 }
 
@@ -410,7 +397,7 @@ static void run_step(struct eviction *x, struct evictor *e, uint64_t keys)
            may_write(g, batch_before))
         result = evict_next(x->node, e);
     if (result == SHARD_MISS) list_push(&x->needs_read, &e->link);
-    if (result == SHARD_FAILED) e->candidates--, (void)rebuild_on_read_error(g);
+    if (result == SHARD_FAILED) e->candidates--;
     if (result == SHARD_DONE && (e->candidates || !e->fruitless)) enqueue(x, e);
 }
 

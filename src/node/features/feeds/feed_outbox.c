@@ -1,6 +1,7 @@
 #include "node/features/feeds/feed_outbox.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/replica/background.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
@@ -106,8 +107,7 @@ static void assign_queues(struct feed_outbox *o)
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if ((q->feed = feed_catalog_find(&o->catalog, q->id))) continue;
         buf_deinit(&q->items);
-        *q = (struct feed_queue){
-            .outbox = o, .relay.sending = q->relay.sending, .relay.read = q->relay.read};
+        *q = (struct feed_queue){.outbox = o, .relay.sending = q->relay.sending};
     }
     for (const struct feed *f = o->catalog.feed; f < o->catalog.feed + o->catalog.count; f++) {
         if (queue_of(o, f->id)) continue;
@@ -253,7 +253,6 @@ static void record_wipe(struct feed_outbox *o, struct view *v)
         if (!q->feed) continue;
         feed_queue_pop(q, feed_queue_count(q));
         q->relay = (struct feed_relay){.sending = q->relay.sending ? UINT64_MAX : 0,
-                                       .read = q->relay.read,
                                        .reported_ms = o->mark.ms};
         if (q->feed->state != FEED_DROPPING) ended |= bit_of(q);
     }
@@ -301,11 +300,8 @@ struct loaded_item {
 };
 
 struct feed_load {
-    struct io_work work;
-    struct layers_pin *pin;
     uint16_t slot, slot_hi;
-    struct buf items; /* an array of struct loaded_item */
-    bool failed;
+    struct buf items;  /* an array of struct loaded_item */
     uint64_t retry_at; /* after a failure; 0 while the work runs */
 };
 
@@ -331,7 +327,7 @@ static int loaded_compare(const void *x, const void *y)
     return order ? order : a->slot - b->slot;
 }
 
-static void load_run(void *ctx) /* on a pool thread */
+static bool load_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
 {
     struct feed_load *l = ((struct feed_outbox *)ctx)->load;
     struct buf lo = {0}, hi = {0};
@@ -339,53 +335,52 @@ static void load_run(void *ctx) /* on a pool thread */
     keys_slot(&hi, l->slot_hi);
     while (result == ENGINE_FOUND && l->slot < l->slot_hi) {
         keys_kind(&lo, l->slot, KEYS_FEED_EVENT);
-        result = layers_pin_range(l->pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
+        result = layers_pin_range(pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
     }
-    l->failed = result == ENGINE_E_IO;
     if (l->items.size)
         qsort(l->items.data, l->items.size / sizeof(struct loaded_item), sizeof(struct loaded_item),
               loaded_compare);
     buf_deinit(&lo), buf_deinit(&hi);
+    return result != ENGINE_E_IO;
 }
 
 static void load_free(struct feed_outbox *o)
 {
     if (!o->load) return;
-    layers_pin_free(o->load->pin);
     buf_deinit(&o->load->items);
     mem_free(o->load);
     o->load = NULL;
 }
 
-/* The loaded rows precede those that this leader has added meanwhile. */
+/* The loaded rows precede those that this leader has added meanwhile. A load that was repeated
+ * after a failure has also found some of the latter. */
 static void queue_prepend(struct feed_queue *q, const struct buf *loaded)
 {
     struct buf newer = q->items;
+    struct feed_position end = feed_queue_count(q) ? feed_item_position(feed_queue_at(q, 0))
+                                                   : (struct feed_position){UINT64_MAX};
     q->items = (struct buf){0};
     for (size_t at = 0; at < loaded->size; at += sizeof(struct loaded_item)) {
         const struct loaded_item *l = (const void *)(loaded->data + at);
-        if (l->feed == q->id) queue_push(q, &l->item);
+        if (l->feed == q->id && feed_position_compare(feed_item_position(&l->item), end) < 0)
+            queue_push(q, &l->item);
     }
     buf_append_bytes(&q->items, buf_bytes(&newer));
     buf_deinit(&newer);
 }
 
-static void load_done(void *ctx)
+static void load_done(void *ctx, enum read_result result)
 {
     struct feed_outbox *o = ctx;
-    node_begin_event(o->node);
-    if (!feed_outbox_release(o)) return;
-    struct group *g = o->group;
-    if (o->load->failed) {
+    if (!feed_outbox_release(o) || result == READ_STALE) return;
+    group_mark_active(o->group);
+    if (result == READ_FAILED) {
         o->load->retry_at = o->node->now + LOAD_RETRY_NS;
-        group_mark_active(g);
-        (void)rebuild_on_read_error(g);
         return;
     }
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
         if (q->feed && !MUTANT(feed_forgets_outbox)) queue_prepend(q, &o->load->items);
     load_free(o);
-    group_mark_active(g);
 }
 
 static void load_start(struct feed_outbox *o)
@@ -393,14 +388,12 @@ static void load_start(struct feed_outbox *o)
     const struct shard *s = o->group->shard;
     if (!o->load) o->load = mem_zalloc(sizeof *o->load);
     struct feed_load *l = o->load;
-    l->work = (struct io_work){.run = load_run, .done = load_done, .ctx = o};
-    if (!l->pin) l->pin = layers_pin_new(s->layers);
     buf_clear(&l->items);
     l->retry_at = 0;
     l->slot = s->slot_lo;
     l->slot_hi = s->slot_hi;
     o->references++;
-    io_work(o->node->io, &l->work);
+    replica_read(o->group, load_run, load_done, o);
 }
 
 bool feed_outbox_is_loaded(struct feed_outbox *o)
@@ -411,22 +404,11 @@ bool feed_outbox_is_loaded(struct feed_outbox *o)
 
 /* ---- opening and closing ---- */
 
-void feed_read_free(struct feed_read *r)
-{
-    if (!r) return;
-    layers_pin_free(r->pin);
-    buf_deinit(&r->keys), buf_deinit(&r->rows);
-    mem_free(r);
-}
-
 static void destroy(struct feed_outbox *o)
 {
     list_remove(&o->link);
     load_free(o);
-    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
-        buf_deinit(&q->items);
-        feed_read_free(q->relay.read);
-    }
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) buf_deinit(&q->items);
     feed_builder_deinit(&o->builder);
     buf_deinit(&o->catalog_row);
     mem_free(o);
@@ -523,11 +505,6 @@ static void copy_catalog(void *ctx, struct view *v)
 
 bool feed_outbox_prepare_split(struct group *g, uint16_t at)
 {
-    struct view *v = &g->node->view;
-    struct shard_task task = {copy_catalog, &at, .block = true};
-    uint64_t position;
-    if (shard_evaluate(g->shard, v, &task, group_time_ms(g), 0, &position) != SHARD_DONE)
-        return false;
-    if (view_wrote(v)) (void)group_barrier(g, position, true);
-    return !view_wrote(v);
+    struct leader_write w = {copy_catalog, &at, .block = true, .admitted = true};
+    return replica_write(g, &w, NULL) == SHARD_DONE && !view_wrote(&g->node->view);
 }

@@ -31,21 +31,10 @@ struct feed_mark {
     uint64_t entry;
 };
 
-/* The reading of a batch's rows on a pool thread. */
-struct feed_read {
-    struct io_work work;
-    struct feed_queue *queue;
-    struct layers_pin *pin;
-    struct buf keys, rows;
-    bool failed;
-};
-void feed_read_free(struct feed_read *r); /* NULL is allowed */
-
 /* The state of node/features/feeds/relay.c for one queue. */
 struct feed_relay {
     uint64_t sending; /* the feed of the batch that is in flight; 0: none; UINT64_MAX: wiped */
     size_t sent;      /* the items in that batch */
-    struct feed_read *read; /* NULL unless that batch is still being read */
     bool sent_mark;
     size_t delivered;      /* the first items, which the stream has and which await deletion */
     struct feed_mark mark; /* the next mark to report */

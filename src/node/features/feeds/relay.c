@@ -1,6 +1,7 @@
 /* Relays events from a leader's outbox to the streams. Each queue has one batch in flight. */
 #include "base/assert.h"
 #include "node/features/feeds/feeds.h"
+#include "node/replica/background.h"
 #include "node/replica/replica.h"
 #include "node/router/router.h"
 #include "redis/feed/sink.h"
@@ -27,11 +28,6 @@ static struct bytes row_key(const struct feed_queue *q, size_t i, uint8_t key[FE
     return bytes_of(key, FEED_EVENT_KEY_SIZE);
 }
 
-static bool may_write(struct group *g)
-{
-    return group_accepts_commands(g) && group_can_write(g);
-}
-
 /* ---- marks ---- */
 
 /* All groups mark the same whole seconds, so that the stream gets one marker for each. A
@@ -48,7 +44,7 @@ static void mark_tick(struct feed_outbox *o)
     }
     if (!o->next_mark_ms) return;
     bool waits = locks_any_committing_by(&g->locks, o->next_mark_at);
-    if (waits || !may_write(g) || !shard_mark_time(s, now_ms)) return;
+    if (waits || !replica_may_write(g, false) || !shard_mark_time(s, now_ms)) return;
     o->mark = (struct feed_mark){o->next_mark_ms, s->now_ms, s->objid_base + s->next};
     o->next_mark_ms = 0;
     (void)group_barrier(g, s->next, true);
@@ -89,13 +85,8 @@ static void delete_rows(void *ctx, struct view *v)
 /* Returns false if the group cannot write now. */
 static bool delete_delivered(struct feed_queue *q)
 {
-    struct group *g = q->outbox->group;
-    struct shard_task task = {delete_rows, q, .block = true};
-    uint64_t position;
-    if (!may_write(g) || shard_evaluate(g->shard, &g->node->view, &task, group_time_ms(g), 0,
-                                        &position) != SHARD_DONE)
-        return false;
-    (void)group_barrier(g, position, true);
+    struct leader_write w = {delete_rows, q, .block = true};
+    if (replica_write(q->outbox->group, &w, NULL) != SHARD_DONE) return false;
     feed_queue_pop(q, q->relay.delivered);
     q->relay.delivered = 0;
     return true;
@@ -193,51 +184,54 @@ static bool read_from_memory(const struct feed_queue *q, struct buf *rows)
     return true;
 }
 
-static void read_run(void *ctx) /* on a pool thread */
+struct batch_read {
+    struct feed_queue *queue;
+    struct buf keys, rows;
+};
+
+static bool read_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
 {
-    struct feed_read *r = ctx;
+    struct batch_read *r = ctx;
     struct buf value = {0};
-    for (size_t at = 0; at < r->keys.size && !r->failed; at += FEED_EVENT_KEY_SIZE) {
+    enum engine_result result = ENGINE_FOUND;
+    for (size_t at = 0; at < r->keys.size && result == ENGINE_FOUND; at += FEED_EVENT_KEY_SIZE) {
         struct bytes key = bytes_of(r->keys.data + at, FEED_EVENT_KEY_SIZE);
         buf_clear(&value);
-        enum engine_result result = layers_pin_fetch(r->pin, key, &value);
+        result = layers_pin_fetch(pin, key, &value);
         ASSERT(result != ENGINE_ABSENT); /* INV-FEED-2 */
-        r->failed = result != ENGINE_FOUND;
         buf_blob(&r->rows, key);
         buf_blob(&r->rows, buf_bytes(&value));
     }
     buf_deinit(&value);
+    return result == ENGINE_FOUND;
 }
 
-static void read_done(void *ctx)
+static void read_done(void *ctx, enum read_result result)
 {
-    struct feed_read *read = ctx;
-    struct feed_queue *q = read->queue;
-    node_begin_event(q->outbox->node);
-    if (!feed_outbox_release(q->outbox)) return;
-    struct group *g = q->outbox->group;
-    bool same_feed = q->relay.sending == q->id, failed = read->failed;
-    q->relay.sending = 0;
-    q->relay.read = NULL;
-    if (same_feed && !failed) send_batch(q, buf_bytes(&read->rows));
-    feed_read_free(read);
-    group_mark_active(g);
-    if (!failed) return;
-    q->relay.retry_at = g->node->now + READ_RETRY_NS;
-    (void)rebuild_on_read_error(g);
+    struct batch_read *r = ctx;
+    struct feed_queue *q = r->queue;
+    if (feed_outbox_release(q->outbox) && result != READ_STALE) {
+        bool same_feed = q->relay.sending == q->id;
+        q->relay.sending = 0;
+        group_mark_active(q->outbox->group);
+        if (result == READ_FAILED)
+            q->relay.retry_at = q->outbox->node->now + READ_RETRY_NS;
+        else if (same_feed)
+            send_batch(q, buf_bytes(&r->rows));
+    }
+    buf_deinit(&r->keys), buf_deinit(&r->rows);
+    mem_free(r);
 }
 
 static void read_start(struct feed_queue *q)
 {
-    struct feed_read *r = q->relay.read = mem_zalloc(sizeof *r);
+    struct batch_read *r = mem_zalloc(sizeof *r);
     uint8_t space[FEED_EVENT_KEY_SIZE];
-    r->work = (struct io_work){.run = read_run, .done = read_done, .ctx = r};
     r->queue = q;
-    r->pin = layers_pin_new(q->outbox->group->shard->layers);
     for (size_t i = 0; i < q->relay.sent; i++) buf_append_bytes(&r->keys, row_key(q, i, space));
     q->relay.sending = q->id;
     q->outbox->references++;
-    io_work(q->outbox->node->io, &r->work);
+    replica_read(q->outbox->group, read_run, read_done, r);
 }
 
 /* ---- ticks ---- */
