@@ -9,6 +9,7 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     [FEATURE_BACKUP] = &backup_feature,
     [FEATURE_CONSOLE] = &console_feature,
     [FEATURE_EXPORT] = &export_feature,
+    [FEATURE_FEEDS] = &feeds_feature,
     [FEATURE_JOBS] = &jobs_feature,
     [FEATURE_SENTINEL] = &sentinel_feature,
     /* clang-format on */

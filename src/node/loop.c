@@ -7,7 +7,7 @@
 #include "node/features/eviction/data_limit.h"
 #include "node/features/eviction/evict.h"
 #include "base/mem.h"
-#include "node/features/feeds/feeds.h"
+#include "node/replica/leader_hooks.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)
@@ -46,8 +46,7 @@ void group_on_timer(struct timer *a)
     txn_recover_tick(g);
     group_freeze_tick(g);
     reconcile(g);
-    if (g->leadership.feeds) feed_driver_tick(g->leadership.feeds);
-    if (g->leadership.feeds) feed_relay_tick(g->leadership.feeds);
+    leader_hooks_tick(g);
     if (g->shard->batch.size || g->reconcile.desired_config.size)
         group_wake(g); /* a full Paxos window or a leadership transfer delayed it */
 }

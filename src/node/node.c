@@ -16,7 +16,6 @@
 #include "base/mutant.h"
 #include "job/fork_server.h"
 #include "ring/slot.h"
-#include "node/features/feeds/feed_outbox.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -261,7 +260,6 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     restore_init(n);
     scrub_init(n);
     expiry_init(n);
-    list_init(&n->replicas.feeds.outboxes);
     evict_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
@@ -387,7 +385,6 @@ void node_free(struct node *n)
     replica_reads_free(n);
     FEATURE_FOR_EACH (n, f)
         if (f->free) f->free(n);
-    feed_outboxes_free(n);
     free_groups(n);
     mem_free(n->group), mem_free(n->group_table.by_position);
     placement_driver_free(n);

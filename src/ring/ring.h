@@ -186,9 +186,15 @@ struct ring_settings {
      * serve, because clusters that are created at the same addresses share it. */
     uint64_t backup_id;
     struct ring_custody custody;
-    /* A change feed exists, so coordinators of transactions add notes (redis/encoding/change.h). */
-    bool has_feeds;
+    bool has_feeds; /* A change feed exists. */
 };
+
+/* Returns true if leaders derive data from changed keys (node/replica/leader_hooks.h). Coordinators
+ * of transactions then add notes (redis/encoding/change.h), and leave room for the derived rows. */
+static inline bool ring_derives_data(const struct ring_settings *s)
+{
+    return s->has_feeds;
+}
 
 /* The record in the cluster map that holds the ACL users. */
 struct ring_users {

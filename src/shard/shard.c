@@ -654,8 +654,8 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     view_begin(v, &src, next_time_ms(s, wall_ms), random, objid_first(s) | s->objects, s->slot_lo,
                s->slot_hi);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
-    v->changes.notes = s->recorder;
-    v->mixed = key_counts_is_mixed(&s->key_counts) || s->recorder;
+    v->changes.notes = s->derive;
+    v->mixed = key_counts_is_mixed(&s->key_counts) || s->derive;
     v->effects_max = s->effects_max;
     v->leader.config = buf_bytes(&s->config);
 }
@@ -678,13 +678,13 @@ static bool must_wait(const struct shard *s, const struct view *v)
 }
 
 /* The command has ended, so the limits on its work no longer apply. */
-static void record_changes(struct shard *s, struct view *v, struct source *source)
+static void derive_rows(struct shard *s, struct view *v, struct source *source)
 {
-    source->block = true;
+    source->block |= !v->changes.may_refuse || MUTANT(derive_blocks_on_disk);
     v->work_max = UINT64_MAX;
     v->memory_max = SIZE_MAX;
     v->reply = NULL;
-    s->recorder->record(s->recorder, v);
+    s->derive(s->derive_ctx, v);
 }
 
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
@@ -711,9 +711,10 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
         v->refused = VIEW_RETRY_LATER;
         return SHARD_REFUSED;
     }
-    if (s->recorder && view_wrote(v) && !v->structural) {
-        record_changes(s, v, &source);
-        if (v->missed) return source.failed ? SHARD_FAILED : SHARD_REFUSED;
+    if (s->derive && view_wrote(v) && !v->structural) {
+        derive_rows(s, v, &source);
+        if (v->missed)
+            return source.failed ? SHARD_FAILED : v->refused ? SHARD_REFUSED : SHARD_MISS;
     }
     if (task->reads_all && s->written_high > s->applied) source.pending_position = s->written_high;
     if (view_wrote(v)) {

@@ -55,14 +55,6 @@
  * other replicas. */
 #define SHARD_CHECKPOINT_INTERVAL 1024
 
-/* Turns the notes of an evaluation (redis/encoding/change.h) into further writes. `record` is the
- * last step of an evaluation that has effects. Its reads wait for the disk, and it may refuse the
- * view.
- */
-struct shard_recorder {
-    void (*record)(struct shard_recorder *r, struct view *v);
-};
-
 struct shard {
     uint32_t group;
     /* Whether the replica is usable (SHARD_LIVE) or waiting for a snapshot (SHARD_INSTALLING).
@@ -134,7 +126,11 @@ struct shard {
      * since the last proposal. Empty if there is nothing to propose. */
     struct buf batch;
     struct sweep sweep;
-    struct shard_recorder *recorder; /* NULL unless the group has change feeds. */
+    /* If set, evaluations take notes (redis/encoding/change.h), and each one that has written ends
+     * with this call, which may add further rows. If view.changes.may_refuse is set, it may refuse
+     * the view or cause a cache miss. Otherwise its reads wait for the disk. */
+    void (*derive)(void *ctx, struct view *v);
+    void *derive_ctx;
 
     uint64_t flushed; /* The storage engine holds all writes up to this log position. */
     /* Limits, in bytes, on the writes that are batched into one log entry and on the writes of one

@@ -91,10 +91,10 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->work = 0;
     v->meters = (struct view_meters){0};
     v->eviction = (struct view_eviction){0};
-    v->changes.notes = false;
-    v->feed.may_refuse = v->feed.may_wipe = v->feed.deletes_dropped = false;
+    v->changes.notes = v->changes.may_refuse = false;
     v->changes.op = NULL;
-    v->feed.txn[0] = v->feed.txn[1] = 0;
+    v->changes.txn[0] = v->changes.txn[1] = 0;
+    v->feed = (struct view_feed){0};
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
@@ -573,6 +573,13 @@ static enum view_result view_miss(struct view *v, struct bytes lo, struct bytes 
     buf_append_bytes(&v->miss.lo, lo);
     buf_append_bytes(&v->miss.hi, hi);
     return VIEW_MISS;
+}
+
+void view_adopt_miss(struct view *v, const struct view *other)
+{
+    const struct view_miss *m = &other->miss;
+    if (other->refused) return view_refuse(v, other->refused);
+    if (other->missed) (void)view_miss(v, buf_bytes(&m->lo), buf_bytes(&m->hi), m->reverse);
 }
 
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi)

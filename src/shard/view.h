@@ -229,17 +229,17 @@ struct view_follow {
 /* The state for notes about changed keys (redis/encoding/change.h). view_begin resets it. */
 struct view_changes {
     bool notes;            /* Every change of a key must have a note. */
+    bool may_refuse;       /* The evaluation can be refused or repeated for its derived rows. */
+    uint64_t txn[2];       /* The id of the prepared transaction that commits; otherwise zero. */
     const char *op;        /* The name of the running operation; NULL if it is unknown. */
     struct buf row, value; /* Scratch space for one note. */
 };
 
-/* The state for change feeds (redis/feed/event.h). view_begin resets it. */
+/* The leader's state for the commands of change feeds. Zero after view_begin. */
 struct view_feed {
-    bool may_refuse;      /* The evaluation can be refused if its events are too large. */
     bool may_wipe;        /* The disk is full, so a flush wipes the group and ends the feeds. */
     bool deletes_dropped; /* The leader is still deleting the events of a dropped feed. */
     uint64_t used_dbs;    /* For FEED-SCAN and FLUSHALL: the set of databases that have keys. */
-    uint64_t txn[2];      /* The id of the prepared transaction that commits; otherwise zero. */
 };
 
 /* Records for how long the stored data that a transaction has read stays live. Locks do not stop
@@ -344,6 +344,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
 /* Aborts the running command, which must then return as after a cache miss. Records the reason
  * unless an earlier one is recorded. */
 void view_refuse(struct view *v, enum view_refusal why);
+/* Passes the cache miss or refusal of a temporary view with the same source on to `v`. */
+void view_adopt_miss(struct view *v, const struct view *other);
 /* Aborts the running command because a transaction has locked `key`, and records the key, so that
  * the caller can wait for the lock and retry. */
 void view_refuse_locked(struct view *v, struct bytes key, bool writes);

@@ -41,6 +41,7 @@ foreach name : [
   'job_rows',
   'large_txn',
   'layout',
+  'leader_hooks',
   'limits',
   'lock_order',
   'membership',

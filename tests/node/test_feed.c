@@ -2,6 +2,7 @@
  * groups, the keys {a} and {b} are in different groups. */
 #include "cluster.h"
 #include "node/features/feeds/feed_outbox.h"
+#include "node/replica/replica.h"
 #include "redis/protocol/reply_parse.h"
 
 #define OK     "+OK\r\n"
@@ -489,6 +490,33 @@ TEST(events_wait_in_the_outbox_while_the_stream_is_unreachable)
     tear_down(&f);
 }
 
+TEST(an_outbox_that_is_loaded_again_after_a_read_error_has_each_event_once)
+{
+    struct fixture f;
+    struct buf lo = {0}, hi = {0};
+    set_up_apart(&f, "FEED CREATE f MATCH *");
+    uint32_t writer = cluster_leader(&f.c, group_of_key(&f, 0, "{a}")->id);
+    struct member *m = &f.c.member[writer];
+    cluster_isolate(&f.c, 0, true);
+    run(&f, "SET {a} 1");
+    assert_true(group_flush(group_of_key(&f, writer, "{a}")));
+    cluster_run(&f.c, 1000);
+    keys_kind(&lo, node_slot(m->node, BYTES("{a}")), KEYS_FEED_EVENT);
+    keys_kind(&hi, node_slot(m->node, BYTES("{a}")), KEYS_FEED_EVENT + 1);
+    cluster_kill(&f.c, writer);
+    assert_true(engine_mem_corrupt(m->disk, buf_bytes(&lo), buf_bytes(&hi)));
+    cluster_start(&f.c, writer);
+    cluster_run(&f.c, 5000);
+    f.k = client_open(&f.c, writer);
+    run(&f, "SET {a} 2");
+    expect_reply(&f, "INFO feeds", "feed_backlog_events:1\r");
+    engine_mem_heal(m->disk);
+    cluster_run(&f.c, 2000);
+    expect_reply(&f, "INFO feeds", "feed_backlog_events:2\r");
+    buf_deinit(&lo), buf_deinit(&hi);
+    tear_down(&f);
+}
+
 TEST(writers_continue_while_a_large_backlog_shrinks)
 {
     struct fixture f;
@@ -496,7 +524,7 @@ TEST(writers_continue_while_a_large_backlog_shrinks)
     const struct feed_queue *q = NULL;
     for (uint32_t i = 0; i < 2; i++)
         if (group_of_key(&f, i, "{a}")->leading)
-            q = group_of_key(&f, i, "{a}")->leadership.feeds->queue;
+            q = feed_outbox_of(group_of_key(&f, i, "{a}"))->queue;
     cluster_isolate(&f.c, 0, true);
     for (int i = 0; i < 120; i++) run(&f, "SETRANGE {a} 100000 x");
     uint64_t backlog = q->bytes;
@@ -531,7 +559,7 @@ TEST(dropping_a_feed_leaves_no_rows_and_no_background_work)
     cluster_run(&f.c, 1000);
     for (uint32_t i = 0; i < GROUPS; i++) {
         assert_int_equal(feed_rows(n->group[i]), 0);
-        assert_null(n->group[i]->leadership.feeds);
+        assert_null(feed_outbox_of(n->group[i]));
     }
     uint64_t entries = n->stats.entries;
     cluster_run(&f.c, 3000);

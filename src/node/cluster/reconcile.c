@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "paxos/msg.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 
 #include <stdio.h>
@@ -271,7 +271,7 @@ static void reconcile_split(struct group *g)
     /* nodes without a replica find the new group only through group 0 */
     if (!group_leader_is_reachable(g->node->group[0])) return;
     if (g->reconcile.reshape_position || !txn_drain_for_reshape(g)) return;
-    if (feed_outbox_prepare_split(g, g->row.split_at)) reconcile_propose_exclusive(g, run_split);
+    if (leader_hooks_before_split(g, g->row.split_at)) reconcile_propose_exclusive(g, run_split);
 }
 
 static void drain_tick(struct group *g)

@@ -203,7 +203,7 @@ bool txn_batch_dissolve(struct transaction *t)
 /* With change feeds, the entry also needs room for the events. */
 static size_t effects_bytes_max(const struct node *n)
 {
-    size_t share = n->replicas.effects_max / (n->ring.has_feeds ? 8 : 2);
+    size_t share = n->replicas.effects_max / (ring_derives_data(&n->ring) ? 8 : 2);
     return share < EFFECTS_BYTES_MAX ? share : EFFECTS_BYTES_MAX;
 }
 

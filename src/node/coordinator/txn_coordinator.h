@@ -79,7 +79,7 @@ struct txn_participant {
     bool scans;
     /* for a lock on all keys of the group: one of its slots (big-endian), which names the lock */
     uint8_t slot[2];
-    uint8_t feed_member; /* the member of the batch whose writes end `effects` */
+    uint8_t last_member; /* the member of the batch whose writes end `effects` */
 };
 
 /* State for detecting that a transaction holds locks while one group does not reply. The

@@ -96,7 +96,7 @@ static bool split_effects(struct transaction *t, const struct view *v)
     uint32_t at = UINT32_MAX, i = 0;
     uint8_t member = 0;
     bool keeps_all = v->changes.notes && txn_batch_size(t) > 1;
-    for (uint32_t p = 0; p < t->parts; p++) t->part[p].feed_member = 0;
+    for (uint32_t p = 0; p < t->parts; p++) t->part[p].last_member = 0;
     while (effects_next(&r, &e) == 1) {
         if (change_boundary_member(&e)) {
             member = change_boundary_member(&e);
@@ -109,9 +109,9 @@ static bool split_effects(struct transaction *t, const struct view *v)
         if (i == t->parts && MUTANT(txn_drops_moved_write)) continue;
         if (i == t->parts) return false;
         if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
-        if (t->part[i].feed_member != member)
+        if (t->part[i].last_member != member)
             effects_note(&t->part[i].effects, BYTES(""), bytes_of(&member, 1));
-        t->part[i].feed_member = member;
+        t->part[i].last_member = member;
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }
@@ -365,7 +365,7 @@ static void view_open(struct transaction *t, struct view *v)
 {
     struct view_source source = remote_rows_source(t->rows);
     view_begin(v, &source, t->now_ms, t->seed, WRITE_SET_TEMP_ID_MIN, 0, SLOT_COUNT);
-    v->changes.notes = t->node->ring.has_feeds;
+    v->changes.notes = ring_derives_data(&t->node->ring);
 }
 
 void transaction_open_view(struct transaction *t)

@@ -18,7 +18,7 @@
 struct http_service; /* frontend/http_service.h */
 struct json_t;
 struct local_handler; /* frontend/server_commands.h */
-struct leader_hooks;  /* for data that a leader derives from keys */
+struct leader_hooks;  /* replica/leader_hooks.h */
 struct log_hooks;     /* replica/log_hooks.h */
 
 /* A feature's fields in one section of INFO. An array of these ends with {0}. */

@@ -54,7 +54,7 @@ struct local_handler {
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], shutdown_handlers[], pubsub_handlers[],
     hotkeys_handlers[], command_log_handlers[], tracking_handlers[], gather_handlers[],
-    feed_handlers[], follow_handlers[];
+    follow_handlers[];
 
 /* Returns the highest follow epoch (redis/command/follow.h) of this node's replicas. The result may
  * be out of date, so it serves only for reports and early errors. */
@@ -63,9 +63,6 @@ uint32_t follow_local_epoch(const struct node *n);
  * arguments it stores in `step`. Returns NULL after writing an error. */
 const struct command *follow_resolve(const struct client *c, const struct cmd_args *a,
                                      struct follow_step *step, struct reply *out);
-
-/* Appends the fields of the Feeds section of INFO. */
-void feed_put_info(struct node *n, struct buf *out);
 
 /* Writes the latest `count` entries of a command log, newest first, as SLOWLOG GET does. */
 void command_log_reply(const struct node *n, enum command_log_type type, uint64_t count,

@@ -1,7 +1,7 @@
 #include "node/replica/background.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
 
 /* ---- writes ---- */
@@ -10,13 +10,14 @@ bool replica_may_write(struct group *g, bool changes_keys)
 {
     if (!group_accepts_commands(g) || !group_can_write(g)) return false;
     return !changes_keys || (!g->node->storage.flush.delete_stall &&
-                             !shard_is_following(g->shard) && !feed_outbox_delays_changes(g));
+                             !shard_is_following(g->shard) && !leader_hooks_delay(g, NULL, false));
 }
 
 struct reply_barrier replica_end_write(struct group *g, bool changes_keys)
 {
     struct reply_barrier barrier = group_barrier(g, g->shard->next, true);
     barrier.visible_position = g->shard->depends_on;
+    leader_hooks_written(g, buf_bytes(&g->node->view.effects));
     if (changes_keys) replica_publish_deletions(g, &g->node->view, &barrier);
     return barrier;
 }
@@ -112,7 +113,7 @@ void replica_reads_invalidate(const struct group *g)
     const struct list *all = &g->node->replicas.reads;
     for (struct list *i = all->next; i != all; i = i->next) {
         struct background_read *r = LIST_OF(i, struct background_read, link);
-        r->stale |= r->group == g;
+        r->stale |= r->group == g && !MUTANT(read_never_stale);
     }
 }
 

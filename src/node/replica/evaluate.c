@@ -6,14 +6,13 @@
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
-#include "redis/feed/sink.h"
 #include "redis/internal/db_snapshot.h"
 #include "node/core/feature.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/leader_hooks.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -146,7 +145,8 @@ static void run_command(void *ctx, struct view *v)
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;
     }
-    if (v->changes.notes) feed_outbox_prepare_view(r->group, r->command, v);
+    v->changes.may_refuse = true;
+    if (leader_hooks_any(r->group)) leader_hooks_prepare_view(r->group, r->command, v);
     v->staged.write_set = r->o->staged_effects;
     if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
     if (r->o->offloaded)
@@ -318,8 +318,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     struct reply reply = {out, o.version};
     struct evaluation run = {cmd, a, reply, g, &o, .at_leader = true};
     bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE ||
-                    cmd->fanout != CMD_FANOUT_NONE || cmd->kind == CMD_IS_FEED_CATALOG ||
-                    cmd->kind == CMD_IS_FEED_SCAN ||
+                    cmd->fanout != CMD_FANOUT_NONE || cmd->kind == CMD_IS_CATALOG ||
+                    cmd->kind == CMD_IS_BACKFILL ||
                     (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
     struct shard_task task = {
         run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};
@@ -337,12 +337,12 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         report_command(&run, before, random);
     if (result == SHARD_DONE && n->replicas.limits.limited_dbs)
         n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
+    if (result == SHARD_DONE && leader_hooks_any(g) && view_wrote(&n->view))
+        leader_hooks_written(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     if (result == SHARD_DONE && txn_is_group_command(cmd))
         seen_position = txn_after_evaluate(g, cmd, a, seen_position);
-    if (result == SHARD_DONE && cmd->kind == CMD_IS_FEED_CATALOG)
-        feed_outbox_note_catalog(g, &n->view);
     if (result == SHARD_DONE && cmd->flags & CMD_INTERNAL) features_note_command(g, cmd, a);
     if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);
@@ -401,7 +401,7 @@ bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
     if (!n->wal_status.full) return false;
     FEATURE_FOR_EACH (n, f)
         if (f->needs_disk_space && f->needs_disk_space(cmd, a)) return true;
-    return cmd->flags & CMD_DENYOOM || feed_sink_needs_disk_space(cmd, a);
+    return cmd->flags & CMD_DENYOOM;
 }
 
 bool replica_changes_keys(const struct command *cmd)

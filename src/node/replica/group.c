@@ -6,7 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 
 #include <errno.h>
@@ -184,11 +184,13 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
-    if (g->slot_hi != slot_hi) replica_reads_invalidate(g);
-    if (g->slot_hi != slot_hi && g->leadership.feeds) feed_outbox_reshaped(g);
-    if (g->leadership.feeds) group_mark_active(g); /* committed events can be relayed */
     /* After a split and a merge, another leader may have written the keys that return. */
     if (g->slot_hi > slot_hi && !MUTANT(watch_survives_merge)) watch_clear(&g->watch);
+    if (g->slot_hi != slot_hi) {
+        replica_reads_invalidate(g);
+        leader_hooks_reshaped(g);
+    }
+    if (leader_hooks_any(g)) group_mark_active(g); /* features may wait for this entry */
     /* a merge; after a split the child's creation updates the routes */
     if (g->slot_hi > slot_hi) n->hooks.replica->slots_changed(n);
     node_mark_replies_ready(n);

@@ -83,7 +83,9 @@ struct group_leadership {
     uint16_t successor; /* replica named by group_hand_over; 0: none */
     int64_t time_ms;    /* the group's Unix time at time_at (group_time_ms) */
     uint64_t time_at;
-    struct feed_outbox *feeds; /* NULL unless the group has change feeds */
+    /* Bit sets of the ids of features that have selected hooks (leader_hooks.h). The second is a
+     * subset of the first. */
+    uint16_t observing_features, deriving_features;
     struct past_term *past_terms[GROUP_PAST_TERMS];
     struct outbox outbox;
     struct handoffs handoffs;

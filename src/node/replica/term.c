@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/access_table.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 
 /* Discards the changes that this leader planned to propose. */
@@ -58,7 +58,7 @@ void group_term_end(struct group *g)
     txn_term_end(g);
     group_freeze_term_end(g);
     replica_reads_invalidate(g);
-    feed_outbox_close(g);
+    leader_hooks_term_end(g);
     drop_pending_changes(g);
     shard_end_leading(g->shard);
     node_mark_replies_ready(g->node);
@@ -69,9 +69,11 @@ void group_term_begin(struct group *g)
 {
     ASSERT(!g->leading);
     g->leadership.ballot = paxos_promised(g->px);
-    /* a leader needs the cluster map rows, the prepared transactions and the catalog of feeds */
-    if (g->rebuild.map_unreadable || !txn_term_begin(g) || !feed_outbox_open(g)) {
+    /* a leader needs the cluster map rows, the prepared transactions and the features' state */
+    if (g->rebuild.map_unreadable || !txn_term_begin(g) || !leader_hooks_term_begin(g)) {
         txn_term_end(g);
+        replica_reads_invalidate(g);
+        leader_hooks_term_end(g);
         rebuild_on_election_error(g);
         return;
     }

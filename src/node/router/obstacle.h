@@ -8,7 +8,7 @@
 #include "node/core/time_slice.h"
 #include "node/features/eviction/data_limit.h"
 #include "node/replica/replica.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "node/replica/leader_hooks.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
  * checked. */
@@ -66,7 +66,7 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
         return OBSTACLE_LOG_FULL;
     if (data_limit_delays(n, cmd, q.db) && !q.holds_locks && !shard_is_following(g->shard))
         return OBSTACLE_LOG_FULL;
-    if (g->leadership.feeds && feed_outbox_delays(g, cmd, q.holds_locks)) return OBSTACLE_LOG_FULL;
+    if (leader_hooks_any(g) && leader_hooks_delay(g, cmd, q.holds_locks)) return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&
         handoff_delays(g, cmd, q.args, q.writer, q.delayed_until))
         return OBSTACLE_HANDOFF;

@@ -387,7 +387,7 @@ static void pin_state(struct offload *a, struct group *g)
         v->watches_unchanged = a->watches_valid;
         v->lifetime.tracked = true;
         v->effects_max = s->effects_max;
-        v->changes.notes = s->recorder;
+        v->changes.notes = s->derive;
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;

@@ -120,9 +120,11 @@ enum cmd_kind {
     /* SYNOD PASS, which wakes the next client that is blocked on a key
      * (redis/command/blocking.h). */
     CMD_IS_PASS,
-    CMD_IS_FOLLOW_STEP,  /* an internal command of follow mode (redis/command/follow.h) */
-    CMD_IS_FEED_CATALOG, /* may change the group's catalog of feeds (redis/feed/catalog.h) */
-    CMD_IS_FEED_SCAN,
+    CMD_IS_FOLLOW_STEP, /* an internal command of follow mode (redis/command/follow.h) */
+    /* Commands for derived data (node/replica/leader_hooks.h). They change no key, so they do not
+     * wait for locks, and their replies wait for all earlier writes of the group. */
+    CMD_IS_CATALOG,  /* may change the definitions from which the group derives data */
+    CMD_IS_BACKFILL, /* derives data from a page of existing keys */
     /* This and the remaining kinds are the commands of two-phase commit
      * (redis/internal/participant.h). */
     CMD_IS_LOCK,

@@ -63,7 +63,7 @@ void change_describe_write_set(struct view *v, struct bytes write_set)
 {
     struct effect e;
     struct key_change c;
-    if (MUTANT(feed_trusts_coordinator)) return;
+    if (MUTANT(write_set_lacks_notes)) return;
     for (struct reader r = reader_of(write_set); effects_next(&r, &e) == 1;)
         if (e.op == EFFECT_NOTE) return;
     for (struct changes list = changes_of(write_set); changes_next(&list, &c);)

@@ -229,7 +229,7 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.10", "O(N)", summary, "", .kind = kind_of,    \
     }
 #define AT_ORIGINAL(name, arity, fn, summary)                                                      \
-    INTERNAL(name, arity, CMD_WRITE | CMD_SYSTEM, 0, fn, summary, CMD_IS_FEED_CATALOG)
+    INTERNAL(name, arity, CMD_WRITE | CMD_SYSTEM, 0, fn, summary, CMD_IS_CATALOG)
 
 const struct command feed_commands[] = {
     {"list", "feed", 2, CMD_READONLY | CMD_SYSTEM | CMD_ADMIN | CMD_NOSCRIPT, .fn = feed_list,
@@ -244,9 +244,9 @@ const struct command feed_commands[] = {
     AT_ORIGINAL("feed-drop", 3, feed_drop, "Begins to drop a feed"),
     INTERNAL("feed-info", 3, CMD_READONLY, 2, feed_sink_info, "Describes a feed", CMD_IS_PLAIN),
     INTERNAL("feed-install", 4, CMD_WRITE, 0, feed_install, "Gives a group the catalog of feeds",
-             CMD_IS_FEED_CATALOG),
+             CMD_IS_CATALOG),
     INTERNAL("feed-scan", 5, CMD_WRITE | CMD_DENYOOM, 0, feed_scan,
-             "Records events for one page of a feed's initial data", CMD_IS_FEED_SCAN),
+             "Records events for one page of a feed's initial data", CMD_IS_BACKFILL),
     AT_ORIGINAL("feed-scanned", 7, feed_scanned, "Stores the progress of a feed's initial data"),
     AT_ORIGINAL("feed-settle", 3, feed_settle, "Records that all groups have the catalog"),
     INTERNAL("feed-stream", 3, CMD_WRITE, 2, feed_sink_update,

@@ -330,9 +330,9 @@ static int note_compare(const void *x, const void *y)
 static void name_transaction(struct feed_builder *b, const struct view *v, uint8_t member)
 {
     buf_clear(&b->txn);
-    if (v->feed.txn[0] || v->feed.txn[1]) {
-        buf_printf(&b->txn, "t%llx-%llu-%u", (unsigned long long)v->feed.txn[0],
-                   (unsigned long long)v->feed.txn[1], member);
+    if (v->changes.txn[0] || v->changes.txn[1]) {
+        buf_printf(&b->txn, "t%llx-%llu-%u", (unsigned long long)v->changes.txn[0],
+                   (unsigned long long)v->changes.txn[1], member);
         return;
     }
     buf_u8(&b->txn, 'g');
@@ -370,7 +370,7 @@ static void report_batch(struct feed_builder *b, struct view *v, size_t bytes_ma
     uint8_t member = 0;
     view_init(&past);
     view_begin(&past, &v->source, v->now_ms, 0, 1, v->slot_lo, v->slot_hi);
-    memcpy(past.feed.txn, v->feed.txn, sizeof past.feed.txn);
+    memcpy(past.changes.txn, v->changes.txn, sizeof past.changes.txn);
     buf_clear(&b->notes);
     for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
         if (e.op == EFFECT_PUT) view_put(&past, e.key, e.value);
@@ -381,7 +381,7 @@ static void report_batch(struct feed_builder *b, struct view *v, size_t bytes_ma
         member = change_boundary_member(&e);
     }
     report_transaction(b, &past, member, bytes_max);
-    v->missed |= past.missed;
+    view_adopt_miss(v, &past);
     view_deinit(&past);
 }
 

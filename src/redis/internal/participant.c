@@ -309,8 +309,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (!follow_permits_commit(v, r.effects)) return;
-    /* The commit cannot be refused, and also writes the events of change feeds. The leader measures
-     * those of the present feeds (txn_preview_commit), but further feeds may begin meanwhile. */
+    /* The commit cannot be refused, and also writes derived rows. The leader measures them
+     * (txn_preview_commit), but a further change feed, for example, may begin meanwhile. */
     size_t room = v->effects_max > RECORD_SPARE ? v->effects_max - RECORD_SPARE : 0;
     size_t record_max = v->changes.notes ? room / 3 : room;
     if (a->v[4].size > record_max) {
@@ -333,8 +333,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 static void commit_effects(struct view *v, struct txn_id id, struct bytes effects)
 {
     view_lift_effects_max(v);
-    v->feed.may_refuse = false;
-    v->feed.txn[0] = id.coordinator, v->feed.txn[1] = id.seq;
+    v->changes.may_refuse = false;
+    v->changes.txn[0] = id.coordinator, v->changes.txn[1] = id.seq;
     v->objids.exhausted = false;
     (void)write_set_apply(v, effects);
 }
@@ -571,7 +571,7 @@ bool txn_admits(const struct colocation *rules, struct lock_table *l, const stru
     if (!l->held && !l->scanners && c->first) return true;
     if (row_is_locked(rules, l, c, a)) return false;
     if (c->flags & CMD_SYSTEM || (c->kind == CMD_IS_FOLLOW_STEP && !c->first)) return true;
-    if (c->kind == CMD_IS_FEED_CATALOG || c->kind == CMD_IS_FEED_SCAN) return true;
+    if (c->kind == CMD_IS_CATALOG || c->kind == CMD_IS_BACKFILL) return true;
     const struct command *inner = idempotency_unwrap(c, a, &request);
     /* a write to all keys must wait for every transaction */
     if (inner->fn != multi_exec && !inner->first) return !(inner->flags & CMD_WRITE);

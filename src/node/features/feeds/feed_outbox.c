@@ -38,7 +38,7 @@ static bool is_recording(const struct feed_queue *q)
  * 1 / `divisor` of their allowance. */
 static bool exceeds_full_disk_allowance(const struct node *n, uint64_t divisor)
 {
-    const struct list *all = &n->replicas.feeds.outboxes;
+    const struct list *all = &feed_totals_of(n)->outboxes;
     uint64_t bytes = 0;
     if (!n->wal_status.full || MUTANT(feed_fills_full_disk)) return false;
     for (const struct list *i = all->next; i != all; i = i->next)
@@ -128,23 +128,20 @@ static bool has_dropped(const struct feed_outbox *o)
 
 void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v)
 {
-    v->feed.may_refuse = true;
-    v->feed.deletes_dropped = cmd->kind == CMD_IS_FEED_CATALOG && has_dropped(g->leadership.feeds);
-    v->feed.may_wipe =
-        g->node->wal_status.full && !g->leadership.feeds->load && !MUTANT(feed_flush_needs_space);
-    v->feed.used_dbs = 0;
-    bool needs_dbs = cmd->kind == CMD_IS_FEED_SCAN || cmd->fanout == CMD_FANOUT_OK;
+    const struct feed_outbox *o = feed_outbox_of(g);
+    v->feed.deletes_dropped = cmd->kind == CMD_IS_CATALOG && has_dropped(o);
+    v->feed.may_wipe = g->node->wal_status.full && !o->load && !MUTANT(feed_flush_needs_space);
+    bool needs_dbs = cmd->kind == CMD_IS_BACKFILL || cmd->fanout == CMD_FANOUT_OK;
     for (uint8_t db = 0; needs_dbs && db < KEYS_DATABASES; db++) {
         struct key_counts_db counted = key_counts_get(&g->shard->key_counts, db);
         if (counted.keys + counted.pending > 0) v->feed.used_dbs |= 1ull << db;
     }
 }
 
-bool feed_outbox_delays_changes(struct group *g)
+static bool delays_changes(struct group *g)
 {
-    const struct feed_outbox *o = g->leadership.feeds;
-    for (int i = 0; o && i < FEEDS_MAX; i++) {
-        const struct feed_queue *q = &o->queue[i];
+    const struct feed_outbox *o = feed_outbox_of(g);
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_behind(q) || (q->credit_bytes > 0 && q->bytes < q->feed->backlog_bytes_max / 2))
             continue;
         if (!group_due(g, q->progress_at + STALL_NS)) return true;
@@ -156,7 +153,7 @@ bool feed_outbox_delays_changes(struct group *g)
  * hold locks, so they wait again only if they would otherwise end a feed. */
 static bool delays_admitted(struct group *g)
 {
-    const struct feed_outbox *o = g->leadership.feeds;
+    const struct feed_outbox *o = feed_outbox_of(g);
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
         if (q->bytes && is_full(q) && !group_due(g, q->progress_at + STALL_NS))
             return !MUTANT(feed_commit_never_waits);
@@ -166,15 +163,16 @@ static bool delays_admitted(struct group *g)
 /* The scan of the initial data can wait for as long as necessary. */
 bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks)
 {
-    const struct feed_outbox *o = g->leadership.feeds;
-    if (cmd->kind == CMD_IS_FEED_SCAN) {
+    const struct feed_outbox *o = feed_outbox_of(g);
+    if (!cmd) return delays_changes(g);
+    if (cmd->kind == CMD_IS_BACKFILL) {
         for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
             if (is_behind(q)) return true;
         return o->load;
     }
     if (!(cmd->flags & CMD_WRITE)) return false;
     if (holds_locks || cmd->fn == txn_decide || cmd->fn == txn_finish) return delays_admitted(g);
-    return replica_changes_keys(cmd) && feed_outbox_delays_changes(g);
+    return replica_changes_keys(cmd) && delays_changes(g);
 }
 
 /* ---- recording ---- */
@@ -195,14 +193,9 @@ static uint32_t put_rows(struct feed_outbox *o, struct view *v, uint32_t skipped
         struct bytes key = reader_blob(&r), value = reader_blob(&r);
         struct feed_event_key k;
         (void)feed_event_key_decode(key, &k);
-        struct feed_queue *q = queue_of(o, k.feed);
-        struct feed_item item = item_of(&k, value);
-        lost |= skipped & bit_of(q);
-        if (skipped & bit_of(q)) continue;
-        view_put(v, key, value);
-        queue_push(q, &item);
-        if (o->node->wal_status.full) o->full_disk_bytes += item.bytes;
-        o->node->replicas.feeds.recorded++;
+        uint32_t bit = bit_of(queue_of(o, k.feed));
+        lost |= skipped & bit;
+        if (!(skipped & bit)) view_put(v, key, value);
     }
     ASSERT(!v->missed);
     return lost;
@@ -212,84 +205,99 @@ static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, cons
 {
     if (!feeds || MUTANT(feed_overflows_silently)) return;
     buf_clear(&o->builder.rows);
-    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
-        if (!(feeds & bit_of(q))) continue;
-        feed_builder_overflow(&o->builder, v, q->id);
-        o->node->replicas.feeds.overflows++;
-        node_log(o->node, LOG_LEVEL_ERROR,
-                 "group %u: the feed %.*s has stopped, because %s; drop it and create it again",
-                 o->group->id, (int)q->feed->name.size, (const char *)q->feed->name.data, cause);
-    }
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (feeds & bit_of(q)) feed_builder_overflow(&o->builder, v, q->id);
+    o->overflow_cause = cause;
     (void)put_rows(o, v, 0);
 }
 
-static size_t room_in(const struct view *v, size_t bytes_max)
-{
-    size_t used = v->effects.size - v->overwritten;
-    return used < bytes_max ? bytes_max - used : 0;
-}
-
-/* A commit cannot be refused, so an evaluation that prepares a transaction is refused if the events
- * of its commit would not fit. The transaction's locks keep its keys unchanged until then. An
- * eighth of the limit is left for the transaction's record and for longer positions. */
-static void check_prepared(struct feed_builder *b, struct view *v)
-{
-    struct view commit;
-    if (!txn_preview_commit(v, &commit)) return;
-    struct feed_position next = b->next;
-    size_t room = room_in(&commit, v->effects_max - v->effects_max / 8);
-    feed_builder_run(b, &commit, room);
-    b->next = next;
-    if (commit.missed || b->rows.size > room) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
-    view_deinit(&commit);
-}
-
-/* A wipe deletes the outbox rows. The relay must forget them, and also the marks that would declare
- * them delivered. */
-static void record_wipe(struct feed_outbox *o, struct view *v)
+/* A wipe deletes the outbox rows, and so ends all feeds. */
+static void derive_wipe(struct feed_outbox *o, struct view *v)
 {
     uint32_t ended = 0;
-    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
-        if (!q->feed) continue;
-        feed_queue_pop(q, feed_queue_count(q));
-        q->relay = (struct feed_relay){.sending = q->relay.sending ? UINT64_MAX : 0,
-                                       .reported_ms = o->mark.ms};
-        if (q->feed->state != FEED_DROPPING) ended |= bit_of(q);
-    }
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->feed && q->feed->state != FEED_DROPPING) ended |= bit_of(q);
     overflow(o, v, ended, "all keys were flushed on a full disk");
 }
 
-/* Adds the events of an evaluation to its effects. This is the function of a shard_recorder. */
-static void record(struct shard_recorder *recorder, struct view *v)
+static void derive_events(struct feed_outbox *o, struct view *v, enum derive_mode mode, size_t room)
 {
-    struct feed_outbox *o = LIST_OF(recorder, struct feed_outbox, recorder);
     struct feed_builder *b = &o->builder;
-    const struct shard *s = o->group->shard;
-    size_t room = room_in(v, v->effects_max);
     uint32_t recording = 0, full = 0;
-    if (b->next.entry != s->objid_base + s->next)
-        b->next = (struct feed_position){s->objid_base + s->next};
-    if (v->wiped) return record_wipe(o, v);
     b->feeds = 0;
     b->wall_ms = o->node->wall_ms;
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_recording(q)) continue;
         b->feed[b->feeds++] = q->feed;
         recording |= bit_of(q);
-        if (is_full(q)) full |= bit_of(q);
+        /* The relay may catch up before the commit. */
+        if (is_full(q) && mode != DERIVE_PREVIEW) full |= bit_of(q);
     }
-    check_prepared(b, v);
     feed_builder_run(b, v, room);
-    if (b->rows.size > room && v->feed.may_refuse) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
-    if (!v->missed && b->rows.size > room)
-        overflow(o, v, recording, "the events of one transaction do not fit in a log entry");
-    else if (!v->missed)
+    if (v->missed) return;
+    if (b->rows.size <= room)
         overflow(o, v, put_rows(o, v, b->has_changes ? full : 0),
                  exceeds_full_disk_allowance(o->node, 1)
                      ? "this node's disk is too full for its events"
                      : "its events that await delivery exceed its BACKLOG");
+    else if (mode == DERIVE_MUST_SUCCEED)
+        overflow(o, v, recording, "the events of one transaction do not fit in a log entry");
+    else
+        view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
+}
+
+void feed_outbox_derive(struct group *g, struct view *v, enum derive_mode mode, size_t room_bytes)
+{
+    struct feed_outbox *o = feed_outbox_of(g);
+    struct feed_builder *b = &o->builder;
+    b->next = o->next;
+    if (b->next.entry != g->shard->objid_base + g->shard->next)
+        b->next = (struct feed_position){g->shard->objid_base + g->shard->next};
+    v->wiped ? derive_wipe(o, v) : derive_events(o, v, mode, room_bytes);
     if (b->rows.capacity + b->notes.capacity + b->names.capacity > SCRATCH_BYTES_MAX)
         feed_builder_deinit(b);
+}
+
+/* ---- indexing ---- */
+
+/* The relay must forget the deleted rows, and also the marks that would declare them delivered. */
+static void index_wipe(struct feed_outbox *o)
+{
+    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
+        if (!q->feed) continue;
+        feed_queue_pop(q, feed_queue_count(q));
+        q->relay = (struct feed_relay){.sending = q->relay.sending ? UINT64_MAX : 0,
+                                       .reported_ms = o->mark.ms};
+    }
+}
+
+static void index_row(struct feed_outbox *o, const struct feed_event_key *k, struct bytes value)
+{
+    struct feed_totals *totals = feed_totals_of(o->node);
+    struct feed_queue *q = queue_of(o, k->feed);
+    struct feed_item item = item_of(k, value);
+    queue_push(q, &item);
+    if (o->node->wal_status.full) o->full_disk_bytes += item.bytes;
+    totals->recorded++;
+    if (item.kind != FEED_EVENT_OVERFLOW) return;
+    totals->overflows++;
+    node_log(o->node, LOG_LEVEL_ERROR,
+             "group %u: the feed %.*s has stopped, because %s; drop it and create it again",
+             o->group->id, (int)q->feed->name.size, (const char *)q->feed->name.data,
+             o->overflow_cause);
+}
+
+void feed_outbox_written(struct group *g, struct bytes effects)
+{
+    struct feed_outbox *o = feed_outbox_of(g);
+    struct feed_event_key k;
+    struct effect e;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_WIPE) index_wipe(o);
+        if (e.op != EFFECT_PUT || !feed_event_key_decode(e.key, &k)) continue;
+        index_row(o, &k, e.value);
+        o->next = o->builder.next;
+    }
 }
 
 /* ---- loading the rows of earlier leaders ---- */
@@ -362,7 +370,8 @@ static void queue_prepend(struct feed_queue *q, const struct buf *loaded)
     q->items = (struct buf){0};
     for (size_t at = 0; at < loaded->size; at += sizeof(struct loaded_item)) {
         const struct loaded_item *l = (const void *)(loaded->data + at);
-        if (l->feed == q->id && feed_position_compare(feed_item_position(&l->item), end) < 0)
+        if (l->feed == q->id && (feed_position_compare(feed_item_position(&l->item), end) < 0 ||
+                                 MUTANT(feed_reload_repeats)))
             queue_push(q, &l->item);
     }
     buf_append_bytes(&q->items, buf_bytes(&newer));
@@ -424,19 +433,19 @@ bool feed_outbox_release(struct feed_outbox *o)
 
 void feed_outbox_close(struct group *g)
 {
-    struct feed_outbox *o = g->leadership.feeds;
+    struct feed_outbox *o = feed_outbox_of(g);
     if (!o) return;
-    g->leadership.feeds = NULL;
-    g->shard->recorder = NULL;
+    g->feature[FEATURE_FEEDS] = NULL;
+    leader_hooks_select(g, FEATURE_FEEDS, LEADER_IGNORE);
     o->group = NULL;
     if (!o->references) destroy(o);
 }
 
 void feed_outboxes_free(struct node *n)
 {
-    for (struct list *all = &n->replicas.feeds.outboxes; !list_empty(all);) {
+    for (struct list *all = &feed_totals_of(n)->outboxes; !list_empty(all);) {
         struct feed_outbox *o = LIST_OF(all->next, struct feed_outbox, link);
-        if (o->group) o->group->leadership.feeds = NULL;
+        if (o->group) o->group->feature[FEATURE_FEEDS] = NULL;
         destroy(o);
     }
 }
@@ -448,21 +457,20 @@ static void set_catalog(struct group *g, struct bytes row, uint64_t position)
     bool valid = feed_catalog_decode(row, &c);
     ASSERT(valid);
     if (!c.count && (c.settled || g->shard->slot_lo)) return feed_outbox_close(g);
-    struct feed_outbox *o = g->leadership.feeds;
+    struct feed_outbox *o = feed_outbox_of(g);
     if (!o) {
-        o = g->leadership.feeds = mem_zalloc(sizeof *o);
+        o = g->feature[FEATURE_FEEDS] = mem_zalloc(sizeof *o);
         o->node = g->node;
         o->group = g;
         o->builder.group = g->id;
-        o->recorder.record = record;
-        list_push(&g->node->replicas.feeds.outboxes, &o->link);
+        list_push(&feed_totals_of(g->node)->outboxes, &o->link);
     }
     buf_clear(&o->catalog_row);
     buf_append_bytes(&o->catalog_row, row);
     (void)feed_catalog_decode(buf_bytes(&o->catalog_row), &o->catalog);
     o->catalog_position = position;
     assign_queues(o);
-    g->shard->recorder = c.count ? &o->recorder : NULL;
+    leader_hooks_select(g, FEATURE_FEEDS, c.count ? LEADER_DERIVE : LEADER_OBSERVE);
     group_mark_active(g);
 }
 
@@ -470,29 +478,31 @@ bool feed_outbox_open(struct group *g)
 {
     struct buf key = {0};
     struct bytes row;
-    feed_outbox_close(g);
     keys_kind(&key, g->shard->slot_lo, KEYS_FEED_CATALOG);
     enum engine_result result = layers_get(g->shard->layers, buf_bytes(&key), true, &row);
     buf_deinit(&key);
     if (result == ENGINE_FOUND) set_catalog(g, row, g->shard->applied);
-    if (g->leadership.feeds) load_start(g->leadership.feeds);
+    if (feed_outbox_of(g)) load_start(feed_outbox_of(g));
     return result != ENGINE_E_IO;
 }
 
 void feed_outbox_reshaped(struct group *g)
 {
-    struct feed_outbox *old = g->leadership.feeds;
+    struct feed_outbox *old = feed_outbox_of(g);
     struct buf row = buf_copy(buf_bytes(&old->catalog_row));
     feed_outbox_close(g);
     set_catalog(g, buf_bytes(&row), g->shard->applied);
     buf_deinit(&row);
-    load_start(g->leadership.feeds);
+    load_start(feed_outbox_of(g));
 }
 
-void feed_outbox_note_catalog(struct group *g, const struct view *v)
+void feed_outbox_note_catalog(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
+    struct bytes effects = buf_bytes(&g->node->view.effects);
     struct effect e;
-    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;)
+    (void)a;
+    if (cmd->kind != CMD_IS_CATALOG) return;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
         if (e.op == EFFECT_PUT && e.key.data[2] == KEYS_FEED_CATALOG)
             set_catalog(g, e.value, g->shard->next);
 }

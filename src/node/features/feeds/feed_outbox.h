@@ -3,18 +3,25 @@
  * The events are rows in the slots of their keys (redis/feed/event.h). This module writes them in
  * the same log entry as the changes, and keeps an index of them in memory: one queue per feed, in
  * order of position. After an election, a split or a merge, the index is rebuilt from the rows on a
- * pool thread. node/features/feeds relays the events.
+ * pool thread. relay.c relays the events.
  *
  * A group has an outbox only while this node leads it and its catalog has feeds.
  *
  * INV-FEED-2: once loaded, the queues hold exactly the group's outbox rows, including pending ones.
  *
  * Threading: event loop only. */
-#ifndef SYNOD_NODE_REPLICA_FEED_OUTBOX_H
-#define SYNOD_NODE_REPLICA_FEED_OUTBOX_H
+#ifndef SYNOD_NODE_FEEDS_FEED_OUTBOX_H
+#define SYNOD_NODE_FEEDS_FEED_OUTBOX_H
 
-#include "node/replica/group.h"
+#include "node/features/features.h"
+#include "node/replica/leader_hooks.h"
 #include "redis/feed/event.h"
+
+/* The feature's state for the node: the outboxes of its leaders, and counters for INFO. */
+struct feed_totals {
+    struct list outboxes;
+    uint64_t recorded, relayed, overflows;
+};
 
 struct feed_item { /* one outbox row */
     uint64_t entry;
@@ -69,17 +76,18 @@ struct feed_driver {
 };
 
 struct feed_outbox {
-    struct list link; /* in node->replicas.feeds.outboxes */
+    struct list link; /* in feed_totals.outboxes */
     struct node *node;
     struct group *group; /* NULL once it is closed, and only waits for its references */
     uint32_t references; /* requests and work in flight */
-    struct shard_recorder recorder;
 
     struct buf catalog_row;
     struct feed_catalog catalog;
     uint64_t catalog_position; /* the log position that must be applied to rely on it */
 
     struct feed_builder builder;
+    struct feed_position next;  /* follows the last row that has joined the batch */
+    const char *overflow_cause; /* of the overflow rows that were derived last */
     struct feed_queue queue[FEEDS_MAX];
     struct feed_load *load;   /* NULL once the queues have the earlier rows */
     uint64_t full_disk_bytes; /* the growth of the queues since the node's disk became full */
@@ -90,31 +98,44 @@ struct feed_outbox {
     struct feed_driver driver;
 };
 
-/* Opens the outbox from the applied state, if the group has feeds. Call it when a leader term
- * begins. Blocks to read one row, and returns false if the storage engine failed. */
+static inline struct feed_totals *feed_totals_of(const struct node *n)
+{
+    return n->feature[FEATURE_FEEDS];
+}
+/* Returns NULL if the group has no outbox. The feature observes exactly the groups that have one.
+ */
+static inline struct feed_outbox *feed_outbox_of(const struct group *g)
+{
+    return g->feature[FEATURE_FEEDS];
+}
+
+/* ---- hooks (replica/leader_hooks.h, core/feature.h) ---- */
+
+/* Opens the outbox from the applied state, if the group has feeds. Blocks to read one row. */
 bool feed_outbox_open(struct group *g);
-/* Call when a leader with an outbox has applied a split or a merge. */
+void feed_outbox_close(struct group *g);
+/* Gives the slots from `at` on a copy of the catalog. Returns true once they have one. */
+bool feed_outbox_prepare_split(struct group *g, uint16_t at);
+/* Adopts the catalog that an internal command has just written. */
+void feed_outbox_note_catalog(struct group *g, const struct command *cmd, const struct cmd_args *a);
 void feed_outbox_reshaped(struct group *g);
+/* Returns true if the relay has fallen behind. Writers wait only while it makes progress, so that
+ * the outage of the stream's group does not spread. */
+bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks);
+/* Fills in view.feed. */
+void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
+/* Adds the rows of an evaluation's events to the view. */
+void feed_outbox_derive(struct group *g, struct view *v, enum derive_mode mode, size_t room_bytes);
+/* Adds those rows to the queues. */
+void feed_outbox_written(struct group *g, struct bytes effects);
+
+/* ---- for the relay and the driver ---- */
+
 /* Returns true if the queues are complete. Otherwise retries a load that has failed. */
 bool feed_outbox_is_loaded(struct feed_outbox *o);
-void feed_outbox_close(struct group *g);
-/* Call after a CMD_IS_FEED_CATALOG command has joined the batch. */
-void feed_outbox_note_catalog(struct group *g, const struct view *v);
-/* Gives the slots from `at` on a copy of the catalog. Returns true if a split at `at` may be
- * evaluated now. */
-bool feed_outbox_prepare_split(struct group *g, uint16_t at);
 /* Ends a reference. Returns false if the outbox is closed; it may then have been freed. */
 bool feed_outbox_release(struct feed_outbox *o);
 void feed_outboxes_free(struct node *n);
-
-/* Returns true if the command must wait, because the relay has fallen behind. Writers wait only
- * while the relay makes progress, so that the outage of the stream's group does not spread.
- * `holds_locks` is true for an offloaded command that returns with its result. */
-bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks);
-/* The same test for expiry and eviction. The group need not have an outbox. */
-bool feed_outbox_delays_changes(struct group *g);
-/* Fills in view.feed for a command at a leader that has an outbox. */
-void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
 
 static inline size_t feed_queue_count(const struct feed_queue *q)
 {

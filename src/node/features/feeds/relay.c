@@ -131,7 +131,7 @@ static void on_appended(void *ctx, struct parsed_reply got)
         r->retry_at = n->now + (bytes_starts_with(got.bytes, "OOM") ? NO_SPACE_RETRY_NS : RETRY_NS);
         return;
     }
-    n->replicas.feeds.relayed += r->sent;
+    feed_totals_of(n)->relayed += r->sent;
     r->delivered = r->sent;
     q->overflowed |= !got.number;
     if (r->sent_mark) r->reported_ms = r->mark.ms, r->mark.ms = 0;

@@ -446,7 +446,6 @@ static const struct section {
     {"Eventloop", info_event_loop},
     {"Cluster", info_cluster},
     {"Snapshots", info_snapshots},
-    {"Feeds", feed_put_info},
     {"Limits", info_limits},
     {"Keyspace", info_keyspace},
 };

@@ -1,12 +1,17 @@
-/* FEED CREATE, DROP and INFO, and the Feeds section of INFO (docs/internals/feeds.md). */
+/* The feature's table, its commands FEED CREATE, DROP and INFO, and the Feeds section of INFO. */
+#include "node/features/feeds/feeds.h"
+#include "base/mem.h"
 #include "node/frontend/server_commands.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "redis/feed/sink.h"
 
 #include <inttypes.h>
 
-void feed_put_info(struct node *n, struct buf *out)
+/* ---- reports and commands ---- */
+
+static void put_info(struct node *n, uint8_t db, struct buf *out)
 {
-    const struct feed_totals *t = &n->replicas.feeds;
+    const struct feed_totals *t = feed_totals_of(n);
+    (void)db;
     uint64_t events = 0, bytes = 0;
     int64_t lag_ms = 0;
     for (const struct list *l = t->outboxes.next; l != &t->outboxes; l = l->next) {
@@ -60,8 +65,53 @@ static void local_feed_info(struct local_context *l)
     buf_deinit(&key);
 }
 
-const struct local_handler feed_handlers[] = {
+static const struct local_handler commands[] = {
     {"feed|create", local_feed_change, .text = "synod|feed-create"},
     {"feed|drop", local_feed_change, .text = "synod|feed-drop"},
     {"feed|info", local_feed_info},
     {0}};
+
+/* ---- the table ---- */
+
+static void feeds_init(struct node *n)
+{
+    struct feed_totals *t = n->feature[FEATURE_FEEDS] = mem_zalloc(sizeof *t);
+    list_init(&t->outboxes);
+}
+
+static void feeds_free(struct node *n)
+{
+    feed_outboxes_free(n);
+    mem_free(feed_totals_of(n));
+}
+
+/* A request of the driver may run at once, and close the outbox. */
+static void tick(struct group *g)
+{
+    feed_driver_tick(feed_outbox_of(g));
+    if (feed_outbox_of(g)) feed_relay_tick(feed_outbox_of(g));
+}
+
+static const struct leader_hooks leader = {
+    .term_begin = feed_outbox_open,
+    .term_end = feed_outbox_close,
+    .before_split = feed_outbox_prepare_split,
+    .tick = tick,
+    .reshaped = feed_outbox_reshaped,
+    .delays = feed_outbox_delays,
+    .prepare_view = feed_outbox_prepare_view,
+    .written = feed_outbox_written,
+    .derive = feed_outbox_derive,
+};
+
+static const struct feature_info info[] = {{"Feeds", put_info}, {0}};
+
+const struct feature feeds_feature = {
+    .init = feeds_init,
+    .free = feeds_free,
+    .commands = commands,
+    .info = info,
+    .leader = &leader,
+    .internal_command_ran = feed_outbox_note_catalog,
+    .needs_disk_space = feed_sink_needs_disk_space,
+};
