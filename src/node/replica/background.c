@@ -17,8 +17,9 @@ struct reply_barrier replica_end_write(struct group *g, bool changes_keys)
 {
     struct reply_barrier barrier = group_barrier(g, g->shard->next, true);
     barrier.visible_position = g->shard->depends_on;
-    leader_hooks_written(g, buf_bytes(&g->node->view.effects));
-    if (changes_keys) replica_publish_deletions(g, &g->node->view, &barrier);
+    if (changes_keys) replica_report_deletions(g, &g->node->view);
+    if (changes_keys && MUTANT(expired_early)) barrier.position = g->shard->applied;
+    replica_wrote(g, &(struct write_origin){0}, &barrier);
     return barrier;
 }
 

@@ -264,28 +264,24 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     struct group *g = run->group;
     struct node *n = g->node;
     const struct command *cmd = run->command;
-    struct bytes announced = txn_announced_effects(cmd, run->args, buf_bytes(&n->view.effects));
     bool wrote = view_wrote(&n->view), blocked = g->waits.count || g->leadership.handoffs.count;
     if (n->view.messages.size) {
         *waits = group_barrier(g, seen_position, wrote);
         /* A read may be resent after it has run, so its messages must travel with its reply.
          * Otherwise they could be delivered twice. */
-        if ((wrote || cmd->flags & CMD_WRITE) && !MUTANT(messages_from_origin))
-            replica_publish(g, &n->view.messages, announced, run->o->publisher, waits);
+        if (!wrote && cmd->flags & CMD_WRITE && !MUTANT(messages_from_origin))
+            replica_publish(g, (struct bytes){0}, run->o->publisher, waits);
     } else if (cmd->fn == txn_prepare || cmd->fn == txn_prepared) {
         /* the coordinator may publish once it has this vote */
         waits->message_ticket = g->leadership.outbox.added;
     }
     if (blocked) handoff_begin_command(g, cmd, run->args, run->o->writer);
-    if (wrote && !(cmd->kind == CMD_IS_BATCH && MUTANT(watch_misses_exec)) &&
-        !(txn_is_group_command(cmd) && MUTANT(commit_wakes_nobody)))
-        replica_keys_changed(g, &n->view);
+    if (wrote)
+        replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
+                      waits);
     if (wrote && follow_changes_epoch(cmd)) replica_wake_all(g);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
-    if (!wrote || !n->invalidation.enabled) return;
-    uint64_t writer = cmd->flags & CMD_WRITE && !n->view.counts.expired ? run->o->writer : 0;
-    waits->invalidation_round = replica_invalidate(g, announced, writer);
 }
 
 /* The reply starts at the offset `reply_at`. */
@@ -337,8 +333,6 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         report_command(&run, before, random);
     if (result == SHARD_DONE && n->replicas.limits.limited_dbs)
         n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
-    if (result == SHARD_DONE && leader_hooks_any(g) && view_wrote(&n->view))
-        leader_hooks_written(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     if (result == SHARD_DONE && txn_is_group_command(cmd))

@@ -1,10 +1,13 @@
 /* Notifies everything at the leader that depends on a changed key: the lock queue (lock_order.c),
  * WATCH (shard/watch.h), blocked clients (shard/wait_table.h), client-side caches and subscribers
- * (outbox.h). All of them read the list of changes (redis/encoding/change.h). */
+ * (outbox.h), and features (leader_hooks.h). All of them read the list of changes
+ * (redis/encoding/change.h). */
+#include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
 #include "redis/command/message.h"
 #include "redis/command/multi.h"
 #include "redis/encoding/change.h"
+#include "redis/internal/participant.h"
 
 /* ---- WATCH, blocked clients and the lock queue ---- */
 
@@ -21,7 +24,7 @@ void replica_wake_all(struct group *g)
 }
 
 /* A deletion wakes clients too, because XREADGROUP fails when its stream is deleted. */
-void replica_keys_changed(struct group *g, const struct view *v)
+static void notify_waiters(struct group *g, const struct view *v)
 {
     struct key_change c;
     if (watch_any(&g->watch) && !v->begins_watch)
@@ -33,40 +36,54 @@ void replica_keys_changed(struct group *g, const struct view *v)
 
 /* ---- pub/sub messages ---- */
 
-void replica_publish(struct group *g, struct buf *messages, struct bytes effects,
-                     const struct publisher *publisher, struct reply_barrier *barrier)
+void replica_publish(struct group *g, struct bytes effects, const struct publisher *publisher,
+                     struct reply_barrier *barrier)
 {
     struct buf keys = {0};
     struct key_change c;
     for (struct changes list = changes_of(effects); changes_next(&list, &c);)
         if (c.kind != CHANGE_WIPED) message_stamp_add_key(&keys, c.key);
-    outbox_add(g, messages, buf_bytes(&keys), publisher, barrier);
+    outbox_add(g, &g->node->view.messages, buf_bytes(&keys), publisher, barrier);
     buf_deinit(&keys);
-}
-
-void replica_publish_deletions(struct group *g, struct view *v, struct reply_barrier *barrier)
-{
-    replica_report_deletions(g, v);
-    replica_keys_changed(g, v);
-    (void)replica_invalidate(g, buf_bytes(&v->effects), 0);
-    if (MUTANT(expired_early)) barrier->position = g->shard->applied;
-    if (v->messages.size) replica_publish(g, &v->messages, buf_bytes(&v->effects), NULL, barrier);
 }
 
 /* ---- client-side cache invalidation ---- */
 
 /* Invalidation is sent before the write is chosen. A needless invalidation is harmless, and any
- * later read either sees the write or waits for it. */
-uint64_t replica_invalidate(struct group *g, struct bytes effects, uint64_t writer)
+ * later read either sees the write or waits for it. Returns the value for
+ * reply_barrier.invalidation_round. */
+static uint64_t invalidate(struct group *g, struct bytes effects, uint64_t writer)
 {
     struct node *n = g->node;
     struct buf *keys = &n->invalidation.keys;
     struct key_change c;
     size_t before = keys->size;
-    if (!n->invalidation.enabled) return 0;
     for (struct changes list = changes_of(effects); changes_next(&list, &c);) {
         buf_u64(keys, c.kind == CHANGE_WIPED ? INVALIDATE_ALL : writer);
         if (c.kind != CHANGE_WIPED) buf_blob(keys, c.key);
     }
     return keys->size > before && !MUTANT(invalidation_late) ? n->pubsub.round + 1 : 0;
+}
+
+/* ---- the end of every write ---- */
+
+void replica_wrote(struct group *g, const struct write_origin *o, struct reply_barrier *barrier)
+{
+    const struct node *n = g->node;
+    const struct view *v = &n->view;
+    const struct command *cmd = o->command;
+    struct bytes effects = buf_bytes(&v->effects);
+    if (leader_hooks_any(g)) leader_hooks_written(g, effects);
+    if (!(MUTANT(watch_misses_exec) && cmd && cmd->kind == CMD_IS_BATCH) &&
+        !(MUTANT(commit_wakes_nobody) && cmd && txn_is_group_command(cmd)))
+        notify_waiters(g, v);
+    if (!v->messages.size && !n->invalidation.enabled) return;
+
+    if (cmd) effects = txn_announced_effects(cmd, o->args, effects);
+    if (v->messages.size && !(MUTANT(messages_from_origin) && cmd))
+        replica_publish(g, effects, o->publisher, barrier);
+    /* An expiry is not the client's own change, so NOLOOP must not hide it. */
+    bool own = cmd && cmd->flags & CMD_WRITE && !v->counts.expired;
+    if (n->invalidation.enabled)
+        barrier->invalidation_round = invalidate(g, effects, own ? o->writer : 0);
 }

@@ -163,26 +163,28 @@ uint64_t group_staleness(struct group *g);
  * may have changed or this node has stopped leading. */
 void replica_wake_key(struct group *g, struct bytes key);
 void replica_wake_all(struct group *g);
-/* Call after an evaluation on `v` has joined the leader's batch. Marks its changed keys for WATCH,
- * and wakes the clients that are blocked on them. */
-void replica_keys_changed(struct group *g, const struct view *v);
-/* Queues client-side cache invalidations (CLIENT TRACKING) for the keys that the effects change.
- * Returns the sequence number of the invalidations, which other nodes must acknowledge before the
- * writer gets its reply, or 0 if there are none. */
-uint64_t replica_invalidate(struct group *g, struct bytes effects, uint64_t writer);
 /* Returns a cluster-wide id for a client, made of its node's position and its client id. */
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 {
     return (uint64_t)node_position(node) << 56 | client;
 }
 
-/* Moves an evaluation's messages to the group's outbox, which orders them by the keys that the
+/* Moves the messages of node->view to the group's outbox, which orders them by the keys that the
  * effects change. `publisher` may be NULL. Updates the barrier. */
-void replica_publish(struct group *g, struct buf *messages, struct bytes effects,
-                     const struct publisher *publisher, struct reply_barrier *barrier);
-/* Call after an evaluation on `v` that has deleted keys outside a command, such as expired ones.
- * Notifies the keys' observers, and publishes its messages once the deletions are chosen. */
-void replica_publish_deletions(struct group *g, struct view *v, struct reply_barrier *barrier);
+void replica_publish(struct group *g, struct bytes effects, const struct publisher *publisher,
+                     struct reply_barrier *barrier);
+
+struct write_origin { /* all zero for a leader's own write */
+    const struct command *command;
+    const struct cmd_args *args;
+    uint64_t writer;                   /* replica_writer_id; 0: no client */
+    const struct publisher *publisher; /* may be NULL */
+};
+/* The end of every write at a leader. Call it once the effects of node->view have joined the batch.
+ * Notifies features, WATCH, blocked clients and client-side caches, and queues the view's messages.
+ * If there are messages, `barrier` must hold the write's conditions. It receives the further
+ * conditions for the writer's reply. */
+void replica_wrote(struct group *g, const struct write_origin *o, struct reply_barrier *barrier);
 
 /* ---- report.c ---- */
 
