@@ -5,9 +5,9 @@
 
 Every area of commands runs in RESP2 and RESP3 against each installed server (references.py). Replies
 with an unspecified order (HGETALL, KEYS) are sorted first, and times (TTL) are compared with a
-tolerance. With Redis 8.8, the keyspace events are compared too. `forgive` lists the intended
-differences from Redis 8.8 with their reasons, and versions.py lists where other servers differ from
-it. The test is skipped (exit status 77) if no server is installed.
+tolerance. With Redis 8.8, the keyspace events and the effect on WATCH are compared too. `forgive`
+lists the intended differences from Redis 8.8 with their reasons, and versions.py lists where other
+servers differ from it. The test is skipped (exit status 77) if no server is installed.
 """
 import hashlib
 import itertools
@@ -15,6 +15,7 @@ import random
 import subprocess
 import sys
 import time
+import zlib
 
 import references
 import versions
@@ -27,6 +28,10 @@ import words_zsets
 from references import Error, Peer, encode
 
 AT_ONCE = 50  # Commands per pipeline. Waiting for each reply would cost a context switch each time.
+# These change a stream but not its entries. A BITFIELD that overflows may still extend its string.
+CHANGE_HIDDEN_BY_REDIS = b"XACK XACKDEL XAUTOCLAIM XCFGSET XCLAIM XDELEX XGROUP XIDMPRECORD XNACK XREADGROUP XSETID BITFIELD".split()
+# An LTRIM may keep all items, an HSETEX may have a past time, and synod's PFCOUNT stores nothing.
+CHANGE_INVENTED_BY_REDIS = b"LTRIM HSETEX PFCOUNT".split()
 PIPE_BYTES = 32 << 10  # Half the capacity of a pipe.
 
 
@@ -39,11 +44,11 @@ class Driver(Peer):
     def watch_events(self, classes):
         assert self.run([b"NOTIFY", classes]) == "OK"
 
-    def observe(self, command):
-        return encode(command) + encode([b"EVENTS"])
+    def observe(self, command, key):
+        return encode(command) + encode([b"EVENTS"]) + encode([b"CHANGED", key])
 
     def observation(self):
-        return self.reply(), self.reply()
+        return self.reply(), self.reply(), self.reply() == 1
 
     def stop(self):
         self.stream_in.close()
@@ -828,6 +833,14 @@ def same_events(ours, theirs, command, replies):
     return ours == theirs or normal(ours) == normal(theirs)
 
 
+def same_change(ours, theirs, command):
+    """Compares whether the command aborts the watchers of a key. The two servers differ only where
+    Redis reports no change although the stored value has changed, or the reverse.
+    """
+    name = command[0].upper()
+    return ours == theirs or name in (CHANGE_HIDDEN_BY_REDIS if ours else CHANGE_INVENTED_BY_REDIS)
+
+
 def agree(server, ours, theirs, command):
     if same(ours, theirs, command):
         return True
@@ -850,13 +863,19 @@ def parts(commands):
     yield part, data
 
 
+def watched_word(command):
+    """Returns an argument that is probably a key. The choice depends on the command alone."""
+    words = command[1:2] * 3 + command[1:]
+    return words[zlib.crc32(encode(command)) % len(words)][:100] if words else b""
+
+
 def results(ours, theirs, commands, with_events):
-    """Yields each command with (reply, events) from synod and from the other server."""
+    """Yields each command with (reply, events, changed) from synod and from the other server."""
     for part, data in parts(commands):
         for peer in (ours, theirs):
-            peer.send(b"".join(map(peer.observe, part)) if with_events else data)
+            peer.send(b"".join(peer.observe(c, watched_word(c)) for c in part) if with_events else data)
         for command in part:
-            yield command, *(peer.observation() if with_events else (peer.reply(), []) for peer in (ours, theirs))
+            yield command, *(peer.observation() if with_events else (peer.reply(), [], False) for peer in (ours, theirs))
 
 
 def compare(area, server, driver_path, version, commands, seed):
@@ -870,7 +889,7 @@ def compare(area, server, driver_path, version, commands, seed):
         generated = (c for c in generated if not any(text.encode() in c or sha_of(text.encode()) in c for text in CHANGED))
     for number, (command, a, b) in enumerate(results(ours, theirs, generated, with_events)):
         last = (last + [command])[-12:]
-        if not agree(server, a[0], b[0], command) or not same_events(a[1], b[1], command, (a[0], b[0])):
+        if not (agree(server, a[0], b[0], command) and same_events(a[1], b[1], command, (a[0], b[0])) and same_change(a[2], b[2], command)):
             print(f"not ok {area}: RESP{version} matches {server}")
             print(f"  seed {seed}, command {number}: {command}\n  synod: {a!r}\n  other: {b!r}\n  preceding commands:")
             for c in last[:-1]:

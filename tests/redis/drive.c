@@ -7,10 +7,13 @@
  * fixture's checks. BACKDATE key sets the key's expiry in the past without deleting the key.
  *
  * NOTIFY classes enables keyspace events, like the setting notify-keyspace-events. EVENTS returns
- * the events of the previous request, each as [channel, message]. */
+ * the events of the previous request, each as [channel, message]. CHANGED key returns 1 if the
+ * previous request would make an EXEC fail that watches the key in database 0. */
 #include "redis/world.h"
 #include "redis/command/notify.h"
+#include "redis/command/multi.h"
 #include "script/engine.h"
+#include "shard/watch.h"
 
 #include <time.h>
 #include <unistd.h>
@@ -103,6 +106,16 @@ static struct bytes events(struct world *w)
     return buf_bytes(&w->text);
 }
 
+static struct bytes changed(const struct world *w, struct bytes key)
+{
+    struct watch watch = {0};
+    uint64_t version = watch_begin(&watch, 0, key, false);
+    if (w->wrote) multi_report_changes(&watch, buf_bytes(&w->effects));
+    bool same = watch_version(&watch, 0, key) == version;
+    watch_clear(&watch);
+    return same ? BYTES(":0\r\n") : BYTES(":1\r\n");
+}
+
 static struct bytes run(struct world *w, struct script_engine *e, struct resp_args *args)
 {
     if (args->count == 2 && bytes_equal_nocase(args->v[0], "hello")) {
@@ -112,6 +125,8 @@ static struct bytes run(struct world *w, struct script_engine *e, struct resp_ar
     if (args->count == 2 && bytes_equal_nocase(args->v[0], "notify"))
         return notify_parse_flags(args->v[1], &w->events) ? BYTES("+OK\r\n") : BYTES("-ERR\r\n");
     if (bytes_equal_nocase(args->v[0], "events")) return events(w);
+    if (args->count == 2 && bytes_equal_nocase(args->v[0], "changed"))
+        return changed(w, args->v[1]);
     w->unchecked = args->count > 1 && bytes_equal_nocase(args->v[0], "unchecked");
     struct resp_args rest = {.v = args->v + w->unchecked, .count = args->count - w->unchecked};
     if (rest.count == 2 && bytes_equal_nocase(rest.v[0], "backdate")) return backdate(w, rest.v[1]);

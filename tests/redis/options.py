@@ -6,8 +6,8 @@
 The commands and their options come from COMMAND DOCS of each installed server (references.py), so a
 command or option that synod lacks makes the test fail. In each round, every command gets random
 requests that follow its documented grammar; some have their options reordered, repeated or
-damaged. The test compares the reply, the keyspace events and the resulting contents of the keys.
-Each round runs in RESP2 and RESP3.
+damaged. The test compares the reply, the keyspace events and the resulting contents of the keys,
+and with Redis 8.8 the effect on WATCH. Each round runs in RESP2 and RESP3.
 """
 import hashlib
 import random
@@ -201,13 +201,15 @@ class Pair:
         self.present |= set(keys)
 
     def run(self, request, keys):
-        """Returns the reply, the events and the contents of the keys, for each of the two servers."""
+        """Returns the reply, the events, the keys' contents and the effect on WATCH, for each server."""
         self.create(keys)
         read = [b"EVALSHA", hashlib.sha1(CONTENTS).hexdigest().encode(), b"%d" % len(keys), *keys,
                 versions.detail(self.server), b"%d" % (time.time() * 1000)]
-        self.ours.send(self.ours.observe(request) + encode([b"UNCHECKED"] + read))
-        self.theirs.send(self.theirs.observe(request) + encode(read))
-        return [(*peer.observation(), peer.reply()) for peer in (self.ours, self.theirs)]
+        key = differential.watched_word(request)
+        self.ours.send(self.ours.observe(request, key) + encode([b"UNCHECKED"] + read))
+        self.theirs.send(self.theirs.observe(request, key) + encode(read))
+        results = [(*peer.observation(), peer.reply()) for peer in (self.ours, self.theirs)]
+        return [(reply, events, contents, changed) for reply, events, changed, contents in results]
 
 
 def is_random(request):
@@ -227,6 +229,8 @@ def difference(server, request, valid, ours, theirs):
         return "reply"
     if not differential.same_events(*(versions.events(server, request, r[1]) for r in (ours, theirs)), request, (ours[0], theirs[0])):
         return "events"
+    if server.is_reference and not differential.same_change(ours[3], theirs[3], request):
+        return "WATCH"
     return "contents" if ours[2] != theirs[2] and type(ours[0]) is type(theirs[0]) else None
 
 
@@ -241,7 +245,7 @@ def check_command(pair, generator, failed):
         history.append(b" ".join(request).replace(FAR, b"F").decode("latin1"))
         ours, theirs = pair.run(request, sorted(set(generator.keys)))
         aspect = difference(pair.server, request, valid, ours, theirs)
-        at = ("reply", "events", "contents").index(aspect or "reply")
+        at = ("reply", "events", "contents", "WATCH").index(aspect or "reply")
         kind = (generator.name, aspect, *(str(r[0])[:25] for r in (ours, theirs) if isinstance(r[0], Error)))
         if aspect and kind not in failed:
             failed.add(kind)

@@ -78,7 +78,7 @@ class Peer:
 
 
 class Connection(Peer):
-    """A connection to a real server that can also report the keyspace events of each command."""
+    """A connection to a real server that can also report the side effects of each command."""
 
     def __init__(self, port):
         stream = socket.create_connection(("127.0.0.1", port), timeout=60).makefile("rwb")
@@ -90,16 +90,18 @@ class Connection(Peer):
         self.subscriber = Connection(self.port)
         self.subscriber.run([b"PSUBSCRIBE", b"*"])
 
-    def observe(self, command):
+    def observe(self, command, key):
         """Returns the bytes to send for a command whose result `observation` will read."""
-        return encode([b"PUBLISH", MARK, b"begin"]) + encode(command) + encode([b"PUBLISH", MARK, b"end"])
+        return b"".join(map(encode, [[b"WATCH", key], [b"PUBLISH", MARK, b"begin"], command, [b"PUBLISH", MARK, b"end"], [b"MULTI"], [b"EXEC"]]))
 
     def observation(self):
-        """Returns the reply of a command, and its events as [channel, message]."""
-        reply = [self.reply() for _ in range(3)][1]
+        """Returns the reply of a command, its events as [channel, message], and whether it has
+        changed the key for WATCH.
+        """
+        _, _, reply, _, _, executed = (self.reply() for _ in range(6))
         while self.subscriber.reply()[2:] != [MARK, b"begin"]:
             pass
-        return reply, list(iter(lambda: self.subscriber.reply()[2:], [MARK, b"end"]))
+        return reply, list(iter(lambda: self.subscriber.reply()[2:], [MARK, b"end"])), executed != []
 
 
 class Server:
