@@ -4,8 +4,6 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
-#include "node/features/eviction/data_limit.h"
-#include "node/features/eviction/evict.h"
 #include "base/mem.h"
 #include "node/replica/leader_hooks.h"
 
@@ -182,14 +180,12 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
     uint64_t reads_at = txn_read_pool_run(n);
-    data_limit_turn(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);
     bool more = expiry_turn(n);
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
-    if (n->replicas.limits.limited_dbs) more |= evict_turn(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);

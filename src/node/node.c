@@ -5,7 +5,6 @@
 #include "node/core/feature.h"
 #include "node/replica/log_hooks.h"
 #include "node/features/eviction/data_limit.h"
-#include "node/features/eviction/evict.h"
 #include "node/replica/background.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
@@ -260,13 +259,13 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     restore_init(n);
     scrub_init(n);
     expiry_init(n);
-    evict_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
-    data_limit_init(n);
+    n->replicas.key_uses = mem_alloc(sizeof *n->replicas.key_uses);
+    access_table_init(n->replicas.key_uses, n->wall_ms, prng_u64(&n->random));
     FEATURE_FOR_EACH (n, f)
         if (f->init) f->init(n);
     return n;
@@ -398,8 +397,7 @@ void node_free(struct node *n)
     script_deinit(n);
     scrub_free(n);
     expiry_free(n);
-    evict_free(n);
-    data_limit_free(n);
+    access_table_deinit(n->replicas.key_uses), mem_free(n->replicas.key_uses);
     shadows_free(n);
     auth_deinit(n);
     settings_free(n);

@@ -35,6 +35,7 @@ void access_table_grow(struct access_table *t, size_t bytes)
     if (t->earlier.entry || buckets <= BUCKETS_FIRST) return;
     t->earlier = t->current;
     t->current = level_new(buckets);
+    t->displaced = 0;
 }
 
 /* ---- entries ---- */
@@ -94,7 +95,10 @@ static struct access_entry *displace(const struct access_table *t, uint64_t id, 
 static void store(struct access_table *t, uint64_t id, uint32_t time, uint8_t counter)
 {
     struct access_entry *e = find(&t->current, id);
-    if (!e) e = displace(t, id, time);
+    if (!e) {
+        e = displace(t, id, time);
+        t->displaced += e->tag_and_counter != 0;
+    }
     *e = (struct access_entry){tag_of(id) << 8 | counter, time};
 }
 

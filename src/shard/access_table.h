@@ -37,6 +37,7 @@ struct access_table {
     uint32_t log_factor, decay_minutes; /* lfu-log-factor and lfu-decay-time */
     /* Unix times: when the table was created, and when this node last became a leader. */
     int64_t created_ms, leading_since_ms;
+    uint64_t displaced; /* The number of entries that `current` has lost for lack of space. */
     struct prng random;
     struct buf hints; /* Bounded; the owner sends and clears them. */
 };
@@ -76,6 +77,12 @@ void access_set(struct access_table *t, struct bytes meta_key, int64_t used_ms, 
 void access_forget(struct access_table *t, struct bytes meta_key);
 struct access_info access_lookup(const struct access_table *t, struct bytes meta_key,
                                  int64_t now_ms);
+/* Returns true once the table is so full that a missing entry usually means a displaced one. Before
+ * that, a key without an entry has merely not been used since the table was created. */
+static inline bool access_table_has_overflowed(const struct access_table *t)
+{
+    return t->displaced > t->current.bucket_mask / 4;
+}
 /* Applies one hint of ACCESS_HINT_BYTES from another node's table. */
 void access_apply_hint(struct access_table *t, const uint8_t *hint, int64_t now_ms);
 

@@ -2,12 +2,11 @@
 #include "base/mem.h"
 #include "shard/key_layout.h"
 
-#define KEYS_MAX       1024
-#define ROWS_MAX       16384      /* Rows visited per sample; a seek counts as SKIPS_MAX rows. */
-#define BYTES_MAX      (4u << 20) /* Bytes visited per sample, unless it has fewer than KEYS_MIN. */
-#define KEYS_MIN       16
-#define SKIPS_MAX      16 /* After this many other rows in sequence, a seek is cheaper. */
-#define FIRST_KEYS_MAX 64 /* Per slot, for KEY_SAMPLE_EXPIRING_FIRST. */
+#define KEYS_MAX  1024
+#define ROWS_MAX  16384      /* Rows visited per sample; a seek counts as SKIPS_MAX rows. */
+#define BYTES_MAX (4u << 20) /* Bytes visited per sample, unless it has fewer than KEYS_MIN. */
+#define KEYS_MIN  16
+#define SKIPS_MAX 16 /* After this many other rows in sequence, a seek is cheaper. */
 
 struct key_sample *key_sample_new(struct shard *s, uint64_t dbs, enum key_sample_source source,
                                   struct bytes cursor)
@@ -80,7 +79,7 @@ static bool visit(void *ctx, struct bytes row, struct bytes value)
     bool wanted_kind = kind_matches(k->dbs, expiring, row.data[2]);
     if (be16_get(row.data) != k->slot || !wanted_kind) k->slot = be16_get(row.data), k->in_slot = 0;
     k->skipped = wanted_kind ? 0 : k->skipped + 1;
-    if (first && k->in_slot == FIRST_KEYS_MAX) {
+    if (first && (k->in_slot == KEYS_MAX || (k->in_slot >= KEYS_MIN && k->bytes >= BYTES_MAX))) {
         keys_kind(&k->cursor, k->slot, row.data[2] + 1);
         return k->in_slot = 0, false;
     }

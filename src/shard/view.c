@@ -75,7 +75,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->db = 0;
     v->databases = KEYS_DATABASES;
     v->mixed = false;
-    v->dbs_written = 0;
+    v->dbs_written = v->delayed_dbs = 0;
     prng_init(&v->random, random_seed);
     v->objids.next = objid_next;
     v->objids.exhausted = false;
@@ -130,6 +130,12 @@ void view_refuse(struct view *v, enum view_refusal why)
 {
     if (!v->refused) v->refused = (uint8_t)why;
     v->missed = true;
+}
+
+void view_refuse_delayed(struct view *v, uint8_t db)
+{
+    if (!v->refused) v->delayed_dbs = 1ull << db;
+    view_refuse(v, VIEW_DELAYED);
 }
 
 void view_refuse_locked(struct view *v, struct bytes key, bool writes)

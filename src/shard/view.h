@@ -70,6 +70,7 @@ enum view_refusal {
      * (redis/command/blocking.h). */
     VIEW_BLOCKS,
     VIEW_DATA_LIMIT, /* The command may add data to a database that is full (maxmemory). */
+    VIEW_DELAYED,    /* The command may add data to one of view.delayed_dbs. Retry later. */
     VIEW_MEMORY,     /* The command needs more working memory than memory_max. */
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
@@ -260,6 +261,9 @@ struct view {
      * of a database other than 0, or a stored reply for an idempotency token. */
     bool mixed;
     uint64_t dbs_written; /* A bit for each database that the evaluation has written to. */
+    /* Back-pressure: a bit for each database to which the evaluation may not add data yet. After
+     * VIEW_DELAYED, only the bit of the database that caused the refusal is set. */
+    uint64_t delayed_dbs;
     /* The group's number of keys in the selected database when the command began, for DBSIZE. */
     int64_t keys;
     struct prng random;
@@ -344,6 +348,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
 /* Aborts the running command, which must then return as after a cache miss. Records the reason
  * unless an earlier one is recorded. */
 void view_refuse(struct view *v, enum view_refusal why);
+/* Aborts the running command because database `db`, one of v->delayed_dbs, accepts no data yet. */
+void view_refuse_delayed(struct view *v, uint8_t db);
 /* Passes the cache miss or refusal of a temporary view with the same source on to `v`. */
 void view_adopt_miss(struct view *v, const struct view *other);
 /* Aborts the running command because a transaction has locked `key`, and records the key, so that

@@ -55,6 +55,7 @@ foreach name : [
   'overload',
   'partial',
   'pubsub',
+  'ranking',
   'readonly',
   'rebuild',
   'requests',

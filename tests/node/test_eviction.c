@@ -163,6 +163,10 @@ TEST(live_bytes_survive_splits_merges_rebuilds_and_restarts)
 
 /* ---- policies ---- */
 
+static const char *const informed_policies[] = {"allkeys-lru", "allkeys-lfu", "volatile-lru",
+                                                "volatile-lfu", "volatile-ttl"};
+#define INFORMED_POLICIES (sizeof informed_policies / sizeof *informed_policies)
+
 TEST(only_the_database_with_a_policy_loses_keys)
 {
     struct cluster c;
@@ -212,10 +216,7 @@ static void check_policy(const char *policy, bool fail_over, int hot_min)
 
 TEST(each_policy_evicts_the_keys_that_it_names)
 {
-    static const char *const informed[] = {"allkeys-lru", "allkeys-lfu", "volatile-lru",
-                                           "volatile-lfu", "volatile-ttl"};
-    for (size_t i = 0; i < sizeof informed / sizeof *informed; i++)
-        check_policy(informed[i], false, 100);
+    for (size_t i = 0; i < INFORMED_POLICIES; i++) check_policy(informed_policies[i], false, 100);
     check_policy("allkeys-random", false, 20), check_policy("volatile-random", false, 20);
 }
 
@@ -320,7 +321,331 @@ TEST(a_new_limit_ignores_the_sizes_under_an_earlier_limit)
     cluster_deinit(&c);
 }
 
+/* ---- comparing groups ---- */
+
+/* Sets the keys from `prefix`0 on, each with an expiry in about `seconds`, or with none for 0. */
+static void set_keys(struct client *k, const char *prefix, int from, int to, int seconds)
+{
+    for (int i = from; i < to; i++)
+        seconds ? client_sendf(k, "SET %s%d %040d PX %d", prefix, i, 0, seconds * 1000 + i)
+                : client_sendf(k, "SET %s%d %040d", prefix, i, 0);
+    for (int i = from; i < to; i++) client_expect(k, OK);
+}
+
+/* Returns how many of the keys exist. `command` is EXISTS, or TOUCH to use them too. */
+static long count_keys(struct client *k, const char *command, const char *prefix, int count)
+{
+    struct buf reply = {0};
+    long sum = 0;
+    for (int i = 0; i < count; i++) client_sendf(k, "%s %s%d", command, prefix, i);
+    for (int i = 0; i < count; i++) sum += client_reply(k, &reply).data[1] == '1';
+    buf_deinit(&reply);
+    return sum;
+}
+
+/* Starts three nodes that each lead some groups, and returns a client of the first. */
+static struct client *start_cache(struct cluster *c, uint32_t groups, uint32_t replicas,
+                                  const char *policy)
+{
+    cluster_init(c, 3, groups, replicas);
+    cluster_run(c, 3000);
+    struct client *k = client_open(c, 0);
+    client_sendf(k, "CONFIG SET maxmemory 1gb maxmemory-policy %s lfu-log-factor 0", policy);
+    client_expect(k, OK);
+    cluster_run(c, 50);
+    return k;
+}
+
+/* Sets the limit to a part of the current size, and returns the limit. */
+static long limit_to_percent(struct client *k, long percent)
+{
+    cluster_run(k->cluster, 50);
+    long limit = used_bytes(k) * percent / 100;
+    client_sendf(k, "CONFIG SET maxmemory %ld", limit);
+    client_expect(k, OK);
+    return limit;
+}
+
+/* Returns the group of the keys with the hash tag {t}. */
+static struct group *group_of_tag(struct cluster *c, uint32_t node)
+{
+    long slot = number_of(client_open(c, node), "CLUSTER KEYSLOT {t}");
+    return group_at_slot(c->member[node].node, (uint16_t)slot);
+}
+
+/* Writes 100 new keys per turn, and uses the `hot` keys of the tag after each. */
+static void churn(struct client *k, int from_turn, int to_turn, int hot)
+{
+    for (int turn = from_turn; turn < to_turn; turn++) {
+        set_keys(k, "page", turn * 100, turn * 100 + 100, 1000);
+        (void)count_keys(k, "TOUCH", "{t}", hot);
+        cluster_run(k->cluster, 100);
+    }
+}
+
+TEST(hot_keys_of_one_group_stay_while_other_groups_have_cold_keys)
+{
+    for (size_t i = 0; i < INFORMED_POLICIES; i++) {
+        struct cluster c;
+        struct client *k = start_cache(&c, 6, 1, informed_policies[i]);
+        set_keys(k, "{t}", 0, 150, 5000);
+        churn(k, 0, 6, 150);
+        long limit = limit_to_percent(k, 100);
+        churn(k, 6, 20, 150);
+        assert_int_equal(count_keys(k, "EXISTS", "{t}", 150), 150);
+        assert_in_range(used_bytes(k), limit * 95 / 100, limit);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(cold_keys_of_one_group_are_evicted_before_the_hot_keys_of_others)
+{
+    for (size_t i = 0; i < INFORMED_POLICIES; i++) {
+        struct cluster c;
+        struct client *k = start_cache(&c, 6, 1, informed_policies[i]);
+        set_keys(k, "{t}", 0, 800, 1000), set_keys(k, "hot", 0, 800, 5000);
+        cluster_run(&c, 100);
+        (void)count_keys(k, "TOUCH", "hot", 800);
+        long limit = limit_to_percent(k, 70);
+        cluster_run(&c, 1000);
+        assert_in_range(used_bytes(k), limit * 95 / 100, limit);
+        assert_int_equal(count_keys(k, "EXISTS", "hot", 800), 800);
+        cluster_deinit(&c);
+    }
+}
+
+/* The tag's group is by far the largest, but it has no more eligible keys than the others. */
+TEST(a_random_policy_treats_the_eligible_keys_of_all_groups_alike)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 6, 1, "volatile-random");
+    set_keys(k, "{t}kept", 0, 3000, 0);
+    set_keys(k, "{t}", 0, 200, 1000), set_keys(k, "page", 0, 1000, 1000);
+    (void)limit_to_percent(k, 85);
+    cluster_run(&c, 1000);
+    long percent = count_keys(k, "EXISTS", "page", 1000) / 10;
+    assert_in_range(percent, 40, 70);
+    assert_in_range(count_keys(k, "EXISTS", "{t}", 200) / 2, percent - 15, percent + 15);
+    cluster_deinit(&c);
+}
+
+/* Only the tag has keys in its group, so that group neither grows nor has a debt. */
+TEST(hot_keys_are_evicted_once_they_have_cooled_down)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 6, 1, "allkeys-lfu");
+    set_keys(k, "{t}", 0, 100, 0);
+    for (int turn = 0; turn < 16; turn++) {
+        char prefix[16];
+        snprintf(prefix, sizeof prefix, "{b}%d:", turn);
+        set_keys(k, prefix, 0, 100, 0);
+        if (turn == 3) (void)limit_to_percent(k, 100);
+        if (turn <= 6) assert_int_equal(count_keys(k, "TOUCH", "{t}", 100), 100);
+        cluster_run(&c, turn == 6 ? 10 * 60000 : 100); /* the counters decay once per minute */
+    }
+    assert_in_range(count_keys(k, "EXISTS", "{t}", 100), 0, 10);
+    cluster_deinit(&c);
+}
+
+/* The tag fills several samples, in which every key is hot. */
+TEST(a_large_hot_tag_is_not_mistaken_for_the_whole_group)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET maxmemory-policy allkeys-lru", OK);
+    set_keys(k, "page", 0, 8000, 0);
+    cluster_run(&c, 100);
+    set_keys(k, "{b}", 0, 4000, 0);
+    long limit = limit_to_percent(k, 75);
+    cluster_run(&c, 2000);
+    assert_in_range(used_bytes(k), limit * 95 / 100, limit);
+    assert_int_equal(count_keys(k, "EXISTS", "{b}", 4000), 4000);
+    cluster_deinit(&c);
+}
+
+TEST(a_slow_clock_does_not_make_the_keys_of_a_node_look_cold)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 6, 1, "allkeys-lru");
+    world_wall_jump(c.w, cluster_leader(&c, group_of_tag(&c, 0)->id), -900);
+    cluster_run(&c, 2000);
+    set_keys(k, "{t}", 0, 150, 0);
+    churn(k, 0, 4, 150);
+    (void)limit_to_percent(k, 100);
+    churn(k, 4, 14, 150);
+    assert_int_equal(count_keys(k, "EXISTS", "{t}", 150), 150);
+    cluster_deinit(&c);
+}
+
+TEST(a_restart_does_not_make_the_keys_of_a_node_the_coldest)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 6, 1, "allkeys-lru");
+    uint32_t restarted = cluster_leader(&c, group_of_tag(&c, 0)->id);
+    k = client_open(&c, (restarted + 1) % 3);
+    set_keys(k, "page", 0, 900, 0), set_keys(k, "{t}", 0, 150, 0);
+    cluster_kill(&c, restarted), cluster_run(&c, 500), cluster_start(&c, restarted);
+    cluster_settle(&c), cluster_run(&c, 1500);
+    (void)limit_to_percent(k, 75);
+    cluster_run(&c, 1000);
+    assert_int_equal(count_keys(k, "EXISTS", "{t}", 150), 150);
+    cluster_deinit(&c);
+}
+
+/* Promise 3: the coldest keys are in a group that is down, and the other groups still serve. */
+TEST(other_groups_evict_in_place_of_a_group_that_is_down)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 3, 1, "allkeys-lru");
+    uint32_t dead = cluster_leader(&c, group_of_tag(&c, 0)->id);
+    k = client_open(&c, (dead + 1) % 3);
+    set_keys(k, "{t}", 0, 300, 0);
+    cluster_run(&c, 100);
+    set_keys(k, "{b}", 0, 300, 0);
+    long limit = limit_to_percent(k, 99);
+    cluster_run(&c, 200);
+    cluster_kill(&c, dead);
+    set_keys(k, "{b}", 300, 500, 0);
+    cluster_run(&c, 1000);
+    assert_in_range(used_bytes(k), limit * 95 / 100, limit);
+    cluster_deinit(&c);
+}
+
 /* ---- writers ---- */
+
+#define SLOW_LOOP             "for i = 1, 3000000 do end "
+#define EVAL_IN_1(code, keys) "EVAL \"redis.call('select', 1) " code " return 1\" " keys
+
+/* A reader has locked the only key of database 1, so eviction cannot make room there. Each way of
+ * adding data to that database must wait until the reader ends, and then run exactly once. */
+TEST(every_way_of_adding_data_waits_for_eviction)
+{
+    static const struct {
+        const char *lines, *at_once, *later;
+    } ways[] = {
+        {"SELECT 1\r\nBEGIN\r\nINCR n\r\nCOMMIT", OK OK ":1\r\n", OK},
+        {"BEGIN\r\nINCR n\r\nSELECT 1\r\nMSET a 1 b 1\r\nCOMMIT", OK ":1\r\n" OK OK, OK},
+        {"MULTI\r\nINCR n\r\nSELECT 1\r\nSET n 1\r\nEXEC", OK QUEUED QUEUED QUEUED,
+         "*3\r\n:1\r\n" OK OK},
+        {"MULTI\r\nINCR n\r\nSELECT 1\r\nMSET a 1 b 1\r\nEXEC", OK QUEUED QUEUED QUEUED,
+         "*3\r\n:1\r\n" OK OK},
+        {EVAL_IN_1("redis.call('set', KEYS[1], 1)", "1 a"), "", ":1\r\n"},
+        {EVAL_IN_1("redis.call('mset', KEYS[1], 1, KEYS[2], 1)", "2 a b"), "", ":1\r\n"},
+        {EVAL_IN_1("redis.call('mset', 'a', 1, 'b', 1)", "0"), "", ":1\r\n"},
+        {EVAL_IN_1(SLOW_LOOP "redis.call('set', KEYS[1], 1)", "1 a"), "", ":1\r\n"},
+        {EVAL_IN_1(SLOW_LOOP "redis.call('mset', KEYS[1], 1, KEYS[2], 1)", "2 a b"), "", ":1\r\n"},
+        {"IDEMPOTENT token " EVAL_IN_1("redis.call('set', KEYS[1], 1)", "1 a"), "", ":1\r\n"},
+        {"SET a 1\r\nCOPY a b DB 1", OK, ":1\r\n"},
+        {"SET a 1\r\nMOVE a 1", OK, ":1\r\n"},
+    };
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_in(&c, 0, 1), *reader = client_in(&c, 0, 1);
+    client_check(k, "CONFIG SET maxmemory-policy-db1 allkeys-lru", OK);
+    for (uint32_t i = 0; i < sizeof ways / sizeof *ways; i++) {
+        struct client *writer = client_open(&c, i % 3), *other = client_open(&c, i % 3);
+        client_check(k, "CONFIG SET maxmemory-db1 0\r\nFLUSHALL", OK OK);
+        client_check(k, "SETRANGE large 9999 x", ":10000\r\n");
+        client_check(reader, "BEGIN\r\nSTRLEN large", OK ":10000\r\n");
+        client_check(k, "CONFIG SET maxmemory-db1 5000", OK);
+        cluster_run(&c, 100);
+        client_sendf(writer, "%s", ways[i].lines);
+        cluster_run(&c, 500);
+        if (writer->got.size != strlen(ways[i].at_once))
+            fail_msg("%s: got '%.*s'", ways[i].lines, (int)writer->got.size, writer->got.data);
+        client_check(other, "MSET x 1 y 1\r\nBEGIN\r\nSET x 2\r\nCOMMIT", OK OK OK OK);
+        client_check(other, "BEGIN\r\nSELECT 1\r\nDEL x\r\nCOMMIT", OK OK ":0\r\n" OK);
+        client_check(reader, "ROLLBACK", OK);
+        client_expect(writer, ways[i].at_once), client_expect(writer, ways[i].later);
+    }
+    cluster_deinit(&c);
+}
+
+/* Its own locks are what stops eviction. */
+TEST(a_commit_that_eviction_cannot_make_room_for_succeeds_late)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_in(&c, 0, 0), *txn = client_in(&c, 1, 0);
+    client_check(k, "SETRANGE large 9999 x", ":10000\r\n");
+    client_check(txn, "BEGIN\r\nAPPEND large x", OK ":10001\r\n");
+    client_check(k, "CONFIG SET maxmemory 5000 maxmemory-policy allkeys-lru", OK);
+    cluster_run(&c, 2900); /* until just before the next keepalive */
+    client_check(txn, "COMMIT", OK);
+    cluster_deinit(&c);
+}
+
+/* Runs 12 writers that each send `count` times the `lines`, in which '#' becomes a unique number.
+ * Returns the highest size of database 1, in percent of its limit. */
+static long highest_percent_under(const char *lines, const char *replies, int count)
+{
+    enum { LIMIT = 100000, WRITERS = 12 };
+    struct cluster c;
+    struct client *writer[WRITERS];
+    struct buf text = {0};
+    long highest = 0;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_in(&c, 0, 1);
+    client_check(k, "CONFIG SET maxmemory-db1 100000 maxmemory-policy-db1 allkeys-lru", OK);
+    for (uint32_t w = 0; w < WRITERS; w++) writer[w] = client_open(&c, w % 3);
+    for (int i = 0; i < WRITERS * count; i++) {
+        buf_clear(&text);
+        for (const char *at = lines; *at; at++)
+            *at == '#' ? buf_printf(&text, "%d", i) : buf_u8(&text, (uint8_t)*at);
+        client_send(writer[i % WRITERS], buf_bytes(&text));
+    }
+    for (int w = 0; w < WRITERS; w++) {
+        for (int waited = 0; writer[w]->got.size < (size_t)count * strlen(replies); waited++) {
+            cluster_run(&c, 2);
+            long bytes = used_bytes(k);
+            if (bytes > highest) highest = bytes;
+            assert_true(waited < 9000);
+        }
+        for (int i = 0; i < count; i++) client_expect(writer[w], replies);
+    }
+    buf_deinit(&text);
+    cluster_deinit(&c);
+    return highest * 100 / LIMIT;
+}
+
+TEST(transactions_and_scripts_do_not_outrun_eviction)
+{
+    assert_in_range(highest_percent_under("SELECT 1\r\nBEGIN\r\nSETRANGE a# 399 x\r\n"
+                                          "SETRANGE b# 399 x\r\nCOMMIT\r\n",
+                                          OK OK ":400\r\n:400\r\n" OK, 30),
+                    100, 115);
+    assert_in_range(highest_percent_under(
+                        EVAL_IN_1("for i = 1, 2 do redis.call('setrange', KEYS[i], 399, 'x') end",
+                                  "2 a# b#\r\n"),
+                        ":1\r\n", 30),
+                    100, 115);
+    assert_in_range(
+        highest_percent_under("SELECT 1\r\nEVAL \"for i = 1, 2 do redis.call('setrange', "
+                              "KEYS[i], 399, 'x') end return 1\" 2 a# b#\r\n",
+                              OK ":1\r\n", 30),
+        100, 115);
+}
+
+/* The plain writers alone would use up the allowance of every round. */
+TEST(a_commit_gets_its_turn_among_plain_writers)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    struct client *k = client_in(&c, 0, 0), *plain = client_in(&c, 0, 0);
+    client_check(k, "CONFIG SET maxmemory 10000 maxmemory-policy allkeys-lru", OK);
+    for (int i = 0; i < 3000; i++) client_sendf(plain, SET_KEY, 'p', i, 0, "");
+    cluster_run(&c, 200);
+    for (int i = 0; i < 5; i++) {
+        client_check(k, "BEGIN", OK);
+        client_sendf(k, SET_KEY "\r\nCOMMIT", 't', i, 0, "");
+        cluster_run(&c, 100);
+        assert_int_equal(k->got.size, strlen(OK OK));
+        client_expect(k, OK OK);
+    }
+    assert_in_range(plain->got.size / strlen(OK), 100, 2500); /* they are still being delayed */
+    cluster_deinit(&c);
+}
 
 TEST(cross_group_writers_wait_for_eviction_in_their_own_database)
 {

@@ -5,7 +5,6 @@
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
 #include "node/core/feature.h"
-#include "node/features/eviction/data_limit.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -412,9 +411,6 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         return true;
     case WIRE_LOAD:
         if (!load_report_on_frame(p, payload)) break;
-        return true;
-    case WIRE_USAGE:
-        if (!data_limit_on_frame(n, payload)) break;
         return true;
     case WIRE_CLOCK:
         if (!on_clock(n, payload)) break;

@@ -273,7 +273,7 @@ static bool offer(struct transaction *t, struct transaction *m)
 static void offer_successor(struct transaction *t, const struct transaction *of)
 {
     struct transaction *next = txn_pipeline_next(of);
-    if (next && may_join(t, next) && txn_queue_keys_are_free(next, t) && transaction_has_room(next))
+    if (next && may_join(t, next) && txn_queue_keys_are_free(next, t) && txn_growth_admit(next))
         (void)offer(t, next);
 }
 
@@ -411,7 +411,7 @@ static bool run_member(struct transaction *t)
         transaction_reject(t);
         return false;
     }
-    if (must_run_alone(t, v)) {
+    if (must_run_alone(t, v) || (!v->missed && !txn_growth_admit_run(m, v, t->eval.mark.effects))) {
         bool large = v->refused == VIEW_EFFECTS_TOO_LARGE;
         report(t, large ? BATCH_MEMBER_TOO_LARGE : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         view_rewind(v, MUTANT(batch_no_undo) ? view_mark(v) : t->eval.mark); /* B3 */

@@ -426,6 +426,7 @@ static struct transaction *start_retry(struct transaction *t)
     next->deadline = t->deadline;
     next->tries = t->tries + 1;
     next->nil = t->nil;
+    next->growth = t->growth;
     next->following = t->following;
     next->eval.at_leader = t->eval.at_leader;
     next->eval.long_running =
@@ -679,8 +680,8 @@ static enum txn_admission admit(struct transaction *t)
 {
     struct node *n = t->node;
     if (t->r->abandoned) return TXN_ADMIT_START;
-    if (!transaction_has_room(t)) {
-        t->begin_at = n->now + TICK / 2 + prng_below(&n->random, TICK);
+    if (!txn_growth_admit(t)) {
+        t->begin_at = txn_growth_retry_at(t);
         return TXN_ADMIT_WAIT;
     }
     if (t->eval.long_running && !transaction_script_reserve(t)) {

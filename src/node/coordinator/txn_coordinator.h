@@ -168,6 +168,13 @@ struct txn_publishing {
     bool overtaken;      /* recovery has committed the transaction and released some of its locks */
 };
 
+/* The data that a transaction is expected to add (txn_growth.c). */
+struct txn_growth {
+    uint64_t dbs; /* the databases that have yet to admit it */
+    size_t bytes;
+    bool measured; /* the numbers come from a run, and not from the arguments */
+};
+
 /* One attempt at a cross-group transaction. A retry is a new object with a new id. */
 struct transaction {
     struct list link; /* in the node's list of transactions that it coordinates */
@@ -193,6 +200,7 @@ struct transaction {
     /* The transaction's entry in this node's queue of transactions that compete for the same keys
      * (txn_queue.h), or NULL if it has none. */
     struct queue_entry *queued;
+    struct txn_growth growth;
     struct txn_batching batching;
     struct txn machine;
     struct txn_stall stall;
@@ -387,9 +395,15 @@ void transaction_offload_free(struct transaction *t);
 struct transaction *transaction_new(struct node *n, struct request *r);
 /* Starts an attempt that has been admitted: plans its keys and requests their locks. */
 void transaction_begin(struct transaction *t);
-/* Returns false if a new request must wait for eviction before it takes locks or joins a batch
- * (features/eviction/data_limit.h). It waits for at most half of its time. */
-bool transaction_has_room(struct transaction *t);
+/* Returns false if back-pressure delays the transaction before it takes locks, joins a batch or
+ * runs COMMIT. It then tries again at txn_growth_retry_at. */
+bool txn_growth_admit(struct transaction *t);
+uint64_t txn_growth_retry_at(struct transaction *t);
+/* Call after a complete run, whose writes are the effects of `v` from an offset on. Returns false
+ * if the run must be discarded, because the transaction must wait for txn_growth_admit again. */
+bool txn_growth_admit_run(struct transaction *t, const struct view *v, size_t effects_from);
+/* Makes the COMMIT of an interactive transaction subject to txn_growth_admit. */
+void txn_growth_note_commit(struct transaction *t);
 /* Frees the transaction if it has ended and no request to a group is still in flight. */
 void transaction_free_if_over(struct transaction *t);
 /* Passes an event (enum txn_event_type) about the participating group with index `part` to the

@@ -450,6 +450,7 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
         return t->view ? txn_session_reply(t) : transaction_reject(t);
     }
     if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
+    if (!txn_growth_admit_run(t, v, t->eval.mark.effects)) return transaction_retry(t);
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
     hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);

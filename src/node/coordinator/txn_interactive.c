@@ -232,6 +232,11 @@ void txn_session_tick(struct transaction *t)
 {
     struct node *n = t->node;
     if (t->interactive.command_waiting && t->r && !transaction_must_wait(t)) {
+        if (n->now < t->begin_at) return;
+        if (!txn_growth_admit(t)) {
+            t->begin_at = txn_growth_retry_at(t);
+            return;
+        }
         t->interactive.command_waiting = false;
         t->r->fanout.begun = true;
         command_start(t);
@@ -319,6 +324,7 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
         if (token.size && stores) place_token(s, token);
         r->writes = view_wrote(t->view) || t->interactive.token_rows[0].size;
         t->deadline = c->node->now + REQUEST_DEADLINE;
+        txn_growth_note_commit(t);
     }
     session_detach(c);
 }

@@ -3,7 +3,6 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
-#include "node/features/eviction/data_limit.h"
 
 #define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
@@ -415,16 +414,6 @@ static bool is_abandoned(const struct transaction *t)
     const struct client *c = t->r->client;
     return t->queued->arrival && c && c->conn->ended &&
            t->node->now - t->began_at > ABANDONED_AFTER;
-}
-
-bool transaction_has_room(struct transaction *t)
-{
-    const struct request *r = t->r;
-    bool was_admitted = t->queued || t->tries || t->eval.at_leader.group;
-    if (was_admitted || !r->client || r->command->blocks_on || r->follow_epoch) return true;
-    /* The time of a pipelined request starts only when its turn comes. */
-    bool overdue = !t->batching.pipelined && t->node->now + REQUEST_DEADLINE / 2 > t->deadline;
-    return overdue || data_limit_admit(t->node, r->command, r->db, r->charge.args_bytes);
 }
 
 enum txn_admission txn_queue_admit(struct transaction *t)

@@ -19,6 +19,7 @@
 #include "redis/command/database.h"
 #include "ring/ring.h"
 #include "store/wal.h"
+#include "shard/access_table.h"
 
 #define MS   1000000ull /* one millisecond in ns */
 #define TICK (10 * MS)  /* resolution of node and group timers */
@@ -276,8 +277,15 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->events = n->pubsub.events;
     v->reports_reads = n->invalidation.enabled;
     v->memory_max = node_working_memory(n);
-    v->eviction.full_dbs = n->replicas.limits.full_dbs;
-    v->eviction.lfu_dbs = n->replicas.limits.lfu_dbs;
+    v->eviction.full_dbs = n->replicas.db_limits.full_dbs;
+    v->eviction.lfu_dbs = n->replicas.key_uses->lfu_dbs;
+}
+/* Returns the value for view.delayed_dbs. A request waits before it starts for the database `db` in
+ * which it starts, and for `more_dbs` (see struct request), so those do not delay it again. */
+static inline uint64_t node_delayed_dbs(const struct node *n, uint8_t db, uint64_t more_dbs)
+{
+    uint64_t dbs = n->replicas.db_limits.delayed_dbs;
+    return dbs && !MUTANT(select_evades_throttle) ? dbs & ~(more_dbs | 1ull << db) : 0;
 }
 void node_log(struct node *n, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -57,6 +57,10 @@ struct feature {
     uint8_t frame;
     bool (*on_frame)(struct peer *p, struct bytes payload);
 
+    /* Returns true if a coordinator may add about `bytes` to the bit set of databases `dbs` now.
+     * Called only if one of them is in db_limits.limited_dbs, and again until it returns true. */
+    bool (*admit)(struct node *n, uint64_t dbs, size_t bytes);
+
     /* The commands that the client's node runs itself. The array ends with {0}. */
     const struct local_handler *commands;
     const struct feature_info *info;

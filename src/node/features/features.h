@@ -9,6 +9,7 @@
 enum feature_id {
     FEATURE_BACKUP,
     FEATURE_CONSOLE,
+    FEATURE_EVICTION,
     FEATURE_EXPORT,
     FEATURE_FEEDS,
     FEATURE_JOBS,
@@ -18,6 +19,7 @@ enum feature_id {
 
 extern const struct feature backup_feature;
 extern const struct feature console_feature;
+extern const struct feature eviction_feature;
 extern const struct feature export_feature;
 extern const struct feature feeds_feature;
 extern const struct feature jobs_feature;

@@ -111,6 +111,7 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     buf_deinit(out);
     *out = *m->reply;
     *m->reply = (struct buf){0};
+    v->delayed_dbs = m->view->delayed_dbs;
     if (m->view->refused) return view_refuse(v, m->view->refused);
     (void)write_set_apply(v, m->effects);
     buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
@@ -127,10 +128,11 @@ static void run_command(void *ctx, struct view *v)
     v->reply_max = before + (r->o->reply_credit < limit ? r->o->reply_credit : limit);
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     node_prepare_view(r->group->node, r->o->user_id, v);
+    v->delayed_dbs = node_delayed_dbs(r->group->node, r->o->db, r->o->more_dbs);
     follow_prepare_view(v, v->follow.epoch, r->o->follow_epoch);
     v->reports_reads &= r->at_leader;
     v->at_follower = !r->at_leader && !MUTANT(follower_expires_locked);
-    v->eviction.access = r->group->node->replicas.limits.access;
+    v->eviction.access = r->group->node->replicas.key_uses;
     v->eviction.no_touch = r->o->no_touch;
     v->touch = touch;
     v->touch_ctx = r;
@@ -225,6 +227,7 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     const struct command *cmd = run->command;
     if (v->refused == VIEW_LOCKED) return EVAL_LOCKED;
     if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
+    if (v->refused == VIEW_DELAYED) return EVAL_RETRY_LATER;
     if (v->refused == VIEW_LONG_RUNNING) return run->o->offloaded ? EVAL_DONE : EVAL_LONG_RUNNING;
     if (v->refused == VIEW_REPLY_TOO_LARGE &&
         run->o->reply_credit < replica_reply_max(run->group->node, cmd))
@@ -331,7 +334,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     replica_charge_slice(n, cmd, &n->view);
     if (result == SHARD_DONE && n->config.callbacks.on_evaluation)
         report_command(&run, before, random);
-    if (result == SHARD_DONE && n->replicas.limits.limited_dbs)
+    if (result == SHARD_DONE && n->replicas.db_limits.limited_dbs)
         n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);

@@ -42,7 +42,7 @@ struct replica_hooks {
                        struct message_receipt *receipt);
     bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);
     void (*txn_ended)(struct group *g, struct txn_id id);
-    /* Called with the effects of each command at the leader while a maxmemory limit is set. */
+    /* Called with the effects of each command at the leader while a database is limited. */
     void (*charge_limits)(struct group *g, struct bytes effects);
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n); /* a read from the storage engine failed */
@@ -314,7 +314,8 @@ struct offload_result {
 struct eval_options {
     uint8_t version; /* RESP version */
     uint8_t db;
-    bool block; /* read from disk synchronously instead of reporting a cache miss */
+    uint64_t more_dbs; /* as in struct request */
+    bool block;        /* read from disk synchronously instead of reporting a cache miss */
     size_t reply_credit;
     uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
     uint64_t writer;                   /* replica_writer_id; 0: no client */

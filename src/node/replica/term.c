@@ -84,7 +84,7 @@ void group_term_begin(struct group *g)
     g->leadership.read_confirmed =
         g->leadership.read_open++; /* read rounds keep rising across terms */
     g->expiry.resume_ms = 0;
-    g->node->replicas.limits.access->leading_since_ms = g->node->wall_ms;
+    g->node->replicas.key_uses->leading_since_ms = g->node->wall_ms;
     g->node->stats.elections++;
     shard_begin_leading(g->shard, paxos_next_position(g->px));
     node_send_state_now(g->node); /* nodes without a replica learn the leader from STATE frames */

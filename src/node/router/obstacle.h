@@ -6,7 +6,6 @@
 
 #include "node/core/memory_budget.h"
 #include "node/core/time_slice.h"
-#include "node/features/eviction/data_limit.h"
 #include "node/replica/replica.h"
 #include "node/replica/leader_hooks.h"
 
@@ -30,6 +29,7 @@ struct obstacle_query {
     int32_t slot;     /* the command's first slot; negative: it is not routed by slot */
     uint16_t slot_hi; /* it covers the slots [slot, slot_hi); 0: only `slot` */
     uint8_t db;
+    uint64_t more_dbs;         /* as in struct request */
     bool time_sliced;          /* it must wait if the time slice is used up */
     bool budgeted;             /* it must be checked against the memory budget */
     bool holds_locks;          /* it has already locked its keys */
@@ -45,6 +45,14 @@ static inline bool obstacle_range_fits(const struct group *g, const struct obsta
 {
     if (q->command->flags & CMD_WRITE) return group_has_slot(g, q->slot_hi - 1);
     return q->slot == g->shard->slot_lo && q->slot_hi == g->shard->slot_hi;
+}
+
+/* Returns the databases whose back-pressure applies to the command. The steps of a transaction and
+ * commands that hold locks never wait here, because their locks may be what prevents relief. */
+static inline uint64_t obstacle_growing_dbs(const struct group *g, const struct obstacle_query *q)
+{
+    if (q->holds_locks || shard_is_following(g->shard)) return 0;
+    return q->more_dbs | (uint64_t)command_may_grow_database(q->command) << q->db;
 }
 
 /* Returns the first reason why this node cannot execute the command in group `g` now, or
@@ -64,7 +72,8 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (n->storage.flush.delete_stall && replica_changes_keys(cmd) &&
         cmd->fanout == CMD_FANOUT_NONE)
         return OBSTACLE_LOG_FULL;
-    if (data_limit_delays(n, cmd, q.db) && !q.holds_locks && !shard_is_following(g->shard))
+    if (n->replicas.db_limits.delayed_dbs &&
+        n->replicas.db_limits.delayed_dbs & obstacle_growing_dbs(g, &q))
         return OBSTACLE_LOG_FULL;
     if (leader_hooks_any(g) && leader_hooks_delay(g, cmd, q.holds_locks)) return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&

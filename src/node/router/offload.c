@@ -375,6 +375,7 @@ static void pin_state(struct offload *a, struct group *g)
     view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed,
                WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
     a->users = replica_prepare_offload_view(g->node, a->r->user_id, v);
+    v->delayed_dbs = node_delayed_dbs(g->node, a->r->db, a->r->more_dbs);
     follow_prepare_view(v, shard_follow_epoch(s), a->r->follow_epoch);
     v->db = a->r->db;
     v->keys = key_counts_get(&s->key_counts, v->db).keys;

@@ -681,6 +681,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
     struct eval_options o = {
         .version = r->version,
         .db = r->db,
+        .more_dbs = r->more_dbs,
         .block = r->misses >= MISSES_MAX || offloaded,
         .reply_credit = credit_available(r),
         .user_id = r->user_id,
@@ -715,6 +716,14 @@ static enum attempt start_long_script(struct request *r)
     return ATTEMPT_FINISHED;
 }
 
+/* The command has reached a database whose writes must wait. */
+static enum attempt delay(struct request *r, struct group *g)
+{
+    r->more_dbs |= r->node->view.delayed_dbs;
+    group_mark_active(g); /* retry at the next tick: an offloaded run may outlast the delay */
+    return waits_for(r, g, WAIT_APPLY);
+}
+
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -739,7 +748,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
         return waits_for(r, g, WAIT_LOCK);
     case EVAL_NEEDS_CREDIT: credit_request(r); return ATTEMPT_WAITING;
     case EVAL_BLOCKED: key_wait_begin(r, g); return ATTEMPT_WAITING;
-    case EVAL_RETRY_LATER: return ATTEMPT_WAITING;
+    case EVAL_RETRY_LATER: return n->view.refused == VIEW_DELAYED ? delay(r, g) : ATTEMPT_WAITING;
     case EVAL_CROSS_GROUP: request_become_cross_group(r); return ATTEMPT_FINISHED;
     case EVAL_DONE: break;
     }
@@ -797,6 +806,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
                                    .slot = r->keyed ? r->slot : -1,
                                    .slot_hi = r->keyed ? r->slot_hi : 0,
                                    .db = r->db,
+                                   .more_dbs = r->more_dbs,
                                    .time_sliced = is_time_sliced(r),
                                    .budgeted = is_for_client(r),
                                    .holds_locks = locked,

@@ -61,6 +61,8 @@ struct request {
     uint8_t version;       /* RESP version */
     uint8_t db;            /* the database in which it starts */
     bool writes;
+    /* The other databases to which it is known to add data, because they have delayed it. */
+    uint64_t more_dbs;
 
     /* The destination of the request: the hash slot or group to which it is routed. */
     bool keyed; /* it is routed by `slot`, so it follows splits and merges */

@@ -235,6 +235,11 @@ static inline bool command_adds_data(const struct command *c)
     return (c->flags & (CMD_DENYOOM | CMD_SCRIPT | CMD_INTERNAL | CMD_SYSTEM)) == CMD_DENYOOM &&
            c->first;
 }
+/* Like command_adds_data, but also true for a script or transaction that may run such a command. */
+static inline bool command_may_grow_database(const struct command *c)
+{
+    return (c->flags & (CMD_DENYOOM | CMD_SYSTEM | CMD_GROUP)) == CMD_DENYOOM;
+}
 static inline bool command_arity_fits(const struct command *c, const struct cmd_args *a)
 {
     return c->arity >= 0 ? a->count == (uint32_t)c->arity : a->count >= (uint32_t)-c->arity;

@@ -54,7 +54,7 @@ static inline uint32_t follow_run(uint32_t epoch)
 static inline void follow_prepare_view(struct view *v, uint32_t epoch, uint32_t attached)
 {
     v->follow = (struct view_follow){epoch, attached};
-    if (attached) v->eviction.full_dbs = 0;
+    if (attached) v->eviction.full_dbs = v->delayed_dbs = 0;
 }
 
 static inline bool follow_may_write(const struct view *v)

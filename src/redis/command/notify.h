@@ -74,8 +74,9 @@ static inline void command_run(const struct command *c, struct view *v, const st
     size_t memory = v->memory;
     const char *op = v->changes.op;
     if (!follow_admits(v, c, a)) return;
-    if (v->eviction.full_dbs >> v->db & 1 && command_adds_data(c))
-        return view_refuse(v, VIEW_DATA_LIMIT);
+    if ((v->eviction.full_dbs | v->delayed_dbs) >> v->db & 1 && command_adds_data(c))
+        return v->eviction.full_dbs >> v->db & 1 ? view_refuse(v, VIEW_DATA_LIMIT)
+                                                 : view_refuse_delayed(v, v->db);
     v->changes.op = c->flags & CMD_INTERNAL ? NULL : c->parent ? c->parent : c->name;
     contain_run(notify_run, c, v, a, &limited);
     v->changes.op = op;

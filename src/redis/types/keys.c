@@ -252,12 +252,13 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
 }
 
 /* Refuses the command if database `db` is full and the source is not. They then have different
- * limits, so even a MOVE adds data. */
+ * limits, so even a MOVE adds data. Also refuses it while writes to `db` are delayed. */
 static bool has_room_in(struct view *v, uint8_t db)
 {
     bool full = v->eviction.full_dbs >> db & 1 && !(v->eviction.full_dbs >> v->db & 1);
     if (full) view_refuse(v, VIEW_DATA_LIMIT);
-    return !full;
+    if (!full && v->delayed_dbs >> db & 1) view_refuse_delayed(v, db);
+    return !v->refused;
 }
 
 /* COPY source destination [DB db] [REPLACE] -> 1 if copied */

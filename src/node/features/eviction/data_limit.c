@@ -2,16 +2,23 @@
  *
  *   rows blob, then hints up to the end (shard/access_table.h)
  *   row = group varint, slot_lo:2, slot_hi:2, exhausted databases (a bit set, varint), dbs:1, and a
- *         varint with the live bytes of each database below `dbs` */
+ *         varint with the live bytes of each database below `dbs`
+ *
+ * From cluster version 7, `dbs` may have the flag ROW_HAS_RANKINGS. The row then ends with the
+ * sender's Unix time in ms as a varint, and a blob from evict_put_rankings. */
 #include "node/features/eviction/data_limit.h"
 #include "node/groups/groups.h"
 #include "base/mem.h"
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "node/features/eviction/evict.h"
+#include "node/features/features.h"
 #include "node/replica/replica.h"
 #include "shard/access_table.h"
 #include "shard/effects.h"
+
+#define RANKINGS_CLUSTER_VERSION 7
+#define ROW_HAS_RANKINGS         0x80
 
 #define SHARED_POOL     KEYS_DATABASES
 #define SLACK_PERCENT   6           /* how far writers may push a pool above its limit */
@@ -32,6 +39,15 @@ struct usage {
     uint64_t at;        /* when it was sent or received; 0: there is no report */
     int64_t *bytes;     /* by database; has `dbs` elements */
     uint32_t group;
+    struct bytes rankings;   /* from evict_put_rankings; owned if the report is stored */
+    int64_t clock_offset_ms; /* this node's clock minus the sender's */
+};
+
+/* What this node knows about one group. */
+struct group_record {
+    struct usage usage;
+    /* Consecutive comparisons without a current ranking, by the first of the compared databases. */
+    uint8_t silent_rounds[KEYS_DATABASES];
 };
 
 struct pool {
@@ -41,6 +57,10 @@ struct pool {
     int64_t used;      /* the same, plus this node's writes since */
     int64_t evictable; /* live bytes of the groups and databases that can evict */
     int64_t allowance; /* bytes that this node's writers may still add in this round */
+    /* Coordinators poll, so the writers that a round wakes would always take the allowance first.
+     * After a coordinator was refused, half of the next allowance is therefore set aside. */
+    int64_t set_aside;
+    bool coordinator_waits;
 };
 
 struct data_limits {
@@ -50,25 +70,30 @@ struct data_limits {
     uint64_t evicting_dbs; /* the databases with a policy other than noeviction */
     uint8_t policy[KEYS_DATABASES], pool_of[KEYS_DATABASES];
     struct pool pool[KEYS_DATABASES + 1];
-    struct usage *usage; /* by group index */
-    uint32_t usage_count;
-    struct access_table access;
+    struct group_record *record; /* by group index */
+    uint32_t record_count;
+    struct eviction *eviction;
 };
 
-void data_limit_init(struct node *n)
+static struct data_limits *limits_of(const struct node *n)
 {
-    struct data_limits *l = n->replicas.limits.state = mem_zalloc(sizeof *l);
-    l->generation = settings_generation(n) - 1;
-    access_table_init(&l->access, n->wall_ms, prng_u64(&n->random));
-    n->replicas.limits.access = &l->access;
+    return n->feature[FEATURE_EVICTION];
 }
 
-void data_limit_free(struct node *n)
+static void limits_init(struct node *n)
 {
-    struct data_limits *l = n->replicas.limits.state;
-    for (uint32_t i = 0; i < l->usage_count; i++) mem_free(l->usage[i].bytes);
-    mem_free(l->usage);
-    access_table_deinit(&l->access);
+    struct data_limits *l = n->feature[FEATURE_EVICTION] = mem_zalloc(sizeof *l);
+    l->generation = settings_generation(n) - 1;
+    l->eviction = evict_new(n);
+}
+
+static void limits_free(struct node *n)
+{
+    struct data_limits *l = limits_of(n);
+    for (uint32_t i = 0; i < l->record_count; i++)
+        mem_free(l->record[i].usage.bytes), mem_free((void *)l->record[i].usage.rankings.data);
+    mem_free(l->record);
+    evict_free(l->eviction);
     mem_free(l);
 }
 
@@ -85,54 +110,63 @@ static void load_database(struct node *n, struct data_limits *l, uint8_t db)
     l->pool[l->pool_of[db]].dbs |= 1ull << db;
     l->pool[l->pool_of[db]].limit = limit < (1ll << 62) ? limit : 1ll << 62;
     if (policy != EVICT_NOTHING) l->evicting_dbs |= 1ull << db;
-    if (eviction_uses_frequency(policy)) l->access.lfu_dbs |= 1ull << db;
-    if (eviction_uses_accesses(policy)) l->access.shared_dbs |= 1ull << db;
-    if (limit) n->replicas.limits.limited_dbs |= 1ull << db;
+    if (eviction_uses_frequency(policy)) n->replicas.key_uses->lfu_dbs |= 1ull << db;
+    if (eviction_uses_accesses(policy)) n->replicas.key_uses->shared_dbs |= 1ull << db;
+    if (limit) n->replicas.db_limits.limited_dbs |= 1ull << db;
 }
 
-static bool has_rounds(const struct node *n, const struct data_limits *l)
+static bool has_rounds(const struct node *n)
 {
-    return n->replicas.limits.limited_dbs | l->access.shared_dbs;
+    return n->replicas.db_limits.limited_dbs | n->replicas.key_uses->shared_dbs;
 }
 
 /* Without rounds no leader reports its changes, so the earlier reports become wrong. */
 static void forget_reports(const struct node *n, struct data_limits *l, uint64_t age_min)
 {
-    for (uint32_t i = 0; i < l->usage_count; i++)
-        if (n->now - l->usage[i].at >= age_min) l->usage[i].at = 0;
+    for (uint32_t i = 0; i < l->record_count; i++)
+        if (n->now - l->record[i].usage.at >= age_min) l->record[i].usage.at = 0;
 }
 
 static void load_settings(struct node *n, struct data_limits *l)
 {
-    struct limit_flags *flags = &n->replicas.limits;
-    if (!has_rounds(n, l)) forget_reports(n, l, REPORT_EARLY);
+    struct access_table *uses = n->replicas.key_uses;
+    if (!has_rounds(n)) forget_reports(n, l, REPORT_EARLY);
     l->generation = settings_generation(n);
     l->round_at = l->report_at = 0;
     memset(l->pool, 0, sizeof l->pool);
-    l->evicting_dbs = l->access.lfu_dbs = l->access.shared_dbs = 0;
-    flags->limited_dbs = flags->full_dbs = flags->throttled_dbs = 0;
+    l->evicting_dbs = uses->lfu_dbs = uses->shared_dbs = 0;
+    n->replicas.db_limits = (struct db_limits){0};
     for (uint8_t db = 0; db < KEYS_DATABASES; db++) load_database(n, l, db);
-    if (!has_rounds(n, l)) forget_reports(n, l, 0);
-    flags->lfu_dbs = l->access.lfu_dbs;
-    l->access.log_factor = (uint32_t)setting_number(n, SETTING_LFU_LOG_FACTOR);
-    l->access.decay_minutes = (uint32_t)setting_number(n, SETTING_LFU_DECAY_TIME);
-    if (l->access.shared_dbs)
-        access_table_grow(&l->access, n->config.budget_bytes
-                                          ? (size_t)(n->config.budget_bytes / TABLE_DIVISOR)
-                                          : TABLE_BYTES);
-    evict_reset(n);
+    if (!has_rounds(n)) forget_reports(n, l, 0);
+    uses->log_factor = (uint32_t)setting_number(n, SETTING_LFU_LOG_FACTOR);
+    uses->decay_minutes = (uint32_t)setting_number(n, SETTING_LFU_DECAY_TIME);
+    if (uses->shared_dbs)
+        access_table_grow(uses, n->config.budget_bytes
+                                    ? (size_t)(n->config.budget_bytes / TABLE_DIVISOR)
+                                    : TABLE_BYTES);
+    evict_reset(l->eviction);
     for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_APPLY);
 }
 
 /* ---- reports ---- */
 
-static struct usage *usage_of(struct data_limits *l, const struct group *g)
+static struct group_record *record_of(struct data_limits *l, const struct group *g)
 {
     uint32_t i = g->index;
-    if (i >= l->usage_count) l->usage = mem_realloc(l->usage, (i + 1) * sizeof *l->usage);
-    while (i >= l->usage_count) l->usage[l->usage_count++] = (struct usage){0};
-    if (l->usage[i].group != g->id) l->usage[i].at = 0;
-    return &l->usage[i];
+    if (i >= l->record_count) l->record = mem_realloc(l->record, (i + 1) * sizeof *l->record);
+    while (i >= l->record_count) l->record[l->record_count++] = (struct group_record){0};
+    if (l->record[i].usage.group != g->id) l->record[i].usage.at = 0;
+    return &l->record[i];
+}
+
+static struct usage *usage_of(struct data_limits *l, const struct group *g)
+{
+    return &record_of(l, g)->usage;
+}
+
+static bool is_reported(const struct usage *u, const struct group *g)
+{
+    return u->at && u->slot_lo == g->slot_lo && u->slot_hi == g->slot_hi;
 }
 
 /* Copies `from` into `u`, and returns true if that changed anything except the time. */
@@ -144,8 +178,18 @@ static bool usage_store(struct usage *u, const struct usage *from)
                 (!size || memcmp(u->bytes, from->bytes, size) == 0);
     int64_t *bytes = from->dbs > u->dbs ? mem_realloc(u->bytes, size) : u->bytes;
     if (size) memcpy(bytes, from->bytes, size);
+    struct bytes rankings = u->rankings;
+    if (!bytes_equal(rankings, from->rankings)) {
+        mem_free((void *)rankings.data);
+        rankings = (struct bytes){0};
+        if (from->rankings.size)
+            rankings =
+                bytes_of(mem_dup(from->rankings.data, from->rankings.size), from->rankings.size);
+        same = false;
+    }
     *u = *from;
     u->bytes = bytes;
+    u->rankings = rankings;
     return !same;
 }
 
@@ -154,8 +198,13 @@ static struct usage local_usage(const struct group *g, int64_t bytes[KEYS_DATABA
     const struct shard *s = g->shard;
     for (uint8_t db = 0; db < s->key_counts.dbs; db++)
         bytes[db] = key_counts_bytes(&s->key_counts, db);
-    return (struct usage){
-        s->slot_lo, s->slot_hi, s->key_counts.dbs, evict_exhausted(g), g->node->now, bytes, g->id};
+    return (struct usage){s->slot_lo,
+                          s->slot_hi,
+                          s->key_counts.dbs,
+                          evict_exhausted(limits_of(g->node)->eviction, g),
+                          g->node->now,
+                          bytes,
+                          g->id};
 }
 
 /* Returns the best knowledge of a group; the result may point to `scratch`. A report on other slots
@@ -166,43 +215,82 @@ static struct usage known_usage(struct data_limits *l, const struct group *g,
     const struct node *n = g->node;
     const struct usage *u = usage_of(l, g);
     if (g->slot_lo >= g->slot_hi || n->slot_group[g->slot_lo] != g->id) return (struct usage){0};
-    bool reported = u->at && u->slot_lo == g->slot_lo && u->slot_hi == g->slot_hi;
+    bool reported = is_reported(u, g);
     bool local = g->shard && g->shard->state == SHARD_LIVE && !g->shard->witness;
     if (local && (g->leading || !reported || n->now - u->at > REPORT_LIFETIME))
         return local_usage(g, scratch);
     return reported ? *u : (struct usage){0};
 }
 
-static void put_row(struct buf *out, const struct usage *u)
+static void put_row(struct buf *out, const struct usage *u, int64_t wall_ms)
 {
     buf_varint(out, u->group);
     buf_u16(out, u->slot_lo), buf_u16(out, u->slot_hi);
     buf_varint(out, u->exhausted);
-    buf_u8(out, u->dbs);
+    buf_u8(out, u->dbs | (u->rankings.size ? ROW_HAS_RANKINGS : 0));
     for (uint8_t db = 0; db < u->dbs; db++) buf_varint(out, (uint64_t)u->bytes[db]);
+    if (u->rankings.size) buf_varint(out, (uint64_t)wall_ms), buf_blob(out, u->rankings);
+}
+
+static bool compares_groups(const struct node *n)
+{
+    return node_cluster_version(n) >= RANKINGS_CLUSTER_VERSION && !MUTANT(evicts_by_size);
 }
 
 static void send_report(struct node *n, struct data_limits *l)
 {
-    struct buf rows = {0};
+    struct buf rows = {0}, rankings = {0};
     int64_t bytes[KEYS_DATABASES];
     bool all = node_every(n, &l->report_at, REPORT_INTERVAL);
     for (uint32_t i = 0; i < n->group_count; i++) {
         if (!group_serves(n->group[i]) || !n->group[i]->shard) continue;
         struct usage u = local_usage(n->group[i], bytes);
-        if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u);
+        buf_clear(&rankings);
+        if (compares_groups(n)) evict_put_rankings(l->eviction, n->group[i], &rankings);
+        u.rankings = buf_bytes(&rankings);
+        if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u, n->wall_ms);
     }
     NODE_FOR_EACH (n, i) {
-        if (!rows.size && !l->access.hints.size) break;
+        if (!rows.size && !n->replicas.key_uses->hints.size) break;
         struct buf *out = node_peer(n, i) ? peer_out(n, i) : NULL;
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_USAGE);
         buf_blob(out, buf_bytes(&rows));
-        if (!MUTANT(access_not_shared)) buf_append_bytes(out, buf_bytes(&l->access.hints));
+        if (!MUTANT(access_not_shared))
+            buf_append_bytes(out, buf_bytes(&n->replicas.key_uses->hints));
         wire_end(out, begun);
     }
-    buf_clear(&l->access.hints);
-    buf_deinit(&rows);
+    buf_clear(&n->replicas.key_uses->hints);
+    buf_deinit(&rows), buf_deinit(&rankings);
+}
+
+/* One element of usage.rankings. */
+struct reported_ranking {
+    uint64_t dbs;
+    uint8_t policy;
+    bool stalled;
+    struct ranking ranking;
+};
+
+static bool next_ranking(struct reader *r, struct reported_ranking *out)
+{
+    if (r->bad || !reader_remaining(r)) return false;
+    out->dbs = reader_varint(r);
+    out->policy = reader_u8(r);
+    out->stalled = reader_u8(r);
+    out->ranking = ranking_get(r);
+    return !r->bad;
+}
+
+static bool read_rankings(const struct node *n, struct reader *r, struct usage *u)
+{
+    struct reported_ranking ranking;
+    uint32_t count = 0;
+    u->clock_offset_ms = n->wall_ms - (int64_t)reader_bounded(r, INT64_MAX / 2);
+    u->rankings = reader_blob(r);
+    struct reader all = reader_of(u->rankings);
+    while (count <= KEYS_DATABASES && next_ranking(&all, &ranking)) count++;
+    return count <= KEYS_DATABASES && !all.bad;
 }
 
 static bool read_row(struct node *n, struct reader *r)
@@ -212,30 +300,33 @@ static bool read_row(struct node *n, struct reader *r)
     struct usage u = {.slot_lo = reader_u16(r), .at = n->now, .bytes = bytes, .group = group};
     u.slot_hi = reader_u16(r);
     u.exhausted = reader_varint(r);
-    u.dbs = reader_u8(r);
+    uint8_t flagged_dbs = reader_u8(r);
+    u.dbs = flagged_dbs & (ROW_HAS_RANKINGS - 1);
     if (u.dbs > KEYS_DATABASES) return false;
     for (uint8_t db = 0; db < u.dbs; db++) {
         uint64_t number = reader_varint(r);
         bytes[db] = (int64_t)(number < GROUP_BYTES_MAX ? number : GROUP_BYTES_MAX);
     }
+    if (flagged_dbs & ROW_HAS_RANKINGS && !read_rankings(n, r, &u)) return false;
     const struct group *g = r->bad ? NULL : group_find(n, group);
-    if (g) (void)usage_store(usage_of(n->replicas.limits.state, g), &u);
+    if (g) (void)usage_store(usage_of(limits_of(n), g), &u);
     return !r->bad;
 }
 
-bool data_limit_on_frame(struct node *n, struct bytes payload)
+static bool on_frame(struct peer *p, struct bytes payload)
 {
+    struct node *n = p->node;
     struct reader hints = reader_of(payload), rows = reader_of(reader_blob(&hints));
     if (hints.bad || reader_remaining(&hints) % ACCESS_HINT_BYTES) return false;
-    if (reader_remaining(&rows) && n->replicas.limits.full_dbs)
-        n->replicas.limits.state->recheck_full = true;
+    if (reader_remaining(&rows) && n->replicas.db_limits.full_dbs)
+        limits_of(n)->recheck_full = true;
     while (reader_remaining(&rows))
         if (!read_row(n, &rows)) return false;
     while (n->group_count && reader_remaining(&hints)) {
         const uint8_t *hint = reader_take(&hints, ACCESS_HINT_BYTES).data;
         if (be16_get(hint) >= SLOT_COUNT) return false;
         const struct shard *s = group_at_slot(n, be16_get(hint))->shard;
-        if (s && !s->witness) access_apply_hint(n->replicas.limits.access, hint, n->wall_ms);
+        if (s && !s->witness) access_apply_hint(n->replicas.key_uses, hint, n->wall_ms);
     }
     return true;
 }
@@ -273,12 +364,11 @@ static void add_up(struct node *n, struct data_limits *l, struct totals *t)
 
 static void update_flags(struct node *n, const struct pool *p)
 {
-    struct limit_flags *flags = &n->replicas.limits;
+    struct db_limits *flags = &n->replicas.db_limits;
     bool full = p->used > p->limit && !p->evictable;
     bool throttled = !full && p->allowance <= 0 && !MUTANT(eviction_no_throttle);
     flags->full_dbs = full ? flags->full_dbs | p->dbs : flags->full_dbs & ~p->dbs;
-    flags->throttled_dbs =
-        throttled ? flags->throttled_dbs | p->dbs : flags->throttled_dbs & ~p->dbs;
+    flags->delayed_dbs = throttled ? flags->delayed_dbs | p->dbs : flags->delayed_dbs & ~p->dbs;
 }
 
 /* Each leading node gets an equal part of the space below the ceiling. With several leaders, a
@@ -296,8 +386,17 @@ static void pool_begin_round(struct pool *p, int64_t used, int64_t evictable, ui
         p->allowance = room / parts + 1;
     else
         p->allowance = (p->allowance < 0 ? p->allowance : 0) + progress / (2 * parts);
+    p->set_aside = p->coordinator_waits && p->allowance > 0 ? p->allowance / 2 : 0;
+    p->allowance -= p->set_aside;
+    if (p->set_aside) p->coordinator_waits = false;
     p->measured = p->used = used;
     p->evictable = evictable;
+}
+
+/* The order changes with each round, so that no group always comes last. */
+static struct group *group_in_turn(const struct node *n, uint32_t i)
+{
+    return n->group[(i + n->now / TICK) % n->group_count];
 }
 
 /* Returns the databases that compete with `db` for eviction: those with its pool and its policy. */
@@ -310,44 +409,104 @@ static uint64_t competitors_of(const struct data_limits *l, uint8_t db)
     return dbs;
 }
 
-static void assign_debts(struct data_limits *l, struct group *g)
+/* Finds the reported ranking for these databases, and converts it to this node's clock. */
+static bool find_ranking(const struct usage *u, const struct evict_order *order,
+                         struct contender *out)
 {
-    const struct key_counts *counts = &g->shard->key_counts;
-    uint64_t left = l->evicting_dbs & ~evict_exhausted(g);
-    for (uint8_t db = 0; db < counts->dbs; db++) {
-        const struct pool *p = &l->pool[l->pool_of[db]];
-        if (!(left >> db & 1) || !p->limit || p->used <= p->limit || !p->evictable) continue;
-        uint64_t dbs = competitors_of(l, db);
-        double bytes = 0;
-        for (uint8_t other = db; other < counts->dbs; other++)
-            if (dbs >> other & 1) bytes += (double)key_counts_bytes(counts, other);
-        int64_t excess = p->used - p->limit, least = p->limit / EXCESS_DIVISOR;
-        double debt = (double)(excess > least ? excess : least) * bytes / (double)p->evictable;
-        if (bytes > 0) evict_assign(g, dbs, l->policy[db], debt);
-        left &= ~dbs;
+    struct reported_ranking found;
+    for (struct reader r = reader_of(u->rankings); next_ranking(&r, &found);) {
+        if (found.dbs != order->dbs || found.policy != order->policy) continue;
+        for (int i = 0; i < RANKING_BANDS && eviction_uses_accesses(order->policy); i++)
+            if (found.ranking.rank[i] < RANK_COLDEST && !MUTANT(ranking_ignores_clocks))
+                found.ranking.rank[i] -= (uint64_t)u->clock_offset_ms;
+        out->ranking = found.ranking;
+        out->stalled = found.stalled;
+        return true;
     }
+    return false;
+}
+
+/* A group that has lost its leader, or has not reported a ranking yet, keeps its part of the debt
+ * for a while. A failover then costs the other groups no hot keys. */
+static struct contender contender_of(struct data_limits *l, const struct group *g,
+                                     const struct evict_order *order, double bytes)
+{
+    struct contender c = {ranking_unknown(), bytes};
+    struct group_record *record = record_of(l, g);
+    uint8_t *silent_rounds = &record->silent_rounds[__builtin_ctzll(order->dbs)];
+    bool current = is_reported(&record->usage, g) && find_ranking(&record->usage, order, &c) &&
+                   group_leader_is_reachable(g) &&
+                   g->node->now - record->usage.at <= REPORT_LIFETIME;
+    if (*silent_rounds < EVICT_STALL_ROUNDS) ++*silent_rounds;
+    if (current) *silent_rounds = 0;
+    c.stalled |= *silent_rounds == EVICT_STALL_ROUNDS;
+    /* Without rankings, each group evicts in proportion to its size. */
+    if (!compares_groups(g->node)) c.ranking.eligible = 0;
+    return c;
+}
+
+static double evictable_bytes(struct data_limits *l, const struct group *g, uint64_t dbs)
+{
+    int64_t scratch[KEYS_DATABASES];
+    struct usage u = known_usage(l, g, scratch);
+    double bytes = 0;
+    for (uint8_t db = 0; db < u.dbs; db++)
+        if ((dbs & ~u.exhausted) >> db & 1) bytes += (double)u.bytes[db];
+    return bytes;
+}
+
+/* Divides the part of a pool's excess that falls to `db` and its competitors between all groups,
+ * and gives this node's leaders their orders. Ranks of different policies are not comparable, so
+ * each policy evicts in proportion to its bytes. */
+static void assign_debts(struct node *n, struct data_limits *l, uint8_t db)
+{
+    const struct pool *p = &l->pool[l->pool_of[db]];
+    int64_t excess = p->used - p->limit, least = p->limit / EXCESS_DIVISOR;
+    struct evict_order order = {competitors_of(l, db), l->policy[db]};
+    order.turnover = (double)(excess > least ? excess : least) / (double)p->evictable;
+    struct contender *contender = mem_alloc(n->group_count * sizeof *contender);
+    struct group **group = mem_alloc(n->group_count * sizeof *group);
+    uint32_t count = 0;
+    double debt_bytes = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = group_in_turn(n, i);
+        double bytes = evictable_bytes(l, g, order.dbs);
+        if (bytes <= 0) continue;
+        group[count] = g;
+        contender[count++] = contender_of(l, g, &order, bytes);
+        debt_bytes += bytes * order.turnover;
+    }
+    order.threshold =
+        ranking_divide(contender, count, debt_bytes, evict_cold_fraction(n, order.policy));
+    for (uint32_t i = 0; i < count; i++) {
+        order.bytes = contender[i].bytes, order.debt_bytes = contender[i].debt_bytes;
+        if (group_serves(group[i]) && group[i]->shard) evict_assign(l->eviction, group[i], &order);
+    }
+    mem_free(contender), mem_free(group);
 }
 
 static void run_round(struct node *n, struct data_limits *l)
 {
     struct totals t;
-    bool was_throttled = n->replicas.limits.throttled_dbs, over = false;
+    bool was_throttled = n->replicas.db_limits.delayed_dbs;
+    uint64_t over_dbs = 0;
     add_up(n, l, &t);
     for (int i = 0; i <= SHARED_POOL; i++) {
         struct pool *p = &l->pool[i];
         if (!p->limit) continue;
         pool_begin_round(p, t.used[i], t.evictable[i], t.leaders);
         update_flags(n, p);
-        over |= p->used > p->limit && p->evictable;
+        if (p->used > p->limit && p->evictable) over_dbs |= p->dbs & l->evicting_dbs;
     }
-    evict_begin_round(n);
-    for (uint32_t i = 0; i < n->group_count && (over || was_throttled); i++) {
-        /* The order changes, so that no group's writers always come last. */
-        struct group *g = n->group[(i + n->now / TICK) % n->group_count];
-        if (over && group_serves(g) && g->shard) assign_debts(l, g);
-        if (was_throttled) group_signal(g, WAIT_APPLY);
+    evict_begin_round(l->eviction);
+    for (uint64_t left = over_dbs; left;) {
+        uint8_t db = (uint8_t)__builtin_ctzll(left);
+        assign_debts(n, l, db);
+        left &= ~competitors_of(l, db);
     }
-    if (over || n->replicas.limits.throttled_dbs) node_schedule_tick(n, 0);
+    for (uint32_t i = 0; i < n->group_count && was_throttled; i++)
+        group_signal(group_in_turn(n, i), WAIT_APPLY);
+    if (over_dbs || n->replicas.db_limits.delayed_dbs) node_schedule_tick(n, 0);
 }
 
 /* The report of a delete reaches the other nodes before the delete is committed. A client that has
@@ -360,18 +519,17 @@ static void recheck_full_pools(struct node *n, struct data_limits *l)
     add_up(n, l, &t);
     for (int i = 0; i <= SHARED_POOL; i++) {
         struct pool *p = &l->pool[i];
-        if (!(p->dbs & n->replicas.limits.full_dbs)) continue;
+        if (!(p->dbs & n->replicas.db_limits.full_dbs)) continue;
         pool_begin_round(p, t.used[i], t.evictable[i], t.leaders);
         update_flags(n, p);
     }
 }
 
 /* A node's tick follows every event within 10 ms, so a change is always followed by a round. */
-void data_limit_turn(struct node *n)
+static void run_round_if_due(struct node *n, struct data_limits *l)
 {
-    struct data_limits *l = n->replicas.limits.state;
     if (l->generation != settings_generation(n)) load_settings(n, l);
-    if (!has_rounds(n, l)) return;
+    if (!has_rounds(n)) return;
     if (l->recheck_full) recheck_full_pools(n, l);
     if (n->now < l->round_at) return node_schedule_tick(n, l->round_at);
     if (!n->group_count || node_cluster_version(n) < EFFECT_COUNT_BYTES_VERSION) return;
@@ -380,43 +538,89 @@ void data_limit_turn(struct node *n)
     run_round(n, l);
 }
 
+static bool end_iteration(struct node *n)
+{
+    run_round_if_due(n, limits_of(n));
+    return n->replicas.db_limits.limited_dbs && evict_turn(limits_of(n)->eviction);
+}
+
 void data_limit_charge(struct group *g, struct bytes effects)
 {
-    struct data_limits *l = g->node->replicas.limits.state;
+    struct data_limits *l = limits_of(g->node);
     struct effect e;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
-        if (g->node->replicas.limits.full_dbs && (e.op == EFFECT_WIPE || e.bytes < 0))
+        if (g->node->replicas.db_limits.full_dbs && (e.op == EFFECT_WIPE || e.bytes < 0))
             l->recheck_full = true;
-        uint64_t revived = e.op == EFFECT_PUT ? evict_note_put(g, e.key) : 0;
+        uint64_t revived = e.op == EFFECT_PUT ? evict_note_put(l->eviction, g, e.key) : 0;
         if (e.op != EFFECT_COUNT && !revived) continue;
         struct pool *p = &l->pool[l->pool_of[revived ? __builtin_ctzll(revived) : e.db]];
         if (!p->limit) continue;
         p->used += e.bytes;
         p->allowance -= e.bytes;
         /* A database with a policy can evict unless its group has searched it in vain. */
-        if (revived || (e.bytes > 0 && (l->evicting_dbs & ~evict_exhausted(g)) >> e.db & 1))
+        if (revived ||
+            (e.bytes > 0 && (l->evicting_dbs & ~evict_exhausted(l->eviction, g)) >> e.db & 1))
             p->evictable += p->evictable == 0;
         update_flags(g->node, p);
     }
 }
 
-bool data_limit_admit(struct node *n, const struct command *cmd, uint8_t db, size_t bytes)
+static void pool_admit(struct node *n, struct pool *p, int64_t bytes)
 {
-    struct data_limits *l = n->replicas.limits.state;
-    if (!(n->replicas.limits.limited_dbs >> db & 1) || !(cmd->flags & CMD_DENYOOM)) return true;
-    if (data_limit_delays(n, cmd, db)) return false;
-    struct pool *p = &l->pool[l->pool_of[db]];
-    if (p->allowance > 0) p->allowance -= (int64_t)bytes; /* a full pool accumulates no debt */
+    int64_t from_set_aside = bytes < p->set_aside ? bytes : p->set_aside;
+    p->set_aside -= from_set_aside;
+    /* A full pool accumulates no debt. */
+    if (p->allowance > 0 || from_set_aside) p->allowance -= bytes - from_set_aside;
     update_flags(n, p);
+}
+
+/* A transaction uses up the allowance now, because its writes reach the counts only at the commit.
+ */
+static bool admit(struct node *n, uint64_t dbs, size_t bytes)
+{
+    struct data_limits *l = limits_of(n);
+    dbs &= n->replicas.db_limits.limited_dbs;
+    for (uint64_t left = dbs & n->replicas.db_limits.delayed_dbs; left; left &= left - 1) {
+        struct pool *p = &l->pool[l->pool_of[__builtin_ctzll(left)]];
+        if (p->set_aside) continue;
+        p->coordinator_waits = !MUTANT(throttle_starves_coordinators);
+        return false;
+    }
+    while (dbs) {
+        struct pool *p = &l->pool[l->pool_of[__builtin_ctzll(dbs)]];
+        pool_admit(n, p, (int64_t)bytes);
+        dbs &= ~p->dbs;
+    }
     return true;
 }
 
-struct data_limit_info data_limit_of(struct node *n, uint8_t db)
+/* ---- the feature ---- */
+
+static void put_memory_info(struct node *n, uint8_t db, struct buf *out)
 {
-    struct data_limits *l = n->replicas.limits.state;
+    struct data_limits *l = limits_of(n);
     struct totals t;
     if (l->generation != settings_generation(n)) load_settings(n, l);
     add_up(n, l, &t);
-    return (struct data_limit_info){(uint64_t)l->pool[l->pool_of[db]].limit,
-                                    (uint64_t)t.used[l->pool_of[db]], l->policy[db]};
+    int64_t limit = l->pool[l->pool_of[db]].limit;
+    buf_printf(out, "used_memory_dataset:%llu\r\nmaxmemory:%llu\r\n",
+               (unsigned long long)t.used[l->pool_of[db]], (unsigned long long)limit);
+    if (limit)
+        buf_printf(out, "maxmemory_human:%.2fM\r\n", (double)limit / 1048576.0);
+    else
+        buf_printf(out, "maxmemory_human:0B\r\n");
+    buf_printf(out, "maxmemory_policy:%s\r\n",
+               setting_table[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);
 }
+
+static const struct feature_info info[] = {{"Memory", put_memory_info}, {0}};
+
+const struct feature eviction_feature = {
+    .init = limits_init,
+    .free = limits_free,
+    .end_iteration = end_iteration,
+    .frame = WIRE_USAGE,
+    .on_frame = on_frame,
+    .admit = admit,
+    .info = info,
+};

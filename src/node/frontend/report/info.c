@@ -3,7 +3,6 @@
 #include "node/core/feature.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/frontend/frontend.h"
-#include "node/features/eviction/data_limit.h"
 #include "node/core/settings.h"
 #include "node/replica/replica.h"
 #include "base/assert.h"
@@ -114,20 +113,6 @@ static void info_memory(struct node *n, struct buf *out)
                script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
                n->scripts.names);
     buf_printf(out, "mem_allocator:jemalloc\r\n");
-}
-
-/* These fields end the Memory section. They depend on the connection's database. */
-static void info_data_limit(struct node *n, uint8_t db, struct buf *out)
-{
-    struct data_limit_info l = data_limit_of(n, db);
-    buf_printf(out, "used_memory_dataset:%llu\r\nmaxmemory:%llu\r\n",
-               (unsigned long long)l.used_bytes, (unsigned long long)l.limit_bytes);
-    if (l.limit_bytes)
-        buf_printf(out, "maxmemory_human:%.2fM\r\n", (double)l.limit_bytes / 1048576.0);
-    else
-        buf_printf(out, "maxmemory_human:0B\r\n");
-    buf_printf(out, "maxmemory_policy:%s\r\n",
-               setting_table[SETTING_MAXMEMORY_POLICY].choices[l.policy]);
 }
 
 static void info_persistence(struct node *n, struct buf *out)
@@ -484,7 +469,6 @@ void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *
         if (!is_requested(a, f->name, !core || !core->on_request)) continue;
         buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", f->name);
         if (core) core->fn(n, text);
-        if (core && core->fn == info_memory) info_data_limit(n, db, text);
         put_feature_fields(n, f->name, db, text);
     }
 }
