@@ -120,6 +120,7 @@ void __wrap_router_send(struct node *n, uint32_t group, const struct router_comm
         return;
     }
     assert_int_equal(group, 0);
+    assert_true(q->unordered); /* otherwise it could wait while another job publishes */
     assert_int_equal(q->count, 7);
     EXPECT_BYTES(q->arg[0], "STAGE");
     if (!rig.stage_reply) {

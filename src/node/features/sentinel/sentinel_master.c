@@ -64,7 +64,8 @@ uint16_t sentinel_successor(struct node *n)
     return best_node(n, LAST_RESORT);
 }
 
-/* Returns true if the placement driver is about to record that the node serves again. */
+/* Returns true if the placement driver is about to record that the node serves again. A driver that
+ * was itself paused may have recorded a healthy master as DOWN. */
 static bool is_returning(struct node *n, uint16_t id)
 {
     uint8_t state = node_row(n, id)->state;
