@@ -9,6 +9,9 @@
  * in g->feature[id]. The core sets both to NULL at first, and never follows them. Each connection
  * also has a byte for the feature, c->labels.feature[id], which starts as 0.
  *
+ * A struct group is cleared and reused after its group has been merged away. Free g->feature[id]
+ * when the leader's term ends (replica/leader_hooks.h), and in `free`.
+ *
  * Threading: all hooks run on the event loop. */
 #ifndef SYNOD_NODE_CORE_FEATURE_H
 #define SYNOD_NODE_CORE_FEATURE_H
