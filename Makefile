@@ -150,15 +150,12 @@ soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
 soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
 
-# Builds each commit in tests/previous_version/commit from the Git history, and upgrades from it.
-upgrade-test: program ## Test a rolling upgrade from earlier versions
-	set -e; for commit in $$(cut -c1-12 tests/previous_version/commit); do \
-	    before=build/before-$$commit; \
-	    test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
-	    $(MAKE) -C $$before program VARIANT=release; \
-	    tests/real/upgrade.py $(SYNOD) --before $$before/build/synod; \
-	    tests/real/encryption.py $(SYNOD) --before $$before/build/synod --only previous; \
-	done
+# Builds the commit in tests/previous_version/commit from the Git history, and upgrades from it.
+upgrade-test: program ## Test a rolling upgrade from the previous release
+	set -e; commit=$$(cut -c1-12 tests/previous_version/commit); before=build/before-$$commit; \
+	test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
+	$(MAKE) -C $$before program VARIANT=release; \
+	tests/real/upgrade.py $(SYNOD) --before $$before/build/synod
 
 canary: deps ## Check that the tests detect each deliberately planted bug
 	tools/canary

@@ -319,12 +319,6 @@ enum archive_result plan_open(const struct catalog *c, int64_t to_ms, uint64_t f
     return result;
 }
 
-uint64_t plan_base_ts(const struct plan *p, uint16_t slot)
-{
-    ASSERT(slot < ARCHIVE_SLOTS);
-    return p->spans.at[spans_find(&p->spans, slot)].state.base_ts;
-}
-
 uint64_t plan_bytes_estimate(const struct plan *p)
 {
     return p->bytes_estimate;

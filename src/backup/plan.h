@@ -52,8 +52,6 @@ enum archive_result plan_next(struct plan *p, struct plan_step *step, struct obj
 
 /* Returns the timestamp up to which the steps so far cover every slot, or 0 before all bases. */
 uint64_t plan_done_ts(const struct plan *p);
-/* Returns the timestamp of the base that the plan uses for a slot. */
-uint64_t plan_base_ts(const struct plan *p, uint16_t slot);
 /* Returns an estimate of the sum of the steps' object sizes, for progress bars. */
 uint64_t plan_bytes_estimate(const struct plan *p);
 

@@ -85,26 +85,24 @@ static bool maps_are_valid(struct walk *w)
 
 /* ---- values ---- */
 
-/* Checks the chunks of a long string, or the fields of a hash in the legacy format. */
-static bool rows_are_valid(struct walk *w)
+/* Checks the chunks of a long string. */
+static bool chunks_are_valid(struct walk *w)
 {
     struct buf lo = {0}, hi = {0};
     struct engine_iter *it = NULL;
     struct bytes key, value;
-    uint64_t rows = 0;
-    bool is_string = w->o.type == OBJECT_STRING, valid = true;
+    bool valid = true;
     keys_sub(&lo, w->o.slot, w->o.objid, (struct bytes){0});
     keys_sub(&hi, w->o.slot, w->o.objid + 1, (struct bytes){0});
     enum engine_result result =
         engine_iter_new(w->engine, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
-    for (; valid && result == ENGINE_FOUND &&
-           (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND;
-         rows++)
-        valid = !is_string || (key.size == KEYS_SUB_HEAD + 4 && value.size <= STRING_VALUE_CHUNK);
+    while (valid && result == ENGINE_FOUND &&
+           (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND)
+        valid = key.size == KEYS_SUB_HEAD + 4 && value.size <= STRING_VALUE_CHUNK;
     if (it) engine_iter_free(w->engine, it);
     buf_deinit(&lo), buf_deinit(&hi);
     w->unreadable = result != ENGINE_FOUND && result != ENGINE_ABSENT;
-    return valid && !w->unreadable && (is_string || rows == w->o.count);
+    return valid && !w->unreadable;
 }
 
 static bool object_is_valid(struct walk *w)
@@ -115,8 +113,8 @@ static bool object_is_valid(struct walk *w)
     if (!o->objid)
         return o->type == OBJECT_STRING ||
                (o->string.size <= FIELDS_PACKED_MAX && value_count_pairs(o->string) == o->count);
-    if (o->type == OBJECT_STRING && o->count > RDB_STRING_MAX) return false;
-    return !w->engine || rows_are_valid(w);
+    if (o->count > RDB_STRING_MAX) return false;
+    return !w->engine || chunks_are_valid(w);
 }
 
 enum value_verdict value_check(struct engine *engine, struct bytes meta_key,

@@ -4,7 +4,6 @@
 #include "cli/request.h"
 #include "cli/clock.h"
 
-#include <ctype.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -200,18 +199,4 @@ const struct client_reply *retry_client_call_job(struct retry_client *rc, const 
     size_t count = 2;
     if (name) args[count++] = bytes_str(name);
     return retry_client_call(rc, RETRY_CLIENT_TIMEOUT_MS, count, args);
-}
-
-int retry_client_cluster_version(struct retry_client *rc, int assumed)
-{
-    static const char field[] = "\ncluster_version:";
-    const struct bytes args[] = {BYTES("INFO"), BYTES("server")};
-    const struct client_reply *r = retry_client_call(rc, RETRY_CLIENT_TIMEOUT_MS, 2, args);
-    if (!r || r->type == CLIENT_ERROR) return r ? assumed : -1;
-    const uint8_t *end = r->text.data + r->text.size,
-                  *at = memmem(r->text.data, r->text.size, field, strlen(field));
-    int version = 0;
-    for (at = at ? at + strlen(field) : end; at < end && isdigit(*at) && version < 256; at++)
-        version = 10 * version + (*at - '0');
-    return version;
 }

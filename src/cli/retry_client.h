@@ -67,9 +67,6 @@ enum retry_class retry_client_classify(struct bytes error);
 /* Returns true if `r` is an error after which a command should be sent again. `r` may be NULL. */
 bool retry_client_is_transient(const struct client_reply *r);
 
-/* Returns the cluster version (ring/ring.h) that INFO reports, or 0 if it reports none. Returns
- * `assumed` if the user may not run INFO, and -1 after printing an error if no node replies. */
-int retry_client_cluster_version(struct retry_client *rc, int assumed);
 /* Sends the map-reduce command "JOB verb [name]", such as JOB STATUS, and returns its reply.
  * Retries and switches nodes with the default timeout. `name`, the job's name, may be NULL. */
 const struct client_reply *retry_client_call_job(struct retry_client *rc, const char *verb,

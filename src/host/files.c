@@ -145,9 +145,9 @@ static void files_free_names(char **names, size_t count)
     mem_free(names);
 }
 
-/* Closes an existing data directory to other accounts, which also protects the world-readable files
- * that earlier versions created. A sticky directory such as /tmp is shared on purpose and is left
- * alone. A failure is only a warning, because new files are private in any case. */
+/* Closes an existing data directory to other accounts. A sticky directory such as /tmp is shared on
+ * purpose and is left alone. A failure is only a warning, because new files are private in any
+ * case. */
 static void files_make_private(struct host *h, const char *dir)
 {
     struct stat st;

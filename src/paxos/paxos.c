@@ -544,11 +544,6 @@ uint64_t paxos_chosen(const struct paxos *px)
     return px->chosen;
 }
 
-struct paxos_id paxos_last_valid(const struct paxos *px)
-{
-    return px->last_valid;
-}
-
 uint64_t paxos_lease_end(const struct paxos *px)
 {
     if (!paxos_serving(px)) return 0;

@@ -476,9 +476,6 @@ uint64_t paxos_next_position(const struct paxos *px);
 uint16_t paxos_leader(const struct paxos *px); /* replica id of the known leader, or 0 */
 paxos_ballot paxos_promised(const struct paxos *px);
 uint64_t paxos_chosen(const struct paxos *px);
-/* Returns the identity of the last committed log entry whose writes were applied rather than
- * skipped. */
-struct paxos_id paxos_last_valid(const struct paxos *px);
 /* Returns the end of this leader's lease, until which it may serve reads without contacting a
  * quorum. Returns 0 if it has no lease, for example during a membership change. Compare the result
  * with a clock value taken AFTER the read. */

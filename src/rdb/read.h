@@ -51,9 +51,6 @@ struct rdb_skipped {
     uint64_t meta;    /* Module metadata about a key or about the whole dump. */
 };
 
-/* The cluster version (ring/ring.h) that adds XRESTORE and the FOR option of SNAPSHOT. */
-#define RDB_EXACT_CLUSTER_VERSION 4
-
 struct rdb_options {
     /* Keys and hash fields that expired before this Unix time in ms are skipped. 0 skips nothing.
      */

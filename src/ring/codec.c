@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#define ROW_VERSION 2 /* version 1 lacks the merge fields and can still be decoded */
+#define ROW_VERSION 2
 
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2 };
@@ -93,8 +93,10 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->split_keys);
     buf_varint(out, s->split_ops);
     buf_varint(out, s->merge_keys);
-    if (s->cluster_version) buf_u8(out, s->cluster_version), buf_u16(out, s->events);
-    if (s->cluster_version >= 3) layout_put(&s->layout, out);
+    if (!s->cluster_version) return;
+    buf_u8(out, s->cluster_version);
+    buf_u16(out, 0); /* reserved */
+    layout_put(&s->layout, out);
     if (s->sentinel.epoch || s->backup_id || s->has_feeds)
         buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
     if (s->backup_id || s->has_feeds) buf_u64(out, s->backup_id);
@@ -177,7 +179,7 @@ static void layout_get(struct reader *r, struct ring_layout *l)
     l->split_bytes = reader_varint(r);
 }
 
-static void settings_get(struct reader *r, uint8_t version, struct ring_settings *s)
+static void settings_get(struct reader *r, struct ring_settings *s)
 {
     s->cluster = reader_u64(r);
     s->epoch = reader_varint(r);
@@ -188,25 +190,27 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->moves_max = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
     s->split_keys = reader_varint(r);
     s->split_ops = reader_varint(r);
-    s->merge_keys = version > 1 ? reader_varint(r) : 0;
-    s->cluster_version = reader_remaining(r) ? reader_u8(r) : 0;
-    s->events = s->cluster_version ? reader_u16(r) : 0;
-    if (s->cluster_version >= 3 && reader_remaining(r)) layout_get(r, &s->layout);
-    if (s->cluster_version >= RING_SENTINEL_CLUSTER_VERSION && reader_remaining(r)) {
-        s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
-        s->sentinel.epoch = reader_bounded(r, INT64_MAX);
-        if (s->cluster_version >= RING_BACKUP_CLUSTER_VERSION && reader_remaining(r)) {
-            s->backup_id = reader_u64(r);
-            if (s->cluster_version >= RING_FEEDS_CLUSTER_VERSION && reader_remaining(r)) {
-                s->has_feeds = reader_bounded(r, 1);
-                if (s->cluster_version >= RING_CUSTODY_CLUSTER_VERSION && reader_remaining(r))
-                    ring_custody_decode(r, &s->custody);
-                r->bad |= !s->has_feeds && !s->custody.revision;
-            }
-            r->bad |= !s->backup_id && (!s->has_feeds || s->custody.revision);
+    s->merge_keys = reader_varint(r);
+    if (!reader_remaining(r)) return;
+    s->cluster_version = reader_u8(r);
+    r->bad |= !s->cluster_version;
+    (void)reader_u16(r);
+    if (!reader_remaining(r)) return; /* an old version, for which the caller has its own error */
+    layout_get(r, &s->layout);
+    if (!reader_remaining(r)) return;
+    s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
+    s->sentinel.epoch = reader_bounded(r, INT64_MAX);
+    if (reader_remaining(r)) {
+        s->backup_id = reader_u64(r);
+        if (reader_remaining(r)) {
+            s->has_feeds = reader_bounded(r, 1);
+            if (s->cluster_version >= RING_CUSTODY_CLUSTER_VERSION && reader_remaining(r))
+                ring_custody_decode(r, &s->custody);
+            r->bad |= !s->has_feeds && !s->custody.revision;
         }
-        r->bad |= !s->sentinel.epoch && !s->backup_id && !s->has_feeds;
+        r->bad |= !s->backup_id && (!s->has_feeds || s->custody.revision);
     }
+    r->bad |= !s->sentinel.epoch && !s->backup_id && !s->has_feeds;
 }
 
 static void node_get(struct reader *r, struct ring_node *n)
@@ -228,7 +232,7 @@ static void node_get(struct reader *r, struct ring_node *n)
         r->bad = true;
 }
 
-static void group_get(struct reader *r, uint8_t version, struct ring_group *g)
+static void group_get(struct reader *r, struct ring_group *g)
 {
     g->id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
     g->state = reader_u8(r);
@@ -251,11 +255,9 @@ static void group_get(struct reader *r, uint8_t version, struct ring_group *g)
     g->leader = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     g->split_id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
     g->split_at = (uint16_t)reader_bounded(r, SLOT_COUNT);
-    if (version > 1) {
-        g->merge_id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
-        g->merging = reader_u8(r) != 0;
-        g->sealed = reader_varint(r);
-    }
+    g->merge_id = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
+    g->merging = reader_u8(r) != 0;
+    g->sealed = reader_varint(r);
     if (g->state > RING_GROUP_SERVING || g->slot_lo > g->slot_hi) r->bad = true;
 }
 
@@ -265,11 +267,11 @@ bool ring_row_decode(struct bytes in, struct ring_row *row)
     memset(row, 0, sizeof *row);
     uint8_t version = reader_u8(&r);
     row->type = reader_u8(&r);
-    if (r.bad || version < 1 || version > ROW_VERSION) return false;
+    if (r.bad || version != ROW_VERSION) return false;
     switch (row->type) {
-    case RING_ROW_SETTINGS: settings_get(&r, version, &row->settings); break;
+    case RING_ROW_SETTINGS: settings_get(&r, &row->settings); break;
     case RING_ROW_NODE: node_get(&r, &row->node); break;
-    case RING_ROW_GROUP: group_get(&r, version, &row->group); break;
+    case RING_ROW_GROUP: group_get(&r, &row->group); break;
     case RING_ROW_USERS:
         row->users.epoch = reader_varint(&r);
         row->users.list = reader_blob(&r);

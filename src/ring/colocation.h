@@ -13,9 +13,8 @@
 
 #include "ring/slot.h"
 
-#define COLOCATION_CLUSTER_VERSION 3 /* the first cluster version (ring/ring.h) that has rules */
-#define COLOCATION_RULES_MAX       16
-#define COLOCATION_TEXT_BYTES      256 /* for all patterns, their separators and a final NUL */
+#define COLOCATION_RULES_MAX  16
+#define COLOCATION_TEXT_BYTES 256 /* for all patterns, their separators and a final NUL */
 
 /* The rules of a new cluster cover Bull and BullMQ, bee-queue, and Dramatiq. Dramatiq's rule has no
  * colon, because its script declares the key `dramatiq` and uses keys that start with

@@ -16,9 +16,6 @@
 #define MERGE_SPREAD_MIN 25 /* percent of multi-slot commands above which groups are merged */
 #define HOT_PERCENT_MIN  50 /* a hot group has more than this share of its leader's commands */
 #define GROUPS_PER_NODE  16 /* load causes no splits beyond this many groups per node */
-/* Below cluster version 4, a merge frees no group position. This many are then left for splits,
- * which matter more than merges. */
-#define IDS_RESERVED 1000
 
 struct layout_limits layout_limits(const struct ring_layout *s)
 {
@@ -91,8 +88,7 @@ static void survey(struct decider *d)
     d->limits = layout_limits(d->layout);
     d->groups = layout_data_groups(in);
     d->serving = layout_data_nodes(in, RING_NODE_SERVING);
-    bool reuses = in->settings->cluster_version >= RING_GROUP_REUSE_CLUSTER_VERSION;
-    d->ids_left = RING_GROUPS_MAX - (reuses ? in->group_count : in->settings->next_group);
+    d->ids_left = RING_GROUPS_MAX - in->group_count;
     d->spread_percent = layout_spread_percent(in);
     d->all_led = d->all_healthy = true;
     for (uint32_t i = 0; i < in->group_count; i++) {
@@ -190,24 +186,12 @@ static bool may_turn(const struct decider *d, bool to_merge)
 
 /* ---- the rules ---- */
 
-static bool is_short_of_ids(const struct decider *d)
-{
-    return d->in->settings->cluster_version < RING_GROUP_REUSE_CLUSTER_VERSION &&
-           d->ids_left < IDS_RESERVED;
-}
-
-static bool has_ids_to_shard(const struct decider *d)
-{
-    return d->groups + d->ids_left >= LAYOUT_GROUPS;
-}
-
 /* This rule also ends a merge that is in progress, and does not wait after one. A new node gets no
  * share of the work until there are groups to give to it. */
 static bool split_for_nodes(struct decider *d)
 {
     uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
-    if (d->serving <= d->in->settings->replicas || planned >= LAYOUT_GROUPS || !has_ids_to_shard(d))
-        return false;
+    if (d->serving <= d->in->settings->replicas || planned >= LAYOUT_GROUPS) return false;
     if (d->layout->goal && MUTANT(layout_merge_ignores_join)) return false;
     d->out->goal = d->groups > LAYOUT_GROUPS ? d->groups : LAYOUT_GROUPS;
     return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_NODES);
@@ -226,7 +210,7 @@ static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t r
         return decide(d, LAYOUT_DECLINE, reason);
     }
     if (d->groups < LAYOUT_GROUPS) {
-        if (!may_turn(d, false) || !has_ids_to_shard(d)) return false;
+        if (!may_turn(d, false)) return false;
         d->out->goal = LAYOUT_GROUPS;
         return decide(d, LAYOUT_SET_GOAL, reason);
     }
@@ -278,7 +262,7 @@ static bool separate_halves(struct decider *d)
 static bool merge_for_commands(struct decider *d)
 {
     if (!has_lasted(d, d->state->spread_since, MERGE_PERIODS) || !may_turn(d, true) ||
-        is_short_of_ids(d) || !d->all_healthy || d->any_moving)
+        !d->all_healthy || d->any_moving)
         return false;
     for (int i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];

@@ -15,8 +15,7 @@
 
 #include "ring/ring.h"
 
-#define LAYOUT_CLUSTER_VERSION 3  /* the first cluster version that stores struct ring_layout */
-#define LAYOUT_GROUPS          16 /* the number of groups with which a cluster starts to shard */
+#define LAYOUT_GROUPS 16 /* the number of groups with which a cluster starts to shard */
 
 /* The thresholds from the cluster's settings, with defaults for those that are not set. */
 struct layout_limits {

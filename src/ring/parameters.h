@@ -8,8 +8,7 @@
 
 #include "base/buf.h"
 
-#define PARAMETERS_CLUSTER_VERSION 4          /* the first cluster version that stores the list */
-#define PARAMETERS_BYTES_MAX       (64 << 10) /* of the list in the cluster map */
+#define PARAMETERS_BYTES_MAX (64 << 10) /* of the list in the cluster map */
 
 struct parameter {
     struct bytes name, value; /* both point into the list */

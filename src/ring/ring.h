@@ -27,15 +27,13 @@
 #define RING_GROUPS_MAX    16384 /* at the same time */
 #define RING_ADDRESS_BYTES 256   /* HOST:PORT and a NUL; fits the DNS name of any Kubernetes pod */
 #define RING_ZONE_BYTES    32
-/* Before this cluster version, an address and its NUL must fit in RING_SHORT_ADDRESS_BYTES. */
-#define RING_LONG_ADDRESS_CLUSTER_VERSION 4
-#define RING_SHORT_ADDRESS_BYTES          64
 
 /* The cluster version lets different releases run together during a rolling upgrade. A new wire,
  * log or disk format is used only once the cluster version has reached the version that introduced
  * the format. The cluster version rises when every node reports support for the higher version, and
  * it never falls. docs/internals/formats.md lists the features of each version. */
-#define CLUSTER_VERSION 7 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION     7 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN 6 /* the lowest; older data, peers and backups are rejected */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -109,8 +107,8 @@ struct ring_group {
     uint64_t sealed;
 };
 
-/* The settings that determine the number of groups (layout.h). With all zeros, as in an upgraded
- * cluster, the number stays as it is. They are stored since cluster version 3. */
+/* The settings that determine the number of groups (layout.h). With all zeros, the number stays as
+ * it is. */
 struct ring_layout {
     bool automatic; /* the cluster chooses the number of groups */
     uint32_t goal;  /* groups are being split or merged until there are this many; 0: no change */
@@ -125,14 +123,10 @@ struct ring_layout {
 };
 
 /* The node that the SENTINEL commands name as the master (node/features/sentinel). */
-#define RING_SENTINEL_CLUSTER_VERSION 4
 struct ring_sentinel {
     uint16_t master; /* 0 until the first change; node 1 is the master meanwhile */
     uint64_t epoch;  /* the number of changes */
 };
-
-#define RING_BACKUP_CLUSTER_VERSION 5
-#define RING_FEEDS_CLUSTER_VERSION  6
 
 #define RING_CUSTODY_CLUSTER_VERSION 7
 #define RING_CUSTODY_WRITERS         8
@@ -170,8 +164,7 @@ struct ring_settings {
     uint32_t replicas;   /* desired number of voters per group, if there are enough nodes */
     uint32_t next_group; /* the lowest group position that has never been used */
     uint16_t next_node;
-    uint8_t cluster_version;
-    uint16_t events; /* notify-keyspace-events (redis/command/notify.h), if set before version 4 */
+    uint8_t cluster_version;       /* 0 until the first map is chosen */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
     uint32_t moves_max;  /* maximum number of groups that change members at the same time */
     uint64_t split_keys; /* a group with more keys than this is split; 0 disables this rule */
@@ -249,13 +242,10 @@ uint64_t ring_row_epoch(const struct ring_row *row);
 /* ---- functions that inspect the nodes and groups of the cluster map ---- */
 
 /* A group id is never reused, but its *position* is: the id modulo RING_GROUPS_MAX. The map has one
- * group row per position. Since cluster version 4, a split gives the new group the position of a
+ * group row per position. A split gives the new group the position of a
  * group that was merged away, and that group's id plus RING_GROUPS_MAX. An id therefore proves that
  * all lower ids at its position were merged away. */
-#define RING_GROUP_ID_MAX                INT32_MAX
-#define RING_GROUP_REUSE_CLUSTER_VERSION 4
-/* From this cluster version on, a joining node may take a removed node's position. */
-#define RING_NODE_REUSE_CLUSTER_VERSION 4
+#define RING_GROUP_ID_MAX INT32_MAX
 static inline uint32_t ring_group_position(uint32_t id)
 {
     return id % RING_GROUPS_MAX;

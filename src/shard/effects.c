@@ -33,30 +33,13 @@ void effects_wipe(struct buf *out)
     buf_u8(out, EFFECT_WIPE);
 }
 
-void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta)
-{
-    buf_u8(out, db ? EFFECT_COUNT_IN : EFFECT_COUNT);
-    if (db) buf_u8(out, db);
-    buf_u16(out, slot);
-    buf_varint(out, zigzag_encode(delta));
-}
-
 void effects_count_change(struct buf *out, struct key_count change)
 {
-    if (!change.exact) return effects_count(out, change.slot, change.db, change.keys);
     uint8_t *start = buf_reserve(out, 4 + 2 * 10), *at = start;
     *at++ = EFFECT_COUNT_BYTES, *at++ = change.db;
     *at++ = (uint8_t)change.slot, *at++ = (uint8_t)(change.slot >> 8);
     at = varint_write(varint_write(at, zigzag_encode(change.keys)), zigzag_encode(change.bytes));
     out->size += (size_t)(at - start);
-}
-
-void effects_recount(struct buf *out, uint16_t slot, uint8_t db, int64_t bytes)
-{
-    buf_u8(out, EFFECT_RECOUNT);
-    buf_u8(out, db);
-    buf_u16(out, slot);
-    buf_varint(out, zigzag_encode(bytes));
 }
 
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config)
@@ -73,9 +56,9 @@ void effects_seal(struct buf *out, bool on)
     buf_u8(out, on);
 }
 
-void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_ids)
+void effects_merge(struct buf *out, uint32_t group, uint64_t sealed)
 {
-    buf_u8(out, dense_ids ? EFFECT_MERGE_DENSE : EFFECT_MERGE);
+    buf_u8(out, EFFECT_MERGE);
     buf_u32(out, group);
     buf_u64(out, sealed);
 }
@@ -99,9 +82,9 @@ static inline bool read_count(struct reader *r, struct effect *e)
     uint8_t op = e->op;
     if (op != EFFECT_COUNT) e->db = reader_u8(r);
     e->slot = reader_u16(r);
-    e->exact = op == EFFECT_COUNT_BYTES;
-    if (op != EFFECT_RECOUNT) e->op = EFFECT_COUNT, e->delta = zigzag_decode(reader_varint(r));
-    if (op == EFFECT_RECOUNT || e->exact) e->bytes = zigzag_decode(reader_varint(r));
+    e->op = EFFECT_COUNT;
+    if (op != EFFECT_RECOUNT) e->delta = zigzag_decode(reader_varint(r));
+    if (op >= EFFECT_COUNT_BYTES) e->bytes = zigzag_decode(reader_varint(r));
     return e->slot < SLOT_COUNT && e->db < KEYS_DATABASES;
 }
 
@@ -135,10 +118,7 @@ int effects_next(struct reader *r, struct effect *e)
         e->sealed = reader_u8(r);
         if (e->sealed > 1) return -1;
         break;
-    case EFFECT_MERGE_DENSE:
     case EFFECT_MERGE:
-        e->dense_ids = e->op == EFFECT_MERGE_DENSE;
-        e->op = EFFECT_MERGE;
         e->group = reader_u32(r);
         e->sealed = reader_u64(r);
         break;

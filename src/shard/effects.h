@@ -10,17 +10,19 @@
  *   DEL          key blob
  *   TRASH        prefix blob              all keys with this prefix are garbage
  *   WIPE         nothing                  deletes all data of the group
- *   COUNT        slot:2, zigzag varint    change in the slot's key count, in database 0
- *   COUNT_IN     db:1, then as COUNT      the same in another database
  *   COUNT_BYTES  db:1, slot:2, and zigzag varints for the changes in keys and in live bytes
- *   RECOUNT      db:1, slot:2, zigzag varint   corrects the live bytes of an inexact slot
  *   SPLIT        group:4, at:2, config blob
  *   SEAL         on:1                     stops or resumes service before a merge
  *   MERGE        group:4, sealed:8
- *   MERGE_DENSE  as MERGE
  *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:8
  *   NOTE         key blob, value blob     never in a log entry (redis/encoding/change.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
+ *
+ * Release 0.10 also writes three short forms of COUNT_BYTES, which are only decoded:
+ *
+ *   COUNT        slot:2, zigzag varint         a change in keys, in database 0
+ *   COUNT_IN     db:1, then as COUNT           the same in another database
+ *   RECOUNT      db:1, slot:2, zigzag varint   a change in live bytes
  *
  * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only
  * effect of their entry. A SPLIT carries the new group's configuration, because a replica may
@@ -39,20 +41,17 @@ enum effect_op {
     EFFECT_DEL,
     EFFECT_TRASH,
     EFFECT_WIPE,
-    EFFECT_COUNT,
+    EFFECT_COUNT, /* All four opcodes that change counts are decoded as this one. */
     EFFECT_SPLIT,
     EFFECT_SEAL,
+    EFFECT_DB_SNAPSHOT = 9,
+    EFFECT_COUNT_IN,
     EFFECT_MERGE,
-    EFFECT_DB_SNAPSHOT,
-    EFFECT_COUNT_IN,    /* Decoded as EFFECT_COUNT with `db` set. */
-    EFFECT_MERGE_DENSE, /* Decoded as EFFECT_MERGE with dense_ids set. */
-    EFFECT_COUNT_BYTES, /* Decoded as EFFECT_COUNT with `exact` set. */
+    EFFECT_COUNT_BYTES,
     EFFECT_RECOUNT,
     EFFECT_FOLLOW,
     EFFECT_NOTE = 32
 };
-#define EFFECT_MERGE_DENSE_VERSION 3
-#define EFFECT_COUNT_BYTES_VERSION 4 /* Also the cluster version of RECOUNT. */
 
 struct effect {
     uint8_t op;
@@ -63,11 +62,9 @@ struct effect {
     /* For a MERGE effect, the log position at which the absorbed group was sealed (stopped
      * serving). For a SEAL effect, 1 stops the group before a merge and 0 resumes it. */
     uint64_t sealed;
-    bool dense_ids;       /* MERGE: the merged group skips only as many object ids as necessary. */
-    bool exact;           /* COUNT: `bytes` is known. */
     uint64_t snapshot_id; /* DB_SNAPSHOT: the id of the database snapshot. */
     uint64_t ttl_ms;      /* DB_SNAPSHOT: how long to pin the state; 0 releases the pin. */
-    int64_t delta, bytes; /* COUNT, RECOUNT: the changes in keys and in live bytes. */
+    int64_t delta, bytes; /* COUNT: the changes in keys and in live bytes. */
     /* The key and value that the effect writes. For a TRASH effect (delete by prefix), `key` is the
      * prefix. For a group SPLIT, `value` is the new group's membership. */
     struct bytes key, value;
@@ -80,20 +77,17 @@ void effects_del(struct buf *out, struct bytes key);
 void effects_note(struct buf *out, struct bytes key, struct bytes value);
 void effects_trash(struct buf *out, struct bytes prefix);
 void effects_wipe(struct buf *out);
-void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta);
-/* Appends a COUNT_BYTES effect if the change is exact, and otherwise a COUNT without its bytes. */
 void effects_count_change(struct buf *out, struct key_count change);
-void effects_recount(struct buf *out, uint16_t slot, uint8_t db, int64_t bytes);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);
 void effects_seal(struct buf *out, bool on);
-void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_ids);
+void effects_merge(struct buf *out, uint32_t group, uint64_t sealed);
 void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms);
 void effects_follow(struct buf *out, uint32_t epoch);
 
 /* Returns the change that a COUNT effect describes. */
 static inline struct key_count effect_count_change(const struct effect *e)
 {
-    return (struct key_count){e->slot, e->db, e->delta, e->bytes, e->exact};
+    return (struct key_count){e->slot, e->db, e->delta, e->bytes};
 }
 
 /* The zigzag encoding maps signed numbers of small magnitude to small unsigned numbers. */
@@ -108,7 +102,7 @@ static inline int64_t zigzag_decode(uint64_t z)
 
 static inline bool effect_needs_own_entry(const struct effect *e)
 {
-    return e->op >= EFFECT_SPLIT && e->op <= EFFECT_MERGE;
+    return e->op == EFFECT_SPLIT || e->op == EFFECT_SEAL || e->op == EFFECT_MERGE;
 }
 
 /* Decodes the next effect (a replicated change, such as a put or delete) of a log entry into *e.

@@ -1,7 +1,7 @@
 /* The value of a DATA entry: a header, and then effects (shard/effects.h) up to the end.
  *
- *   version:1 (1), now_ms:8                 without a commit timestamp
- *   version:1 (2), now_ms:8, commit_ts:8    since cluster version 5
+ *   version:1 (1), now_ms:8                 before the node has a cluster map
+ *   version:1 (2), now_ms:8, commit_ts:8    with a commit timestamp
  *
  * now_ms is the group's time, by which keys expire. The commit timestamp orders the entries of all
  * groups for backups (docs/internals/backup.md). It is a Unix time in ms, shifted left by 16 bits,
@@ -14,8 +14,7 @@
 
 #include "base/buf.h"
 
-#define COMMIT_TS_CLUSTER_VERSION 5
-#define COMMIT_TS_COUNTER_BITS    16
+#define COMMIT_TS_COUNTER_BITS 16
 
 static inline int64_t commit_ts_ms(uint64_t commit_ts)
 {

@@ -16,14 +16,6 @@ static struct key_counts_db *db_at(struct key_counts *t, uint8_t db)
     return &t->db[db];
 }
 
-/* An empty slot with 0 bytes is exact, whatever its history. */
-static void set_inexact(struct key_counts *t, struct key_counts_slot *s, bool inexact)
-{
-    inexact = inexact && (s->keys || s->bytes);
-    t->inexact_slots += (uint32_t)(inexact - s->inexact);
-    s->inexact = inexact;
-}
-
 void key_counts_add(struct key_counts *t, struct key_count change, bool was_pending)
 {
     struct key_counts_db *d = db_at(t, change.db);
@@ -33,19 +25,6 @@ void key_counts_add(struct key_counts *t, struct key_count change, bool was_pend
     s->keys += change.keys, s->bytes += change.bytes;
     d->keys += change.keys, d->bytes += change.bytes;
     if (was_pending) d->pending -= change.keys, d->pending_bytes -= change.bytes;
-    if (change.exact && !s->inexact) return;
-    t->inexact_pending -= was_pending && !change.exact;
-    t->inexact_changes += !change.exact;
-    set_inexact(t, s, true);
-}
-
-void key_counts_correct(struct key_counts *t, uint8_t db, uint16_t slot, int64_t bytes)
-{
-    if (!key_counts_at(t, db, slot).inexact) return;
-    struct key_counts_slot *s = &t->db[db].slot[slot - t->slot_lo];
-    s->bytes += bytes;
-    t->db[db].bytes += bytes;
-    set_inexact(t, s, false);
 }
 
 void key_counts_wipe(struct key_counts *t, bool was_pending)
@@ -57,14 +36,12 @@ void key_counts_wipe(struct key_counts *t, bool was_pending)
                                     .pending_bytes =
                                         d->pending_bytes + (was_pending ? d->bytes : 0)};
     }
-    t->inexact_slots = 0;
 }
 
 void key_counts_add_pending(struct key_counts *t, struct key_count change)
 {
     struct key_counts_db *d = db_at(t, change.db);
     d->pending += change.keys, d->pending_bytes += change.bytes;
-    t->inexact_pending += !change.exact;
 }
 
 void key_counts_wipe_pending(struct key_counts *t)
@@ -78,7 +55,6 @@ void key_counts_wipe_pending(struct key_counts *t)
 void key_counts_drop_pending(struct key_counts *t)
 {
     for (uint8_t db = 0; db < t->dbs; db++) t->db[db].pending = t->db[db].pending_bytes = 0;
-    t->inexact_pending = 0;
 }
 
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
@@ -87,10 +63,8 @@ void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
     for (uint8_t db = 0; db < t->dbs; db++) {
         struct key_counts_db *d = &t->db[db];
         if (!d->slot) continue;
-        for (size_t i = slots; i < had; i++) {
+        for (size_t i = slots; i < had; i++)
             d->keys -= d->slot[i].keys, d->bytes -= d->slot[i].bytes;
-            t->inexact_slots -= d->slot[i].inexact;
-        }
         d->slot = mem_realloc(d->slot, slots * sizeof *d->slot);
         for (size_t i = had; i < slots; i++) d->slot[i] = (struct key_counts_slot){0};
     }
@@ -106,8 +80,7 @@ void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, str
         for (uint16_t slot = lo; t->db[db].slot && slot < hi; slot++) {
             struct key_counts_slot s = t->db[db].slot[slot - t->slot_lo];
             if (s.keys > 0 || (!s.keys && s.bytes))
-                shard_record_encode_count(
-                    out, (struct key_count){slot, db, s.keys, s.bytes, !s.inexact});
+                shard_record_encode_count(out, (struct key_count){slot, db, s.keys, s.bytes});
         }
         if (db && db + 1 == t->dbs && out->size == before)
             shard_record_encode_count(out, (struct key_count){.slot = lo, .db = db});

@@ -3,8 +3,7 @@
  * counts per slot. A database uses memory only once it has had a key.
  *
  * The live bytes of a key are a function of its meta row (redis/encoding/object.h), and every write
- * logs their change. Writes before cluster version 4 log no such change, so they mark their slot as
- * *inexact*.
+ * logs their change.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_SHARD_KEY_COUNTS_H
@@ -17,12 +16,10 @@ struct key_count {
     uint16_t slot;
     uint8_t db;
     int64_t keys, bytes;
-    bool exact; /* False if `bytes` may leave out some writes. */
 };
 
 struct key_counts_slot {
-    int64_t keys, bytes; /* `bytes` may be negative while the slot is inexact. */
-    bool inexact;
+    int64_t keys, bytes;
 };
 
 struct key_counts_db {
@@ -39,18 +36,12 @@ struct key_counts {
     uint16_t slot_lo, slot_hi;
     uint8_t dbs; /* One more than the highest database that was ever counted. Never decreases. */
     struct key_counts_db *db;
-    uint32_t inexact_slots;   /* The number of inexact slots, summed over all databases. */
-    uint64_t inexact_changes; /* Grows with each change that has no exact number of bytes. */
-    uint64_t inexact_pending; /* At the leader: such changes that are not applied yet. */
 };
 
 void key_counts_deinit(struct key_counts *t);
 /* Adds a change to the counts when a log entry is applied. was_pending is true if this leader
  * already counted the change when it ran the command (key_counts_add_pending). */
 void key_counts_add(struct key_counts *t, struct key_count change, bool was_pending);
-/* Adds `bytes` to an inexact slot and makes it exact. Does nothing if the slot is exact, so that a
- * repeated correction, or one that follows a wipe, is harmless. */
-void key_counts_correct(struct key_counts *t, uint8_t db, uint16_t slot, int64_t bytes);
 /* Sets all applied counts to zero when a wipe (FLUSHALL) is applied. */
 void key_counts_wipe(struct key_counts *t, bool was_pending);
 /* These functions track how a leader's uncommitted writes change the totals.

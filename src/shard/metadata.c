@@ -5,12 +5,12 @@
  *   state:1, replica:2
  *   unless DEAD:
  *     slot_lo:2, slot_hi:2, applied:8, last_valid:8+8, now_ms:8, sealed:8, objid_base:8,
- *     installed:8, checksum:8+8 and recovered_ms:8 (both absent in version 2),
+ *     installed:8, checksum:8+8 and recovered_ms:8,
  *     commit_ts:8 (from version 4), follow_epoch:4 (in version 5), config_id:8+8, config blob
  *   then for each slot with keys:
  *     in database 0:      slot:2, varint count
  *     in other databases: slot:2 with bit 15 set, db:1, varint count
- *     if bit 14 of the slot is set, then also: zigzag varint live bytes, exact:1
+ *     if bit 14 of the slot is set, then also: zigzag varint live bytes, and the byte 1
  *
  * A record is valid if its state is known, its replica id is not 0, slot_lo < slot_hi <= 16384, its
  * counts ascend by database and then by slot within the range, and no bytes follow. */
@@ -26,9 +26,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define RECORD_VERSION  5
-#define COUNT_HAS_DB    0x8000
-#define COUNT_HAS_BYTES 0x4000 /* arises only from effects of cluster version 4 */
+#define RECORD_VERSION_MIN 3
+#define RECORD_VERSION     5
+#define COUNT_HAS_DB       0x8000
+#define COUNT_HAS_BYTES    0x4000
 
 /* ---- encoding ---- */
 
@@ -48,7 +49,7 @@ static struct paxos_id read_id(struct reader *r)
 void shard_record_encode(const struct shard_record *r, struct buf *out)
 {
     ASSERT(r->replica > 0 && r->state >= SHARD_LIVE && r->state <= SHARD_DEAD);
-    uint8_t version = r->follow_epoch ? RECORD_VERSION : r->commit_ts ? 4 : 3;
+    uint8_t version = r->follow_epoch ? RECORD_VERSION : r->commit_ts ? 4 : RECORD_VERSION_MIN;
     buf_u8(out, version);
     buf_u8(out, r->state);
     buf_u16(out, r->replica);
@@ -73,11 +74,11 @@ void shard_record_encode(const struct shard_record *r, struct buf *out)
 
 void shard_record_encode_count(struct buf *out, struct key_count c)
 {
-    bool has_bytes = c.exact || c.bytes;
+    bool has_bytes = c.keys || c.bytes;
     buf_u16(out, c.slot | (c.db ? COUNT_HAS_DB : 0) | (has_bytes ? COUNT_HAS_BYTES : 0));
     if (c.db) buf_u8(out, c.db);
     buf_varint(out, (uint64_t)c.keys);
-    if (has_bytes) buf_varint(out, zigzag_encode(c.bytes)), buf_u8(out, c.exact);
+    if (has_bytes) buf_varint(out, zigzag_encode(c.bytes)), buf_u8(out, 1);
 }
 
 int shard_record_next_count(const struct shard_record *r, struct reader *counts,
@@ -89,7 +90,7 @@ int shard_record_next_count(const struct shard_record *r, struct reader *counts,
     c->db = slot & COUNT_HAS_DB ? reader_u8(counts) : 0;
     c->keys = (int64_t)reader_varint(counts);
     c->bytes = slot & COUNT_HAS_BYTES ? zigzag_decode(reader_varint(counts)) : 0;
-    c->exact = slot & COUNT_HAS_BYTES && reader_u8(counts);
+    if (slot & COUNT_HAS_BYTES) (void)reader_u8(counts);
     bool good = !counts->bad && c->slot >= r->slot_lo && c->slot < r->slot_hi &&
                 c->db < KEYS_DATABASES && c->keys >= 0;
     return good ? 1 : -1;
@@ -113,7 +114,7 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
     struct reader in = reader_of(value);
     *r = (struct shard_record){.group = group};
     uint8_t version = reader_u8(&in);
-    if (version < 2 || version > RECORD_VERSION) return false;
+    if (version < RECORD_VERSION_MIN || version > RECORD_VERSION) return false;
     r->state = reader_u8(&in);
     r->replica = reader_u16(&in);
     if (r->replica == 0 || r->state < SHARD_LIVE || r->state > SHARD_DEAD) return false;
@@ -126,9 +127,9 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
         r->sealed = reader_u64(&in);
         r->objid_base = reader_u64(&in);
         r->installed = reader_u64(&in);
-        if (version > 2) r->checksum.origin = reader_u64(&in);
-        if (version > 2) r->checksum.sum = reader_u64(&in);
-        if (version > 2) r->recovered_ms = (int64_t)reader_u64(&in);
+        r->checksum.origin = reader_u64(&in);
+        r->checksum.sum = reader_u64(&in);
+        r->recovered_ms = (int64_t)reader_u64(&in);
         if (version > 3) r->commit_ts = reader_u64(&in);
         if (version > 4) r->follow_epoch = reader_u32(&in);
         r->config_id = read_id(&in);
@@ -184,7 +185,7 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
         snprintf(error, error_size,
                  "cannot read the replica metadata from the storage engine; check the disk, or "
                  "move this data directory away and join the node again as a new node");
-    else if (version == 1)
+    else if (version && version < RECORD_VERSION_MIN)
         snprintf(error, error_size,
                  "group %u: the replica metadata was written by an older version of synod that "
                  "this version cannot read; run the older version, or move this data directory "

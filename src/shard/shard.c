@@ -231,8 +231,6 @@ static void count_effect(struct shard *s, uint64_t position, const struct effect
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
         key_counts_add(&s->key_counts, effect_count_change(e), was_pending);
         s->keys += e->delta;
-    } else if (e->op == EFFECT_RECOUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
-        key_counts_correct(&s->key_counts, e->db, e->slot, e->bytes);
     }
 }
 
@@ -416,12 +414,11 @@ static void slots_grow(struct shard *s, uint16_t slot_hi)
     sweep_widen(s, had);
 }
 
-/* Raises the base so that the next object id is above those of the right neighbour. The old rule,
- * for entries without dense_ids, leaves out that this group's own position is added to the base. */
-static void objids_merge(struct shard *s, const struct shard_record *right, bool dense_ids)
+/* Raises the base so that the next object id is above those of the right neighbour. */
+static void objids_merge(struct shard *s, const struct shard_record *right)
 {
     uint64_t used = right->objid_base + right->sealed;
-    uint64_t position = dense_ids && !MUTANT(merge_skips_ids) ? s->applied : 0;
+    uint64_t position = MUTANT(merge_skips_ids) ? 0 : s->applied;
     if (s->objid_base + position < used) s->objid_base = used - position;
 }
 
@@ -436,7 +433,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
     if (good) {
         slots_grow(s, r.slot_hi);
         counts_load(s, &r, counts);
-        objids_merge(s, &r, e->dense_ids);
+        objids_merge(s, &r);
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
         raise_epoch(&s->follow_epoch.applied, r.follow_epoch);

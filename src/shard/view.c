@@ -421,7 +421,7 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed)
 {
     if (v->missed) return;
     ASSERT(v->effects.size == 0);
-    effects_merge(&v->effects, group, sealed, v->cluster_version >= EFFECT_MERGE_DENSE_VERSION);
+    effects_merge(&v->effects, group, sealed);
     v->structural = true;
 }
 
@@ -443,14 +443,7 @@ void view_count(struct view *v, struct key_count change)
 {
     ASSERT(!v->structural);
     v->dbs_written |= 1ull << change.db;
-    change.exact &= v->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
     effects_count_change(&v->effects, change);
-}
-
-void view_recount(struct view *v, uint8_t db, uint16_t slot, int64_t bytes)
-{
-    ASSERT(!v->structural);
-    effects_recount(&v->effects, slot, db, bytes);
 }
 
 /* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
@@ -458,8 +451,7 @@ void view_recount(struct view *v, uint8_t db, uint16_t slot, int64_t bytes)
 void view_prevent_wipe(struct view *v, uint16_t slot)
 {
     ASSERT(!v->structural);
-    bool exact = v->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
-    effects_count_change(&v->effects, (struct key_count){slot, KEYS_DATABASES - 1, .exact = exact});
+    effects_count_change(&v->effects, (struct key_count){slot, KEYS_DATABASES - 1});
 }
 
 uint64_t view_new_objid(struct view *v)

@@ -62,9 +62,6 @@ enum view_refusal {
     /* The command was rejected because a transaction has locked one of its keys. Retry once the key
      * is free. */
     VIEW_LOCKED,
-    /* The command was rejected because a collection needs an id for one of its stored records that
-     * is too large for the data format that all nodes support. */
-    VIEW_NO_RUN_IDS,
     VIEW_NO_OBJIDS, /* The group has used up all object ids. */
     /* A blocking command found no data. Retry when one of its keys is written
      * (redis/command/blocking.h). */
@@ -499,14 +496,10 @@ void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms);
 /* Raises the group's follow epoch to `epoch`, unless it is already higher. */
 void view_raise_follow_epoch(struct view *v, uint32_t epoch);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
- * change of nothing only marks the database as written. The bytes are left out while some nodes
- * cannot read them. */
+ * change of nothing only marks the database as written. */
 void view_count(struct view *v, struct key_count change);
-/* Corrects the live bytes of a slot that are inexact (shard/key_counts.h). */
-void view_recount(struct view *v, uint8_t db, uint16_t slot, int64_t bytes);
 /* Permanently makes FLUSHDB delete keys one by one in the group that owns `slot`, instead of
- * erasing all of the group's data. All nodes must run a version that supports numbered
- * databases. */
+ * erasing all of the group's data. */
 void view_prevent_wipe(struct view *v, uint16_t slot);
 /* Returns an unused id for a new collection or long string. The id is part of the storage keys of
  * all its elements or pieces. */

@@ -3,7 +3,6 @@
 #include "node/core/core.h"
 #include "sim/members.h"
 
-#define UPGRADE_FROM_VERSION  6 /* the oldest cluster version from which an upgrade is simulated */
 #define UPGRADE_STEP_INTERVAL (400 * MILLISECOND)
 #define SMALL_BUDGET_BYTES    (128u << 20) /* as with --profile small */
 #define DEFAULT_BUDGET_BYTES  (1u << 30)
@@ -143,7 +142,7 @@ void features_start(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_PROFILES)) draw_profiles(s);
     if (!sim_has(s, SIM_WITH_UPGRADE)) return;
     for (uint32_t i = 0; i < s->nodes; i++)
-        s->member[i].config.cluster_version_max = UPGRADE_FROM_VERSION;
+        s->member[i].config.cluster_version_max = CLUSTER_VERSION_MIN;
     uint64_t delay_ns = fault_phase_ns / 20 + prng_below(&s->random, fault_phase_ns / 2);
     world_after(s->w, delay_ns, continue_upgrade, s);
 }

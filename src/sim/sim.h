@@ -81,7 +81,7 @@ enum sim_feature {
     SIM_WITH_LAYOUT,    /* the cluster chooses its number of groups */
     SIM_WITH_RESHAPE,   /* the operator splits and merges groups in quick succession */
     SIM_WITH_ELASTIC,   /* nodes join and leave, and the operator sends all kinds of commands */
-    SIM_WITH_UPGRADE,   /* the nodes restart one by one, to upgrade from cluster version 6 */
+    SIM_WITH_UPGRADE,   /* the nodes restart one by one, to upgrade from CLUSTER_VERSION_MIN */
     SIM_WITH_PROFILES,  /* the nodes have different sizes and limits */
     SIM_WITH_NO_FAULTS, /* see sim.fault_free */
     SIM_FEATURES

@@ -192,9 +192,8 @@ static void validate(struct step *s, bool writes)
     bool enabled = !MUTANT(txn_skip_validation) && !(MUTANT(txn_write_skew) && count_writers(t));
     enter(t, writes ? TXN_VALIDATING_WRITERS : TXN_VALIDATING_READERS);
     for (uint32_t i = 0; i < t->count && enabled; i++) {
-        bool releases = t->releases && !t->part[i].writes;
         if (t->part[i].writes == writes || MUTANT(txn_release_in_parallel))
-            send_request(s, releases ? TXN_FX_RELEASE : TXN_FX_VALIDATE, i, false);
+            send_request(s, t->part[i].writes ? TXN_FX_VALIDATE : TXN_FX_RELEASE, i, false);
     }
     if (!t->outstanding) on_validated(s);
 }
@@ -360,7 +359,7 @@ static void on_reply(struct step *s, const struct txn_event *ev)
         }
         if (t->phase == TXN_LOCKING) t->primary = ev->part;
         if (t->phase == TXN_VALIDATING_READERS)
-            t->part[ev->part].released = t->releases && !t->part[ev->part].writes;
+            t->part[ev->part].released = !t->part[ev->part].writes;
         if (!t->outstanding) advance(s);
     }
 }

@@ -68,12 +68,9 @@ struct txn {
     uint32_t count;
     uint8_t phase;
     bool replied;
-    /* True if groups that were only read release their locks when they validate them. Otherwise
-     * they keep the locks until FINISH, which nodes of older versions require. The caller sets this
-     * before it reports TXN_EV_EVALUATED. */
-    bool releases;
     /* True if a transaction that writes to one group uses PREPARE too, instead of APPLY. It then
-     * still holds its locks when it is committed. The caller sets this like `releases`. */
+     * still holds its locks when it is committed. The caller sets this before it reports
+     * TXN_EV_EVALUATED. */
     bool always_prepares;
     /* True if a participant group was found not to be prepared after the reply to its PREPARE
      * request was lost. The outcome is then unclear: the group either never prepared, or has

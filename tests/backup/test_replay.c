@@ -134,7 +134,7 @@ static void put_write(const struct world *w, struct buf *effects, unsigned key, 
     meta_key(&row, key);
     value ? effects_put(effects, buf_bytes(&row), buf_bytes(&meta))
           : effects_del(effects, buf_bytes(&row));
-    effects_count(effects, slot_of_key(key), 0, 0);
+    effects_count_change(effects, (struct key_count){slot_of_key(key), 0, 0});
     buf_deinit(&row), buf_deinit(&meta);
 }
 

@@ -102,6 +102,21 @@ void cluster_put_row(struct cluster *c, uint32_t node, struct bytes key, struct 
     engine_close(e);
 }
 
+void cluster_expect_refusal(struct cluster *c, uint32_t node, const char *text)
+{
+    struct member *m = &c->member[node];
+    char error[400] = "";
+    world_boot(c->w, m->host);
+    world_enter(c->w, m->host);
+    m->config.engine = engine_mem_open(m->disk);
+    assert_null(node_new(world_io(c->w, m->host), &m->config, error, sizeof error));
+    world_leave(c->w, m->host);
+    world_die(c->w, m->host);
+    engine_close(m->config.engine);
+    world_reap(c->w, m->host, WORLD_EXIT);
+    if (!strstr(error, text)) fail_msg("no '%s' in: %s", text, error);
+}
+
 void cluster_kill(struct cluster *c, uint32_t node)
 {
     struct member *m = &c->member[node];
@@ -228,12 +243,10 @@ void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint3
               &(struct node_config){.wal_segment_bytes = 1u << 20, .hold_cluster_version = true});
 }
 
-void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
-                       bool held)
+void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age)
 {
     bootstrap(c, nodes, groups, 0,
-              &(struct node_config){
-                  .wal_segment_bytes = 256u << 10, .hold_cluster_version = held, .age = age});
+              &(struct node_config){.wal_segment_bytes = 256u << 10, .age = age});
 }
 
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)

@@ -66,14 +66,14 @@ void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint
 /* Like cluster_init, with nodes that commit each cross-group request separately, so that a few
  * clients can overload a key. */
 void cluster_init_unbatched(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* Like cluster_init, with nodes that stay at the previous cluster version. */
+/* Like cluster_init, with nodes that stay at CLUSTER_VERSION_MIN. */
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* Like cluster_init, with counters that start at `age`. If `held` is true, the nodes stay at the
- * previous cluster version. */
-void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
-                       bool held);
+/* Like cluster_init, with counters that start at `age`. */
+void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age);
 void cluster_deinit(struct cluster *c);
 void cluster_start(struct cluster *c, uint32_t node); /* the node must be down */
+/* Expects that a node that is down fails to start, with an error that contains `text`. */
+void cluster_expect_refusal(struct cluster *c, uint32_t node, const char *text);
 /* Starts a new node with an empty disk, which joins through the node `through`. `node` must be the
  * next unused number. */
 void cluster_join(struct cluster *c, uint32_t node, uint32_t through);
@@ -113,8 +113,7 @@ void client_await(struct client *c, size_t bytes);
 void client_expect(struct client *c, const char *text);
 /* Sends `line` and expects `reply`. The replies to all earlier commands must have been consumed. */
 void client_check(struct client *c, const char *line, const char *reply);
-/* Converts the hash `key` to the encoding of large hashes, which has one row per field
- * (redis/encoding/fields.h). */
+/* Converts the hash `key` to the encoding of large hashes (redis/encoding/fields.h). */
 void client_unpack(struct client *c, const char *key);
 #define QUEUED "+QUEUED\r\n"
 /* Waits for the next complete reply and moves it into `storage`. The result is valid until

@@ -61,6 +61,12 @@ void internal_apply_row(struct node *n, const struct ring_row *row)
     ring_apply_row(n, row);
 }
 
+int internal_save_map_as(struct node *n, uint8_t cluster_version)
+{
+    n->ring.cluster_version = cluster_version;
+    return ring_save_now(n);
+}
+
 bool internal_has_replica(const struct node *n, uint32_t group)
 {
     const struct group *g = group_find(n, group);

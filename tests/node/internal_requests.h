@@ -36,5 +36,7 @@ uint64_t internal_next_tick(const struct node *n, uint32_t group);
 bool internal_has_replica(const struct node *n, uint32_t group);
 /* Gives the node a row of the cluster map, as a peer's message would. */
 void internal_apply_row(struct node *n, const struct ring_row *row);
+/* Saves the node's copy of the map with another cluster version. Returns 0 or -errno. */
+int internal_save_map_as(struct node *n, uint8_t cluster_version);
 
 #endif

@@ -1585,26 +1585,6 @@ TEST(a_fork_resumes_the_backup_if_the_key_of_its_newest_index_is_lost)
     stop(&t);
 }
 
-TEST(backup_waits_for_the_cluster_version)
-{
-    struct fixture t;
-    prepare(&t, 3, 1, 3);
-    for (uint32_t i = 0; i < 3; i++) t.c.member[i].config.hold_cluster_version = true;
-    boot(&t);
-    AWAIT(&t, status(&t)->state == BACKUP_FAILING);
-    assert_non_null(strstr(status(&t)->error, "cluster version 5"));
-    assert_int_equal(object_bucket_stats(t.bucket).puts, 0);
-    write_keys(&t, 10);
-    for (uint32_t i = 0; i < 3; i++) {
-        cluster_kill(&t.c, i);
-        t.c.member[i].config.hold_cluster_version = false;
-    }
-    boot(&t);
-    AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
-    assert_int_equal(restored_keys(&t, status(&t)->point_ms), 10);
-    stop(&t);
-}
-
 TEST(a_cluster_without_a_target_has_no_backup_state)
 {
     struct cluster c;

@@ -226,17 +226,13 @@ TEST(a_node_that_is_silent_for_longer_than_an_election_timeout_is_still_listed)
     cluster_deinit(&c);
 }
 
-TEST(cluster_clients_and_clusters_of_the_previous_version_see_one_node)
+TEST(cluster_clients_see_one_node)
 {
     struct cluster c;
     struct client *k[3];
     begin(&c, k);
     c.member[0].node->config.redirect = true;
     assert_string_equal(names(k[0], ""), "a");
-    cluster_deinit(&c);
-    cluster_init_held(&c, 3, 1, 3);
-    client_check(client_open(&c, 1), "CLIENT SETNAME b", OK);
-    assert_string_equal(names(client_open(&c, 0), ""), "");
     cluster_deinit(&c);
 }
 

@@ -50,22 +50,6 @@ static void restart(struct cluster *c, uint32_t node)
     cluster_settle(c);
 }
 
-/* Checks that the node, which must be down, refuses to start with an error that contains `text`. */
-static void expect_refusal(struct cluster *c, uint32_t node, const char *text)
-{
-    struct member *m = &c->member[node];
-    char error[400] = "";
-    world_boot(c->w, m->host);
-    world_enter(c->w, m->host);
-    m->config.engine = engine_mem_open(m->disk);
-    assert_null(node_new(world_io(c->w, m->host), &m->config, error, sizeof error));
-    world_leave(c->w, m->host);
-    world_die(c->w, m->host);
-    engine_close(m->config.engine);
-    world_reap(c->w, m->host, WORLD_EXIT);
-    if (!strstr(error, text)) fail_msg("no '%s' in: %s", text, error);
-}
-
 TEST(the_keys_of_a_queue_need_no_cross_group_transaction)
 {
     struct cluster c;
@@ -182,7 +166,7 @@ TEST(a_restart_or_a_join_with_other_rules_is_refused)
     restart(&c, 0);
     cluster_kill(&c, 0);
     c.member[0].config.colocate = "other:";
-    expect_refusal(&c, 0, "rules are: app:*:," COLOCATION_DEFAULT);
+    cluster_expect_refusal(&c, 0, "rules are: app:*:," COLOCATION_DEFAULT);
     c.member[0].config.colocate = NULL;
     cluster_start(&c, 0);
 
@@ -218,36 +202,6 @@ TEST(an_initial_node_with_other_rules_is_rejected_until_its_option_is_corrected)
     cluster_settle(&c);
     client_check(client_open(&c, 2), "SET app:x:1 v", OK);
     client_check(client_open(&c, 0), "GET app:x:1", "$1\r\nv\r\n");
-    cluster_deinit(&c);
-}
-
-TEST(an_upgraded_cluster_has_no_rules)
-{
-    struct cluster c;
-    struct ring_row row;
-    cluster_init_held(&c, 3, GROUPS, 0);
-    client_check(client_open(&c, 0), "SET bull:q:1 v", OK);
-    for (uint32_t i = 0; i < 3; i++)
-        c.member[i].config.hold_cluster_version = false, restart(&c, i);
-    cluster_join(&c, 3, 0);
-    cluster_run(&c, 5000);
-    assert_true(node_ring_row(c.member[3].node, RING_ROW_SETTINGS, 0, &row));
-    assert_int_equal(row.settings.cluster_version, CLUSTER_VERSION);
-    for (uint32_t i = 0; i < 4; i++) {
-        struct client *k = client_open(&c, i);
-        expect_text(k, "CONFIG GET colocate", "$4\r\nnone\r\n");
-        client_check(k, "GET bull:q:1", "$1\r\nv\r\n");
-    }
-    cluster_deinit(&c);
-}
-
-TEST(a_cluster_that_holds_an_old_version_cannot_have_rules)
-{
-    struct cluster c;
-    cluster_prepare(&c, 1, GROUPS, 0);
-    c.member[0].config.hold_cluster_version = true;
-    c.member[0].config.colocate = "app:";
-    expect_refusal(&c, 0, "need cluster version 3");
     cluster_deinit(&c);
 }
 

@@ -127,24 +127,4 @@ TEST(one_wrong_clock_moves_timestamps_by_no_more_than_the_tolerated_skew)
     }
 }
 
-TEST(entries_get_timestamps_only_after_the_upgrade)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 2, 3);
-    assert_int_equal(write_key(&c, client_open(&c, 0), 0, 0), 0);
-    assert_false(mark(&c, 1));
-    for (uint32_t i = 0; i < 3; i++) {
-        assert_int_equal(c.member[i].node->commit_clock.latest, 0);
-        cluster_kill(&c, i);
-        c.member[i].config.hold_cluster_version = false;
-        cluster_start(&c, i);
-        cluster_run(&c, 3000);
-    }
-    assert_true(mark(&c, 1));
-    assert_true(leader_ts(&c, 1) > 0);
-    for (uint32_t i = 0; i < 3; i++)
-        assert_int_equal(group_at(&c, i, 1)->shard->commit_ts, leader_ts(&c, 1));
-    cluster_deinit(&c);
-}
-
 TEST_MAIN

@@ -56,21 +56,6 @@ TEST(each_database_has_its_own_keys_on_every_node)
     cluster_deinit(&c);
 }
 
-TEST(only_database_0_exists_until_all_nodes_are_upgraded)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 2, 3);
-    struct client *k = client_in(&c, 0, 0);
-    expect_reply_with(k, "COPY a b DB 1", "out of range");
-    expect_reply_with(k, "EVAL \"redis.call('select',1)\" 1 a", "out of range");
-    expect_reply_with(k, "MOVE a 1", "upgraded");
-    client_check(k, "MULTI\r\nSELECT 1\r\nSET a 1\r\nEXEC", OK "-ERR DB index is out of range");
-    cluster_run(&c, 100);
-    assert_null(k->conn);
-    client_check(client_in(&c, 0, 0), "GET a", NIL);
-    cluster_deinit(&c);
-}
-
 TEST(select_lasts_until_the_end_of_a_script_and_beyond_a_successful_exec)
 {
     struct cluster c;

@@ -19,32 +19,17 @@ TEST(a_new_cluster_has_one_group_unless_it_has_more_nodes_than_replicas)
     }
 }
 
-TEST(a_new_cluster_at_an_older_version_has_16_groups)
-{
-    struct cluster c;
-    cluster_init_held(&c, 1, 0, 0);
-    assert_int_equal(node_group_count(c.member[0].node), 16);
-    cluster_deinit(&c);
-}
-
-static void expect_failed_bootstrap(uint32_t groups, bool held)
+TEST(initial_nodes_that_disagree_on_the_number_of_groups_form_no_cluster)
 {
     struct cluster c;
     cluster_prepare(&c, 2, 0, 0);
-    c.member[1].config.groups = groups;
-    c.member[1].config.hold_cluster_version = held;
+    c.member[1].config.groups = 16;
     for (uint32_t i = 0; i < 2; i++) c.member[i].may_exit = true, cluster_start(&c, i);
     cluster_run(&c, 2000);
     assert_true(strstr(c.member[0].fatal_message, "same --groups") ||
                 strstr(c.member[1].fatal_message, "same --groups"));
     assert_int_equal(cluster_leader(&c, 0), UINT32_MAX);
     cluster_deinit(&c);
-}
-
-TEST(initial_nodes_that_disagree_on_the_number_of_groups_form_no_cluster)
-{
-    expect_failed_bootstrap(16, false);
-    expect_failed_bootstrap(0, true);
 }
 
 /* ---- automatic changes ---- */
@@ -196,20 +181,12 @@ TEST(a_number_of_groups_from_the_operator_stays_when_a_node_joins)
     stop(&c);
 }
 
-TEST(an_upgraded_cluster_keeps_its_groups_until_the_operator_sets_auto)
+TEST(a_cluster_keeps_a_given_number_of_groups_until_the_operator_sets_auto)
 {
     struct cluster c;
-    cluster_init_held(&c, 1, 3, 0);
+    cluster_init(&c, 1, 3, 0);
     cluster_run(&c, 1000);
     struct client *k = client_open(&c, 0);
-    client_check(k, "SYNOD SET groups auto",
-                 "-ERR this cluster-wide setting cannot be changed until");
-    cluster_kill(&c, 0);
-    c.member[0].config.hold_cluster_version = false;
-    c.member[0].config.groups = 0;
-    cluster_start(&c, 0);
-    cluster_run(&c, 3000);
-    k = client_open(&c, 0);
     client_check(k, "SYNOD SET layout-period-ms 100", "+OK\r\n");
     for (int i = 0; i < 60; i++) multi_slot_load(k);
     assert_int_equal(shape_of(k).groups, 3);

@@ -60,9 +60,9 @@ static void await_unchanging(struct cluster *c, uint32_t group)
     fail_msg("group %u is still changing", group);
 }
 
-static struct client *start(struct cluster *c, uint32_t groups, struct node_age age, bool held)
+static struct client *start(struct cluster *c, uint32_t groups, struct node_age age)
 {
-    cluster_init_aged(c, 3, groups, age, held);
+    cluster_init_aged(c, 3, groups, age);
     cluster_run(c, 2000); /* the first cluster map is written */
     return client_open(c, 0);
 }
@@ -86,7 +86,7 @@ static void expect_item(struct client *k, const char *key, int index, int value)
 TEST(a_collection_grows_beyond_32_bit_run_ids)
 {
     struct cluster c;
-    struct client *k = start(&c, 2, (struct node_age){UINT32_MAX - 30}, false);
+    struct client *k = start(&c, 2, (struct node_age){UINT32_MAX - 30});
     push(k, "a", 0, 60);
     client_check(k, "COPY a b", ":1\r\n");
     client_check(k, "MULTI", "+OK\r\n");
@@ -104,38 +104,12 @@ TEST(a_collection_grows_beyond_32_bit_run_ids)
     cluster_deinit(&c);
 }
 
-TEST(a_collection_at_the_32_bit_limit_grows_only_after_the_upgrade)
-{
-    struct cluster c;
-    struct client *k = start(&c, 1, (struct node_age){UINT32_MAX - 10}, true);
-    int items = 0;
-    while (items < 20 && request_text(k, "RPUSH a " ITEM, items)[0] == ':') items++;
-    assert_int_equal(items, 10);
-    expect_in(request_text(k, "RPUSH a " ITEM, items), "-ERR the key has used all the row ids");
-    expect_in(request_text(k, "EVAL \"return redis.call('rpush', 'a', ARGV[1])\" 1 a " ITEM, items),
-              "-ERR the key has used all the row ids");
-    client_check(k, "LTRIM a 1 -1", "+OK\r\n");
-    client_check(k, "LLEN a", ":9\r\n");
-
-    for (uint32_t n = 0; n < 3; n++) {
-        cluster_kill(&c, n);
-        c.member[n].config.hold_cluster_version = false;
-        cluster_start(&c, n);
-        cluster_settle(&c);
-    }
-    cluster_run(&c, 5000);
-    k = client_open(&c, 0);
-    push(k, "a", 10, 20);
-    for (int i = 0; i < 19; i++) expect_item(k, "a", i, 1 + i);
-    cluster_deinit(&c);
-}
-
 /* ---- the WAL, incarnations and heartbeats ---- */
 
 TEST(nodes_keep_working_when_their_counters_pass_32_bits)
 {
     struct cluster c;
-    struct client *k = start(&c, 1, (struct node_age){UINT32_MAX - 2}, false);
+    struct client *k = start(&c, 1, (struct node_age){UINT32_MAX - 2});
     for (int pass = 0; pass < 4; pass++) {
         uint32_t leader = cluster_leader(&c, 0);
         cluster_kill(&c, leader);
@@ -159,8 +133,7 @@ TEST(a_group_without_replica_ids_rejects_moves_and_keeps_serving)
 {
     struct cluster c;
     struct node_group_view v;
-    struct client *k =
-        start(&c, 1, (struct node_age){.replica_id = RING_REPLICA_ID_END - 1}, false);
+    struct client *k = start(&c, 1, (struct node_age){.replica_id = RING_REPLICA_ID_END - 1});
     assert_in_range(info(k, "limits", "replica_ids_used_ppm"), 999900, 999999);
     client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
     cluster_join(&c, 3, 0);
@@ -183,34 +156,26 @@ TEST(a_group_without_replica_ids_rejects_moves_and_keeps_serving)
 
 /* ---- object ids ---- */
 
-/* Returns by how many ppm the used share of object ids grows in three splits and merges. */
-static int64_t cost_of_merges(bool held)
+TEST(merges_use_up_no_object_ids)
 {
     struct cluster c;
-    struct client *k = start(&c, 2, (struct node_age){SHARD_OBJID_POSITION_MAX / 100}, held);
+    struct client *k = start(&c, 2, (struct node_age){SHARD_OBJID_POSITION_MAX / 100});
     int64_t before = info(k, "limits", "object_ids_used_ppm");
     for (int i = 0; i < 3; i++) {
         expect_in(request_text(k, "SYNOD GROUP SPLIT 1"), ":");
         await_unchanging(&c, 1);
-        await_unchanging(&c, 2 + (uint32_t)i * (held ? 1 : RING_GROUPS_MAX));
+        await_unchanging(&c, 2 + (uint32_t)i * RING_GROUPS_MAX);
         expect_in(request_text(k, "SYNOD GROUP MERGE 1"), ":");
         await_unchanging(&c, 1);
     }
-    int64_t after = info(k, "limits", "object_ids_used_ppm");
+    assert_in_range(info(k, "limits", "object_ids_used_ppm") - before, 0, 1);
     cluster_deinit(&c);
-    return after - before;
-}
-
-TEST(merges_use_up_no_object_ids_once_all_nodes_are_upgraded)
-{
-    assert_in_range(cost_of_merges(false), 0, 1);
-    assert_in_range(cost_of_merges(true), 29999, 30001);
 }
 
 TEST(a_group_without_object_ids_refuses_new_large_values_only)
 {
     struct cluster c;
-    struct client *k = start(&c, 2, (struct node_age){SHARD_OBJID_POSITION_MAX - 30}, false);
+    struct client *k = start(&c, 2, (struct node_age){SHARD_OBJID_POSITION_MAX - 30});
     const char *refusal = "-ERR the group has used all its object ids";
     push(k, "a", 0, 40);
     assert_int_equal(info(k, "limits", "object_ids_used_ppm"), 1000000);
@@ -262,7 +227,7 @@ TEST(a_snapshot_lives_while_it_is_renewed_and_is_released_when_the_renewals_stop
 {
     struct cluster c;
     char id[17];
-    struct client *k = start(&c, 2, (struct node_age){0}, false);
+    struct client *k = start(&c, 2, (struct node_age){0});
     client_check(k, "SET b old", "+OK\r\n");
     create_snapshot(k, 5, id);
     client_check(k, "SET b new", "+OK\r\n");
@@ -289,7 +254,7 @@ TEST(a_snapshot_lives_while_it_is_renewed_and_is_released_when_the_renewals_stop
 TEST(the_pins_of_a_crashed_coordinator_are_released_long_before_their_ttl)
 {
     struct cluster c;
-    start(&c, 2, (struct node_age){0}, false);
+    start(&c, 2, (struct node_age){0});
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
     cluster_run(&c, 10);
     client_sendf(k, "SNAPSHOT CREATE TTL 86400");
@@ -304,20 +269,6 @@ TEST(the_pins_of_a_crashed_coordinator_are_released_long_before_their_ttl)
     client_check(other, "SNAPSHOT LIST", "*0\r\n");
     assert_true(info(other, "snapshots", "snapshot_pins") > 0);
     cluster_run(&c, 32000);
-    expect_pins(&c, 0);
-    cluster_deinit(&c);
-}
-
-TEST(a_cluster_with_old_nodes_refuses_renewals_and_keeps_the_time_to_live)
-{
-    struct cluster c;
-    char id[17];
-    struct client *k = start(&c, 2, (struct node_age){0}, true);
-    create_snapshot(k, 3, id);
-    expect_in(request_text(k, "SNAPSHOT RENEW %s 60", id), "once all nodes are upgraded");
-    cluster_run(&c, 2500);
-    expect_pins(&c, 2);
-    cluster_run(&c, 1000);
     expect_pins(&c, 0);
     cluster_deinit(&c);
 }

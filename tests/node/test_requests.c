@@ -475,13 +475,12 @@ TEST(a_new_leader_queues_commands_that_arrive_before_it_serves)
 }
 
 /* The leadership moves away and back before the clients' node learns of either change. Some
- * client's first command is rejected, and its second one arrives when the node leads again. Returns
- * the number of -TRYAGAIN replies. */
-static int late_after_leader_returns(bool held)
+ * client's first command is rejected, and its second one arrives when the node leads again. */
+TEST(a_new_leader_returns_the_commands_behind_one_that_it_rejected)
 {
     struct cluster c;
     struct client *a[PAIRS];
-    (held ? cluster_init_held : cluster_init)(&c, 3, 1, 0);
+    cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0), successor = (leader + 1) % 3, far = (leader + 2) % 3;
     for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, far);
     struct client *k = client_open(&c, leader);
@@ -496,20 +495,8 @@ static int late_after_leader_returns(bool held)
     for (int i = 0; i < 200 && cluster_leader(&c, 0) != successor; i++) cluster_run(&c, 1);
     world_disk(c.w, leader)->write_ns = 30 * MILLISECOND;
     internal_hand_over(c.member[successor].node, 0, node_id(c.member[leader].node));
-    int late = late_of_pairs(&c, a);
+    assert_int_equal(late_of_pairs(&c, a), 0);
     cluster_deinit(&c);
-    return late;
-}
-
-TEST(a_new_leader_returns_the_commands_behind_one_that_it_rejected)
-{
-    assert_int_equal(late_after_leader_returns(false), 0);
-}
-
-/* Old cluster versions have no fence, so the second command stays at the leader. */
-TEST(a_command_rejected_too_late_to_resend_gets_tryagain_immediately)
-{
-    assert_true(late_after_leader_returns(true) > 0);
 }
 
 /* The successor is descheduled, so the hand-over times out and the old leader is elected again. The

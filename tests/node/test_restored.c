@@ -160,9 +160,7 @@ static void expect_complete(struct cluster *c)
         assert_int_not_equal(m->node->ring.epoch, 0);
         assert_int_equal(m->node->ring.split_keys, 123456);
         for (uint32_t g = 0; g < m->node->group_count; g++) {
-            const struct shard *s = m->node->group[g]->shard;
             if (!node_counts_match_data(m->node, g, why, sizeof why)) fail_msg("%s", why);
-            assert_true(!s || !s->key_counts.inexact_slots);
         }
         expect_no_stray_rows(m);
     }
@@ -286,6 +284,37 @@ static void seeds_form_the_cluster_and_other_nodes_discard_their_rows(void **sta
     cluster_deinit(&c);
 }
 
+static bool one_row(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct bytes *row = ctx;
+    *key = row[0], *value = row[1], *deleted = false;
+    row[0].size = 0;
+    return key->size > 0;
+}
+
+static void a_backup_of_an_unsupported_cluster_version_is_refused(void **state)
+{
+    for (uint8_t version = CLUSTER_VERSION_MIN - 1; version <= CLUSTER_VERSION_MIN; version++) {
+        struct engine_mem_disk *disk = engine_mem_disk_copy(*state);
+        struct engine *e = engine_mem_open(disk);
+        struct ring_row settings = {RING_ROW_SETTINGS,
+                                    .settings = {.epoch = 9, .cluster_version = version}};
+        struct buf key = {0}, value = {0};
+        char error[300] = "";
+        keys_kind(&key, 0, KEYS_SYSTEM), buf_u8(&key, RING_ROW_SETTINGS);
+        ring_row_encode(&settings, &value);
+        struct bytes row[] = {buf_bytes(&key), buf_bytes(&value)};
+        assert_int_equal(engine_ingest(e, &(struct engine_source){one_row, .ctx = row}), 0);
+        bool prepared = restored_prepare(e, &(struct restored_point){.cluster = 7},
+                                         &(struct restored_summary){0}, error, sizeof error);
+        assert_int_equal(prepared, version == CLUSTER_VERSION_MIN);
+        assert_true(prepared || strstr(error, "restore it with synod 0.10"));
+        buf_deinit(&key), buf_deinit(&value);
+        engine_close(e);
+        engine_mem_disk_free(disk);
+    }
+}
+
 static void options_that_contradict_the_backup_are_refused(void **state)
 {
     static const char *const messages[] = {"--join", "--colocate", "--hold-cluster-version",
@@ -324,6 +353,7 @@ int main(void)
         cmocka_unit_test(nodes_with_different_rows_form_no_cluster),
         cmocka_unit_test(seeds_form_the_cluster_and_other_nodes_discard_their_rows),
         cmocka_unit_test(options_that_contradict_the_backup_are_refused),
+        cmocka_unit_test(a_backup_of_an_unsupported_cluster_version_is_refused),
     };
     return cmocka_run_group_tests(tests, old_cluster_setup, old_cluster_teardown);
 }

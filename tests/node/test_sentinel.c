@@ -376,18 +376,4 @@ TEST(on_request_the_other_nodes_report_the_role_of_a_replica_and_still_accept_wr
     cluster_deinit(&c);
 }
 
-TEST(a_cluster_that_may_still_be_downgraded_stores_no_master)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
-    cluster_run(&c, 1000);
-    cluster_kill(&c, 0);
-    cluster_run(&c, 3000);
-    expect_at(&c, 1, "SENTINEL MASTERS", "-ERR*once all nodes are upgraded*");
-    struct ring_row row;
-    assert_true(node_ring_row(c.member[1].node, RING_ROW_SETTINGS, 0, &row));
-    assert_int_equal(row.settings.sentinel.epoch, 0);
-    cluster_deinit(&c);
-}
-
 TEST_MAIN

@@ -186,20 +186,4 @@ TEST(rewrite_succeeds_unless_a_change_would_be_lost)
     cluster_deinit(&c);
 }
 
-TEST(before_the_upgrade_a_setting_changes_one_node_or_is_refused)
-{
-    struct cluster c;
-    cluster_init_held(&c, 2, 1, 2);
-    cluster_run(&c, 2000);
-    struct client *k = client_open(&c, 0);
-    client_check(k, "CONFIG SET timeout 90", OK);
-    expect_setting(k, "timeout", "90");
-    expect_at(&c, 1, "timeout", "0");
-    client_check(k, "CONFIG SET maxmemory 0 maxmemory-policy noeviction cluster-enabled yes", OK);
-    expect_setting(k, "cluster-enabled", "yes");
-    expect_error(k, "CONFIG SET maxmemory-policy allkeys-lru", "until all nodes are upgraded");
-    expect_error(k, "CONFIG RESET timeout", "until all nodes are upgraded");
-    cluster_deinit(&c);
-}
-
 TEST_MAIN

@@ -127,21 +127,6 @@ TEST(trace_follows_a_transaction_through_its_groups)
     cluster_deinit(&c);
 }
 
-TEST(read_locks_are_kept_until_finish_below_cluster_version_3)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 4, 3);
-    struct client *k = client_open(&c, 0);
-    client_check(k, "SET a 1", "+OK\r\n");
-    expect_path(k, "MGET c a",
-                "TRY LOCK(3) LOCK(1) EVALUATE HOLDS(3) HOLDS(1) ANSWER FINISH(3) FINISH(1)", NULL,
-                "$1\r\n1\r\n");
-    expect_path(k, "DEL a b",
-                "TRY LOCK(3) LOCK(0) EVALUATE HOLDS(3) HOLDS(0) APPLY(3) ANSWER FINISH(0)", NULL,
-                ":1\r\n");
-    cluster_deinit(&c);
-}
-
 TEST(trace_reports_the_result_of_each_step)
 {
     struct cluster c;

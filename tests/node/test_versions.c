@@ -1,8 +1,10 @@
 /* The cluster version, and compatibility with frames of the previous release, which
  * tests/real/upgrade.py recorded. */
 #include "cluster.h"
+#include "internal_requests.h"
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
+#include "redis/command/admission.h"
 #include "ring/ring.h"
 
 static uint8_t cluster_version_at(struct cluster *c, uint32_t node)
@@ -20,28 +22,34 @@ static void restart(struct cluster *c, uint32_t node, bool held)
     cluster_run(c, 3000);
 }
 
-TEST(new_features_are_enabled_only_when_every_node_supports_them)
+TEST(the_version_rises_only_when_every_node_supports_it)
 {
     struct cluster c;
-    struct buf reply = {0};
     cluster_init_held(&c, 3, 2, 3);
     cluster_run(&c, 2000);
     cluster_kill(&c, 2); /* the version with which it will restart is unknown */
     restart(&c, 0, false), restart(&c, 1, false);
-    assert_int_equal(cluster_version_at(&c, 0), 0);
+    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION_MIN);
     restart(&c, 2, true);
-    struct client *k = client_open(&c, 0);
-    client_sendf(
-        k,
-        "LMOVEM a b LEFT LEFT\r\nEVAL \"return redis.call('lmovem','a','a','left','left')\" 1 a");
-    for (int i = 0; i < 2; i++)
-        assert_true(
-            bytes_starts_with(client_reply(k, &reply), "-ERR 'lmovem' is available once all"));
+    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION_MIN);
     restart(&c, 2, false);
     assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
-    client_check(k, "LMOVEM a b LEFT LEFT", "*-1\r\n");
-    buf_deinit(&reply);
     cluster_deinit(&c);
+}
+
+TEST(a_command_is_rejected_below_its_cluster_version)
+{
+    struct command newer = *command_named("get");
+    struct cmd_args a = {(struct bytes[]){BYTES("get"), BYTES("k")}, 2};
+    struct buf text = {0};
+    struct reply out = {&text, .version = 2};
+    newer.cluster_version = CLUSTER_VERSION;
+    assert_true(
+        admission_check(&(struct admission){.cluster_version = CLUSTER_VERSION}, &newer, &a, &out));
+    assert_false(admission_check(&(struct admission){.cluster_version = CLUSTER_VERSION - 1},
+                                 &newer, &a, &out));
+    assert_true(bytes_starts_with(buf_bytes(&text), "-ERR 'get' is available once all nodes"));
+    buf_deinit(&text);
 }
 
 TEST(holding_the_cluster_version_does_not_lower_a_version_already_reached)
@@ -50,20 +58,80 @@ TEST(holding_the_cluster_version_does_not_lower_a_version_already_reached)
     cluster_init(&c, 3, 2, 3);
     cluster_run(&c, 2000);
     for (uint32_t i = 0; i < 3; i++) restart(&c, i, true);
-    client_check(client_open(&c, 2), "LMOVEM a a LEFT LEFT", "*-1\r\n");
+    client_check(client_open(&c, 2), "SET k v", "+OK\r\n");
+    assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
     cluster_deinit(&c);
 }
 
-TEST(a_new_cluster_has_all_features_from_the_start)
+TEST(a_new_cluster_has_the_newest_version_from_the_start)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *k = client_open(&c, 2);
-    for (int i = 0; i < 200; i++, cluster_run(&c, 5))
-        client_check(k, "LMOVEM a a LEFT LEFT", "*-1\r\n");
+    struct buf reply = {0};
+    char line[32];
+    int size = snprintf(line, sizeof line, "\ncluster_version:%d\r", CLUSTER_VERSION);
+    for (int i = 0; i < 200; i++, cluster_run(&c, 5)) {
+        client_sendf(k, "INFO server");
+        struct bytes info = client_reply(k, &reply);
+        assert_non_null(memmem(info.data, info.size, line, (size_t)size));
+    }
+    buf_deinit(&reply);
     assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
     cluster_deinit(&c);
 }
+
+/* ---- versions below CLUSTER_VERSION_MIN ---- */
+
+#define REMEDY "first run synod 0.10 on all nodes, without --hold-cluster-version"
+
+TEST(a_node_does_not_start_on_data_of_an_unsupported_version)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    cluster_run(&c, 2000);
+    world_enter(c.w, 0);
+    assert_int_equal(internal_save_map_as(c.member[0].node, CLUSTER_VERSION_MIN - 1), 0);
+    world_leave(c.w, 0);
+    cluster_kill(&c, 0);
+    cluster_expect_refusal(&c, 0, REMEDY);
+    c.member[0].config.hold_cluster_version = true;
+    cluster_expect_refusal(&c, 0, REMEDY);
+    cluster_deinit(&c);
+}
+
+/* A node gets such a map if it joins an old cluster, or has lost its copy of the map. */
+TEST(a_node_stops_when_it_receives_a_map_of_an_unsupported_version)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    cluster_run(&c, 2000);
+    struct ring_row row;
+    assert_true(node_ring_row(c.member[0].node, RING_ROW_SETTINGS, 0, &row));
+    row.settings.epoch++;
+    row.settings.cluster_version = CLUSTER_VERSION_MIN - 1;
+    c.member[0].may_exit = true;
+    world_enter(c.w, 0);
+    internal_apply_row(c.member[0].node, &row);
+    world_leave(c.w, 0);
+    assert_non_null(strstr(c.member[0].fatal_message, REMEDY));
+    cluster_deinit(&c);
+}
+
+TEST(a_peer_of_an_unsupported_version_is_rejected_before_there_is_a_map)
+{
+    struct cluster c;
+    cluster_prepare(&c, 2, 1, 2);
+    c.member[1].config.cluster_version_max = CLUSTER_VERSION_MIN - 1;
+    for (uint32_t i = 0; i < 2; i++) c.member[i].may_exit = true, cluster_start(&c, i);
+    cluster_run(&c, 2000);
+    assert_non_null(strstr(c.member[1].fatal_message, "start that node with a newer synod"));
+    assert_string_equal(c.member[0].fatal_message, "");
+    assert_int_equal(cluster_leader(&c, 0), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
+/* ---- frames of the previous release ---- */
 
 /* Decodes one row of a multi-row frame, and encodes it again. */
 static void rewrite_row(uint8_t type, struct reader *r, struct buf *out)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Encryption at rest: no plaintext on disk, wrong keys, turning it on, and key rotation.
 
-Usage: encryption.py SYNOD [--before OLDER]
+Usage: encryption.py SYNOD
 """
 import datetime
 import hashlib
@@ -128,33 +128,6 @@ def an_idle_node_encrypts_its_old_files_and_then_refuses_a_wrong_or_missing_key(
     c.wait_ready()
     expect_planted_data(c, node)
     expect(info(node)["encrypted_ppm"] == "1000000", "an encrypted quarantine counts as plaintext")
-
-
-@scenario(backends=("epoll",))
-def the_previous_version_refuses_an_encrypted_directory_and_damages_nothing(env):
-    if not env.options.before:
-        raise Skip("make upgrade-test builds the previous version")
-    key, _ = new_key(env, "key")
-    c = env.cluster(nodes=1, groups=2, log_mib=8)
-    c.synod = os.path.abspath(env.options.before)
-    node = c.up().any()
-    older = node.command()
-    plant(c)
-    node.kill()
-    c.synod = env.synod
-    # The held cluster version alone would let the older program start.
-    node.start("--hold-cluster-version", "--encryption-key-file", key)
-    wait_encrypted(node)
-    node.kill()
-    before = contents(node)
-    done = run(older, timeout=15)
-    expect(done.returncode == 1, "the older program exited with", done.returncode, done.stderr)
-    after = contents(node)
-    changed = [name for name, data in before.items() if after.get(name) != data]
-    expect(not changed, "the older program changed", changed)
-    node.start("--encryption-key-file", key)
-    c.wait_ready()
-    expect_planted_data(c, node)
 
 
 @scenario(limit=120, backends=("uring",))

@@ -5,9 +5,9 @@ Usage: upgrade.py SYNOD [--before OLDER [--only recorded]]
 
 By default, reads a data directory that the previous version wrote (tests/previous_version). With
 that version's binary, as in `make upgrade-test`, a loaded cluster is upgraded node by node, rolled
-back, and upgraded permanently. Meanwhile each newer feature must work or ask for the upgrade, and
-afterwards it must work on the old data. `--only recorded` regenerates tests/previous_version after
-its first commit has changed.
+back, and upgraded permanently. The features must work throughout, and afterwards on the old data.
+`--only recorded` regenerates the recorded files and frames after the previous version has changed.
+tests/previous_version/unsupported.tar.xz is a data directory from before cluster version 1.
 """
 import os
 import re
@@ -21,6 +21,7 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Load, Skip, expect, main, run, scenario, until
 
 BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../previous_version")
+OLD_VERSION = 6
 MANY = [str(i) for i in range(300)]
 SAMPLES = [  # (write command, read command, expected reply); # is replaced by a tag
     (["SET", "#s", "ab" * 40000], ["GETRANGE", "#s", 79990, -1], b"ababababab"),
@@ -35,27 +36,12 @@ SAMPLES = [  # (write command, read command, expected reply); # is replaced by a
     (["EVAL", "return redis.call('incr', KEYS[1])", 1, "#n"], ["GET", "#n"], b"1"),
     (["IDEMPOTENT", "#", "INCR", "#i"], ["IDEMPOTENT", "#", "INCR", "#i"], 1),
 ]
-# These commands would store or send something that cluster version 3 lacks. The stream #q has the
-# pending entry 1-1.
-NEED_VERSION_4 = [
-    ["XNACK", "#q", "g", "FAIL", "IDS", 1, "1-1"],
-    ["XIDMPRECORD", "#q", "producer", "token", "1-1"],
-    ["XRESTORE", "#q", "GROUP", "other", "0-0", 0],
-    ["EVAL", "return redis.call('xnack', KEYS[1], 'g', 'FAIL', 'IDS', 1, '1-1')", 1, "#q"],
-    ["SWAPDB", 2, 3],
-    ["SENTINEL", "MASTERS"],
-    ["CONFIG", "SET", "maxmemory", "100gb"],
-    ["CONFIG", "RESET", "maxmemory"],
-    ["CONFIG", "SET", "notify-keyspace-events", "Ko"],
-    ["ACL", "SETUSER", "newer", "-xnack", "-@array"],
-]
-WORK_AT_ANY_VERSION = [
-    ["CLIENT", "LIST"], ["CLIENT", "KILL", "ID", 1 << 52], ["CLIENT", "UNBLOCK", 1 << 52], ["CLIENT", "UNPAUSE"],
-    ["CLIENT", "NO-TOUCH", "ON"], ["GET", "#s"], ["GET", "{a}#"], ["GET", "{b}#"],
-    ["CONFIG", "SET", "maxmemory-policy", "noeviction"], ["CONFIG", "SET", "slowlog-max-len", 77],
-    ["COMMANDLOG", "LEN", "slow"], ["HOTKEYS", "START", "METRICS", 1, "CPU"], ["HOTKEYS", "STOP"], ["HOTKEYS", "GET"],
-    ["INFO", "everything"],
-    ["XADD", "#y", "IDMP", "producer", "token", "*", "f", "v"], ["XADD", "#y", "IDMP", "producer", "token", "*", "f", "v"],
+# These commands must work while releases are mixed. The stream #q has the pending entry 1-1.
+COMMANDS = [
+    ["XNACK", "#q", "g", "FAIL", "IDS", 1, "1-1"], ["XIDMPRECORD", "#q", "producer", "token", "1-1"],
+    ["SWAPDB", 2, 3], ["SENTINEL", "MASTERS"], ["ACL", "SETUSER", "user#", "-xnack", "-@array"],
+    ["CONFIG", "SET", "maxmemory", "100gb"], ["CONFIG", "RESET", "maxmemory"],
+    ["CLIENT", "LIST"], ["CLIENT", "KILL", "ID", 1 << 52], ["CLIENT", "UNPAUSE"], ["INFO", "everything"],
     ["RPUSH", "{a}#m", 1], ["BLMOVE", "{a}#m", "{b}#m", "LEFT", "LEFT", 1],
     ["COPY", "#z", "#copy"], ["PEXPIRE", "#copy", 1], ["HSET", "#f", *MANY], ["HPEXPIRE", "#f", 1, "FIELDS", 1, 0],
 ]
@@ -79,11 +65,7 @@ def read(node, *tags, samples=SAMPLES):
 
 
 def cluster_version(node):
-    """Returns the node's cluster version. Releases before cluster version 1 report none, which
-    counts as 0.
-    """
-    match = re.search(rb"cluster_version:(\d+)", node.do("INFO", "server"))
-    return int(match[1]) if match else 0
+    return int(re.search(rb"cluster_version:(\d+)", node.do("INFO", "server"))[1])
 
 
 def do(node, *args):
@@ -99,7 +81,6 @@ def add_pending_entry(node, key):
 
 
 def expect_messages_between_all_nodes(c, tag):
-    """A script that writes has its messages sent by another node from cluster version 4 on."""
     script = "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[2]) return redis.call('publish', ARGV[1], 'm')"
     for listener in c.nodes:
         with listener.conn() as subscriber:
@@ -112,24 +93,15 @@ def expect_messages_between_all_nodes(c, tag):
                 expect(subscriber.reply() == [b"message", tag.encode(), b"m"])
 
 
-def try_newer_features(env, n, tag):
-    """Uses the features of cluster version 4 at the upgraded node `n`, before the version rises."""
+def use_features(env, n, tag):
     add_pending_entry(n, tag + "q")
-    for args in NEED_VERSION_4:
-        reply = n.cluster.execute(*tagged(args, tag), node=n)
-        # The leader runs scripts and parses ACL rules, and an old one does not know the names.
-        reason = "upgraded|Unknown.* command" if args[0] in ("EVAL", "ACL") else "upgraded"
-        expect(isinstance(reply, Err) and re.search(reason, reply), args, reply)
-    with n.conn() as conn:
-        for args in WORK_AT_ANY_VERSION:
-            reply = conn.do(*tagged(args, tag))
-            if isinstance(reply, Err):  # fails again, unless a leader has changed
-                do(n, *tagged(args, tag))
+    for args in COMMANDS:
+        do(n, *tagged(args, tag))
     do(n, "RESTORE", tag + "r", 0, do(n, "DUMP", tag + "q"))
     for other in n.cluster.nodes:
-        expect(do(other, "XPENDING", tag + "r", "g")[0] == 1 and do(other, "XLEN", tag + "y") == 1)
-    if cluster_version(n) >= 2:  # earlier versions cannot export
-        run([env.synod, "export", os.path.join(env.dir, tag + ".rdb"), "--at", f"{n.host}:{n.port}"], check=True)
+        expect(do(other, "XPENDING", tag + "r", "g")[0] == 1)
+    expect_messages_between_all_nodes(n.cluster, tag)
+    run([env.synod, "export", os.path.join(env.dir, tag + ".rdb"), "--at", f"{n.host}:{n.port}"], check=True)
 
 
 def fill_database(node, db):
@@ -164,43 +136,10 @@ def expect_old_data_is_counted_and_evicted(n):
     until(30, "an empty database has no live bytes", lambda: live_bytes(n, 4) == 0)
 
 
-def expect_newer_features(c):
-    """Uses the features of cluster version 4 on the data that the old release wrote."""
-    n = c.nodes[0]
-    for args in NEED_VERSION_4:
-        do(n, *tagged(args, "old"))
-    expect(do(c.nodes[1], "XPENDING", "oldq", "g", "-", "+", 1)[0][:2] == [b"1-1", b""], "XNACK releases the entry")
-    expect(do(n, "OBJECT", "IDLETIME", "oldq") >= 0)
-    do(n, "CONFIG", "SET", "slowlog-max-len", 78)  # replaces the value that each node had for itself
-    for other in c.nodes:
-        until(10, "the setting reaches every node", lambda other=other: do(other, "CONFIG", "GET", "slowlog-max-len")[1] == b"78")
-    with c.nodes[1].conn() as conn:
-        expect(do(n, "CLIENT", "LIST", "ID", conn.do("CLIENT", "ID")), "CLIENT LIST covers the other nodes")
-    expect_messages_between_all_nodes(c, "upgraded")
-
-
-def expect_backup_awaits_the_upgrade(n, target):
-    reply = n.cluster.execute("ACL", "SETUSER", "operator", "+synod|backup", node=n)
-    expect(isinstance(reply, Err) and re.search("upgraded|Unknown.* command", reply), reply)
-    expect(not any(files for _, _, files in os.walk(target)), "a backup began below cluster version 5")
-
-
-def expect_follow_mode_awaits_the_upgrade(n):
-    for command in (("SYNOD", "FOLLOW", "START"), ("ACL", "SETUSER", "operator", "+synod|follow")):
-        reply = n.cluster.execute(*command, node=n)
-        expect(isinstance(reply, Err) and re.search("upgraded|Unknown.* command", reply), reply)
-
-
 def expect_follow_mode_works(c):
     do(c.nodes[0], "SYNOD", "FOLLOW", "START")
     expect(str(c.execute("SET", "followed", 1, node=c.nodes[1])).startswith("READONLY"))
     do(c.nodes[1], "SYNOD", "FOLLOW", "STOP")
-
-
-def expect_feeds_await_the_upgrade(n):
-    for command in (("FEED", "CREATE", "early", "MATCH", "*"), ("FEED", "LIST"), ("ACL", "SETUSER", "operator", "+feed")):
-        reply = n.cluster.execute(*command, node=n)
-        expect(isinstance(reply, Err) and re.search("upgraded|Unknown.* command", reply), reply)
 
 
 def expect_a_feed_reports_old_data(c):
@@ -247,19 +186,28 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
     done = tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed"))
     expect(set(done) <= {1, 2}, "a token is kept for a day, after which its request runs once more; got", done)
     read(n, "flushed", "logged", samples=lasting)
-    until(10, "the cluster version rises", lambda: cluster_version(n) > 0)
+    until(10, "the cluster version rises", lambda: cluster_version(n) > OLD_VERSION)
     c.restart_all()
     read(n, "flushed", "logged", samples=lasting)
     expect(done == tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed")))
 
 
+@scenario(backends=("epoll",))
+def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
+    n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
+    with tarfile.open(os.path.join(BEFORE, "unsupported.tar.xz")) as data:
+        data.extractall(n.dir)
+    for options in ([], ["--hold-cluster-version"]):
+        done = run([*n.command(), *options], timeout=60)
+        expect(done.returncode == 1 and "first run synod 0.10 on all nodes" in done.stderr, done.returncode, done.stderr)
+
+
 @scenario(limit=300, backends=("epoll",))
 def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c = older(env)
-    if "--secret-file" in run([c.synod, "server", "--help"]).stdout:  # since release 0.9
-        c.security_args = ["--secret-file", c.secret_file()]
+    c.security_args = ["--secret-file", c.secret_file()]
     c.up()
-    old, old_version, tags = c.synod, cluster_version(c.any()), []
+    old, tags = c.synod, []
 
     def restart(n, *args):
         n.signal(signal.SIGTERM)
@@ -268,39 +216,28 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
 
     target = os.path.join(env.dir, "backups")
     os.mkdir(target)
-    add_pending_entry(c.any(), "oldq")
-    if old_version >= 1:  # adds databases and keyspace notifications
-        fill_database(c.any(), 4), fill_database(c.any(), 6)
-        do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
+    fill_database(c.any(), 4), fill_database(c.any(), 6)
+    do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
     with Load(c.nodes, pause=0.002) as load:
         for c.synod, args in ((env.synod, ["--hold-cluster-version"]), (old, []), (env.synod, [])):
             for n in c.nodes:
                 load.wait_progress(1000)
-                expect(all(cluster_version(other) == old_version for other in c.nodes), "the cluster version rose too early")
+                expect(all(cluster_version(other) == OLD_VERSION for other in c.nodes), "the cluster version rose too early")
                 restart(n, *args)
                 c.wait_ready()
                 until(30, "the node leads a group again", lambda n=n: has_its_share(n) and c.leaders_stable())
                 tags.append(f"step{len(tags)}")
                 write(n, tags[-1])
-                if args and old_version < 4:
-                    try_newer_features(env, n, tags[-1])
-                if args and old_version < 5:
-                    expect_backup_awaits_the_upgrade(n, target)
-                if args and old_version < 6:
-                    expect_follow_mode_awaits_the_upgrade(n)
-                    expect_feeds_await_the_upgrade(n)
-                if old_version >= 1:
-                    expect_messages_between_all_nodes(c, tags[-1])
-                    expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
+                use_features(env, n, tags[-1])
+                expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
                 for other in c.nodes:
                     read(other, *tags)
-        until(10, "the cluster version rises", lambda: all(cluster_version(n) > old_version for n in c.nodes))
+        until(10, "the cluster version rises", lambda: all(cluster_version(n) > OLD_VERSION for n in c.nodes))
     load.check(c.any())
-    expect_newer_features(c)
+    expect_messages_between_all_nodes(c, "upgraded")
     expect_follow_mode_works(c)
     expect_a_feed_reports_old_data(c)
-    if old_version >= 1:
-        expect_old_data_is_counted_and_evicted(c.any())
+    expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod = old
@@ -311,7 +248,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     rejected_by_peers = "plaintext handshake of an earlier release"
     until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons) or
           any(rejected_by_peers in other.log_text() for other in c.others(n)))
-    n.kill()  # a release that supports cluster versions has already exited
+    n.kill()
     c.synod = env.synod
     n.start("--backup-target", target)
     read(c.wait_ready().nodes[-1], *tags)
@@ -321,8 +258,6 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
 @scenario(backends=("epoll",))
 def new_nodes_join_a_cluster_of_the_previous_version_with_a_secret(env):
     c = older(env, nodes=1, groups=2, spares=2)
-    if "--seeds" not in run([c.synod, "server", "--help"]).stdout:
-        raise Skip("that version has no --seeds")
     c.security_args = ["--secret-file", c.secret_file()]
     old = c.up().any()
     write(old, "old")

@@ -287,14 +287,12 @@ def connections_that_linger_leave_descriptors_for_files(env):
 
 
 @scenario(backends=("epoll",))
-def a_thousand_users_reach_a_new_node_and_need_the_new_cluster_version(env):
+def a_thousand_users_reach_a_new_node(env):
     c, users = env.cluster(nodes=1, spares=1), pathlib.Path(env.dir, "users")
     users.write_text("".join(f"user u{i} on >{i} ~a ~{'x' * 120} +@read\n" for i in range(999)), "ascii")
     n = c.nodes[0]
-    n.extra = ["--aclfile", str(users), "--hold-cluster-version"]
-    expect("upgraded" in authenticated(c.up().any(), "u1", 1).do("GET", "a"))
-    n.extra.pop()
-    c.restart_all()
+    n.extra = ["--aclfile", str(users)]
+    expect(authenticated(c.up().any(), "u1", 1).do("GET", "a") is None)
     until(20, "the cluster has stored the users", lambda: n.do("ACL", "SETUSER", "u1") == b"OK")
     expect("at most" in n.do("ACL", "SETUSER", "more"))
     other = c.newcomer()

@@ -68,6 +68,7 @@ static void boot(struct world *w)
                                                     .replicas = 3,
                                                     .next_group = GROUPS,
                                                     .next_node = 4,
+                                                    .cluster_version = CLUSTER_VERSION,
                                                     .dead_node_timeout_ms = 1000,
                                                     .moves_max = 4}},
                     &row[0]);
@@ -145,15 +146,13 @@ static const char *join_disk(struct world *w, int disk, const char *options)
     return world_run(w, line);
 }
 
-TEST(the_limit_of_63_applies_to_live_nodes_from_cluster_version_4)
+TEST(the_limit_of_63_applies_to_live_nodes)
 {
     struct world w;
     boot(&w);
     for (int id = 4; id <= NODE_POSITIONS; id++)
         assert_int_equal(atoi(join_disk(&w, 100 + id, "")), id);
     EXPECT_RUN(&w, "synod node remove 9", "OK");
-    assert_non_null(strstr(join_disk(&w, 500, ""), "upgrade all nodes"));
-    EXPECT_RUN(&w, "synod map level 4", "OK");
     assert_string_equal(join_disk(&w, 500, ""), "72");
     assert_non_null(strstr(join_disk(&w, 501, ""), "has 63 nodes"));
     EXPECT_BEGINS(&w, "synod node drain 9", "ERR there is no node 9");
@@ -167,7 +166,6 @@ TEST(a_new_id_is_above_the_ids_that_the_sender_knows_and_ids_end_cleanly)
 {
     struct world w;
     boot(&w);
-    EXPECT_RUN(&w, "synod map level 4", "OK");
     assert_string_equal(join_disk(&w, 500, "ids 0 64 witness"), "67");
     assert_true(node_of(&w, 67).witness);
     assert_string_equal(join_disk(&w, 501, "ids 0 5"), "68");
@@ -182,7 +180,6 @@ TEST(a_position_is_not_reused_while_a_group_lists_its_removed_node)
     struct world w;
     struct ring_group g = group_row(1);
     boot(&w);
-    EXPECT_RUN(&w, "synod map level 4", "OK");
     EXPECT_RUN(&w, JOIN_4, "4");
     EXPECT_RUN(&w, "synod node remove 4", "OK");
     g.config.member[2].node = 4, g.config_position = 9;
@@ -421,7 +418,7 @@ TEST(a_merge_is_sealed_once_and_then_ends_in_one_group)
     EXPECT_RUN(&w, "synod map merged 1 2", "OK");
     assert_false(w.wrote);
     EXPECT_BEGINS(&w, "synod group split 2", "ERR there is no group 2");
-    EXPECT_RUN(&w, "synod group split 1", "3"); /* Group ids are not reused. */
+    EXPECT_RUN(&w, "synod group split 1", "16386"); /* Only the position is reused. */
     world_deinit(&w);
 }
 

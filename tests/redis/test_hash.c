@@ -586,48 +586,6 @@ TEST(a_packed_hash_supports_copy_rename_and_expiry)
 
 /* ---- the encoding of earlier versions ---- */
 
-static void old_hash(struct world *w, const char *name, int fields)
-{
-    struct buf effects = {0}, key = {0}, value = {0};
-    struct bytes user = bytes_str(name);
-    uint16_t slot = slot_of(user);
-    char field[32];
-    keys_meta(&key, slot, 0, user);
-    buf_u8(&value, OBJECT_HASH), buf_u8(&value, 0), buf_u64(&value, 77), buf_u64(&value, fields);
-    effects_put(&effects, buf_bytes(&key), buf_bytes(&value));
-    effects_count(&effects, slot, 0, 1);
-    for (int i = 0; i < fields; i++) {
-        snprintf(field, sizeof field, "f%03d", i);
-        keys_sub(&key, slot, 77, bytes_str(field));
-        effects_put(&effects, buf_bytes(&key), bytes_str(field + 1));
-    }
-    world_apply(w, buf_bytes(&effects));
-    buf_deinit(&effects), buf_deinit(&key), buf_deinit(&value);
-}
-
-TEST(a_legacy_hash_with_one_row_per_field_is_read_and_changed_in_place)
-{
-    WORLD(w);
-    old_hash(&w, "h", 4);
-    EXPECT_RUN(&w, "hgetall h", "['f000', '000', 'f001', '001', 'f002', '002', 'f003', '003']");
-    EXPECT_RUN(&w, "hset h f001 new f004 004", "1");
-    EXPECT_RUN(&w, "hdel h f000 f000 x", "1");
-    EXPECT_RUN(&w, "hset h f002 2", "0");
-    EXPECT_RUN(&w, "hincrby h f002 40", "42");
-    assert_int_equal(world_rows(&w, KEYS_SUB), 4);
-    EXPECT_RUN(&w, "hscan h 0",
-               "['0', ['f001', 'new', 'f002', '42', 'f003', '003', 'f004', '004']]");
-    EXPECT_RUN(&w, "hpexpire h 100 fields 1 f003", "[1]"); /* Converts the hash to counted maps. */
-    assert_int_equal(world_rows(&w, KEYS_SUB), 0);
-    EXPECT_RUN(&w, "hmget h f000 f001 f002 f003 f004", "[nil, 'new', '42', '003', '004']");
-    old_hash(&w, "old", 3);
-    EXPECT_RUN(&w, "copy old new", "1");
-    EXPECT_RUN(&w, "hdel old f000 f001 f002", "3");
-    EXPECT_RUN(&w, "hgetall new", "['f000', '000', 'f001', '001', 'f002', '002']");
-    EXPECT_RUN(&w, "exists old", "0");
-    world_deinit(&w);
-}
-
 /* ---- field expiry ---- */
 
 TEST(fields_expire_one_by_one_and_the_key_with_the_last)

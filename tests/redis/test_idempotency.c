@@ -161,19 +161,4 @@ TEST(an_equal_fingerprint_does_not_reveal_the_reply_of_another_user)
     world_deinit(&w);
 }
 
-TEST(a_reply_stored_below_cluster_version_3_has_the_old_format_and_stays_valid)
-{
-    const struct user ann = {.id = 2}, bob = {.id = 3};
-    WORLD(w);
-    w.user = &ann;
-    w.cluster_version = 2;
-    EXPECT_RUN(&w, "synod once t incr a", "1");
-    assert_memory_equal(stored_fingerprint(&w) + 8, "\2:1\r\n", 5);
-    w.cluster_version = 3;
-    EXPECT_RUN(&w, "synod once t incr a", "1");
-    w.user = &bob;
-    EXPECT_RUN(&w, "synod once t incr a", OTHER);
-    world_deinit(&w);
-}
-
 TEST_MAIN

@@ -10,18 +10,6 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-/* A node of version 3 would stop at a log entry with live bytes. */
-TEST(live_bytes_are_logged_from_cluster_version_4_on)
-{
-    for (uint8_t version = 3; version <= 4; version++) {
-        WORLD(w);
-        w.cluster_version = version;
-        (void)world_run(&w, "set k v");
-        assert_int_equal(w.has_inexact_bytes, version == 3);
-        world_deinit(&w);
-    }
-}
-
 TEST(del_unlink_exists_and_touch_count_the_keys_that_exist)
 {
     WORLD(w);

@@ -348,17 +348,6 @@ TEST(xinfo_counts_idempotent_ids_and_those_of_absent_producers_are_deleted)
     world_deinit(&w);
 }
 
-TEST(the_counters_of_idempotent_ids_are_not_stored_below_cluster_version_4)
-{
-    WORLD(w);
-    w.cluster_version = 3;
-    (void)world_run(&w, "xadd s idmp p i * f v");
-    (void)world_run(&w, "xadd s idmp p i * f v");
-    assert_false(w.wrote);
-    expect_field(&w, "xinfo stream s", "'iids-tracked', 1, 'iids-added', 0, 'iids-duplicates', 0");
-    world_deinit(&w);
-}
-
 TEST(a_stream_that_has_lost_a_block_stays_below_twice_a_small_approximate_maxlen)
 {
     WORLD(w);

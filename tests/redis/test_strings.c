@@ -627,38 +627,13 @@ TEST(a_change_to_a_long_string_writes_only_the_affected_chunks)
     world_deinit(&w);
 }
 
-/* Stores a long string entirely in its metadata row, as versions without chunks did. */
-static void set_whole(struct world *w)
+/* string_value_write copies an inline string into a buffer of one chunk. */
+TEST(a_meta_record_with_more_than_one_chunk_of_inline_data_is_malformed)
 {
-    EXPECT_RUN(w, "flushall", "OK");
-    EXPECT_RUN(w, "set a b", "OK");
-    assert_int_equal(w->count, 1);
-    struct buf *value = &w->rows[0].value;
-    size_t more = 3 * STRING_VALUE_CHUNK - 1;
-    memset(buf_reserve(value, more), 'b', more);
-    value->size += more;
-    w->live_bytes += (int64_t)more;
-}
-
-TEST(a_legacy_long_string_without_chunks_is_read_and_changed)
-{
-    WORLD(w);
-    set_whole(&w);
-    EXPECT_RUN(&w, "strlen a", "196608");
-    EXPECT_RUN(&w, "getrange a 196606 -1", "'bb'");
-    EXPECT_RUN(&w, "append a cd", "196610");
-    EXPECT_RUN(&w, "getrange a 196606 -1", "'bbcd'");
-    EXPECT_RUN(&w, "getrange a 65534 65537", "'bbbb'");
-    set_whole(&w);
-    EXPECT_RUN(&w, "setrange a 65535 xy", "196608");
-    EXPECT_RUN(&w, "getrange a 65534 65537", "'bxyb'");
-    set_whole(&w);
-    EXPECT_RUN(&w, "pexpire a 1000", "1");
-    EXPECT_RUN(&w, "rename a c", "OK");
-    EXPECT_RUN(&w, "strlen c", "196608");
-    EXPECT_RUN(&w, "set c 1", "OK");
-    assert_int_equal(world_rows(&w, KEYS_SUB), 0);
-    world_deinit(&w);
+    static const uint8_t record[2 + STRING_VALUE_CHUNK + 1] = {OBJECT_STRING};
+    struct object o = {0};
+    assert_true(object_decode_value(bytes_of(record, sizeof record - 1), &o));
+    assert_false(object_decode_value(bytes_of(record, sizeof record), &o));
 }
 
 TEST_MAIN

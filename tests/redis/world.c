@@ -187,7 +187,6 @@ void world_apply(struct world *w, struct bytes effects)
             w->keys_of_slot[e.slot] += e.delta;
             w->keys += e.delta;
             w->live_bytes += e.bytes;
-            w->has_inexact_bytes |= !e.exact;
             break;
         case EFFECT_NOTE: break;
         default: fail_msg("unknown effect type %d", e.op);
@@ -263,7 +262,7 @@ bool world_try(struct world *w, const struct cmd_args *a, struct world_limits li
 struct bytes world_restore_payload(const struct world *w, struct bytes payload, struct buf *out)
 {
     char error[RDB_ERROR_MAX];
-    struct rdb_options options = {w->now_ms, w->cluster_version >= RDB_EXACT_CLUSTER_VERSION};
+    struct rdb_options options = {w->now_ms, .exact_streams = true};
     buf_clear(out);
     buf_u8(out, rdb_payload_check(payload) ? RESTORE_COMMANDS : RESTORE_E_SUM);
     if (out->data[0] == RESTORE_COMMANDS &&
@@ -597,6 +596,6 @@ void world_check(struct world *w)
     }
     assert_int_equal(counted, metas);
     assert_int_equal(w->keys, metas);
-    if (!w->has_inexact_bytes) assert_int_equal(w->live_bytes, live_bytes);
+    assert_int_equal(w->live_bytes, live_bytes);
     buf_deinit(&key);
 }

@@ -37,7 +37,6 @@ struct world {
     int64_t *keys_of_slot;         /* Live keys per slot, as counted by the commands. */
     int64_t keys;                  /* The sum of keys_of_slot. */
     int64_t live_bytes;            /* As counted by the commands. */
-    bool has_inexact_bytes;        /* Some write did not count its bytes. */
     int64_t now_ms;                /* Advanced by the test. */
     uint64_t seed;                 /* Random seed of the next evaluation. */
     uint64_t position;             /* Position of the next log entry. */

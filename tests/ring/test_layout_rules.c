@@ -157,17 +157,6 @@ TEST(a_fixed_number_is_reached_and_then_kept)
     }
 }
 
-TEST(a_goal_is_abandoned_when_the_group_ids_run_out)
-{
-    struct model m;
-    model_init(&m, 4, 1);
-    m.settings.next_group = RING_GROUPS_MAX - 3;
-    assert_int_equal(run(&m, MINUTE), 1);
-    m.settings.layout = (struct ring_layout){.goal = 16};
-    assert_int_equal(run(&m, MINUTE), 4);
-    assert_true(m.cause.reason == LAYOUT_FOR_LIMIT && !m.settings.layout.goal);
-}
-
 /* ---- size and load ---- */
 
 TEST(a_large_group_is_split_unless_one_slot_has_most_of_its_data)
@@ -254,7 +243,7 @@ TEST(multi_slot_commands_cause_a_merge_after_ten_minutes)
 
 TEST(each_obstacle_prevents_a_merge)
 {
-    for (int obstacle = 0; obstacle < 10; obstacle++) {
+    for (int obstacle = 0; obstacle < 9; obstacle++) {
         struct model m;
         model_init(&m, 3, 16);
         set_spread(&m, obstacle == 0 ? 25 : 90);
@@ -262,11 +251,10 @@ TEST(each_obstacle_prevents_a_merge)
         if (obstacle == 2) m.in.node[4].state = RING_NODE_DOWN;
         if (obstacle == 3) m.in.node[3].report.bytes = 8 * GIB;
         if (obstacle == 4) m.in.node[3].reported = false;
-        if (obstacle == 5) m.settings.next_group = RING_GROUPS_MAX - 999;
         if (obstacle == 6) m.group[9].healthy = false;
         if (obstacle == 7) m.settings.split_keys = 1000;
         if (obstacle == 8) m.settings.layout.automatic = false;
-        if (obstacle == 9) m.in.node[2].report.keyed_per_minute = 59;
+        if (obstacle == 5) m.in.node[2].report.keyed_per_minute = 59;
         assert_int_equal(run(&m, 12 * MINUTE), 16);
         assert_int_equal(layout_should_warn(&m.in), obstacle == 1);
     }

@@ -36,7 +36,7 @@ static void random_effect(struct prng *random, struct buf *out, uint32_t value)
         keys_sub(&key, 7, value % 2, (struct bytes){0});
         effects_trash(out, buf_bytes(&key));
     } else if (dice < 5) {
-        effects_count(out, 7, value % 2, 1);
+        effects_count_change(out, (struct key_count){7, value % 2, 1});
     } else if (dice < 14) {
         effects_del(out, buf_bytes(&key));
     } else {
@@ -105,6 +105,22 @@ TEST(compacted_effects_have_the_same_result_and_no_repeated_writes)
         buf_deinit(&all), buf_deinit(&kept), buf_deinit(&before.others), buf_deinit(&after.others);
     }
     assert_true(removed > 1000);
+}
+
+TEST(the_short_forms_of_a_count_are_decoded)
+{
+    static const uint8_t bytes[] = {
+        EFFECT_COUNT, 7, 0, 2, EFFECT_COUNT_IN, 3, 8, 0, 1, EFFECT_RECOUNT, 4, 9, 0, 100};
+    static const struct key_count expected[] = {{7, 0, 1, 0}, {8, 3, -1, 0}, {9, 4, 0, 50}};
+    struct reader r = reader_of(bytes_of(bytes, sizeof bytes));
+    struct effect e;
+    for (const struct key_count *c = expected; c < expected + 3; c++) {
+        assert_int_equal(effects_next(&r, &e), 1);
+        assert_int_equal(e.op, EFFECT_COUNT);
+        assert_true(e.slot == c->slot && e.db == c->db && e.delta == c->keys &&
+                    e.bytes == c->bytes);
+    }
+    assert_int_equal(effects_next(&r, &e), 0);
 }
 
 TEST_MAIN

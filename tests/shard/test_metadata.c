@@ -253,7 +253,7 @@ TEST(a_damaged_record_is_reported_and_not_opened)
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_null(open_shard(&r, 1, NULL));
-    good.data[0] = 1;
+    good.data[0] = 2;
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_non_null(strstr(r.text, "older version"));

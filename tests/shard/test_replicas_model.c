@@ -124,7 +124,8 @@ static void write_key(struct model *m, struct buf *v, uint16_t slot, unsigned k,
         effects_put(v, key_bytes(m, slot, k), value_bytes(m, value));
     else
         effects_del(v, key_bytes(m, slot, k));
-    if (k < PLAIN && !*at != !value) effects_count(v, slot, 0, value ? 1 : -1);
+    if (k < PLAIN && !*at != !value)
+        effects_count_change(v, (struct key_count){slot, 0, value ? 1 : -1});
     *at = value;
 }
 
@@ -171,11 +172,10 @@ static void step_merge(struct model *m)
     struct entry *e = group_append(g, PAXOS_DATA);
     e->merge = true;
     e->merged = (uint32_t)(right - m->group);
-    bool dense_ids = right->last % 2;
-    effects_merge(&e->value, e->merged, right->last, dense_ids);
+    effects_merge(&e->value, e->merged, right->last);
     g->slot_hi = right->slot_hi;
     uint64_t used = right->objid_base + right->last;
-    while (g->objid_base + (dense_ids ? g->last : 0) < used) g->objid_base++;
+    while (g->objid_base + g->last < used) g->objid_base++;
     group_note(m, g);
 }
 

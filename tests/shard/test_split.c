@@ -413,7 +413,7 @@ TEST(a_split_with_an_invalid_slot_or_group_or_with_other_effects_is_rejected)
         key_of(&key, 1, 1);
         if (i == 1) effects_put(&bad, buf_bytes(&key), BYTES("v"));
         effects_split(&bad, i == 2 ? 1 : 2, i == 3 ? 0 : i == 4 ? 8 : 5, BYTES("c"));
-        if (i == 0) effects_count(&bad, 1, 0, 1);
+        if (i == 0) effects_count_change(&bad, (struct key_count){1, 0, 1});
         if (i == 5) bad.size--;
         assert_false(shard_apply(s.shard[1], &e, true, buf_bytes(&bad), false));
     }
@@ -459,7 +459,7 @@ static void merge_takes_over(bool rocks)
     struct buf merge = {0};
     pair_init(&s, rocks);
     value_begin(&merge);
-    effects_merge(&merge, 2, 2, false);
+    effects_merge(&merge, 2, 2);
     assert_int_equal(site_flush(&s, 2), 0);
     assert_false(shard_merge_ready(s.shard[1], 2, 2)); /* A wipe is not flushed yet. */
     assert_int_equal(site_flush(&s, 1), 0);
@@ -471,7 +471,7 @@ static void merge_takes_over(bool rocks)
         assert_int_equal(s.shard[1]->slot_hi, 8);
         assert_int_equal(keys_of(s.shard[1]), flushed ? 2 : 3);
         assert_true(has(s.shard[1], 6, 1) && has(s.shard[1], 2, 2));
-        assert_int_equal(s.shard[1]->objid_base, 902);
+        assert_int_equal(s.shard[1]->objid_base + s.shard[1]->applied, 902);
         assert_null(snapshot_out_new(s.shard[1]));
         if (flushed) assert_int_equal(site_flush(&s, 1), 0);
         restart(&s);
@@ -481,7 +481,7 @@ static void merge_takes_over(bool rocks)
     }
     assert_int_equal(keys_of(s.shard[1]), 2);
     assert_int_equal(s.shard[1]->keys, 2);
-    assert_int_equal(s.shard[1]->objid_base, 902);
+    assert_int_equal(s.shard[1]->objid_base + s.shard[1]->applied, 902);
     /* The absorbed replica has a tombstone. */
     assert_int_equal(site_write(&s, site_record(2, 6, 5, 8), false), -ESTALE);
     site_wipe(s.shard[1]);
@@ -503,7 +503,7 @@ TEST(a_merge_absorbs_the_right_neighbor_in_one_flush_on_rocksdb)
     merge_takes_over(true);
 }
 
-TEST(a_dense_merge_continues_just_above_the_object_ids_of_both_groups)
+TEST(a_merge_continues_just_above_the_object_ids_of_both_groups)
 {
     for (uint64_t left_base = 10; left_base <= 1000; left_base *= 10) {
         struct site s;
@@ -514,7 +514,7 @@ TEST(a_dense_merge_continues_just_above_the_object_ids_of_both_groups)
         struct shard *left = s.shard[1];
         left->objid_base = left_base;
         value_begin(&merge);
-        effects_merge(&merge, 2, 2, true);
+        effects_merge(&merge, 2, 2);
         site_apply(left, buf_bytes(&merge));
         uint64_t own = left_base + left->applied, right = 902;
         assert_int_equal(left->objid_base + left->applied, own > right ? own : right);
@@ -534,13 +534,13 @@ TEST(a_merge_is_applied_only_with_the_sealed_neighbor)
     for (int i = 0; i < 3; i++) {
         struct paxos_entry e = {.position = s.shard[1]->applied + 1, .kind = PAXOS_DATA};
         value_begin(&v);
-        effects_merge(&v, i == 0 ? 3 : i == 1 ? 1 : 2, i == 2 ? 1 : 2, false);
+        effects_merge(&v, i == 0 ? 3 : i == 1 ? 1 : 2, i == 2 ? 1 : 2);
         assert_true(shard_value_merges(buf_bytes(&v), &group, &sealed));
         assert_false(shard_merge_ready(s.shard[1], group, sealed));
         if (i == 1) assert_false(shard_apply(s.shard[1], &e, true, buf_bytes(&v), false));
     }
     value_begin(&v);
-    effects_count(&v, 1, 0, 0);
+    effects_count_change(&v, (struct key_count){1, 0, 0});
     assert_false(shard_value_merges(buf_bytes(&v), &group, &sealed)); /* Not a merge entry. */
     buf_deinit(&v);
     site_deinit(&s);

@@ -217,7 +217,6 @@ static void driver_load(struct driver *d, uint32_t t)
                               .count = c->parts,
                               .phase = c->phase,
                               .replied = c->replied,
-                              .releases = !bound.keeps,
                               .in_doubt = c->in_doubt,
                               .commits = c->commits,
                               .primary = c->primary,
@@ -352,7 +351,6 @@ static void evaluate(struct driver *d)
         }
     }
     for (uint32_t i = 0; i < d->count; i++) d->part[i].writes = exclusive(d->t, d->group[i]);
-    d->machine.releases = !bound.keeps;
     step(d, TXN_EV_EVALUATED, 0);
 }
 

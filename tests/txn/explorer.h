@@ -130,7 +130,6 @@ struct world {
 struct bounds {
     uint32_t groups, txns, crashes, changes, losses, failures, impatience;
     uint32_t recoveries; /* recoveries of a transaction whose coordinator is still active */
-    bool keeps;          /* no RELEASE is sent, as below cluster version 3 */
     bool open;           /* participants are added one by one, as after BEGIN */
     bool retries;        /* the last transaction is a retry of the first */
     /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .

@@ -3,13 +3,11 @@
  *
  *   explorer [--groups N] [--access WW,RW ...] [--retries 1] [--open 1] [--crashes N]
  *            [--changes N] [--losses N] [--failures N] [--impatience N] [--recoveries N]
- *            [--release 0] [--walks N] [--seed S] [--max-states N]
+ *            [--walks N] [--seed S] [--max-states N]
  *
  * --access has one word per transaction, with one letter for each group's key: w (write), r (read),
  * u (read, then write) or . (none). With a or g, the word is a single-group APPEND or GET instead
- * of a transaction. --changes bounds the leader changes, and --impatience the timeouts. With
- * --release 0, groups that were only read keep their locks until FINISH, as below cluster
- * version 3.
+ * of a transaction. --changes bounds the leader changes, and --impatience the timeouts.
  *
  * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage or
  * too many states. */
@@ -150,7 +148,6 @@ static void print_bounds(void)
     for (uint32_t t = 0; t < bound.txns; t++) printf("%s%s", t ? "," : "", bound.access[t]);
     printf("%s; %u crashes, %u leader changes, %u losses, %u failures, %u timeouts\n",
            bound.open      ? " (open)"
-           : bound.keeps   ? " (no release)"
            : bound.retries ? " (retried)"
                            : "",
            bound.crashes, bound.changes, bound.losses, bound.failures, bound.impatience);
@@ -286,8 +283,6 @@ int main(int argc, char **argv)
             bound.recoveries = (uint32_t)atoi(v);
         else if (!strcmp(a, "--open"))
             bound.open = atoi(v);
-        else if (!strcmp(a, "--release"))
-            bound.keeps = !atoi(v);
         else if (!strcmp(a, "--retries"))
             retries = atoi(v);
         else if (!strcmp(a, "--walks"))

@@ -15,7 +15,6 @@ foreach name, args : {
     'commands': ['--access', 'ww,a.,.g', '--crashes', '0', '--changes', '1', '--losses', '0'],
     'read before it is chosen': ['--access', 'rw,a.,g.', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'read after a lost lock': ['--access', 'rw,a.,.g', '--crashes', '1', '--changes', '1', '--losses', '1'],
-    'read after a lost lock, without release': ['--release', '0', '--access', 'rw,a.,.g', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'only read': ['--access', 'rr,a.,.a', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'three groups': ['--groups', '3', '--access', 'rww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'interactive': ['--open', '1', '--access', 'ww', '--crashes', '1', '--changes', '1', '--losses', '1'],

@@ -26,7 +26,6 @@ expect_detected txn_forget_early "$explorer" $one
 expect_detected txn_write_skew "$explorer" --access rw,wr --crashes 0 --changes 0 --losses 0
 expect_detected txn_dirty_read "$explorer" --access rw,a.,g. --crashes 0 --changes 1 --losses 0
 expect_detected txn_readers_not_blocked "$explorer" --access rw,a.,.g --crashes 0 --changes 0 --losses 0
-expect_detected txn_readers_not_blocked "$explorer" --release 0 --access rw,a.,.g --crashes 0 --changes 1 --losses 0
 expect_detected txn_release_in_parallel "$explorer" --access rw,a.,.g --crashes 0 --changes 0 --losses 0
 expect_detected txn_release_unchecked "$explorer" --access rw,wr --crashes 0 --changes 0 --losses 0
 expect_detected txn_unilateral_abort "$explorer" $one

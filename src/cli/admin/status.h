@@ -70,7 +70,7 @@
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   snapshot_pins  replica states that it retains for database snapshots
  *   io             "io_uring" or "epoll"
- *   encryption     an object, if the node encrypts its files (since cluster version 5), with:
+ *   encryption     an object, if the node encrypts its files, with:
  *     key_id       the id of its current master key, as 16 hex digits
  *     percent      the encrypted share of its files, rounded down
  *

@@ -27,7 +27,7 @@
 struct partial {
     const struct partial_options *options;
     struct importer *importer;
-    struct importer_target target;
+    uint64_t databases; /* of the cluster that receives the keys */
     struct progress_bar bar;
     uint64_t shown_ms;
     bool stuck; /* The cluster has stopped replying. */
@@ -167,15 +167,14 @@ static bool has_expired(struct partial *p)
 /* Returns false if the key cannot be read, or if the copy must stop. */
 static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta_value)
 {
-    struct rdb_reading reading = {.options = {.exact_streams = p->target.exact_streams},
-                                  .on_command = take_command,
-                                  .ctx = p};
+    struct rdb_reading reading = {
+        .options = {.exact_streams = true}, .on_command = take_command, .ctx = p};
     row_copies_free(&p->lent);
     if (!object_decode(meta_key, meta_value, &p->key)) return false;
     p->matched++;
     p->view.db = db_of(meta_key);
     if (has_expired(p)) return p->expired++, true;
-    if (p->view.db >= p->target.databases) return p->other_db_keys++, true;
+    if (p->view.db >= p->databases) return p->other_db_keys++, true;
     p->part = (struct dump_part){.target = RDB_FOR_REDIS, .bytes_max = PART_BYTES};
     p->has_more_parts = true;
     int64_t expire_ms = expiry_time_to_unix(&p->view, p->key.expire_ms);
@@ -261,8 +260,7 @@ static int report_result(const struct partial *p, uint64_t elapsed_ms)
     if (p->other_db_keys)
         return cli_fail("%llu keys were skipped because the cluster has only %llu databases; "
                         "restart the nodes with a higher --databases",
-                        (unsigned long long)p->other_db_keys,
-                        (unsigned long long)p->target.databases);
+                        (unsigned long long)p->other_db_keys, (unsigned long long)p->databases);
     return EXIT_DONE;
 }
 
@@ -311,12 +309,9 @@ int restore_partial(struct replay_options source, const struct partial_options *
     struct scratch_dir dir;
     struct partial p = {.options = options};
     int status = EXIT_FAILED;
-    p.importer = importer_open(options->address, options->replace, &p.target);
+    p.importer = importer_open(options->address, options->replace, &p.databases);
     if (!p.importer) return status;
-    if (!p.target.has_field_ttls) {
-        status = cli_fail("the cluster at %s is too old for this restore; upgrade it first",
-                          options->address);
-    } else if (scratch_dir_create(&dir)) {
+    if (scratch_dir_create(&dir)) {
         status = restore_through(&p, source, dir.path);
         scratch_dir_remove(&dir);
     }

@@ -128,15 +128,14 @@ static bool renew_if_due(struct export *e)
     return r && r->type != CLIENT_ERROR;
 }
 
-/* Creates a snapshot with a short lease. If the cluster is too old to renew leases, or the user
- * lacks the permission, replaces it with a snapshot that has the longest lease. Returns false after
- * printing an error. */
+/* Creates a snapshot with a short lease. If the user lacks the permission to renew it, replaces it
+ * with a snapshot that has the longest lease. Returns false after printing an error. */
 static bool lease_snapshot(struct export *e)
 {
     if (!create_snapshot(e, e->lease_s)) return false;
     const struct client_reply *r = send_renewal(e);
     if (!r) return false;
-    if (!client_reply_failed(r, "ERR") && !client_reply_failed(r, "NOPERM")) return true;
+    if (!client_reply_failed(r, "NOPERM")) return true;
     fprintf(stderr,
             "warning: the snapshot cannot be renewed (%.*s); if this export is killed, release "
             "its snapshot with SNAPSHOT DROP, or it stays for 24 hours\n",

@@ -25,14 +25,13 @@ struct import {
     const char *path;
     bool only; /* Import only the dump's database `database`, into database 0. */
     uint64_t database;
-    struct importer_target target;
+    uint64_t databases; /* of the cluster that receives the keys */
     struct dump_reader dump;
     struct importer *importer;
     struct progress_bar bar;
     uint64_t began_ms, shown_ms;
-    uint64_t refused_keys;       /* Keys skipped because of their type or size. */
-    uint64_t other_db_keys;      /* Keys skipped because of their database. */
-    uint64_t dropped_field_ttls; /* Hash field expiry times that this cluster cannot store. */
+    uint64_t refused_keys;  /* Keys skipped because of their type or size. */
+    uint64_t other_db_keys; /* Keys skipped because of their database. */
     bool done;
 };
 
@@ -64,9 +63,6 @@ static void print_result(const struct import *m)
     print_count(skipped->empty, "keys were empty and were skipped");
     print_count(m->other_db_keys, "keys belong to other databases and were skipped");
     print_count(m->refused_keys, "keys have an unsupported type or size and were skipped");
-    print_count(
-        m->dropped_field_ttls,
-        "hash fields were imported without their expiry, which this cluster does not support");
 }
 
 /* ---- importing ---- */
@@ -74,7 +70,7 @@ static void print_result(const struct import *m)
 static bool is_wanted(const struct import *m, const struct rdb_command *c)
 {
     return c->kind == RDB_KIND_FUNCTION ||
-           (m->only ? c->database == m->database : c->database < m->target.databases);
+           (m->only ? c->database == m->database : c->database < m->databases);
 }
 
 static void refuse(struct import *m)
@@ -97,14 +93,10 @@ static void take(struct import *m)
     const struct rdb_command *c = &m->dump.command;
     struct rdb_command placed = *c;
     if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
-    if (!is_wanted(m, c)) {
-        m->other_db_keys += c->count == 0;
-    } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) &&
-               !m->target.has_field_ttls) {
-        m->dropped_field_ttls++;
-    } else {
+    if (is_wanted(m, c))
         importer_take(m->importer, &placed);
-    }
+    else
+        m->other_db_keys += c->count == 0;
 }
 
 /* Passes the available commands to the importer until it is full. Returns false if the dump cannot
@@ -152,7 +144,7 @@ static int run(struct import *m)
     if (m->other_db_keys && !m->only)
         return cli_fail("the dump has more databases than the cluster's %llu; restart the nodes "
                         "with a higher --databases, or import one with --database",
-                        (unsigned long long)m->target.databases);
+                        (unsigned long long)m->databases);
     if (m->refused_keys)
         return cli_fail("%llu keys were skipped because synod cannot store them; all other keys "
                         "were imported",
@@ -162,9 +154,9 @@ static int run(struct import *m)
 
 static int import(struct import *m, const char *address, bool replace)
 {
-    m->importer = importer_open(address, replace, &m->target);
+    m->importer = importer_open(address, replace, &m->databases);
     if (!m->importer) return EXIT_FAILED;
-    struct rdb_options options = {clock_wall_ms(), m->target.exact_streams};
+    struct rdb_options options = {clock_wall_ms(), .exact_streams = true};
     if (!dump_reader_open(&m->dump, m->path, options))
         return importer_free(m->importer), EXIT_FAILED;
     m->began_ms = clock_ms();

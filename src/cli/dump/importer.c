@@ -661,24 +661,17 @@ bool importer_run(struct importer *i, int fd)
 
 /* ---- creation and destruction ---- */
 
-/* Returns true if the server has the command. COMMAND INFO returns nil for an unknown one. */
-static bool has_command(struct retry_client *l, const char *command)
-{
-    const struct bytes args[] = {BYTES("COMMAND"), BYTES("INFO"), bytes_str(command)};
-    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
-    return r && r->type == CLIENT_ARRAY && r->count == 1 && r->items[0].type == CLIENT_ARRAY;
-}
-
-/* If the user may not read the number, assumes the maximum and lets SELECT decide. */
+/* If the user may not read the number, assumes the maximum and lets SELECT decide. Returns 0
+ * after printing an error if no node replies. */
 static uint64_t count_databases(struct retry_client *l)
 {
     const struct bytes args[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
     const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
     int64_t count;
+    if (!r) return 0;
     if (client_reply_failed(r, "NOPERM")) return DATABASES_MAX;
-    bool valid =
-        r && r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
-    return valid ? (uint64_t)count : 1;
+    bool valid = r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
+    return valid && count > 0 ? (uint64_t)count : 1;
 }
 
 /* Assumes the default rules if the user may not read them. With wrong rules, a rename copies the
@@ -708,18 +701,15 @@ static struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], 
     return i;
 }
 
-struct importer *importer_open(const char *address, bool replace, struct importer_target *target)
+struct importer *importer_open(const char *address, bool replace, uint64_t *databases)
 {
     struct retry_client client;
     struct colocation rules;
     if (!retry_client_open(&client, address)) return NULL;
-    target->has_field_ttls = has_command(&client, "hpexpireat");
-    target->databases = count_databases(&client);
-    read_rules(&client, &rules);
-    int version = retry_client_cluster_version(&client, RDB_EXACT_CLUSTER_VERSION);
-    target->exact_streams = version >= RDB_EXACT_CLUSTER_VERSION;
+    *databases = count_databases(&client);
+    if (*databases) read_rules(&client, &rules);
     retry_client_close(&client);
-    if (version < 0) return NULL;
+    if (!*databases) return NULL;
     struct importer *i = importer_new(client.address, client.addresses, replace);
     i->rules = rules;
     return i;

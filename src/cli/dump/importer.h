@@ -30,16 +30,10 @@ struct importer_counts {
     char error[512];
 };
 
-/* The capabilities of the cluster that receives the keys. */
-struct importer_target {
-    uint64_t databases;
-    bool has_field_ttls;
-    bool exact_streams; /* As in struct rdb_options. */
-};
-
-/* Creates an importer for the cluster of the node at `address`, and fills in *target. With
- * `replace`, existing keys are overwritten. Returns NULL after printing an error. */
-struct importer *importer_open(const char *address, bool replace, struct importer_target *target);
+/* Creates an importer for the cluster of the node at `address`, and sets *databases to its
+ * number of databases. With `replace`, existing keys are overwritten. Returns NULL after printing
+ * an error. */
+struct importer *importer_open(const char *address, bool replace, uint64_t *databases);
 void importer_free(struct importer *i);
 /* Declares that none of the keys exists, which makes small collections cheaper to write. Call it
  * with importer_attach, before importer_take. */

@@ -24,7 +24,7 @@ struct copy {
     uint64_t generation;
     struct stale_keys *stale;
     struct importer *importer;
-    struct importer_target target;
+    uint64_t databases; /* of the cluster that receives the keys */
     struct dump_reader dump;
     bool done; /* The reader has reached the end. */
 };
@@ -111,7 +111,7 @@ static bool open_dump(struct copy *c)
 {
     int fd = spool_open_dump(c->shard->spool, c->generation);
     if (fd < 0) return errno != ESTALE && shard_spool_failed(c->shard);
-    struct rdb_options options = {.now_ms = 0, .exact_streams = c->target.exact_streams};
+    struct rdb_options options = {.now_ms = 0, .exact_streams = true};
     if (!dump_reader_start(&c->dump, fd, "the source's dump", options))
         return round_end(c->shard->round, ROUND_FAILED), false;
     c->shard->dump_bytes = c->dump.size;
@@ -126,12 +126,11 @@ static bool check_place(struct copy *c, const struct rdb_command *command)
     struct migrate_shard *s = c->shard;
     char name[KEY_COPY_NAME_MAX];
     if (command->kind == RDB_KIND_FUNCTION) return true;
-    if (command->database >= c->target.databases)
+    if (command->database >= c->databases)
         return shard_fail(s,
                           "the source uses database %llu, but synod has only %llu; restart the "
                           "nodes with a higher --databases",
-                          (unsigned long long)command->database,
-                          (unsigned long long)c->target.databases);
+                          (unsigned long long)command->database, (unsigned long long)c->databases);
     if (!s->round->is_cluster || s->slots[slot_of(command->key)]) return true;
     shard_log(s, "the master has the key %s, whose slot belongs to another shard",
               key_copy_name(command->key, name));
@@ -184,7 +183,7 @@ static bool open_importer(struct copy *c)
     do {
         const char *address = control_live_address(&c->shard->control);
         /* Another shard may have loaded the same function libraries, so they are replaced. */
-        c->importer = address ? importer_open(address, true, &c->target) : NULL;
+        c->importer = address ? importer_open(address, true, &c->databases) : NULL;
     } while (!c->importer && round_sleep(c->shard->round, IMPORTER_RETRY_MS));
     if (!c->importer) return false;
     importer_attach(c->importer, c->shard->control.run);
@@ -229,8 +228,7 @@ enum copy_result copy_run(struct migrate_shard *s, uint64_t generation, bool nee
     enum copy_result result = COPY_INTERRUPTED;
     uint64_t began_ms = clock_ms();
     s->dump_bytes_copied = s->keys_copied = 0;
-    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s, c.target.databases)) &&
-        load(&c)) {
+    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s, c.databases)) && load(&c)) {
         result = importer_counts(c.importer)->uncertain ? COPY_DONE_AFTER_RETRIES : COPY_DONE;
         shard_log(s, "copied %llu keys in %.1f s", (unsigned long long)s->keys_copied,
                   (double)(clock_ms() - began_ms) / 1000);

@@ -251,9 +251,9 @@ bool key_copy_import(const struct key_copy *copy, uint64_t db, struct bytes key,
                      int64_t run, char error[SOURCE_ERROR_MAX])
 {
     struct dump_reader d;
-    struct importer_target target;
+    uint64_t databases;
     if (!open_dump(&d, copy, db, key, error)) return false;
-    struct importer *to = importer_open(at, true, &target);
+    struct importer *to = importer_open(at, true, &databases);
     if (to) importer_attach(to, run);
     bool good = to ? run_import(&d, to, error) : source_fail(error, "cannot connect to synod");
     if (to) importer_free(to);

@@ -50,26 +50,14 @@ static bool parse_initial_cluster(const char *list, struct identity *id, char *e
     return id->node_count > 0;
 }
 
-/* Returns the number of groups of a new cluster without --groups. Cluster versions before 3 cannot
- * change that number by themselves, so they start with enough groups to grow. */
-static uint32_t default_groups(const struct identity *id, uint8_t cluster_version)
-{
-    bool small = id->node_count <= id->replicas;
-    return small && cluster_version >= LAYOUT_CLUSTER_VERSION ? 1 : LAYOUT_GROUPS;
-}
-
 bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size)
 {
     const struct identity *id = &n->identity;
-    uint32_t groups = h->groups;
-    /* An older node does not report its number, but must have been given the same options. */
-    if (h->cluster_version < LAYOUT_CLUSTER_VERSION && !n->config.groups)
-        groups = default_groups(id, h->cluster_version);
-    if (id->bootstrapped || !groups || groups == id->groups) return false;
+    if (id->bootstrapped || !h->groups || h->groups == id->groups) return false;
     snprintf(text, size,
              "connection rejected: node %u bootstraps with %u groups, but node %u with %u; empty "
              "their data directories and start all initial nodes with the same --groups",
-             id->node, id->groups, h->node, groups);
+             id->node, id->groups, h->node, h->groups);
     return true;
 }
 
@@ -79,7 +67,7 @@ static bool choose_shape(struct node *n, char *error, size_t error_size)
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
     id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
-    id->groups = c->groups ? c->groups : default_groups(id, node_cluster_version_max(n));
+    id->groups = c->groups ? c->groups : id->node_count <= id->replicas ? 1 : LAYOUT_GROUPS;
     if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
         id->replicas > PAXOS_MEMBERS_MAX) {
         snprintf(error, error_size,

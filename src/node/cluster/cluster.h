@@ -253,8 +253,8 @@ bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wir
 
 /* ---- connections to the other nodes (transport.c) ---- */
 #define TEXT_VERSION_TOO_OLD                                                                       \
-    "the cluster has been upgraded beyond the version that the rejected node supports; start "     \
-    "that node with a newer synod and without --hold-cluster-version"
+    "the cluster needs a higher cluster version than the rejected node offers; start that node "   \
+    "with a newer synod and without --hold-cluster-version"
 /* Creates the connection state (a struct peer) for every other node listed in the identity file or
  * the cluster's metadata. peers_tick later connects to those nodes. */
 void peers_start(struct node *n);
@@ -326,6 +326,8 @@ void replica_lifecycle_tick(struct group *g);
 /* Loads this node's copy of the cluster map from the file "ring" at startup. A missing or damaged
  * file is ignored. Returns false with a message in `error` if the file cannot be opened. */
 bool ring_load(struct node *n, char *error, size_t error_size);
+/* Returns false with a message if this node's map has a version below CLUSTER_VERSION_MIN. */
+bool ring_check_version(const struct node *n, char *error, size_t error_size);
 /* Writes the cluster map to disk and blocks until it is done. Returns 0 or a negative errno. */
 int ring_save_now(struct node *n);
 void ring_free(struct node *n);

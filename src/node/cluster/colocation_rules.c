@@ -4,8 +4,7 @@
  * An initial node takes the rules from its options or from its backup, and a joining node takes
  * them from the cluster map. Each saves them in its identity file before it knows any group, so it
  * never computes a slot without them. Nodes compare their rules in HELLO and refuse to communicate
- * if they differ. An identity file from a release without rules has none, and so an upgraded
- * cluster has none. */
+ * if they differ. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/restored.h"
 
@@ -34,17 +33,7 @@ bool colocation_bootstrap(struct node *n, char *error, size_t error_size)
     if (n->identity.restored)
         return restored_colocation(n, rules, error, error_size) &&
                option_agrees(n, rules, error, error_size);
-    if (!colocation_init(rules, c->colocate, error, error_size)) return false;
-    if (!c->hold_cluster_version) return true;
-    if (c->colocate && rules->text[0]) {
-        snprintf(error, error_size,
-                 "colocation rules need cluster version %d; remove --colocate or "
-                 "--hold-cluster-version",
-                 COLOCATION_CLUSTER_VERSION);
-        return false;
-    }
-    *rules = (struct colocation){0};
-    return true;
+    return colocation_init(rules, c->colocate, error, error_size);
 }
 
 bool colocation_resume(struct node *n, char *error, size_t error_size)

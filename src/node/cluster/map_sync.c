@@ -57,21 +57,39 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
     }
 }
 
+bool ring_check_version(const struct node *n, char *error, size_t error_size)
+{
+    if (!n->ring.epoch || n->ring.cluster_version >= CLUSTER_VERSION_MIN ||
+        MUTANT(old_cluster_version_accepted))
+        return true;
+    snprintf(error, error_size,
+             "the cluster has version %u, but this release needs version %d or later; first run "
+             "synod 0.10 on all nodes, without --hold-cluster-version, until INFO shows "
+             "cluster_version:%d",
+             n->ring.cluster_version, CLUSTER_VERSION_MIN, CLUSTER_VERSION_MIN);
+    return false;
+}
+
+static void apply_settings_row(struct node *n, const struct ring_settings *row)
+{
+    char error[256];
+    if (row->cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
+    if (n->lifecycle.started && n->ring.epoch && row->cluster_version > n->ring.cluster_version)
+        node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded; the cluster version is now %u",
+                 row->cluster_version);
+    n->ring = *row;
+    n->cluster.map.known = true;
+    /* Before the WAL is open, newer rows may follow, and the startup makes this check. */
+    if (n->wal && !ring_check_version(n, error, sizeof error)) node_fatal(n, "%s", error);
+    node_send_state_now(n); /* announce the new epoch to the peers at once */
+}
+
 void ring_apply_row(struct node *n, const struct ring_row *row)
 {
     switch (row->type) {
     case RING_ROW_SETTINGS:
         if (n->cluster.map.known && row->settings.epoch <= n->ring.epoch) return;
-        if (row->settings.cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
-        if (n->lifecycle.started && n->ring.epoch &&
-            row->settings.cluster_version > n->ring.cluster_version)
-            node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded; the cluster version is now %u",
-                     row->settings.cluster_version);
-        bool events_changed = n->ring.events != row->settings.events;
-        n->ring = row->settings;
-        if (events_changed) settings_refresh(n);
-        n->cluster.map.known = true;
-        node_send_state_now(n); /* announce the new epoch to the peers at once */
+        apply_settings_row(n, &row->settings);
         break;
     case RING_ROW_NODE: {
         struct ring_node *at = &n->nodes.row[node_position(row->node.id)];
@@ -423,15 +441,12 @@ void ring_send_join(struct node *n, const struct wire_join *w, router_done_fn *d
                             w->peer,
                             w->client,
                             w->http,
-                            w->zone};
-    uint32_t count = 7;
-    if (node_cluster_version(n) >= RING_NODE_REUSE_CLUSTER_VERSION) {
-        arg[count++] = BYTES("ids");
-        arg[count++] = number_text(text[2], w->node);
-        arg[count++] = number_text(text[3], node_id_floor(n));
-    }
-    if (w->witness) arg[count++] = BYTES("witness");
-    ring_send_command(n, arg, count, done, ctx);
+                            w->zone,
+                            BYTES("ids"),
+                            number_text(text[2], w->node),
+                            number_text(text[3], node_id_floor(n)),
+                            BYTES("witness")};
+    ring_send_command(n, arg, w->witness ? 11 : 10, done, ctx);
 }
 
 static void on_command_reply(void *ctx, struct parsed_reply result)

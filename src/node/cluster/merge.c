@@ -95,7 +95,6 @@ static void reconcile_seal(struct group *g)
 static void run_merge(void *ctx, struct view *v)
 {
     const struct group *g = ctx;
-    v->cluster_version = node_cluster_version(g->node);
     view_merge(v, g->row.merge_id, group_of(g->node, g->row.merge_id)->row.sealed);
 }
 

@@ -70,6 +70,7 @@ struct survey {
     struct key_counts counts;
     uint64_t objid_max, fingerprint;
     struct buf map_rows;
+    uint8_t cluster_version;
 };
 
 /* The rows of the old nodes and groups are dropped, and so are the records of database snapshots,
@@ -81,8 +82,10 @@ static void survey_system_row(struct survey *s, struct bytes key, struct bytes v
     if (!ring_row_decode(value, &row) || row.type == RING_ROW_NODE || row.type == RING_ROW_GROUP)
         return;
     ring_row_key(&suffix, row.type, 0);
-    if (bytes_equal(buf_bytes(&suffix), keys_suffix(key, KEYS_SYSTEM_HEAD)))
+    if (bytes_equal(buf_bytes(&suffix), keys_suffix(key, KEYS_SYSTEM_HEAD))) {
         buf_blob(&s->map_rows, value);
+        if (row.type == RING_ROW_SETTINGS) s->cluster_version = row.settings.cluster_version;
+    }
     buf_deinit(&suffix);
 }
 
@@ -98,9 +101,7 @@ static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
     if (db > KEYS_HIDDEN_DB || !object_decode(key, value, &o)) return false;
     survey_objid(s, o.objid);
     if (o.hidden) return true;
-    bool exact = !o.maps || !o.objid || o.element_bytes;
-    key_counts_add(&s->counts,
-                   (struct key_count){be16_get(key.data), db, 1, (int64_t)o.live_bytes, exact},
+    key_counts_add(&s->counts, (struct key_count){be16_get(key.data), db, 1, (int64_t)o.live_bytes},
                    false);
     return true;
 }
@@ -118,8 +119,7 @@ static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
     if (kind == KEYS_STAGED && key.size >= KEYS_EXPIRY_HEAD + 8)
         survey_objid(s, be64_get(key.data + KEYS_EXPIRY_HEAD));
     if (kind == KEYS_IDEMPOTENCY) /* as in view_prevent_wipe, so that FLUSHDB keeps the token */
-        key_counts_add(&s->counts,
-                       (struct key_count){be16_get(key.data), KEYS_DATABASES - 1, .exact = true},
+        key_counts_add(&s->counts, (struct key_count){be16_get(key.data), KEYS_DATABASES - 1},
                        false);
     return true;
 }
@@ -190,6 +190,12 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
         snprintf(error, error_size,
                  "the cluster had not finished bootstrapping at that time; choose a later time");
         good = false;
+    } else if (good && s.cluster_version < CLUSTER_VERSION_MIN) {
+        snprintf(error, error_size,
+                 "the backup had cluster version %u at that time, but this release needs version "
+                 "%d or later; choose a later time, or restore it with synod 0.10 and then upgrade",
+                 s.cluster_version, CLUSTER_VERSION_MIN);
+        good = false;
     }
     s.fingerprint |= 1;
     int failed = good ? write_origin(e, point, &s) : 0;
@@ -259,11 +265,11 @@ static bool check_databases(struct node *n, char *error, size_t error_size)
         for (struct key_count c; shard_record_next_count(&all, &counts, &c) == 1;)
             if (c.keys > 0 && c.db >= needed) needed = c.db + 1u;
     buf_deinit(&inventory);
-    if (needed <= node_configured_databases(n) || MUTANT(restore_hides_databases)) return true;
+    if (needed <= node_databases(n) || MUTANT(restore_hides_databases)) return true;
     snprintf(error, error_size,
              "cannot start with %u databases: the restored backup has keys in database %u; start "
              "all nodes with --databases %u or more",
-             node_configured_databases(n), needed - 1, needed);
+             node_databases(n), needed - 1, needed);
     return false;
 }
 
@@ -307,7 +313,6 @@ bool restored_colocation(struct node *n, struct colocation *rules, char *error, 
 /* The numbers of replicas and groups come from the new cluster's options instead. */
 static void adopt_settings(struct ring_settings *to, const struct ring_settings *old)
 {
-    to->events = old->events;
     to->dead_node_timeout_ms = old->dead_node_timeout_ms;
     to->moves_max = old->moves_max;
     to->split_keys = old->split_keys;

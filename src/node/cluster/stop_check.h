@@ -13,9 +13,6 @@
 
 struct node;
 
-/* The cluster version from which STATE frames carry the result of stop_check_caught_up. */
-#define STOP_CHECK_CLUSTER_VERSION 4
-
 struct stop_verdict {
     char reason[160]; /* one line without a newline; set for both results */
 };

@@ -247,7 +247,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     if (!p) return NULL; /* the node was removed, or is not the one that this node connected to */
-    if (n->ring.epoch && h->cluster_version < n->ring.cluster_version) {
+    if (h->cluster_version < (n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN)) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_VERSION_TOO_OLD);
         peer_warn(p,
                   "connection rejected because that node does not support the current cluster "
@@ -1007,8 +1007,8 @@ void peer_update(struct node *n, uint16_t id)
                        "no longer needed",
                        n->identity.node);
         else if (row->witness != n->identity.witness)
-            node_fatal(n, "the cluster map lists this witness as a data node, because the other "
-                          "nodes run a version without witness support; upgrade them first");
+            node_fatal(n, "the cluster map and this data directory disagree on whether the node is "
+                          "a witness; remove the node, and join it again with an empty directory");
         return;
     }
     if (node_successor(n, id)) return;

@@ -23,8 +23,7 @@ static void leases_received(void *ctx, struct parsed_reply result)
 void snapshot_leases_tick(struct node *n)
 {
     struct snapshot_poll *poll = &n->coordinator.snapshot_poll;
-    if (!n->replicas.pin_count || node_cluster_version(n) < DB_SNAPSHOT_LEASE_CLUSTER_VERSION)
-        return;
+    if (!n->replicas.pin_count) return;
     if (!node_every(n, &poll->next_at, POLL_EVERY) || poll->pending) return;
     poll->pending = true;
     poll->requested_at = n->now;

@@ -282,13 +282,10 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
     struct buf start = {0}, number = {0};
     struct bytes watches = buf_bytes(&p->watches);
     buf_u64(&start, t->start);
-    uint8_t version = node_cluster_version(t->node);
-    if (t->r && version >= TXN_COMMAND_CLUSTER_VERSION) {
-        if (t->view)
-            buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
-        else if (t->r->command->blocks_on && version >= TXN_BLOCKS_CLUSTER_VERSION)
-            buf_u8(&start, TXN_COMMAND_BLOCKS);
-    }
+    if (t->r && t->view)
+        buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
+    else if (t->r && t->r->command->blocks_on)
+        buf_u8(&start, TXN_COMMAND_BLOCKS);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
     if (scan_txn_is_page(buf_bytes(&p->lo)))
@@ -500,8 +497,6 @@ static void on_effect(void *ctx, const struct txn_effect *fx);
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 {
     ASSERT(!t->eval.offload || event == TXN_EV_GIVE_UP);
-    if (event == TXN_EV_EVALUATED)
-        t->machine.releases = node_cluster_version(t->node) >= TXN_RELEASE_CLUSTER_VERSION;
     if (t->eval.offload)
         t->eval.abort_pending = true;
     else

@@ -78,7 +78,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
 /* A leader of cluster version 6 needs the list of the written databases for WATCH. */
 static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
 {
-    struct key_count mark = {slot, .exact = v->cluster_version >= EFFECT_COUNT_BYTES_VERSION};
+    struct key_count mark = {.slot = slot};
     if (v->dbs_written == 1 || v->cluster_version >= DATABASES_UNLISTED_VERSION) return;
     for (uint64_t dbs = v->dbs_written; dbs; dbs &= dbs - 1) {
         mark.db = (uint8_t)__builtin_ctzll(dbs);

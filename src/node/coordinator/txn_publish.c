@@ -21,9 +21,7 @@ void transaction_collect_messages(void *head, struct transaction *member)
     struct transaction *t = head;
     struct txn_publishing *p = &t->publishing;
     size_t before = p->ordered.size;
-    if (!member->publishing.messages.size || !writes(t) ||
-        node_cluster_version(t->node) < OUTBOX_CLUSTER_VERSION || MUTANT(messages_from_origin))
-        return;
+    if (!member->publishing.messages.size || !writes(t) || MUTANT(messages_from_origin)) return;
     messages_take_deliverable(&member->publishing.messages, &p->ordered);
     if (p->ordered.size > before)
         message_stamp_put_publisher(&p->stamps, member->r->order.publisher);

@@ -201,14 +201,12 @@ static inline void node_recheck_availability(struct node *n)
 /* ---- core.c ---- */
 /* Returns the highest cluster version (the level of wire and disk formats) that this node offers to
  * other nodes. With --hold-cluster-version it offers only the version now in use, so that the
- * cluster does not upgrade its formats. */
+ * cluster does not upgrade its formats. Without a cluster map, that is the lowest version. */
 static inline uint8_t node_cluster_version_max(const struct node *n)
 {
     if (n->config.cluster_version_max) return n->config.cluster_version_max;
     if (!n->config.hold_cluster_version) return CLUSTER_VERSION;
-    /* A cluster uses its colocation rules even before its first map is chosen. */
-    bool forming_with_rules = !n->ring.epoch && n->identity.colocation.text[0];
-    return forming_with_rules ? COLOCATION_CLUSTER_VERSION : n->ring.cluster_version;
+    return n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN;
 }
 /* Returns the highest cluster version (the level of wire and disk formats) that all nodes support.
  * If `strict` is set, a disconnected node counts as version 0. Otherwise only versions that nodes
@@ -222,19 +220,14 @@ static inline uint8_t node_cluster_version(const struct node *n)
     return n->ring.epoch ? n->ring.cluster_version : node_cluster_version_common(n, false);
 }
 /* Returns true if new log entries get commit timestamps. A timestamp from elsewhere proves that the
- * cluster has the version for them, even if the local cluster map does not show it yet. */
+ * cluster has its first map, even if this node has not received it yet. */
 static inline bool node_uses_commit_ts(const struct node *n)
 {
-    return n->commit_clock.latest ||
-           (n->ring.epoch && n->ring.cluster_version >= COMMIT_TS_CLUSTER_VERSION);
-}
-static inline uint8_t node_configured_databases(const struct node *n)
-{
-    return n->config.databases ? n->config.databases : DATABASE_COUNT;
+    return n->commit_clock.latest || n->ring.epoch;
 }
 static inline uint8_t node_databases(const struct node *n)
 {
-    return node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? 1 : node_configured_databases(n);
+    return n->config.databases ? n->config.databases : DATABASE_COUNT;
 }
 static inline bool node_is_small(const struct node *n)
 {

@@ -16,7 +16,6 @@ static const char *const eviction_policies[] = {"noeviction",      "allkeys-lru"
 
 const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
-                                 .local_before_upgrade = true,
                                  .help = "The most entries in each node's ACL LOG."},
     [SETTING_BACKUP_CHECK_RATE] =
         {"backup-check-rate", SETTING_SIZE, "1048576",
@@ -41,21 +40,19 @@ const struct setting setting_table[SETTING_COUNT] = {
          .help = "The time before the newest restore point for which restore points are kept; 0 "
                  "keeps all."},
     [SETTING_BEGIN_TIMEOUT_MS_MAX] =
-        {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000, .local_before_upgrade = true,
+        {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000,
          .help = "The longest timeout that BEGIN may request, in milliseconds."},
     [SETTING_CLIENTS_MAX] = {"maxclients", SETTING_INTEGER, "10000", 1, UINT32_MAX,
-                             .local_before_upgrade = true,
                              .help = "The most client connections of each node. A node's limit on "
                                      "open files caps it."},
     [SETTING_CLUSTER_ENABLED] =
-        {"cluster-enabled", SETTING_YES_NO, "no", .local_before_upgrade = true,
+        {"cluster-enabled", SETTING_YES_NO, "no",
          .help = "With yes, INFO and HELLO report cluster mode, which older cluster clients "
                  "require. Nodes with --redirect moved report it in any case."},
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},
     [SETTING_IDLE_TIMEOUT_S] = {"timeout", SETTING_INTEGER, "0", 0, INT32_MAX,
-                                .local_before_upgrade = true,
                                 .help = "The idle time in seconds after which a client is "
                                         "disconnected; 0 means never."},
     [SETTING_LARGE_REPLY_BYTES] =
@@ -91,7 +88,6 @@ const struct setting setting_table[SETTING_COUNT] = {
          .help =
              "The higher this is, the more keys a leader examines for each key that it evicts."},
     [SETTING_LOG_LEVEL] = {"loglevel", SETTING_CHOICE, "notice", .choices = log_levels,
-                           .local_before_upgrade = true,
                            .help = "The lowest severity to log: debug or verbose (debug), notice "
                                    "(info), warning (warn) or nothing (error). See --log-level."},
     [SETTING_MIGRATE_TARGETS] = {"migrate-targets", SETTING_TEXT, "*",
@@ -99,12 +95,11 @@ const struct setting setting_table[SETTING_COUNT] = {
                                      "The servers that MIGRATE may connect to: HOST:PORT entries "
                                      "separated by spaces, * for any, or empty for none."},
     [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
-                           .local_before_upgrade = true,
                            .help = "How a leader confirms its leadership for a read. See "
                                    "--read-mode."},
     /* A longer script could not finish within the deadline of its request. */
     [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 5000,
-                                .alias = "lua-time-limit", .local_before_upgrade = true,
+                                .alias = "lua-time-limit",
                                 .help = "The limit on the CPU time of a script, in milliseconds."},
     [SETTING_SENTINEL_CLOSE_CLIENTS] = {"sentinel-close-clients", SETTING_YES_NO, "no",
                                         .help = "With yes, a node closes its client connections "
@@ -118,15 +113,12 @@ const struct setting setting_table[SETTING_COUNT] = {
                  "clients that check it. They still accept writes."},
     [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
                                  .alias = "commandlog-slow-execution-max-len", .capped = true,
-                                 .local_before_upgrade = true,
                                  .help = "The most entries in each node's SLOWLOG."},
     [SETTING_SLOWLOG_MICROS] = {"slowlog-log-slower-than", SETTING_INTEGER, "10000", -1,
                                 .alias = "commandlog-execution-slower-than",
-                                .local_before_upgrade = true,
                                 .help = "The duration in microseconds from which a command enters "
                                         "SLOWLOG; -1 disables the log."},
     [SETTING_TRACKED_KEYS_MAX] = {"tracking-table-max-keys", SETTING_INTEGER, "1000000",
-                                  .local_before_upgrade = true,
                                   .help = "The most keys that each node tracks for client-side "
                                           "caching; 0 means no limit."},
 };

@@ -95,9 +95,6 @@ struct setting {
     bool capped;                /* a number above `max` is lowered to it instead of refused */
     bool per_database;          /* NAME-dbN is a separate value for database N */
     bool cluster_only;          /* a node's flags and config file may not give a value */
-    /* During an upgrade from a release without cluster-wide settings, CONFIG SET changes this
-     * setting on one node, as that release did. Other settings are refused until then. */
-    bool local_before_upgrade;
     enum setting_bound bound;
     const char *help; /* for the reference page; NULL: the setting has no effect in synod */
 };

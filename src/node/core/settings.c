@@ -23,16 +23,6 @@ static void take_values(struct settings *all, struct bytes list)
     }
 }
 
-/* Cluster versions 1 to 3 store notify-keyspace-events in the map's settings row. */
-static void take_old_events(struct node *n, struct settings *all)
-{
-    buf_clear(&all->old_events);
-    if (!n->ring.events) return;
-    notify_format_flags(n->ring.events, &all->old_events);
-    all->value[SETTING_EVENTS].number = n->ring.events;
-    all->value[SETTING_EVENTS].text = buf_bytes(&all->old_events);
-}
-
 /* CONFIG SET checks only the bounds of the client's node, whose options may differ or change. */
 static void enforce_bounds(struct settings *all)
 {
@@ -67,7 +57,6 @@ void settings_refresh(struct node *n)
     take_values(all, buf_bytes(&all->startup));
     for (struct setting_value *v = all->value; v < all->value + SETTING_COUNT; v++)
         v->own_number = v->number, v->own_text = v->text;
-    take_old_events(n, all);
     take_values(all, buf_bytes(&all->cluster));
     enforce_bounds(all);
     all->generation++;
@@ -92,7 +81,7 @@ void settings_init(struct node *n)
 void settings_free(struct node *n)
 {
     struct settings *all = n->cluster.settings;
-    buf_deinit(&all->cluster), buf_deinit(&all->startup), buf_deinit(&all->old_events);
+    buf_deinit(&all->cluster), buf_deinit(&all->startup);
     mem_free(all);
 }
 
@@ -140,13 +129,6 @@ bool settings_apply_row(struct node *n, const struct ring_parameters *row)
     buf_append_bytes(&all->cluster, row->list);
     settings_refresh(n);
     return true;
-}
-
-void settings_change_locally(struct node *n, struct bytes list)
-{
-    parameters_update(&n->cluster.settings->startup, list, BYTES(""));
-    n->cluster.settings->changed_locally = true;
-    settings_refresh(n);
 }
 
 struct bytes settings_lookup(const struct node *n, const struct setting *row, struct bytes name)

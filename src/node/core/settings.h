@@ -21,7 +21,6 @@
 struct settings {
     struct buf cluster, startup; /* sources 1 and 2, as lists (ring/parameters.h) */
     uint64_t epoch;              /* of the map's row that `cluster` came from; 0: there is none */
-    struct buf old_events;       /* the letters of ring_settings.events */
     uint64_t generation;
     bool changed_locally; /* CONFIG SET has made a change that ends with this process */
     struct setting_value {
@@ -77,8 +76,6 @@ void settings_refresh(struct node *n);
  * Otherwise returns NULL. */
 const struct bytes *settings_violated_bound(const struct node *n, struct bytes name,
                                             struct bytes text);
-/* Overrides this node's startup values with the entries of a list (ring/parameters.h). */
-void settings_change_locally(struct node *n, struct bytes list);
 /* Returns the current text of any setting, including one without effect. `name` is the stored
  * spelling (struct setting_key). The text is valid until the settings next change. */
 struct bytes settings_lookup(const struct node *n, const struct setting *row, struct bytes name);

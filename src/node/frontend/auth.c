@@ -410,8 +410,7 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 void auth_tick(struct node *n)
 {
     struct access *a = &n->access;
-    if (a->epoch || !a->row.size || !n->ring.cluster_version ||
-        !node_every(n, &a->offer_at, 1000 * MS))
+    if (a->epoch || !a->row.size || !n->ring.epoch || !node_every(n, &a->offer_at, 1000 * MS))
         return;
     ring_send_command(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3,
                       NULL, NULL);

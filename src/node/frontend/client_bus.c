@@ -50,8 +50,7 @@ static bool is_backlogged(const struct io_conn *conn, const struct chunker *chun
 bool client_bus_reaches(const struct node *n, uint16_t to)
 {
     const struct peer *p = node_peer(n, to);
-    return p && p->out_ready && p->cluster_version >= CLIENT_BUS_CLUSTER_VERSION &&
-           n->now < p->last_received_at + CALL_TIMEOUT_NS;
+    return p && p->out_ready && n->now < p->last_received_at + CALL_TIMEOUT_NS;
 }
 
 bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, struct bytes head,
@@ -145,9 +144,8 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
     here.a = a;
     if (!call->type->run(&here, n->identity.node, &call->sum)) return call_free(call);
     call->sum.node = n->identity.node;
-    bool alone = node_cluster_version(n) < CLIENT_BUS_CLUSTER_VERSION ||
-                 (call->type->per_node ? n->config.redirect && !call->type->ignores_redirect
-                                       : call->sum.count > 0);
+    bool alone = call->type->per_node ? n->config.redirect && !call->type->ignores_redirect
+                                      : call->sum.count > 0;
     bool waits = !alone && call_advance(n, call);
     if (!waits || !local_may_wait(l)) {
         call->sum.unawaited = waits;

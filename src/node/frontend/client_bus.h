@@ -23,8 +23,6 @@
 
 #include "node/frontend/server_commands.h"
 
-/* Below this cluster version, each node sees only its own clients. */
-#define CLIENT_BUS_CLUSTER_VERSION 4
 /* A call is not answered with more text than this, by one node or by all together. */
 #define CLIENT_CALL_TEXT_MAX (32u << 20)
 
@@ -47,7 +45,7 @@ enum client_message {
     /* Further calls. */
     CLIENT_CALL_HOTKEYS,
     CLIENT_CALL_GATHER,
-    /* Further notices, since cluster version 6. */
+    /* Further notices. */
     CLIENT_NOTICE_DUMP_READ,
     CLIENT_NOTICE_DUMP_REPLY,
 };

@@ -72,7 +72,6 @@ void cluster_config_send(struct local_context *l, const char *name, struct bytes
     if (l->c->last_command != l->cmd || l->c->session)
         return reply_error(l->out, "ERR a cluster-wide setting cannot be changed inside a "
                                    "transaction; send the command on its own");
-    if (node_cluster_version(l->n) < 1) return reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
     struct request *r = request_new_parent(l->c, l->cmd, &(struct cmd_args){args, count});
     r->frontend.purpose = PURPOSE_SETTING;
     r->frontend.setting_command = name;

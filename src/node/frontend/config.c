@@ -423,54 +423,13 @@ static void change_node(struct local_context *l, const struct change *c)
     reply_ok(l->out);
 }
 
-/* A new setting accepts the value that it has, such as maxmemory-policy noeviction, because
- * applications send that at startup and the previous release accepted it. */
-static bool is_local_before_upgrade(const struct node *n, struct bytes settings)
-{
-    struct parameter p;
-    struct setting_key key;
-    for (struct reader r = reader_of(settings); parameters_next(&r, &p);)
-        if (setting_find(p.name, &key) && key.row->help && !key.row->local_before_upgrade &&
-            !bytes_equal(p.value, settings_lookup(n, key.row, p.name)))
-            return false;
-    return true;
-}
-
-/* The classes are checked here, because an older leader would report a syntax error. */
-static void change_old_events(struct local_context *l, struct bytes letters)
-{
-    uint32_t events;
-    if (notify_parse_flags(letters, &events) && events & ~NOTIFY_CLASSES_VERSION_1)
-        return reply_error(l->out, "ERR the event classes o, c, a, S, T, I and V need cluster "
-                                   "version 4; retry once all nodes are upgraded");
-    cluster_config_change(l, (struct bytes[]){BYTES("events"), letters}, 2);
-}
-
-/* A cluster below version 4 can store only a password or the event classes, one at a time. */
-static void change_old_cluster(struct local_context *l, const struct change *c, struct bytes rules)
-{
-    struct bytes settings = buf_bytes(&c->settings), letters;
-    struct bytes users[] = {BYTES("users"), acl_first_row(l->n), BYTES("set"), BYTES("default"),
-                            rules};
-    if (c->password && !settings.size) return cluster_config_change(l, users, 5);
-    if (l->a->count == 4 && parameters_find(settings, BYTES("notify-keyspace-events"), &letters))
-        return change_old_events(l, letters);
-    if (c->password || !is_local_before_upgrade(l->n, settings))
-        return reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
-    settings_change_locally(l->n, settings);
-    reply_ok(l->out);
-}
-
 static void change_cluster(struct local_context *l, const struct change *c)
 {
     struct buf rules = {0};
     if (c->password) acl_put_password_rules(*c->password, &rules);
     struct bytes words[] = {BYTES("config"), buf_bytes(&c->settings), BYTES(""),
                             acl_first_row(l->n), buf_bytes(&rules)};
-    if (l->n->group_count && node_cluster_version(l->n) < PARAMETERS_CLUSTER_VERSION)
-        change_old_cluster(l, c, buf_bytes(&rules));
-    else
-        cluster_config_change(l, words, c->password ? 5 : 3);
+    cluster_config_change(l, words, c->password ? 5 : 3);
     buf_deinit(&rules);
 }
 
@@ -511,8 +470,6 @@ static void local_config_reset(struct local_context *l)
                      "ERR CONFIG RESET failed - '%.*s' is not among the cluster's stored settings; "
                      "use CONFIG SET for requirepass and for the settings of one node",
                      shown_size(l->a->v[i]), (const char *)l->a->v[i].data);
-    else if (node_cluster_version(l->n) < PARAMETERS_CLUSTER_VERSION)
-        reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
     else
         cluster_config_change(l, (struct bytes[]){BYTES("config"), BYTES(""), buf_bytes(&removed)},
                               3);

@@ -51,12 +51,11 @@ bool client_may_select(struct client *c, int64_t db, struct reply *out)
 {
     const struct node *n = c->node;
     if (db >= 0 && db < node_databases(n)) return true;
-    reply_errorf(out,
-                 "ERR DB index is out of range: the highest is %d (%s); closing the connection so "
-                 "that no command runs in the wrong database",
-                 node_databases(n) - 1,
-                 node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? "until all nodes are upgraded"
-                                                                    : "--databases");
+    reply_errorf(
+        out,
+        "ERR DB index is out of range: the highest is %d (--databases); closing the connection so "
+        "that no command runs in the wrong database",
+        node_databases(n) - 1);
     c->closing = true;
     return false;
 }

@@ -70,9 +70,7 @@ static struct restore_task *begin(struct node *n, struct bytes payload, int64_t 
 {
     struct restore_task *u = mem_zalloc(sizeof *u);
     *u = (struct restore_task){
-        .node = n,
-        .payload = buf_copy(payload),
-        .options = {now_ms, node_cluster_version(n) >= RDB_EXACT_CLUSTER_VERSION}};
+        .node = n, .payload = buf_copy(payload), .options = {now_ms, .exact_streams = true}};
     u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
     list_push(&n->frontend.restores, &u->link);

@@ -70,10 +70,6 @@ void command_log_reply(const struct node *n, enum command_log_type type, uint64_
 /* Writes this node's report for SYNOD GATHER LOAD (docs/reference/http.md). */
 void command_stats_reply_load(struct node *n, struct reply *out);
 
-#define TEXT_SETTING_NEEDS_UPGRADE                                                                 \
-    "ERR this cluster-wide setting cannot be changed until all nodes are upgraded (see INFO "      \
-    "server)"
-
 /* Runs a command that the client's node handles itself instead of routing it to a group, such as
  * CLIENT or CONFIG (flag CMD_LOCAL). The handler either writes the reply to `out`, or adds a
  * request to the client's queue that supplies the reply later. */

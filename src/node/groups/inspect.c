@@ -81,8 +81,7 @@ bool node_counts_match_data(struct node *n, uint32_t group, char *why, size_t wh
     buf_deinit(&lo), buf_deinit(&hi);
     for (uint8_t db = 0; db < KEYS_DATABASES && end == ENGINE_ABSENT; db++) {
         struct key_counts_db c = key_counts_get(&g->shard->key_counts, db);
-        if (c.keys == a.keys[db] && (c.bytes == a.bytes[db] || g->shard->key_counts.inexact_slots))
-            continue;
+        if (c.keys == a.keys[db] && c.bytes == a.bytes[db]) continue;
         snprintf(why, why_size, "database %u has %lld keys of %lld bytes, but counts %lld of %lld",
                  db, (long long)a.keys[db], (long long)a.bytes[db], (long long)c.keys,
                  (long long)c.bytes);

@@ -192,9 +192,6 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
     else if (v->refused == VIEW_LONG_RUNNING)
         reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
                          "HSCAN), or use a shorter pattern");
-    else if (v->refused == VIEW_NO_RUN_IDS)
-        reply_error(out, "ERR the key has used all the row ids that older nodes can read; nothing "
-                         "was changed. Upgrade all nodes, or delete the key");
     else if (v->refused == VIEW_NO_OBJIDS)
         reply_error(out, "ERR the group has used all its object ids and cannot create large "
                          "values; nothing was changed. Export the data to a new cluster");

@@ -21,7 +21,7 @@ static void warn_of_hidden_keys(const struct group *g)
     const struct key_counts *counts = &g->shard->key_counts;
     unsigned needed = counts->dbs;
     while (needed && !counts->db[needed - 1].keys) needed--;
-    if (needed > node_configured_databases(g->node))
+    if (needed > node_databases(g->node))
         node_log(g->node, LOG_LEVEL_WARN,
                  "group %u has keys in database %u, which clients of this node cannot select; "
                  "restart all nodes with --databases %u or more",

@@ -12,8 +12,6 @@
 
 #include "base/buf.h"
 
-/* Below this cluster version, the client's node publishes all messages. */
-#define OUTBOX_CLUSTER_VERSION 4
 /* The group accepts no writes while its outbox holds more bytes. */
 #define OUTBOX_BYTES_MAX (16u << 20)
 

@@ -5,7 +5,7 @@
  * pin ends when it expires, when the snapshot is dropped, when the replica leaves, or when the node
  * stops. A restarted node that replays the SNAP entry pins the state again.
  *
- * From cluster version DB_SNAPSHOT_LEASE_CLUSTER_VERSION on, the row in group 0 decides how long a
+ * The row in group 0 decides how long a
  * state is kept (coordinator/snapshot_lease.c). The pin's own deadline then matters only while
  * group 0 cannot be reached. */
 #include "node/replica/replica.h"
@@ -85,10 +85,8 @@ void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint6
                       .wall_ms = g->node->wall_ms,
                       .state = layers_pin_new(s->layers)};
     if (ttl_ms > DB_SNAPSHOT_TTL_MAX_MS) ttl_ms = DB_SNAPSHOT_TTL_MAX_MS;
-    uint64_t now = io_now(n->io),
-             grace_ms =
-                 node_cluster_version(n) >= DB_SNAPSHOT_LEASE_CLUSTER_VERSION ? PIN_GRACE_MS : 0;
-    p->expires_at = now + (ttl_ms + grace_ms) * MS;
+    uint64_t now = io_now(n->io);
+    p->expires_at = now + (ttl_ms + PIN_GRACE_MS) * MS;
     p->listed_by = now + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
     list_push(&g->pins, &p->link);
     n->replicas.pin_count++;

@@ -83,7 +83,7 @@ void credit_cancel(struct request *r, bool all)
     send_credit(r, all ? 0 : r->id, 0);
 }
 
-/* The client and the group are no longer known. A leader of an earlier release ignores the row. */
+/* The client and the group are no longer known. */
 void credit_refuse(struct peer *p, uint64_t id)
 {
     if (p->out_ready) peer_put_command(p, &(struct wire_command){.id = id, .version = 2});
@@ -238,7 +238,7 @@ static void fence_put(struct node *n, uint64_t key, uint64_t stopped_id)
 /* Only a client's requests share an order id (request_order_id). */
 static void fence_begin(struct node *n, uint64_t client, uint64_t key, uint64_t stopped_id)
 {
-    if (!client || client >> 63 || node_cluster_version(n) < 3) return;
+    if (!client || client >> 63) return;
     if (n->router.order_fences.count >= FENCES_MAX) map_deinit(&n->router.order_fences);
     fence_put(n, key, stopped_id);
 }

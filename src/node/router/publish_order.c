@@ -44,7 +44,7 @@ bool publish_order_enter(struct client *c, const struct command *cmd, const stru
 {
     struct node *n = c->node;
     struct client_publishing *p = &c->replies.publishing;
-    if (!may_publish(n, cmd, a) || node_cluster_version(n) < OUTBOX_CLUSTER_VERSION) return false;
+    if (!may_publish(n, cmd, a)) return false;
     uint32_t sender = cmd->flags & CMD_WRITE ? group : SENDER_CLIENT_NODE;
     bool unfinished = c->replies.seq < p->until, switches = sender != p->sender;
     p->publisher.id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));

@@ -776,7 +776,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         /* until the cluster map shows the slot's new group */
         if (!r->origin.node) return waits_for(r, g, WAIT_LEADER);
         order_fence_set(r);
-        request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
+        request_fail(r, WIRE_MOVED);
         return ATTEMPT_FINISHED;
     case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_HANDOFF:
@@ -893,8 +893,7 @@ bool request_forward(struct request *r, struct group *g)
                              .user_id = MUTANT(user_id_lost) ? 0 : r->user_id,
                              .follow_epoch = r->follow_epoch,
                              .traced = r->trace.enabled,
-                             .no_touch = r->frontend.no_touch &&
-                                         node_cluster_version(n) >= WIRE_NO_TOUCH_CLUSTER_VERSION,
+                             .no_touch = r->frontend.no_touch,
                              .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,

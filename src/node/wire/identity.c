@@ -66,7 +66,6 @@ static void body_encode(const struct identity *id, struct buf *out)
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
     if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
-    /* Older releases ignore the remaining fields. */
     if (id->client_id_blocks || id->restored) buf_varint(out, id->client_id_blocks);
     if (id->restored) buf_u64(out, id->restored);
 }

@@ -184,8 +184,8 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_blob(out, h->client);
     buf_blob(out, h->http);
     buf_blob(out, h->zone);
-    if (h->cluster_version) buf_u8(out, h->cluster_version);
-    if (h->cluster_version >= 3) buf_varint(out, h->groups);
+    buf_u8(out, h->cluster_version);
+    buf_varint(out, h->groups);
     if (h->colocation.size) buf_blob(out, h->colocation);
     wire_end(out, begun);
 }
@@ -205,6 +205,8 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     h->client = reader_blob(&r);
     h->http = reader_blob(&r);
     h->zone = reader_blob(&r);
+    /* A sender below CLUSTER_VERSION_MIN may stop here. It must still be told why it is rejected.
+     */
     h->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     h->groups = reader_remaining(&r) ? (uint32_t)reader_bounded(&r, NODE_GROUPS_MAX) : 0;
     h->colocation = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
@@ -363,8 +365,8 @@ void wire_put_join(struct buf *out, const struct wire_join *j)
     buf_blob(out, j->http);
     buf_blob(out, j->zone);
     buf_u8(out, j->witness);
-    if (j->cluster_version) buf_u8(out, j->cluster_version);
-    if (j->cluster_version >= RING_NODE_REUSE_CLUSTER_VERSION && j->node) buf_u16(out, j->node);
+    buf_u8(out, j->cluster_version);
+    if (j->node) buf_u16(out, j->node);
     wire_end(out, begun);
 }
 
@@ -377,7 +379,7 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     j->client = reader_blob(&r);
     j->http = reader_blob(&r);
     j->zone = reader_blob(&r);
-    j->witness = reader_remaining(&r) && reader_u8(&r) != 0; /* older nodes omit it */
+    j->witness = reader_u8(&r) != 0;
     j->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     j->node = reader_remaining(&r) ? reader_u16(&r) : 0;
     return !r.bad;

@@ -20,7 +20,6 @@
 #define WIRE_VERSION 9
 #define WIRE_HEAD    16
 
-#define WIRE_NO_TOUCH_CLUSTER_VERSION 4 /* adds CLIENT NO-TOUCH to forwarded commands */
 #define WIRE_FRAME_MAX                                                                             \
     (96u << 20) /* fits a promise with a window of entries, or the largest command */
 
@@ -46,14 +45,14 @@ enum wire_type {
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
     WIRE_PUBSUB, /* subscriptions and messages (frontend/pubsub/pubsub_bus.c); since cluster version
                     1 */
-    WIRE_LOAD,   /* the sender's load and data size (ring/layout.h); since cluster version 3 */
-    WIRE_CLIENTS, /* about client connections (frontend/client_bus.c); since cluster version 4 */
+    WIRE_LOAD,   /* the sender's load and data size (ring/layout.h) */
+    WIRE_CLIENTS, /* about client connections (frontend/client_bus.c) */
     WIRE_USAGE,  /* live bytes and used keys (features/eviction/data_limit.c); since cluster version
                     4 */
     WIRE_PROBE,  /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
     WIRE_SEED,   /* reply to PROBE */
-    WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c); since cluster version 5 */
-    WIRE_BACKUP, /* a message of node/features/backup/message.h; since cluster version 5 */
+    WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c) */
+    WIRE_BACKUP, /* a message of node/features/backup/message.h */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -74,8 +73,7 @@ struct wire_hello {
     uint64_t wal_end;
     uint64_t incarnation;
     uint8_t cluster_version; /* the highest that the sender supports (ring/ring.h) */
-    /* The number of groups with which the sender bootstraps the cluster; 0: unknown. Sent since
-     * cluster version 3. */
+    /* The number of groups with which the sender bootstraps the cluster; 0: unknown. */
     uint32_t groups;
     uint64_t receiver_disk; /* the receiver's disk id as the sender has recorded it; 0: not yet */
     int64_t wall_ms;        /* the sender's uncorrected Unix time (node/core/clock.h) */
@@ -92,7 +90,7 @@ struct wire_report {
     /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
      * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
-    bool catching_up;         /* it fails stop_check_caught_up; since cluster version 4 */
+    bool catching_up;         /* it fails stop_check_caught_up */
     int64_t wall_ms;          /* the sender's uncorrected Unix time */
     uint64_t reachable_nodes; /* not counting the sender */
     bool complete;            /* the frame has a row for every replica of the sender */
@@ -102,7 +100,7 @@ struct wire_report {
     uint64_t workers; /* task attempts of jobs that it can run concurrently */
     uint64_t tasks;   /* task attempts that are running or queued */
     uint64_t pins;    /* states that it has pinned for database snapshots */
-    /* Encryption at rest, since cluster version 5: the id of its master key, or 0 if it does not
+    /* Encryption at rest: the id of its master key, or 0 if it does not
      * encrypt, and the encrypted share of its files. */
     uint64_t master_key_id, encrypted_ppm;
 };
@@ -133,10 +131,10 @@ struct wire_command {
     uint8_t version; /* RESP version */
     uint8_t db;
     bool traced;
-    bool no_touch;              /* CLIENT NO-TOUCH; since cluster version 4 */
-    struct publisher publisher; /* since cluster version 4 */
-    uint32_t follow_epoch;      /* of a migration's command; since cluster version 6 */
-    uint64_t reply_credit;      /* bytes that the sender can accept for the reply */
+    bool no_touch; /* CLIENT NO-TOUCH */
+    struct publisher publisher;
+    uint32_t follow_epoch; /* of a migration's command */
+    uint64_t reply_credit; /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
      * argument, or NULL. */
     struct shared_buf *shared_args;
@@ -158,9 +156,9 @@ enum wire_status {
      * node offered to accept (flow control). The `reply` field holds the needed size, as an 8-byte
      * number. */
     WIRE_NEEDS_CREDIT,
-    WIRE_MOVED, /* no effect: the slot has left this group; since cluster version 3 */
+    WIRE_MOVED, /* no effect: the slot has left this group */
     /* No effect, because an earlier command of the same client was returned. The command may be
-     * resent at once. Since cluster version 3. */
+     * resent at once. */
     WIRE_FENCED,
 };
 
@@ -172,8 +170,7 @@ struct wire_reply {
     uint64_t visible_position;
     struct bytes reply;
     /* The Pub/Sub messages that the forwarded command published, returned with its reply if it was
-     * executed (redis/command/message.h). Sent only since cluster version 1 (a level of the
-     * protocol between nodes). */
+     * executed (redis/command/message.h). */
     struct bytes messages;
 };
 

@@ -95,7 +95,7 @@ static void record_rule(struct buf *rules, struct bytes rule)
 /* Returns true if the rule names a command or category that Redis or Valkey has and synod lacks.
  * Such rules are kept, so that ACL files written for those servers load, and take effect if a later
  * release adds the command. Redis allows DEBUG with any first argument, so "+debug|x" is accepted.
- * "-debug|x" is not, because a mistyped prohibition must remain an error. Earlier releases stored
+ * "-debug|x" is not, because a mistyped prohibition must remain an error. Release 0.10 stores
  * rules for any subcommand of MODULE, and a stored rule that fails to parse disables its user. */
 static bool is_unsupported(const char *rule)
 {
@@ -110,33 +110,14 @@ static bool is_listed(const char *name, const char *const *patterns)
     return *patterns;
 }
 
-/* Returns the lowest cluster version at which all nodes can parse a valid command rule. */
+/* Returns the lowest cluster version at which all nodes can parse a valid command rule, or 0 if
+ * every supported version can. */
 static uint8_t rule_cluster_version(const char *rule)
 {
-    const char *name = rule + 1;
-    static const char *const accepted_by_2[] = {
-        "failover",  "latency|graph",  "memory|malloc-stats", "memory|purge", "migrate",
-        "module",    "module|?*",      "pfselftest",          "psync",        "replconf",
-        "replicaof", "restore-asking", "script|debug",        "slaveof",      "sync",
-        NULL};
-    /* Add each new row of the command table to the last list. The patterns also cover rules with a
-     * first argument, which an older node accepts only for a command that it has. */
-    static const char *const added_in_4[] = {
-        "client|capa",  "commandlog*", "config|reset", "debug|error",
-        "hotkeys*",     "migrate|*",   "replicaof|*",  "script|show",
-        "sentinel*",    "slaveof|*",   "synod|events", "synod|gather",
-        "xidmprecord*", "xnack*",      "xrestore*",    NULL};
-    static const char *const added_in_5[] = {"synod|backup", NULL};
-    static const char *const added_in_6[] = {"psync|*", "replconf|*",   "sync|*",
-                                             "feed*",   "synod|follow", NULL};
-    if (is_listed(name, added_in_6)) return 6;
-    if (is_listed(name, added_in_5)) return 5;
-    if (is_listed(name, accepted_by_2) || strcmp(rule, "+debug|error") == 0) return 2;
-    if (strcmp(name, "snapshot|renew") == 0) return 3;
-    if (is_listed(name, added_in_4)) return 4;
-    if (name[0] == '@') return acl_category_find(bytes_str(name + 1)) < 0 ? 4 : 0;
-    if (command_named(name)) return 0;
-    return unsupported_reason(name) ? 4 : 2;
+    /* Add each new row of the command table to the last list. The patterns must also cover rules
+     * with a first argument, which an older node accepts only for a command that it has. */
+    static const char *const added_in_7[] = {NULL};
+    return is_listed(rule + 1, added_in_7) ? 7 : 0;
 }
 
 /* Applies a rule that allows a command only with one first argument, such as +select|0 or

@@ -163,7 +163,6 @@ static unsigned required_cluster_version(const struct users *all)
     unsigned version = 0;
     for (uint32_t i = 0; i < all->count; i++) {
         const struct user *u = all->user[i];
-        if (u->bytes_max && version < 2) version = 2;
         for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
             if (s->cluster_version > version) version = s->cluster_version;
     }
@@ -181,8 +180,8 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     if (apply_change(all, a, &error)) users_encode(all, &list);
     if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
         buf_printf(&error,
-                   "maxbytes, first-argument rules and rules for newer or unsupported commands "
-                   "need cluster version %u; retry once all nodes are upgraded",
+                   "a rule names a command that needs cluster version %u; retry once all nodes are "
+                   "upgraded",
                    required_cluster_version(all));
     if (list.size > USERS_BYTES_MAX)
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
@@ -203,7 +202,7 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     struct map_change c;
     uint32_t removed;
     if (!map_change_begin(&c, v, out)) return;
-    if (a->count < 5 || !c.settings.cluster_version) return reply_error(out, ERR_SYNTAX);
+    if (a->count < 5) return reply_error(out, ERR_SYNTAX);
     if (!map_change_users(&c, a, &removed)) return;
     map_change_end_with_epoch(&c);
     arg_is(a, 4, "del") ? reply_i64(out, removed) : reply_ok(out);

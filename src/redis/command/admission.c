@@ -69,9 +69,6 @@ static bool check_common(const struct admission *g, const struct command *c,
                       "%u, and the cluster is at version %u (see INFO server)",
                       c->name, c->cluster_version, g->cluster_version);
     if (!g->user || user_cache_allows(g->user, c, a, g->db)) return true;
-    if (!g->cluster_version && !(c->flags & CMD_NOAUTH))
-        return REFUSE("NOPERM users with restricted permissions cannot run commands until all "
-                      "nodes are upgraded, because older nodes do not enforce ACLs");
     return check_acl(g, c, a, out);
 }
 
@@ -119,21 +116,14 @@ static bool may_queue(const struct command *c, struct reply *out)
                   c->name);
 }
 
-/* Returns true for a command on the whole key space that MULTI and scripts may contain. BEGIN may
- * not, because all writers would then wait for one client. */
-static bool may_scan_keyspace(const struct admission *g, const struct command *c)
-{
-    return scan_txn_accepts(c) && g->cluster_version >= TXN_WIDE_CLUSTER_VERSION;
-}
-
 static bool check_source(const struct admission *g, const struct command *c,
                          const struct command *inner, struct reply *out)
 {
     switch (g->source) {
     case ADMISSION_MULTI:
-        return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) ||
-               admission_runs_when_queued(c) || admission_runs_after_commit(c) || may_queue(c, out);
-    case ADMISSION_BEGIN:
+        return inner->kind == CMD_IS_EXEC || scan_txn_accepts(c) || admission_runs_when_queued(c) ||
+               admission_runs_after_commit(c) || may_queue(c, out);
+    case ADMISSION_BEGIN: /* no key space scans, because all writers would wait for one client */
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
             return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
         if (c->flags & CMD_LOCAL) return true;
@@ -163,7 +153,7 @@ static bool check_script_call(const struct admission *g, const struct command *c
         return REFUSE("ERR Unknown Redis command called from script");
     if (!command_arity_fits(c, a))
         return REFUSE("ERR Wrong number of args calling Redis command from script");
-    if (!admission_allows_in_script(c) || (scan_txn_accepts(c) && !may_scan_keyspace(g, c)))
+    if (!admission_allows_in_script(c))
         return REFUSE("ERR This Redis command is not allowed from script");
     if (g->read_only && c->flags & (CMD_WRITE | CMD_PUBLISH))
         return REFUSE("ERR Write commands are not allowed from read-only scripts.");

@@ -192,7 +192,7 @@ struct command {
     int8_t timeout;
     uint8_t kind; /* enum cmd_kind */
     /* The lowest cluster version (the feature level that all nodes support, ring/ring.h) at which
-     * the command may be used. */
+     * the command may be used; 0 if every supported version has it. */
     uint8_t cluster_version;
 };
 

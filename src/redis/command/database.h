@@ -11,8 +11,7 @@
 
 #include "redis/command/command.h"
 
-#define DATABASE_CLUSTER_VERSION 1  /* below this cluster version, only database 0 exists */
-#define DATABASE_COUNT           16 /* the default of --databases */
+#define DATABASE_COUNT 16 /* the default of --databases */
 
 /* Parses a database number below `count` into *db. On failure, writes an error to `out`, leaves *db
  * unchanged and returns false. */

@@ -326,7 +326,7 @@ bool follow_changes_epoch(const struct command *c)
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), first, last, (first) != 0,    \
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.10", "O(N) for N sources", summary, "",       \
-            .kind = CMD_IS_FOLLOW_STEP, .cluster_version = FOLLOW_CLUSTER_VERSION                  \
+            .kind = CMD_IS_FOLLOW_STEP                                                             \
     }
 
 const struct command follow_commands[] = {

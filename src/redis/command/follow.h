@@ -31,9 +31,8 @@
 
 #include "redis/command/command.h"
 
-#define FOLLOW_CLUSTER_VERSION 6
-#define FOLLOW_LOCKS           16
-#define FOLLOW_SOURCES_MAX     256
+#define FOLLOW_LOCKS       16
+#define FOLLOW_SOURCES_MAX 256
 /* Limits in bytes. */
 #define FOLLOW_NAME_MAX       128
 #define FOLLOW_CHECKPOINT_MAX (40 << 10)

@@ -106,8 +106,7 @@ static uint64_t fingerprint(const struct command *c, const struct cmd_args *requ
 
 /* ---- completion records ---- */
 
-#define WITH_OWNER            0x80 /* flag in a row's version byte: an owner follows */
-#define OWNER_CLUSTER_VERSION 3    /* rows have an owner from this cluster version on */
+#define WITH_OWNER 0x80 /* flag in a row's version byte: an owner follows */
 
 /* Returns the user and database of a request as one number. All unrestricted users count as one
  * user, because their requests carry no user id (users_request_id). */
@@ -163,14 +162,13 @@ static void completion_put(struct view *v, struct bytes row, const struct comple
     struct buf value = {0}, index = {0};
     buf_u64(&value, k->expire_ms);
     buf_u64(&value, k->fingerprint);
-    buf_u8(&value, k->version | (v->cluster_version >= OWNER_CLUSTER_VERSION ? WITH_OWNER : 0));
-    if (v->cluster_version >= OWNER_CLUSTER_VERSION) buf_varint(&value, owner_of(v));
+    buf_u8(&value, k->version | WITH_OWNER);
+    buf_varint(&value, owner_of(v));
     buf_append_bytes(&value, k->reply);
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
-    if (v->cluster_version >= DATABASE_CLUSTER_VERSION && !MUTANT(idempotency_flushed))
-        view_prevent_wipe(v, be16_get(row.data));
+    if (!MUTANT(idempotency_flushed)) view_prevent_wipe(v, be16_get(row.data));
     buf_deinit(&value), buf_deinit(&index);
 }
 

@@ -94,7 +94,7 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
 #define ROW(name, parent, arity, flags, fn, since, complexity, summary, syntax, ...)               \
     {                                                                                              \
         name, parent, arity, flags, 0, 0, 0, CMD_FANOUT_NONE, fn, "pubsub", since, complexity,     \
-            summary, syntax, .cluster_version = 1, __VA_ARGS__                                     \
+            summary, syntax, __VA_ARGS__                                                           \
     }
 #define SUBSCRIPTION(name, arity, since, summary, syntax, ...)                                     \
     ROW(name, NULL, arity,                                                                         \

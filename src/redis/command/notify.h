@@ -32,9 +32,6 @@ enum notify_change {
     EVENT_FIELD_DELETED = 1 << 14,
 };
 
-/* The event classes that exist below cluster version 4. */
-#define NOTIFY_CLASSES_VERSION_1 0x3fffu
-
 /* Converts the letters of the `notify-keyspace-events` setting to a bit set of enabled event
  * classes. Returns false for an unknown letter. */
 bool notify_parse_flags(struct bytes letters, uint32_t *events);

@@ -21,7 +21,7 @@
     "8 MiB of names and small values; nothing was changed; let clients SELECT the other "          \
     "database, or use MOVE"
 #define TYPE_HAS_RECORD 0x40 /* in a page: the key ends with its meta record */
-#define TYPE_HAS_BYTES  0x80 /* in a page: the key's live bytes follow its object id */
+#define TYPE_HAS_BYTES  0x80 /* in a page, always: the key's live bytes follow its object id */
 #define CURSOR_END      scan_slot_cursor(SLOT_COUNT)
 
 /* A list of keys in the encoding of a page, and the progress of the scan that collects them. */
@@ -45,13 +45,11 @@ static void put_record(struct buf *out, const struct object *o)
 
 static void found_add(struct found *f, const struct object *o)
 {
-    bool has_bytes = f->view->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
     bool has_record = f->records && o->type != OBJECT_NONE;
     buf_blob(&f->keys, o->key);
-    buf_u8(&f->keys,
-           o->type | (has_bytes ? TYPE_HAS_BYTES : 0) | (has_record ? TYPE_HAS_RECORD : 0));
+    buf_u8(&f->keys, o->type | TYPE_HAS_BYTES | (has_record ? TYPE_HAS_RECORD : 0));
     buf_u64(&f->keys, (uint64_t)o->expire_ms), buf_u64(&f->keys, o->objid);
-    if (has_bytes) buf_varint(&f->keys, o->live_bytes);
+    buf_varint(&f->keys, o->live_bytes);
     if (has_record) put_record(&f->keys, o);
     f->count++;
 }
@@ -61,7 +59,7 @@ static bool found_next(const struct view *v, struct reader *r, struct object *o)
     if (!reader_remaining(r)) return false;
     *o = (struct object){.key = reader_blob(r)};
     o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
-    if (o->type & TYPE_HAS_BYTES) o->live_bytes = reader_varint(r);
+    o->live_bytes = reader_varint(r);
     o->type &= (uint8_t)~TYPE_HAS_BYTES;
     if (o->type & TYPE_HAS_RECORD && !object_decode_value(reader_blob(r), o)) return false;
     o->slot = view_slot(v, o->key);

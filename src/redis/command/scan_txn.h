@@ -24,8 +24,7 @@
 #include "redis/command/notify.h"
 #include "shard/key_layout.h"
 
-#define SCAN_TXN_PAGE_HEAD               12
-#define SCAN_TXN_RECORDS_CLUSTER_VERSION 4 /* adds pages with meta records */
+#define SCAN_TXN_PAGE_HEAD 12
 
 /* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL and SWAPDB. */
 static inline bool scan_txn_accepts(const struct command *c)

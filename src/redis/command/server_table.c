@@ -31,8 +31,7 @@
  * same users exist for the sentinels and for the data. */
 #define SENTINEL(name, arity, flags, summary, syntax)                                              \
     SUB(name, "sentinel", arity, CMD_NEEDS_CLUSTER | CMD_NOSCRIPT | CMD_LOADING | (flags),         \
-        "sentinel", "2.8.4", "O(N) where N is the number of nodes", summary, syntax,               \
-        .cluster_version = RING_SENTINEL_CLUSTER_VERSION)
+        "sentinel", "2.8.4", "O(N) where N is the number of nodes", summary, syntax)
 #define SENTINEL_REFUSED(name, arity, syntax)                                                      \
     SENTINEL(name, arity, CMD_ADMIN | CMD_SECRET,                                                  \
              "Returns an error that names the equivalent setting", syntax)
@@ -131,8 +130,7 @@ const struct command local_commands[] = {
         "6.0.0", "O(1)",
         "Turns client-side caching on or off; writes through any node cause invalidations",
         "<ON | OFF> [REDIRECT client-id] [PREFIX prefix] [BCAST] [OPTIN] "
-        "[OPTOUT] [NOLOOP]",
-        .cluster_version = 2),
+        "[OPTOUT] [NOLOOP]"),
     SUB("trackinginfo", "client", 2, CMD_NOPAUSE | CMD_NOSCRIPT | CMD_LOADING, "connection",
         "6.2.0", "O(1)", "Returns the client-side caching settings of the connection", ""),
     SUB("unblock", "client", -3, CMD_NOPAUSE | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "connection",
@@ -297,25 +295,22 @@ const struct command local_commands[] = {
           "Depends on commands in the transaction",
           "Atomically runs the commands queued since MULTI", "", .kind = CMD_IS_EXEC),
     LOCAL("feed", -2, CMD_CONTAINER, "server", "synod 0.10", "Depends on subcommand",
-          "Groups the subcommands that manage change feeds", "",
-          .cluster_version = RING_FEEDS_CLUSTER_VERSION),
+          "Groups the subcommands that manage change feeds", ""),
     SUB("create", "feed", -5,
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER, "server",
         "synod 0.10", "O(N) for N groups",
         "Creates a change feed, and replies once it reports every later write",
         "name MATCH pattern [DB db] [SNAPSHOT] [MAXLEN count] [MAXBYTES count] [MAXVALUE count] "
-        "[BACKLOG count]",
-        .cluster_version = RING_FEEDS_CLUSTER_VERSION),
+        "[BACKLOG count]"),
     SUB("drop", "feed", 3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER,
-        "server", "synod 0.10", "O(N) for N groups", "Deletes a change feed and its stream", "name",
-        .cluster_version = RING_FEEDS_CLUSTER_VERSION),
+        "server", "synod 0.10", "O(N) for N groups", "Deletes a change feed and its stream",
+        "name"),
     SUB("help", "feed", 2, CMD_LOADING, "server", "synod 0.10", "O(1)",
-        "Returns the syntax and summary of each subcommand", "",
-        .cluster_version = RING_FEEDS_CLUSTER_VERSION),
+        "Returns the syntax and summary of each subcommand", ""),
     SUB("info", "feed", 3,
         CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN | CMD_NEEDS_CLUSTER | CMD_FENCE,
         "server", "synod 0.10", "O(1)", "Returns the options, state and lag of a change feed",
-        "name", .cluster_version = RING_FEEDS_CLUSTER_VERSION),
+        "name"),
     LOCAL(
         "hello", -1, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
         "6.0.0", "O(1)",
@@ -550,8 +545,7 @@ const struct command local_commands[] = {
         "id split key from [FOR redis|redis-7.0|valkey]"),
     SUB("renew", "snapshot", 4, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.9", "O(N) where N is the number of groups",
-        "Keeps a snapshot for at least the given number of seconds from now", "id seconds",
-        .cluster_version = DB_SNAPSHOT_LEASE_CLUSTER_VERSION),
+        "Keeps a snapshot for at least the given number of seconds from now", "id seconds"),
     SUB("scan", "snapshot", -5, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.1",
         "O(1) for every call. O(N) for a complete iteration, where N is the number of keys",
@@ -566,8 +560,7 @@ const struct command local_commands[] = {
     LOCAL("sync", 1,
           CMD_ADMIN | CMD_FENCE | CMD_NOBEGIN | CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT,
           "server", "1.0.0", "O(N) where N is the size of the data",
-          "Sends a consistent dump to `redis-cli --rdb`, and refuses a Redis replica", "",
-          .cluster_version = 6),
+          "Sends a consistent dump to `redis-cli --rdb`, and refuses a Redis replica", ""),
     LOCAL("synod", -2, CMD_CONTAINER | CMD_LOADING, "cluster", "synod 0.1", "Depends on subcommand",
           "Groups the subcommands that inspect and administer a synod cluster", ""),
     SUB("backup", "synod", 3, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster",
@@ -588,7 +581,7 @@ const struct command local_commands[] = {
         "Controls the mode in which only a live migration writes, and stores its checkpoints",
         "<START | TAKEOVER | STOP | ABANDON | STATUS | ATTACH [run] | ADVANCE name old new | NOTE "
         "name text>",
-        .kind = CMD_IS_FOLLOW, .cluster_version = FOLLOW_CLUSTER_VERSION),
+        .kind = CMD_IS_FOLLOW),
     SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
         "O(N) where N is the number of nodes",
         "Returns the load, hot keys, slow log or transactions of each reachable node", "report"),

@@ -1,12 +1,9 @@
 #include "redis/encoding/collection.h"
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "redis/types/value_type.h"
-#include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define MEASURE_SAMPLES 64 /* entries of each map that collection_measure reads */
-#define HEADS_SPARE     64 /* bytes; the map headers rarely grow by more */
+#define HEADS_SPARE 64 /* bytes; the map headers rarely grow by more */
 
 static void decode_heads(struct view *v, struct collection *c)
 {
@@ -63,14 +60,12 @@ bool collection_get(struct view *v, struct bytes key, uint8_t type, struct colle
 }
 
 /* Returns the new value of o.element_bytes. A collection that has had rows without that number
- * stays without it until it is measured. */
+ * stays without it. */
 static uint64_t element_bytes_of(const struct collection *c)
 {
     int64_t in_roots = 0;
     bool has_rows = false, had_rows = !c->replaces && c->original.objid;
-    bool known = had_rows ? c->original.element_bytes > 0
-                          : c->rows.view->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
-    if (!c->o.objid || !known) return 0;
+    if (!c->o.objid || (had_rows && !c->original.element_bytes)) return 0;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++) {
         in_roots += (int64_t)c->map[i].root.size;
         has_rows |= c->map[i].depth > 0;
@@ -99,21 +94,11 @@ static void write_heads(struct collection *c)
     buf_deinit(&heads);
 }
 
-/* Nodes below cluster version COUNTED_MAP_LONG_ID_VERSION would misread a run id longer than 32
- * bits. */
-static bool ids_are_writable(const struct counted_map_rows *rows)
-{
-    return rows->last_id <= COUNTED_MAP_SHORT_ID_MAX ||
-           rows->view->cluster_version >= COUNTED_MAP_LONG_ID_VERSION || MUTANT(run_id_ungated);
-}
-
 void collection_end(struct collection *c)
 {
     bool changed = c->replaces || c->rows.changed.count;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++)
         changed |= c->map[i].copy.data && c->map[i].root.data == c->map[i].copy.data;
-    if (!c->rows.view->missed && changed && !ids_are_writable(&c->rows))
-        view_refuse(c->rows.view, VIEW_NO_RUN_IDS);
     if (!c->rows.view->missed && changed) {
         c->o.count = c->map[0].count + value_type_of(c->o.type)->keeps_empty;
         if (c->o.count) counted_map_write(&c->rows);
@@ -186,25 +171,6 @@ uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t sampl
         bytes += estimate_rows(&c.map[i], samples);
     collection_end(&c);
     return bytes;
-}
-
-uint64_t collection_measure(struct view *v, const struct object *o)
-{
-    struct collection c;
-    struct counted_map_cursor p;
-    double bytes = 0;
-    collection_open(v, o, &c);
-    for (struct counted_map *e = c.map; e < c.map + COLLECTION_MAPS; e++) {
-        uint64_t samples = e->count < MEASURE_SAMPLES ? e->count : MEASURE_SAMPLES;
-        for (uint64_t i = 0; i < samples; i++) {
-            double share = (double)e->count / (double)samples;
-            if (!counted_map_at(e, (uint64_t)(((double)i + 0.5) * share), &p)) break;
-            bytes += share * (double)(varint_size(p.key.size) + p.key.size +
-                                      varint_size(p.value.size) + p.value.size);
-        }
-    }
-    collection_end(&c);
-    return (uint64_t)bytes;
 }
 
 /* ---- copying ---- */

@@ -65,13 +65,9 @@ static inline struct bytes collection_member(struct bytes key)
  * The result is meaningless if data must first be loaded from disk. */
 uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t samples);
 
-/* Estimates o->element_bytes from evenly spaced entries, for a collection that lacks the number.
- * The result is meaningless if data must first be loaded from disk. */
-uint64_t collection_measure(struct view *v, const struct object *o);
-
 #define COLLECTION_ERR_COPY                                                                        \
-    "ERR cannot copy a key larger than 32 MiB that was created in the same transaction, or "       \
-    "before all nodes are upgraded. RENAME works for any size if both names have the same {tag}"
+    "ERR cannot copy a key larger than 32 MiB that was created in the same transaction. "          \
+    "RENAME works for any size if both names have the same {tag}"
 
 /* Copies the collection `from`, including its expiry, to the key of `to`. Returns false if data
  * must first be loaded from disk, or after an error reply if the collection exceeds the maximum

@@ -26,10 +26,8 @@
 #define COUNTED_MAP_INNER_BYTES 256u /* an inner node is split above this size */
 #define COUNTED_MAP_DEPTH_MAX   24   /* tree levels; an inner node has two or more children */
 
-/* The cluster version (feature level of all nodes) from which B+ tree nodes may have ids that need
- * more than 32 bits. */
-#define COUNTED_MAP_LONG_ID_VERSION 3
-#define COUNTED_MAP_SHORT_ID_MAX    UINT32_MAX
+/* A larger id of a B+ tree node has a longer storage key. */
+#define COUNTED_MAP_SHORT_ID_MAX UINT32_MAX
 
 /* Clears `out` and writes the storage key of a B+ tree node: 's' and the id of the collection that
  * owns it (shard/key_layout.h), then the node's id in 4 bytes, or 0xffffffff and 8 bytes for a

@@ -57,69 +57,9 @@ static bool pack_change(struct fields_edit *e, const struct pack_range *p, const
     return true;
 }
 
-/* ---- legacy format: one row per field ---- */
-
-static enum view_result row_get(struct view *v, const struct object *o, struct bytes name,
-                                struct bytes *value)
-{
-    struct buf key = {0};
-    keys_sub(&key, o->slot, o->objid, name);
-    enum view_result r = view_get(v, buf_bytes(&key), value);
-    buf_deinit(&key);
-    return r;
-}
-
-static void row_put(struct view *v, const struct object *o, struct bytes name, struct bytes value)
-{
-    struct buf key = {0};
-    keys_sub(&key, o->slot, o->objid, name);
-    view_put(v, buf_bytes(&key), value);
-    buf_deinit(&key);
-}
-
-static void row_delete(struct view *v, const struct object *o, struct bytes name)
-{
-    struct buf key = {0};
-    keys_sub(&key, o->slot, o->objid, name);
-    view_del(v, buf_bytes(&key));
-    buf_deinit(&key);
-}
-
-struct rows_walk {
-    fields_visit *each;
-    void *ctx;
-};
-
-static bool rows_one(void *ctx, struct bytes key, struct bytes value)
-{
-    struct rows_walk *w = ctx;
-    ASSERT(key.size >= KEYS_SUB_HEAD);
-    return w->each(w->ctx, keys_suffix(key, KEYS_SUB_HEAD), value);
-}
-
-/* In the legacy format, a field's scan position is the first 53 bits of its name, big-endian. */
-#define POSITION_SHIFT 11 /* low bits of the first 8 bytes that a position omits */
-
-static bool rows_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
-                      void *ctx)
-{
-    struct buf lo = {0}, hi = {0};
-    struct rows_walk w = {each, ctx};
-    uint8_t name[8];
-    size_t size = sizeof name;
-    be64_put(name, from << POSITION_SHIFT);
-    /* "a" sorts before "a\0" and has the same position */
-    while (size && name[size - 1] == 0) size--;
-    ASSERT(o->objid != UINT64_MAX);
-    keys_sub(&lo, o->slot, o->objid, bytes_of(name, size));
-    keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
-    (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, rows_one, &w);
-    buf_deinit(&lo);
-    buf_deinit(&hi);
-    return !v->missed;
-}
-
 /* ---- counted map format ---- */
+
+#define POSITION_SHIFT 11 /* low bits of a name's hash that its scan position omits */
 
 struct maps {
     struct counted_map_rows rows;
@@ -283,7 +223,6 @@ enum view_result fields_get(struct view *v, const struct object *o, struct bytes
     *value = (struct bytes){0};
     if (o->type == OBJECT_NONE) return VIEW_ABSENT;
     if (o->maps) return maps_get(v, o, name, value, &ms);
-    if (!fields_packed(o)) return row_get(v, o, name, value);
     struct pack_range p = pack_find(o->string, name);
     *value = p.value;
     return p.found ? VIEW_FOUND : VIEW_ABSENT;
@@ -306,7 +245,6 @@ bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_v
 {
     if (o->type == OBJECT_NONE) return true;
     if (o->maps) return maps_each(v, o, from, each, ctx);
-    if (!fields_packed(o)) return rows_each(v, o, from, each, ctx);
     struct reader r = reader_of(o->string);
     while (reader_remaining(&r)) {
         struct bytes name = reader_blob(&r), value = reader_blob(&r);
@@ -318,11 +256,7 @@ bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_v
 
 uint64_t fields_scan_position(const struct object *o, struct bytes name)
 {
-    uint8_t first[8] = {0};
-    if (fields_packed(o)) return 0;
-    if (o->maps) return hash64(name, 0) >> POSITION_SHIFT;
-    if (name.size) memcpy(first, name.data, name.size < 8 ? name.size : 8);
-    return be64_get(first) >> POSITION_SHIFT;
+    return fields_packed(o) ? 0 : hash64(name, 0) >> POSITION_SHIFT;
 }
 
 bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_visit *each, void *ctx)
@@ -413,7 +347,7 @@ static bool into_maps(void *ctx, struct bytes name, struct bytes value)
     return true;
 }
 
-/* Converts a packed or legacy hash to counted maps. */
+/* Converts a packed hash to counted maps. */
 static void unpack(struct fields_edit *e)
 {
     struct object o = e->o;
@@ -424,27 +358,12 @@ static void unpack(struct fields_edit *e)
     e->o.type = OBJECT_HASH;
 }
 
-static bool rows_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n,
-                         uint64_t *added)
-{
-    for (uint32_t i = 0; i < n; i++) {
-        struct bytes old;
-        *added += row_get(e->v, &e->o, pairs[2 * i], &old) == VIEW_ABSENT;
-        if (e->v->missed) return false;
-        note_field(e, pairs[2 * i]);
-        row_put(e->v, &e->o, pairs[2 * i], pairs[2 * i + 1]);
-    }
-    e->o.count += *added;
-    return true;
-}
-
 bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n, uint64_t *added)
 {
     uint32_t i = 0;
     e->changed = true;
     *added = 0;
     e->o.type = OBJECT_HASH;
-    if (!e->o.maps && !fields_packed(&e->o)) return rows_put_all(e, pairs, n, added);
     for (; i < n && !e->o.maps; i++) {
         struct pack_range p = pack_find(e->o.string, pairs[2 * i]);
         if (!pack_change(e, &p, &pairs[2 * i], pairs[2 * i + 1])) break;
@@ -456,20 +375,14 @@ bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n
     return !e->v->missed;
 }
 
-void fields_put(struct fields_edit *e, struct bytes name, struct bytes value, bool existed)
+void fields_put(struct fields_edit *e, struct bytes name, struct bytes value)
 {
     struct bytes pair[2] = {name, value};
     uint64_t added;
-    if (e->o.type != OBJECT_NONE && e->o.maps) {
+    if (e->o.type != OBJECT_NONE && e->o.maps)
         (void)maps_put(e, name, value, UINT64_MAX);
-    } else if (e->o.type == OBJECT_NONE || fields_packed(&e->o)) {
+    else
         (void)fields_put_all(e, pair, 1, &added);
-    } else {
-        e->changed = true;
-        e->o.count += !existed;
-        note_field(e, name);
-        row_put(e->v, &e->o, name, value);
-    }
 }
 
 enum view_result fields_edit_get(struct fields_edit *e, struct bytes name, struct bytes *value,
@@ -511,21 +424,12 @@ enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct 
     *value = (struct bytes){0};
     if (e->o.type == OBJECT_NONE) return VIEW_ABSENT;
     if (e->o.maps) return maps_delete(e, name, value);
-    if (!fields_packed(&e->o)) {
-        enum view_result r = row_get(e->v, &e->o, name, value);
-        if (r != VIEW_FOUND) return r;
-        buf_clear(&e->value);
-        buf_append_bytes(&e->value, *value);
-        note_field(e, name);
-        row_delete(e->v, &e->o, name);
-    } else {
-        struct pack_range p = pack_find(e->o.string, name);
-        if (!p.found) return VIEW_ABSENT;
-        buf_clear(&e->value);
-        buf_append_bytes(&e->value, p.value);
-        bool fits = pack_change(e, &p, NULL, (struct bytes){0});
-        ASSERT(fits);
-    }
+    struct pack_range p = pack_find(e->o.string, name);
+    if (!p.found) return VIEW_ABSENT;
+    buf_clear(&e->value);
+    buf_append_bytes(&e->value, p.value);
+    bool fits = pack_change(e, &p, NULL, (struct bytes){0});
+    ASSERT(fits);
     *value = buf_bytes(&e->value);
     e->changed = true;
     e->o.count--;

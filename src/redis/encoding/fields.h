@@ -1,4 +1,4 @@
-/* Access to the fields of a Redis hash, independent of its storage format. There are three formats.
+/* Access to the fields of a Redis hash, independent of its storage format. There are two formats.
  *
  * A small hash is *packed*. Its fields are stored in o->string of its meta record
  * (redis/encoding/object.h), as alternating name and value blobs sorted by name.
@@ -11,16 +11,11 @@
  *   map 1  expiry:8 big-endian, the field's key in map 0 -> empty
  *          This map has only the fields that expire.
  *
- * Earlier versions stored a large hash as one row per field: 's' objid name -> value
- * (shard/key_layout.h). Such a hash is read and modified in that legacy format until one of its
- * fields gets an expiry.
- *
  * An expired field is invisible to all commands. A command that opens a hash with expired fields
  * deletes some of them, so that a later leader with a slower clock cannot expose them again. An
  * expiry index row (KEYS_FIELD_EXPIRY) makes background expiry delete the rest.
  *
- * Field names have the same length limit as keys, because the legacy format puts them into storage
- * keys. */
+ * Field names have the same length limit as keys. */
 #ifndef SYNOD_REDIS_ENCODING_FIELDS_H
 #define SYNOD_REDIS_ENCODING_FIELDS_H
 
@@ -30,7 +25,7 @@
 
 static inline bool fields_packed(const struct object *o)
 {
-    return o->type == OBJECT_HASH && !o->maps && o->objid == 0;
+    return o->type == OBJECT_HASH && !o->maps;
 }
 
 /* Looks up the hash at `key`, and fills in `o` for the functions that access its fields. A missing
@@ -93,9 +88,8 @@ void fields_begin(struct fields_edit *e, struct view *v, const struct object *o)
  * occurs twice, the last value wins. Creates the hash if necessary. Sets *added to the number of
  * new fields. Returns false if data must first be loaded from disk. */
 bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n, uint64_t *added);
-/* Sets one field of a hash and keeps the field's expiry. The caller passes in `existed` whether its
- * earlier lookup found the field. */
-void fields_put(struct fields_edit *e, struct bytes name, struct bytes value, bool existed);
+/* Sets one field of a hash and keeps the field's expiry. */
+void fields_put(struct fields_edit *e, struct bytes name, struct bytes value);
 /* Looks up a field's value and expiry (-1 for none), including the changes made by this edit. The
  * value is borrowed until the next change. */
 enum view_result fields_edit_get(struct fields_edit *e, struct bytes name, struct bytes *value,

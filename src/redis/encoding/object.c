@@ -1,5 +1,6 @@
 #include "redis/encoding/object.h"
 #include "redis/encoding/fields.h"
+#include "redis/encoding/string_value.h"
 #include "base/mutant.h"
 #include "base/assert.h"
 #include "base/assert_scope.h"
@@ -96,12 +97,12 @@ static inline bool decode_fields(struct bytes value, struct object *o)
         o->string = bytes_of(r.at, reader_remaining(&r));
         return !r.bad && o->objid != 0 && o->count != 0;
     }
-    bool is_long = value.data[1] & FLAG_LONG;
-    if (o->type == OBJECT_STRING && !is_long) {
+    if (o->type != OBJECT_STRING) return false;
+    if (!(value.data[1] & FLAG_LONG)) {
         o->string = bytes_of(p, (size_t)(end - p));
-        return true;
+        return o->string.size <= STRING_VALUE_CHUNK;
     }
-    if (o->type != (is_long ? OBJECT_STRING : OBJECT_HASH) || end - p != 16) return false;
+    if (end - p != 16) return false;
     o->objid = le64_get(p);
     o->count = le64_get(p + 8);
     return o->objid != 0 && o->count != 0;
@@ -379,8 +380,7 @@ static void count_change(struct view *v, const struct object *was, uint64_t live
     int64_t bytes = (int64_t)(live_bytes - (existed ? was->live_bytes : 0));
     if (MUTANT(live_bytes_drift) && !keys && bytes < 0) return;
     if ((keys || bytes) && !was->hidden)
-        view_count(v,
-                   (struct key_count){was->slot, v->db, keys, bytes, !existed || was->live_bytes});
+        view_count(v, (struct key_count){was->slot, v->db, keys, bytes});
 }
 
 /* Replaces the meta record of `original` with that of `o`, and sets o->live_bytes. The value is

@@ -12,7 +12,7 @@
  *
  * The rest depends on the type:
  * - Short string: its bytes.
- * - Long string (redis/encoding/string_value.h) or legacy hash: objid:8 and count:8, little-endian.
+ * - Long string (redis/encoding/string_value.h): objid:8 and count:8, little-endian.
  * - Packed hash: the count (LEB128) and the fields (redis/encoding/fields.h).
  * - Any other collection: objid:8 (omitted if packed), the count (LEB128), element_bytes (LEB128;
  *   only if bit 4 is set), and the map headers (redis/encoding/collection.h).
@@ -57,8 +57,8 @@ struct object {
     /* For a collection or long string: the object id under which its elements are stored, and its
      * element count or length. The id is 0 if the whole value is stored inline with the key. */
     uint64_t objid, count;
-    /* For a collection with an object id: the size of all entries of its B+ trees. It is 0 for a
-     * collection from before cluster version 4 that has not been measured yet. */
+    /* For a collection with an object id: the size of all entries of its B+ trees. It is 0 if the
+     * meta record lacks it, and the live bytes are then estimated from the count. */
     uint64_t element_bytes;
     /* The live bytes of the key as it is stored. It is 0 if the key is absent, or if the object did
      * not come from a meta record. */

@@ -66,8 +66,7 @@ static void put_metadata(struct stream *s)
     buf_varint(&s->value, s->last_number);
     buf_varint(&s->value, s->idmp_duration_s);
     buf_varint(&s->value, s->idmp_max_size);
-    if ((s->idmp_added || s->idmp_duplicates) &&
-        s->c.rows.view->cluster_version >= STREAM_NACK_CLUSTER_VERSION) {
+    if (s->idmp_added || s->idmp_duplicates) {
         buf_varint(&s->value, s->idmp_added);
         buf_varint(&s->value, s->idmp_duplicates);
     }

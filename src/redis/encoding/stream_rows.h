@@ -31,10 +31,6 @@
 
 #include "redis/encoding/collection.h"
 
-/* The first cluster version with released pending entries, XIDMPRECORD and the counters of
- * idempotent XADD. */
-#define STREAM_NACK_CLUSTER_VERSION 4
-
 struct stream_id {
     uint64_t ms, seq;
 };

@@ -218,20 +218,6 @@ static struct bytes overlay(struct bytes old, size_t at, size_t offset, struct b
     return bytes_of(scratch, begin + n > old.size ? begin + n : old.size);
 }
 
-/* Handles a long string that an earlier version stored in its meta record: applies the write and
- * stores the result in chunks. */
-static void rewrite_legacy_string(struct view *v, const struct object *original, size_t offset,
-                                  struct bytes bytes, size_t size)
-{
-    struct buf whole = {0};
-    uint8_t *p = buf_reserve(&whole, size);
-    memset(p, 0, size);
-    memcpy(p, original->string.data, original->string.size);
-    if (bytes.size) memcpy(p + offset, bytes.data, bytes.size);
-    string_value_put(v, original, bytes_of(p, size), original->expire_ms);
-    buf_deinit(&whole);
-}
-
 bool string_value_write(struct view *v, const struct object *original, size_t offset,
                         struct bytes bytes)
 {
@@ -243,10 +229,6 @@ bool string_value_write(struct view *v, const struct object *original, size_t of
     if (size <= STRING_VALUE_CHUNK) {
         left = overlay(original->string, 0, offset, bytes, scratch);
         object_put_string(v, original, left, original->expire_ms);
-        return true;
-    }
-    if (old_size > STRING_VALUE_CHUNK && !original->objid) {
-        rewrite_legacy_string(v, original, offset, bytes, size);
         return true;
     }
     struct object o = long_string(v, original, size, original->expire_ms);

@@ -71,8 +71,6 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
     struct edit e;
     struct feed feed;
     if (!feed_parse(a, 2, v->databases, &feed, out) || !edit_begin(&e, v, out)) return;
-    if (e.map.settings.cluster_version < RING_FEEDS_CLUSTER_VERSION)
-        return reply_error(out, "ERR a feed cannot be created until all nodes are upgraded");
     const struct feed *old = feed_catalog_find_name(&e.catalog, feed.name);
     if (old && old->state != FEED_DROPPING && !feed_has_same_options(old, &feed))
         return reply_error(out, "ERR a feed with this name has other options; drop it first, or "
@@ -234,8 +232,7 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
 const struct command feed_commands[] = {
     {"list", "feed", 2, CMD_READONLY | CMD_SYSTEM | CMD_ADMIN | CMD_NOSCRIPT, .fn = feed_list,
      .group = "server", .since = "synod 0.10", .complexity = "O(1)",
-     .summary = "Returns the names of the change feeds", .syntax = "",
-     .cluster_version = RING_FEEDS_CLUSTER_VERSION},
+     .summary = "Returns the names of the change feeds", .syntax = ""},
     INTERNAL("feed-append", 5, CMD_WRITE, 2, feed_sink_append,
              "Appends a group's events to the stream of a feed", CMD_IS_PLAIN),
     INTERNAL("feed-await", 3, CMD_READONLY | CMD_SYSTEM, 0, feed_await,

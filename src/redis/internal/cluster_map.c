@@ -8,7 +8,6 @@
  * for operators. */
 #include "base/mutant.h"
 #include "redis/acl/users.h"
-#include "redis/command/notify.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/internal/cluster_map_rows.h"
@@ -81,22 +80,15 @@ static void join_visit(void *ctx, const struct ring_node *n)
 /* Gives `n` the lowest unused id whose position is free. Returns false after an error reply. */
 static bool join_choose_id(struct map_change *c, const struct join_search *j, struct ring_node *n)
 {
-    bool reuses = c->settings.cluster_version >= RING_NODE_REUSE_CLUSTER_VERSION;
     int64_t first = j->id_floor > c->settings.next_node ? j->id_floor : c->settings.next_node;
-    int64_t last = reuses ? NODE_ID_MAX : NODE_POSITIONS;
-    for (int64_t id = first; id <= last && id < first + NODE_POSITIONS; id++) {
+    for (int64_t id = first; id <= NODE_ID_MAX && id < first + NODE_POSITIONS; id++) {
         n->id = (uint16_t)id;
         uint16_t former = j->holder[node_position(n->id)];
         if (j->occupied & node_bit(n->id) && !MUTANT(node_position_stolen)) continue;
         if (MUTANT(node_id_reused) && former) n->id = former;
         return true;
     }
-    if (!reuses)
-        reply_errorf(c->out,
-                     "FULL cannot join: this cluster has used all of its %d node ids; upgrade all "
-                     "nodes, which lifts this limit",
-                     NODE_POSITIONS);
-    else if (first + NODE_POSITIONS - 1 <= last)
+    if (first + NODE_POSITIONS - 1 <= NODE_ID_MAX)
         reply_errorf(c->out,
                      "FULL cannot join: this cluster has %d nodes, which is the limit; remove one "
                      "with `synod node remove` first",
@@ -142,13 +134,6 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
     map_put_node(c, n);
 }
 
-static bool has_long_address(const struct ring_node *n)
-{
-    return strlen(n->peer) >= RING_SHORT_ADDRESS_BYTES ||
-           strlen(n->client) >= RING_SHORT_ADDRESS_BYTES ||
-           strlen(n->http) >= RING_SHORT_ADDRESS_BYTES;
-}
-
 static bool join_parse(const struct cmd_args *a, struct ring_node *n, struct join_search *j)
 {
     int64_t disk, capacity;
@@ -183,13 +168,6 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
     if (!map_change_begin(&c, v, out)) return;
     if (!join_parse(a, &n, &j)) {
         reply_error(out, ERR_SYNTAX);
-        return;
-    }
-    if (c.settings.cluster_version < RING_LONG_ADDRESS_CLUSTER_VERSION && has_long_address(&n)) {
-        reply_errorf(out,
-                     "TRYAGAIN an address of more than %d bytes needs cluster version %d; finish "
-                     "the rolling upgrade, or use a shorter host name",
-                     RING_SHORT_ADDRESS_BYTES - 1, RING_LONG_ADDRESS_CLUSTER_VERSION);
         return;
     }
     struct map_visitor visitor = {.node = join_visit, .group = join_visit_group, .ctx = &j};
@@ -348,22 +326,6 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
-/* MAP EVENTS letters: sets notify-keyspace-events in a cluster of version 1 to 3. */
-static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    struct map_change c;
-    uint32_t events;
-    if (!map_change_begin(&c, v, out)) return;
-    if (a->count != 4 || !c.settings.cluster_version || !notify_parse_flags(a->v[3], &events) ||
-        events & ~NOTIFY_CLASSES_VERSION_1)
-        return reply_error(out, ERR_SYNTAX);
-    c.settings.events = (uint16_t)events;
-    c.settings.epoch++;
-    c.changed = true;
-    map_change_end_with_epoch(&c);
-    reply_ok(out);
-}
-
 /* MAP MASTER epoch node: names the node as Sentinel's master, unless the master has changed since
  * Sentinel's `epoch`. A late or repeated request therefore has no effect. */
 static void map_master(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -374,8 +336,7 @@ static void map_master(struct view *v, const struct cmd_args *a, struct reply *o
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch) || !arg_i64(&c, a, 4, &id) ||
         !map_get_node(&c, id, &n))
         return;
-    if (c.settings.cluster_version < RING_SENTINEL_CLUSTER_VERSION || n.witness)
-        return reply_error(out, ERR_SYNTAX);
+    if (n.witness) return reply_error(out, ERR_SYNTAX);
     if ((uint64_t)epoch == c.settings.sentinel.epoch) {
         c.settings.sentinel = (struct ring_sentinel){n.id, c.settings.sentinel.epoch + 1};
         c.settings.epoch++;
@@ -391,8 +352,7 @@ static void map_backup(struct view *v, const struct cmd_args *a, struct reply *o
     struct map_change c;
     int64_t id;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id)) return;
-    if (c.settings.cluster_version < RING_BACKUP_CLUSTER_VERSION || id <= 0)
-        return reply_error(out, ERR_SYNTAX);
+    if (id <= 0) return reply_error(out, ERR_SYNTAX);
     if (!c.settings.backup_id) {
         c.settings.backup_id = (uint64_t)id;
         c.settings.epoch++;
@@ -446,16 +406,16 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},     {"join", map_join},
-                {"state", map_state},   {"report", map_report},
-                {"target", map_target}, {"born", map_split_done},
-                {"leader", map_leader}, {"split", cmd_group},
-                {"merge", map_merge},   {"sealed", map_sealed},
-                {"open", map_open},     {"merged", map_merged},
-                {"goal", map_goal},     {"level", map_cluster_version},
-                {"events", map_events}, {"users", map_users},
-                {"master", map_master}, {"config", map_config},
-                {"backup", map_backup}, {"custody", map_custody}};
+    } part[] = {{"boot", map_boot},      {"join", map_join},
+                {"state", map_state},    {"report", map_report},
+                {"target", map_target},  {"born", map_split_done},
+                {"leader", map_leader},  {"split", cmd_group},
+                {"merge", map_merge},    {"sealed", map_sealed},
+                {"open", map_open},      {"merged", map_merged},
+                {"goal", map_goal},      {"level", map_cluster_version},
+                {"users", map_users},    {"master", map_master},
+                {"config", map_config},  {"backup", map_backup},
+                {"custody", map_custody}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

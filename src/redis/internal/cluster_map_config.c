@@ -14,21 +14,12 @@ static bool change_password(struct map_change *c, const struct cmd_args *a)
     return map_change_users(c, &(struct cmd_args){words, 7}, &(uint32_t){0});
 }
 
-/* Cluster versions 1 to 3 stored notify-keyspace-events in the settings row. That value counts
- * until the setting is next changed. */
-static void forget_old_events(struct map_change *c, struct bytes list)
-{
-    if (parameters_find(list, BYTES("notify-keyspace-events"), &(struct bytes){0}))
-        c->settings.events = 0;
-}
-
 void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     struct ring_row row;
     if (!map_change_begin(&c, v, out)) return;
-    if ((a->count != 5 && a->count != 7) || a->v[3].size + a->v[4].size > PARAMETERS_BYTES_MAX ||
-        c.settings.cluster_version < PARAMETERS_CLUSTER_VERSION)
+    if ((a->count != 5 && a->count != 7) || a->v[3].size + a->v[4].size > PARAMETERS_BYTES_MAX)
         return reply_error(out, ERR_SYNTAX);
     enum row_found found = map_get_row(v, RING_ROW_PARAMETERS, 0, &row);
     if (found == ROW_MISS) return;
@@ -38,8 +29,6 @@ void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, "ERR CONFIG SET failed - the cluster's settings would exceed 64 KiB; "
                          "remove some with CONFIG RESET");
     } else if (change_password(&c, a)) {
-        forget_old_events(&c, a->v[3]);
-        forget_old_events(&c, a->v[4]);
         row = (struct ring_row){RING_ROW_PARAMETERS, .parameters.list = buf_bytes(&list)};
         map_put_row(&c, &row);
         map_change_end_with_epoch(&c);

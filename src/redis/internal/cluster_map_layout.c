@@ -19,8 +19,7 @@ void map_goal(struct view *v, const struct cmd_args *a, struct reply *out)
     int64_t epoch, goal;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch) || !arg_i64(&c, a, 4, &goal))
         return;
-    if (goal < 0 || goal > RING_GROUPS_MAX || c.settings.cluster_version < LAYOUT_CLUSTER_VERSION)
-        return reply_error(out, ERR_SYNTAX);
+    if (goal < 0 || goal > RING_GROUPS_MAX) return reply_error(out, ERR_SYNTAX);
     if ((uint64_t)epoch != c.settings.epoch)
         return reply_error(out, "TRYAGAIN the cluster map has changed since this decision");
     struct ring_layout *l = &c.settings.layout;
@@ -46,10 +45,6 @@ bool map_set_layout(struct map_change *c, const struct cmd_args *a)
         l->busy_percent = (uint8_t)value;
     else
         return false;
-    if (c->settings.cluster_version < LAYOUT_CLUSTER_VERSION)
-        reply_error(c->out, "ERR this cluster-wide setting cannot be changed until all nodes are "
-                            "upgraded (see INFO server)");
-    else
-        settings_changed(c);
+    settings_changed(c);
     return true;
 }

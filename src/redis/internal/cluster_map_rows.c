@@ -138,17 +138,14 @@ static void find_free_position(void *ctx, const struct ring_group *g)
 
 bool map_new_group_id(struct map_change *c, uint32_t *id)
 {
-    bool reuses = c->settings.cluster_version >= RING_GROUP_REUSE_CLUSTER_VERSION;
     *id = 0;
-    if (reuses && !map_visit(c->v, &(struct map_visitor){.group = find_free_position, .ctx = id}))
+    if (!map_visit(c->v, &(struct map_visitor){.group = find_free_position, .ctx = id}))
         return false;
     if (!*id && c->settings.next_group < RING_GROUPS_MAX) *id = c->settings.next_group++;
     if (*id) return true;
     reply_errorf(c->out,
-                 reuses ? "ERR cannot split, because all %d group positions are in use; merge two "
-                          "groups first"
-                        : "ERR cannot split, because all %d group ids are used; upgrade all nodes, "
-                          "which lifts this limit",
+                 "ERR cannot split, because all %d group positions are in use; merge two "
+                 "groups first",
                  RING_GROUPS_MAX);
     return false;
 }

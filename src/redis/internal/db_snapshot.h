@@ -30,8 +30,6 @@
  *   dropped.
  * - SNAPSHOT-READ LEASES: replies with id:8 remaining_ms:8 for each live snapshot.
  *
- * RENEW and LEASES need DB_SNAPSHOT_LEASE_CLUSTER_VERSION.
- *
  * The metadata row is version:1 (2), id:8, created_ms:8, expires_ms:8, freeze_ns:8 (the longest
  * freeze of any group), node:2 (the coordinator), job:8 (the owning job, or 0 for a user's
  * snapshot) and the number of parts (LEB128). Each part follows as group:4 slot_lo:2 slot_hi:2
@@ -44,9 +42,8 @@
 #include "txn/db_snapshot.h"
 #include "txn/freeze.h"
 
-#define DB_SNAPSHOTS_MAX                  32
-#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION 3 /* adds SNAPSHOT RENEW and LEASES */
-#define DB_SNAPSHOT_TTL_MAX_MS            (24 * 3600 * 1000ull)
+#define DB_SNAPSHOTS_MAX       32
+#define DB_SNAPSHOT_TTL_MAX_MS (24 * 3600 * 1000ull)
 /* While a database snapshot is created, each replication group reports its prepared and decided
  * two-phase commit transactions. The attempt fails if one group's list exceeds this many bytes. */
 #define DB_SNAPSHOT_TXN_BYTES_MAX (1u << 20)

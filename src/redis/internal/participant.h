@@ -34,9 +34,9 @@
  * once all participants have them. The ids are one argument. STATE txn Replies with an encoded
  * struct txn_state, or nil if the transaction is unknown here.
  *
- * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). From cluster version 3,
- * a LOCK for a command between BEGIN and COMMIT appends one byte to it, an enum txn_command. From
- * version 4, so does a LOCK for a blocking command such as BLMOVE.
+ * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). A LOCK for a command
+ * between BEGIN and COMMIT, or for a blocking command such as BLMOVE, appends one byte to it, an
+ * enum txn_command.
  * `token` identifies the locks that one leader granted; the first LOCK returns it. `lo`, `hi` and
  * `reverse` give a range to read. If `hi` is empty, only the row `lo` is read. If `lo` is empty,
  * the meta row of each item's key is read, in the database of the request.
@@ -58,14 +58,6 @@
 #define TXN_LOST                                                                                   \
     "TXNLOST the transaction lost its locks in this group to an older transaction or a leader "    \
     "change; retry the transaction"
-/* The cluster version that adds key space scans and copies of large values to transactions. */
-#define TXN_WIDE_CLUSTER_VERSION 2
-/* The cluster version from which a lock request may state whether its command reads or writes. */
-#define TXN_COMMAND_CLUSTER_VERSION 3
-/* The cluster version from which a lock request may state that its command is a blocking one. */
-#define TXN_BLOCKS_CLUSTER_VERSION 4
-/* The cluster version from which a group that was only read gets SYNOD RELEASE. */
-#define TXN_RELEASE_CLUSTER_VERSION 3
 /* Set in the now_ms of a reply to SYNOD LOCK if the group is in follow mode. */
 #define TXN_LOCK_FOLLOWING (1ull << 63)
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */

@@ -37,9 +37,7 @@ bool staged_copy_run(struct view *v, const struct object *from, const struct obj
     /* A leader copies directly as much as fits in a log entry, because the client's later commands
      * have not waited for this one. */
     int64_t size = v->at_coordinator ? STAGED_COPY_BYTES_MIN : (int64_t)(v->effects_max / 3 * 2);
-    if (!from->objid || from->objid >= WRITE_SET_TEMP_ID_MIN || !v->touch ||
-        v->cluster_version < TXN_WIDE_CLUSTER_VERSION)
-        return false;
+    if (!from->objid || from->objid >= WRITE_SET_TEMP_ID_MIN || !v->touch) return false;
     keys_sub(&lo, from->slot, from->objid, (struct bytes){0});
     keys_sub(&hi, from->slot, from->objid + 1, (struct bytes){0});
     enum view_result end =

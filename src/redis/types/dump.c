@@ -219,7 +219,6 @@ const struct command dump_commands[] = {
          "key <STREAM last-id max-deleted-id entries-added | GROUP group last-id entries-read "
          "| CONSUMER group consumer seen-ms active-ms | PENDING group id delivered-ms "
          "deliveries [consumer] | TOKEN producer token id | IDMP seconds max-size added "
-         "duplicates>",
-     .cluster_version = RDB_EXACT_CLUSTER_VERSION},
+         "duplicates>"},
 };
 const size_t dump_command_count = sizeof dump_commands / sizeof *dump_commands;

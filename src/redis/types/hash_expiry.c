@@ -383,10 +383,8 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
     if (v->missed) return;
     fields_begin(&e, v, &o);
     for (uint32_t i = 0; set && i < f.count && !v->missed; i++) {
-        struct bytes old, name = f.v[2 * i];
-        int64_t was_ms;
-        bool exists = fields_edit_get(&e, name, &old, &was_ms) == VIEW_FOUND;
-        fields_put(&e, name, f.v[2 * i + 1], exists);
+        struct bytes name = f.v[2 * i];
+        fields_put(&e, name, f.v[2 * i + 1]);
         notify_record(v, EVENT_FIELD_SET, name);
         if (x.ttl_mode == SET) expire_field(&e, name, x.ms);
         if (x.ttl_mode == DEFAULT) fields_expire(&e, name, -1);

@@ -64,12 +64,11 @@ static void cmd_hmset(struct view *v, const struct cmd_args *a, struct reply *ou
     if (put_pairs(v, a, "hmset", &added, out)) reply_ok(out);
 }
 
-static void put_one(struct view *v, struct object *o, struct bytes field, struct bytes value,
-                    bool existed)
+static void put_one(struct view *v, struct object *o, struct bytes field, struct bytes value)
 {
     struct fields_edit e;
     fields_begin(&e, v, o);
-    fields_put(&e, field, value, existed);
+    fields_put(&e, field, value);
     fields_end(&e);
     notify_record(v, EVENT_FIELD_SET, field);
 }
@@ -82,7 +81,7 @@ static void cmd_hsetnx(struct view *v, const struct cmd_args *a, struct reply *o
     if (!fields_fit(a, 2, 2, out) || !hash_get(v, a, &o, out)) return;
     enum view_result result = fields_get(v, &o, a->v[2], &old);
     if (v->missed) return;
-    if (result == VIEW_ABSENT) put_one(v, &o, a->v[2], a->v[3], false);
+    if (result == VIEW_ABSENT) put_one(v, &o, a->v[2], a->v[3]);
     reply_i64(out, result == VIEW_ABSENT);
 }
 
@@ -102,7 +101,7 @@ static void cmd_hincrby(struct view *v, const struct cmd_args *a, struct reply *
         return reply_error(out, "ERR hash value is not an integer");
     if (__builtin_add_overflow(was, delta, &sum)) return reply_error(out, ERR_OVERFLOW);
 
-    put_one(v, &o, a->v[2], bytes_of(text, reply_format_i64(text, sum)), result == VIEW_FOUND);
+    put_one(v, &o, a->v[2], bytes_of(text, reply_format_i64(text, sum)));
     reply_i64(out, sum);
 }
 
@@ -125,7 +124,7 @@ static void cmd_hincrbyfloat(struct view *v, const struct cmd_args *a, struct re
         return reply_error(out, "ERR increment would produce NaN or Infinity");
 
     struct bytes sum = bytes_of(text, reply_format_human(text, was + delta));
-    put_one(v, &o, a->v[2], sum, result == VIEW_FOUND);
+    put_one(v, &o, a->v[2], sum);
     reply_bulk(out, sum);
 }
 
@@ -434,7 +433,7 @@ static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct repl
  * returned.
  *
  * Fields with the same position are always returned in the same call. Positions collide only by
- * chance, except in the legacy format. The first call returns all fields at position 0, so a
+ * chance. The first call returns all fields at position 0, so a
  * returned cursor of 0 always means that the scan is complete. */
 
 #define SCAN_WHOLE 512

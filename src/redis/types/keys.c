@@ -412,17 +412,6 @@ static void cmd_object_freq(struct view *v, const struct cmd_args *a, struct rep
 
 #define USAGE_SAMPLES 16 /* default for SAMPLES; each sample may be a disk read */
 
-struct usage {
-    uint64_t bytes, fields, limit;
-};
-
-static bool usage_field(void *ctx, struct bytes name, struct bytes value)
-{
-    struct usage *u = ctx;
-    u->bytes += KEYS_SUB_HEAD + name.size + value.size + OBJECT_ROW_OVERHEAD;
-    return ++u->fields < u->limit;
-}
-
 /* MEMORY USAGE key [SAMPLES n] -> bytes that one replica stores for the key, before compression. A
  * collection is estimated from n of its elements (0: all). */
 static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -441,16 +430,8 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
     if (o.type == OBJECT_STRING && o.objid)
         bytes +=
             (o.count / STRING_VALUE_CHUNK + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
-    if (o.type == OBJECT_STRING || (o.objid == 0 && !o.maps))
-        return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));
-
-    if (o.maps)
-        return reply_i64(out, (int64_t)(bytes + collection_bytes(v, &o, (uint64_t)samples)));
-    struct usage u = {.limit = samples ? (uint64_t)samples : UINT64_MAX};
-    if (!fields_each(v, &o, 0, usage_field, &u)) return;
-    ASSERT(u.fields > 0);
-    reply_i64(out, (int64_t)(bytes + 16 + u.bytes / u.fields * o.count +
-                             u.bytes % u.fields * o.count / u.fields));
+    if (!o.maps) return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));
+    reply_i64(out, (int64_t)(bytes + collection_bytes(v, &o, (uint64_t)samples)));
 }
 
 /* ---- FLUSHALL and FLUSHDB ---- */
@@ -523,7 +504,7 @@ const struct command keys_commands[] = {
     {"object", "debug", 3, CMD_READONLY | CMD_ADMIN | CMD_NOSCRIPT, 2, 2, 1, .fn = cmd_debug_object,
      .group = "server", .since = "1.0.0", .complexity = "O(1)",
      .summary = "Returns storage details of a key: its object id (if any), encoding and slot",
-     .syntax = "key", .cluster_version = 1},
+     .syntax = "key"},
     {"del", NULL, -2, CMD_WRITE, KEYS_ALL, .fn = cmd_del, .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys", .summary = "Deletes keys",
      .syntax = "key [key ...]"},
@@ -556,8 +537,7 @@ const struct command keys_commands[] = {
      .summary = "Estimates the bytes that one replica stores for a key",
      .syntax = "key [SAMPLES count]"},
     {"move", NULL, 3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_move, .since = "1.0.0",
-     .complexity = "O(1)", .summary = "Moves a key to another database", .syntax = "key db",
-     .cluster_version = DATABASE_CLUSTER_VERSION},
+     .complexity = "O(1)", .summary = "Moves a key to another database", .syntax = "key db"},
     {"object", NULL, -2, CMD_READONLY | CMD_CONTAINER, .group = "generic", .since = "2.2.3",
      .complexity = "Depends on subcommand",
      .summary = "Groups the subcommands that inspect how a key is stored", .syntax = ""},
@@ -608,11 +588,10 @@ const struct command keys_commands[] = {
      .complexity = "O(N) where N is the number of keys in both",
      .summary = "Atomically exchanges the keys of two databases, if they have at most 20,000 keys "
                 "together",
-     .syntax = "index1 index2", .cluster_version = SCAN_TXN_RECORDS_CLUSTER_VERSION},
+     .syntax = "index1 index2"},
     {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,
      .fn = scan_cmd_expiry_sample, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
-     .summary = "Samples keys and reports how many of them have an expiry", .syntax = "",
-     .cluster_version = 2},
+     .summary = "Samples keys and reports how many of them have an expiry", .syntax = ""},
     {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_touch, .since = "3.2.1",
      .complexity = "O(N) where N is the number of keys",
      .summary = "Marks keys as used, for eviction, and returns how many of them exist",

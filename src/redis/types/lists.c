@@ -609,7 +609,7 @@ const struct command lists_commands[] = {
      .summary = "Moves an element from one end of a list to either end of the same or another list",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT>"},
     {"lmovem", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
-     .fn = cmd_lmovem, .cluster_version = 1, .since = "8.10.0",
+     .fn = cmd_lmovem, .since = "8.10.0",
      .complexity = "O(N) where N is the number of elements moved",
      .summary = "Moves elements between the ends of two lists, one by one or as a block",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> [<COUNT|EXACTLY> count <OBO|BULK>]"},

@@ -699,7 +699,7 @@ const struct command stream_groups_commands[] = {
      .summary = "Describes a stream. FULL adds its entries, groups and consumers",
      .syntax = "key [FULL [COUNT count]]"},
     {"xnack", NULL, -7, CMD_WRITE | CMD_FAST, KEY, .fn = stream_nack, .since = "8.8.0",
-     .complexity = "O(log N) for each id", .cluster_version = STREAM_NACK_CLUSTER_VERSION,
+     .complexity = "O(log N) for each id",
      .summary =
          "Releases pending entries, so that any consumer of the group can claim them at once",
      .syntax =

@@ -603,7 +603,7 @@ const struct command streams_commands[] = {
      .summary = "Deletes entries from a stream and returns how many existed",
      .syntax = "key id [id ...]"},
     {"xidmprecord", NULL, 5, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_xidmprecord,
-     .cluster_version = STREAM_NACK_CLUSTER_VERSION, .since = "8.6.2", .complexity = "O(log N)",
+     .since = "8.6.2", .complexity = "O(log N)",
      .summary = "Records a producer's idempotent id for an existing stream entry",
      .syntax = "key producer-id idempotent-id id"},
     {"xlen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_xlen, .since = "5.0.0",

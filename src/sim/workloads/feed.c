@@ -218,10 +218,10 @@ static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes t
     static const char *const prefixes[] = {
         "WRONGTYPE",        "ERR no such key",       "ERR source and dest",
         "ERR value is not", "ERR hash value is not", "ERR the command would write"};
+    (void)ctx, (void)c;
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
-    /* CONFIG SET fails while a cluster forms. */
-    return !((struct writers *)ctx)->serial[c->id] && reply_needs_upgrade(text);
+    return false;
 }
 
 /* ---- consumers' requests ---- */

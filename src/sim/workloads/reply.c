@@ -41,9 +41,3 @@ uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX])
     }
     return (uint32_t)v.number;
 }
-
-bool reply_needs_upgrade(struct bytes text)
-{
-    return reply_find(text, "until all nodes are upgraded").data ||
-           reply_find(text, "there is no such database").data;
-}

@@ -26,8 +26,4 @@ typedef char reply_split[16];
  * is malformed. */
 uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX]);
 
-/* Returns true for the errors with which a node rejects a setting or a backup while its cluster
- * version is too low, as in a cluster that is still forming. Such a node has only database 0. */
-bool reply_needs_upgrade(struct bytes text);
-
 #endif

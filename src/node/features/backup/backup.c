@@ -90,14 +90,8 @@ static void note_silence(struct backup *b)
     bool is_new = s->coordinator || s->state != BACKUP_FAILING;
     s->state = BACKUP_FAILING;
     s->coordinator = 0;
-    if (n->ring.epoch && n->ring.cluster_version < RING_BACKUP_CLUSTER_VERSION)
-        backup_set_error(s->error,
-                         "backup needs cluster version %d; upgrade all nodes, and do not use "
-                         "--hold-cluster-version",
-                         RING_BACKUP_CLUSTER_VERSION);
-    else
-        backup_set_error(s->error, "no node coordinates the backup; check that group 0 has a "
-                                   "leader, and that every node has --backup-target");
+    backup_set_error(s->error, "no node coordinates the backup; check that group 0 has a "
+                               "leader, and that every node has --backup-target");
     if (is_new) node_log(n, LOG_LEVEL_WARN, "backup: %s", s->error);
 }
 

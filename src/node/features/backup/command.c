@@ -65,9 +65,6 @@ static void create_backup(struct local_context *l)
 {
     if (backup_status(l->n)->state == BACKUP_OFF)
         reply_error(l->out, "ERR backup is off; start every node with --backup-target");
-    else if (l->n->ring.epoch && l->n->ring.cluster_version < RING_BACKUP_CLUSTER_VERSION)
-        reply_error(l->out, "ERR a backup cannot start until all nodes are upgraded (see INFO "
-                            "server)");
     else
         reply_i64(l->out, backup_request_full(l->n));
 }

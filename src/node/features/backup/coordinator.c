@@ -638,8 +638,7 @@ static void run_rounds(struct backup_coordinator *c)
 
 static bool may_coordinate(const struct node *n)
 {
-    return n->config.backup_store && n->ring.cluster_version >= RING_BACKUP_CLUSTER_VERSION &&
-           n->group_count && n->group[0]->leading;
+    return n->config.backup_store && n->ring.epoch && n->group_count && n->group[0]->leading;
 }
 
 static struct backup_coordinator *coordinator_new(struct backup *b)

@@ -62,8 +62,8 @@ static void on_reply(void *ctx, struct parsed_reply reply)
 
 void retention_record_tick(struct node *n, struct retention_record *r)
 {
-    if (r->settings_generation == settings_generation(n) || !n->group_count ||
-        n->ring.cluster_version < RING_BACKUP_CLUSTER_VERSION || !node_due(n, r->retry_at))
+    if (r->settings_generation == settings_generation(n) || !n->group_count || !n->ring.epoch ||
+        !node_due(n, r->retry_at))
         return;
     struct buf set = {0}, removed = {0};
     list_changes(n, !r->settings_generation, &set, &removed);

@@ -532,7 +532,7 @@ static void run_round_if_due(struct node *n, struct data_limits *l)
     if (!has_rounds(n)) return;
     if (l->recheck_full) recheck_full_pools(n, l);
     if (n->now < l->round_at) return node_schedule_tick(n, l->round_at);
-    if (!n->group_count || node_cluster_version(n) < EFFECT_COUNT_BYTES_VERSION) return;
+    if (!n->group_count) return;
     l->round_at = node_round_to_tick(n, n->now);
     send_report(n, l);
     run_round(n, l);

@@ -319,7 +319,6 @@ static const struct local_handler commands[] = {
 static bool reports_replica(struct node *n, struct reported_master *out)
 {
     bool is_replica = setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
-                      node_cluster_version(n) >= RING_SENTINEL_CLUSTER_VERSION &&
                       sentinel_master(n) != n->identity.node &&
                       sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
     if (!is_replica) return false;

@@ -141,9 +141,7 @@ void sentinel_events_tick(struct node *n)
     struct sentinel_state now = {
         .used = old->used, .epoch = n->ring.sentinel.epoch, .close_at = old->close_at};
     uint16_t master = sentinel_master(n);
-    if (!n->lifecycle.active || n->config.redirect ||
-        node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION ||
-        !sentinel_lists(n, master, SENTINEL_MASTER))
+    if (!n->lifecycle.active || n->config.redirect || !sentinel_lists(n, master, SENTINEL_MASTER))
         return;
     snprintf(now.master_address, sizeof now.master_address, "%s", node_client_address(n, master));
     NODE_FOR_EACH (n, id) {

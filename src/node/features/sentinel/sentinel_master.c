@@ -60,7 +60,6 @@ uint16_t sentinel_master(const struct node *n)
 
 uint16_t sentinel_successor(struct node *n)
 {
-    if (node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION) return 0;
     return best_node(n, LAST_RESORT);
 }
 
@@ -77,7 +76,6 @@ static bool is_returning(struct node *n, uint16_t id)
 static uint16_t replacement(struct node *n, uint64_t *suspected_at)
 {
     uint16_t master = sentinel_master(n);
-    if (node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION) return 0;
     /* The time counts only while this node reaches a majority. Otherwise this node, and not the
      * master, may be the one that is cut off or was paused. */
     if (!group_has_majority(n->group[0])) return *suspected_at = 0, 0;

@@ -9,12 +9,12 @@
  *                                  received everything up to the receiver's round `echo`.
  *                                  Flag 1: publishers must wait. Flag 2: it has tracking clients.
  *                                  Flag 4: the sender delays `echo` (struct ack_delay), and the
- *                                  round:8 that it has received follows. Since cluster version 4.
+ *                                  round:8 that it has received follows.
  *   'n' message                    A published message (redis/command/message.h).
  *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
- *                                  (message_order.c). Since cluster version 4.
+ *                                  (message_order.c).
  *   's' blob                       Keys that were written (node->invalidation).
- *   'k' round:8                    SCRIPT KILL, sent in this round. Since cluster version 3.
+ *   'k' round:8                    SCRIPT KILL, sent in this round.
  *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.
  *
  * A new connection starts with all subscriber counts. Until a node's counts have arrived, it is
@@ -23,8 +23,7 @@
 #include "redis/command/notify.h"
 #include "base/mem.h"
 
-#define KILL_CLUSTER_VERSION 3
-#define FRAME_BYTES          (32u << 10)
+#define FRAME_BYTES (32u << 10)
 /* matching steps (base/glob.h) for routing, and again for delivery */
 #define ITERATION_STEPS_MAX 2000000
 /* publishers wait once a local or peer backlog exceeds this */
@@ -40,11 +39,11 @@
 
 /* ---- sending to other nodes ---- */
 
-/* Returns the peer, or NULL if it is not connected or is too old to support pub/sub. */
+/* Returns the peer, or NULL if it is not connected. */
 static struct peer *connected_peer(const struct node *n, uint16_t id)
 {
     struct peer *p = node_peer(n, id);
-    return p && p->out_ready && p->cluster_version >= 1 ? p : NULL;
+    return p && p->out_ready ? p : NULL;
 }
 
 static void records_send(struct peer *p)
@@ -108,8 +107,7 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     struct buf *row = record_begin(p, 'r');
     buf_u64(row, p->node->pubsub.round);
     buf_u64(row, pp->echoed_round);
-    bool delayed = pp->echoed_round != pp->received_round &&
-                   node_cluster_version(p->node) >= OUTBOX_CLUSTER_VERSION;
+    bool delayed = pp->echoed_round != pp->received_round;
     buf_u8(row, (uint8_t)(bus->lagging | bus->tracking << 1 | delayed << 2));
     if (delayed) buf_u64(row, pp->received_round);
     pp->ack_due = false;
@@ -216,7 +214,6 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
     struct message message;
     uint64_t sent = 0, leavers = nodes_with_leavers(n, stamps);
     int64_t count = 0;
-    if (node_cluster_version(n) < OUTBOX_CLUSTER_VERSION) stamps = (struct bytes){0};
     for (struct reader r = reader_of(messages); message_next(&r, &message);) {
         struct recipients to = {.nodes = leavers};
         if (message.kind == MESSAGE_KEY_READ) continue;
@@ -437,7 +434,7 @@ struct request *pubsub_reply_after_sync(struct client *c, const struct command *
 
 void pubsub_kill_scripts(struct node *n, const struct request *r)
 {
-    if (node_cluster_version(n) < KILL_CLUSTER_VERSION || MUTANT(script_kill_local)) return;
+    if (MUTANT(script_kill_local)) return;
     NODE_FOR_EACH (n, i)
         if (connected_peer(n, i))
             buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->fanout.cursor : 0);

@@ -4,8 +4,6 @@
 
 #include "base/buf.h"
 
-#define ENCRYPTION_REPORT_CLUSTER_VERSION 5 /* from which heartbeats carry the state */
-
 struct node;
 
 struct encryption_status {

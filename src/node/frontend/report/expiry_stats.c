@@ -41,9 +41,7 @@ static void on_sample(void *ctx, struct parsed_reply got)
 const struct expiry_stats *expiry_stats_get(struct node *n, int db)
 {
     struct expiry_stats *c = &n->frontend.expiry_stats[db];
-    if (c->pending || n->now < c->next_at ||
-        node_cluster_version(n) < command_named("synod|census")->cluster_version)
-        return c;
+    if (c->pending || n->now < c->next_at) return c;
     c->next_at = n->now + SAMPLE_INTERVAL_NS;
     c->node = n;
     c->pending = SAMPLE_COUNT;

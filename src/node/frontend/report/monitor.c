@@ -109,7 +109,6 @@ void monitor_tick(struct node *n)
 {
     struct client_bus *bus = n->frontend.client_bus;
     bool announces = !list_empty(&n->access.monitors) && !n->config.redirect &&
-                     node_cluster_version(n) >= CLIENT_BUS_CLUSTER_VERSION &&
                      node_every(n, &bus->monitoring_at, MONITORING_INTERVAL_NS);
     if (!announces && !n->access.monitored) return;
     n->access.monitored = false;

@@ -28,15 +28,13 @@ void status_report(struct node *n, struct wire_report *r)
     r->partitioned = n->cluster.health.partitioned.unhealthy;
     r->disk_full = n->cluster.health.disk_full.unhealthy;
     r->stopping = n->frontend.shutdown.stopping;
-    r->catching_up = node_cluster_version(n) >= STOP_CHECK_CLUSTER_VERSION &&
-                     !stop_check_caught_up(n, &(struct stop_verdict){0});
+    r->catching_up = !stop_check_caught_up(n, &(struct stop_verdict){0});
     r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
     r->reachable_nodes = n->cluster.health.reachable_nodes;
     FEATURE_FOR_EACH (n, f)
         if (f->fill_report) f->fill_report(n, r);
     r->pins = n->replicas.pin_count;
     r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
-    if (node_cluster_version(n) < ENCRYPTION_REPORT_CLUSTER_VERSION) return;
     struct encryption_status encryption = encryption_status(n);
     r->master_key_id = encryption.master_key_id;
     r->encrypted_ppm = encryption.encrypted_ppm;
