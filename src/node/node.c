@@ -4,7 +4,6 @@
 #include "node/core/event_log.h"
 #include "node/core/feature.h"
 #include "node/replica/log_hooks.h"
-#include "node/features/eviction/data_limit.h"
 #include "node/replica/background.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
@@ -180,7 +179,6 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .publish = pubsub_publish,
                                                    .is_confirmed = pubsub_is_confirmed,
                                                    .txn_ended = request_cancel_locks,
-                                                   .charge_limits = data_limit_charge,
                                                    .slots_changed = groups_update_routes,
                                                    .unreadable = node_scrub,
                                                    .on_timer = group_on_timer};

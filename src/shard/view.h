@@ -208,7 +208,7 @@ struct view_objids {
     uint64_t run_id_start;
 };
 
-/* The state of data limits and eviction (node/features/eviction/data_limit.h). Zero after
+/* The state of data limits and eviction (node/features/eviction/data_limit.c). Zero after
  * view_begin. */
 struct view_eviction {
     uint64_t full_dbs; /* The bit set of the databases that accept no more data. */

@@ -1,4 +1,4 @@
-/* Live bytes, maxmemory and eviction (node/features/eviction/data_limit.h and evict.h), in
+/* Live bytes, maxmemory and eviction (node/features/eviction/data_limit.c and evict.h), in
  * simulated clusters. */
 #include "cluster.h"
 
@@ -625,6 +625,20 @@ TEST(transactions_and_scripts_do_not_outrun_eviction)
                               "KEYS[i], 399, 'x') end return 1\" 2 a# b#\r\n",
                               OK ":1\r\n", 30),
         100, 115);
+}
+
+TEST(a_lowered_limit_is_reached_although_writers_continue)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_in(&c, 0, 0), *writer = client_in(&c, 0, 0);
+    fill(k, 'k', 0, 2000, "");
+    client_check(k, "CONFIG SET maxmemory 20000 maxmemory-policy allkeys-lru", OK);
+    for (int i = 0; i < 4000; i++) client_sendf(writer, SET_KEY, 'w', i, 0, "");
+    for (int waited = 0; used_bytes(k) > 22000; waited++, cluster_run(&c, 1))
+        assert_true(waited < 3000);
+    assert_in_range(writer->got.size / strlen(OK), 0, 2000);
+    cluster_deinit(&c);
 }
 
 /* The plain writers alone would use up the allowance of every round. */

@@ -331,8 +331,6 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     replica_charge_slice(n, cmd, &n->view);
     if (result == SHARD_DONE && n->config.callbacks.on_evaluation)
         report_command(&run, before, random);
-    if (result == SHARD_DONE && n->replicas.db_limits.limited_dbs)
-        n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     if (result == SHARD_DONE && txn_is_group_command(cmd))

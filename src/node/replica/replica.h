@@ -42,8 +42,6 @@ struct replica_hooks {
                        struct message_receipt *receipt);
     bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);
     void (*txn_ended)(struct group *g, struct txn_id id);
-    /* Called with the effects of each command at the leader while a database is limited. */
-    void (*charge_limits)(struct group *g, struct bytes effects);
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n); /* a read from the storage engine failed */
     void (*on_timer)(struct timer *timer);

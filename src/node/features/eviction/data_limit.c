@@ -1,4 +1,20 @@
-/* A USAGE frame has these fields; a row describes one group that the sender leads:
+/* Enforces maxmemory, the limit on live bytes (shard/key_counts.h), across all groups and nodes.
+ * docs/internals/eviction.md explains the design.
+ *
+ * A database with a limit of its own is a *pool*, and all other databases share one more pool.
+ * While any limit or policy is set, each node works in rounds of 10 ms. In a round, the node:
+ *
+ * 1. sends the live bytes and rankings of the groups that it leads to all nodes, in a USAGE frame;
+ * 2. adds up each pool from its own groups and the others' latest reports;
+ * 3. divides any excess between the groups that hold the coldest keys (ranking.h), and orders its
+ *    own groups to evict their parts (evict.h);
+ * 4. grants its writers a part of the space up to 6% above the limit. Writers that use up this
+ *    allowance wait for the next round, so they cannot outrun eviction.
+ *
+ * A pool is *full* if it exceeds its limit and has nothing to evict. Commands that add data to it
+ * are then rejected.
+ *
+ * A USAGE frame has these fields; a row describes one group that the sender leads:
  *
  *   rows blob, then hints up to the end (shard/access_table.h)
  *   row = group varint, slot_lo:2, slot_hi:2, exhausted databases (a bit set, varint), dbs:1, and a
@@ -6,13 +22,13 @@
  *
  * From cluster version 7, `dbs` may have the flag ROW_HAS_RANKINGS. The row then ends with the
  * sender's Unix time in ms as a varint, and a blob from evict_put_rankings. */
-#include "node/features/eviction/data_limit.h"
 #include "node/groups/groups.h"
 #include "base/mem.h"
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "node/features/eviction/evict.h"
 #include "node/features/features.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
 #include "shard/access_table.h"
 #include "shard/effects.h"
@@ -127,6 +143,14 @@ static void forget_reports(const struct node *n, struct data_limits *l, uint64_t
         if (n->now - l->record[i].usage.at >= age_min) l->record[i].usage.at = 0;
 }
 
+/* Without a limit, a write makes no call into this feature. */
+static bool select_hooks(struct group *g)
+{
+    bool limited = g->node->replicas.db_limits.limited_dbs;
+    leader_hooks_select(g, FEATURE_EVICTION, limited ? LEADER_OBSERVE : LEADER_IGNORE);
+    return true;
+}
+
 static void load_settings(struct node *n, struct data_limits *l)
 {
     struct access_table *uses = n->replicas.key_uses;
@@ -145,7 +169,10 @@ static void load_settings(struct node *n, struct data_limits *l)
                                     ? (size_t)(n->config.budget_bytes / TABLE_DIVISOR)
                                     : TABLE_BYTES);
     evict_reset(l->eviction);
-    for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_APPLY);
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        if (n->group[i]->leading && n->group[i]->shard) (void)select_hooks(n->group[i]);
+        group_signal(n->group[i], WAIT_APPLY);
+    }
 }
 
 /* ---- reports ---- */
@@ -198,13 +225,8 @@ static struct usage local_usage(const struct group *g, int64_t bytes[KEYS_DATABA
     const struct shard *s = g->shard;
     for (uint8_t db = 0; db < s->key_counts.dbs; db++)
         bytes[db] = key_counts_bytes(&s->key_counts, db);
-    return (struct usage){s->slot_lo,
-                          s->slot_hi,
-                          s->key_counts.dbs,
-                          evict_exhausted(limits_of(g->node)->eviction, g),
-                          g->node->now,
-                          bytes,
-                          g->id};
+    return (struct usage){
+        s->slot_lo, s->slot_hi, s->key_counts.dbs, evict_exhausted(g), g->node->now, bytes, g->id};
 }
 
 /* Returns the best knowledge of a group; the result may point to `scratch`. A report on other slots
@@ -246,7 +268,7 @@ static void send_report(struct node *n, struct data_limits *l)
         if (!group_serves(n->group[i]) || !n->group[i]->shard) continue;
         struct usage u = local_usage(n->group[i], bytes);
         buf_clear(&rankings);
-        if (compares_groups(n)) evict_put_rankings(l->eviction, n->group[i], &rankings);
+        if (compares_groups(n)) evict_put_rankings(n->group[i], &rankings);
         u.rankings = buf_bytes(&rankings);
         if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u, n->wall_ms);
     }
@@ -544,22 +566,24 @@ static bool end_iteration(struct node *n)
     return n->replicas.db_limits.limited_dbs && evict_turn(limits_of(n)->eviction);
 }
 
-void data_limit_charge(struct group *g, struct bytes effects)
+/* Charges a write to its pools. Evictions count only in the next round: if they raised the
+ * allowance at once, a pool far above its limit would never shrink. */
+static void charge(struct group *g, struct bytes effects)
 {
     struct data_limits *l = limits_of(g->node);
     struct effect e;
+    if (evict_is_deleting(l->eviction) && !MUTANT(evictions_raise_allowance)) return;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (g->node->replicas.db_limits.full_dbs && (e.op == EFFECT_WIPE || e.bytes < 0))
             l->recheck_full = true;
-        uint64_t revived = e.op == EFFECT_PUT ? evict_note_put(l->eviction, g, e.key) : 0;
+        uint64_t revived = e.op == EFFECT_PUT ? evict_note_put(g, e.key) : 0;
         if (e.op != EFFECT_COUNT && !revived) continue;
         struct pool *p = &l->pool[l->pool_of[revived ? __builtin_ctzll(revived) : e.db]];
         if (!p->limit) continue;
         p->used += e.bytes;
         p->allowance -= e.bytes;
         /* A database with a policy can evict unless its group has searched it in vain. */
-        if (revived ||
-            (e.bytes > 0 && (l->evicting_dbs & ~evict_exhausted(l->eviction, g)) >> e.db & 1))
+        if (revived || (e.bytes > 0 && (l->evicting_dbs & ~evict_exhausted(g)) >> e.db & 1))
             p->evictable += p->evictable == 0;
         update_flags(g->node, p);
     }
@@ -613,6 +637,18 @@ static void put_memory_info(struct node *n, uint8_t db, struct buf *out)
                setting_table[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);
 }
 
+static void discard_evictors(struct group *g)
+{
+    evict_discard(limits_of(g->node)->eviction, g);
+}
+
+static const struct leader_hooks leader_hooks = {
+    .term_begin = select_hooks,
+    .term_end = discard_evictors,
+    .reshaped = discard_evictors,
+    .written = charge,
+};
+
 static const struct feature_info info[] = {{"Memory", put_memory_info}, {0}};
 
 const struct feature eviction_feature = {
@@ -623,4 +659,5 @@ const struct feature eviction_feature = {
     .on_frame = on_frame,
     .admit = admit,
     .info = info,
+    .leader = &leader_hooks,
 };

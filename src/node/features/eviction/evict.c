@@ -1,6 +1,7 @@
 #include "node/features/eviction/evict.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
+#include "node/features/features.h"
 #include "node/replica/background.h"
 #include "node/replica/replica.h"
 #include "redis/encoding/object.h"
@@ -41,13 +42,12 @@ struct estimate {
     double turnover_left;   /* the estimate is outdated after this much evict_order.turnover */
 };
 
-/* The eviction from one set of databases in one group, during one leader term. */
+/* The eviction from one set of databases in one group, while its leader and its slots stay the
+ * same. g->feature[FEATURE_EVICTION] is the group's first evictor. */
 struct evictor {
     struct evictor *next; /* of the same group */
     struct list link;     /* in one of the node's queues, or in none */
     struct group *group;
-    uint32_t term;
-    uint16_t slot_hi;         /* the group's; a split or merge replaces the evictor */
     struct evict_order order; /* its debt is valid during `round` */
     uint64_t round;
     uint32_t unserved_rounds; /* rounds with a debt since the last progress */
@@ -73,8 +73,7 @@ struct evictor {
 
 struct eviction {
     struct node *node;
-    struct evictor **of_group; /* by group index */
-    uint32_t group_count;
+    bool deleting;
     uint64_t round;
     uint64_t evaluated;            /* stats.evaluated at the end of the previous iteration */
     struct list ready, needs_read; /* evictors that wait for a step, and for a background read */
@@ -97,10 +96,15 @@ struct eviction *evict_new(struct node *n)
     return x;
 }
 
-static void evictors_free(struct eviction *x, uint32_t group)
+static struct evictor *evictors_of(const struct group *g)
 {
-    for (struct evictor *e; (e = x->of_group[group]);) {
-        x->of_group[group] = e->next;
+    return g->feature[FEATURE_EVICTION];
+}
+
+void evict_discard(struct eviction *x, struct group *g)
+{
+    for (struct evictor *e; (e = evictors_of(g));) {
+        g->feature[FEATURE_EVICTION] = e->next;
         if (x->reader == e) x->reader = NULL;
         list_remove(&e->link);
         buf_deinit(&e->cursor), buf_deinit(&e->keys);
@@ -111,28 +115,14 @@ static void evictors_free(struct eviction *x, uint32_t group)
 
 void evict_reset(struct eviction *x)
 {
-    for (uint32_t i = 0; i < x->group_count; i++) evictors_free(x, i);
+    for (uint32_t i = 0; i < x->node->group_count; i++) evict_discard(x, x->node->group[i]);
 }
 
 void evict_free(struct eviction *x)
 {
     evict_reset(x);
     buf_deinit(&x->fetch.lo), buf_deinit(&x->fetch.extra_keys), buf_deinit(&x->fetch.value);
-    mem_free(x->of_group);
     mem_free(x);
-}
-
-static bool is_current(const struct evictor *e)
-{
-    const struct group *g = e->group;
-    return g->leading && g->shard && !g->broken && g->term == e->term &&
-           g->shard->slot_hi == e->slot_hi;
-}
-
-static struct evictor *evictors_of(const struct eviction *x, const struct group *g)
-{
-    struct evictor *first = g->index < x->group_count ? x->of_group[g->index] : NULL;
-    return first && is_current(first) ? first : NULL;
 }
 
 static bool is_volatile(enum eviction_policy p)
@@ -150,10 +140,15 @@ static bool is_exhausted(const struct evictor *e)
     return e->empty_passes >= 2;
 }
 
+static bool has_data(const struct evictor *e)
+{
+    return e->group->shard && !e->group->broken;
+}
+
 static bool has_work(const struct eviction *x, const struct evictor *e)
 {
     return e->round == x->round && (e->order.debt_bytes > 0 || e->estimate.outdated) &&
-           !is_exhausted(e) && is_current(e);
+           !is_exhausted(e) && has_data(e);
 }
 
 static uint64_t threshold_of(const struct evictor *e)
@@ -194,22 +189,16 @@ static void age_estimate(struct estimate *s, const struct evict_order *order)
 
 void evict_assign(struct eviction *x, struct group *g, const struct evict_order *order)
 {
-    struct evictor *e = evictors_of(x, g);
-    if (g->index >= x->group_count)
-        x->of_group = mem_realloc(x->of_group, (g->index + 1) * sizeof *x->of_group);
-    while (g->index >= x->group_count) x->of_group[x->group_count++] = NULL;
-    if (!e) evictors_free(x, g->index);
+    struct evictor *e = evictors_of(g);
     while (e && e->order.dbs != order->dbs) e = e->next;
     if (!e) {
         e = mem_alloc(sizeof *e);
-        *e = (struct evictor){.next = x->of_group[g->index],
+        *e = (struct evictor){.next = evictors_of(g),
                               .group = g,
-                              .term = g->term,
-                              .slot_hi = g->shard->slot_hi,
                               .estimate.slot = SLOT_COUNT,
                               .eligible_position = g->shard->written_high};
         list_init(&e->link);
-        x->of_group[g->index] = e;
+        g->feature[FEATURE_EVICTION] = e;
     }
     e->order = *order;
     e->round = x->round;
@@ -218,9 +207,9 @@ void evict_assign(struct eviction *x, struct group *g, const struct evict_order 
     enqueue(x, e);
 }
 
-void evict_put_rankings(const struct eviction *x, const struct group *g, struct buf *out)
+void evict_put_rankings(const struct group *g, struct buf *out)
 {
-    for (const struct evictor *e = evictors_of(x, g); e; e = e->next) {
+    for (const struct evictor *e = evictors_of(g); e; e = e->next) {
         struct ranking ranking = e->estimate.known ? e->estimate.ranking : ranking_unknown();
         buf_varint(out, e->order.dbs);
         buf_u8(out, (uint8_t)e->order.policy);
@@ -229,17 +218,17 @@ void evict_put_rankings(const struct eviction *x, const struct group *g, struct 
     }
 }
 
-uint64_t evict_exhausted(const struct eviction *x, const struct group *g)
+uint64_t evict_exhausted(const struct group *g)
 {
     uint64_t dbs = 0;
-    for (const struct evictor *e = evictors_of(x, g); e; e = e->next)
+    for (const struct evictor *e = evictors_of(g); e; e = e->next)
         if (is_exhausted(e)) dbs |= e->order.dbs;
     return dbs;
 }
 
-uint64_t evict_note_put(struct eviction *x, struct group *g, struct bytes row)
+uint64_t evict_note_put(struct group *g, struct bytes row)
 {
-    for (struct evictor *e = evictors_of(x, g); e; e = e->next) {
+    for (struct evictor *e = evictors_of(g); e; e = e->next) {
         if (!key_sample_matches(e->order.dbs, is_volatile(e->order.policy), row)) continue;
         uint64_t revived = is_exhausted(e) ? e->order.dbs : 0;
         e->empty_passes = 0;
@@ -337,7 +326,7 @@ static int64_t keys_in_slots(const struct evictor *e, uint16_t lo, uint16_t hi)
 /* Returns the fraction of the group's keys that `keys` are. */
 static double part_of_group(const struct evictor *e, int64_t keys)
 {
-    int64_t all = keys_in_slots(e, e->group->shard->slot_lo, e->slot_hi);
+    int64_t all = keys_in_slots(e, e->group->shard->slot_lo, e->group->shard->slot_hi);
     return keys < all ? (double)keys / (double)all : 1;
 }
 
@@ -369,7 +358,7 @@ static void skip_barren_slot(struct evictor *e)
     s->barren = 0;
     if (!e->cursor.size || be16_get(e->cursor.data) != s->slot) return;
     buf_clear(&e->cursor);
-    if (s->slot + 1 < e->slot_hi) keys_kind(&e->cursor, s->slot + 1, 0);
+    if (s->slot + 1 < e->group->shard->slot_hi) keys_kind(&e->cursor, s->slot + 1, 0);
 }
 
 static void finish_collection(struct node *n, struct evictor *e)
@@ -398,7 +387,7 @@ static void finish_collection(struct node *n, struct evictor *e)
 static bool add_sample(struct node *n, struct evictor *e, const struct key_sample *sample)
 {
     uint16_t from = e->cursor.size ? be16_get(e->cursor.data) : e->group->shard->slot_lo;
-    uint16_t to = sample->cursor.size ? be16_get(sample->cursor.data) : e->slot_hi;
+    uint16_t to = sample->cursor.size ? be16_get(sample->cursor.data) : e->group->shard->slot_hi;
     if (!e->sampled) buf_clear(&e->keys);
     buf_append_bytes(&e->keys, buf_bytes(&sample->keys));
     e->sampled += sample->count;
@@ -424,7 +413,7 @@ static struct evictor *read_end(struct eviction *x)
     struct evictor *e = x->reader;
     x->reading = false;
     x->reader = NULL;
-    return e && is_current(e) ? e : NULL;
+    return e && has_data(e) ? e : NULL;
 }
 
 static void sample_done(void *ctx, enum read_result result)
@@ -504,8 +493,8 @@ static void delete_if_eligible(void *ctx, struct view *v)
     d->freed_bytes = o.live_bytes;
 }
 
-/* Tells watchers, caches and subscribers. The evaluation may have found the key expired instead. */
-static void announce(struct group *g, const struct deletion *d)
+/* The evaluation may have found the key expired instead. */
+static void count_deletion(struct group *g, const struct deletion *d)
 {
     struct node *n = g->node;
     const struct node_callbacks *callbacks = &n->config.callbacks;
@@ -515,9 +504,11 @@ static void announce(struct group *g, const struct deletion *d)
 }
 
 /* Evicts the worst candidate, or drops it if it may not be evicted. Returns the result of the
- * evaluation; with any result but SHARD_DONE, the candidate stays. */
-static enum shard_result evict_next(struct node *n, struct evictor *e)
+ * evaluation; with any result but SHARD_DONE, the candidate stays. After SHARD_FAILED, the term may
+ * have ended, which frees the evictor. */
+static enum shard_result evict_next(struct eviction *x, struct evictor *e)
 {
+    struct node *n = x->node;
     struct group *g = e->group;
     const struct candidate *c = &e->candidate[e->candidates - 1];
     struct bytes row = meta_key_of(e, c);
@@ -530,9 +521,11 @@ static enum shard_result evict_next(struct node *n, struct evictor *e)
     }
     bool prefetched = e->candidates > e->prefetched_from;
     struct leader_write w = {delete_if_eligible, &d, "evicted", d.key.db, .block = prefetched};
+    x->deleting = true;
     enum shard_result result = replica_write(g, &w, NULL);
+    x->deleting = false;
     if (result != SHARD_DONE) return result;
-    if (view_wrote(&n->view)) announce(g, &d), access_forget(n->replicas.key_uses, row);
+    if (view_wrote(&n->view)) count_deletion(g, &d), access_forget(n->replicas.key_uses, row);
     e->order.debt_bytes = d.deferred ? 0 : e->order.debt_bytes - (double)d.freed_bytes;
     e->candidates -= !d.deferred;
     if (d.freed_bytes || d.deferred) e->fruitless = false, e->unserved_rounds = 0;
@@ -556,9 +549,9 @@ static void run_step(struct eviction *x, struct evictor *e, uint64_t keys)
     if (!may_write(g, batch_before)) return;
     while (result == SHARD_DONE && keys-- && has_victim(e) && e->order.debt_bytes > 0 &&
            may_write(g, batch_before))
-        result = evict_next(x->node, e);
+        result = evict_next(x, e);
     if (result == SHARD_MISS) list_push(&x->needs_read, &e->link);
-    if (result == SHARD_FAILED) e->candidates--;
+    if (result == SHARD_FAILED && evictors_of(g)) e->candidates--;
     if (result == SHARD_DONE && (has_victim(e) || !e->fruitless || e->estimate.outdated))
         enqueue(x, e);
 }
@@ -570,6 +563,11 @@ static struct evictor *queue_pop(struct eviction *x, struct list *queue)
         if (has_work(x, LIST_OF(link, struct evictor, link)))
             return LIST_OF(link, struct evictor, link);
     return NULL;
+}
+
+bool evict_is_deleting(const struct eviction *x)
+{
+    return x->deleting;
 }
 
 bool evict_turn(struct eviction *x)

@@ -1,4 +1,4 @@
-/* Evicts keys in the groups that this node leads. data_limit.h decides how many bytes each group
+/* Evicts keys in the groups that this node leads. data_limit.c decides how many bytes each group
  * must free and how cold their keys must be, and this module finds those keys.
  *
  * A pool thread reads the next keys of the group (shard/key_sample.h). The event loop ranks them by
@@ -46,6 +46,8 @@ struct eviction *evict_new(struct node *n);
 void evict_free(struct eviction *x); /* after the pool has stopped, before the engine is closed */
 /* Discards all candidates and debts. Call it when the policies may have changed. */
 void evict_reset(struct eviction *x);
+/* The same for one group. Call it when its leader term ends, and when its slots change. */
+void evict_discard(struct eviction *x, struct group *g);
 /* Cancels the debts of the previous round. */
 void evict_begin_round(struct eviction *x);
 /* Returns the fraction of all keys that is cold enough to be evicted (maxmemory-samples). */
@@ -56,12 +58,14 @@ void evict_assign(struct eviction *x, struct group *g, const struct evict_order 
 /* Appends the rankings of a group that this node leads. Each is: databases (a bit set, varint),
  * policy:1, stalled:1, and the output of ranking_put. Ranks that depend on the time of the last use
  * fall by 1 for each ms of this node's clock. */
-void evict_put_rankings(const struct eviction *x, const struct group *g, struct buf *out);
+void evict_put_rankings(const struct group *g, struct buf *out);
 /* Returns the databases in which this leader has searched all slots and found no eligible key. */
-uint64_t evict_exhausted(const struct eviction *x, const struct group *g);
+uint64_t evict_exhausted(const struct group *g);
 /* Call for each row that the leader of `g` writes. If the row makes a key eligible in databases
  * that were exhausted, returns those databases. Otherwise returns 0. */
-uint64_t evict_note_put(struct eviction *x, struct group *g, struct bytes row);
+uint64_t evict_note_put(struct group *g, struct bytes row);
+/* Returns true while evict_turn is writing an eviction. */
+bool evict_is_deleting(const struct eviction *x);
 /* Runs one step of deletions, and starts a background read if one is needed. Returns true if
  * another step is ready. */
 bool evict_turn(struct eviction *x);
