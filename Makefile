@@ -190,6 +190,7 @@ bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	bench/ring --synod $(SYNOD)
 	bench/jobs --synod $(SYNOD)
 	bench/one_group --synod $(SYNOD)
+	bench/pipeline_order --synod $(SYNOD)
 	bench/multi_key --synod $(SYNOD) --node-modules $(BUILD)/tests/real/apps $(MULTI_KEY)
 
 check: all ## Check formatting, source conventions and module layering

@@ -130,6 +130,7 @@ node_sources = files(
   'frontend/idempotency.c',
   'frontend/multi.c',
   'frontend/multi_tail.c',
+  'frontend/pipeline_order.c',
   'frontend/restore.c',
   'frontend/script.c',
   'frontend/server_commands.c',

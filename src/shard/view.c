@@ -104,6 +104,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->memory_max = SIZE_MAX;
     v->leader.watch = NULL;
     v->leader.locks = NULL;
+    v->leader.waits = NULL;
     v->scripts = NULL;
     v->staged.value = NULL;
     v->staged.write_set = NULL;

@@ -133,6 +133,7 @@ struct view_leader {
      * are NULL unless the caller sets them before it runs the command. */
     struct watch *watch;
     struct lock_table *locks;
+    const struct wait_table *waits; /* The blocked clients. */
     struct freeze *freeze; /* This leader's reply freeze for a database snapshot (txn/freeze.h). */
     uint64_t leadership;   /* Uniquely identifies the current leader term. */
     uint32_t group;

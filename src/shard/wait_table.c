@@ -98,6 +98,11 @@ void waits_drop(struct wait_table *w, struct waiter *x)
     if (--w->count == 0) map_deinit(&w->queues);
 }
 
+bool waits_has_key(const struct wait_table *w, struct bytes key)
+{
+    return w->count && map_get(&w->queues, hash64(key, 0));
+}
+
 /* Waking has two phases. The waiters are collected first, because the wake callback changes the
  * queues. */
 

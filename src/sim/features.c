@@ -1,6 +1,7 @@
-/* Draws the optional features of a run, and implements the two that have no workload: different
- * profiles per node, and the rolling upgrade. */
+/* Draws the optional features of a run, and implements those that have no workload: different
+ * profiles per node, ordered pipelines and the rolling upgrade. */
 #include "node/core/core.h"
+#include "node/core/setting_table.h"
 #include "sim/members.h"
 
 #define UPGRADE_STEP_INTERVAL (400 * MILLISECOND)
@@ -15,7 +16,7 @@
 /* The mode general adds these features to a further quarter of its runs. */
 #define OFTEN_IN_GENERAL                                                                           \
     (1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_NO_FAULTS | 1u << SIM_WITH_PROFILES |                 \
-     1u << SIM_WITH_FEEDS)
+     1u << SIM_WITH_FEEDS | 1u << SIM_WITH_ORDER)
 
 static const struct {
     const char *name;
@@ -35,6 +36,7 @@ static const struct {
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
     [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM), ~(MODE(SWARM) | MODE(GENERAL))},
+    [SIM_WITH_ORDER] = {"ordered-pipelines", 5, 0, FOCUSED},
 };
 
 const char *sim_feature_name(enum sim_feature feature)
@@ -63,6 +65,17 @@ bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
     uint64_t started_ms = 2000 + 2 * (s->knobs.timing.lease_ms + s->knobs.timing.election_ms);
     return s->fault_free && !sim_has(s, SIM_WITH_UPGRADE) && host < s->initial_nodes &&
            time >= started_ms * MILLISECOND;
+}
+
+void sim_add_setting(struct sim *s, const char *name, const char *value)
+{
+    struct setting_key key;
+    bool good = setting_find(bytes_str(name), &key) &&
+                setting_append(&key, bytes_str(value), &s->settings, NULL);
+    ASSERT(good);
+    world_log(s->w, s->clients_host, "%s %s", name, value);
+    for (uint32_t i = 0; i < s->nodes; i++)
+        s->member[i].config.startup_settings = buf_bytes(&s->settings);
 }
 
 /* ---- profiles ---- */
@@ -139,6 +152,7 @@ void features_start(struct sim *s, uint64_t fault_phase_ns)
     if (names.size)
         world_log(s->w, s->clients_host, "features:%.*s", (int)names.size, (char *)names.data);
     buf_deinit(&names);
+    if (sim_has(s, SIM_WITH_ORDER)) sim_add_setting(s, "ordered-pipelines", "yes");
     if (sim_has(s, SIM_WITH_PROFILES)) draw_profiles(s);
     if (!sim_has(s, SIM_WITH_UPGRADE)) return;
     for (uint32_t i = 0; i < s->nodes; i++)

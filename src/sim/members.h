@@ -206,6 +206,7 @@ struct sim {
     char initial_cluster[SIM_NODES_MAX * 32];
     /* With SIM_WITH_PROFILES, some nodes have other sizes, but none has smaller WAL segments. */
     struct node_config knobs;
+    struct buf settings; /* every node's startup settings (sim_add_setting) */
     int32_t drift_ppm;
     /* network latency and disk write time in the absence of faults */
     uint64_t latency_ns, write_ns;
@@ -260,6 +261,8 @@ void features_draw(struct sim *s);
 bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time);
 /* Draws a node's sizes and inline limits into `c`. Never reduces c->wal_segment_bytes. */
 void features_draw_sizes(struct prng *random, struct node_config *c);
+/* Adds a setting to the configuration of every node. Call it before any node starts. */
+void sim_add_setting(struct sim *s, const char *name, const char *value);
 /* Gives the members their profiles and schedules the upgrade. Call it before any node starts. */
 void features_start(struct sim *s, uint64_t fault_phase_ns);
 

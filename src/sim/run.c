@@ -576,5 +576,6 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     changed_keys_deinit(&s->changed_keys);
     agreement_deinit(&s->agreement);
     commit_log_free(s->commit_log);
+    buf_deinit(&s->settings);
     mem_free(s);
 }

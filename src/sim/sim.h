@@ -84,6 +84,7 @@ enum sim_feature {
     SIM_WITH_UPGRADE,   /* the nodes restart one by one, to upgrade from CLUSTER_VERSION_MIN */
     SIM_WITH_PROFILES,  /* the nodes have different sizes and limits */
     SIM_WITH_NO_FAULTS, /* see sim.fault_free */
+    SIM_WITH_ORDER,     /* the setting ordered-pipelines */
     SIM_FEATURES
 };
 const char *sim_feature_name(enum sim_feature feature);
@@ -167,7 +168,7 @@ struct sim_options {
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
-    X(general_feeds_complete) X(general_dump_bytes)                                                \
+    X(general_feeds_complete) X(general_ordered_pairs) X(general_dump_bytes)                       \
     X(general_deletions) X(general_healthy) X(general_keyspace_timeouts)                           \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \

@@ -54,6 +54,7 @@ foreach name : [
   'outage',
   'overload',
   'partial',
+  'pipeline_order',
   'pubsub',
   'ranking',
   'readonly',

@@ -39,6 +39,8 @@ static const struct {
     {"log-format", "text|json", "The format of the nodes' logs. Default: text."},
     {"zone", "NAME", "The failure zone of all nodes. Default: a zone named \"default\"."},
     {"databases", "N", "The number of databases for SELECT. Default: 16."},
+    {"ordered-pipelines", "yes|no",
+     "Whether pipelined commands keep their order over all groups. Default: no."},
 };
 enum { PASSED = sizeof passed_options / sizeof *passed_options };
 

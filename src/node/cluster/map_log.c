@@ -3,6 +3,7 @@
  * change. The leader of group 0 also logs why it changes the number of groups. */
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
+#include "node/core/settings.h"
 
 #include <stdio.h>
 
@@ -48,11 +49,22 @@ static void log_move(struct node *n, const struct ring_group *old, const struct 
                   old_members, members);
 }
 
+/* The first split changes what an application can observe (guarantee G6). After a merge into one
+ * data group, that group has all slots except slot 0. */
+static const char *order_notice(const struct node *n, const struct ring_group *old)
+{
+    bool first = old->slot_hi - old->slot_lo >= SLOT_COUNT - 1;
+    if (!first || setting_number(n, SETTING_ORDERED_PIPELINES)) return "";
+    return "; pipelined commands now keep their order only within a group; CONFIG SET "
+           "ordered-pipelines yes keeps it over all groups";
+}
+
 static void log_resize(struct node *n, const struct ring_group *old, const struct ring_group *row)
 {
     if (row->slot_hi < old->slot_hi)
-        group_log(n, row->id, GROUP_EVENT_RESIZE, "split: it keeps slots %u-%u and gave up %u-%u",
-                  row->slot_lo, row->slot_hi - 1, row->slot_hi, old->slot_hi - 1);
+        group_log(n, row->id, GROUP_EVENT_RESIZE, "split: it keeps slots %u-%u and gave up %u-%u%s",
+                  row->slot_lo, row->slot_hi - 1, row->slot_hi, old->slot_hi - 1,
+                  order_notice(n, old));
     else if (row->slot_hi > old->slot_hi)
         group_log(n, row->id, GROUP_EVENT_RESIZE, "merged: it took over slots %u-%u and has %u-%u",
                   old->slot_hi, row->slot_hi - 1, row->slot_lo, row->slot_hi - 1);

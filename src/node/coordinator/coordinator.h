@@ -98,6 +98,9 @@ bool txn_has_unsent_messages(const struct node *n, uint64_t started_by);
 /* Returns true if a cross-group command, or a packed EXEC, may share a transaction with others and
  * may be parsed while earlier ones of its connection are unfinished. */
 bool txn_may_batch(const struct command *cmd, const struct cmd_args *a);
+/* Like txn_begin, for a command of one group that satisfies txn_may_batch. The command shares a
+ * commit with its neighbours in the pipeline if it can, and otherwise returns to the router. */
+void txn_begin_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Returns true if `r` is a transaction that waits for its turn, and neither it nor any later
  * command of its connection has run. */
 bool txn_pipeline_is_waiting(const struct request *r);

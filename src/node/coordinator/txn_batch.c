@@ -188,7 +188,8 @@ void txn_batch_detach(struct transaction *t)
 bool txn_batch_dissolve(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
-    if (!b) return false;
+    if (t->batching.promoted) limit_role(t, TXN_BATCH_ALONE);
+    if (!b) return t->batching.promoted;
     stats_of(t)->dissolved++;
     report(t, BATCH_DISSOLVED, 0);
     limit_role(t, TXN_BATCH_ALONE);
@@ -445,6 +446,8 @@ static bool enforce_limits(struct transaction *t)
     } else if (b->misses > MISSES_MAX || m->r->abandoned) {
         report(t, m->r->abandoned ? BATCH_MEMBER_HUNG_UP : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         leave(b, b->next, TXN_BATCH_HEAD_ONLY);
+    } else if (txn_pipeline_may_wake(t, m)) {
+        leave(b, b->next, TXN_BATCH_ALONE);
     } else if (exceeds_reply_limit(t, m)) {
         b->closed = true;
         leave(b, b->next, TXN_BATCH_ANY);
@@ -609,6 +612,8 @@ void txn_batch_tick(struct transaction *t)
         member_tick(t);
     else if (t->batching.batch)
         head_tick(t);
+    else if (t->begun && !t->over && t->machine.phase == TXN_LOCKING && txn_pipeline_is_overdue(t))
+        abort_and_retry(t);
 }
 
 /* ---- the pool of reads ----

@@ -40,6 +40,7 @@ struct txn_batching {
     /* The request was parsed behind another cross-group request of its connection, and its turn has
      * not come yet. Its deadline does not run meanwhile. */
     bool pipelined;
+    bool promoted; /* see txn_begin_promoted */
 };
 
 /* ---- txn_batch.c ---- */
@@ -71,14 +72,15 @@ typedef void txn_reply_fn(const struct transaction *head, struct transaction *me
  * the other members, if any, in the order of their execution. Frees their transactions. */
 void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply);
 /* Call if `t` is about to be aborted for a reason that may concern only one member. All members
- * will then run alone, so that each gets its own error or waits for its own keys. Returns false if
- * `t` has no batch. Otherwise the caller must retry `t`. */
+ * will then run alone, so that each gets its own error or waits for its own keys. A promoted `t`
+ * will return to the router. Returns false if `t` has no batch and is not promoted. Otherwise the
+ * caller must retry `t`. */
 bool txn_batch_dissolve(struct transaction *t);
 /* Ends every relation of `t` to a batch or to the pool of reads. If `t` is a head, its members
  * return to the queue, so `t` must not commit anything that they have written. */
 void txn_batch_detach(struct transaction *t);
 /* Call when the timer of a head or a member fires. Enforces the batch's limit on waiting, and the
- * member's deadline and disconnection. */
+ * member's deadline and disconnection. Also limits the wait of a promoted `t` without a batch. */
 void txn_batch_tick(struct transaction *t);
 
 /* ---- txn_batch.c: the pool of reads ---- */
@@ -95,7 +97,20 @@ void txn_pipeline_enter(struct transaction *t, bool behind);
 /* Returns true if the client's earlier commands and unread replies allow `t` to begin. Starts the
  * deadline of a pipelined request. */
 bool txn_pipeline_admit(struct transaction *t);
+/* Call for an admitted `t`. If it is promoted and would not gain from a batch, returns the group to
+ * which its request must return. Otherwise returns NULL, also if a split has separated its keys. */
+const struct group *txn_pipeline_demote(struct transaction *t);
+/* Passes a demoted request, which its transaction has released, to the router. */
+void txn_pipeline_return(struct request *r, const struct group *g, uint64_t deadline);
 /* Returns the transaction of the client's next request if that is pipelined behind `t`, or NULL. */
 struct transaction *txn_pipeline_next(const struct transaction *t);
+/* Returns true if `t` is promoted and has waited so long that it must return to the router. There a
+ * read does not wait for BEGIN, and a timeout has its usual error. Otherwise sets the timer of a
+ * promoted `t` for that moment. */
+bool txn_pipeline_is_overdue(struct transaction *t);
+/* Returns true if `member` is promoted and may have written a key that a blocked client waits for.
+ * It must then return to the router, because only a leader can delay the connection's next command
+ * until that client is served (guarantee G20). `t` holds the locks, and may be `member` itself. */
+bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction *member);
 
 #endif

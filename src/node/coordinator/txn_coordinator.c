@@ -141,7 +141,8 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     p->token = reader_u64(&r);
     transaction_stall_on_grant(t);
     uint64_t time = reader_u64(&r);
-    p->locked_ms = (int64_t)(time & ~TXN_LOCK_FOLLOWING);
+    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_AWAITED));
+    p->awaited |= (time & TXN_LOCK_AWAITED) != 0;
     t->following |= time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked);
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
@@ -356,7 +357,7 @@ static void send_part(struct transaction *t, uint32_t i)
 
 /* ---- replies to the client ---- */
 
-void transaction_reply(struct transaction *t)
+static void detach_request(struct transaction *t)
 {
     struct request *r = t->r;
     ASSERT(r && transaction_of(r) == t);
@@ -364,8 +365,14 @@ void transaction_reply(struct transaction *t)
     txn_batch_detach(t);
     txn_queue_leave(t);
     t->r = NULL;
-    t->interactive.wait_until = 0;
     r->owner = (struct request_owner){0};
+}
+
+void transaction_reply(struct transaction *t)
+{
+    struct request *r = t->r;
+    detach_request(t);
+    t->interactive.wait_until = 0;
     if (t->view) transaction_tick_at(t, t->interactive.keepalive_at);
     buf_clear(&r->reply);
     buf_move(&r->reply, &t->reply);
@@ -418,6 +425,7 @@ static struct transaction *start_retry(struct transaction *t)
     txn_batch_detach(t);
     txn_queue_move(t, next);
     next->batching.role = t->batching.role;
+    next->batching.promoted = t->batching.promoted;
     next->start = t->start;
     next->began_at = t->began_at;
     next->deadline = t->deadline;
@@ -688,8 +696,18 @@ static enum txn_admission admit(struct transaction *t)
     return admission;
 }
 
+static void return_to_router(struct transaction *t, const struct group *g)
+{
+    struct request *r = t->r;
+    detach_request(t);
+    t->begun = t->over = true;
+    txn_pipeline_return(r, g, t->deadline);
+}
+
 static void begin_if_admitted(struct transaction *t)
 {
+    const struct group *g = txn_pipeline_demote(t);
+    if (g) return return_to_router(t, g);
     enum txn_admission admission = admit(t);
     if (admission == TXN_ADMIT_WAIT) return;
     if (admission != TXN_ADMIT_START)
@@ -757,6 +775,12 @@ void txn_begin(struct client *c, const struct command *cmd, const struct cmd_arg
         txn_pipeline_enter(t, behind);
 }
 
+void txn_begin_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    txn_begin(c, cmd, a, false);
+    transaction_of(c->pipeline_blocker)->batching.promoted = true;
+}
+
 void txn_run(struct node *n, const struct router_command *c)
 {
     (void)begin_with(router_new_local(n, c), false);
@@ -811,7 +835,7 @@ uint32_t txn_kill_scripts(struct node *n)
         buf_append_bytes(&t->error, bytes_str(t->view ? "TXNABORT" : "ERR"));
         buf_append_bytes(&t->error, BYTES(" Error running script: it was killed by SCRIPT KILL; "
                                           "nothing was changed"));
-        t->retryable = t->watch_failed = false;
+        t->retryable = t->watch_failed = t->batching.promoted = false;
         if (!t->begun) txn_init_interactive(&t->machine);
         t->begun = true;
         transaction_event(t, TXN_EV_GIVE_UP, 0);

@@ -67,6 +67,7 @@ struct txn_participant {
      * group (enum txn_effect_type). It is kept so that the request can be resent. */
     uint8_t last_effect;
     bool commit, resend;
+    bool awaited; /* a client was blocked on one of the keys when they were locked */
     struct buf items, watches, effects;
     /* The number of bytes of this group's encoded list of keys to lock that have been sent so far.
      * A long list is sent in several LOCK requests. */
@@ -413,7 +414,8 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part);
 /* Aborts a transaction that cannot be executed and releases its locks. transaction_reject sends the
  * client the error that is already in t->reply, and transaction_reject_with sends `error`.
  * transaction_retry starts a new attempt instead, unless the transaction is interactive or past its
- * deadline. A batch that is rejected is dissolved instead, and no client gets the error. */
+ * deadline. A batch that is rejected is dissolved instead, and a promoted request returns to the
+ * router. No client gets the error then. */
 void transaction_reject(struct transaction *t);
 void transaction_reject_with(struct transaction *t, const char *error);
 void transaction_retry(struct transaction *t);

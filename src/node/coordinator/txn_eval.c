@@ -26,8 +26,9 @@
 #define ROWS_MAX   (128u << 20) /* bytes that a transaction may read */
 #define WRITES_MAX (256u << 20) /* bytes that a transaction may write */
 /* bytes of a Prepared record besides its effects and locks */
-#define RECORD_SPARE 8192
-#define FETCHES_MAX  100000u
+#define RECORD_SPARE         8192
+#define FETCHES_MAX          100000u
+#define PROMOTED_FETCHES_MAX 16u /* then the request returns to its leader, which has the rows */
 /* A script is restarted this often after a miss, and then pauses instead. The second limit applies
  * while the node has no stack for it. */
 #define SCRIPT_RESTARTS     2u
@@ -449,6 +450,9 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
         undo_command(t, false);
         return t->view ? txn_session_reply(t) : transaction_reject(t);
     }
+    if (txn_pipeline_may_wake(t, t) ||
+        (t->batching.promoted && v->missed && t->fetches >= PROMOTED_FETCHES_MAX))
+        return transaction_reject(t);
     if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
     if (!txn_growth_admit_run(t, v, t->eval.mark.effects)) return transaction_retry(t);
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
@@ -527,6 +531,7 @@ static void evaluate(struct transaction *t, bool bounded)
     transaction_prepare_view(t, v);
     transaction_run_inline(t, v, bounded);
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v, false);
+    if (t->batching.promoted) return transaction_reject(t);
     undo_command(t, true);
     t->eval.long_running = true;
     script_is_contained_in(t->r->command, &t->r->args) ? evaluate_script(t)

@@ -8,11 +8,16 @@
  * done. The order of the connection is therefore kept.
  *
  * A forwarded pipeline returns if one of its commands turns out to span groups, as after a split.
- * That command then takes the returned ones behind it into such a pipeline of transactions. */
+ * That command then takes the returned ones behind it into such a pipeline of transactions.
+ *
+ * With the setting ordered-pipelines, commands of one group are promoted to such requests too
+ * (frontend/pipeline_order.h). */
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/script.h"
 
-#define PIPELINED_MAX (2 * TXN_BATCH_MEMBERS_MAX) /* unfinished requests of one connection */
+#define PIPELINED_MAX      (2 * TXN_BATCH_MEMBERS_MAX) /* unfinished requests of one connection */
+#define PROMOTED_BYTES_MAX (256u << 10) /* a leader stores larger arguments at less cost */
+#define PROMOTED_WAIT_MAX  (250 * MS)   /* for the queue and the locks */
 
 /* B6: the leaders check watched keys, and cannot see the writes of earlier members. */
 bool txn_may_batch(const struct command *cmd, const struct cmd_args *a)
@@ -27,6 +32,51 @@ void txn_pipeline_enter(struct transaction *t, bool behind)
     t->batching.role = TXN_BATCH_ANY;
     t->batching.pipelined = behind;
     t->r->fanout.passable = t->r->client->requests.count < PIPELINED_MAX;
+}
+
+bool txn_pipeline_is_overdue(struct transaction *t)
+{
+    if (!t->batching.promoted || MUTANT(promoted_keeps_waiting)) return false;
+    uint64_t due = t->began_at + PROMOTED_WAIT_MAX;
+    if (t->node->now < due) transaction_tick_at(t, due);
+    return t->node->now >= due;
+}
+
+/* A promoted request that runs alone is cheaper at its leader, where it also has larger limits. */
+static bool gains_from_batch(struct transaction *t)
+{
+    return t->batching.role == TXN_BATCH_ANY && t->r->charge.args_bytes <= PROMOTED_BYTES_MAX &&
+           txn_pipeline_next(t) && !txn_pipeline_is_overdue(t);
+}
+
+const struct group *txn_pipeline_demote(struct transaction *t)
+{
+    struct request *r = t->r;
+    if (!t->batching.promoted || !r->client || gains_from_batch(t)) return NULL;
+    t->batching.promoted = false;
+    return route_keys(t->node, r->command, &r->args, &r->slot);
+}
+
+void txn_pipeline_return(struct request *r, const struct group *g, uint64_t deadline)
+{
+    request_release_parent(r);
+    request_reset_attempt(r);
+    request_set_deadline(r, deadline);
+    r->keyed = true;
+    if (r->writes) client_note_write(r->client, g->id);
+    client_note_pending_group(r->client, g->id);
+    request_start(r, g->id);
+}
+
+bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction *member)
+{
+    if (!member->batching.promoted || MUTANT(ordered_batch_passes_waiter)) return false;
+    for (uint32_t i = 0; i < member->items; i++) {
+        const struct txn_lock_item *held = transaction_item_of(t, member->item[i].key);
+        if (member->item[i].mode == LOCK_EXCLUSIVE && held && t->part[held->part].awaited)
+            return true;
+    }
+    return false;
 }
 
 /* Returns true if an earlier request has failed in a way that may close the connection when its
@@ -113,6 +163,8 @@ bool txn_pipeline_admit(struct transaction *t)
     }
     if (!t->batching.pipelined || !c) return true;
     if (n->coordinator.stopping || follows_unsent_failure(c, t->r)) return false;
+    /* O1 and O3 (frontend/pipeline_order.h) */
+    if (c->order.halted || (c->order.enabled && c->replies.seq < t->r->seq)) return false;
     if (!client_can_take_reply(c, t->r) && !MUTANT(batch_ignores_slow_reader)) {
         if (io_conn_backlog(c->conn) > IO_OUT_HIGH) io_conn_request_drained(c->conn);
         return false;

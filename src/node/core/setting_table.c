@@ -94,6 +94,11 @@ const struct setting setting_table[SETTING_COUNT] = {
                                  .help =
                                      "The servers that MIGRATE may connect to: HOST:PORT entries "
                                      "separated by spaces, * for any, or empty for none."},
+    [SETTING_ORDERED_PIPELINES] =
+        {"ordered-pipelines", SETTING_YES_NO, "no",
+         .help = "With yes, a connection's pipelined commands take effect in order even if they go "
+                 "to different groups. Pipelines are then slower, and a connection is closed after "
+                 "a write that fails because of a timeout or a failover."},
     [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
                            .help = "How a leader confirms its leadership for a read. See "
                                    "--read-mode."},

@@ -11,6 +11,7 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/client_bus.h"
+#include "node/frontend/pipeline_order.h"
 #include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -64,6 +65,15 @@ static const char *failure_text(enum barrier_state state, bool timed_out)
     return timed_out ? ERR_READ_TIMEOUT : ERR_LEADER_CHANGED;
 }
 
+static void note_buffered_reply(struct client *c, const struct queued_reply *a,
+                                enum barrier_state state)
+{
+    struct bytes reply = bytes_of(c->replies.buf.data + c->replies.buf_at, a->size);
+    if (state == BARRIER_UNKNOWN) reply = BYTES("-" ERR_OUTCOME_UNKNOWN "\r\n");
+    if (state == BARRIER_NOT_DONE) reply = BYTES("-" ERR_LEADER_CHANGED "\r\n");
+    pipeline_order_note_reply(c, reply);
+}
+
 /* Moves the first queued reply to the connection. Returns false if it cannot be sent yet. */
 static bool send_next_reply(struct client *c)
 {
@@ -79,6 +89,7 @@ static bool send_next_reply(struct client *c)
         c->node->stats.unknown += a->request->failure.unknown;
         if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, buf_bytes(&a->request->reply));
+        if (c->order.enabled) pipeline_order_note_reply(c, buf_bytes(&a->request->reply));
         request_finish(c, a->request, out, a->silent);
     } else {
         state = barrier_state(c->node, &a->barrier);
@@ -89,6 +100,7 @@ static bool send_next_reply(struct client *c)
         c->node->stats.unknown += state == BARRIER_UNKNOWN;
         if (state != BARRIER_READY && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, bytes_of(c->replies.buf.data + c->replies.buf_at, a->size));
+        if (c->order.enabled) note_buffered_reply(c, a, state);
         if (state == BARRIER_READY)
             buf_append(out, c->replies.buf.data + c->replies.buf_at, a->size);
         else if (!a->silent)
@@ -152,7 +164,7 @@ void client_flush_replies(struct client *c)
     buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
     if (c->replies.count == 0) c->fenced = false;
-    if (c->in_doubt || (c->closing && c->replies.count == 0)) {
+    if (c->in_doubt || (c->closing && (c->replies.count == 0 || pipeline_order_must_close(c)))) {
         client_disconnect(c, true);
         return;
     }
@@ -325,6 +337,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     if (!c) return in.size; /* the connection was rejected and is closing */
     client_requeue_lost(c);
     c->active_at = n->now;
+    /* A migration orders its writes itself (guarantee G28). */
+    c->order.enabled = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
     /* part of the time slice that is left for other clients */
     int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
     while (done < in.size && !client_must_pause(c) && !n->lifecycle.dead) {
@@ -341,6 +355,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         }
         if (size == 0) break;
         c->replies.request_bytes = (uint32_t)size;
+        c->order.more_input = done + (size_t)size < in.size;
         if (!c->args.count || dispatch_command(c)) done += (size_t)size;
         resp_reset(&c->args);
         commands++;

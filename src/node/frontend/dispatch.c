@@ -2,6 +2,7 @@
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
 #include "node/frontend/multi_tail.h"
+#include "node/frontend/pipeline_order.h"
 #include "node/frontend/server_commands.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -126,11 +127,16 @@ static bool is_queued_for_exec(const struct client *c, const struct command *cmd
     return c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED);
 }
 
+static bool only_prepares_exec(const struct client *c, const struct command *cmd, bool exec)
+{
+    return is_queued_for_exec(c, cmd, exec) || !strcmp(cmd->name, "multi");
+}
+
 /* Returns true if the command may be dispatched while earlier cross-group requests of the client
  * are unfinished: it is another such request, or only prepares one. */
 static bool may_pass(struct client *c, const struct command *cmd, struct cmd_args *a, bool exec)
 {
-    if (is_queued_for_exec(c, cmd, exec) || !strcmp(cmd->name, "multi")) return true;
+    if (only_prepares_exec(c, cmd, exec)) return true;
     if (cmd->kind == CMD_IS_EXEC) return multi_may_batch(c);
     if (cmd->flags & (CMD_LOCAL | CMD_PUBLISH) || cmd->fanout != CMD_FANOUT_NONE) return false;
     if (cmd->kind != CMD_IS_EVALSHA) return dispatch_may_batch(c, cmd, a);
@@ -151,6 +157,11 @@ static bool waits_for_transactions(struct client *c, const struct command *cmd, 
     c->pipeline_blocker->fanout.passable = false;
     c->last_command = client_reply_at(c, c->replies.count - 1)->command;
     return true;
+}
+
+static bool waits_for_order(struct client *c, const struct command *cmd, bool exec)
+{
+    return c->order.enabled && !only_prepares_exec(c, cmd, exec) && pipeline_order_waits(c, cmd);
 }
 
 /* Stalls the client and returns true if the command must wait: because of CLIENT PAUSE, because of
@@ -256,7 +267,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
     if (!rejected && is_admitted(c, cmd, &a, &out))
         how = waits_for_transactions(c, cmd, &a, exec) || is_fenced(c, inner, &rest) ||
-                      must_pause(c, inner, &rest)
+                      waits_for_order(c, cmd, exec) || must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
                   : resolve_and_audit(c, inner, &rest);
     if (how == RESOLVE_STALLED) return false;
@@ -273,6 +284,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
     if (c->replies.count == answers) client_queue_reply(c, BARRIER_NONE, before);
+    if (c->order.enabled) pipeline_order_note_command(c);
     return true;
 }
 

@@ -1,7 +1,7 @@
 /* Sends a client's command on keys to its group. If this node leads the group, the command is
  * evaluated at once. Otherwise it becomes a request; router/request.c explains how requests stay in
  * order. If the keys belong to several groups, it becomes a transaction. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/pipeline_order.h"
 #include "base/assert.h"
 #include "base/crash.h"
 #include "node/router/last_reply.h"
@@ -254,7 +254,15 @@ static bool waits_to_publish(struct client *c, const struct command *cmd, const 
 
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
+    if (c->order.enabled && pipeline_order_may_promote(c, cmd, a)) return true;
     return txn_may_batch(cmd, a) && route_is_multi_slot(c, cmd, a);
+}
+
+/* Returns true if a command of one group becomes a transaction for the sake of its order. */
+static bool is_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    return c->order.enabled && (c->pipeline_blocker || c->order.more_input) &&
+           pipeline_order_may_promote(c, cmd, a);
 }
 
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -263,6 +271,7 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);
     if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
+    if (g && !traced && is_promoted(c, cmd, a)) return txn_begin_promoted(c, cmd, a);
     /* A command that has passed a transaction must stay behind it, even if it has only one group.
      */
     if (slot == SLOT_CROSS_GROUP || (g && c->pipeline_blocker))

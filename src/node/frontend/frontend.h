@@ -373,7 +373,8 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
 /* Returns true if the command may join the batch of its client's unfinished transactions. Its keys
- * must be in several slots, but may happen to be in one group. Has no side effects. */
+ * must be in several slots, but may happen to be in one group, unless pipelines are ordered
+ * (pipeline_order.h). Has no side effects. */
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* With --redirect moved, replies with a MOVED error that names the leader of `g`. Returns false,
  * without a reply, if this node forwards commands instead or does not know the leader's address.

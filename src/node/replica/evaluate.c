@@ -143,6 +143,7 @@ static void run_command(void *ctx, struct view *v)
     if (r->at_leader) {
         v->leader.watch = &r->group->watch;
         v->leader.locks = &r->group->locks;
+        v->leader.waits = &r->group->waits;
         v->leader.freeze = &r->group->freeze;
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;

@@ -101,6 +101,16 @@ struct client_requests {
     uint64_t progress_at; /* when one of the requests was last executed */
 };
 
+/* The state of the setting ordered-pipelines for one client (frontend/pipeline_order.h). */
+struct client_order {
+    /* the sequence number that follows the latest command that did not finish at once */
+    uint64_t until;
+    bool enabled;
+    bool only_publishes; /* all unfinished commands are PUBLISH commands */
+    bool more_input;     /* further input follows the command that is being dispatched */
+    bool halted;         /* a write has failed, so no further command may start */
+};
+
 /* State for detecting a client that has stopped reading its replies (frontend/client.c). */
 struct client_output {
     size_t unread_bytes;  /* output that it had not read at the last check */
@@ -149,6 +159,7 @@ struct client {
     struct resp_args args;
     struct client_replies replies;
     struct client_requests requests;
+    struct client_order order;
     /* Unless this request is passable, no further command is parsed until it is done. */
     struct request *pipeline_blocker;
     bool paused, closing; /* closing: close once all replies are sent */
@@ -274,6 +285,9 @@ bool client_must_pause(const struct client *c);
 const struct request *client_first_request(const struct client *c);
 
 /* ---- publish_order.c ---- */
+/* Returns true if the command may publish a message that someone receives. */
+bool publish_order_applies(const struct node *n, const struct command *cmd,
+                           const struct cmd_args *a);
 /* Call before the client's command starts in `group`, which may also be a SENDER constant, and
  * before it is added to the reply queue. Returns true if the command must wait until all earlier
  * replies are sent. */

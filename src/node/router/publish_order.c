@@ -26,7 +26,8 @@ static void note_publisher(void *ctx, const struct command *cmd, const struct cm
         *may = (i == 1 || a->v[i].size <= strlen("spublish")) && mentions_publish(a->v[i]);
 }
 
-static bool may_publish(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+bool publish_order_applies(const struct node *n, const struct command *cmd,
+                           const struct cmd_args *a)
 {
     struct cmd_args inner;
     bool may = false;
@@ -44,7 +45,7 @@ bool publish_order_enter(struct client *c, const struct command *cmd, const stru
 {
     struct node *n = c->node;
     struct client_publishing *p = &c->replies.publishing;
-    if (!may_publish(n, cmd, a)) return false;
+    if (!publish_order_applies(n, cmd, a)) return false;
     uint32_t sender = cmd->flags & CMD_WRITE ? group : SENDER_CLIENT_NODE;
     bool unfinished = c->replies.seq < p->until, switches = sender != p->sender;
     p->publisher.id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));

@@ -16,6 +16,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/remote_rows.h"
+#include "shard/wait_table.h"
 
 #define ERR_BAD                                                                                    \
     "ERR malformed internal two-phase commit request from another node; this is a bug in synod"
@@ -185,6 +186,25 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
         !note_lifetime(r->v, key);
 }
 
+struct waiter_search {
+    const struct wait_table *waits;
+    bool found;
+};
+
+static void search_waiter(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    struct waiter_search *s = ctx;
+    s->found |= mode == LOCK_EXCLUSIVE && waits_has_key(s->waits, key);
+}
+
+static uint64_t lock_flags(const struct view *v, struct bytes items)
+{
+    struct waiter_search s = {v->leader.waits, false};
+    if (s.waits && s.waits->count && v->cluster_version >= TXN_AWAITED_CLUSTER_VERSION)
+        locks_items(items, search_waiter, &s);
+    return (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) | (s.found ? TXN_LOCK_AWAITED : 0);
+}
+
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
@@ -206,7 +226,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     buf_u64(&payload, o->token);
-    buf_u64(&payload, (uint64_t)v->now_ms | (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0));
+    buf_u64(&payload, (uint64_t)v->now_ms | lock_flags(v, a->v[9]));
     buf_u64(&payload, v->leader.locks->newest);
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);

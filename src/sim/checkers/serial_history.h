@@ -9,7 +9,8 @@
  * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
  * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
  * M4. An EXEC runs only if its watched keys have not changed, and no data of them has expired (G3).
- * M5. The pipelined requests of a connection to one key run in order (G6).
+ * M5. The pipelined requests of a connection to one key run in order (G6). With ordered
+ *     pipelines, all its requests do, and none follows a write that the cluster has dropped.
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
  * M8. A restore point has a version of each key from its time, up to the errors of the clocks. It
@@ -68,6 +69,7 @@ struct serial_attempt {
     /* Set by the replay. `first` and `last` number the evaluations that explain the attempt. */
     uint64_t first, last;
     bool took_effect;
+    bool pinned;         /* a read of a pinned state explains it, which is replayed before it ran */
     struct buf expected; /* the model's latest reply, for failure messages */
 };
 

@@ -3,7 +3,6 @@
 #include "crypto/master_keys.h"
 #include "node/features/backup/internal.h"
 #include "node/core/core.h"
-#include "node/core/setting_table.h"
 #include "redis/encoding/object.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/restore_points.h"
@@ -38,7 +37,6 @@ struct backup_workload {
     struct counter_pair pair[CLIENTS];
     struct faulty_store *store;
     struct restore_points points;
-    struct buf settings;
     bool small_log_limit, released_for_space, quiet;
     /* A lost log can explain a gap only until the archive has passed `lost_until_ms`, the newest
      * commit at the time of the loss. */
@@ -346,12 +344,7 @@ static void add_setting(struct backup_workload *b, const char *name, uint64_t nu
 {
     char value[24];
     snprintf(value, sizeof value, "%" PRIu64, number);
-    struct setting_key key;
-    struct buf why = {0};
-    bool good = setting_find(bytes_str(name), &key) &&
-                setting_append(&key, bytes_str(value), &b->settings, &why);
-    ASSERT(good);
-    world_log(b->pool.s->w, b->pool.s->clients_host, "%s %s", name, value);
+    sim_add_setting(b->pool.s, name, value);
 }
 
 static void configure_members(struct backup_workload *b, struct sim *s)
@@ -367,8 +360,6 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     add_setting(b, "backup-retention-seconds", (uint64_t)b->points.retention_ms / 1000);
     add_setting(b, "backup-check-rate", b->damages_left ? 64u << 20 : 1u << 20);
     if (b->small_log_limit) add_setting(b, "backup-log-limit", 4 * s->knobs.wal_segment_bytes);
-    for (uint32_t i = 0; i < s->nodes; i++)
-        s->member[i].config.startup_settings = buf_bytes(&b->settings);
 }
 
 static const struct client_ops ops_table = {"backup client", 'K', next_request, on_result};
@@ -410,7 +401,6 @@ void backup_workload_free(struct backup_workload *b)
     restore_points_deinit(&b->points);
     master_keys_free(b->points.archive.keys);
     faulty_store_free(b->store);
-    buf_deinit(&b->settings);
     mem_free(b);
 }
 

@@ -40,7 +40,7 @@ struct pipeline {
     struct serial_attempt *attempt[SIM_PIPELINE_MAX];
     uint64_t began_at;
     uint32_t final_read; /* the index of the key plus 1, if the request is a final read */
-    bool cut_off;        /* the client has closed the connection after an allowed timeout */
+    bool cut_off;        /* the connection is closed after an allowed failure */
 };
 
 struct general {
@@ -354,7 +354,7 @@ static bool locks_keyspace(const struct serial_request *r)
 }
 
 /* A healthy cluster causes no error when it changes its layout. Only BEGIN and WATCH may have to
- * retry, and a pipelined script with undeclared keys (the exception of G6). */
+ * retry, and a pipelined script with undeclared keys unless pipelines are ordered (G6). */
 static void check_healthy(struct general *w, const struct sim_client *c,
                           const struct serial_request *r, enum request_outcome how,
                           struct bytes raw)
@@ -365,17 +365,22 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     if (r->kind == SERIAL_WATCH && how == OUTCOME_REJECTED && raw.size) return;
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
-    bool overtaken = c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
+    bool ordered = sim_has(s, SIM_WITH_ORDER);
+    bool overtaken =
+        !ordered && c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
     /* Such transactions exclude each other, and each change of the layout restarts them. */
     uint64_t waited_ns = world_now(s->w) - w->pipeline[c->id].began_at;
     struct pipeline *p = &w->pipeline[c->id];
     if (how != OUTCOME_DONE && waited_ns >= HEALTHY_WAIT_MAX && locks_keyspace(r)) {
-        p->cut_off = !raw.size;
+        p->cut_off = !raw.size || ordered;
         return (void)SIM_COUNT(s, general_keyspace_timeouts);
     }
     if (p->cut_off && how != OUTCOME_DONE && !raw.size) return;
     /* A queue limit of a few ms is an overload even without the overload workload. */
-    if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) return;
+    if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) {
+        p->cut_off |= ordered;
+        return;
+    }
     SIM_COUNT(s, general_healthy);
     if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && (!retries || overtaken)))
         return;
@@ -396,7 +401,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     bool succeeded = how == OUTCOME_DONE && !reply_is_error(raw);
     if (!r) return succeeded ? (void)(w->policy = NULL) : (void)0;
     check_healthy(w, c, r, how, raw);
-    on_send(w, c, c->current); /* the connection may have closed before the request was sent */
+    c->switch_node |= p->cut_off; /* the node's close may not have arrived yet */
+    on_send(w, c, c->current);    /* the connection may have closed before the request was sent */
     if (how == OUTCOME_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
     /* The run may end between such a reply and the decision of its transaction. */
     bool is_late = w->final && !p->final_read && r->writes && how == OUTCOME_DONE;
