@@ -37,7 +37,6 @@
 
 /* Maximum number of map and reduce tasks of one job, together. */
 #define JOB_TASKS_MAX   16384
-#define JOB_NODES_MAX   1024
 #define JOB_HOLDERS_MAX 7
 #define JOB_RUNS_MAX    2 /* Maximum number of concurrent attempts of one task. */
 /* A failed task is retried this many times before the job fails. */

@@ -302,13 +302,6 @@ void members_deinit(struct sim *s)
     }
 }
 
-uint32_t members_count_up(const struct sim *s)
-{
-    uint32_t n = 0;
-    for (uint32_t i = 0; i < s->nodes; i++) n += s->member[i].state == MEMBER_UP;
-    return n;
-}
-
 /* ---- invariant checks ---- */
 
 static void observe_serving(struct sim *s, const struct member *m, uint32_t g, paxos_ballot ballot)

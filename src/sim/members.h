@@ -321,7 +321,6 @@ bool members_may_lose(struct sim *s, const struct member *m);
 bool members_converged(struct sim *s, char *why, size_t size);
 /* Fails the run if two replicas of a group are at the same log position but hold different data. */
 void members_check_digests(struct sim *s);
-uint32_t members_count_up(const struct sim *s);
 
 /* ---- A storage engine that injects disk faults (faults/faulty_engine.c) ---- */
 /* Opens the fault-injecting storage engine of a simulated node, before the node starts. */

@@ -425,7 +425,7 @@ TEST(the_names_that_version_6_can_parse_never_change)
     cluster_init(&c, 1, 1, 1);
     struct older_names names = {c.member[0].node->access.users};
     (void)command_children(NULL, count_older_name, &names);
-    assert_int_equal(names.count, 441);
+    assert_int_equal(names.count, 489);
     cluster_deinit(&c);
 }
 

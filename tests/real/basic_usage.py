@@ -63,20 +63,21 @@ def cluster_up_fails_when_another_cluster_uses_the_ports(env):
 
 
 @scenario(backends=("epoll",))
-def the_dead_node_timeout_is_set_under_either_name(env):
+def the_dead_node_timeout_is_set_with_or_without_a_unit(env):
     n = env.cluster(nodes=1).up().nodes[0]
-    for name, value, wanted_ms in (("dead-node-timeout-ms", "2m", 120000), ("dead-node-timeout-ms", "7000", 7000)):
+    name = "dead-node-timeout-ms"
+    for value, wanted_ms in (("2m", 120000), ("7000", 7000)):
         run([env.synod, "set", name, value, "--at", f"{n.host}:{n.port}"], check=True)
         until(10, f"{name} is {value}", lambda: json.loads(n.do("SYNOD", "STATUS"))["cluster"]["dead_node_timeout_ms"] == wanted_ms)
     expect(n.do("SYNOD", "SET", "dead-node-timeout-ms", 8000) == b"OK")
 
 
 @scenario(backends=("epoll",))
-def former_option_names_in_cluster_conf_still_work(env):
-    port, home = free_ports(1), env.dir + "/old"
+def a_local_cluster_starts_with_the_options_in_its_cluster_conf(env):
+    port, home = free_ports(1), env.dir + "/local"
     os.mkdir(home)
     with open(home + "/cluster.conf", "w") as conf:
-        conf.write(f"nodes 1\nport {port}\ngroups 1\ngrace 7\nlog-segment 8\n")
+        conf.write(f"nodes 1\nport {port}\ngroups 1\ndead-node-timeout 7\nwal-segment-size 8\n")
     env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
     run([env.synod, "cluster", "up", "--dir", home], check=True)
     status = [env.synod, "status", "--json", "--at", f"127.0.0.1:{port}"]

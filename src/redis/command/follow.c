@@ -72,12 +72,6 @@ const char *follow_error(uint8_t refusal)
     }
 }
 
-bool follow_is_refusal(struct bytes error)
-{
-    return bytes_equal(error, bytes_str(follow_error(VIEW_FOLLOWING))) ||
-           bytes_equal(error, bytes_str(follow_error(VIEW_NOT_FOLLOWING)));
-}
-
 /* ---- arguments ---- */
 
 /* The names are prefixes of one string, whose hash tag selects slot 0. */

@@ -84,8 +84,6 @@ void follow_check_writes(struct view *v, const struct command *c, const struct c
 
 /* Returns the error for one of the mode's refusals (enum view_refusal), or NULL for another. */
 const char *follow_error(uint8_t refusal);
-/* Returns true if the text of an error reply means that the mode forbids the write. */
-bool follow_is_refusal(struct bytes error);
 
 /* An internal command that is ready to be sent or queued. `args` points into `v`. */
 struct follow_step {

@@ -365,11 +365,6 @@ void world_reap(struct world *w, uint32_t host, enum world_death how)
     }
 }
 
-bool world_is_running(const struct world *w, uint32_t host)
-{
-    return w->host[host]->running;
-}
-
 bool world_dead(const struct world *w, uint32_t host)
 {
     return w->host[host]->dead;

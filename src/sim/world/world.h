@@ -21,7 +21,6 @@
 #include "base/prng.h"
 
 #define WORLD_HOSTS_MAX 8
-#define WORLD_NEVER     UINT64_MAX
 
 #define WORLD_EPOCH_MS 1700000000000 /* the true Unix time at which a world begins */
 
@@ -128,9 +127,6 @@ void world_run(struct world *w, uint64_t until, const bool *stop);
 struct io *world_io(struct world *w, uint32_t host);
 /* Returns the buffer that holds the debug trace of the program on a simulated host. */
 struct trace *world_trace(struct world *w, uint32_t host);
-/* Returns true if a program was started on the simulated host and has not yet been cleaned up after
- * its exit (world_reap). */
-bool world_is_running(const struct world *w, uint32_t host);
 bool world_dead(const struct world *w,
                 uint32_t host); /* Returns true between world_die and world_reap. */
 
