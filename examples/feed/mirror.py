@@ -15,6 +15,7 @@ import redis
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS strings (key PRIMARY KEY, value);
 CREATE TABLE IF NOT EXISTS hashes (key, field, value, PRIMARY KEY (key, field));
+CREATE TABLE IF NOT EXISTS slots (key PRIMARY KEY, slot);
 CREATE TABLE IF NOT EXISTS position (feed PRIMARY KEY, id);
 """
 TEMPORARY = ("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")
@@ -32,6 +33,10 @@ def fetch(read, *args):
 
 def apply(db, synod, event):
     key = event[b"key"]
+    if event[b"type"] == b"none":
+        db.execute("DELETE FROM slots WHERE key = ?", (key,))
+    else:
+        db.execute("REPLACE INTO slots VALUES (?, ?)", (key, int(event[b"slot"])))
     db.execute("DELETE FROM strings WHERE key = ?", (key,))
     if event.get(b"fields") != b"changed":
         db.execute("DELETE FROM hashes WHERE key = ?", (key,))
@@ -47,6 +52,12 @@ def apply(db, synod, event):
             db.execute("REPLACE INTO hashes VALUES (?, ?, ?)", (key, field, value))
 
 
+def flush(db, event):
+    slots = int(event[b"first-slot"]), int(event[b"last-slot"])
+    for table in ("strings", "hashes", "slots"):
+        db.execute(f"DELETE FROM {table} WHERE key IN (SELECT key FROM slots WHERE slot BETWEEN ? AND ?)", slots)
+
+
 def follow(db, synod, feed, until_ms):
     """Applies events until a marker shows that the copy has all changes before `until_ms`."""
     done = False
@@ -57,6 +68,8 @@ def follow(db, synod, feed, until_ms):
             for entry_id, event in streams[0][1] if streams else []:
                 if b"key" in event:
                     apply(db, synod, event)
+                elif b"first-slot" in event:
+                    flush(db, event)
                 elif event[b"op"] == b"marker" and event[b"snapshot"] == b"done":
                     done = int(event[b"time"]) > until_ms
                 db.execute("REPLACE INTO position VALUES (?, ?)", (feed, entry_id))

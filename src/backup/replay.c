@@ -239,13 +239,22 @@ static void replay_base(struct replay *r)
 /* ---- the log ---- */
 
 /* A WIPE deletes every row of the group. The entry writes the cluster map and the scripts again
- * afterwards (view_wipe). */
+ * afterwards. Only synod 0.10 writes such entries. */
 static void wipe(struct replay *r)
 {
     replay_txns_wipe(&r->txns, entry_applies_to, r);
     for (const struct plan_cut *c = r->cut; c < r->cut_end && r->batch; c++)
         for (uint16_t slot = c->slot_lo; slot < c->slot_hi && cut_has_entry(r, c); slot++)
             replay_batch_wipe(r->batch, slot);
+}
+
+static void clear(struct replay *r, const struct effect *e)
+{
+    for (const struct plan_cut *c = r->cut; c < r->cut_end && r->batch; c++) {
+        uint16_t lo = c->slot_lo > e->slot ? c->slot_lo : e->slot;
+        uint16_t hi = c->slot_hi < e->slot_hi ? c->slot_hi : e->slot_hi;
+        if (lo < hi && cut_has_entry(r, c)) replay_batch_clear(r->batch, lo, hi, e->dbs);
+    }
 }
 
 /* The other effects change no rows: key counts, splits, merges and database snapshots. */
@@ -260,6 +269,7 @@ static bool apply_entry(struct replay *r, struct bytes value)
     struct reader effects = reader_of(entry.effects);
     while ((more = effects_next(&effects, &e)) == 1) {
         if (e.op == EFFECT_WIPE) wipe(r);
+        if (e.op == EFFECT_CLEAR) clear(r, &e);
         if (e.op > EFFECT_TRASH) continue;
         if (!key_is_valid(e.key)) break;
         if (entry_applies_to(r, be16_get(e.key.data))) write_row(r, &e);
@@ -380,8 +390,11 @@ static bool commit(struct replay *r, struct bytes write_set, uint64_t *objid_max
     view_begin(&view, &(struct view_source){0}, 0, 0, *objid_max + 1, 0, SLOT_COUNT);
     if (!write_set_apply(&view, write_set)) (void)fail_malformed(r, "a transaction record");
     *objid_max = view.objids.next - 1;
-    for (struct reader in = reader_of(buf_bytes(&view.effects)); effects_next(&in, &e) == 1;)
+    for (struct reader in = reader_of(buf_bytes(&view.effects)); effects_next(&in, &e) == 1;) {
         if (e.op <= EFFECT_TRASH) write_row(r, &e);
+        if (e.op == EFFECT_CLEAR && r->batch && !MUTANT(replay_drops_prepared_flush))
+            replay_batch_clear(r->batch, e.slot, e.slot_hi, e.dbs);
+    }
     view_deinit(&view);
     return !has_failed(r) && flush_if_full(r);
 }

@@ -1,8 +1,11 @@
 #include "backup/replay_batch.h"
 
 #include "base/mem.h"
+#include "redis/encoding/object.h"
 #include "ring/slot.h"
 #include "store/ranges.h"
+
+#include <errno.h>
 
 #define TRASH_BYTES 128 /* The memory of one trashed prefix, including its ranges in the flush. */
 
@@ -13,6 +16,7 @@ struct replay_batch {
     struct memtable *table;
     uint64_t position;
     uint64_t wiped_at[SLOT_COUNT];    /* 0 if the slot was not wiped in this batch. */
+    uint64_t cleared[SLOT_COUNT];     /* The databases whose rows in the engine are obsolete. */
     uint8_t bound[SLOT_COUNT + 1][2]; /* The first key of each slot. */
     size_t trashed;
 
@@ -27,6 +31,7 @@ static void batch_begin(struct replay_batch *b)
     b->position = 1;
     b->trashed = b->trash_at = 0;
     memset(b->wiped_at, 0, sizeof b->wiped_at);
+    memset(b->cleared, 0, sizeof b->cleared);
 }
 
 struct replay_batch *replay_batch_new(struct engine *engine)
@@ -75,6 +80,19 @@ void replay_batch_wipe(struct replay_batch *b, uint16_t slot)
     b->wiped_at[slot] = b->position;
 }
 
+static struct engine_range range_of(const struct replay_batch *b, unsigned lo, unsigned hi)
+{
+    return (struct engine_range){bytes_of(b->bound[lo], 2), bytes_of(b->bound[hi], 2)};
+}
+
+void replay_batch_clear(struct replay_batch *b, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs)
+{
+    memtable_clear(b->table, b->position, &object_clear_scheme, range_of(b, slot_lo, slot_hi), dbs);
+    advance(b);
+    b->trashed = memtable_trashed(b->table, b->position, NULL);
+    for (uint16_t slot = slot_lo; slot < slot_hi; slot++) b->cleared[slot] |= dbs;
+}
+
 size_t replay_batch_bytes(const struct replay_batch *b)
 {
     return memtable_bytes(b->table) + b->trashed * TRASH_BYTES;
@@ -105,9 +123,25 @@ static void list_wipes(const struct replay_batch *b, struct buf *ranges)
 {
     for (unsigned lo = 0, hi; lo < SLOT_COUNT; lo = hi + 1) {
         for (hi = lo; hi < SLOT_COUNT && b->wiped_at[hi];) hi++;
-        struct engine_range range = {bytes_of(b->bound[lo], 2), bytes_of(b->bound[hi], 2)};
+        struct engine_range range = range_of(b, lo, hi);
         if (hi > lo) buf_append(ranges, &range, sizeof range);
     }
+}
+
+static int ingest(struct replay_batch *b, struct engine_source *source)
+{
+    struct clear_plan plan = {&object_clear_scheme};
+    bool read = true;
+    if (!memtable_cleared(b->table, b->position, NULL)) return engine_ingest(b->engine, source);
+    for (unsigned lo = 0, hi; read && lo < SLOT_COUNT; lo = hi) {
+        for (hi = lo; hi < SLOT_COUNT && b->cleared[hi] == b->cleared[lo];) hi++;
+        read = clear_plan_scan(&plan, b->engine, range_of(b, lo, hi), b->cleared[lo]);
+    }
+    memtable_keep_in_plan(b->table, &plan);
+    clear_plan_finish(&plan);
+    int error = read ? clear_plan_ingest(&plan, b->engine, source) : -EIO;
+    clear_plan_deinit(&plan);
+    return error;
 }
 
 int replay_batch_flush(struct replay_batch *b)
@@ -118,12 +152,11 @@ int replay_batch_flush(struct replay_batch *b)
     buf_append(&ranges, b->trash.list, b->trash.count * sizeof *b->trash.list);
     list_wipes(b, &ranges);
     memtable_seek(b->table, (struct bytes){0}, b->position, &b->cursor);
-    int error = engine_ingest(
-        b->engine,
-        &(struct engine_source){.next = next_row,
-                                .ctx = b,
-                                .wipe = (const struct engine_range *)(void *)ranges.data,
-                                .wipe_count = ranges.size / sizeof(struct engine_range)});
+    int error =
+        ingest(b, &(struct engine_source){.next = next_row,
+                                          .ctx = b,
+                                          .wipe = (const struct engine_range *)(void *)ranges.data,
+                                          .wipe_count = ranges.size / sizeof(struct engine_range)});
     buf_deinit(&ranges);
     ranges_deinit(&b->trash);
     memtable_free(b->table);

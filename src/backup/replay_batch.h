@@ -17,6 +17,9 @@ void replay_batch_del(struct replay_batch *b, struct bytes key);
 void replay_batch_trash(struct replay_batch *b, struct bytes prefix);
 /* Deletes all rows of the slot. */
 void replay_batch_wipe(struct replay_batch *b, uint16_t slot);
+/* Deletes the keys of a bit set of databases in the slots [slot_lo, slot_hi), with their elements.
+ */
+void replay_batch_clear(struct replay_batch *b, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs);
 
 /* Returns the memory that the collected writes use. */
 size_t replay_batch_bytes(const struct replay_batch *b);

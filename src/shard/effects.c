@@ -33,6 +33,14 @@ void effects_wipe(struct buf *out)
     buf_u8(out, EFFECT_WIPE);
 }
 
+void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs)
+{
+    buf_u8(out, EFFECT_CLEAR);
+    buf_u16(out, slot_lo);
+    buf_u16(out, slot_hi);
+    buf_u64(out, dbs);
+}
+
 void effects_count_change(struct buf *out, struct key_count change)
 {
     uint8_t *start = buf_reserve(out, 4 + 2 * 10), *at = start;
@@ -88,6 +96,14 @@ static inline bool read_count(struct reader *r, struct effect *e)
     return e->slot < SLOT_COUNT && e->db < KEYS_DATABASES;
 }
 
+static bool read_clear(struct reader *r, struct effect *e)
+{
+    e->slot = reader_u16(r);
+    e->slot_hi = reader_u16(r);
+    e->dbs = reader_u64(r);
+    return e->slot < e->slot_hi && e->slot_hi <= SLOT_COUNT && e->dbs;
+}
+
 int effects_next(struct reader *r, struct effect *e)
 {
     *e = (struct effect){0};
@@ -103,6 +119,7 @@ int effects_next(struct reader *r, struct effect *e)
     case EFFECT_DEL:
     case EFFECT_TRASH: e->key = reader_blob(r); break;
     case EFFECT_WIPE: break;
+    case EFFECT_CLEAR: return read_clear(r, e) && !r->bad ? 1 : -1;
     case EFFECT_COUNT:
     case EFFECT_COUNT_IN:
     case EFFECT_COUNT_BYTES:

@@ -9,7 +9,9 @@
  *   PUT          key blob, value blob
  *   DEL          key blob
  *   TRASH        prefix blob              all keys with this prefix are garbage
- *   WIPE         nothing                  deletes all data of the group
+ *   WIPE         nothing                  deletes all data of the group; only synod 0.10 writes it
+ *   CLEAR        lo:2, hi:2, dbs:8        deletes the keys of a bit set of databases; [lo, hi) are
+ *                                         the group's slots
  *   COUNT_BYTES  db:1, slot:2, and zigzag varints for the changes in keys and in live bytes
  *   SPLIT        group:4, at:2, config blob
  *   SEAL         on:1                     stops or resumes service before a merge
@@ -50,18 +52,22 @@ enum effect_op {
     EFFECT_COUNT_BYTES,
     EFFECT_RECOUNT,
     EFFECT_FOLLOW,
+    EFFECT_CLEAR,
     EFFECT_NOTE = 32
 };
+#define EFFECT_CLEAR_VERSION 7
 
 struct effect {
     uint8_t op;
-    uint8_t db;    /* COUNT: the database number. */
-    uint16_t slot; /* COUNT: the hash slot. SPLIT: the first slot of the new group. */
+    uint8_t db;       /* COUNT: the database number. */
+    uint16_t slot;    /* COUNT: the hash slot. SPLIT: the first slot of the new group. */
+    uint16_t slot_hi; /* CLEAR: the slots are [slot, slot_hi). */
     uint32_t group;
     uint32_t follow_epoch; /* FOLLOW: the new epoch. */
     /* For a MERGE effect, the log position at which the absorbed group was sealed (stopped
      * serving). For a SEAL effect, 1 stops the group before a merge and 0 resumes it. */
     uint64_t sealed;
+    uint64_t dbs;         /* CLEAR: the bit set of the databases. */
     uint64_t snapshot_id; /* DB_SNAPSHOT: the id of the database snapshot. */
     uint64_t ttl_ms;      /* DB_SNAPSHOT: how long to pin the state; 0 releases the pin. */
     int64_t delta, bytes; /* COUNT: the changes in keys and in live bytes. */
@@ -77,6 +83,7 @@ void effects_del(struct buf *out, struct bytes key);
 void effects_note(struct buf *out, struct bytes key, struct bytes value);
 void effects_trash(struct buf *out, struct bytes prefix);
 void effects_wipe(struct buf *out);
+void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs);
 void effects_count_change(struct buf *out, struct key_count change);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);
 void effects_seal(struct buf *out, bool on);

@@ -5,7 +5,7 @@
 
 void key_counts_deinit(struct key_counts *t)
 {
-    key_counts_wipe(t, false);
+    key_counts_wipe(t, UINT64_MAX, false);
     mem_free(t->db);
 }
 
@@ -27,10 +27,11 @@ void key_counts_add(struct key_counts *t, struct key_count change, bool was_pend
     if (was_pending) d->pending -= change.keys, d->pending_bytes -= change.bytes;
 }
 
-void key_counts_wipe(struct key_counts *t, bool was_pending)
+void key_counts_wipe(struct key_counts *t, uint64_t dbs, bool was_pending)
 {
     for (uint8_t db = 0; db < t->dbs; db++) {
         struct key_counts_db *d = &t->db[db];
+        if (!(dbs >> db & 1)) continue;
         mem_free(d->slot);
         *d = (struct key_counts_db){.pending = d->pending + (was_pending ? d->keys : 0),
                                     .pending_bytes =
@@ -44,9 +45,10 @@ void key_counts_add_pending(struct key_counts *t, struct key_count change)
     d->pending += change.keys, d->pending_bytes += change.bytes;
 }
 
-void key_counts_wipe_pending(struct key_counts *t)
+void key_counts_wipe_pending(struct key_counts *t, uint64_t dbs)
 {
     for (uint8_t db = 0; db < t->dbs; db++) {
+        if (!(dbs >> db & 1)) continue;
         t->db[db].pending = -t->db[db].keys;
         t->db[db].pending_bytes = -t->db[db].bytes;
     }

@@ -42,12 +42,12 @@ void key_counts_deinit(struct key_counts *t);
 /* Adds a change to the counts when a log entry is applied. was_pending is true if this leader
  * already counted the change when it ran the command (key_counts_add_pending). */
 void key_counts_add(struct key_counts *t, struct key_count change, bool was_pending);
-/* Sets all applied counts to zero when a wipe (FLUSHALL) is applied. */
-void key_counts_wipe(struct key_counts *t, bool was_pending);
+/* Sets the applied counts of a bit set of databases to zero when a flush is applied. */
+void key_counts_wipe(struct key_counts *t, uint64_t dbs, bool was_pending);
 /* These functions track how a leader's uncommitted writes change the totals.
  * key_counts_drop_pending discards those changes when a leader term begins or ends. */
 void key_counts_add_pending(struct key_counts *t, struct key_count change);
-void key_counts_wipe_pending(struct key_counts *t);
+void key_counts_wipe_pending(struct key_counts *t, uint64_t dbs);
 void key_counts_drop_pending(struct key_counts *t);
 /* Moves the upper end of the counted hash slot range when the group merges with another or splits
  * in two. Added slots start with no keys, and the counts of removed slots are subtracted from the
@@ -76,9 +76,8 @@ static inline int64_t key_counts_bytes(const struct key_counts *t, uint8_t db)
     int64_t bytes = db < t->dbs ? t->db[db].bytes + t->db[db].pending_bytes : 0;
     return bytes > 0 ? bytes : 0;
 }
-/* Returns true if FLUSHDB must delete keys one by one instead of erasing all of the group's data.
- * That is so if the group ever had keys in a database other than 0, or holds other data that must
- * survive FLUSHDB (view_prevent_wipe). */
+/* Returns true if the group ever had keys in a database other than 0, or an idempotency token
+ * (view_prevent_wipe). */
 static inline bool key_counts_is_mixed(const struct key_counts *t)
 {
     return t->dbs > 1;

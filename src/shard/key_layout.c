@@ -1,5 +1,6 @@
 #include "shard/key_layout.h"
 #include "base/hash.h"
+#include "base/mutant.h"
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -59,6 +60,17 @@ struct keys_expiry_target keys_expiry_parse(struct bytes row)
     if (row.data[2] != KEYS_DB_EXPIRY) return (struct keys_expiry_target){row.data[2], 0, rest};
     return (struct keys_expiry_target){rest.data[0], rest.data[1],
                                        keys_suffix(row, KEYS_DB_EXPIRY_HEAD)};
+}
+
+uint64_t keys_database_bit(struct bytes row)
+{
+    uint8_t kind = row.size >= 3 ? row.data[2] : 0;
+    if (kind == KEYS_META || kind == KEYS_EXPIRY || kind == KEYS_FIELD_EXPIRY) return 1;
+    if (kind == KEYS_IDEMPOTENCY && MUTANT(idempotency_flushed)) return 1;
+    if (kind == KEYS_FOLLOW && MUTANT(follow_wiped)) return 1;
+    if (kind == KEYS_DB_EXPIRY && row.size < KEYS_DB_EXPIRY_HEAD) return ~1ull;
+    int db = kind == KEYS_DB_EXPIRY ? keys_expiry_parse(row).db : kind - KEYS_DB_META;
+    return db > 0 && db < KEYS_DATABASES ? 1ull << db : 0;
 }
 
 void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)

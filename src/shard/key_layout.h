@@ -6,11 +6,11 @@
  *   slot:2 0x02 coordinator:8 seq:8  a transaction record, in the group's first slot
  *                                    (redis/internal/participant.h)
  *   0:2 0x03 suffix                  scripts and functions (group 0 only; redis/command/script.h)
- *   0:2 0x04 suffix                  jobs (group 0 only; redis/internal/job.h), deleted by a wipe
+ *   0:2 0x04 suffix                  jobs (group 0 only; redis/internal/job.h)
  *   0:2 0x07 suffix                  checkpoints of a migration (group 0 only;
- *                                    redis/command/follow.h), kept by a wipe
+ *                                    redis/command/follow.h)
  *   slot:2 'e'                       the catalog of change feeds, in the group's first slot
- *                                    (redis/feed/catalog.h), kept by a wipe
+ *                                    (redis/feed/catalog.h)
  *   slot:2 'f' feed:8 position:12    an event that awaits relaying (redis/feed/event.h)
  *   slot:2 'g' feed                  the progress of a feed's stream (redis/feed/sink.h)
  *   slot:2 'm' h48:6 key             the meta row of a user key: type, expiry time, and a string
@@ -121,6 +121,10 @@ struct keys_expiry_target {
     struct bytes key;
 };
 struct keys_expiry_target keys_expiry_parse(struct bytes row);
+
+/* Returns the bit of the database that a meta row or a row of the expiry index belongs to, and 0
+ * for any other row. For a slot and kind alone, returns the bits of all possible databases. */
+uint64_t keys_database_bit(struct bytes row);
 
 static inline uint8_t keys_meta_kind(uint8_t db)
 {

@@ -40,7 +40,7 @@ static void entry_add(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct lock_claim *claim = ctx;
     /* txn_locks.c handles waiting for a lock on the whole group. */
-    if (mode == LOCK_GROUP) return;
+    if (mode >= LOCK_GROUP) return;
     struct key_queue *key_queue = key_queue_get_or_add(claim->queue, hash64(key, 0));
     struct list *head = mode == LOCK_SHARED ? &key_queue->shared : &key_queue->exclusive,
                 *before = head;
@@ -113,7 +113,7 @@ static void search_list(struct search *s, const struct list *head, struct bytes 
 static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct search *s = ctx;
-    if (s->found || mode == LOCK_GROUP) return;
+    if (s->found || mode >= LOCK_GROUP) return;
     const struct key_queue *key_queue = map_get(&s->queue->keys, hash64(key, 0));
     if (!key_queue || locks_has(s->locks, s->request->id, key, mode)) return;
     search_list(s, &key_queue->exclusive, key, LOCK_EXCLUSIVE);

@@ -4,8 +4,9 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 
-#define BUCKETS_MIN 16u
-#define MANY_LOCKS  1000u
+#define BUCKETS_MIN     16u
+#define MANY_LOCKS      1000u
+#define CLEAR_KEY_BYTES 10
 
 /* One owner's lock on one key, in the strongest mode that it has requested. */
 struct lock {
@@ -48,11 +49,18 @@ static inline bool item_next(struct reader *r, struct item *i)
     return true;
 }
 
+static uint64_t item_cleared_dbs(const struct item *i)
+{
+    return i->mode == LOCK_CLEAR ? be64_get(i->key.data + 2) : 0;
+}
+
 bool locks_items_valid(struct bytes items)
 {
     struct reader r = reader_of(items);
     for (struct item i; item_read(&r, &i);)
-        if (r.bad || i.mode > LOCK_GROUP || (i.mode >= LOCK_RECORD && i.key.size < 2)) return false;
+        if (r.bad || i.mode > LOCK_CLEAR || (i.mode >= LOCK_RECORD && i.key.size < 2) ||
+            (i.mode == LOCK_CLEAR && (i.key.size != CLEAR_KEY_BYTES || !item_cleared_dbs(&i))))
+            return false;
     return true;
 }
 
@@ -60,6 +68,14 @@ void locks_put_item(struct buf *out, enum lock_mode mode, struct bytes key)
 {
     buf_u8(out, (uint8_t)mode);
     buf_blob(out, key);
+}
+
+void locks_put_clear(struct buf *out, uint16_t slot, uint64_t dbs)
+{
+    uint8_t key[CLEAR_KEY_BYTES];
+    be16_put(key, slot);
+    be64_put(key + 2, dbs);
+    locks_put_item(out, LOCK_CLEAR, bytes_of(key, sizeof key));
 }
 
 void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode, struct bytes key),
@@ -106,6 +122,7 @@ static struct lock_owner *owner_begin(struct lock_table *l, struct txn_id id, ui
     o->hash_next = map_get(&l->ids, id_hash(id));
     map_put(&l->ids, id_hash(id), o);
     o->live_until_ms = INT64_MAX;
+    o->read_dbs = UINT64_MAX;
     return o;
 }
 
@@ -136,7 +153,7 @@ static struct lock **bucket_of(const struct lock_table *l, uint64_t hash)
 static inline struct lock *lock_next(const struct lock_table *l, const struct item *i,
                                      const struct lock *after)
 {
-    if (!l->held || i->mode == LOCK_GROUP) return NULL;
+    if (!l->held || i->mode >= LOCK_GROUP) return NULL;
     struct lock *k = after ? after->chain : *bucket_of(l, i->hash);
     while (k && (k->hash != i->hash || !bytes_equal(bytes_of(k->key, k->size), i->key)))
         k = k->chain;
@@ -188,12 +205,18 @@ static void grow(struct lock_table *l)
     mem_free(old);
 }
 
+static bool locks_group(const struct lock_owner *o)
+{
+    return o->scans || o->cleared_dbs;
+}
+
 static void lock_grant(struct lock_table *l, struct lock_owner *o, const struct item *i)
 {
     o->writes |= i->mode == LOCK_EXCLUSIVE;
-    if (i->mode == LOCK_GROUP) {
-        l->scanners += !o->scans;
-        o->scans = true;
+    if (i->mode >= LOCK_GROUP) {
+        l->scanners += !locks_group(o);
+        o->scans |= i->mode == LOCK_GROUP;
+        o->cleared_dbs |= item_cleared_dbs(i);
         return;
     }
     struct lock *k = lock_of(l, i, o);
@@ -236,8 +259,9 @@ static void release_all(struct lock_table *l, struct lock_owner *o)
         l->held--;
     }
     o->locks = NULL;
-    l->scanners -= o->scans;
+    l->scanners -= locks_group(o);
     o->scans = o->writes = false;
+    o->cleared_dbs = 0;
 }
 
 /* ---- operations ---- */
@@ -261,20 +285,42 @@ static bool lock_blocks(const struct lock *k, const struct item *i,
 
 struct group_use {
     bool scans, writes;
+    uint64_t cleared_dbs;
 };
 
 static void group_use_add(struct group_use *use, const struct item *i)
 {
+    use->cleared_dbs |= item_cleared_dbs(i);
     use->scans |= i->mode == LOCK_GROUP;
     use->writes |= i->mode == LOCK_EXCLUSIVE;
 }
 
+/* A read that takes no locks neither aborts a flush nor waits for one that has not begun to commit.
+ */
+static bool only_reads(struct group_use use, const struct lock_request *request)
+{
+    return !request->acquires && !use.writes;
+}
+
 /* A lock on all keys conflicts with every writer. It also conflicts with another lock on all keys,
- * because overlapping scans would otherwise starve the writers. */
-static bool group_conflict(const struct lock_owner *o, struct group_use use, struct txn_id id)
+ * because overlapping scans would otherwise starve the writers. A flush conflicts with readers too,
+ * and with a request without items, which may read another database of a locked key. */
+static bool group_conflict(const struct lock_owner *o, struct group_use use,
+                           const struct lock_request *request)
 {
     bool conflicts = (use.scans && (o->writes || o->scans)) || (use.writes && o->scans);
-    return conflicts && !txn_equal(o->id, id) && !MUTANT(scan_phantom_by_txn);
+    bool flush = (use.cleared_dbs & o->read_dbs && (o->locks || o->scans)) ||
+                 (o->cleared_dbs && (o->committing || !only_reads(use, request)));
+    return ((conflicts && !MUTANT(scan_phantom_by_txn)) ||
+            (flush && !MUTANT(flush_ignores_reading_txn))) &&
+           !txn_equal(o->id, request->id);
+}
+
+static bool group_blocks(const struct lock_owner *o, struct group_use use,
+                         const struct lock_request *request)
+{
+    return group_conflict(o, use, request) &&
+           (only_reads(use, request) || has_priority(o, request));
 }
 
 bool locks_any_conflict(const struct lock_table *l, const struct lock_request *request)
@@ -287,8 +333,9 @@ bool locks_any_conflict(const struct lock_table *l, const struct lock_request *r
         group_use_add(&use, &i);
         if (conflict(l, &i, self, NULL)) return true;
     }
-    for (const struct lock_owner *o = l->first; o && (use.scans || l->scanners); o = o->next)
-        if (group_conflict(o, use, request->id)) return true;
+    for (const struct lock_owner *o = l->first; o && (use.scans || use.cleared_dbs || l->scanners);
+         o = o->next)
+        if (group_conflict(o, use, request)) return true;
     return false;
 }
 
@@ -304,9 +351,9 @@ bool locks_blocked(const struct lock_table *l, const struct lock_request *reques
             if (lock_blocks(k, &i, request) && k->owner->began_at < *began)
                 *began = k->owner->began_at;
     }
-    for (const struct lock_owner *o = l->first; o && (use.scans || l->scanners); o = o->next)
-        if (group_conflict(o, use, request->id) && has_priority(o, request) && o->began_at < *began)
-            *began = o->began_at;
+    for (const struct lock_owner *o = l->first; o && (use.scans || use.cleared_dbs || l->scanners);
+         o = o->next)
+        if (group_blocks(o, use, request) && o->began_at < *began) *began = o->began_at;
     return *began != UINT64_MAX;
 }
 
@@ -324,8 +371,9 @@ const struct lock_owner *locks_find_blocker(const struct lock_table *l,
             if (lock_blocks(k, &i, request)) return k->owner;
     }
     *item = (struct lock_item){LOCK_GROUP};
-    for (const struct lock_owner *o = l->first; o && (use.scans || l->scanners); o = o->next)
-        if (group_conflict(o, use, request->id) && has_priority(o, request)) return o;
+    for (const struct lock_owner *o = l->first; o && (use.scans || use.cleared_dbs || l->scanners);
+         o = o->next)
+        if (group_blocks(o, use, request)) return o;
     return NULL;
 }
 
@@ -346,9 +394,10 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
                                                      : locks_drop(l, k->owner);
         }
     }
-    for (struct lock_owner *o = l->first, *next; o && (use.scans || l->scanners); o = next) {
+    for (struct lock_owner *o = l->first, *next; o && (use.scans || use.cleared_dbs || l->scanners);
+         o = next) {
         next = o->next;
-        if (group_conflict(o, use, request->id)) locks_drop(l, o);
+        if (group_conflict(o, use, request)) locks_drop(l, o);
     }
     return readers;
 }
@@ -417,10 +466,10 @@ struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_
 void locks_copy(struct lock_table *to, const struct lock_table *from)
 {
     for (const struct lock_owner *o = from->first; o; o = o->next) {
-        if (!o->locks && !o->scans) continue;
+        if (!o->locks && !locks_group(o)) continue;
         struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
         copy->since_ms = o->since_ms;
-        if (o->scans) lock_grant(to, copy, &(struct item){LOCK_GROUP});
+        if (locks_group(o)) lock_grant(to, copy, &(struct item){LOCK_GROUP});
         for (const struct lock *k = o->locks; k; k = k->next)
             lock_grant(to, copy, &(struct item){k->mode, bytes_of(k->key, k->size), k->hash});
     }
@@ -455,9 +504,17 @@ void locks_drop(struct lock_table *l, struct lock_owner *o)
     mem_free(o);
 }
 
+static bool is_clearing(const struct lock_table *l)
+{
+    const struct lock_owner *o = l->first;
+    while (o && !(o->cleared_dbs && o->committing)) o = o->next;
+    return o && !MUTANT(read_ignores_prepared_flush);
+}
+
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode)
 {
     if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(scan_phantom_by_command)) return true;
+    if (l->scanners && mode == LOCK_SHARED && is_clearing(l)) return true;
     if (!l->held) return false; /* The common case needs no hashing. */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
@@ -472,7 +529,7 @@ bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
     for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
         if (k->owner->since_ms <= ms) return true;
     for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
-        if (o->scans && o->since_ms <= ms) return true;
+        if (locks_group(o) && o->since_ms <= ms) return true;
     return false;
 }
 
@@ -536,8 +593,9 @@ void locks_check(const struct lock_table *l)
     for (const struct lock_owner *o = l->first; o; last = o, o = o->next, owners++) {
         ASSERT(o->previous == last);
         held += owner_check(l, o);
-        scanners += o->scans;
-        ASSERT(!o->writes || l->scanners == o->scans);
+        scanners += locks_group(o);
+        for (const struct lock_owner *k = l->first; k && o->scans && !o->cleared_dbs; k = k->next)
+            ASSERT(k == o || !k->writes);
     }
     for (uint32_t b = 0; l->bucket && b <= l->mask; b++)
         for (const struct lock *k = l->bucket[b]; k; k = k->chain) chained++;

@@ -42,8 +42,9 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
 /* The kinds of lock that a transaction can hold. LOCK_SHARED and LOCK_EXCLUSIVE lock a Redis key.
  * LOCK_RECORD exclusively locks an internal record, identified by its storage key. LOCK_GROUP is a
  * read lock on all keys of the group, including absent ones; its key is any of the group's hash
- * slots, as 2 bytes. */
-enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP };
+ * slots, as 2 bytes. LOCK_CLEAR is an exclusive lock on the whole group, for a flush; its key is
+ * such a slot and the bit set of the flushed databases, as 8 bytes. */
+enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP, LOCK_CLEAR };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
 struct lock; /* One owner's lock on one key. */
@@ -69,7 +70,11 @@ struct lock_owner {
      * until the transaction is prepared (two-phase commit). */
     uint64_t read_position;
     uint8_t state;
-    bool scans, writes; /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
+    bool scans, writes;   /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
+    uint64_t cleared_dbs; /* The databases of its LOCK_CLEAR; 0 if it has none. */
+    /* The databases that it may have read here; initially all. The caller narrows the set for an
+     * interactive transaction, so that a flush of another database does not conflict with it. */
+    uint64_t read_dbs;
     /* The transaction is prepared (two-phase commit) or about to be, so readers of the keys that it
      * writes must wait. */
     bool committing;
@@ -83,7 +88,7 @@ struct lock_table {
     struct lock_owner *first, *last; /* The list of all owners. */
     struct map ids;                  /* Maps the hash of a transaction id to its owner. */
     uint32_t owners;
-    /* The number of locks held on single keys, and the number of transactions with a read lock on
+    /* The number of locks held on single keys, and the number of transactions with a lock on
      * the whole group. If both are 0, no key is locked. */
     uint32_t held, scanners;
     struct lock **bucket;
@@ -112,6 +117,7 @@ enum locks_result { LOCKS_TAKEN, LOCKS_WAIT };
  * key must contain at least its 2-byte hash slot. */
 bool locks_items_valid(struct bytes items);
 void locks_put_item(struct buf *out, enum lock_mode mode, struct bytes key);
+void locks_put_clear(struct buf *out, uint16_t slot, uint64_t dbs);
 /* Calls `each` with the mode and key of each lock in an encoded list of locks. The list must be
  * well-formed (locks_items_valid). */
 void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode, struct bytes key),

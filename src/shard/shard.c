@@ -144,6 +144,7 @@ static void shard_open_layers(struct shard *s, const struct shard_options *optio
                                                     .cache = options->cache,
                                                     .lo = buf_bytes(&lo),
                                                     .hi = buf_bytes(&hi),
+                                                    .scheme = options->scheme,
                                                     .applied_key = applied_key,
                                                     .record = record,
                                                     .flushed = shard_flush_ended,
@@ -217,6 +218,7 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
     case EFFECT_DEL: layers_del(s->layers, position, e->key); break;
     case EFFECT_TRASH: layers_trash(s->layers, position, e->key); break;
     case EFFECT_WIPE: layers_wipe(s->layers, position); break;
+    case EFFECT_CLEAR: layers_clear(s->layers, position, e->dbs); break;
     default: break;
     }
 }
@@ -224,10 +226,10 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
 static void count_effect(struct shard *s, uint64_t position, const struct effect *e,
                          bool was_pending)
 {
-    if (e->op == EFFECT_WIPE) {
+    if (e->op == EFFECT_WIPE || e->op == EFFECT_CLEAR) {
         s->wiped = position;
-        key_counts_wipe(&s->key_counts, was_pending);
-        s->keys = 0;
+        key_counts_wipe(&s->key_counts, e->op == EFFECT_WIPE ? UINT64_MAX : e->dbs, was_pending);
+        s->keys = key_counts_sum(&s->key_counts, s->slot_lo, s->slot_hi);
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
         key_counts_add(&s->key_counts, effect_count_change(e), was_pending);
         s->keys += e->delta;
@@ -260,6 +262,7 @@ static bool effects_valid(const struct shard *s, struct reader r, struct effect 
     while ((more = effects_next(&r, &e)) == 1) {
         count++;
         if (e.op <= EFFECT_TRASH && !key_is_ours(s, e.key)) return false;
+        if (e.op == EFFECT_CLEAR && (e.slot != s->slot_lo || e.slot_hi != s->slot_hi)) return false;
         if (s->sealed && e.op != EFFECT_SEAL) return false;
         if (!effect_needs_own_entry(&e)) continue;
         if (!structural_effect_valid(s, &e)) return false;
@@ -633,7 +636,7 @@ static void batch_add(struct shard *s, struct view *v)
         }
         write_effect(s, s->next, &e);
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
-        if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
+        if (e.op == EFFECT_CLEAR) key_counts_wipe_pending(&s->key_counts, e.dbs);
         if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.written, e.follow_epoch);
         if (e.op == EFFECT_DB_SNAPSHOT) s->batch_pins = true;
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
@@ -652,7 +655,7 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
                s->slot_hi);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->changes.notes = s->derive;
-    v->mixed = key_counts_is_mixed(&s->key_counts) || s->derive;
+    v->mixed = key_counts_is_mixed(&s->key_counts) || s->derive || s->wiped > s->flushed;
     v->effects_max = s->effects_max;
     v->leader.config = buf_bytes(&s->config);
 }

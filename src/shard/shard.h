@@ -67,7 +67,7 @@ struct shard {
     /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
      * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;
-    /* Log position of the last FLUSHALL (deletion of all data) that was applied since this replica
+    /* Log position of the last WIPE or CLEAR that was applied since this replica
      * was opened. */
     uint64_t wiped;
     uint64_t objid_base;
@@ -154,6 +154,7 @@ struct shard_options {
     struct io *io;
     struct engine *engine;
     struct value_cache *cache;
+    const struct clear_scheme *scheme; /* May be NULL if no entry has a CLEAR. */
     uint32_t group;
     bool witness;
     /* Limits, in bytes, on the writes that are batched into one log entry and on the writes of one
@@ -211,8 +212,8 @@ void shard_checksum_adopt(struct shard *s, uint64_t origin, uint64_t delta);
 bool shard_value_merges(struct bytes value, uint32_t *group, uint64_t *sealed);
 /* Returns true if a log entry that merges `group` into this group can be applied as soon as the
  * local replica of `group` is closed. That replica must exist and be flushed up to log position
- * `sealed`, where its group stopped serving. This replica must have no unflushed FLUSHALL. Reads
- * from the disk. */
+ * `sealed`, where its group stopped serving. This replica must have no unflushed WIPE or CLEAR.
+ * Reads from the disk. */
 bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed);
 
 /* ---- leader ---- */

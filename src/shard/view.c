@@ -20,7 +20,8 @@
 #define ROW_BYTES     4096 /* ROW_NS covers a row of up to this many bytes. */
 #define BYTES_PER_NS  8    /* Bytes read per nanosecond. */
 /* Cost per written byte, including its later processing in the event loop iteration. */
-#define WRITE_NS 4
+#define WRITE_NS       4
+#define CLEAR_WRITE_NS 10 /* Cost of a clear for each earlier write. */
 
 void view_init(struct view *v)
 {
@@ -85,7 +86,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     buf_clear(&v->effects);
     v->overwritten = 0;
     writes_clear(v);
-    v->wiped = v->structural = v->missed = v->miss.touch_denied = false;
+    v->cleared_dbs = 0;
+    v->structural = v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->effects_max = SIZE_MAX;
     v->work = 0;
@@ -306,17 +308,23 @@ static struct view_write *write_find(const struct view *v, struct bytes key)
 /* An element of view_writes.undo. */
 struct replaced_write {
     uint32_t index; /* In view_writes.item. */
-    uint32_t by_at; /* The key_at of the write that replaced it. */
+    uint32_t by_at; /* An offset within the effect that replaced it. */
     struct view_write old;
 };
+
+static void write_save(struct view *v, const struct view_write *old, uint32_t by_at)
+{
+    struct replaced_write undo = {(uint32_t)(old - v->writes.item), by_at, *old};
+    buf_append(&v->writes.undo, &undo, sizeof undo);
+}
 
 static void write_add(struct view *v, const struct view_write *w)
 {
     struct view_write *old = write_find(v, write_key(v, w));
     if (old) {
-        struct replaced_write undo = {(uint32_t)(old - v->writes.item), w->key_at, *old};
-        buf_append(&v->writes.undo, &undo, sizeof undo);
-        v->overwritten += old->key_size + old->value_size;
+        write_save(v, old, w->key_at);
+        if (!v->cleared_dbs || MUTANT(clear_drops_earlier_writes))
+            v->overwritten += old->key_size + old->value_size;
         *old = *w;
         return;
     }
@@ -396,6 +404,25 @@ void view_note(struct view *v, struct bytes row, struct bytes value)
 void view_trash(struct view *v, struct bytes prefix)
 {
     if (may_write(v, prefix, 0)) effects_trash(&v->effects, prefix);
+}
+
+void view_clear(struct view *v, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs)
+{
+    ASSERT(!v->structural);
+    if (slot_lo < v->slot_lo || slot_hi > v->slot_hi) view_refuse(v, VIEW_CROSS_GROUP);
+    if (v->effects.size > v->effects_max) view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
+    if (v->missed || !view_work(v, ROW_NS + (uint64_t)CLEAR_WRITE_NS * v->writes.count)) return;
+    for (uint32_t i = 0; i < v->writes.count; i++) {
+        struct view_write *w = &v->writes.item[i];
+        if (w->deleted || !(keys_database_bit(write_key(v, w)) & dbs)) continue;
+        uint16_t slot = be16_get(write_key(v, w).data);
+        if (slot < slot_lo || slot >= slot_hi) continue;
+        write_save(v, w, (uint32_t)v->effects.size);
+        w->deleted = true;
+    }
+    effects_clear(&v->effects, slot_lo, slot_hi, dbs);
+    v->cleared_dbs |= dbs;
+    v->overwritten = 0;
 }
 
 void view_split(struct view *v, uint32_t group, uint16_t at)
@@ -502,7 +529,6 @@ static void writes_undo(struct view *v, size_t from)
         memcpy(&undo, w->undo.data + w->undo.size - sizeof undo, sizeof undo);
         if (undo.by_at < from) break;
         w->item[undo.index] = undo.old;
-        v->overwritten -= undo.old.key_size + undo.old.value_size;
     }
     for (; w->count && w->item[w->count - 1].key_at >= from; w->count--)
         if (w->count > INDEX_FROM) *index_slot(v, write_key(v, &w->item[w->count - 1])) = 0;
@@ -511,11 +537,13 @@ static void writes_undo(struct view *v, size_t from)
 
 void view_rewind(struct view *v, struct view_mark to)
 {
-    ASSERT(to.effects <= v->effects.size && !v->wiped && !v->structural);
+    ASSERT(to.effects <= v->effects.size && !v->structural);
     v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->messages.size = to.messages;
     v->counts.expired = to.expired;
+    v->overwritten = to.overwritten;
+    v->cleared_dbs = to.cleared_dbs;
     writes_undo(v, to.effects);
     v->effects.size = to.effects;
 }
@@ -590,6 +618,11 @@ void view_miss_all(struct view *v, struct bytes lo, struct bytes hi)
     (void)view_miss(v, lo, hi, false);
 }
 
+static bool is_cleared(const struct view *v, struct bytes key)
+{
+    return v->cleared_dbs && keys_database_bit(key) & v->cleared_dbs;
+}
+
 enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
 {
     const struct view_write *w = write_find(v, key);
@@ -600,7 +633,7 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
         *value = write_value(v, w);
         return VIEW_FOUND;
     }
-    if (v->wiped) return VIEW_ABSENT;
+    if (is_cleared(v, key)) return VIEW_ABSENT;
     struct assert_scope *scope = assert_suspend();
     enum view_result r = v->source.get(v->source.ctx, key, value);
     assert_resume(scope);
@@ -669,7 +702,8 @@ static bool merge_source(void *ctx, struct bytes key, struct bytes value)
         if (m->reverse ? c < 0 : c > 0) break;
         if (!merge_own(m, w)) return false;
     }
-    m->stopped = charge_read(m->v, value.size) || !m->each(m->ctx, key, value);
+    m->stopped =
+        charge_read(m->v, value.size) || (!is_cleared(m->v, key) && !m->each(m->ctx, key, value));
     return !m->stopped;
 }
 
@@ -723,67 +757,27 @@ static int64_t order_first(const struct view *v, struct bytes lo, struct bytes h
     return reverse ? (int64_t)a - 1 : (int64_t)a;
 }
 
-enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
-                            view_each *each, void *ctx)
+static enum view_result walk(struct merge m, bool with_source)
 {
-    if (v->missed || !may_read_range(v, lo, hi)) return VIEW_MISS;
+    struct view *v = m.v;
+    if (v->missed || !may_read_range(v, m.lo, m.hi)) return VIEW_MISS;
     if (v->writes.count) order_make(v);
-    struct merge m = {v, lo, hi, reverse, false, order_first(v, lo, hi, reverse), each, ctx};
-    if (!v->wiped && source_walk(&m) == VIEW_MISS) return view_miss(v, lo, hi, reverse);
+    m.at = order_first(v, m.lo, m.hi, m.reverse);
+    if (with_source && source_walk(&m) == VIEW_MISS) return view_miss(v, m.lo, m.hi, m.reverse);
     const struct view_write *w;
     while (!m.stopped && (w = merge_peek(&m))) (void)merge_own(&m, w);
     if (v->refused) return VIEW_MISS;
     return m.stopped ? VIEW_FOUND : VIEW_ABSENT;
 }
 
-/* ---- wiping ---- */
-
-static bool system_row_keep(void *ctx, struct bytes key, struct bytes value)
+enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
+                            view_each *each, void *ctx)
 {
-    struct buf *rows = ctx;
-    buf_blob(rows, key);
-    buf_blob(rows, value);
-    return true;
+    return walk((struct merge){v, lo, hi, reverse, .each = each, .ctx = ctx}, true);
 }
 
-static void rows_of_kind(struct view *v, uint8_t kind, struct buf *rows)
+enum view_result view_range_written(struct view *v, struct bytes lo, struct bytes hi,
+                                    view_each *each, void *ctx)
 {
-    struct buf lo = {0}, hi = {0};
-    keys_kind(&lo, 0, kind);
-    keys_kind(&hi, 0, kind + 1);
-    (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, system_row_keep, rows);
-    buf_deinit(&lo), buf_deinit(&hi);
-}
-
-static void keep_feed_catalog(struct view *v, struct buf *rows)
-{
-    uint8_t key[3] = {[2] = KEYS_FEED_CATALOG};
-    struct bytes value;
-    be16_put(key, v->slot_lo);
-    if (view_get(v, bytes_of(key, sizeof key), &value) == VIEW_FOUND)
-        (void)system_row_keep(rows, bytes_of(key, sizeof key), value);
-}
-
-void view_wipe(struct view *v)
-{
-    struct buf rows = {0};
-    ASSERT(!v->structural);
-    if (v->slot_lo == 0) {
-        rows_of_kind(v, KEYS_SYSTEM, &rows);
-        rows_of_kind(v, KEYS_SCRIPT, &rows);
-        if (!MUTANT(follow_wiped)) rows_of_kind(v, KEYS_FOLLOW, &rows);
-    }
-    keep_feed_catalog(v, &rows);
-    view_lift_effects_max(v); /* The kept rows may exceed this node's limit. */
-    if (!v->missed) {
-        effects_wipe(&v->effects);
-        writes_clear(v);
-        v->wiped = true;
-    }
-    struct reader r = reader_of(buf_bytes(&rows));
-    while (!v->missed && reader_remaining(&r) > 0) {
-        struct bytes key = reader_blob(&r), value = reader_blob(&r);
-        view_put(v, key, value);
-    }
-    buf_deinit(&rows);
+    return walk((struct merge){v, lo, hi, .each = each, .ctx = ctx}, false);
 }

@@ -236,9 +236,8 @@ struct view_changes {
 
 /* The leader's state for the commands of change feeds. Zero after view_begin. */
 struct view_feed {
-    bool may_wipe;        /* The disk is full, so a flush wipes the group and ends the feeds. */
     bool deletes_dropped; /* The leader is still deleting the events of a dropped feed. */
-    uint64_t used_dbs;    /* For FEED-SCAN and FLUSHALL: the set of databases that have keys. */
+    uint64_t used_dbs;    /* For FEED-SCAN: the set of databases that have keys. */
 };
 
 /* Records for how long the stored data that a transaction has read stays live. Locks do not stop
@@ -255,8 +254,8 @@ struct view {
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases; /* The number of databases; the maximum after view_begin. */
-    /* At a leader: FLUSHDB must not erase all of the group's data, because the group has held keys
-     * of a database other than 0, or a stored reply for an idempotency token. */
+    /* At a leader: the group may have many rows besides the keys of database 0, such as other
+     * databases, idempotency tokens or flushed keys. A scan must then expect to seek. */
     bool mixed;
     uint64_t dbs_written; /* A bit for each database that the evaluation has written to. */
     /* Back-pressure: a bit for each database to which the evaluation may not add data yet. After
@@ -326,10 +325,11 @@ struct view {
      * in a log entry once the command has finished. */
     struct buf effects;
     /* Approximate bytes of the command's buffered writes that its own later writes to the same keys
-     * have made redundant. */
+     * have made redundant. It is 0 after view_clear, because the writes before a clear decide which
+     * elements it deletes. */
     size_t overwritten;
     struct view_writes writes;
-    bool wiped;      /* view_wipe was called, so the source is hidden. */
+    uint64_t cleared_dbs; /* The bit set of the databases whose source rows view_clear hides. */
     bool structural; /* The effects are a split, seal or merge, so nothing else may be written. */
 
     bool missed;
@@ -401,6 +401,10 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
 enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
                             view_each *each, void *ctx);
 
+/* Like view_range in ascending order, but visits only the command's own writes. */
+enum view_result view_range_written(struct view *v, struct bytes lo, struct bytes hi,
+                                    view_each *each, void *ctx);
+
 /* Call after a cache miss if the command will read all of [lo, hi). If the missed key is in that
  * range, the whole range is fetched at once. */
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
@@ -408,15 +412,17 @@ void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
 struct view_mark {
     size_t effects, messages; /* The sizes of the view's two buffers, in bytes. */
     uint32_t expired;
+    size_t overwritten;
+    uint64_t cleared_dbs;
 };
 static inline struct view_mark view_mark(const struct view *v)
 {
-    return (struct view_mark){v->effects.size, v->messages.size, v->counts.expired};
+    return (struct view_mark){v->effects.size, v->messages.size, v->counts.expired, v->overwritten,
+                              v->cleared_dbs};
 }
 /* Rolls the running command back to a savepoint from view_mark. Undoes its later writes and Pub/Sub
- * messages, and clears any cache miss or abort. Not allowed after the command has erased all of the
- * group's data or begun a split or merge of the group. Takes time in proportion to the undone
- * writes. */
+ * messages, and clears any cache miss or abort. Not allowed after the command has begun a split or
+ * merge of the group. Takes time in proportion to the undone writes. */
 void view_rewind(struct view *v, struct view_mark to);
 
 /* A savepoint from which a command can be repeated with the same random numbers and object ids. */
@@ -475,10 +481,10 @@ void view_note(struct view *v, struct bytes row, struct bytes value);
 /* Marks all stored records with this key prefix as garbage, such as the elements of a deleted
  * collection. They must not be accessed again, and a later memtable flush deletes them. */
 void view_trash(struct view *v, struct bytes prefix);
-/* Deletes all data of the group (FLUSHALL), except for the cluster's own metadata, the stored
- * scripts and a migration's checkpoints. Those records are read first, which may cause a cache
- * miss, and are written again. */
-void view_wipe(struct view *v);
+/* Deletes the keys of a bit set of databases, with their elements, in the group that has the slots
+ * [slot_lo, slot_hi). Reads nothing. A view that spans several groups must clear each of them
+ * before its next read. Needs EFFECT_CLEAR_VERSION. */
+void view_clear(struct view *v, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs);
 /* Splits the replication group in two: the hash slots from `at` on become the new group `group`,
  * whose id must never have been used. This must be the command's only write. Aborts the command
  * with VIEW_CROSS_GROUP unless `at` leaves both groups at least one slot. */
@@ -499,8 +505,8 @@ void view_raise_follow_epoch(struct view *v, uint32_t epoch);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
  * change of nothing only marks the database as written. */
 void view_count(struct view *v, struct key_count change);
-/* Permanently makes FLUSHDB delete keys one by one in the group that owns `slot`, instead of
- * erasing all of the group's data. */
+/* Permanently marks the group that owns `slot` as mixed. A leader that runs synod 0.10 then does
+ * not erase all of the group's data for FLUSHDB. */
 void view_prevent_wipe(struct view *v, uint16_t slot);
 /* Returns an unused id for a new collection or long string. The id is part of the storage keys of
  * all its elements or pieces. */

@@ -545,7 +545,8 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
 
     if (!s->stop) phase_liveness(s);
     if (!s->stop) members_check_digests(s);
-    if (!s->stop && !feeds_flush_all(s->feeds)) check_history(s);
+    if (!s->stop && !feeds_flush_all(s->feeds) && !general_flushes_all(s->general))
+        check_history(s);
     if (!s->stop) append_check_history(s->append);
     if (!s->stop) queues_check_losses(s->queues);
     if (!s->stop) backup_workload_check_archive(s->backup);

@@ -14,7 +14,8 @@ enum entry_state {
 struct entry {
     struct entry *next; /* Next entry in the hash bucket. */
     struct list link;   /* In the eviction queue or in the list of evicted entries. */
-    uint64_t hash, reservation;
+    uint64_t hash;
+    uint64_t serial; /* Grows with each new entry. It is also the id of a reservation. */
     uint32_t key_size, value_size;
     uint8_t state;
     bool hit;        /* The entry has had a hit since it last moved to the back of the queue. */
@@ -28,7 +29,10 @@ struct value_cache {
     /* Entries removed in this event loop iteration. Their values may still be borrowed. */
     struct list evicted;
     size_t bytes, bytes_max;
-    uint64_t reservation, hits, misses;
+    uint64_t serial, hits, misses;
+    /* The entries up to cleared_at[i] are invalid if their class is i (cache_clear). */
+    uint64_t cleared_at[64], last_cleared_at;
+    const struct clear_scheme *scheme;
 };
 
 struct value_cache *value_cache_new(size_t bytes_max)
@@ -146,6 +150,7 @@ static void evict(struct value_cache *c)
 static void entry_link(struct value_cache *c, struct entry *e)
 {
     cache_invalidate(c, entry_key(e));
+    e->serial = ++c->serial;
     if (entry_size(e) > c->bytes_max / 2) {
         list_push(&c->evicted, &e->link);
         return;
@@ -159,11 +164,20 @@ static void entry_link(struct value_cache *c, struct entry *e)
     evict(c);
 }
 
+/* Returns the key's entry, or NULL if it has none that is valid. */
+static struct entry *entry_get(struct value_cache *c, struct bytes key)
+{
+    struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
+    if (!e || e->serial > c->last_cleared_at) return e;
+    uint64_t class = c->scheme->class_of(key);
+    return class && e->serial <= c->cleared_at[__builtin_ctzll(class)] ? NULL : e;
+}
+
 /* ---- operations for layers.c ---- */
 
 enum cache_result cache_get(struct value_cache *c, struct bytes key, struct bytes *value)
 {
-    struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
+    struct entry *e = entry_get(c, key);
     if (!e || e->state == ENTRY_RESERVED) {
         c->misses++;
         return CACHE_NONE;
@@ -202,6 +216,13 @@ void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes
     }
 }
 
+void cache_clear(struct value_cache *c, const struct clear_scheme *scheme, uint64_t classes)
+{
+    c->scheme = scheme;
+    c->last_cleared_at = c->serial;
+    for (; classes; classes &= classes - 1) c->cleared_at[__builtin_ctzll(classes)] = c->serial;
+}
+
 void value_cache_invalidate(struct value_cache *c, struct bytes lo, struct bytes hi)
 {
     cache_invalidate_range(c, lo, hi);
@@ -209,21 +230,19 @@ void value_cache_invalidate(struct value_cache *c, struct bytes lo, struct bytes
 
 uint64_t cache_reserve(struct value_cache *c, struct bytes key)
 {
-    struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
+    struct entry *e = entry_get(c, key);
     /* Keep a value that another fetch has cached. */
-    if (e) return e->state == ENTRY_RESERVED ? e->reservation : 0;
+    if (e) return e->state == ENTRY_RESERVED ? e->serial : 0;
     e = entry_new(key, (struct bytes){0}, ENTRY_RESERVED);
-    uint64_t reservation = e->reservation = ++c->reservation;
     entry_link(c, e);
-    return reservation;
+    return e->serial;
 }
 
 void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct bytes key,
                          struct bytes value, bool absent)
 {
-    if (c->count == 0) return;
-    struct entry *e = *entry_find(c, key, hash64(key, 0));
-    if (e && e->state == ENTRY_RESERVED && e->reservation == reservation)
+    struct entry *e = entry_get(c, key);
+    if (e && e->state == ENTRY_RESERVED && e->serial == reservation)
         (void)cache_fill(c, key, value, absent);
 }
 

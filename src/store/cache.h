@@ -1,8 +1,8 @@
 /* The value cache in front of the storage engine, shared by all groups of a node. It maps a key to
  * the value that the engine holds, or records that the engine has no such key.
  *
- * INV-CACHE-1: a cached key is in no memtable and is not hidden by a memtable's wipe (a deletion of
- * all keys). Every write therefore invalidates its key, and the cache is filled only after a lookup
+ * INV-CACHE-1: a cached key is in no memtable and is not hidden by a memtable's wipe or clear.
+ * Every write therefore invalidates its key, and the cache is filled only after a lookup
  * in the memtables has failed. A write may occur while a pool thread reads from disk. Such a read
  * first reserves the key with an empty entry, which a write invalidates like any other, and it
  * fills the cache only if the reservation still exists.
@@ -34,6 +34,9 @@ struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes va
 void cache_invalidate(struct value_cache *c, struct bytes key);
 /* Removes all cached keys in [lo, hi). Takes time proportional to the size of the cache. */
 void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi);
+/* Invalidates the keys of these classes (clear.h) in all groups, in constant time. All calls for
+ * one cache must pass the same scheme. */
+void cache_clear(struct value_cache *c, const struct clear_scheme *scheme, uint64_t classes);
 /* Puts a placeholder for a key into the cache before another thread reads the key from disk. A
  * write to the key removes the placeholder, which prevents caching a stale value. Returns a
  * reservation id for cache_fill_reserved, or 0 if the key is already cached. */

@@ -40,6 +40,9 @@ struct engine_source {
         struct bytes lo, hi;
     } * wipe;
     size_t wipe_count;
+    /* If not NULL, is called for the existing keys in those ranges, in ascending order, and
+     * returns true to keep the key. It must not use the engine. */
+    bool (*spares)(void *ctx, struct bytes key);
 };
 
 /* A key range that has become unreadable on disk. Both `lo` and `hi` are inclusive. */

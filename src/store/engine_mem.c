@@ -317,7 +317,7 @@ static bool range_hides(const struct engine_source *s, struct bytes key)
 {
     for (size_t i = 0; i < s->wipe_count; i++)
         if (bytes_compare(s->wipe[i].lo, key) <= 0 && bytes_compare(key, s->wipe[i].hi) < 0)
-            return true;
+            return !s->spares || !s->spares(s->ctx, key);
     return false;
 }
 

@@ -318,6 +318,7 @@ static void rocks_iter_free(struct engine_iter *it)
 
 struct wipe {
     struct engine_rocks *engine;
+    const struct engine_source *source;
     struct engine_range *range; /* Sorted and disjoint. */
     size_t count, at;
     rocksdb_readoptions_t *options;
@@ -336,7 +337,7 @@ static int range_compare(const void *a, const void *b)
 
 static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engine_source *source)
 {
-    *w = (struct wipe){.engine = r};
+    *w = (struct wipe){.engine = r, .source = source};
     if (source->wipe_count == 0) return;
     w->range = mem_dup(source->wipe, source->wipe_count * sizeof *w->range);
     qsort(w->range, source->wipe_count, sizeof *w->range, range_compare);
@@ -372,8 +373,8 @@ static void wipe_begin_range(struct wipe *w)
     rocksdb_iter_seek(w->iter, (const char *)lo.data, lo.size);
 }
 
-/* Finds the next key to delete, over all ranges in order. */
-static void wipe_step(struct wipe *w)
+/* Finds the next existing key, over all ranges in order. */
+static void wipe_find_next(struct wipe *w)
 {
     w->found = false;
     for (; w->at < w->count && !w->error; w->at++) {
@@ -389,6 +390,13 @@ static void wipe_step(struct wipe *w)
         rocksdb_iter_get_error(w->iter, &w->error);
         wipe_end_range(w);
     }
+}
+
+/* Finds the next key to delete. */
+static void wipe_step(struct wipe *w)
+{
+    do wipe_find_next(w);
+    while (w->found && w->source->spares && w->source->spares(w->source->ctx, w->key));
 }
 
 /* Requests a compaction after a large wipe, because iterators must skip all its tombstones until

@@ -9,6 +9,7 @@
 #include "store/ranges.h"
 #include "store/memtable.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #define ALL_VERSIONS UINT64_MAX
@@ -17,7 +18,8 @@
  * range or one that a split has removed. A merge adds a part with only a record. */
 struct part {
     struct buf lo, hi;
-    bool wiped; /* The flush deletes the engine's existing data in this range. */
+    bool wiped;       /* The flush deletes the engine's existing data in this range. */
+    uint64_t cleared; /* The classes whose existing data it deletes. */
     struct buf record_key, record;
 };
 
@@ -48,6 +50,7 @@ struct layers {
     struct value_cache *cache;
     bool owns_cache; /* A private cache of size 0, which only keeps borrowed values alive. */
     struct buf lo, hi, applied_key;
+    const struct clear_scheme *scheme;
     void (*flushed)(void *ctx, uint64_t position, int error);
     void *ctx;
 
@@ -73,12 +76,14 @@ static void parts_free(struct parts *p)
     *p = (struct parts){0};
 }
 
-static void parts_add(struct parts *p, const struct buf *lo, const struct buf *hi, bool wiped,
-                      struct bytes record_key, struct bytes record)
+/* The part has the wipes and clears that `t` has now. `t` is NULL for a part without keys. */
+static void parts_add(struct parts *p, const struct buf *lo, const struct buf *hi,
+                      const struct memtable *t, struct bytes record_key, struct bytes record)
 {
     p->list = mem_realloc(p->list, (p->count + 1) * sizeof *p->list);
     struct part *part = &p->list[p->count++];
-    *part = (struct part){.wiped = wiped};
+    *part = (struct part){.wiped = t && memtable_last_wipe(t, ALL_VERSIONS),
+                          .cleared = t ? memtable_cleared(t, ALL_VERSIONS, NULL) : 0};
     buf_append_bytes(&part->lo, buf_bytes(lo));
     buf_append_bytes(&part->hi, buf_bytes(hi));
     buf_append_bytes(&part->record_key, record_key);
@@ -98,6 +103,7 @@ struct layers *layers_new(const struct layers_options *o)
     buf_append_bytes(&s->hi, o->hi);
     buf_append_bytes(&s->applied_key, o->applied_key);
     buf_append_bytes(&s->record, o->record);
+    s->scheme = o->scheme;
     s->flushed = o->flushed;
     s->ctx = o->ctx;
     s->memtable = memtable_new(0);
@@ -146,8 +152,8 @@ static bool in_range(const struct layers *s, struct bytes key)
 
 /* ---- reading ---- */
 
-/* Looks a key up in the memtables. A wipe counts as a deletion. MEMTABLE_NONE means that the engine
- * must be read. */
+/* Looks a key up in the memtables. A wipe or clear counts as a deletion. MEMTABLE_NONE means that
+ * the engine must be read. */
 static enum memtable_result layers_lookup(const struct layers *s, struct bytes key,
                                           struct bytes *value, uint64_t *position)
 {
@@ -156,7 +162,9 @@ static enum memtable_result layers_lookup(const struct layers *s, struct bytes k
         enum memtable_result found = memtable_get(layer[i], key, value, position);
         if (found != MEMTABLE_NONE) return found;
         *position = memtable_last_wipe(layer[i], ALL_VERSIONS);
-        if (*position) return MEMTABLE_DELETED;
+        if (*position ||
+            clear_covers(s->scheme, memtable_cleared(layer[i], ALL_VERSIONS, position), key))
+            return MEMTABLE_DELETED;
     }
     *position = 0;
     return MEMTABLE_NONE;
@@ -200,9 +208,11 @@ static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint6
 {
     merge_iter_add_memtable(m, s->memtable, upto);
     if (memtable_last_wipe(s->memtable, upto)) return;
+    merge_iter_hide(m, s->scheme, memtable_cleared(s->memtable, upto, NULL));
     if (s->immutable) {
         merge_iter_add_memtable(m, s->immutable, upto);
         if (memtable_last_wipe(s->immutable, upto)) return;
+        merge_iter_hide(m, s->scheme, memtable_cleared(s->immutable, upto, NULL));
     }
     merge_iter_add_engine(m, s->engine, block);
 }
@@ -257,7 +267,9 @@ struct layers_pin {
     struct engine_snapshot *snap;
     struct memtable *memtable, *immutable; /* Either may be NULL. */
     bool copied;                           /* `memtable` is a private copy. */
-    bool wiped[2]; /* A wipe in `memtable` [0] or `immutable` [1] hides the older layers. */
+    bool wiped[2];       /* A wipe in `memtable` [0] or `immutable` [1] hides the older layers. */
+    uint64_t cleared[2]; /* The classes that these memtables hide in the older layers. */
+    const struct clear_scheme *scheme;
     uint64_t upto;
 };
 
@@ -270,6 +282,9 @@ struct layers_pin *layers_pin_new(struct layers *s)
     if (p->immutable) memtable_pin(p->immutable, p->upto);
     p->wiped[0] = p->memtable && memtable_last_wipe(p->memtable, p->upto);
     p->wiped[1] = p->immutable && memtable_last_wipe(p->immutable, p->upto);
+    p->cleared[0] = p->memtable ? memtable_cleared(p->memtable, p->upto, NULL) : 0;
+    p->cleared[1] = p->immutable ? memtable_cleared(p->immutable, p->upto, NULL) : 0;
+    p->scheme = s->scheme;
     p->snap = engine_snapshot_new(s->engine);
     return p;
 }
@@ -325,6 +340,7 @@ static bool pin_merge_memtables(const struct layers_pin *p, struct merge_iter *m
         if (!layer[i]) continue;
         merge_iter_add_pinned(m, layer[i], p->upto);
         if (p->wiped[i]) return false;
+        merge_iter_hide(m, p->scheme, p->cleared[i]);
     }
     return true;
 }
@@ -376,7 +392,7 @@ static enum memtable_result pin_lookup(const struct layers_pin *p, struct bytes 
         memtable_seek_pinned(layer[i], key, p->upto, &c);
         enum memtable_result found = memtable_next(&c, &at, value);
         if (found != MEMTABLE_NONE && bytes_equal(at, key)) return found;
-        if (p->wiped[i]) return MEMTABLE_DELETED;
+        if (p->wiped[i] || clear_covers(p->scheme, p->cleared[i], key)) return MEMTABLE_DELETED;
     }
     return MEMTABLE_NONE;
 }
@@ -448,7 +464,9 @@ uint64_t layers_shadow_estimate(struct layers_shadow *h, uint64_t stride)
 {
     struct engine *e = h->pin->engine;
     if (!h->pin->memtable) return 0;
-    if (h->pin->wiped[0]) return e->ops->range_bytes(e, buf_bytes(&h->lo), buf_bytes(&h->hi));
+    /* The size of a class is unknown, so a clear is assumed to delete everything. */
+    if (h->pin->wiped[0] || h->pin->cleared[0])
+        return e->ops->range_bytes(e, buf_bytes(&h->lo), buf_bytes(&h->hi));
     uint64_t bytes = shadow_of_keys(h->pin, buf_bytes(&h->lo), stride);
     ranges_sort(&h->trash);
     /* The trash is not sampled, because a single collection may be most of the store. */
@@ -574,6 +592,15 @@ void layers_wipe(struct layers *s, uint64_t position)
     end_borrowing(s);
 }
 
+void layers_clear(struct layers *s, uint64_t position, uint64_t classes)
+{
+    struct engine_range range = {buf_bytes(&s->lo), buf_bytes(&s->hi)};
+    ASSERT(s->scheme);
+    memtable_clear(s->memtable, position, s->scheme, range, classes);
+    if (!MUTANT(clear_keeps_cache)) cache_clear(s->cache, s->scheme, classes);
+    end_borrowing(s);
+}
+
 void layers_trash(struct layers *s, uint64_t position, struct bytes prefix)
 {
     ASSERT(in_range(s, prefix));
@@ -595,6 +622,11 @@ void layers_drop_pending(struct layers *s)
 }
 
 /* ---- flushing ---- */
+
+static bool hides_older_layers(const struct memtable *t, uint64_t upto)
+{
+    return t && (memtable_last_wipe(t, upto) || memtable_cleared(t, upto, NULL));
+}
 
 size_t layers_memtable_bytes(const struct layers *s)
 {
@@ -643,10 +675,29 @@ static bool flush_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     return true;
 }
 
+/* Ingests a memtable that has clears. */
+static int flush_ingest_clearing(struct layers *s)
+{
+    const struct parts *parts = &s->flush.parts;
+    struct clear_plan plan = {s->scheme};
+    bool read = true;
+    for (const struct part *p = parts->list; read && p < parts->list + parts->count; p++) {
+        struct engine_range range = {buf_bytes(&p->lo), buf_bytes(&p->hi)};
+        read = clear_plan_scan(&plan, s->engine, range, p->cleared);
+    }
+    memtable_keep_in_plan(s->immutable, &plan);
+    clear_plan_finish(&plan);
+    int error = read ? clear_plan_ingest(&plan, s->engine, &s->flush.source) : -EIO;
+    clear_plan_deinit(&plan);
+    return error;
+}
+
 static void flush_run(void *ctx)
 {
     struct layers *s = ctx;
-    s->flush.error = engine_ingest(s->engine, &s->flush.source);
+    s->flush.error = memtable_cleared(s->immutable, ALL_VERSIONS, NULL)
+                         ? flush_ingest_clearing(s)
+                         : engine_ingest(s->engine, &s->flush.source);
     if (MUTANT(flush_failure_ignored)) s->flush.error = 0;
 }
 
@@ -684,17 +735,66 @@ static int part_compare(const void *a, const void *b)
                          buf_bytes(&((const struct part *)b)->record_key));
 }
 
+/* Copies the rows and trash of `from` to `to`, at the applied position. Passes the rows of the
+ * classes `hidden` to the plan instead. */
+static void fold_rows(const struct layers *s, struct memtable *to, const struct memtable *from,
+                      uint64_t hidden, struct clear_plan *plan)
+{
+    struct ranges trash = {0};
+    struct memtable_cursor c;
+    struct bytes key, value;
+    memtable_seek(from, (struct bytes){0}, ALL_VERSIONS, &c);
+    for (enum memtable_result found; (found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE;) {
+        if (clear_covers(s->scheme, hidden, key))
+            found == MEMTABLE_VALUE ? clear_plan_drop(plan, key, value) : (void)0;
+        else if (found == MEMTABLE_VALUE)
+            memtable_put(to, s->applied, key, value);
+        else
+            memtable_del(to, s->applied, key);
+    }
+    ranges_add_trash(&trash, from, ALL_VERSIONS);
+    for (size_t i = 0; i < trash.count; i++) memtable_trash(to, s->applied, trash.list[i].lo);
+    ranges_deinit(&trash);
+}
+
+/* Replaces two successive immutable memtables by one with the same effect. `newer` has no wipe. */
+static struct memtable *fold(const struct layers *s, struct memtable *older, struct memtable *newer)
+{
+    struct memtable *both = memtable_new(0);
+    struct clear_plan plan = {s->scheme};
+    uint64_t hidden = memtable_cleared(newer, ALL_VERSIONS, NULL);
+    if (memtable_last_wipe(older, ALL_VERSIONS)) memtable_wipe(both, s->applied);
+    memtable_clear(both, s->applied, s->scheme, (struct engine_range){0},
+                   hidden | memtable_cleared(older, ALL_VERSIONS, NULL));
+    fold_rows(s, both, older, hidden, &plan);
+    fold_rows(s, both, newer, 0, &plan);
+    memtable_keep_in_plan(newer, &plan);
+    clear_plan_finish(&plan);
+    for (size_t at = 0; at < plan.garbage.size; at += CLEAR_PREFIX_BYTES)
+        memtable_trash(both, s->applied, bytes_of(plan.garbage.data + at, CLEAR_PREFIX_BYTES));
+    memtable_set_applied(both, s->applied);
+    memtable_freeze(both);
+    clear_plan_deinit(&plan);
+    memtable_free(older), memtable_free(newer);
+    return both;
+}
+
+/* If the memtable of a failed flush still exists, it becomes part of the new immutable one. */
 static void layers_freeze(struct layers *s, struct bytes record)
 {
     struct parts *parts = &s->flush.parts;
+    struct memtable *failed = s->immutable;
     s->immutable = s->memtable;
     s->memtable = memtable_split_pending(s->immutable);
+    if (failed && memtable_last_wipe(s->immutable, ALL_VERSIONS))
+        memtable_free(failed);
+    else if (failed)
+        s->immutable = fold(s, failed, s->immutable);
     s->flush.position = s->applied;
-    ASSERT(parts->count == 0);
+    parts_free(parts);
     *parts = s->split_parts;
     s->split_parts = (struct parts){0};
-    parts_add(parts, &s->lo, &s->hi, memtable_last_wipe(s->immutable, ALL_VERSIONS) != 0,
-              buf_bytes(&s->applied_key), record);
+    parts_add(parts, &s->lo, &s->hi, s->immutable, buf_bytes(&s->applied_key), record);
     qsort(parts->list, parts->count, sizeof *parts->list, part_compare);
     end_borrowing(s);
 }
@@ -729,24 +829,19 @@ static void flush_start(struct layers *s)
     io_work(s->io, &f->work);
 }
 
-/* Drops the memtable of a failed flush if a later wipe has deleted all its keys. On a full disk it
- * might never fit, and the wipe could then not free any space. */
-static void drop_wiped_immutable(struct layers *s)
+/* Returns true if a later wipe or clear may have deleted the keys of a memtable whose flush has
+ * failed. On a full disk that memtable might never fit, and no space could then be freed. */
+static bool supersedes_failed_flush(const struct layers *s)
 {
-    if (!s->immutable || layers_has_unflushed_split(s) ||
-        !memtable_last_wipe(s->memtable, s->applied) || MUTANT(wipe_waits_for_failed_flush))
-        return;
-    parts_free(&s->flush.parts);
-    memtable_free(s->immutable);
-    s->immutable = NULL;
+    return !layers_has_unflushed_split(s) && hides_older_layers(s->memtable, s->applied) &&
+           !MUTANT(wipe_waits_for_failed_flush);
 }
 
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record)
 {
     layers_set_applied(s, applied);
     if (s->flush.running) return false;
-    drop_wiped_immutable(s);
-    if (!s->immutable) {
+    if (!s->immutable || supersedes_failed_flush(s)) {
         if (s->flush.position == applied && !memtable_has_applied(s->memtable)) return false;
         layers_freeze(s, record);
     }
@@ -761,8 +856,7 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
     ASSERT(!memtable_has_pending(s->memtable) &&
            !bytes_equal(record_key, buf_bytes(&s->applied_key)));
     buf_append_bytes(&lo, at);
-    parts_add(&s->split_parts, &lo, &s->hi, memtable_last_wipe(s->memtable, ALL_VERSIONS) != 0,
-              record_key, record);
+    parts_add(&s->split_parts, &lo, &s->hi, s->memtable, record_key, record);
     memtable_narrow(s->memtable, at);
     buf_deinit(&s->hi);
     s->hi = lo;
@@ -771,8 +865,8 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
 
 bool layers_has_wipe(const struct layers *s)
 {
-    return memtable_last_wipe(s->memtable, ALL_VERSIONS) ||
-           (s->immutable && memtable_last_wipe(s->immutable, ALL_VERSIONS));
+    return hides_older_layers(s->memtable, ALL_VERSIONS) ||
+           hides_older_layers(s->immutable, ALL_VERSIONS);
 }
 
 void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key,
@@ -782,7 +876,7 @@ void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key
     ASSERT(bytes_compare(buf_bytes(&s->hi), new_hi) < 0);
     ASSERT(bytes_compare(new_hi, buf_bytes(&s->applied_key)) <= 0);
     ASSERT(!layers_has_wipe(s) && !memtable_has_pending(s->memtable));
-    parts_add(&s->split_parts, &none, &none, false, record_key, record);
+    parts_add(&s->split_parts, &none, &none, NULL, record_key, record);
     buf_clear(&s->hi);
     buf_append_bytes(&s->hi, new_hi);
     end_borrowing(s);
@@ -795,9 +889,40 @@ bool layers_has_unflushed_split(const struct layers *s)
 
 /* ---- checks ---- */
 
+static bool keep_row(void *ctx, struct bytes key, struct bytes value)
+{
+    clear_plan_keep(ctx, key, value);
+    return true;
+}
+
+/* Finds the prefixes that the flushes of the applied clears will delete. Returns false if a read
+ * fails. */
+static bool plan_garbage(struct layers *s, struct clear_plan *plan)
+{
+    struct engine_range range = {buf_bytes(&s->lo), buf_bytes(&s->hi)};
+    uint64_t hidden = memtable_cleared(s->memtable, s->applied, NULL);
+    if (s->immutable) {
+        struct memtable_cursor c;
+        struct bytes key, value;
+        enum memtable_result found;
+        memtable_seek(s->immutable, range.lo, s->applied, &c);
+        while (hidden && (found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE)
+            if (found == MEMTABLE_VALUE && clear_covers(s->scheme, hidden, key))
+                clear_plan_drop(plan, key, value);
+        hidden |= memtable_cleared(s->immutable, s->applied, NULL);
+    }
+    bool read = !hidden || (clear_plan_scan(plan, s->engine, range, hidden) &&
+                            layers_range_applied(s, range.lo, range.hi, true, keep_row, plan) ==
+                                ENGINE_ABSENT);
+    clear_plan_finish(plan);
+    return read;
+}
+
 enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys)
 {
     struct ranges trash = {0};
+    struct clear_plan plan = {s->scheme};
+    if (!plan_garbage(s, &plan)) return clear_plan_deinit(&plan), ENGINE_E_IO;
     ranges_add_trash(&trash, s->memtable, s->applied);
     if (s->immutable) ranges_add_trash(&trash, s->immutable, s->applied);
     ranges_sort(&trash);
@@ -810,12 +935,13 @@ enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *k
     merge_add_layers(s, &m, s->applied, true);
     enum engine_result result;
     while ((result = merge_iter_next(&m, &key, &value)) == ENGINE_FOUND) {
-        if (ranges_cover(&trash, &trash_at, key)) continue;
+        if (ranges_cover(&trash, &trash_at, key) || clear_plan_is_garbage(&plan, key)) continue;
         *digest += hash64(value, hash64(key, 0));
         ++*keys;
     }
     merge_iter_deinit(&m);
     ranges_deinit(&trash);
+    clear_plan_deinit(&plan);
     return result == ENGINE_ABSENT ? ENGINE_FOUND : result;
 }
 

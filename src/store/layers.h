@@ -26,7 +26,7 @@
 #define SYNOD_STORE_LAYERS_H
 
 #include "base/io.h"
-#include "store/engine.h"
+#include "store/clear.h"
 
 struct layers;
 
@@ -36,7 +36,8 @@ struct layers_options {
     /* The node's shared cache of values read from disk; borrowed. If it is NULL, nothing is cached,
      * and a value read from disk stays valid until the group's memtables next change. */
     struct value_cache *cache;
-    struct bytes lo, hi; /* The group's key range [lo, hi); copied. */
+    struct bytes lo, hi;               /* The group's key range [lo, hi); copied. */
+    const struct clear_scheme *scheme; /* Borrowed. May be NULL without layers_clear. */
     /* The storage key of the replica's metadata record, which each memtable flush rewrites. It must
      * sort at or after the end of the group's key range. Copied. */
     struct bytes applied_key;
@@ -126,10 +127,13 @@ void layers_fetch(struct layers *s, struct layers_fetch *f);
  * from call to call. Copies the key and value. */
 void layers_put(struct layers *s, uint64_t position, struct bytes key, struct bytes value);
 void layers_del(struct layers *s, uint64_t position, struct bytes key);
-/* Deletes all earlier data in the group's key range (FLUSHALL). Like any write, this deletion is
+/* Deletes all earlier data in the group's key range. Like any write, this deletion is
  * undone if its log entry is not committed. Takes time proportional to the number of keys in the
  * memtable. */
 void layers_wipe(struct layers *s, uint64_t position);
+/* Like layers_wipe, but deletes only the keys of these classes, and the keys that they own
+ * (clear.h). Until the next flush, the result of reading the latter is undefined. */
+void layers_clear(struct layers *s, uint64_t position, uint64_t classes);
 /* Marks all keys with this prefix as garbage from log position `position` on, at the cost of a
  * single memtable record. A later flush deletes them. Until then, the result of reading them is
  * undefined. They must never be written again. */
@@ -148,11 +152,11 @@ void layers_drop_pending(struct layers *s);
 void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, struct bytes record);
 /* Extends a group's key range to [lo, new_hi) when it absorbs another group, taking over that
  * group's data on disk. The next memtable flush to start also stores the metadata `record` under
- * `record_key`. All writes must be applied. No memtable may contain a FLUSHALL, because it would
- * hide the added data. */
+ * `record_key`. All writes must be applied. No memtable may contain a wipe or a clear, because it
+ * would hide the added data. */
 void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key,
                   struct bytes record);
-/* Returns true if a FLUSHALL (deletion of all keys) is in a memtable and has not been written to
+/* Returns true if a wipe or a clear is in a memtable and has not been written to
  * disk yet. */
 bool layers_has_wipe(const struct layers *s);
 /* Returns true if the group was split or merged (layers_narrow, layers_widen), and the metadata
@@ -175,7 +179,7 @@ void layers_pin_free(struct layers_pin *p);
  *
  * Returns true if the pinned memtable no longer receives writes, because a flush has started, it
  * had no applied data, or the group's store was freed. A memtable of at most LAYERS_PIN_COPY_MAX
- * bytes without a FLUSHALL is copied instead, so the function returns true without a flush. */
+ * bytes without a wipe is copied instead, so the function returns true without a flush. */
 bool layers_pin_detach(struct layers_pin *p);
 #define LAYERS_PIN_COPY_MAX (512u << 10)
 /* Calls `each` for the keys in [lo, hi) of a pin (a read-only snapshot of a group's data), in
@@ -222,8 +226,8 @@ size_t layers_memtable_bytes(const struct layers *s);
  * running, or if neither the data nor the applied position has changed since the last one.
  *
  * After a failed flush, this call retries the same immutable memtable with its original record and
- * position. Writes applied since then wait for the following flush, unless they include a wipe,
- * which makes that memtable obsolete. */
+ * position. Writes applied since then wait for the following flush, unless they include a wipe
+ * or a clear, which may delete most of that memtable. */
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record);
 bool layers_flushing(const struct layers *s);
 

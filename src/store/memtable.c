@@ -9,11 +9,12 @@
 /* Rows that applying a trash record frees immediately. The rest wait for the flush. */
 #define TRASH_ROWS 1024
 
-/* A wipe or a trash record, pending or waiting for the flush. */
+/* A wipe, a clear or a trash record, pending or waiting for the flush. */
 struct mark {
     uint64_t position;
-    uint8_t *prefix; /* Owned; NULL for a wipe. */
+    uint8_t *prefix; /* Owned; NULL unless it is a trash record. */
     size_t prefix_size;
+    uint64_t classes, classes_so_far; /* Of this clear; and of the earlier ones too. */
 };
 
 struct marks {
@@ -29,7 +30,7 @@ struct memtable {
     struct btree_record **pending;
     size_t pending_first, pending_end, pending_capacity;
     /* Sorted by position. Only the newest applied wipe is kept. */
-    struct marks wipes, trash;
+    struct marks wipes, clears, trash;
     struct buf hi;  /* If not empty, wipes affect only keys below it (memtable_narrow). */
     uint64_t *pins; /* The pinned positions, unsorted. */
     size_t pin_count;
@@ -118,6 +119,7 @@ static void memtable_free_if_unused(struct memtable *t)
 {
     if (!t->released || t->pin_count) return;
     marks_deinit(&t->wipes);
+    marks_deinit(&t->clears);
     marks_deinit(&t->trash);
     buf_deinit(&t->hi);
     mem_free(t->pending);
@@ -344,6 +346,45 @@ void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix)
     marks_push(&t->trash, position, prefix);
 }
 
+static void clears_push(struct memtable *t, uint64_t position, uint64_t classes)
+{
+    uint64_t before = memtable_cleared(t, position, NULL);
+    marks_push(&t->clears, position, (struct bytes){0});
+    t->clears.list[t->clears.count - 1].classes = classes;
+    t->clears.list[t->clears.count - 1].classes_so_far = before | classes;
+}
+
+static void clear_row(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
+                      struct btree_record **slot)
+{
+    uint8_t prefix[CLEAR_PREFIX_BYTES];
+    struct bytes key = btree_record_key(*slot);
+    if (scheme->owns(key, btree_record_value(*slot), prefix))
+        marks_push(&t->trash, position, bytes_of(prefix, sizeof prefix));
+    version_push(t, slot, position, key, (struct bytes){0}, true);
+}
+
+void memtable_clear(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
+                    struct engine_range range, uint64_t classes)
+{
+    unsigned at;
+    bool inside = true;
+    memtable_note_position(t, position);
+    change_begin(t);
+    struct btree_leaf *l = (struct btree_leaf *)btree_seek(&t->tree, range.lo, &at);
+    for (; l && inside; l = l->next, at = 0) {
+        for (; at < l->node.count && inside; at++) {
+            struct btree_record **slot = &l->node.record[at];
+            struct bytes key = btree_record_key(*slot);
+            inside = bytes_compare(key, range.hi) < 0;
+            if (inside && !(*slot)->deleted && clear_covers(scheme, classes, key))
+                clear_row(t, position, scheme, slot);
+        }
+    }
+    change_end(t);
+    clears_push(t, position, classes);
+}
+
 /* Frees the first row under an applied trash record without waiting for the flush, because a long
  * string that is overwritten repeatedly would otherwise hold many MiB. Returns false if no more
  * rows can be freed. */
@@ -364,7 +405,8 @@ static bool trash_remove_row(struct memtable *t, const struct mark *m)
 
 static void trash_remove_rows(struct memtable *t, uint64_t before)
 {
-    for (size_t i = marks_upto(&t->trash, before); i < marks_upto(&t->trash, t->applied); i++)
+    size_t end = marks_upto(&t->trash, t->applied);
+    for (size_t i = marks_upto(&t->trash, before); i < end; i++)
         for (int rows = 0; rows < TRASH_ROWS && trash_remove_row(t, &t->trash.list[i]); rows++)
             continue;
 }
@@ -399,6 +441,7 @@ void memtable_drop_pending(struct memtable *t)
     }
     change_end(t);
     marks_truncate(&t->wipes, marks_upto(&t->wipes, t->applied));
+    marks_truncate(&t->clears, marks_upto(&t->clears, t->applied));
     marks_truncate(&t->trash, marks_upto(&t->trash, t->applied));
     t->last = t->applied;
 }
@@ -414,6 +457,8 @@ struct memtable *memtable_split_pending(struct memtable *t)
     }
     for (size_t i = marks_upto(&t->wipes, t->applied); i < t->wipes.count; i++)
         marks_push(&fresh->wipes, t->wipes.list[i].position, (struct bytes){0});
+    for (size_t i = marks_upto(&t->clears, t->applied); i < t->clears.count; i++)
+        clears_push(fresh, t->clears.list[i].position, t->clears.list[i].classes);
     for (size_t i = marks_upto(&t->trash, t->applied); i < t->trash.count; i++)
         marks_push(&fresh->trash, t->trash.list[i].position,
                    bytes_of(t->trash.list[i].prefix, t->trash.list[i].prefix_size));
@@ -442,6 +487,23 @@ uint64_t memtable_last_wipe(const struct memtable *t, uint64_t upto)
     return count ? t->wipes.list[count - 1].position : 0;
 }
 
+uint64_t memtable_cleared(const struct memtable *t, uint64_t upto, uint64_t *position)
+{
+    size_t count = marks_upto(&t->clears, upto);
+    if (position) *position = count ? t->clears.list[count - 1].position : 0;
+    return count ? t->clears.list[count - 1].classes_so_far : 0;
+}
+
+void memtable_keep_in_plan(const struct memtable *t, struct clear_plan *plan)
+{
+    for (const struct btree_leaf *l = t->tree.first; l; l = l->next) {
+        for (unsigned i = 0; i < l->node.count; i++) {
+            const struct btree_record *r = l->node.record[i];
+            if (!r->deleted) clear_plan_keep(plan, btree_record_key(r), btree_record_value(r));
+        }
+    }
+}
+
 size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *list)
 {
     size_t count = marks_upto(&t->trash, upto);
@@ -452,7 +514,9 @@ size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *l
 
 bool memtable_has_applied(const struct memtable *t)
 {
-    if (marks_upto(&t->wipes, t->applied) || marks_upto(&t->trash, t->applied)) return true;
+    if (marks_upto(&t->wipes, t->applied) || marks_upto(&t->clears, t->applied) ||
+        marks_upto(&t->trash, t->applied))
+        return true;
     size_t keys = 0; /* Keys with only pending versions, counted by their oldest version. */
     if (t->tree.keys > t->pending_end - t->pending_first) return true;
     for (size_t i = t->pending_first; i < t->pending_end; i++) {
@@ -476,7 +540,7 @@ uint64_t memtable_keys(const struct memtable *t)
 size_t memtable_bytes(const struct memtable *t)
 {
     return sizeof *t + t->slab.bytes + t->pending_capacity * sizeof *t->pending +
-           (t->wipes.capacity + t->trash.capacity) * sizeof(struct mark);
+           (t->wipes.capacity + t->clears.capacity + t->trash.capacity) * sizeof(struct mark);
 }
 
 void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto,

@@ -8,8 +8,9 @@
  * the newest at that position.
  *
  * A deletion is a version too (a tombstone), because it must hide the key in older layers. A wipe
- * writes a tombstone over every key in the memtable and hides the older layers entirely. A trash
- * record only notes a key prefix for the flush to delete.
+ * writes a tombstone over every key in the memtable and hides the older layers entirely. A clear
+ * does the same for the keys of some classes (clear.h). A trash record only notes a key prefix for
+ * the flush to delete.
  *
  * The map is a B+tree (btree.h). Each version, with its key and value, is one block of a slab.
  *
@@ -19,7 +20,7 @@
 #define SYNOD_STORE_MEMTABLE_H
 
 #include "base/bytes.h"
-#include "store/engine.h"
+#include "store/clear.h"
 
 struct memtable;
 
@@ -40,7 +41,7 @@ bool memtable_is_frozen(const struct memtable *t);
 
 enum memtable_result {
     /* The memtable has no version of the key. Look in the older memtable or on disk, unless this
-     * memtable contains a FLUSHALL (memtable_last_wipe). */
+     * memtable hides it (memtable_last_wipe, memtable_cleared). */
     MEMTABLE_NONE,
     MEMTABLE_VALUE,
     MEMTABLE_DELETED,
@@ -57,7 +58,11 @@ void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struc
 void memtable_del(struct memtable *t, uint64_t position, struct bytes key);
 void memtable_wipe(struct memtable *t, uint64_t position);
 void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix);
-/* Makes later FLUSHALLs in this memtable delete only keys below `hi`, which is copied. After the
+/* Deletes the keys of these classes in `range`, and trashes the prefixes that they own. Takes time
+ * proportional to the memtable's keys in that range. */
+void memtable_clear(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
+                    struct engine_range range, uint64_t classes);
+/* Makes later wipes in this memtable delete only keys below `hi`, which is copied. After the
  * group splits in two, the keys from `hi` on belong to the new group and must stay unchanged until
  * they are flushed to disk. */
 void memtable_narrow(struct memtable *t, struct bytes hi);
@@ -71,9 +76,14 @@ void memtable_drop_pending(struct memtable *t);
  * memtable and returns it. The old memtable `t` becomes immutable. */
 struct memtable *memtable_split_pending(struct memtable *t);
 
-/* Returns the log position of the memtable's newest FLUSHALL (deletion of all keys) at or below
+/* Returns the log position of the memtable's newest wipe (deletion of all keys) at or below
  * position `upto`, or 0 if there is none. */
 uint64_t memtable_last_wipe(const struct memtable *t, uint64_t upto);
+/* Returns the classes that were cleared at or below position `upto`. Unless `position` is NULL,
+ * sets it to the log position of the newest of those clears, or to 0. */
+uint64_t memtable_cleared(const struct memtable *t, uint64_t upto, uint64_t *position);
+/* Passes the newest version of each existing key to clear_plan_keep. */
+void memtable_keep_in_plan(const struct memtable *t, struct clear_plan *plan);
 /* Returns the number of key prefixes that memtable_trash marked as garbage at positions <= `upto`.
  * Also stores them in `list`, unless it is NULL. The prefixes are borrowed from the memtable. */
 size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *list);

@@ -13,6 +13,7 @@ void merge_iter_add_memtable(struct merge_iter *m, const struct memtable *t, uin
     struct merge_source *s = &m->source[m->count++];
     memtable_seek(t, m->reverse ? m->hi : m->lo, upto, &s->cursor);
     s->consumed = true;
+    s->hidden = m->hidden;
 }
 
 void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint64_t upto)
@@ -21,6 +22,13 @@ void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint6
     struct merge_source *s = &m->source[m->count++];
     memtable_seek_pinned(t, m->lo, upto, &s->cursor);
     s->consumed = true;
+    s->hidden = m->hidden;
+}
+
+void merge_iter_hide(struct merge_iter *m, const struct clear_scheme *scheme, uint64_t classes)
+{
+    m->scheme = scheme;
+    m->hidden |= classes;
 }
 
 static void add_iter(struct merge_iter *m, struct engine *e, enum engine_result result,
@@ -32,7 +40,8 @@ static void add_iter(struct merge_iter *m, struct engine *e, enum engine_result 
         return;
     }
     m->engine = e;
-    m->source[m->count++] = (struct merge_source){.iter = iter, .consumed = true};
+    m->source[m->count++] =
+        (struct merge_source){.iter = iter, .hidden = m->hidden, .consumed = true};
 }
 
 void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block)
@@ -80,6 +89,19 @@ static void source_step(struct merge_iter *m, struct merge_source *s)
     }
 }
 
+/* The engine may have millions of hidden keys, so a run that has no others is not read. */
+static void source_skip_hidden(struct merge_iter *m, struct merge_source *s)
+{
+    while (s->found != MEMTABLE_NONE && clear_covers(m->scheme, s->hidden, s->key)) {
+        bool seeks = s->iter && !m->reverse &&
+                     !clear_covers(m->scheme, ~s->hidden, bytes_of(s->key.data, CLEAR_RUN_BYTES));
+        if (seeks && !clear_skip_run(m->engine, s->iter, s->key, m->hi))
+            s->found = MEMTABLE_NONE;
+        else
+            source_step(m, s);
+    }
+}
+
 /* Returns the newest source that has the next key, and marks every source at that key as consumed.
  * Returns NULL if all sources are exhausted. */
 static struct merge_source *merge_pick(struct merge_iter *m)
@@ -101,8 +123,11 @@ static struct merge_source *merge_pick(struct merge_iter *m)
 enum engine_result merge_iter_next(struct merge_iter *m, struct bytes *key, struct bytes *value)
 {
     for (;;) {
-        for (unsigned i = 0; i < m->count; i++)
-            if (m->source[i].consumed) source_step(m, &m->source[i]);
+        for (struct merge_source *s = m->source; s < m->source + m->count; s++) {
+            if (!s->consumed) continue;
+            source_step(m, s);
+            if (s->hidden) source_skip_hidden(m, s);
+        }
         if (m->failed != ENGINE_FOUND) return m->failed;
 
         struct merge_source *s = merge_pick(m);

@@ -13,6 +13,7 @@ struct merge_source {
     struct engine_iter *iter;   /* NULL if the source is a memtable. */
     enum memtable_result found; /* MEMTABLE_NONE when the source is exhausted. */
     struct bytes key, value;
+    uint64_t hidden; /* The classes that a newer source has cleared. */
     bool consumed; /* `key` was yielded or hidden, so advance the source before comparing again. */
 };
 
@@ -22,19 +23,23 @@ struct merge_iter {
     struct engine *engine;
     struct bytes lo, hi; /* Borrowed. */
     bool reverse;
+    const struct clear_scheme *scheme;
+    uint64_t hidden; /* For the sources that are added next. */
     /* The error that ended the iteration for good: a cache miss (ENGINE_MISS) or a disk error
      * (ENGINE_E_IO). It is ENGINE_FOUND if there was none. */
     enum engine_result failed;
 };
 
 /* Initializes a merging iterator over the keys in [lo, hi). Add the memtables next, newest first,
- * and then the storage engine, unless a FLUSHALL in a memtable hides its data. Each memtable is
+ * and then the storage engine, unless a wipe in a memtable hides its data. Each memtable is
  * added with a log position `upto`, above which its writes are invisible. */
 void merge_iter_init(struct merge_iter *m, struct bytes lo, struct bytes hi, bool reverse);
 void merge_iter_add_memtable(struct merge_iter *m, const struct memtable *t, uint64_t upto);
 /* Adds a memtable's snapshot at log position `upto` (memtable_pin) as a source of the merging
  * iterator. Ascending iterators only. */
 void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint64_t upto);
+/* Hides the keys of these classes (clear.h) in the sources that are added from now on. */
+void merge_iter_hide(struct merge_iter *m, const struct clear_scheme *scheme, uint64_t classes);
 void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block);
 /* Adds a snapshot of the storage engine as the oldest source of the merging iterator. Reads of it
  * may wait for the disk. Ascending iterators only. */

@@ -1,4 +1,4 @@
-/* Tests replay against a naive model. Random histories of writes, staged writes, FLUSHALLs,
+/* Tests replay against a naive model. Random histories of writes, staged writes, flushes,
  * cross-group transactions, splits and merges are archived with overlapping pieces and several full
  * backups. The model records the value of every key at the end of each millisecond. */
 #include "test.h"
@@ -36,8 +36,8 @@ struct state {
     uint64_t objid[KEYS]; /* 0 for a long string whose id the replay must choose. */
     uint64_t staged_id[KEYS];
     uint32_t staged[KEYS]; /* A long string that was written in advance for the key, or 0. */
-    uint32_t system;       /* A row of the cluster map, which FLUSHALL keeps. */
-    uint32_t job;          /* A row of a job, which FLUSHALL deletes. */
+    uint32_t system;       /* A row of the cluster map, which a wipe keeps. */
+    uint32_t job;          /* A row of a job, which a wipe deletes. */
 };
 
 struct entry {
@@ -65,6 +65,13 @@ struct txn {
     uint32_t value[TXN_KEYS];
 };
 
+/* A transaction that clears databases in all groups. Each phase visits the groups in order. */
+struct flush {
+    enum phase phase;
+    uint64_t seq, dbs;
+    unsigned unit; /* The next group. */
+};
+
 struct world {
     struct prng random;
     struct object_bucket *bucket;
@@ -74,6 +81,7 @@ struct world {
 
     struct group group[UNITS];
     struct txn txn[TXNS];
+    struct flush flush;
     bool locked[KEYS];
     uint64_t objid[KEYS], staged_id[KEYS];
     struct memtable *rows; /* The replicas' rows, for bases. */
@@ -340,7 +348,7 @@ static void write_internal(struct world *w)
     propose(w, w->group, &effects);
 }
 
-/* One entry has a write, the FLUSHALL, and another write. */
+/* The FLUSHALL of synod 0.10. One entry has a write, the wipe, and another write. */
 static void wipe(struct world *w, struct group *g)
 {
     struct buf effects = {0};
@@ -453,17 +461,82 @@ static void txn_step(struct world *w, struct txn *t)
         t->phase == PREPARING ? txn_step_prepare(w, t) : txn_step_finish(w, t);
 }
 
+/* ---- flushes ---- */
+
+static void put_clear(struct world *w, const struct group *g, struct buf *effects)
+{
+    effects_clear(effects, first_slot(w, g), (uint16_t)(g->end * UNIT_SLOTS), w->flush.dbs);
+}
+
+/* Writes the group's row of the flush, or deletes it if `state` is 0. */
+static void flush_write_row(struct world *w, struct group *g, uint8_t state, struct buf *effects)
+{
+    struct buf key = {0}, record = {0}, writes = {0};
+    uint32_t groups[UNITS] = {0}, count = 0;
+    for (unsigned unit = 0; unit < UNITS; unit++) count += w->group[unit].id != 0;
+    put_clear(w, g, &writes);
+    txn_record_put(&record, &(struct txn_record){.state = state,
+                                                 .count = count,
+                                                 .groups = bytes_of(groups, 4 * count),
+                                                 .effects = buf_bytes(&writes)});
+    keys_txn(&key, first_slot(w, g), 7, w->flush.seq);
+    state ? effects_put(effects, buf_bytes(&key), buf_bytes(&record))
+          : effects_del(effects, buf_bytes(&key));
+    propose(w, g, effects);
+    buf_deinit(&key), buf_deinit(&record), buf_deinit(&writes);
+}
+
+static void flush_finish(struct world *w, struct group *g)
+{
+    struct buf effects = {0}, deletions = {0};
+    struct effect e;
+    for (unsigned key = 0; key < KEYS; key++) {
+        if (group_of(w, unit_of(key)) != g || !(w->flush.dbs >> key % 3 & 1)) continue;
+        uint64_t staged_id = w->staged_id[key];
+        w->staged_id[key] = 0;
+        put_write(w, &deletions, key, 0, 0);
+        w->staged_id[key] = staged_id, w->objid[key] = 0;
+    }
+    for (struct reader r = reader_of(buf_bytes(&deletions)); effects_next(&r, &e) == 1;)
+        apply(w, g, &e);
+    buf_deinit(&deletions);
+    put_clear(w, g, &effects);
+    flush_write_row(w, g, g == w->group ? TXN_DECIDED : 0, &effects);
+}
+
+static void flush_begin(struct world *w)
+{
+    for (struct txn *t = w->txn; t < w->txn + TXNS; t++)
+        while (t->phase != IDLE) txn_step(w, t);
+    w->flush = (struct flush){PREPARING, ++w->ids, 1 + below(w, 7)};
+}
+
+static void flush_step(struct world *w)
+{
+    struct flush *f = &w->flush;
+    struct group *g = &w->group[f->unit];
+    f->phase == PREPARING ? flush_write_row(w, g, TXN_PREPARED, &(struct buf){0})
+                          : flush_finish(w, g);
+    if ((f->unit = g->end % UNITS)) return;
+    if (f->phase == FINISHING) flush_write_row(w, w->group, 0, &(struct buf){0});
+    for (unsigned key = 0; key < KEYS; key++)
+        if (f->dbs >> key % 3 & 1) w->now.objid[key] = w->now.value[key] = 0;
+    f->phase = f->phase == PREPARING ? FINISHING : IDLE;
+}
+
 /* ---- histories ---- */
 
 static void step(struct world *w)
 {
     struct group *g = group_of(w, below(w, UNITS));
     unsigned choice = below(w, 100);
+    if (w->flush.phase != IDLE && choice < 81) return flush_step(w);
     if (choice < 10) return stage(w, below(w, KEYS));
     if (choice < 25) return write_key(w, below(w, KEYS));
     if (choice < 60) return txn_step(w, &w->txn[below(w, 2) ? 0 : below(w, TXNS)]);
     if (choice < 63) return write_internal(w);
     if (choice < 69) return wipe(w, g);
+    if (choice < 70) return flush_begin(w);
     if (choice < 81) return split_or_merge(w, 1 + below(w, UNITS - 1));
     if (choice < 89) return ship_group(w, g);
     if (choice < 91) return ship(w, 0, UNITS);

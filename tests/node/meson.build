@@ -35,6 +35,7 @@ foreach name : [
   'expiry',
   'feature_table',
   'feed',
+  'flush',
   'follow',
   'health',
   'idempotency',

@@ -7,6 +7,8 @@
 
 #define OK     "+OK\r\n"
 #define GROUPS 4
+/* The events of a flush of GROUPS groups. */
+#define FLUSHED(op) op " 0 4095;" op " 4096 8191;" op " 8192 12287;" op " 12288 16383;"
 
 struct fixture {
     struct cluster c;
@@ -79,6 +81,7 @@ static void describe(struct fixture *f, struct parsed_reply fields, struct buf *
                    bytes_equal(name.bytes, BYTES("omitted"))) {
             buf_append_bytes(&f->events, name.bytes), buf_u8(&f->events, ' ');
         } else if (!bytes_equal(name.bytes, BYTES("pos")) &&
+                   !bytes_equal(name.bytes, BYTES("slot")) &&
                    !bytes_equal(name.bytes, BYTES("time"))) {
             buf_append_bytes(&f->events, value.bytes), buf_u8(&f->events, ' ');
         }
@@ -184,7 +187,7 @@ TEST(commands_report_their_name_and_the_new_value)
     assert_int_equal(f.transactions, 1);
     expect_events(&f, "MOVE {b} 3", "move 0 {b} none;move 3 {b} hash all +x=1 ?y=;");
     expect_events(&f, "SWAPDB 0 3", "swapdb 3 {b} none;swapdb 0 {b} hash all +x=1 ?y=;");
-    expect_events(&f, "MULTI;FLUSHDB;EXEC", "flushdb 0 {b} none;");
+    expect_events(&f, "MULTI;FLUSHDB;EXEC", FLUSHED("flushdb 0"));
     expect_events(&f, "EVAL \"redis.call('set','{a}',1) redis.call('sadd','{b}',1)\" 0",
                   "set 0 {a} string 1;sadd 0 {b} set;");
     assert_int_equal(f.transactions, 1);
@@ -210,26 +213,23 @@ TEST(expiry_and_eviction_are_events)
     tear_down(&f);
 }
 
-TEST(flushall_reports_every_key_and_keeps_the_feed)
+TEST(a_flush_is_one_event_for_each_range_of_slots)
 {
     struct fixture f;
-    set_up(&f, 3, GROUPS, "SET {a} 1;SELECT 5;SET {b} 1;SELECT 1;FEED CREATE f MATCH *");
-    expect_events(&f, "FLUSHALL;SET c 1", "unlink 0 {a} none;unlink 5 {b} none;set 1 c string 1;");
-    expect_events(&f, "SELECT 0;SET {a} 1;FLUSHDB", "set 0 {a} string 1;unlink 0 {a} none;");
+    set_up(&f, 3, GROUPS, "SET {a} 1;SELECT 5;SET {b} 1;FEED CREATE f MATCH * DB 5");
+    expect_events(&f, "FLUSHALL", FLUSHED("flushall"));
+    assert_int_equal(f.transactions, 1);
+    expect_events(&f, "FLUSHDB", FLUSHED("flushdb 5"));
+    expect_events(&f, "SELECT 0;FLUSHDB;SELECT 5;SET c 1", "set 5 c string 1;");
     tear_down(&f);
 }
 
-TEST(flushall_deletes_every_earlier_key_while_a_writer_adds_more)
+TEST(the_events_of_a_transaction_follow_its_flush)
 {
     struct fixture f;
-    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH old*");
-    struct client *writer = client_open(&f.c, 0);
-    run(&f, "EVAL \"for i=1,2500 do redis.call('set','old'..i,1) end\" 0");
-    client_sendf(f.k, "FLUSHALL");
-    for (int i = 0; i < 2000; i++) client_sendf(writer, "SET new%d 1", i);
-    client_expect(f.k, OK);
-    expect_reply(&f, "KEYS old*", "*0\r\n");
-    assert_int_equal(occurrences(events(&f), "unlink 0 old"), 2500);
+    set_up(&f, 1, 1, "FEED CREATE f MATCH *");
+    run(&f, "MULTI;SET a 1;SET b 1;MOVE b 1;FLUSHDB;SET c 1;EXEC");
+    assert_string_equal(events(&f), "flushdb 0 0 16383;move 1 b string 1;set 0 c string 1;");
     tear_down(&f);
 }
 
@@ -240,7 +240,9 @@ TEST(flushall_deletes_the_keys_of_databases_that_can_no_longer_be_selected)
     f.c.member[0].node->config.databases = KEYS_DATABASES;
     run(&f, "SELECT 63;SET {a} 1;SELECT 0;FEED CREATE f MATCH *");
     f.c.member[0].node->config.databases = 2;
-    expect_events(&f, "FLUSHALL", "unlink 63 {a} none;");
+    expect_events(&f, "FLUSHALL", FLUSHED("flushall"));
+    f.c.member[0].node->config.databases = KEYS_DATABASES;
+    expect_reply(&f, "SELECT 63", OK), expect_reply(&f, "DBSIZE", ":0\r");
     tear_down(&f);
 }
 
@@ -251,7 +253,7 @@ TEST(the_writes_of_a_migration_are_events)
     expect_events(&f, "FEED CREATE f MATCH * SNAPSHOT DB 0", "snapshot 0 old string expire 1;");
     expect_events(&f, "MULTI;SYNOD FOLLOW ADVANCE s \"\" 1;PERSIST old;SET {b} 2;EXEC",
                   "persist 0 old string 1;set 0 {b} string 2;");
-    expect_events(&f, "FLUSHALL", "unlink 0 old none;unlink 0 {b} none;");
+    expect_events(&f, "FLUSHALL", FLUSHED("flushall"));
     tear_down(&f);
 }
 
@@ -428,18 +430,28 @@ TEST(many_deletes_on_a_full_disk_end_the_feed_instead_of_using_up_the_reserve)
     tear_down(&f);
 }
 
-TEST(flushall_on_a_full_disk_wipes_the_groups_and_ends_the_feed)
+TEST(flushall_on_a_full_disk_keeps_the_feed)
 {
     struct fixture f;
     set_up_full_disk(&f);
-    run(&f, "DEL {a}1;FLUSHALL");
+    run(&f, "FLUSHALL");
     expect_reply(&f, "DBSIZE", ":0\r");
-    assert_in_range(feed_rows(group_of_key(&f, 0, "{a}")), 1, 2);
-    expect_reply(&f, "FEED INFO f", "overflowed");
-    expect_reply(&f, "XREAD STREAMS __feed__:f $", "-FEEDGAP");
     set_disk_full(&f, false);
-    expect_reply(&f, "INFO feeds", "feed_backlog_events:0\r");
-    expect_events(&f, "FEED DROP f;FEED CREATE f MATCH *;SET {a} 1", "set 0 {a} string 1;");
+    expect_events(&f, "", FLUSHED("flushall"));
+    tear_down(&f);
+}
+
+/* The full disk keeps the event in the outbox. */
+TEST(a_split_waits_for_the_delivery_of_a_flush)
+{
+    struct fixture f;
+    set_up_full_disk(&f);
+    run(&f, "FLUSHALL;SYNOD GROUP SPLIT 3");
+    cluster_run(&f.c, 3000);
+    assert_int_equal(f.c.member[0].node->group[3]->shard->slot_hi, SLOT_COUNT);
+    set_disk_full(&f, false);
+    expect_events(&f, "", FLUSHED("flushall"));
+    assert_true(f.c.member[0].node->group[3]->shard->slot_hi < SLOT_COUNT);
     tear_down(&f);
 }
 

@@ -448,7 +448,7 @@ TEST(flushdb_deletes_keys_and_keeps_tokens)
         }
         client_check(k, "FLUSHALL", "+OK\r\n");
         client_check(k, requests[i][0], requests[i][1]);
-        client_check(k, "EXISTS a", ":1\r\n");
+        client_check(k, "EXISTS a", ":0\r\n");
         cluster_deinit(&c);
     }
 }

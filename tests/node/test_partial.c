@@ -43,7 +43,7 @@ static void expect_error(struct client *k, const char *line, const char *start)
 
 TEST(a_command_that_reaches_only_some_groups_replies_unknown)
 {
-    static const char *const lines[] = {"FLUSHALL", "FLUSHDB", "SYNOD FOLLOW START"};
+    static const char *const lines[] = {"DELMATCH *", "SYNOD FOLLOW START"};
     for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
         struct cluster c;
         struct client *k = begin(&c);
@@ -51,19 +51,6 @@ TEST(a_command_that_reaches_only_some_groups_replies_unknown)
         expect_error(k, lines[i], "-UNKNOWN");
         cluster_deinit(&c);
     }
-}
-
-/* While a feed exists, the first round of a flush only finds the databases that have keys. */
-TEST(a_flush_that_fails_before_its_first_deletion_changes_nothing)
-{
-    struct cluster c;
-    struct client *k = begin(&c);
-    client_check(k, "FEED CREATE f MATCH *", OK);
-    stop_second_node(&c);
-    expect_error(k, "FLUSHALL", "-CLUSTERDOWN");
-    start_second_node(&c);
-    client_check(k, "DBSIZE", ":32\r\n");
-    cluster_deinit(&c);
 }
 
 TEST(an_incomplete_change_of_a_feed_replies_unknown_and_a_rejected_one_never_happens)

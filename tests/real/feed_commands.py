@@ -65,6 +65,8 @@ class Copy:
         while marker_ms <= now_ms:
             for self.position, pairs in self.conn.do("XREAD", "COUNT", 500, "BLOCK", 0, "STREAMS", "__feed__:f", self.position)[0][1]:
                 event = dict(zip(pairs[::2], pairs[1::2]))
+                if b"first-slot" in event:  # the flush at the end of a round
+                    continue
                 if b"key" not in event:
                     marker_ms = int(event[b"time"])
                     continue

@@ -111,8 +111,8 @@ def cancel_ends_a_job_in_any_state(env):
 
 @scenario(limit=60, backends=("epoll",))
 def a_job_that_is_forgotten_early_leaks_no_resources(env):
-    """Covers a snapshot that completes after its job was forgotten, and the workers of a job whose
-    rows FLUSHALL deleted.
+    """Covers a snapshot that completes after its job was forgotten, and the workers of a job that
+    runs during a FLUSHALL.
     """
     c, jobs = cluster_with_docs(env)
     other = c.others(jobs.owner())[0]
@@ -126,6 +126,9 @@ def a_job_that_is_forgotten_early_leaks_no_resources(env):
     jobs.submit("endless", "MAP", "LUA", "function map() while true do end end", "REDUCE", "SUM", "MATCH", "doc:*")
     until(20, "workers run", lambda: [p for n in c.nodes for p in workers(n)])
     expect(c.nodes[1].do("FLUSHALL") == b"OK")
+    expect(jobs.do("CANCEL", "endless") == b"OK")
+    expect(jobs.ended("endless") == "cancelled")
+    jobs.forget("endless")
     expect_nothing_left(c)
     load(c, as_commands(DOCS))
     answers = concurrently([lambda n=n: [jobs.run("COUNT", node=n).rows for _ in range(4)] for n in c.nodes + c.nodes])

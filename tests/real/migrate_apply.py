@@ -259,7 +259,7 @@ def failures_that_overflow_the_list_are_counted_until_a_new_copy(env):
 
 
 @scenario(limit=240)
-def a_large_flush_is_applied_by_scan_and_a_large_swap_by_a_new_copy(env):
+def a_large_flush_is_applied_in_its_batch_and_a_large_swap_by_a_new_copy(env):
     source = Server(env, REDIS_7)
     node, migration = follow(env, source)
     fill = "for i = 1, ARGV[1] do redis.call('SET', 'key' .. i, i) end"

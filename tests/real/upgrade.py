@@ -159,7 +159,7 @@ def expect_old_data_is_restored(env, n, target, tags):
     point = re.search(rb"backup_last_point_ms:(\d+)", do(n, "INFO", "backup"))[1].decode()
     do(n, "FLUSHALL")
     run([env.synod, "restore", "--from", target, "--to", point, "--at", at], check=True)
-    read(n, *tags, samples=[s for s in SAMPLES if s[0][0] != "IDEMPOTENT"])  # FLUSHALL deletes tokens
+    read(n, *tags, samples=[s for s in SAMPLES if s[0][0] != "IDEMPOTENT"])  # synod 0.10 flushes tokens too
 
 
 def has_its_share(node):

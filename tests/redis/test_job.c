@@ -557,7 +557,7 @@ TEST(a_finished_job_cannot_be_cancelled_and_an_active_one_cannot_be_forgotten)
     assert_string_equal(run_for_job(&w, "CANCEL", a), "nil");
     new_job(&w, "a", true);
     EXPECT_RUN(&w, "flushall", "OK");
-    assert_int_equal(w.count, 0);
+    assert_false(get(&w, "a").cancelled);
     world_deinit(&w);
 }
 

@@ -390,7 +390,7 @@ TEST(flushall_and_flushdb_leave_nothing)
     world_deinit(&w);
 }
 
-TEST(flushdb_does_not_wipe_a_group_that_holds_a_job)
+TEST(flushdb_keeps_jobs)
 {
     struct buf key = {0}, effects = {0};
     WORLD(w);
@@ -399,7 +399,7 @@ TEST(flushdb_does_not_wipe_a_group_that_holds_a_job)
     effects_put(&effects, buf_bytes(&key), BYTES("job"));
     world_apply(&w, buf_bytes(&effects));
     EXPECT_RUN(&w, "mset a 1 b 2", "OK");
-    EXPECT_RUN(&w, "flushdb", "2");
+    EXPECT_RUN(&w, "flushdb", "OK");
     assert_int_equal(world_rows(&w, KEYS_JOB), 1);
     buf_deinit(&key), buf_deinit(&effects);
     world_deinit(&w);

@@ -354,7 +354,7 @@ TEST(commands_that_run_in_one_view_see_each_other)
     struct resp_args args = {0};
 
     view_begin(&w.view, &source, w.now_ms, 1, 1, 0, SLOT_COUNT);
-    w.view.wiped = true; /* Prevents reads from the source. */
+    w.view.cleared_dbs = 1; /* Prevents reads from the source. */
     for (size_t i = 0; i < sizeof line / sizeof *line; i++) {
         struct reply reply = {&out, 2};
         buf_clear(&out), buf_clear(&text), buf_clear(&w.text);

@@ -10,6 +10,7 @@
 #include "redis/encoding/zset.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
+#include "store/clear.h"
 #include "shard/key_layout.h"
 
 void world_init(struct world *w)
@@ -166,6 +167,24 @@ static void trash(struct world *w, struct bytes prefix)
     rows_remove(w, from, to);
 }
 
+static void clear(struct world *w, uint64_t dbs)
+{
+    struct buf owned = {0};
+    uint8_t prefix[CLEAR_PREFIX_BYTES];
+    struct object o;
+    for (size_t i = w->count; i--;) {
+        struct bytes key = buf_bytes(&w->rows[i].key), value = buf_bytes(&w->rows[i].value);
+        if (!(keys_database_bit(key) & dbs)) continue;
+        if (object_decode(key, value, &o))
+            w->keys_of_slot[o.slot]--, w->keys--, w->live_bytes -= (int64_t)o.live_bytes;
+        if (object_clear_scheme.owns(key, value, prefix)) buf_append(&owned, prefix, sizeof prefix);
+        rows_remove(w, i, i + 1);
+    }
+    for (size_t at = 0; at < owned.size; at += sizeof prefix)
+        trash(w, bytes_of(owned.data + at, sizeof prefix));
+    buf_deinit(&owned);
+}
+
 void world_apply(struct world *w, struct bytes effects)
 {
     struct reader r = reader_of(effects);
@@ -178,11 +197,7 @@ void world_apply(struct world *w, struct bytes effects)
         case EFFECT_PUT: row_put(w, e.key, e.value); break;
         case EFFECT_DEL: rows_remove(w, i, i + row_is(w, i, e.key)); break;
         case EFFECT_TRASH: trash(w, e.key); break;
-        case EFFECT_WIPE:
-            rows_remove(w, 0, w->count);
-            memset(w->keys_of_slot, 0, SLOT_COUNT * sizeof *w->keys_of_slot);
-            w->keys = w->live_bytes = 0;
-            break;
+        case EFFECT_CLEAR: clear(w, e.dbs); break;
         case EFFECT_COUNT:
             w->keys_of_slot[e.slot] += e.delta;
             w->keys += e.delta;

@@ -251,7 +251,7 @@ static void act_run(void *ctx, struct view *v)
     else if (a->at)
         view_split(v, a->group, a->at);
     else if (a->wipe)
-        view_wipe(v);
+        view_clear(v, v->slot_lo, v->slot_hi, UINT64_MAX);
     else if (a->write)
         a->objid = view_new_objid(v), view_put(v, buf_bytes(&key), BYTES("v"));
     else

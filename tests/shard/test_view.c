@@ -114,7 +114,7 @@ struct rig {
     struct view view;
     struct map state, expected; /* The applied data, and the data that the view should show. */
     struct map at_mark;         /* The expected data after a rewind to `mark`. */
-    size_t mark;
+    struct view_mark mark;
     struct source source;
     struct prng random;
     struct buf key, value, lo, hi;
@@ -146,7 +146,7 @@ static void rig_begin(struct rig *r)
     view_begin(&r->view, &source, 1000, prng_u64(&r->random), 1 << 16, 0, 4);
     map_copy(&r->expected, &r->state);
     map_copy(&r->at_mark, &r->state);
-    r->mark = 0;
+    r->mark = view_mark(&r->view);
 }
 
 /* Returns a key in slots 0 to 3, from a set small enough that keys recur. */
@@ -216,7 +216,7 @@ static void check_get(struct rig *r, struct bytes key)
         break;
     case VIEW_ABSENT: assert_null(row); break;
     case VIEW_MISS:
-        assert_true(r->view.missed && !r->view.wiped);
+        assert_true(r->view.missed);
         assert_true(bytes_equal(buf_bytes(&r->view.miss.lo), key));
         assert_int_equal(r->view.miss.hi.size, 0);
         break;
@@ -260,7 +260,7 @@ static void rig_operate(struct rig *r)
     case 8: check_range(r); break;
     default:
         if (prng_below(&r->random, 10)) break;
-        view_wipe(&r->view);
+        view_clear(&r->view, 0, 4, 1);
         map_clear_rows(&r->expected);
     }
 }
@@ -274,7 +274,7 @@ static void effects_apply(struct map *m, struct bytes effects)
     while ((more = effects_next(&reader, &e)) == 1) {
         if (e.op == EFFECT_PUT) map_set(m, e.key, e.value);
         if (e.op == EFFECT_DEL) map_unset(m, e.key);
-        if (e.op == EFFECT_WIPE) map_clear_rows(m);
+        if (e.op == EFFECT_CLEAR) map_clear_rows(m);
     }
     assert_int_equal(more, 0);
 }
@@ -293,12 +293,11 @@ static void maps_equal(struct map *a, struct map *b)
 static void rig_mark_or_rewind(struct rig *r)
 {
     uint64_t dice = prng_below(&r->random, 40);
-    if (r->view.wiped) return;
     if (dice == 0 && !r->view.missed) {
         map_copy(&r->at_mark, &r->expected);
-        r->mark = r->view.effects.size;
+        r->mark = view_mark(&r->view);
     } else if (dice == 1 || (r->view.missed && dice < 30)) {
-        view_rewind(&r->view, (struct view_mark){r->mark});
+        view_rewind(&r->view, r->mark);
         map_copy(&r->expected, &r->at_mark);
     }
 }

@@ -22,6 +22,7 @@ struct world {
     struct engine *engine;
     struct value_cache *cache;
     struct layers *layers;
+    const struct clear_scheme *scheme; /* Takes effect when the layers are next opened. */
     uint32_t miss_ppm;
     uint64_t seed;
     /* Results reported by the flush callback. */
@@ -67,6 +68,7 @@ static inline void world_open(struct world *w)
                                .cache = w->cache,
                                .lo = BYTES("a"),
                                .hi = BYTES("z"),
+                               .scheme = w->scheme,
                                .applied_key = APPLIED_KEY,
                                .flushed = world_flushed,
                                .ctx = w};

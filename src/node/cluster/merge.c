@@ -10,6 +10,7 @@
  * since. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
+#include "base/mutant.h"
 
 /* the merge is cancelled if a member lacks the seal on disk after this long */
 #define SEALED_MAX (2000 * MS)
@@ -47,13 +48,14 @@ static uint64_t flushed_by(struct group *g, const struct paxos_member *m)
     return gp && gp->replica == m->replica ? gp->flushed : 0;
 }
 
-/* Returns true if every member has flushed up to `position`. Unreachable members count only if
- * include_unreachable is set. */
-static bool flushed_by_all(struct group *g, uint64_t position, bool include_unreachable)
+/* Returns true if every member has flushed up to `position`. Unreachable members and witnesses
+ * count only if `every_member` is set. A witness has no keys, so it does not flush for a clear. */
+static bool flushed_by_all(struct group *g, uint64_t position, bool every_member)
 {
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        bool counts = include_unreachable || group_member_is_reachable(g, m->node);
+        bool has_data = m->role != PAXOS_WITNESS || MUTANT(merge_waits_for_witness);
+        bool counts = every_member || (has_data && group_member_is_reachable(g, m->node));
         if (counts && flushed_by(g, m) < position) return false;
     }
     return true;

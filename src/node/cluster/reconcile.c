@@ -270,8 +270,9 @@ static void reconcile_split(struct group *g)
 {
     /* nodes without a replica find the new group only through group 0 */
     if (!group_leader_is_reachable(g->node->group[0])) return;
-    if (g->reconcile.reshape_position || !txn_drain_for_reshape(g)) return;
-    if (leader_hooks_before_split(g, g->row.split_at)) reconcile_propose_exclusive(g, run_split);
+    /* The drain pauses transactions, so it must not begin while a feature delays the split. */
+    if (g->reconcile.reshape_position || !leader_hooks_before_split(g, g->row.split_at)) return;
+    if (txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);
 }
 
 static void drain_tick(struct group *g)

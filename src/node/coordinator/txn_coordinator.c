@@ -289,7 +289,9 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
         buf_u8(&start, TXN_COMMAND_BLOCKS);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
-    if (scan_txn_is_page(buf_bytes(&p->lo)))
+    if (scan_txn_page_clears(buf_bytes(&p->lo)))
+        locks_put_clear(&number, be16_get(p->slot), p->cleared_dbs);
+    else if (scan_txn_is_page(buf_bytes(&p->lo)))
         locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
     struct bytes n = buf_bytes(&number);
     struct bytes items = p->lo.size ? bytes_of(n.data + 16, n.size - 16) : next_items(p);

@@ -76,8 +76,9 @@ struct txn_participant {
      * reply to the next LOCK request; empty if none. */
     struct buf lo, hi;
     bool reverse;
-    /* The transaction locks all keys of this group, for a command such as KEYS or SCAN. */
+    /* The transaction locks all keys of this group, for a command such as KEYS or FLUSHDB. */
     bool scans;
+    uint64_t cleared_dbs; /* the databases for which it holds LOCK_CLEAR here */
     /* for a lock on all keys of the group: one of its slots (big-endian), which names the lock */
     uint8_t slot[2];
     uint8_t last_member; /* the member of the batch whose writes end `effects` */

@@ -71,6 +71,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
     case EFFECT_PUT: effects_put(out, e->key, e->value); break;
     case EFFECT_DEL: effects_del(out, e->key); break;
     case EFFECT_TRASH: effects_trash(out, e->key); break;
+    case EFFECT_CLEAR: effects_clear(out, e->slot, e->slot_hi, e->dbs); break;
     case EFFECT_NOTE: effects_note(out, e->key, e->value); break;
     default: effects_count_change(out, effect_count_change(e));
     }
@@ -104,7 +105,8 @@ static bool split_effects(struct transaction *t, const struct view *v)
             continue;
         }
         if (!keeps_all && !view_is_last(v, &e)) continue;
-        uint16_t slot = e.op == EFFECT_COUNT ? e.slot : be16_get(e.key.data);
+        uint16_t slot =
+            e.op == EFFECT_COUNT || e.op == EFFECT_CLEAR ? e.slot : be16_get(e.key.data);
         if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;
         if (i == t->parts && MUTANT(txn_drops_moved_write)) continue;
@@ -290,7 +292,8 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
     else if (t->eval.needs_locks)
         (void)transaction_lock_round(t, 0);
     else if (scan_txn_is_first_page(buf_bytes(&v->miss.lo)) &&
-             t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX &&
+             (t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX ||
+              scan_txn_page_clears(buf_bytes(&v->miss.lo))) &&
              remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX))
         fetch_first_pages(t, buf_bytes(&v->miss.lo));
     else if (staged_copy_is_request(buf_bytes(&v->miss.lo)))

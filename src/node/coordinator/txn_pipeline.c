@@ -22,7 +22,7 @@
 /* B6: the leaders check watched keys, and cannot see the writes of earlier members. */
 bool txn_may_batch(const struct command *cmd, const struct cmd_args *a)
 {
-    if (cmd->fanout == CMD_FANOUT_SWAP) return false;
+    if (cmd->fanout) return false;
     if (cmd->kind != CMD_IS_BATCH) return !cmd->blocks_on && cmd->kind != CMD_IS_ONCE;
     return (!a->v[2].size || MUTANT(batch_watch_joins)) && !script_scans_keyspace(cmd, a);
 }

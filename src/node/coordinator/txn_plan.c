@@ -5,6 +5,7 @@
 #include "redis/command/multi.h"
 #include "redis/acl/required.h"
 #include "redis/command/idempotency.h"
+#include "redis/command/scan_txn.h"
 
 #include <stdlib.h>
 
@@ -280,6 +281,7 @@ uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)
 {
     uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
     t->undeclared_keys = t->part[i].scans = true;
+    t->part[i].cleared_dbs |= scan_txn_page_clears(page);
     memcpy(t->part[i].slot, page.data, 2);
     return i;
 }
@@ -318,6 +320,7 @@ void transaction_put_all_items(struct transaction *t)
         struct txn_participant *p = &t->part[i];
         buf_clear(&p->items);
         if (p->scans) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
+        if (p->cleared_dbs) locks_put_clear(&p->items, be16_get(p->slot), p->cleared_dbs);
     }
     if (t->parts == 1) reserve_all_items(t);
     for (uint32_t k = 0; k < t->items; k++) put_item(t, &t->item[k]);

@@ -8,6 +8,7 @@
 #include "base/crash.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
+#include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "ring/parameters.h"
 
@@ -202,7 +203,7 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         txn_session_command(c, cmd, a, out);
     } else if (cmd->flags & CMD_PUBLISH) {
         dispatch_publish(c, cmd, a);
-    } else if (cmd->fanout == CMD_FANOUT_SWAP) {
+    } else if (cmd->fanout && scan_txn_is_required(cmd, node_cluster_version(n))) {
         txn_begin(c, cmd, a, false);
     } else if (cmd->fanout != CMD_FANOUT_NONE) {
         request_fanout(c, cmd, a);

@@ -80,21 +80,26 @@ struct search {
     struct handoff *found;
 };
 
-static void search_key(void *ctx, struct bytes key)
+/* `key_hash` is NULL for all keys. */
+static void search_hash(struct search *s, const uint64_t *key_hash)
 {
-    struct search *s = ctx;
-    uint64_t hash = hash64(key, 0);
     for (uint32_t i = 0; i < s->all->count && !s->found; i++) {
         struct handoff *h = &s->all->item[i];
-        if (h->key_hash == hash && h->chain.until <= s->until_max &&
+        if ((!key_hash || h->key_hash == *key_hash) && h->chain.until <= s->until_max &&
             !(s->only_from_transactions && h->chain.writer))
             s->found = h;
     }
 }
 
+static void search_key(void *ctx, struct bytes key)
+{
+    search_hash(ctx, &(uint64_t){hash64(key, 0)});
+}
+
 static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     if (mode < LOCK_RECORD) search_key(ctx, key);
+    if (mode == LOCK_CLEAR) search_hash(ctx, NULL);
 }
 
 /* Returns the oldest hand-off for the first key of the command that has one, or NULL. */

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "paxos/msg.h"
+#include "redis/encoding/object.h"
 
 #include <stdio.h>
 
@@ -35,6 +36,7 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
     g->shard = shard_new(&(struct shard_options){.io = n->io,
                                                  .engine = n->config.engine,
                                                  .cache = n->cache,
+                                                 .scheme = &object_clear_scheme,
                                                  .group = g->id,
                                                  .witness = n->identity.witness,
                                                  .batch_max = n->replicas.batch_max,

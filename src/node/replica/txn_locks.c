@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
+#include "shard/effects.h"
 
 #define SCAN_WAIT_MIN      (200 * MS) /* see scan_gives_up */
 #define SCAN_WAIT_MAX      (2000 * MS)
@@ -75,6 +76,26 @@ static uint64_t overdue_at(const struct lock_owner *o)
     return (o->committing_at > o->began_at ? o->committing_at : o->began_at) + COMMIT_STUCK_AFTER;
 }
 
+static bool is_interactive(const struct lock_owner *o)
+{
+    return o->state == LOCK_OPEN && !o->committing && o->active_at;
+}
+
+/* A flush does not wait for the clients of BEGIN transactions, which may be idle for an hour.
+ * Aborts those that have used the databases `dbs`, and returns true if there were any. */
+static bool abort_interactive(struct group *g, uint64_t dbs)
+{
+    uint32_t owners = g->locks.owners;
+    for (struct lock_owner *o = g->locks.first, *next; o; o = next) {
+        next = o->next;
+        if (is_interactive(o) && o->read_dbs & dbs && !MUTANT(flush_waits_for_idle_client))
+            locks_drop(&g->locks, o);
+    }
+    if (g->locks.owners == owners) return false;
+    group_signal(g, WAIT_LOCK);
+    return true;
+}
+
 /* Returns true if a LOCK for all keys of the group must stop waiting, because its transaction
  * blocks the writers of other groups meanwhile. It waits longer for locks that were taken recently.
  * They are about to be released, which takes several round trips between the nodes. That is not so
@@ -83,8 +104,7 @@ static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at
 {
     uint64_t until = arrived_at + SCAN_WAIT_MAX;
     for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
-        bool interactive = o->state == LOCK_OPEN && !o->committing && o->active_at;
-        uint64_t due = interactive ? 0 : overdue_at(o);
+        uint64_t due = is_interactive(o) ? 0 : overdue_at(o);
         if (!txn_equal(o->id, id) && due < until) until = due;
     }
     if (until < arrived_at + SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
@@ -156,13 +176,16 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     }
     if (g->locks.newest > g->node->replicas.txn_clock)
         g->node->replicas.txn_clock = g->locks.newest;
-    bool only_counts =
-        cmd->fanout == CMD_FANOUT_FLUSH && key_counts_is_mixed(&g->shard->key_counts);
+    bool only_counts = cmd->fanout && node_cluster_version(g->node) < EFFECT_CLEAR_VERSION;
     if (cmd->flags & CMD_SCANS_KEYSPACE || only_counts) return may_scan(g, arrived_at);
     bool may = admits_in_order(g, cmd, a, claim);
     if (may) group_mark_active(g);
     if (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5])) {
         bool late = !may && scan_gives_up(g, id, arrived_at);
+        if (late && abort_interactive(g, scan_txn_page_clears(a->v[5]))) {
+            may = admits_in_order(g, cmd, a, claim);
+            late = !may && scan_gives_up(g, id, arrived_at);
+        }
         pause_younger(g, txn_start(a), may || late);
         if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
         may |= late; /* the evaluation reports the abort to the coordinator */

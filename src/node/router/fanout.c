@@ -1,4 +1,4 @@
-/* Commands without keys that concern all groups, such as DBSIZE, KEYS and FLUSHALL. A parent
+/* Commands without keys that concern all groups, such as DBSIZE and KEYS. A parent
  * request has one child for each group's range of slots. RANDOMKEY and SCAN visit the groups one
  * after another instead. The command table defines how the children's replies are combined.
  *
@@ -201,7 +201,8 @@ static void delete_begin(struct request *p)
     delete_scan(p);
 }
 
-/* Groups that hold only keys of database 0 are wiped; the others return their number of keys. */
+/* A flush comes here only below EFFECT_CLEAR_VERSION. A leader that runs synod 0.10 may wipe its
+ * group. Any other replies with an integer (redis/command/scan_txn.c). */
 static void flush_begin(struct request *p)
 {
     if (!database_flush_parse(&p->args, &(struct reply){&p->reply, p->version}))
@@ -212,8 +213,7 @@ static void flush_begin(struct request *p)
         fanout_slots(p, 0, SLOT_COUNT);
 }
 
-/* Deletes a database page by page, because a group could not be wiped. FLUSHALL needs that only
- * while a change feed exists. */
+/* Deletes a database page by page, because a group could not be wiped. */
 static void flush_next(struct request *p)
 {
     p->db = (uint8_t)__builtin_ctzll(p->fanout.dbs);

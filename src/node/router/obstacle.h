@@ -8,6 +8,7 @@
 #include "node/core/time_slice.h"
 #include "node/replica/replica.h"
 #include "node/replica/leader_hooks.h"
+#include "redis/internal/participant.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
  * checked. */
@@ -70,7 +71,7 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
     if (n->storage.flush.delete_stall && replica_changes_keys(cmd) &&
-        cmd->fanout == CMD_FANOUT_NONE)
+        cmd->fanout == CMD_FANOUT_NONE && !txn_is_flush(cmd, q.args))
         return OBSTACLE_LOG_FULL;
     if (n->replicas.db_limits.delayed_dbs &&
         n->replicas.db_limits.delayed_dbs & obstacle_growing_dbs(g, &q))

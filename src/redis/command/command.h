@@ -141,7 +141,7 @@ enum cmd_fanout {
     CMD_FANOUT_NONE,
     CMD_FANOUT_SUM,    /* DBSIZE: the integers are added */
     CMD_FANOUT_CONCAT, /* KEYS: the arrays are concatenated */
-    CMD_FANOUT_OK,     /* FLUSHALL: OK if every group replies OK */
+    CMD_FANOUT_OK,     /* FLUSHALL: runs like FLUSHDB */
     /* For RANDOMKEY: the replication groups are tried in order, starting at a random one, until a
      * reply is not nil. */
     CMD_FANOUT_ANY,
@@ -149,8 +149,8 @@ enum cmd_fanout {
      * continues through the following groups until COUNT keys have been visited. */
     CMD_FANOUT_CURSOR,
     CMD_FANOUT_DELETE, /* DELMATCH: runs a SCAN page by page, and deletes the keys of each page. */
-    /* For FLUSHDB: a replication group that has only database 0 is cleared at once, as by FLUSHALL.
-     * In other groups, the database's keys are scanned and deleted page by page. */
+    /* For FLUSHDB: runs as one transaction. Below EFFECT_CLEAR_VERSION, the keys are scanned and
+     * deleted page by page. */
     CMD_FANOUT_FLUSH,
     CMD_FANOUT_SWAP, /* SWAPDB: always runs as one transaction (redis/command/scan_txn.h). */
 };

@@ -14,7 +14,7 @@
  * the reply. The fingerprint is a hash of the request's arguments, and detects a token that is
  * reused for a different request. For a transaction it covers the commands, but not the watched
  * keys or the commands that the client's node handles itself. A record expires like a key, after
- * IDEMPOTENCY_TTL_MS. FLUSHALL deletes all records.
+ * IDEMPOTENCY_TTL_MS.
  *
  * Every reply that results from running the request is stored, including errors and nil. Otherwise
  * a delayed copy of the request could take effect after the client had learned that it failed. For

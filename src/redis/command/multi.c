@@ -127,7 +127,7 @@ static bool is_live(const struct view *v, const struct object *o)
     return o->type != OBJECT_NONE && (o->expire_ms < 0 || view_expiry_ms(v) <= o->expire_ms);
 }
 
-/* Detects the changes that no effect names: a wipe, and the expiry of data that is still stored.
+/* Detects the changes that no effect names: a flush, and the expiry of data that is still stored.
  * Also returns false after a cache miss. */
 static bool has_lost_nothing(struct view *v, const struct watched *w)
 {
@@ -165,7 +165,7 @@ static bool watches_still_live(struct view *v, struct bytes watches)
     return true;
 }
 
-/* A wipe changes only the keys that existed, so has_lost_nothing detects it instead. A hidden
+/* A flush changes only the keys that existed, so has_lost_nothing detects it instead. A hidden
  * object has the same name in every database. */
 void multi_report_changes(struct watch *watch, struct bytes effects)
 {

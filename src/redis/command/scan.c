@@ -135,7 +135,10 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
     while (from < scan_slot_cursor(slot_end)) {
         keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db,
                        (from & HASH_MASK) << HASH_REST);
-        enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
+        enum view_result r =
+            v->cleared_dbs >> v->db & 1
+                ? view_range_written(v, buf_bytes(&lo), buf_bytes(&hi), walk_record, &w)
+                : view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
         if (r != VIEW_FOUND || w.stopped) break;
         ASSERT(w.jump > from);
         /* there may be thousands of seeks between two keys */

@@ -11,7 +11,7 @@
 #define PAGE_NS    2000000
 #define WORK_MAX   100000000  /* nanoseconds for one page, with any pattern */
 #define FOUND_MAX  (8u << 20) /* bytes of pages that one command may read */
-#define FLUSH_MAX  50000      /* keys per flush; each is locked and deleted individually */
+#define FLUSH_MAX  50000      /* keys per flush below EFFECT_CLEAR_VERSION */
 #define SWAP_MAX   20000      /* keys per SWAPDB, during which no group accepts writes */
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
@@ -32,7 +32,8 @@ struct found {
     uint64_t count, visited;
     uint64_t last, next; /* cursors of the last key visited, and of the next page */
     bool mixed;
-    bool records; /* the keys come with their meta records */
+    bool records;   /* the keys come with their meta records */
+    uint8_t clears; /* for a flush, the flags of its pages */
 };
 
 static void put_record(struct buf *out, const struct object *o)
@@ -82,7 +83,7 @@ static bool add_if_matching(void *ctx, uint64_t cursor, const struct object *o)
 void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot)
 {
     keys_kind(out, slot, KEYS_PAGE);
-    buf_u8(out, scan_txn_page_db(page)), buf_u64(out, scan_slot_cursor(slot));
+    buf_u8(out, page.data[3]), buf_u64(out, scan_slot_cursor(slot));
     buf_append_bytes(out, keys_suffix(page, SCAN_TXN_PAGE_HEAD));
 }
 
@@ -124,6 +125,11 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
 
 /* ---- at the coordinator ---- */
 
+static bool is_cleared(const struct view *v)
+{
+    return v->cleared_dbs >> v->db & 1;
+}
+
 static enum view_result no_rows(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                 view_each *each, void *each_ctx)
 {
@@ -152,8 +158,13 @@ static bool open_page(struct found *f, struct reader *keys)
     struct bytes page;
     uint64_t from = f->next;
     if (from >= CURSOR_END) return false;
+    if (is_cleared(f->view) && !f->clears) { /* only the transaction's own keys remain */
+        *keys = reader_of((struct bytes){0});
+        f->next = CURSOR_END;
+        return true;
+    }
     keys_kind(&key, (uint16_t)(from >> SCAN_HASH_BITS), KEYS_PAGE);
-    buf_u8(&key, f->view->db), buf_u64(&key, from);
+    buf_u8(&key, f->clears | f->view->db), buf_u64(&key, from);
     if (f->options.has_pattern) buf_blob(&key, f->options.pattern);
     if (f->records) buf_u8(&key, 1);
     (void)view_get(f->view, buf_bytes(&key), &page);
@@ -253,8 +264,10 @@ static void dbsize(struct found *f, struct reply *out)
     if (f->options.has_pattern) return reply_i64(out, (int64_t)reply_visible(f, 0, 0, out));
     int64_t count = (int64_t)f->visited;
     struct reader r = reader_of(buf_bytes(&v->effects));
-    for (struct effect e; effects_next(&r, &e) == 1;)
+    for (struct effect e; effects_next(&r, &e) == 1;) {
         if (e.op == EFFECT_COUNT && e.db == v->db) count += e.delta;
+        if (e.op == EFFECT_CLEAR && e.dbs >> v->db & 1) count = 0;
+    }
     reply_i64(out, count);
 }
 
@@ -279,7 +292,7 @@ static void lock_found(const struct found *f)
     for (struct object o; found_next(f->view, &r, &o);) (void)view_touch(f->view, o.key, true);
 }
 
-static void flush(struct found *f, bool all, struct reply *out)
+static void flush_by_key(struct found *f, bool all, struct reply *out)
 {
     struct view *v = f->view;
     uint64_t count[KEYS_DATABASES] = {0}; /* running total of keys at the end of each database */
@@ -301,6 +314,52 @@ static void flush(struct found *f, bool all, struct reply *out)
     }
     buf_clear(&v->event_facts); /* a flush emits no keyspace notifications */
     reply_ok(out);
+}
+
+static uint64_t flushed_databases(const struct view *v, bool all)
+{
+    return all ? UINT64_MAX : 1ull << v->db;
+}
+
+/* The first pass locks all groups, so the second one has no cache miss. */
+static void flush(struct found *f, bool all, struct reply *out)
+{
+    struct view *v = f->view;
+    struct reader none;
+    if (v->cluster_version < EFFECT_CLEAR_VERSION) return flush_by_key(f, all, out);
+    f->clears = SCAN_TXN_PAGE_CLEARS | (all ? SCAN_TXN_PAGE_ALL : 0);
+    f->options.has_pattern = false;
+    while (open_page(f, &none)) continue;
+    f->next = 0;
+    for (uint64_t from = 0; !v->missed && open_page(f, &none); from = f->next)
+        view_clear(v, (uint16_t)(from >> SCAN_HASH_BITS), (uint16_t)(f->next >> SCAN_HASH_BITS),
+                   flushed_databases(v, all));
+    reply_ok(out);
+}
+
+/* A leader gets a flush as a command of its own from a node that sees an older cluster version
+ * (node/router/fanout.c). If the leader cannot clear the group either, it replies with the bit set
+ * of the databases whose keys that node must delete page by page. */
+static void flush_command(const char *name, struct view *v, const struct cmd_args *a,
+                          struct reply *out)
+{
+    const struct command *c = command_named(name);
+    bool all = c->fanout == CMD_FANOUT_OK;
+    if (v->at_coordinator) return scan_txn_run(c, v, a, out);
+    if (!database_flush_parse(a, out)) return;
+    if (v->cluster_version < EFFECT_CLEAR_VERSION) return reply_i64(out, all && v->mixed ? -1 : 1);
+    view_clear(v, v->slot_lo, v->slot_hi, flushed_databases(v, all));
+    reply_ok(out);
+}
+
+void scan_txn_flushall(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    flush_command("flushall", v, a, out);
+}
+
+void scan_txn_flushdb(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    flush_command("flushdb", v, a, out);
 }
 
 /* Puts a key that is absent from the view's database there. The key keeps its element rows, which
@@ -365,6 +424,13 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     exchange(f, db, in_first);
     buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */
     reply_ok(out);
+}
+
+bool scan_txn_is_required(const struct command *c, uint8_t cluster_version)
+{
+    bool flushes = c->fanout == CMD_FANOUT_OK || c->fanout == CMD_FANOUT_FLUSH;
+    return c->fanout == CMD_FANOUT_SWAP ||
+           (flushes && cluster_version >= EFFECT_CLEAR_VERSION && !MUTANT(flush_group_by_group));
 }
 
 void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out)

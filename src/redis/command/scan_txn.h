@@ -1,5 +1,5 @@
-/* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI, and SWAPDB
- * anywhere. Such a command turns its script or MULTI into a cross-group transaction.
+/* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI, and SWAPDB and
+ * the flushes anywhere. Such a command turns its script or MULTI into a cross-group transaction.
  *
  * The transaction's coordinator reads the key space in pages. A page is a virtual row that is never
  * stored: a group's leader computes it when a SYNOD LOCK requests it. The leader then blocks all
@@ -17,20 +17,30 @@
  * value of its meta record (blob).
  *
  * The page starts at the cursor (redis/command/scan.h). Without a pattern, it holds only the
- * group's key count. `mixed` is set if the group may hold data outside database 0. */
+ * group's key count. `mixed` is set if the group may hold data outside database 0.
+ *
+ * A flush reads no keys. It requests each group's count with SCAN_TXN_PAGE_CLEARS in `db`, which
+ * locks the group exclusively (LOCK_CLEAR) and returns its slots. It then writes one CLEAR for each
+ * group. Below EFFECT_CLEAR_VERSION, it lists and deletes the keys instead. */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_TXN_H
 #define SYNOD_REDIS_COMMAND_SCAN_TXN_H
 
 #include "redis/command/notify.h"
 #include "shard/key_layout.h"
 
-#define SCAN_TXN_PAGE_HEAD 12
+#define SCAN_TXN_PAGE_HEAD   12
+#define SCAN_TXN_PAGE_CLEARS 0x80
+#define SCAN_TXN_PAGE_ALL    0x40 /* the flush concerns all databases */
 
 /* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL and SWAPDB. */
 static inline bool scan_txn_accepts(const struct command *c)
 {
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
 }
+/* Returns true if a command on the whole key space is a transaction even outside MULTI. */
+bool scan_txn_is_required(const struct command *c, uint8_t cluster_version);
+/* Implements FLUSHALL and FLUSHDB. Outside a transaction, they affect only the view's group. */
+cmd_fn scan_txn_flushall, scan_txn_flushdb;
 /* Runs a command on the whole key space (KEYS, SCAN, FLUSHALL and so on) inside a script or MULTI.
  * This is possible only at the coordinator of a transaction across replication groups. Anywhere
  * else, the function stops the request, so that it is restarted as such a transaction. */
@@ -55,7 +65,14 @@ static inline bool scan_txn_is_page(struct bytes key)
 }
 static inline uint8_t scan_txn_page_db(struct bytes key)
 {
-    return key.data[3];
+    return key.data[3] & (KEYS_DATABASES - 1);
+}
+/* If `key` requests a page for a flush, returns the bit set of its databases. Otherwise returns 0.
+ */
+static inline uint64_t scan_txn_page_clears(struct bytes key)
+{
+    if (!scan_txn_is_page(key) || !(key.data[3] & SCAN_TXN_PAGE_CLEARS)) return 0;
+    return key.data[3] & SCAN_TXN_PAGE_ALL ? UINT64_MAX : 1ull << scan_txn_page_db(key);
 }
 static inline bool scan_txn_is_first_page(struct bytes key)
 {

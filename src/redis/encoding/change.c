@@ -9,7 +9,7 @@
 
 bool change_decode(const struct effect *e, struct key_change *out)
 {
-    if (e->op == EFFECT_WIPE) return *out = (struct key_change){.kind = CHANGE_WIPED}, true;
+    if (e->op == EFFECT_CLEAR) return *out = (struct key_change){.kind = CHANGE_WIPED}, true;
     bool has_row = e->op == EFFECT_PUT || e->op == EFFECT_DEL || e->op == EFFECT_NOTE;
     if (!has_row || !keys_is_meta(e->key)) return false;
     *out = (struct key_change){.kind = e->op == EFFECT_DEL ? CHANGE_DELETED : CHANGE_WRITTEN,

@@ -10,6 +10,7 @@
 #include "shard/lock_table.h"
 #include "redis/encoding/change.h"
 #include "redis/internal/write_set.h"
+#include "store/clear.h"
 
 #define FLAG_EXPIRES 1
 #define FLAG_PACKED  2
@@ -160,6 +161,19 @@ void object_encode(struct buf *out, const struct object *o, uint64_t objid)
     other.objid = objid;
     encode_value(out, &other);
 }
+
+static bool owns_elements(struct bytes key, struct bytes value, uint8_t prefix[CLEAR_PREFIX_BYTES])
+{
+    _Static_assert(CLEAR_PREFIX_BYTES == KEYS_SUB_HEAD, "an owned prefix is that of an object");
+    struct object o;
+    if (!object_decode(key, value, &o) || !o.objid) return false;
+    be16_put(prefix, o.slot);
+    prefix[2] = KEYS_SUB;
+    be64_put(prefix + 3, o.objid);
+    return true;
+}
+
+const struct clear_scheme object_clear_scheme = {keys_database_bit, owns_elements};
 
 /* ---- reading ---- */
 

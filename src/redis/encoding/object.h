@@ -131,6 +131,10 @@ void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms);
 /* Deletes a Redis key and all its stored elements. Does nothing if the key is absent. */
 void object_delete(struct view *v, const struct object *o);
 
+/* Tells the store which rows a flush deletes: the classes are the databases, and a meta row owns
+ * the rows under its object id (store/clear.h). */
+extern const struct clear_scheme object_clear_scheme;
+
 /* Decodes a Redis key's meta record (the stored record with its type, expiry and inline data), as
  * found by a range scan of the storage. Returns false if the record is corrupt. */
 bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object *o);

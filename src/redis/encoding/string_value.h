@@ -77,7 +77,7 @@ struct staged_string {
 void staged_string_write(struct view *v, struct staged_string *a, size_t max);
 /* Call these two functions before and after running a command whose long string argument was
  * already written in chunks (staged). In between, storing that argument reuses the chunks instead
- * of writing them again. If the chunks have expired or FLUSHALL has removed them, the command
+ * of writing them again. If the chunks have expired, the command
  * writes the whole string itself. */
 void staged_string_open(struct view *v, struct staged_string *a);
 void staged_string_close(struct view *v);

@@ -33,7 +33,7 @@ bool feed_event_key_decode(struct bytes key, struct feed_event_key *k)
 bool feed_event_decode(struct bytes value, struct feed_event *e)
 {
     struct reader r = reader_of(value);
-    *e = (struct feed_event){.kind = (uint8_t)reader_bounded(&r, FEED_EVENT_OVERFLOW)};
+    *e = (struct feed_event){.kind = (uint8_t)reader_bounded(&r, FEED_EVENT_FLUSH)};
     e->time_ms = (int64_t)reader_u64(&r);
     if (e->kind == FEED_EVENT_PARTIAL) {
         e->row = reader_blob(&r);
@@ -110,6 +110,16 @@ static void append_position(struct buf *out, struct feed_position p)
     append_number(out, p.index);
 }
 
+/* Appends the fields that place an event in the history. */
+static void put_commit(struct feed_builder *b, int64_t time_ms)
+{
+    buf_clear(&b->string);
+    append_position(&b->string, b->next);
+    put_pair(&b->fields, "pos", buf_bytes(&b->string));
+    put_number(&b->fields, "time", time_ms);
+    put_pair(&b->fields, "txn", buf_bytes(&b->txn));
+}
+
 static void event_begin(const struct change *c)
 {
     struct feed_builder *b = c->builder;
@@ -119,11 +129,8 @@ static void event_begin(const struct change *c)
     put_number(out, "db", c->db);
     put_pair(out, "key", c->object.key);
     put_pair(out, "type", bytes_str(value_type_of(c->object.type)->name));
-    buf_clear(&b->string);
-    append_position(&b->string, b->next);
-    put_pair(out, "pos", buf_bytes(&b->string));
-    put_number(out, "time", c->time_ms);
-    put_pair(out, "txn", buf_bytes(&b->txn));
+    put_commit(b, c->time_ms);
+    put_number(out, "slot", c->object.slot);
     if (c->object.expire_ms >= 0) put_number(out, "expire", c->expire_ms);
 }
 
@@ -341,15 +348,55 @@ static void name_transaction(struct feed_builder *b, const struct view *v, uint8
     append_position(&b->txn, b->next);
 }
 
+/* `db` is -1 for all databases. */
+static void report_flush(struct feed_builder *b, const struct view *v, uint64_t feed, int db)
+{
+    buf_clear(&b->fields);
+    put_pair(&b->fields, "op", db < 0 ? BYTES("flushall") : BYTES("flushdb"));
+    if (db >= 0) put_number(&b->fields, "db", db);
+    put_number(&b->fields, "first-slot", v->slot_lo);
+    put_number(&b->fields, "last-slot", v->slot_hi - 1);
+    put_commit(b, v->now_ms);
+    add_row(b, feed, v->slot_lo,
+            &(struct feed_event){FEED_EVENT_FLUSH, v->now_ms, .fields = buf_bytes(&b->fields)});
+    b->has_changes = true;
+}
+
+static void report_flushes(struct feed_builder *b, const struct view *v)
+{
+    bool all = b->cleared_dbs == UINT64_MAX;
+    for (uint32_t i = 0; b->cleared_dbs && i < b->feeds && !MUTANT(feed_omits_flush); i++) {
+        if (all) report_flush(b, v, b->feed[i]->id, -1);
+        for (uint64_t dbs = all ? 0 : b->cleared_dbs & b->feed[i]->databases; dbs; dbs &= dbs - 1)
+            report_flush(b, v, b->feed[i]->id, __builtin_ctzll(dbs));
+    }
+    b->cleared_dbs = 0;
+}
+
+/* Adds an effect to the current transaction. A flush makes the notes before it obsolete. */
+static void collect(struct feed_builder *b, const struct effect *e)
+{
+    struct feed_note note, *all = (void *)b->notes.data;
+    size_t kept = 0;
+    if (feed_note_decode(e, &note)) buf_append(&b->notes, &note, sizeof note);
+    if (e->op != EFFECT_CLEAR) return;
+    b->cleared_dbs |= e->dbs;
+    for (size_t i = 0; i < b->notes.size / sizeof note; i++)
+        if (!(keys_database_bit(all[i].row) & e->dbs)) all[kept++] = all[i];
+    b->notes.size = kept * sizeof note;
+}
+
 /* Reports and removes the collected notes of one transaction. `v` has the state after it. */
 static void report_transaction(struct feed_builder *b, struct view *v, uint8_t member,
                                size_t bytes_max)
 {
     struct change c = {b, v, .time_ms = v->now_ms, .bytes_max = bytes_max};
+    if (!b->notes.size && !b->cleared_dbs) return;
+    name_transaction(b, v, member);
+    report_flushes(b, v);
     if (!b->notes.size) return;
     struct feed_note *first = (void *)b->notes.data, *end = first + b->notes.size / sizeof *first;
     if (end - first > 1) qsort(first, (size_t)(end - first), sizeof *first, note_compare);
-    name_transaction(b, v, member);
     v->now_ms = 0; /* expired fields are reported until they are deleted */
     for (struct feed_note *next; first < end && !v->missed && b->rows.size <= bytes_max;
          first = next) {
@@ -366,16 +413,17 @@ static void report_batch(struct feed_builder *b, struct view *v, size_t bytes_ma
 {
     struct view past;
     struct effect e;
-    struct feed_note note;
     uint8_t member = 0;
     view_init(&past);
     view_begin(&past, &v->source, v->now_ms, 0, 1, v->slot_lo, v->slot_hi);
     memcpy(past.changes.txn, v->changes.txn, sizeof past.changes.txn);
     buf_clear(&b->notes);
+    b->cleared_dbs = 0;
     for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_CLEAR) view_clear(&past, e.slot, e.slot_hi, e.dbs);
         if (e.op == EFFECT_PUT) view_put(&past, e.key, e.value);
         if (e.op == EFFECT_DEL) view_del(&past, e.key);
-        if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
+        collect(b, &e);
         if (!change_boundary_member(&e)) continue;
         report_transaction(b, &past, member, bytes_max);
         member = change_boundary_member(&e);
@@ -388,14 +436,13 @@ static void report_batch(struct feed_builder *b, struct view *v, size_t bytes_ma
 void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max)
 {
     struct effect e;
-    struct feed_note note;
     buf_clear(&b->rows);
     buf_clear(&b->notes);
     b->fields_max = feed_event_fields_max(v);
     b->has_changes = false;
     for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
         if (change_boundary_member(&e)) return report_batch(b, v, bytes_max);
-        if (feed_note_decode(&e, &note)) buf_append(&b->notes, &note, sizeof note);
+        collect(b, &e);
     }
     report_transaction(b, v, 0, bytes_max);
 }

@@ -42,6 +42,9 @@ enum feed_event_kind {
     /* The event has only some fields of a hash. Deleting its row creates the next event. */
     FEED_EVENT_PARTIAL,
     FEED_EVENT_OVERFLOW, /* the group has stopped recording the feed */
+    /* The event concerns all slots of the group. The group must not split while it has the row,
+     * because the event could then overtake the new group's events, or fall behind them. */
+    FEED_EVENT_FLUSH,
 };
 
 struct feed_event {
@@ -81,11 +84,13 @@ struct feed_builder {
     struct buf rows;           /* output: the key and the value of each row, as blobs */
     bool has_changes; /* output: some events are not initial data or parts of a large hash */
     size_t fields_max;
+    uint64_t cleared_dbs; /* the databases that the current transaction has flushed */
     struct buf notes, names, fields, value, string, txn;
 };
 
 /* Replaces b->rows with the events for the view's notes. Each changed key gets one event with its
- * final state, or several for many fields of a hash. Stops early once the rows exceed `bytes_max`.
+ * final state, or several for many fields of a hash. A flush gets one event, before those of its
+ * transaction's keys. Stops early once the rows exceed `bytes_max`.
  * Reads from the view, which may cause a cache miss, and does not write to it. */
 void feed_builder_run(struct feed_builder *b, struct view *v, size_t bytes_max);
 /* Appends a FEED_EVENT_OVERFLOW to b->rows. */

@@ -259,26 +259,6 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_ok(out);
 }
 
-void feed_sink_end_wiped(struct view *v)
-{
-    struct feed_catalog catalog;
-    struct feed_stream f;
-    struct buf key = {0};
-    /* The catalog is borrowed from the view, so it is read again after each write. */
-    for (uint32_t i = 0; !v->missed && feed_catalog_get(v, &catalog) && i < catalog.count; i++) {
-        buf_clear(&key);
-        feed_stream_key(&key, catalog.feed[i].name);
-        uint16_t slot = view_slot(v, buf_bytes(&key));
-        if (catalog.feed[i].state == FEED_DROPPING || slot < v->slot_lo || slot >= v->slot_hi ||
-            !create_stream(v, buf_bytes(&key), &catalog.feed[i]) ||
-            !feed_stream_open(v, buf_bytes(&key), &f))
-            continue;
-        feed_stream_fail(&f);
-        feed_stream_end(&f);
-    }
-    buf_deinit(&key);
-}
-
 static void reply_text(struct reply *out, const char *name, struct bytes text)
 {
     reply_bulk_str(out, name);

@@ -29,9 +29,6 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
 /* SYNOD FEED-INFO key. Replies with the pairs of FEED INFO, as an array. */
 void feed_sink_info(struct view *v, const struct cmd_args *a, struct reply *out);
 
-/* Call after view_wipe. Replaces the group's streams by ones that have only an overflow entry. */
-void feed_sink_end_wiped(struct view *v);
-
 /* Returns true if the command appends events to a stream, which a full disk must reject. */
 bool feed_sink_needs_disk_space(const struct command *cmd, const struct cmd_args *a);
 

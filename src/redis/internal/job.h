@@ -65,7 +65,7 @@
  *   SYNOD JOB-READ STAGED job task epoch number piece
  *       Replies with the piece, or nil if it does not exist.
  *
- * FLUSHALL deletes all jobs. */
+ * FLUSHALL keeps them. */
 #ifndef SYNOD_REDIS_INTERNAL_JOB_H
 #define SYNOD_REDIS_INTERNAL_JOB_H
 

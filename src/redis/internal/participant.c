@@ -205,6 +205,21 @@ static uint64_t lock_flags(const struct view *v, struct bytes items)
     return (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) | (s.found ? TXN_LOCK_AWAITED : 0);
 }
 
+static bool is_interactive(const struct cmd_args *lock)
+{
+    return txn_lock_purpose(lock) && txn_lock_purpose(lock) != TXN_COMMAND_BLOCKS;
+}
+
+/* A transaction reads a key's meta row before it uses the key in any other way. */
+static void note_databases(struct lock_owner *o, const struct view *v, const struct cmd_args *a)
+{
+    if (!o->since_ms && is_interactive(a)) o->read_dbs = 0;
+    if (a->v[5].size)
+        o->read_dbs |= MUTANT(flush_misses_second_database) ? 0 : keys_database_bit(a->v[5]);
+    else if (a->v[9].size)
+        o->read_dbs |= 1ull << v->db;
+}
+
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
@@ -219,6 +234,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
+    note_databases(o, v, a);
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
     if (a->v[8].size && !multi_watches_unchanged(v, a->v[8])) {
@@ -274,7 +290,18 @@ static bool writes_only_job_rows(struct bytes effects)
 {
     struct effect e;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
-        if (e.op <= EFFECT_TRASH && (e.key.size < 3 || e.key.data[2] != KEYS_JOB)) return false;
+        if (e.op == EFFECT_CLEAR ||
+            (e.op <= EFFECT_TRASH && (e.key.size < 3 || e.key.data[2] != KEYS_JOB)))
+            return false;
+    return true;
+}
+
+/* The coordinator has read the group's slots under its lock, so they cannot have changed. */
+static bool clears_fit(const struct view *v, struct bytes effects)
+{
+    struct effect e;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_CLEAR && (e.slot != v->slot_lo || e.slot_hi != v->slot_hi)) return false;
     return true;
 }
 
@@ -294,7 +321,7 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!write_set_valid(a->v[4])) {
+    if (!write_set_valid(a->v[4]) || !clears_fit(v, a->v[4])) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -324,7 +351,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!prepared_record_get(a->v[4], &r)) {
+    if (!prepared_record_get(a->v[4], &r) || !clears_fit(v, r.effects)) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -515,7 +542,7 @@ static bool lock_admits(struct lock_table *l, const struct cmd_args *a, uint64_t
     struct lock_request request;
     if (!txn_lock_request(l, a, &request)) return true; /* txn_lock replies with the error */
     if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
-    if (txn_lock_purpose(a) && txn_lock_purpose(a) != TXN_COMMAND_BLOCKS)
+    if (is_interactive(a))
         locks_note_command(l, locks_find(l, request.id), request.items,
                            txn_lock_purpose(a) == TXN_COMMAND_READS, now);
     return true;
@@ -614,7 +641,7 @@ static void note_key(void *ctx, struct bytes key)
 
 static void note_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
-    if (mode != LOCK_GROUP) note_key(ctx, key);
+    if (mode < LOCK_GROUP) note_key(ctx, key);
 }
 
 struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
@@ -699,6 +726,16 @@ struct bytes txn_announced_effects(const struct command *c, const struct cmd_arg
     if (c->fn == txn_decide || c->fn == txn_finish) return (struct bytes){0};
     return c->fn == txn_prepare && effects.size && txn_record_get(a->v[4], &r) ? r.effects
                                                                                : effects;
+}
+
+bool txn_is_flush(const struct command *c, const struct cmd_args *a)
+{
+    struct txn_record r = {.effects = c->fn == txn_apply ? a->v[4] : (struct bytes){0}};
+    struct effect e;
+    if (c->fn == txn_prepare && !txn_record_get(a->v[4], &r)) return false;
+    for (struct reader at = reader_of(r.effects); effects_next(&at, &e) == 1;)
+        if (e.op == EFFECT_CLEAR) return true;
+    return false;
 }
 
 #define TXN(name, arity, flags, fn, summary, ...)                                                  \

@@ -186,6 +186,8 @@ uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const stru
  * `effects`. They see the writes of a transaction when it prepares, and not when it commits. */
 struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,
                                    struct bytes effects);
+/* Returns true for the PREPARE or APPLY of a transaction that has FLUSHALL or FLUSHDB. */
+bool txn_is_flush(const struct command *c, const struct cmd_args *a);
 
 /* The handlers of the internal two-phase commit commands at a participant's leader: SYNOD LOCK,
  * HOLDS (txn_validate), RELEASE, APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and

@@ -14,7 +14,9 @@ bool write_set_valid(struct bytes effects)
     struct effect e;
     int more;
     while ((more = effects_next(&r, &e)) == 1)
-        if (e.op > EFFECT_TRASH && e.op != EFFECT_COUNT && e.op != EFFECT_NOTE) return false;
+        if (e.op > EFFECT_TRASH && e.op != EFFECT_COUNT && e.op != EFFECT_NOTE &&
+            e.op != EFFECT_CLEAR)
+            return false;
     return more == 0;
 }
 
@@ -98,6 +100,7 @@ static void apply_effect(struct binding *b, const struct effect *e)
         break;
     case EFFECT_DEL: view_del(b->v, key); break;
     case EFFECT_TRASH: view_trash(b->v, key); break;
+    case EFFECT_CLEAR: view_clear(b->v, e->slot, e->slot_hi, e->dbs); break;
     case EFFECT_NOTE: view_note(b->v, key, e->value); break;
     case EFFECT_COUNT:
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)

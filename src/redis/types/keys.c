@@ -9,7 +9,6 @@
 #include "redis/command/scan.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/tables.h"
-#include "redis/feed/sink.h"
 #include "redis/types/expiry_time.h"
 #include "redis/types/value_type.h"
 #include "shard/key_layout.h"
@@ -434,49 +433,6 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
     reply_i64(out, (int64_t)(bytes + collection_bytes(v, &o, (uint64_t)samples)));
 }
 
-/* ---- FLUSHALL and FLUSHDB ---- */
-
-/* FLUSHALL [ASYNC|SYNC]: wipes the whole group with a single effect. In both modes the disk space
- * is reclaimed in the background. Feeds need an event for each key, so a group with feeds replies
- * with the bit set of its databases that have keys, which are then deleted as for FLUSHDB. That
- * needs disk space for every key, so a full disk wipes the group anyway and ends the feeds. */
-static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    if (!database_flush_parse(a, out)) return;
-    if (v->changes.notes && !v->feed.may_wipe) return reply_i64(out, (int64_t)v->feed.used_dbs);
-    view_wipe(v);
-    if (v->changes.notes) feed_sink_end_wiped(v);
-    reply_ok(out);
-}
-
-static bool stop_at_first(void *ctx, struct bytes key, struct bytes value)
-{
-    (void)ctx, (void)key, (void)value;
-    return false;
-}
-
-/* Returns true if the group stores rows of jobs, and also after a cache miss. */
-static bool has_job_rows(struct view *v)
-{
-    struct buf lo = {0}, hi = {0};
-    if (v->slot_lo > 0) return false;
-    keys_kind(&lo, 0, KEYS_JOB);
-    keys_kind(&hi, 0, KEYS_JOB + 1);
-    enum view_result found =
-        view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, stop_at_first, NULL);
-    buf_deinit(&lo), buf_deinit(&hi);
-    return found != VIEW_ABSENT;
-}
-
-/* FLUSHDB wipes the group like FLUSHALL only if that loses nothing but keys of database 0: no other
- * database, idempotency token or job. Otherwise it replies with the number of keys, and the
- * client's node deletes them page by page (node/router/fanout.c). */
-static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    if (v->db || v->mixed || has_job_rows(v)) return reply_i64(out, view_keys(v));
-    cmd_flush(v, a, out);
-}
-
 /* ---- command table ---- */
 
 #define KEY           .first = 1, .last = 1, .step = 1, .group = "generic"
@@ -520,14 +476,12 @@ const struct command keys_commands[] = {
     {"expiretime", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_expiretime, .since = "7.0.0",
      .complexity = "O(1)", .summary = "Returns the Unix time in seconds at which a key expires",
      .syntax = "key"},
-    {"flushall", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_OK, .fn = cmd_flush, .group = "server",
-     .since = "1.0.0", .complexity = "O(1) in each group",
-     .summary = "Deletes the keys of all databases, one group at a time",
-     .syntax = "[ASYNC | SYNC]"},
-    {"flushdb", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_FLUSH, .fn = cmd_flushdb,
-     .group = "server", .since = "1.0.0",
-     .complexity = "O(N) for N keys; O(1) in a group that only ever held keys of database 0",
-     .summary = "Deletes the keys of the selected database in batches", .syntax = "[ASYNC | SYNC]"},
+    {"flushall", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_OK, .fn = scan_txn_flushall,
+     .group = "server", .since = "1.0.0", .complexity = "O(1) in each group",
+     .summary = "Deletes the keys of all databases", .syntax = "[ASYNC | SYNC]"},
+    {"flushdb", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_FLUSH, .fn = scan_txn_flushdb,
+     .group = "server", .since = "1.0.0", .complexity = "O(1) in each group",
+     .summary = "Deletes the keys of the selected database", .syntax = "[ASYNC | SYNC]"},
     {"keys", NULL, 2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CONCAT,
      .fn = scan_cmd_keys, .group = "generic", .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys",

@@ -8,7 +8,6 @@
 #include <inttypes.h>
 
 struct logged_group {
-    uint16_t slot_lo, slot_hi;
     uint64_t commit_ts;
 };
 
@@ -23,10 +22,7 @@ static void group_add(struct commit_log *l, uint32_t id, struct logged_group g)
 struct commit_log *commit_log_new(const struct sim *s)
 {
     struct commit_log *l = mem_zalloc(sizeof *l);
-    for (uint32_t i = 0; i < s->groups; i++)
-        group_add(l, i,
-                  (struct logged_group){(uint16_t)(SLOT_COUNT * i / s->groups),
-                                        (uint16_t)(SLOT_COUNT * (i + 1) / s->groups)});
+    for (uint32_t i = 0; i < s->groups; i++) group_add(l, i, (struct logged_group){0});
     return l;
 }
 
@@ -136,13 +132,11 @@ static void on_effect(struct sim *s, uint32_t id, struct logged_group *g, const 
     struct commit_log *l = s->commit_log;
     struct txn_id txn;
     if (e->op == EFFECT_SPLIT) {
-        group_add(l, e->group, (struct logged_group){e->slot, g->slot_hi, g->commit_ts});
-        g->slot_hi = e->slot;
+        group_add(l, e->group, (struct logged_group){g->commit_ts});
     } else if (e->op == EFFECT_MERGE) {
         const struct logged_group *right = map_get(&l->groups, e->group);
         ASSERT(right);
         check_follows(s, id, g->commit_ts, right->commit_ts);
-        g->slot_hi = right->slot_hi;
     } else if ((e->op == EFFECT_PUT || e->op == EFFECT_DEL) && txn_row_id(e->key, &txn)) {
         on_txn_row(s, id, g->commit_ts, e);
     }
@@ -159,14 +153,14 @@ static enum logged_step step_of(struct bytes effects)
     return LOGGED_WRITE;
 }
 
-static void keep(struct commit_log *l, const struct logged_group *g, const struct entry_value *v)
+static void keep(struct commit_log *l, const struct entry_value *v)
 {
     if (l->count == l->capacity) {
         l->capacity = l->capacity ? 2 * l->capacity : 1024;
         l->entry = mem_realloc(l->entry, l->capacity * sizeof *l->entry);
     }
-    l->entry[l->count++] = (struct logged_entry){v->commit_ts, g->slot_lo, g->slot_hi,
-                                                 step_of(v->effects), buf_copy(v->effects)};
+    l->entry[l->count++] =
+        (struct logged_entry){v->commit_ts, step_of(v->effects), buf_copy(v->effects)};
 }
 
 void commit_log_add(struct sim *s, uint32_t group, struct bytes value)
@@ -184,7 +178,7 @@ void commit_log_add(struct sim *s, uint32_t group, struct bytes value)
                  group, commit_ts_ms(v.commit_ts) - commit_log_true_ms(s), l->ahead_ms);
     g->commit_ts = v.commit_ts;
     raise_ts(&l->newest_ts, v.commit_ts);
-    if (l->keeps_entries && v.effects.size) keep(l, g, &v);
+    if (l->keeps_entries && v.effects.size) keep(l, &v);
     for (struct reader r = reader_of(v.effects); effects_next(&r, &e) == 1;)
         on_effect(s, group, g, &e);
 }

@@ -23,7 +23,6 @@ enum logged_step { LOGGED_WRITE, LOGGED_TXN, LOGGED_RESHAPE };
 
 struct logged_entry {
     uint64_t commit_ts;
-    uint16_t slot_lo, slot_hi; /* the group's slots before the entry */
     enum logged_step step;
     struct buf effects;
 };

@@ -87,12 +87,35 @@ static void put(struct model *m, struct bytes key, struct bytes value)
     m->row[at] = (struct row){key, value};
 }
 
-static void apply(struct model *m, struct bytes effects, uint16_t slot_lo, uint16_t slot_hi)
+/* Erases the row at `at`, and its elements if it is a meta row. Returns the index of the next row.
+ */
+static size_t erase_with_elements(struct model *m, size_t at)
+{
+    struct row row = m->row[at];
+    struct buf prefix = {0};
+    struct object o;
+    erase(m, at, at + 1);
+    if (object_decode(row.key, row.value, &o) && o.objid) {
+        keys_sub(&prefix, o.slot, o.objid, (struct bytes){0});
+        at = lower_bound(m, buf_bytes(&prefix));
+        erase(m, at, prefix_end(m, at, buf_bytes(&prefix)));
+    }
+    buf_deinit(&prefix);
+    return lower_bound(m, row.key);
+}
+
+static void clear(struct model *m, const struct effect *e)
+{
+    for (size_t at = slot_begin(m, e->slot); at < slot_begin(m, e->slot_hi);)
+        at = keys_database_bit(m->row[at].key) & e->dbs ? erase_with_elements(m, at) : at + 1;
+}
+
+static void apply(struct model *m, struct bytes effects)
 {
     struct effect e;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (e.op == EFFECT_PUT) put(m, e.key, e.value);
-        if (e.op == EFFECT_WIPE) erase(m, slot_begin(m, slot_lo), slot_begin(m, slot_hi));
+        if (e.op == EFFECT_CLEAR) clear(m, &e);
         if (e.op != EFFECT_DEL && e.op != EFFECT_TRASH) continue;
         size_t at = lower_bound(m, e.key);
         if (e.op == EFFECT_TRASH)
@@ -154,7 +177,7 @@ static bool adopt_object_id(struct model *m, struct row row)
  */
 static bool commit(struct model *m, struct bytes write_set)
 {
-    apply(m, write_set, 0, 0);
+    apply(m, write_set);
     for (size_t i = 0; i < m->count; i++)
         if (!adopt_object_id(m, m->row[i])) return false;
     return true;
@@ -184,23 +207,12 @@ static bool resolve_txns(struct model *m, const struct commit_log *log, uint64_t
 /* A restore leaves out the change feeds, their streams, and the checkpoints of a migration. */
 static void drop_unrestored_rows(struct model *m)
 {
-    struct buf prefix = {0};
-    struct object o;
-    for (size_t i = 0; i < m->count; i++) {
-        struct row row = m->row[i];
-        uint8_t kind = row.key.data[2];
-        if (!keys_is_hidden_meta(row.key) && kind != KEYS_FOLLOW &&
-            (kind < KEYS_FEED_CATALOG || kind > KEYS_FEED_PROGRESS))
-            continue;
-        erase(m, i, i + 1);
-        if (object_decode(row.key, row.value, &o) && o.objid) {
-            keys_sub(&prefix, o.slot, o.objid, (struct bytes){0});
-            size_t at = lower_bound(m, buf_bytes(&prefix));
-            erase(m, at, prefix_end(m, at, buf_bytes(&prefix)));
-        }
-        i = lower_bound(m, row.key) - 1;
+    for (size_t at = 0; at < m->count;) {
+        uint8_t kind = m->row[at].key.data[2];
+        bool dropped = keys_is_hidden_meta(m->row[at].key) || kind == KEYS_FOLLOW ||
+                       (kind >= KEYS_FEED_CATALOG && kind <= KEYS_FEED_PROGRESS);
+        at = dropped ? erase_with_elements(m, at) : at + 1;
     }
-    buf_deinit(&prefix);
 }
 
 static bool compare(struct model *m)
@@ -231,7 +243,7 @@ bool cut_model_matches(const struct commit_log *log, int64_t point_ms, struct en
     struct model m = {.restored = restored, .why = why, .why_size = why_size};
     uint64_t cut_ts = commit_ts_last(point_ms);
     for (const struct logged_entry *e = log->entry; e < log->entry + log->count; e++)
-        if (e->commit_ts <= cut_ts) apply(&m, buf_bytes(&e->effects), e->slot_lo, e->slot_hi);
+        if (e->commit_ts <= cut_ts) apply(&m, buf_bytes(&e->effects));
     bool same = resolve_txns(&m, log, cut_ts);
     drop_unrestored_rows(&m);
     same = same && compare(&m);

@@ -13,6 +13,7 @@
 struct event {
     struct bytes op, name, type, txn, position, fields, snapshot;
     int64_t db, index, time_ms, expire_ms; /* `db` counts from FEED_SIM_DB */
+    int64_t slot, first_slot, last_slot;
     struct feed_text value;
     struct parsed_reply all; /* the entry's names and values */
 };
@@ -29,7 +30,7 @@ __attribute__((format(printf, 2, 3))) static bool fail(struct feed_copy *c, cons
 static void clear_key(struct feed_key *k)
 {
     mem_free(k->fields);
-    *k = (struct feed_key){.position = {k->position[0], k->position[1]}};
+    *k = (struct feed_key){.slot = k->slot, .position = {k->position[0], k->position[1]}};
 }
 
 void feed_copy_deinit(struct feed_copy *c)
@@ -84,6 +85,9 @@ static struct event event_of(struct bytes fields)
         if (is(name, "fields")) e.fields = value;
         if (is(name, "snapshot")) e.snapshot = value;
         if (is(name, "db")) e.db = text_of(value).value - FEED_SIM_DB;
+        if (is(name, "slot")) e.slot = text_of(value).value;
+        if (is(name, "first-slot")) e.first_slot = text_of(value).value;
+        if (is(name, "last-slot")) e.last_slot = text_of(value).value;
         if (is(name, "time")) e.time_ms = text_of(value).value;
         if (is(name, "expire")) e.expire_ms = text_of(value).value;
         if (is(name, "value")) e.value = text_of(value);
@@ -162,6 +166,29 @@ static bool apply_fields(struct feed_copy *c, struct feed_key *k, const struct e
     return true;
 }
 
+/* Checks F2. */
+static bool note_time(struct feed_copy *c, const struct event *e)
+{
+    if (e->time_ms < c->marker_ms)
+        return fail(c, "F2: a marker with the time %lld precedes it", (long long)c->marker_ms);
+    if (e->time_ms > c->newest_event_ms) c->newest_event_ms = e->time_ms;
+    return true;
+}
+
+/* The copy knows a key's slot from its first event. */
+static bool apply_flush(struct feed_copy *c, const struct event *e)
+{
+    for (int db = 0; db < FEED_SIM_DBS; db++) {
+        for (struct feed_key *k = c->key[db]; k < c->key[db] + FEED_SIM_KEYS; k++) {
+            bool covered = k->position[0] && k->slot >= e->first_slot && k->slot <= e->last_slot;
+            if (!covered || (is(e->op, "flushdb") && e->db != db)) continue;
+            if (!advance(c, k, e)) return false;
+            clear_key(k);
+        }
+    }
+    return note_time(c, e);
+}
+
 static bool apply_event(struct feed_copy *c, const struct event *e)
 {
     if (e->db < 0 || e->db >= FEED_SIM_DBS || e->index < 0)
@@ -170,10 +197,8 @@ static bool apply_event(struct feed_copy *c, const struct event *e)
     unsigned type = is(e->type, "string") ? FEED_KEY_STRING
                     : is(e->type, "hash") ? FEED_KEY_HASH
                                           : FEED_KEY_NONE;
-    if (!advance(c, k, e)) return false;
-    if (e->time_ms < c->marker_ms)
-        return fail(c, "F2: a marker with the time %lld precedes it", (long long)c->marker_ms);
-    if (e->time_ms > c->newest_event_ms) c->newest_event_ms = e->time_ms;
+    if (!advance(c, k, e) || !note_time(c, e)) return false;
+    k->slot = e->slot;
     if (type != k->type || is(e->fields, "all")) clear_key(k);
     k->type = type;
     k->expire_ms = e->expire_ms;
@@ -199,7 +224,7 @@ bool feed_copy_apply(struct feed_copy *c, struct bytes fields)
     c->expired += is(e.op, "expired") || is(e.op, "hexpired");
     c->evicted += is(e.op, "evicted");
     c->flushed += is(e.op, "flushdb") || is(e.op, "unlink");
-    return apply_event(c, &e);
+    return e.name.data ? apply_event(c, &e) : apply_flush(c, &e);
 }
 
 /* ---- comparing ---- */

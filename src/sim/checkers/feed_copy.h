@@ -1,7 +1,7 @@
 /* A consumer's copy of strings and hashes, rebuilt from the entries of one change feed, and the
  * rules that those entries must obey (docs/reference/feeds.md):
  *
- * F1. The positions of a key's events increase strictly.
+ * F1. The positions of a key's events increase strictly. A flush counts for every key of its slots.
  * F2. No event follows a marker whose time is later than the event's.
  * F3. An INCR or HINCRBY event continues from the value in the copy, so no event before it is lost.
  * F4. The events of one transaction have the same transaction id, and those of different
@@ -42,7 +42,7 @@ struct feed_text {
 
 struct feed_key {
     enum { FEED_KEY_NONE, FEED_KEY_STRING, FEED_KEY_HASH } type;
-    int64_t expire_ms;
+    int64_t expire_ms, slot;
     uint64_t position[2];
     struct feed_text string, *fields; /* FEED_SIM_FIELDS fields, or NULL unless it is a hash */
 };

@@ -72,11 +72,36 @@ static void insert(struct sequential *m, size_t at, struct bytes key, struct byt
     m->row[at] = (struct row){buf_copy(key), buf_copy(value)};
 }
 
+static void erase_elements(struct sequential *m, uint16_t slot, uint64_t objid)
+{
+    struct buf prefix = {0};
+    keys_sub(&prefix, slot, objid, (struct bytes){0});
+    size_t at = lower_bound(m, buf_bytes(&prefix));
+    while (has_prefix(m, at, buf_bytes(&prefix))) erase(m, at);
+    buf_deinit(&prefix);
+}
+
+/* The model is one group, so a clear has all slots. */
+static void clear(struct sequential *m, uint64_t dbs)
+{
+    struct object o;
+    for (size_t at = 0; at < m->count;) {
+        struct bytes key = buf_bytes(&m->row[at].key);
+        if (!(keys_database_bit(key) & dbs)) {
+            at++;
+            continue;
+        }
+        bool has_elements = object_decode(key, buf_bytes(&m->row[at].value), &o) && o.objid;
+        erase(m, at);
+        if (has_elements) erase_elements(m, o.slot, o.objid), at = 0;
+    }
+}
+
 void sequential_commit(struct sequential *m)
 {
     struct effect e;
-    ASSERT(!m->view.wiped);
     for (struct reader r = reader_of(buf_bytes(&m->view.effects)); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_CLEAR) clear(m, e.dbs);
         if (e.op > EFFECT_TRASH) continue;
         size_t at = lower_bound(m, e.key);
         while ((e.op == EFFECT_TRASH ? has_prefix : has_key)(m, at, e.key)) erase(m, at);

@@ -23,6 +23,11 @@ struct feed_event {
     int64_t expire_ms;
 };
 
+struct feed_flush {
+    uint64_t txn;
+    int64_t first_slot, last_slot;
+};
+
 struct key {
     struct buf name;
     uint8_t db;
@@ -58,11 +63,19 @@ struct serial_copies {
     struct serial_history *h;
     struct buf keys; /* an array of pointers */
     struct buf changes, cuts;
-    struct cut snapshot;                 /* the one that is being read */
+    struct buf flushes;  /* an array of struct feed_flush, for the keys that are not known yet */
+    struct cut snapshot; /* the one that is being read */
     uint64_t feed_created, feed_reached; /* moments; 0: never */
 };
 
 /* ---- keys and versions ---- */
+
+static void key_add_flush(const struct serial_copies *c, struct key *k, struct feed_flush flush)
+{
+    uint16_t slot = colocation_slot(&c->h->rules, buf_bytes(&k->name));
+    if (slot >= flush.first_slot && slot <= flush.last_slot)
+        buf_append(&k->feed, &(struct feed_event){flush.txn, 0, -1}, sizeof(struct feed_event));
+}
 
 static struct key *key_get(struct serial_copies *c, uint8_t db, struct bytes name)
 {
@@ -73,6 +86,8 @@ static struct key *key_get(struct serial_copies *c, uint8_t db, struct bytes nam
     *k = (struct key){buf_copy(name), db};
     buf_append(&k->versions, &(struct version){0}, sizeof(struct version));
     buf_append(&c->keys, &k, sizeof k);
+    for (size_t i = 0; i < COUNT(struct feed_flush, c->flushes); i++)
+        key_add_flush(c, k, ITEMS(struct feed_flush, c->flushes)[i]);
     return k;
 }
 
@@ -299,6 +314,15 @@ void serial_copies_add_feed_event(struct serial_copies *c, struct bytes name, st
         buf_append(&k->feed, &event, sizeof event);
 }
 
+void serial_copies_add_feed_flush(struct serial_copies *c, struct bytes txn, int64_t first,
+                                  int64_t last)
+{
+    struct feed_flush flush = {hash64(txn, 0), first, last};
+    buf_append(&c->flushes, &flush, sizeof flush);
+    for (size_t i = 0; i < COUNT(struct key *, c->keys); i++)
+        key_add_flush(c, ITEMS(struct key *, c->keys)[i], flush);
+}
+
 void serial_copies_feed_reached(struct serial_copies *c, uint64_t moment)
 {
     c->feed_reached = moment;
@@ -383,6 +407,6 @@ void serial_copies_free(struct serial_copies *c)
     for (size_t i = 0; i < COUNT(struct cut, c->cuts); i++)
         buf_deinit(&ITEMS(struct cut, c->cuts)[i].keys);
     buf_deinit(&c->keys), buf_deinit(&c->changes), buf_deinit(&c->cuts);
-    buf_deinit(&c->snapshot.keys);
+    buf_deinit(&c->snapshot.keys), buf_deinit(&c->flushes);
     mem_free(c);
 }

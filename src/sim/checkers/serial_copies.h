@@ -32,6 +32,9 @@ void serial_copies_begin_feed(struct serial_copies *c, uint64_t replied);
 /* `txn` is the event's transaction id, and `outline` is from sequential_outline. */
 void serial_copies_add_feed_event(struct serial_copies *c, struct bytes name, struct bytes txn,
                                   uint64_t outline, int64_t expire_ms);
+/* Records the event of a flush for the slots from `first` to `last`. */
+void serial_copies_add_feed_flush(struct serial_copies *c, struct bytes txn, int64_t first,
+                                  int64_t last);
 /* Records that the feed has delivered all changes that were settled before `moment`. */
 void serial_copies_feed_reached(struct serial_copies *c, uint64_t moment);
 

@@ -234,16 +234,18 @@ static void on_deletions(struct serial_history *h, const struct node_evaluation 
 {
     struct effect effect;
     for (struct reader r = reader_of(e->effects); effects_next(&r, &effect) == 1;) {
-        if (effect.op > EFFECT_DEL || !keys_is_meta(effect.key)) continue;
-        uint8_t db = keys_meta_db(effect.key);
+        bool clears = effect.op == EFFECT_CLEAR && effect.dbs >> SERIAL_DB & 1;
+        if (!clears && (effect.op > EFFECT_DEL || !keys_is_meta(effect.key))) continue;
+        uint8_t db = clears ? SERIAL_DB : keys_meta_db(effect.key);
         if (db < SERIAL_DB || db >= SERIAL_DB + SERIAL_DATABASES) continue;
         struct serial_event *event = event_new(h, EVENT_DELETION);
         event->at = circumstances_of(e);
         event->proposal = proposal_of(e);
         event->wrote = true;
-        event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
+        if (!clears) event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));
+        event->slot_lo = effect.slot, event->slot_hi = effect.slot_hi;
         event->db = db;
-        event->whole_key = effect.op == EFFECT_DEL;
+        event->whole_key = clears || effect.op == EFFECT_DEL;
         if (e->site == EVALUATION_AT_COORDINATOR)
             event->txn = txn_get(h, e->txn);
         else
@@ -255,7 +257,7 @@ static void on_coordinator_run(struct serial_history *h, const struct node_evalu
 {
     struct serial_txn *t = map_get(&h->txns, txn_key(e->txn));
     struct serial_request *r = t && t->session ? t->session->request : request_of(h, e);
-    if (!r) return on_deletions(h, e); /* a step of FLUSHDB whose keys a split has separated */
+    if (!r) return on_deletions(h, e); /* a step of DELMATCH whose keys a split has separated */
     t = txn_get(h, e->txn);
     struct serial_event *event = t->session ? t->session : evaluation_new(h, r, e);
     event->txn = t;

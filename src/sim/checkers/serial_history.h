@@ -13,6 +13,7 @@
  *     pipelines, all its requests do, and none follows a write that the cluster has dropped.
  * M6. A leader deletes a key on its own only if the key has expired or is evicted.
  * M7. A command that runs group by group is exact for each key that does not change meanwhile.
+ *     A flush is such a command only in runs that begin with an older cluster version.
  * M8. A restore point has a version of each key from its time, up to the errors of the clocks. It
  *     has all or none of the writes of a request (serial_copies.h).
  * M9. The same holds for a snapshot, whose time is between its request and its reply (G13).
@@ -109,6 +110,8 @@ struct serial_event {
     struct buf key;
     uint8_t db;
     bool whole_key, evicted;
+    /* If slot_hi is not 0, a flush in an upgrade has removed all keys of these slots instead. */
+    uint16_t slot_lo, slot_hi;
 };
 
 /* A write or a RELEASE by a participant of a transaction. */

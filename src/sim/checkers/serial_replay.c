@@ -104,7 +104,8 @@ static void commit(struct replay *p, const struct view *v, const struct serial_e
     }
     sequential_commit(p->model);
     for (uint32_t i = 0; i < p->keys; i++)
-        if (changed[i] || (e->request && names_key(e->request, buf_bytes(&p->key[i].name))))
+        if (changed[i] || v->cleared_dbs >> p->key[i].db & 1 ||
+            (e->request && names_key(e->request, buf_bytes(&p->key[i].name))))
             key_refresh(p, &p->key[i], e);
 }
 
@@ -242,6 +243,7 @@ static bool wrote_only_expiry(struct replay *p, const struct view *v)
 {
     struct effect e;
     bool any = !view_wrote(v);
+    if (v->cleared_dbs) return false;
     for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
         if (e.op > EFFECT_DEL || !keys_is_meta(e.key)) continue;
         const struct tracked_key *k =
@@ -315,7 +317,7 @@ static bool name_matches(struct bytes pattern, struct bytes name)
     return glob_metered(&(struct glob_meter){0}, pattern, name, false);
 }
 
-static bool flush_covers(const struct replay *p, const struct serial_event *e)
+static bool flush_covers(const struct replay *p, const struct serial_event *e, struct bytes key)
 {
     struct serial_attempt **flush = (void *)p->flushes.data;
     for (size_t i = 0; e->db == SERIAL_DB && i < p->flushes.size / sizeof *flush; i++) {
@@ -323,32 +325,41 @@ static bool flush_covers(const struct replay *p, const struct serial_event *e)
         const struct serial_step *s = a->request->step;
         bool may_run = a->outcome == OUTCOME_UNKNOWN ||
                        (a->ended > e->moment && !reply_is_error(buf_bytes(&a->reply)));
-        if (may_run && (s->command->fanout != CMD_FANOUT_DELETE ||
-                        name_matches(s->args.v[1], buf_bytes(&e->key))))
+        if (may_run && (s->command->fanout != CMD_FANOUT_DELETE || name_matches(s->args.v[1], key)))
             return true;
     }
     return false;
 }
 
 /* M6 */
-static void on_deletion(struct replay *p, const struct serial_event *e)
+static void delete_key(struct replay *p, const struct serial_event *e, struct bytes key)
 {
     struct view *v = sequential_begin(p->model, e->db, &e->at);
     struct object o;
-    sequential_expire(p->model, buf_bytes(&e->key));
-    (void)object_get(v, buf_bytes(&e->key), &o);
+    sequential_expire(p->model, key);
+    (void)object_get(v, key, &o);
     if (e->whole_key && o.type != OBJECT_NONE) {
-        if (!e->evicted && !flush_covers(p, e))
+        if (!e->evicted && !flush_covers(p, e, key))
             sim_fail(p->h->s, SIM_MODEL,
                      "the key %.*s of database %u was deleted, but it had not expired, and no "
                      "accepted request deletes it",
-                     (int)e->key.size, (const char *)e->key.data, e->db);
+                     (int)key.size, (const char *)key.data, e->db);
         object_delete(v, &o);
     }
     commit(p, v, e);
-    struct tracked_key *k = key_find(p, e->db, buf_bytes(&e->key));
+    struct tracked_key *k = key_find(p, e->db, key);
     if (k && k->lingers) k->lingers = false, k->settled = e->moment;
     SIM_COUNT(p->h->s, general_deletions);
+}
+
+static void on_deletion(struct replay *p, const struct serial_event *e)
+{
+    if (!e->slot_hi) return delete_key(p, e, buf_bytes(&e->key));
+    for (const struct tracked_key *k = p->key; k < p->key + p->keys; k++) {
+        uint16_t slot = colocation_slot(&p->h->rules, buf_bytes(&k->name));
+        if (k->db == e->db && slot >= e->slot_lo && slot < e->slot_hi)
+            delete_key(p, e, buf_bytes(&k->name));
+    }
 }
 
 /* A key that had expired before a WATCH does not change when it is deleted later, as in Redis. */

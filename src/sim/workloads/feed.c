@@ -401,10 +401,8 @@ static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes t
 {
     const struct feeds *w = ctx;
     const struct consumer *r = &w->consumer[c->id];
-    /* A full disk may end any feed. A flush there also deletes the stream's entries and groups. */
-    if (w->readers.s->result->cover.disk_full &&
-        (bytes_starts_with(text, "FEEDGAP") || (w->flushes && bytes_starts_with(text, "NOGROUP"))))
-        return true;
+    /* A full disk may end any feed. */
+    if (w->readers.s->result->cover.disk_full && bytes_starts_with(text, "FEEDGAP")) return true;
     return r->pauses && bytes_starts_with(text, "FEEDGAP") &&
            reply_find(text, r->backlog_bytes ? "the feed" : "no longer retains").data;
 }

@@ -44,6 +44,7 @@ struct pipeline {
 };
 
 struct general {
+    bool flushes_all; /* the clients also send FLUSHALL */
     struct client_pool pool;
     struct serial_history *history;
     struct general_copies *copies;
@@ -70,12 +71,12 @@ static bool chance(struct general *w, uint32_t percent)
 
 /* ---- commands ---- */
 
-/* FLUSHALL would delete the keys of other workloads. The other omitted commands describe one
- * leader's memory or the stored form of a value. The grammar adds scripts by itself. */
+/* The omitted commands describe one leader's memory or the stored form of a value. The grammar adds
+ * scripts by itself. */
 static bool is_data_command(const struct command *c)
 {
-    static const char *const omitted[] = {"flushall", "object|idletime", "object|freq",
-                                          "debug|object", "memory|usage"};
+    static const char *const omitted[] = {"object|idletime", "object|freq", "debug|object",
+                                          "memory|usage"};
     for (size_t i = 0; i < sizeof omitted / sizeof *omitted; i++)
         if (c == command_named(omitted[i])) return false;
     return (multi_accepts(c) || scan_txn_accepts(c)) &&
@@ -110,6 +111,7 @@ static bool suits(struct general *w, const struct serial_request *r, const struc
         if (c->timeout || bytes_equal(a->v[i], BYTES("BLOCK"))) return false;
     if (inner->fanout && inner->flags & CMD_WRITE && w->focus != FOCUS_KEYSPACE && !chance(w, 10))
         return false;
+    if (inner->fanout == CMD_FANOUT_OK && !w->flushes_all) return false;
     if (inner->flags & CMD_PUBLISH && !r->steps) return false; /* alone, it reaches no leader */
     if ((c->fanout && kind == SERIAL_BEGIN) || (!alone && !is_data_command(inner))) return false;
     if (inner->fanout == CMD_FANOUT_CONCAT && r->writes) return false;
@@ -140,7 +142,9 @@ static const struct command *draw_focused(struct general *w)
     if (w->focus == FOCUS_KEYSPACE && (s->faults_ended || piles_up)) return NULL;
     if (!chance(w, focuses[w->focus].percent)) return NULL;
     w->grammar.group = w->focus == FOCUS_EXPIRY && chance(w, 50) ? "hash" : "string";
-    return command_named(focuses[w->focus].name[draw(w, 0, 7)]);
+    const struct command *c = command_named(focuses[w->focus].name[draw(w, 0, 7)]);
+    bool all = c->fanout == CMD_FANOUT_FLUSH && w->flushes_all && chance(w, 50);
+    return all ? command_named("flushall") : c;
 }
 
 /* The random case of the name keeps equal requests apart (serial_request_register). Its first
@@ -181,6 +185,14 @@ static void add_interactive(struct general *w, struct serial_request *r)
     }
 }
 
+/* Returns true if the command, sent alone, may run group by group. */
+static bool has_steps(const struct general *w, const struct command *c)
+{
+    bool flushes = c->fanout == CMD_FANOUT_OK || c->fanout == CMD_FANOUT_FLUSH;
+    return flushes ? sim_has(w->pool.s, SIM_WITH_UPGRADE)
+                   : c->fanout && c->fanout != CMD_FANOUT_SWAP;
+}
+
 static struct serial_request *request_generate(struct general *w, enum serial_kind kind)
 {
     for (;;) {
@@ -188,8 +200,7 @@ static struct serial_request *request_generate(struct general *w, enum serial_ki
         if (kind == SERIAL_BEGIN) add_interactive(w, r);
         for (uint32_t n = kind == SERIAL_MULTI ? draw(w, 1, 4) : kind == SERIAL_SINGLE; n; n--)
             add_command(w, r);
-        uint8_t fanout = r->step[0].command->fanout;
-        if (kind == SERIAL_SINGLE && fanout && fanout != CMD_FANOUT_SWAP) r->kind = SERIAL_KEYSPACE;
+        if (kind == SERIAL_SINGLE && has_steps(w, r->step[0].command)) r->kind = SERIAL_KEYSPACE;
         r->has_token =
             r->writes && (kind == SERIAL_BEGIN || declares_key(r)) && chance(w, w->tokens);
         if (serial_request_register(w->history, r)) return r;
@@ -433,6 +444,18 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
 static const struct client_ops ops_table = {"general client", 'G',           next_request,
                                             on_result,        accepts_error, .on_send = on_send};
 
+/* FLUSHALL deletes the keys of the other workloads too. Only the registers can do without them. */
+static bool may_flush_all(const struct sim *s)
+{
+    return s->options.mode == SIM_GENERAL && !s->follow && !s->snapshots && !s->caches &&
+           !s->jobs && !s->backup && !sim_has(s, SIM_WITH_UPGRADE);
+}
+
+bool general_flushes_all(const struct general *w)
+{
+    return w && w->flushes_all;
+}
+
 struct general *general_new(struct sim *s)
 {
     static const char *const policies[] = {"allkeys-lru", "allkeys-random", "volatile-lfu"};
@@ -448,6 +471,7 @@ struct general *general_new(struct sim *s)
     world_log(s->w, s->clients_host, "general workload: focus %d", w->focus);
     if (w->focus == FOCUS_EXPIRY) w->begins += 30;
     if (w->focus == FOCUS_PIPELINES) w->pipelines += 30, w->multis /= 4;
+    w->flushes_all = w->focus == FOCUS_KEYSPACE && may_flush_all(s);
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
     grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
     w->grammar.tame = true;

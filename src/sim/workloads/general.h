@@ -15,6 +15,8 @@ struct general;
 
 /* Also creates s->serial. */
 struct general *general_new(struct sim *s);
+/* Returns true if the clients send FLUSHALL, which invalidates the registers' history. */
+bool general_flushes_all(const struct general *w);
 void general_free(struct general *w);
 void general_stop_requests(struct general *w);
 /* Makes the clients read every key. Call it once no other request can change the keys. */

@@ -207,8 +207,11 @@ static void take_entry(struct general_copies *w, struct parsed_reply fields)
 {
     struct feed_reader *r = &w->feed;
     struct bytes op = field_of(fields, "op"), key = field_of(fields, "key");
-    int64_t ms = -1;
-    if (key.data) {
+    int64_t ms = -1, first, last;
+    if (bytes_to_i64(field_of(fields, "first-slot"), &first) &&
+        bytes_to_i64(field_of(fields, "last-slot"), &last)) {
+        serial_copies_add_feed_flush(w->h->copies, field_of(fields, "txn"), first, last);
+    } else if (key.data) {
         if (!bytes_to_i64(field_of(fields, "expire"), &ms)) ms = -1;
         serial_copies_add_feed_event(
             w->h->copies, key, field_of(fields, "txn"),

@@ -574,7 +574,7 @@ static void charge(struct group *g, struct bytes effects)
     struct effect e;
     if (evict_is_deleting(l->eviction) && !MUTANT(evictions_raise_allowance)) return;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
-        if (g->node->replicas.db_limits.full_dbs && (e.op == EFFECT_WIPE || e.bytes < 0))
+        if (g->node->replicas.db_limits.full_dbs && (e.op == EFFECT_CLEAR || e.bytes < 0))
             l->recheck_full = true;
         uint64_t revived = e.op == EFFECT_PUT ? evict_note_put(g, e.key) : 0;
         if (e.op != EFFECT_COUNT && !revived) continue;

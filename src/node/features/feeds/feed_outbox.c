@@ -77,6 +77,7 @@ static void queue_push(struct feed_queue *q, const struct feed_item *item)
     q->bytes += item->bytes;
     q->credit_bytes -= item->bytes;
     q->partial += item->kind == FEED_EVENT_PARTIAL;
+    q->flushes += item->kind == FEED_EVENT_FLUSH;
     q->overflowed |= item->kind == FEED_EVENT_OVERFLOW;
 }
 
@@ -88,6 +89,7 @@ void feed_queue_pop(struct feed_queue *q, size_t count)
     for (size_t i = 0; i < count; i++) {
         q->bytes -= feed_queue_at(q, i)->bytes;
         q->partial -= feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL;
+        q->flushes -= feed_queue_at(q, i)->kind == FEED_EVENT_FLUSH;
     }
     uint64_t *grown = &q->outbox->full_disk_bytes;
     *grown -= before - q->bytes < *grown ? before - q->bytes : *grown;
@@ -130,8 +132,7 @@ void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, 
 {
     const struct feed_outbox *o = feed_outbox_of(g);
     v->feed.deletes_dropped = cmd->kind == CMD_IS_CATALOG && has_dropped(o);
-    v->feed.may_wipe = g->node->wal_status.full && !o->load && !MUTANT(feed_flush_needs_space);
-    bool needs_dbs = cmd->kind == CMD_IS_BACKFILL || cmd->fanout == CMD_FANOUT_OK;
+    bool needs_dbs = cmd->kind == CMD_IS_BACKFILL;
     for (uint8_t db = 0; needs_dbs && db < KEYS_DATABASES; db++) {
         struct key_counts_db counted = key_counts_get(&g->shard->key_counts, db);
         if (counted.keys + counted.pending > 0) v->feed.used_dbs |= 1ull << db;
@@ -211,15 +212,6 @@ static void overflow(struct feed_outbox *o, struct view *v, uint32_t feeds, cons
     (void)put_rows(o, v, 0);
 }
 
-/* A wipe deletes the outbox rows, and so ends all feeds. */
-static void derive_wipe(struct feed_outbox *o, struct view *v)
-{
-    uint32_t ended = 0;
-    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-        if (q->feed && q->feed->state != FEED_DROPPING) ended |= bit_of(q);
-    overflow(o, v, ended, "all keys were flushed on a full disk");
-}
-
 static void derive_events(struct feed_outbox *o, struct view *v, enum derive_mode mode, size_t room)
 {
     struct feed_builder *b = &o->builder;
@@ -253,23 +245,12 @@ void feed_outbox_derive(struct group *g, struct view *v, enum derive_mode mode, 
     b->next = o->next;
     if (b->next.entry != g->shard->objid_base + g->shard->next)
         b->next = (struct feed_position){g->shard->objid_base + g->shard->next};
-    v->wiped ? derive_wipe(o, v) : derive_events(o, v, mode, room_bytes);
+    derive_events(o, v, mode, room_bytes);
     if (b->rows.capacity + b->notes.capacity + b->names.capacity > SCRATCH_BYTES_MAX)
         feed_builder_deinit(b);
 }
 
 /* ---- indexing ---- */
-
-/* The relay must forget the deleted rows, and also the marks that would declare them delivered. */
-static void index_wipe(struct feed_outbox *o)
-{
-    for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
-        if (!q->feed) continue;
-        feed_queue_pop(q, feed_queue_count(q));
-        q->relay = (struct feed_relay){.sending = q->relay.sending ? UINT64_MAX : 0,
-                                       .reported_ms = o->mark.ms};
-    }
-}
 
 static void index_row(struct feed_outbox *o, const struct feed_event_key *k, struct bytes value)
 {
@@ -293,7 +274,6 @@ void feed_outbox_written(struct group *g, struct bytes effects)
     struct feed_event_key k;
     struct effect e;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
-        if (e.op == EFFECT_WIPE) index_wipe(o);
         if (e.op != EFFECT_PUT || !feed_event_key_decode(e.key, &k)) continue;
         index_row(o, &k, e.value);
         o->next = o->builder.next;
@@ -513,8 +493,18 @@ static void copy_catalog(void *ctx, struct view *v)
     if (at > v->slot_lo && at < v->slot_hi && !MUTANT(feed_lost_in_split)) feed_catalog_copy(v, at);
 }
 
+/* Returns true if the group may have the row of a FEED_EVENT_FLUSH. */
+static bool has_flush(const struct feed_outbox *o)
+{
+    for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
+        if (q->flushes) return true;
+    return o->load;
+}
+
 bool feed_outbox_prepare_split(struct group *g, uint16_t at)
 {
     struct leader_write w = {copy_catalog, &at, .block = true, .admitted = true};
+    const struct feed_outbox *o = feed_outbox_of(g);
+    if (o && has_flush(o) && !MUTANT(feed_flush_crosses_split)) return false;
     return replica_write(g, &w, NULL) == SHARD_DONE && !view_wrote(&g->node->view);
 }

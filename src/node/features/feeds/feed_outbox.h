@@ -40,7 +40,7 @@ struct feed_mark {
 
 /* The state of node/features/feeds/relay.c for one queue. */
 struct feed_relay {
-    uint64_t sending; /* the feed of the batch that is in flight; 0: none; UINT64_MAX: wiped */
+    uint64_t sending; /* the feed of the batch that is in flight; 0: none */
     size_t sent;      /* the items in that batch */
     bool sent_mark;
     size_t delivered;      /* the first items, which the stream has and which await deletion */
@@ -54,6 +54,7 @@ struct feed_queue {
     const struct feed *feed; /* NULL if the queue is unused */
     uint64_t id;             /* of that feed, or 0 */
     struct buf items;        /* an array of struct feed_item */
+    uint32_t flushes;        /* the items of the kind FEED_EVENT_FLUSH */
     size_t head;             /* the number of removed items at its start */
     uint64_t bytes;
     int64_t credit_bytes; /* how much writers may add although the relay is behind */
