@@ -7,7 +7,7 @@
 void internal_send(struct node *n, const char *name, const struct cmd_args *a,
                    internal_reply_fn *done, void *ctx)
 {
-    router_send_args(n, 0, name, a->v, a->count, done, ctx);
+    router_send(n, 0, &(struct router_command){name, a->v, a->count, done, ctx, .unordered = true});
 }
 
 void internal_run_txn(struct node *n, const char *name, const struct cmd_args *a,
