@@ -18,7 +18,7 @@
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
  *   RELEASE txn token
  *       Validates the locks like HOLDS and releases them, in a group that was only read. A second
- *       copy of the request gets TXNLOST. Needs cluster version 3.
+ *       copy of the request gets TXNLOST.
  *   STAGE txn token ...
  *       Writes part of a large copy (redis/internal/staged_copy.h).
  *   APPLY txn token effects items
