@@ -784,6 +784,26 @@ TEST(a_delete_at_any_leader_makes_room_at_once)
     cluster_deinit(&c);
 }
 
+/* The slow link delays the commit in some groups until after the client's next write. */
+TEST(a_flush_makes_room_at_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 8, 3);
+    cluster_run(&c, 3000); /* the leaders spread over the nodes */
+    struct client *k = client_in(&c, 0, 0);
+    world_link(c.w, 0, 2)->latency_ns = 20 * MILLISECOND;
+    for (int i = 0; i < 8; i++) {
+        client_check(k, "CONFIG SET maxmemory 0", OK);
+        fill(k, 'k', 0, 100, "");
+        client_check(k, "CONFIG SET maxmemory 500", OK);
+        cluster_run(&c, 200);
+        client_check(k, "SET a 1", OOM);
+        client_check(k, i % 2 ? "FLUSHDB" : "FLUSHALL", OK);
+        fill(k, 'n', i, i + 1, "");
+    }
+    cluster_deinit(&c);
+}
+
 /* ---- OBJECT ---- */
 
 TEST(object_reports_the_idle_time_or_the_frequency)

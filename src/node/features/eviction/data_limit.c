@@ -220,11 +220,23 @@ static bool usage_store(struct usage *u, const struct usage *from)
     return !same;
 }
 
+/* Returns the databases of a flush that has begun to commit in the group. They count as empty,
+ * because the client gets its reply before the groups apply the flush, and may write at once. If
+ * the flush aborts, writers get at most one round's allowance too much. */
+static uint64_t flushing_dbs(const struct group *g)
+{
+    uint64_t dbs = 0;
+    for (const struct lock_owner *o = g->locks.first; o && g->locks.scanners; o = o->next)
+        if (o->committing && !MUTANT(flush_makes_room_late)) dbs |= o->cleared_dbs;
+    return dbs;
+}
+
 static struct usage local_usage(const struct group *g, int64_t bytes[KEYS_DATABASES])
 {
     const struct shard *s = g->shard;
+    uint64_t flushing = flushing_dbs(g);
     for (uint8_t db = 0; db < s->key_counts.dbs; db++)
-        bytes[db] = key_counts_bytes(&s->key_counts, db);
+        bytes[db] = flushing >> db & 1 ? 0 : key_counts_bytes(&s->key_counts, db);
     return (struct usage){
         s->slot_lo, s->slot_hi, s->key_counts.dbs, evict_exhausted(g), g->node->now, bytes, g->id};
 }
@@ -573,6 +585,7 @@ static void charge(struct group *g, struct bytes effects)
     struct data_limits *l = limits_of(g->node);
     struct effect e;
     if (evict_is_deleting(l->eviction) && !MUTANT(evictions_raise_allowance)) return;
+    if (g->node->replicas.db_limits.full_dbs && g->locks.scanners) l->recheck_full = true;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (g->node->replicas.db_limits.full_dbs && (e.op == EFFECT_CLEAR || e.bytes < 0))
             l->recheck_full = true;
