@@ -229,7 +229,8 @@ static void count_effect(struct shard *s, uint64_t position, const struct effect
     if (e->op == EFFECT_WIPE || e->op == EFFECT_CLEAR) {
         s->wiped = position;
         key_counts_wipe(&s->key_counts, e->op == EFFECT_WIPE ? UINT64_MAX : e->dbs, was_pending);
-        s->keys = key_counts_sum(&s->key_counts, s->slot_lo, s->slot_hi);
+        s->keys = 0;
+        for (uint8_t db = 0; db < s->key_counts.dbs; db++) s->keys += s->key_counts.db[db].keys;
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
         key_counts_add(&s->key_counts, effect_count_change(e), was_pending);
         s->keys += e->delta;

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "store/btree.h"
 
 #include <pthread.h>
@@ -15,6 +16,7 @@ struct mark {
     uint8_t *prefix; /* Owned; NULL unless it is a trash record. */
     size_t prefix_size;
     uint64_t classes, classes_so_far; /* Of this clear; and of the earlier ones too. */
+    uint64_t pushes;                  /* At most memtable.pushes at the end of this clear. */
 };
 
 struct marks {
@@ -29,6 +31,7 @@ struct memtable {
     /* The pending versions in write order, at indexes [pending_first, pending_end). */
     struct btree_record **pending;
     size_t pending_first, pending_end, pending_capacity;
+    uint64_t pushes; /* Counts the versions that were ever appended to `pending`. */
     /* Sorted by position. Only the newest applied wipe is kept. */
     struct marks wipes, clears, trash;
     struct buf hi;  /* If not empty, wipes affect only keys below it (memtable_narrow). */
@@ -242,6 +245,7 @@ static void pending_push(struct memtable *t, struct btree_record *r)
         }
     }
     t->pending[t->pending_end++] = r;
+    t->pushes++;
 }
 
 /* ---- writing ---- */
@@ -255,13 +259,20 @@ static bool record_fits(const struct btree_record *r, uint64_t position, struct 
     return r->position == position && slab_block_size(old_bytes) == slab_block_size(new_bytes);
 }
 
+/* Returns true if the tombstone `r` must not be overwritten in place, because a repeated clear
+ * finds the keys that exist again by their new pending versions. */
+static bool keeps_tombstone(const struct memtable *t, const struct btree_record *r)
+{
+    return r->deleted && t->clears.count && !MUTANT(clear_misses_rewritten_key);
+}
+
 /* Adds a new version to the front of the chain at `slot`. */
 static void version_push(struct memtable *t, struct btree_record **slot, uint64_t position,
                          struct bytes key, struct bytes value, bool deleted)
 {
     struct btree_record *top = *slot;
     ASSERT(!top || top->position <= position);
-    if (top && record_fits(top, position, value)) {
+    if (top && record_fits(top, position, value) && !keeps_tombstone(t, top)) {
         if (value.size) memmove(btree_record_key_at(top) + top->key_size, value.data, value.size);
         top->value_size = (uint32_t)value.size;
         top->deleted = deleted;
@@ -346,12 +357,13 @@ void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix)
     marks_push(&t->trash, position, prefix);
 }
 
-static void clears_push(struct memtable *t, uint64_t position, uint64_t classes)
+static void clears_push(struct memtable *t, uint64_t position, uint64_t classes, uint64_t pushes)
 {
     uint64_t before = memtable_cleared(t, position, NULL);
     marks_push(&t->clears, position, (struct bytes){0});
     t->clears.list[t->clears.count - 1].classes = classes;
     t->clears.list[t->clears.count - 1].classes_so_far = before | classes;
+    t->clears.list[t->clears.count - 1].pushes = pushes;
 }
 
 static void clear_row(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
@@ -364,13 +376,11 @@ static void clear_row(struct memtable *t, uint64_t position, const struct clear_
     version_push(t, slot, position, key, (struct bytes){0}, true);
 }
 
-void memtable_clear(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
-                    struct engine_range range, uint64_t classes)
+static void clear_range(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
+                        struct engine_range range, uint64_t classes)
 {
     unsigned at;
     bool inside = true;
-    memtable_note_position(t, position);
-    change_begin(t);
     struct btree_leaf *l = (struct btree_leaf *)btree_seek(&t->tree, range.lo, &at);
     for (; l && inside; l = l->next, at = 0) {
         for (; at < l->node.count && inside; at++) {
@@ -381,8 +391,45 @@ void memtable_clear(struct memtable *t, uint64_t position, const struct clear_sc
                 clear_row(t, position, scheme, slot);
         }
     }
+}
+
+/* Returns the latest clear of this pending position from which on all these classes have been
+ * cleared, or NULL. Their keys that still exist were all written after it. */
+static const struct mark *find_repeated_clear(const struct memtable *t, uint64_t position,
+                                              uint64_t classes)
+{
+    if (position <= t->applied || MUTANT(clear_repeats_walk)) return NULL;
+    for (size_t i = t->clears.count; i-- && t->clears.list[i].position == position;)
+        if (!(classes &= ~t->clears.list[i].classes)) return &t->clears.list[i];
+    return NULL;
+}
+
+/* clear_row appends to `pending`, which may move it, so the loop counts from its start. */
+static void clear_written_since(struct memtable *t, const struct mark *earlier,
+                                const struct clear_scheme *scheme, uint64_t classes)
+{
+    size_t count = t->pending_end - t->pending_first;
+    uint64_t written = t->pushes - earlier->pushes;
+    for (size_t i = written < count ? count - (size_t)written : 0; i < count; i++) {
+        struct bytes key = btree_record_key(t->pending[t->pending_first + i]);
+        if (!clear_covers(scheme, classes, key)) continue;
+        struct btree_record **slot = btree_find(&t->tree, key);
+        if (!(*slot)->deleted) clear_row(t, earlier->position, scheme, slot);
+    }
+}
+
+void memtable_clear(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
+                    struct engine_range range, uint64_t classes)
+{
+    const struct mark *earlier = find_repeated_clear(t, position, classes);
+    memtable_note_position(t, position);
+    change_begin(t);
+    if (earlier)
+        clear_written_since(t, earlier, scheme, classes);
+    else
+        clear_range(t, position, scheme, range, classes);
     change_end(t);
-    clears_push(t, position, classes);
+    clears_push(t, position, classes, t->pushes);
 }
 
 /* Frees the first row under an applied trash record without waiting for the flush, because a long
@@ -458,7 +505,7 @@ struct memtable *memtable_split_pending(struct memtable *t)
     for (size_t i = marks_upto(&t->wipes, t->applied); i < t->wipes.count; i++)
         marks_push(&fresh->wipes, t->wipes.list[i].position, (struct bytes){0});
     for (size_t i = marks_upto(&t->clears, t->applied); i < t->clears.count; i++)
-        clears_push(fresh, t->clears.list[i].position, t->clears.list[i].classes);
+        clears_push(fresh, t->clears.list[i].position, t->clears.list[i].classes, 0);
     for (size_t i = marks_upto(&t->trash, t->applied); i < t->trash.count; i++)
         marks_push(&fresh->trash, t->trash.list[i].position,
                    bytes_of(t->trash.list[i].prefix, t->trash.list[i].prefix_size));

@@ -59,7 +59,8 @@ void memtable_del(struct memtable *t, uint64_t position, struct bytes key);
 void memtable_wipe(struct memtable *t, uint64_t position);
 void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix);
 /* Deletes the keys of these classes in `range`, and trashes the prefixes that they own. Takes time
- * proportional to the memtable's keys in that range. */
+ * proportional to the memtable's keys in that range. If the same pending position has cleared these
+ * classes before, it visits only the writes since then, so `range` must be the same. */
 void memtable_clear(struct memtable *t, uint64_t position, const struct clear_scheme *scheme,
                     struct engine_range range, uint64_t classes);
 /* Makes later wipes in this memtable delete only keys below `hi`, which is copied. After the

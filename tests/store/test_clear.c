@@ -12,8 +12,11 @@
 #define KEY_BYTES 16
 #define ROWS_MAX  256
 
+static uint64_t classified; /* Counts the calls of class_of. */
+
 static uint64_t class_of(struct bytes key)
 {
+    classified++;
     if (key.data[2] == 'x') return key.size > 3 ? 1u << (key.data[3] - '0') : (1u << CLASSES) - 1;
     return key.data[2] <= '9' ? 1u << (key.data[2] - '0') : 0;
 }
@@ -127,11 +130,12 @@ static void clear(struct model *m, uint64_t classes)
 static void write_entry(struct model *m)
 {
     m->position++;
-    for (unsigned left = 1 + draw(m, 6); left; left--) {
+    bool repeats_clears = draw(m, 20) == 0;
+    for (unsigned left = 1 + draw(m, repeats_clears ? 40 : 6); left; left--) {
         char other[] = {'a', (char)('0' + draw(m, SLOTS)), "xt"[draw(m, 2)],
                         (char)('0' + draw(m, CLASSES)), 0};
         unsigned dice = draw(m, 100);
-        if (dice < 3)
+        if (dice < 3 || (repeats_clears && dice > 75))
             clear(m, 1 + draw(m, (1u << CLASSES) - 1));
         else
             dice < 20 ? put(m, other, "other") : write_key(m);
@@ -271,6 +275,28 @@ TEST(a_clear_removes_its_rows_from_the_memtable_of_a_failed_flush)
     world_crash(&w);
     EXPECT_BYTES(world_get(&w, "a00k", true), "(absent)");
     EXPECT_BYTES(world_get(&w, "a01k", true), "kept");
+    world_deinit(&w);
+}
+
+/* A script can flush thousands of times, and every replica applies its entry without a pause. */
+TEST(the_clears_of_one_entry_walk_the_memtable_once_per_class)
+{
+    struct world w;
+    char key[KEY_BYTES];
+    world_init(&w, false, 0, 1);
+    w.scheme = &scheme;
+    world_crash(&w);
+    for (int i = 0; i < 1000; i++)
+        snprintf(key, sizeof key, "a02%d", i), world_put(&w, 1, key, "v");
+    classified = 0;
+    for (int i = 0; i < 100; i++) {
+        world_put(&w, 2, "a00k", "v"), world_put(&w, 2, "a01k", "v");
+        layers_clear(w.layers, 2, 1u << i % 2);
+        EXPECT_BYTES(world_get(&w, "a00k", true), i % 2 ? "v" : "(absent)");
+        EXPECT_BYTES(world_get(&w, "a01k", true), i % 2 ? "(absent)" : "v");
+    }
+    assert_true(classified < 3000);
+    EXPECT_BYTES(world_get(&w, "a027", true), "v");
     world_deinit(&w);
 }
 
