@@ -656,7 +656,8 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
                s->slot_hi);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->changes.notes = s->derive;
-    v->mixed = key_counts_is_mixed(&s->key_counts) || s->derive || s->wiped > s->flushed;
+    /* The engine must skip the tombstones of a flush until it has compacted them. */
+    v->mixed = key_counts_is_mixed(&s->key_counts) || s->derive || s->wiped;
     v->effects_max = s->effects_max;
     v->leader.config = buf_bytes(&s->config);
 }
