@@ -70,6 +70,11 @@ static inline uint32_t age_of(const struct access_entry *e, uint32_t now)
     return now - e->time <= INT32_MAX ? now - e->time : 0;
 }
 
+int64_t access_stamp_ms(uint32_t stamp, int64_t now_ms)
+{
+    return ((now_ms >> TIME_SHIFT) + (int32_t)(stamp - time_of(now_ms))) * (1 << TIME_SHIFT);
+}
+
 static uint8_t counter_of(const struct access_table *t, const struct access_entry *e, uint32_t now)
 {
     uint32_t counter = e->tag_and_counter & COUNTER_MAX;

@@ -55,6 +55,10 @@ struct access_info {
     int64_t idle_ms;
 };
 
+/* Returns the Unix time in ms of an access_info.stamp. It is later than `now_ms` if the clock has
+ * gone back since the access. */
+int64_t access_stamp_ms(uint32_t stamp, int64_t now_ms);
+
 /* Creates a table of 512 KiB. */
 void access_table_init(struct access_table *t, int64_t now_ms, uint64_t seed);
 void access_table_deinit(struct access_table *t);

@@ -478,6 +478,35 @@ TEST(a_slow_clock_does_not_make_the_keys_of_a_node_look_cold)
     cluster_deinit(&c);
 }
 
+TEST(eviction_keeps_its_order_after_the_clocks_went_back)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 6, 3, "allkeys-lru");
+    set_keys(k, "page", 0, 600, 0), cluster_run(&c, 2000), set_keys(k, "{t}", 0, 100, 0);
+    for (uint32_t i = 0; i < 3; i++) world_wall_jump(c.w, i, -3600000);
+    cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 5000);
+    assert_true(c.member[0].node->wall_ms < WORLD_EPOCH_MS);
+    long limit = limit_to_percent(k, 50);
+    cluster_run(&c, 1000);
+    assert_true(used_bytes(k) <= limit);
+    assert_int_equal(count_keys(k, "EXISTS", "{t}", 100), 100);
+    cluster_deinit(&c);
+}
+
+TEST(a_lowered_limit_is_reached_although_every_key_is_in_constant_use)
+{
+    struct cluster c;
+    struct client *k = start_cache(&c, 6, 1, "allkeys-lru");
+    set_keys(k, "page", 0, 24, 0);
+    long limit = limit_to_percent(k, 40);
+    uint64_t deadline = world_now(c.w) + 5000 * MILLISECOND;
+    while (used_bytes(k) > limit) {
+        assert_true(world_now(c.w) < deadline);
+        (void)count_keys(k, "TOUCH", "page", 24);
+    }
+    cluster_deinit(&c);
+}
+
 TEST(a_restart_does_not_make_the_keys_of_a_node_the_coldest)
 {
     struct cluster c;

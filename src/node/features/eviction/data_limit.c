@@ -37,7 +37,8 @@
 #define ROW_HAS_RANKINGS         0x80
 
 #define SHARED_POOL     KEYS_DATABASES
-#define SLACK_PERCENT   6           /* how far writers may push a pool above its limit */
+#define SLACK_PERCENT   6 /* how far writers may push a pool above its limit */
+#define STUCK_ROUNDS    (2 * EVICT_STALL_ROUNDS) /* see count_stuck_round */
 #define EXCESS_DIVISOR  256         /* a round evicts at least this fraction of an exceeded limit */
 #define REPORT_INTERVAL (1000 * MS) /* an unchanged report is repeated this often */
 #define REPORT_LIFETIME (3000 * MS) /* after this time, a local replica is the better source */
@@ -77,6 +78,7 @@ struct pool {
      * After a coordinator was refused, half of the next allowance is therefore set aside. */
     int64_t set_aside;
     bool coordinator_waits;
+    uint32_t stuck_rounds; /* see count_stuck_round */
 };
 
 struct data_limits {
@@ -427,6 +429,16 @@ static void pool_begin_round(struct pool *p, int64_t used, int64_t evictable, ui
     p->evictable = evictable;
 }
 
+/* While every key is in constant use, each ranking is outdated when it arrives, and the nodes can
+ * keep leaving the debt to each other. If an exceeded pool has not shrunk for STUCK_ROUNDS, its
+ * groups therefore evict in proportion to their size, for half as long. */
+static void count_stuck_round(struct pool *p, int64_t used)
+{
+    bool is_over = used > p->limit && p->evictable;
+    bool has_shrunk = used < p->measured && p->stuck_rounds < STUCK_ROUNDS;
+    if (!is_over || has_shrunk || ++p->stuck_rounds == STUCK_ROUNDS * 3 / 2) p->stuck_rounds = 0;
+}
+
 /* The order changes with each round, so that no group always comes last. */
 static struct group *group_in_turn(const struct node *n, uint32_t i)
 {
@@ -475,7 +487,9 @@ static struct contender contender_of(struct data_limits *l, const struct group *
     if (current) *silent_rounds = 0;
     c.stalled |= *silent_rounds == EVICT_STALL_ROUNDS;
     /* Without rankings, each group evicts in proportion to its size. */
-    if (!compares_groups(g->node)) c.ranking.eligible = 0;
+    const struct pool *p = &l->pool[l->pool_of[__builtin_ctzll(order->dbs)]];
+    bool is_stuck = p->stuck_rounds >= STUCK_ROUNDS && !MUTANT(eviction_stays_stuck);
+    if (!compares_groups(g->node) || is_stuck) c.ranking.eligible = 0;
     return c;
 }
 
@@ -528,6 +542,7 @@ static void run_round(struct node *n, struct data_limits *l)
     for (int i = 0; i <= SHARED_POOL; i++) {
         struct pool *p = &l->pool[i];
         if (!p->limit) continue;
+        count_stuck_round(p, t.used[i]);
         pool_begin_round(p, t.used[i], t.evictable[i], t.leaders);
         update_flags(n, p);
         if (p->used > p->limit && p->evictable) over_dbs |= p->dbs & l->evicting_dbs;

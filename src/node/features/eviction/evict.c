@@ -259,7 +259,9 @@ static uint64_t rank_by_use(struct node *n, enum eviction_policy policy, struct 
         used.frequency = (uint8_t)(decay < ACCESS_FREQUENCY_NEW ? ACCESS_FREQUENCY_NEW - decay : 0);
     }
     uint64_t rarity = eviction_uses_frequency(policy) ? UINT8_MAX - used.frequency : 0;
-    return (rarity << 48) + (uint64_t)(USED_MS_MAX - (n->wall_ms - used.idle_ms));
+    int64_t used_ms = used.known ? access_stamp_ms(used.stamp, n->wall_ms) : t->created_ms;
+    if (MUTANT(rank_moves_with_clock)) used_ms = n->wall_ms - used.idle_ms;
+    return (rarity << 48) + (uint64_t)(USED_MS_MAX - used_ms);
 }
 
 /* A rank does not change with time, so ranks from different samples are comparable. An old rank can
