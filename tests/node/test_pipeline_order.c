@@ -76,7 +76,7 @@ static bool overtakes(struct client *holder, struct client *observer, struct cli
     client_check(holder, "ROLLBACK", OK);
     drain(k);
     client_check(observer, "MGET a b", "*2\r\n$3\r\nnew\r\n$3\r\nnew\r\n");
-    client_check(observer, "FLUSHALL", OK); /* also deletes the tokens */
+    client_check(observer, "FLUSHALL", OK);
     return visible;
 }
 
@@ -91,28 +91,27 @@ TEST(without_the_setting_a_write_overtakes_one_in_another_group)
 
 TEST(no_kind_of_write_overtakes_one_that_waits_for_a_lock)
 {
-    static const char *const first[] = {"SET a new",
-                                        "SET c new\r\nSET a new",
-                                        "MSET a new c new",
-                                        "MULTI\r\nSET a new\r\nEXEC",
-                                        "IDEMPOTENT first SET a new",
-                                        SET_IN_LUA("a") " 1 a",
-                                        SET_IN_LUA("a") " 1 c"};
-    static const char *const second[] = {"SET b new",
-                                         "SET b new\r\nSET d new",
-                                         "MULTI\r\nSET b new\r\nEXEC",
-                                         "BEGIN\r\nSET b new\r\nCOMMIT",
-                                         "IDEMPOTENT second SET b new",
-                                         SET_IN_LUA("b") " 0"};
+    char first_once[40], second_once[40]; /* with a new token in each case */
+    const char *const first[] = {
+        "SET a new", "SET c new\r\nSET a new", "MSET a new c new",    "MULTI\r\nSET a new\r\nEXEC",
+        first_once,  SET_IN_LUA("a") " 1 a",   SET_IN_LUA("a") " 1 c"};
+    const char *const second[] = {"SET b new",
+                                  "SET b new\r\nSET d new",
+                                  "MULTI\r\nSET b new\r\nEXEC",
+                                  "BEGIN\r\nSET b new\r\nCOMMIT",
+                                  second_once,
+                                  SET_IN_LUA("b") " 0"};
     struct cluster c;
     struct client *holder = begin(&c, 4, true), *observer = client_open(&c, 1);
     uint32_t leader = leader_of(&c, "a");
     struct client *k[] = {client_open(&c, leader), client_open(&c, (leader + 1) % 3)};
-    for (size_t i = 0; i < COUNT_OF(first); i++)
-        for (size_t j = 0; j < COUNT_OF(second); j++)
-            for (uint32_t way = 0; way < 4; way++)
-                if (overtakes(holder, observer, k[way / 2], first[i], second[j], way % 2))
-                    fail_msg("%s overtook %s (way %u)", second[j], first[i], way);
+    for (uint32_t n = 0; n < 4 * COUNT_OF(first) * COUNT_OF(second); n++) {
+        uint32_t way = n % 4, j = n / 4 % COUNT_OF(second), i = n / 4 / COUNT_OF(second);
+        snprintf(first_once, sizeof first_once, "IDEMPOTENT first%u SET a new", n);
+        snprintf(second_once, sizeof second_once, "IDEMPOTENT second%u SET b new", n);
+        if (overtakes(holder, observer, k[way / 2], first[i], second[j], way % 2))
+            fail_msg("%s overtook %s (way %u)", second[j], first[i], way);
+    }
     cluster_deinit(&c);
 }
 

@@ -192,7 +192,7 @@ static inline void site_put(struct shard *s, uint16_t slot, uint32_t n, const ch
     value_begin(&v);
     key_of(&key, slot, n);
     effects_put(&v, buf_bytes(&key), bytes_str(text));
-    effects_count_change(&v, (struct key_count){slot, 0, 1});
+    effects_count_change(&v, (struct key_count){slot, 0, 1, 0});
     site_apply(s, buf_bytes(&v));
     buf_deinit(&v), buf_deinit(&key);
 }
