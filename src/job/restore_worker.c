@@ -105,7 +105,8 @@ static enum restore_worker_result exchange(struct restore_worker *u, struct byte
     if (!sent || !receive_all(u->fd, reply, sizeof reply)) return RESTORE_WORKER_E_PROCESS;
     struct reader r = reader_of(bytes_of(reply, sizeof reply));
     uint32_t size = reader_u32(&r);
-    if (size == 0 || size > WORKER_FRAME_MAX) return RESTORE_WORKER_E_PROCESS;
+    bool is_reply = reply[4] == WORKER_OUT || reply[4] == WORKER_ERROR;
+    if (!is_reply || size == 0 || size > WORKER_FRAME_MAX) return RESTORE_WORKER_E_PROCESS;
     size_t from = out->size;
     if (!receive_all(u->fd, buf_reserve(out, size), size - 1)) return RESTORE_WORKER_E_PROCESS;
     out->size += size - 1;
@@ -122,9 +123,12 @@ static enum restore_worker_result parse_in_process(struct restore_worker *u, str
     for (;;) {
         if (!process_start(u)) return RESTORE_WORKER_E_PROCESS;
         bool first = u->payloads++ == 0;
+        errno = 0;
         enum restore_worker_result result = exchange(u, payload, options, out);
         if (result != RESTORE_WORKER_E_PROCESS) return result;
+        bool timed_out = errno == EAGAIN; /* a worker has idle priority, so it can starve */
         process_stop(u);
+        if (timed_out) return RESTORE_WORKER_E_PROCESS;
         if (first) return RESTORE_WORKER_E_FORMAT;
     }
 }

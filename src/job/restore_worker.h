@@ -25,7 +25,7 @@ enum restore_worker_result { RESTORE_WORKER_OK, RESTORE_WORKER_E_FORMAT, RESTORE
 /* Converts a DUMP payload into the Redis commands that recreate its value, and appends them to
  * `out` in the format of rdb_payload_commands(). The caller must have verified the payload's
  * checksum. Thread-safe; blocks until the worker replies. Returns RESTORE_WORKER_E_FORMAT for an
- * invalid payload and RESTORE_WORKER_E_PROCESS if no worker can be started. */
+ * invalid payload and RESTORE_WORKER_E_PROCESS if no worker can be started or replies in time. */
 enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
                                                 struct rdb_options options, struct buf *out);
 

@@ -12,7 +12,8 @@
  *
  * The worker sends:
  * - OUT: a partition (varint), then complete pairs.
- * - PROGRESS, once per second: input records, input bytes and spilled bytes (8 bytes each).
+ * - PROGRESS, once per second after START: input records, input bytes and spilled bytes (8 bytes
+ *   each).
  * - DONE, as the last frame: input records, input bytes, output pairs and output bytes (8 bytes
  *   each).
  * - ERROR, as the last frame: one line of text.

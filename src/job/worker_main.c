@@ -168,6 +168,7 @@ static bool begin(struct work *w, struct bytes payload)
     /* When START arrives, the process has been reparented to the node (fork_server.h), so this
      * signal is tied to the node's exit. */
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (!start_heartbeat(w)) _exit(1);
     buf_append_bytes(&w->start, payload);
     if (!decode_start(w))
         return fail(w, "the worker received a corrupt task, or one from another synod version; "
@@ -196,7 +197,6 @@ static bool read_dump(struct work *w, struct bytes payload)
     char error[RDB_ERROR_MAX] = "the payload's version or checksum is wrong";
     if (!w->restore_mode) {
         (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-        (void)setitimer(ITIMER_REAL, &(struct itimerval){{0, 0}, {0, 0}}, NULL);
         if (!worker_sandbox(&limits, &step))
             return fail(w,
                         "the worker cannot enter its sandbox (%s: %s); allow seccomp and setrlimit "
@@ -269,7 +269,6 @@ int worker_main(void)
     /* Run at idle priority; see host/pool.h. */
     (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
     tzset();
-    if (!start_heartbeat(&w)) _exit(1);
     while (frames(&w) && receive(&w)) continue;
     _exit(w.ended || w.failed ? 0 : 1);
 }

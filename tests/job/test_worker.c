@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <math.h>
+#include <poll.h>
 #include <pthread.h>
 #include <sched.h>
 #include <signal.h>
@@ -805,6 +806,21 @@ TEST(threads_can_share_a_fork_server)
         assert_int_equal(pthread_join(thread[i], &wrong), 0);
         if (wrong) fail_msg("%s", (char *)wrong);
     }
+    fork_server_free(n);
+}
+
+/* The parser of RESTORE payloads takes each frame for the reply to its current payload. */
+TEST(a_worker_sends_nothing_before_its_first_request)
+{
+    char error[WORKER_ERROR_MAX];
+    int pair[2];
+    struct fork_server *n = fork_server_new(getenv("JOB_WORKER"));
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
+    pid_t pid = fork_server_spawn(n, pair[1], -1, error, sizeof error);
+    assert_true(pid > 0);
+    assert_int_equal(poll(&(struct pollfd){.fd = pair[0], .events = POLLIN}, 1, 1500), 0);
+    close(pair[0]), close(pair[1]);
+    assert_int_equal(waitpid(pid, NULL, 0), pid);
     fork_server_free(n);
 }
 
