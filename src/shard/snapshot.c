@@ -87,20 +87,27 @@ struct snapshot_out {
     void *ctx;
 };
 
+void snapshot_out_set_record(struct snapshot_out *o, uint32_t group, uint64_t position,
+                             struct bytes record)
+{
+    o->position = position;
+    buf_clear(&o->header);
+    buf_u8(&o->header, HEADER_VERSION);
+    buf_u32(&o->header, group);
+    buf_blob(&o->header, record);
+    append_checksum(&o->header, 0);
+}
+
 struct snapshot_out *snapshot_out_new(struct shard *s)
 {
     if (layers_flushing(s->layers) || shard_has_unflushed_child(s) || s->state != SHARD_LIVE)
         return NULL;
     struct snapshot_out *o = mem_zalloc(sizeof *o);
     layers_get_backend(s->layers, &o->io, &o->engine);
-    o->position = s->flushed;
     o->chunk_bytes = SNAPSHOT_CHUNK;
     keys_slot(&o->lo, s->slot_lo);
     keys_slot(&o->hi, s->slot_hi);
-    buf_u8(&o->header, HEADER_VERSION);
-    buf_u32(&o->header, s->group);
-    buf_blob(&o->header, layers_record(s->layers));
-    append_checksum(&o->header, 0);
+    snapshot_out_set_record(o, s->group, s->flushed, layers_record(s->layers));
     if (engine_scan_new(o->engine, NULL, buf_bytes(&o->lo), buf_bytes(&o->hi), &o->iter) ==
         ENGINE_FOUND)
         return o;

@@ -42,6 +42,10 @@ struct snapshot_out;
  * or if no snapshot is possible now: a flush is running, a split or merge of the group is not
  * flushed yet, or the replica is itself waiting for a snapshot. */
 struct snapshot_out *snapshot_out_new(struct shard *s);
+/* Makes the header describe an earlier flush, whose applied record is copied. The chunks still have
+ * the rows of the last flush, so only a witness may receive this snapshot. */
+void snapshot_out_set_record(struct snapshot_out *o, uint32_t group, uint64_t position,
+                             struct bytes record);
 /* Frees the snapshot reader. If a read is in progress, it is freed when that read ends, and `done`
  * is not called. */
 void snapshot_out_free(struct snapshot_out *o);

@@ -1,6 +1,7 @@
 /* Nodes that join and leave, and groups that move, split and merge. These are regression tests for
  * bugs that the simulator found. */
 #include "cluster.h"
+#include "node/replica/replica.h"
 #include "internal_requests.h"
 
 #include "redis/internal/participant.h"
@@ -605,6 +606,34 @@ TEST(a_witness_behind_all_logs_restarts_at_the_leaders_position)
     k = client_open(&c, 1 - victim);
     check(k, 0, 3000);
     fill(k, 3000, 10);
+    cluster_deinit(&c);
+}
+
+/* The last flush of the remaining data node is beyond what the other one has reported. */
+TEST(a_witness_behind_all_logs_gives_one_data_node_a_majority)
+{
+    struct cluster c;
+    two_and_a_witness(&c, true);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    cluster_kill(&c, 2);
+    for (int i = 0; i < 3000; i += 100) fill(k, i, 100), cluster_run(&c, 300);
+    assert_int_equal(state_of(&c, 0, 3), RING_NODE_DEAD);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct group *g = c.member[leader].node->group[0];
+    fill(client_open(&c, leader), 3000, 1);
+    cluster_kill(&c, 1 - leader);
+    cluster_run(&c, 100);
+    world_enter(c.w, leader);
+    (void)group_flush(g);
+    world_leave(c.w, leader);
+    cluster_run(&c, 100);
+    assert_true(g->shard->flushed > group_all_durable(g, false));
+
+    cluster_start(&c, 2);
+    cluster_run(&c, 3000);
+    assert_int_equal(c.member[2].installs, 2);
+    fill(client_open(&c, leader), 3001, 1);
     cluster_deinit(&c);
 }
 

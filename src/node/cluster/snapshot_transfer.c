@@ -174,9 +174,20 @@ static void pump(struct sending *s)
 /* A witness that starts at the snapshot's position discards all earlier entries. A data replica
  * that lacks those entries may need them from the witness's log, so that replica must catch up
  * first. */
-static bool witness_may_begin(struct group *g)
+static bool witness_may_begin(struct group *g, uint64_t position)
 {
-    return g->shard->flushed <= group_all_durable(g, false);
+    return position <= group_all_durable(g, false);
+}
+
+/* The group may need the vote of a witness, which therefore starts at an earlier flush if it can.
+ */
+static bool witness_may_begin_earlier(struct group *g, const struct group_peer *gp, uint64_t least)
+{
+    uint64_t position = g->retention.witness_start.position;
+    bool votes = false;
+    for (int i = 0; i < g->config.count; i++)
+        votes |= g->config.member[i].node == gp->node && g->config.member[i].role == PAXOS_WITNESS;
+    return votes && position > least && witness_may_begin(g, position);
 }
 
 static void send_start(struct group *g, struct group_peer *gp)
@@ -196,9 +207,12 @@ static void send_start(struct group *g, struct group_peer *gp)
         if (n->now >= g->retention.flush_retry_at) (void)group_flush(g);
         return;
     }
-    if (node_row(n, gp->node)->witness && !witness_may_begin(g)) return;
+    bool earlier = node_row(n, gp->node)->witness && !witness_may_begin(g, g->shard->flushed);
+    if (earlier && !witness_may_begin_earlier(g, gp, least)) return;
     struct snapshot_out *out = snapshot_out_new(g->shard);
     if (!out) return; /* a flush is in progress; retry at the next tick */
+    const struct witness_start *start = &g->retention.witness_start;
+    if (earlier) snapshot_out_set_record(out, g->id, start->position, buf_bytes(&start->record));
     if (n->config.snapshot_chunk) snapshot_out_set_chunk(out, n->config.snapshot_chunk);
     struct sending *s = mem_zalloc(sizeof *s);
     s->group = g;

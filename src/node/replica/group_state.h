@@ -144,6 +144,13 @@ struct group_reconcile {
 /* Tracks how much of the local replica's progress is safely on disk, which determines how much of
  * the write-ahead log must be kept (retention.c). */
 struct group_retention {
+    /* Flushes at which a witness can start (retention.c); position 0: none. Every data replica has
+     * reached the first one. The second one is newer, and replaces it once that holds for it too.
+     */
+    struct witness_start {
+        uint64_t position;
+        struct buf record; /* the applied record */
+    } witness_start, next_witness_start;
     uint64_t flush_retry_at;
     uint64_t
         chosen_durable; /* Position known to be chosen even after a crash; reported to peers. */

@@ -33,6 +33,7 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
 {
     struct node *n = g->node;
     txn_prepared_reset(g);
+    group_forget_witness_starts(g);
     g->shard = shard_new(&(struct shard_options){.io = n->io,
                                                  .engine = n->config.engine,
                                                  .cache = n->cache,
@@ -207,6 +208,7 @@ void group_deinit(struct group *g)
     outbox_free(&g->leadership.outbox);
     handoffs_clear(&g->leadership.handoffs);
     buf_deinit(&g->reconcile.desired_config);
+    group_forget_witness_starts(g);
     shard_free(g->shard);
     watch_clear(&g->watch);
     locks_clear(&g->locks);

@@ -147,6 +147,8 @@ bool group_wal_covers_applied(
     const struct group *g); /* true if all applied entries are durable in the local WAL */
 /* Recomputes the oldest log index of this group that the node's write-ahead log must still keep. */
 void group_update_wal_floor(struct group *g);
+/* Frees the flushes that are remembered for a witness. Call it when the shard is replaced. */
+void group_forget_witness_starts(struct group *g);
 /* Starts a flush of the group's memtable. Returns false if a flush is not allowed now or there is
  * nothing to flush. */
 bool group_flush(struct group *g);

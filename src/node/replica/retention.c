@@ -119,6 +119,40 @@ uint64_t group_staleness(struct group *g)
     return valid_at && valid_at <= n->now ? n->now - valid_at : UINT64_MAX;
 }
 
+void group_forget_witness_starts(struct group *g)
+{
+    struct group_retention *r = &g->retention;
+    buf_deinit(&r->witness_start.record), buf_deinit(&r->next_witness_start.record);
+    r->witness_start = r->next_witness_start = (struct witness_start){0};
+}
+
+static void confirm_witness_start(struct group_retention *r, uint64_t data_durable)
+{
+    if (!r->next_witness_start.position || r->next_witness_start.position > data_durable) return;
+    buf_deinit(&r->witness_start.record);
+    r->witness_start = r->next_witness_start;
+    r->next_witness_start = (struct witness_start){0};
+}
+
+/* A witness may start only at a position that every data replica has reached (snapshot_transfer.c).
+ * The last flush is often beyond that, and stays so if the other data replica fails. An earlier one
+ * is therefore remembered. Returns the position after which it needs the log. */
+static uint64_t update_witness_start(struct group *g)
+{
+    struct group_retention *r = &g->retention;
+    struct shard *s = g->shard;
+    uint64_t data_durable = group_all_durable(g, false);
+    confirm_witness_start(r, data_durable);
+    if (!r->next_witness_start.position && s->flushed > r->witness_start.position &&
+        s->state == SHARD_LIVE && !layers_flushing(s->layers) && !shard_has_unflushed_child(s)) {
+        r->next_witness_start =
+            (struct witness_start){s->flushed, buf_copy(layers_record(s->layers))};
+        confirm_witness_start(r, data_durable);
+    }
+    if (r->witness_start.position) return r->witness_start.position;
+    return r->next_witness_start.position ? r->next_witness_start.position : s->flushed;
+}
+
 /* An entry may be deleted once it is flushed locally and every member has it or is receiving a
  * snapshot.
  *
@@ -129,8 +163,7 @@ uint64_t group_staleness(struct group *g)
  *
  * A group with a witness always keeps the entries for all members. A majority may consist of one
  * data replica and the witness, so if that replica loses its disk, the witness's log is the only
- * source for the other one. Also, a witness that lacks deleted entries cannot continue while the
- * other replica is down (snapshot_transfer.c). */
+ * source for the other one. */
 void group_update_wal_floor(struct group *g)
 {
     struct node *n = g->node;
@@ -140,6 +173,10 @@ void group_update_wal_floor(struct group *g)
     uint64_t floor = g->shard->flushed + 1, needed = n->hooks.replica->log_needed(g);
     uint64_t known = group_majority_durable(g);
     uint64_t all_durable = has_witness(g) ? group_all_durable(g, true) : UINT64_MAX;
+    if (has_witness(g) && !n->identity.witness && !MUTANT(witness_has_no_start))
+        floor = update_witness_start(g) + 1;
+    else
+        group_forget_witness_starts(g);
     if (needed < floor) floor = needed;
     if (known < floor) floor = known + 1;
     if (all_durable < floor && !MUTANT(witness_forgets)) floor = all_durable + 1;
