@@ -111,8 +111,12 @@ struct io_work {
     /* Set if the work calls a remote service, which may not answer for a long time. Such work has
      * its own thread pool too. */
     bool remote;
+    /* Set if the work is a short read from the storage engine. Such work has up to
+     * IO_READ_THREADS_MAX threads of its own, and starts when the event loop iteration ends. */
+    bool read;
     void *backend[4];
 };
+#define IO_READ_THREADS_MAX 32u
 
 /* Measurements of one event loop iteration, from wake-up until no work is left. */
 struct io_iteration {

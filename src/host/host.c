@@ -103,7 +103,10 @@ static void host_io_work(struct io *io, struct io_work *w)
     *job = (struct host_work){
         {.run = host_work_run, .finish = host_work_finish, .drop = host_work_drop}, w};
     if (w->batch) h->batch_started_at = host_now();
-    pool_push(pool_for(h, w), &job->job);
+    if (w->read)
+        pool_defer(h->read_pool, &job->job);
+    else
+        pool_push(pool_for(h, w), &job->job);
 }
 
 static const struct io_ops host_io_ops = {
@@ -207,6 +210,8 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     host_init_lists(h);
     pthread_mutex_init(&h->files_mutex, NULL);
     h->pool = pool_new(options->pool_threads ? options->pool_threads : 2, false, host_pool_wake, h);
+    h->read_pool = pool_new(options->read_threads ? options->read_threads : IO_READ_THREADS_MAX,
+                            false, host_pool_wake, h);
     h->client_pool = pool_new(2, false, host_pool_wake, h);
     h->remote_pool = pool_new(REMOTE_THREADS_MAX, false, host_pool_wake, h);
     h->file_pool = pool_new(2, false, host_pool_wake, h);
@@ -252,6 +257,7 @@ void host_free(struct host *h)
         ASSERT(list_empty(&h->dead) && list_empty(&h->dead_listeners));
     }
     pool_free(h->pool);
+    pool_free(h->read_pool);
     pool_free(h->batch_pool);
     pool_free(h->client_pool);
     pool_free(h->remote_pool);
@@ -296,6 +302,7 @@ static void host_collect(struct host *h)
     h->woken = false;
     atomic_store(&h->wake_sent, false); /* must precede collecting; see host_wake */
     pool_collect(h->pool);
+    pool_collect(h->read_pool);
     pool_collect(h->batch_pool);
     pool_collect(h->client_pool);
     pool_collect(h->remote_pool);
@@ -313,6 +320,7 @@ void host_run(struct host *h)
     h->ops->enter(h);
 
     while (!atomic_load(&h->stopping)) {
+        pool_submit(h->read_pool);
         h->stats.waits++;
         h->ops->wait(h, host_earliest(h, deadline)); /* calls loop_stats_begin */
         if (h->woken) host_collect(h);

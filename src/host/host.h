@@ -21,6 +21,7 @@ struct host_options {
     enum host_backend backend;
     enum host_writes writes;
     unsigned pool_threads;  /* threads for io_work; 0 means 2 */
+    unsigned read_threads;  /* threads for io_work with `read` set; 0 means IO_READ_THREADS_MAX */
     unsigned batch_threads; /* threads for io_work with `batch` set; 0 means 2 */
     /* Receives log messages for the operator, such as the reason why io_uring is not used. May be
      * NULL. */

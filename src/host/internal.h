@@ -213,6 +213,7 @@ struct host {
      * is still in its TLS handshake. */
     uint64_t conns_max;
     struct pool *pool;        /* ordinary io_work */
+    struct pool *read_pool;   /* io_work with `read` set */
     struct pool *batch_pool;  /* io_work with `batch` set */
     struct pool *remote_pool; /* io_work with `remote` set */
     struct pool *client_pool; /* io_work with `client_waiting` set */

@@ -15,6 +15,8 @@ struct pool {
     pthread_cond_t arrived;
     struct list waiting, done; /* protected by the mutex, as is `stopping` */
     bool stopping;
+    struct list deferred; /* used only by the event loop, as is their count */
+    size_t deferred_count;
     unsigned threads, started;
     size_t pending; /* jobs waiting or running; protected by the mutex */
     bool low_priority;
@@ -34,6 +36,7 @@ struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ct
     pthread_cond_init(&p->arrived, NULL);
     list_init(&p->waiting);
     list_init(&p->done);
+    list_init(&p->deferred);
     return p;
 }
 
@@ -49,7 +52,10 @@ static void *pool_thread(void *arg)
         if (p->stopping) break;
 
         struct pool_job *job = LIST_OF(list_pop(&p->waiting), struct pool_job, link);
+        bool more = !list_empty(&p->waiting);
         pthread_mutex_unlock(&p->mutex);
+        /* Each thread wakes the next, so that few are woken if the jobs turn out to be short. */
+        if (more) pthread_cond_signal(&p->arrived);
         job->run(job);
         pthread_mutex_lock(&p->mutex);
         p->pending--;
@@ -66,25 +72,41 @@ static void *pool_thread(void *arg)
 
 /* Starts a thread with all signals blocked except fatal ones, because the event loop's thread
  * handles signals. */
-static void pool_add_thread(struct pool *p)
+static bool pool_add_thread(struct pool *p)
 {
     sigset_t all, old;
     sigfillset(&all);
     crash_signals_remove(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
-    if (pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0) p->started++;
+    bool added = pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0;
     pthread_sigmask(SIG_SETMASK, &old, NULL);
+    p->started += added;
     ASSERT(p->started > 0); /* without a thread no job could ever finish */
+    return added;
+}
+
+void pool_defer(struct pool *p, struct pool_job *job)
+{
+    list_push(&p->deferred, &job->link);
+    p->deferred_count++;
+}
+
+void pool_submit(struct pool *p)
+{
+    if (!p->deferred_count) return;
+    pthread_mutex_lock(&p->mutex);
+    list_join(&p->waiting, &p->deferred);
+    size_t pending = p->pending += p->deferred_count;
+    pthread_mutex_unlock(&p->mutex);
+    p->deferred_count = 0;
+    pthread_cond_signal(&p->arrived);
+    while (p->started < pending && p->started < p->threads && pool_add_thread(p)) continue;
 }
 
 void pool_push(struct pool *p, struct pool_job *job)
 {
-    pthread_mutex_lock(&p->mutex);
-    list_push(&p->waiting, &job->link);
-    bool all_busy = ++p->pending > p->started;
-    pthread_cond_signal(&p->arrived);
-    pthread_mutex_unlock(&p->mutex);
-    if (all_busy && p->started < p->threads) pool_add_thread(p);
+    pool_defer(p, job);
+    pool_submit(p);
 }
 
 static void pool_take(struct list *from, struct list *to)
@@ -117,6 +139,7 @@ void pool_free(struct pool *p)
     for (unsigned i = 0; i < p->started; i++) pthread_join(p->thread[i], NULL);
 
     struct list *link;
+    list_join(&p->waiting, &p->deferred);
     while ((link = list_pop(&p->waiting)) || (link = list_pop(&p->done))) {
         struct pool_job *job = LIST_OF(link, struct pool_job, link);
         job->drop(job);

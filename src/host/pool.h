@@ -2,8 +2,8 @@
  * finished on the event loop's thread. A thread is created only when a job finds all existing ones
  * busy, so an unused pool has no threads.
  *
- * Threading: call pool_push and pool_collect only from the event loop. The `wake` callback is
- * called from pool threads. */
+ * Threading: call these functions only from the event loop. The `wake` callback is called from pool
+ * threads. */
 #ifndef SYNOD_HOST_POOL_H
 #define SYNOD_HOST_POOL_H
 
@@ -30,6 +30,10 @@ struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ct
  * not run gets its cleanup callback `drop` instead. Accepts NULL. */
 void pool_free(struct pool *p);
 void pool_push(struct pool *p, struct pool_job *job);
+/* Like pool_push, but the job waits for the next pool_submit. Jobs that are submitted together cost
+ * the event loop a single wake-up. */
+void pool_defer(struct pool *p, struct pool_job *job);
+void pool_submit(struct pool *p);
 /* Runs, on the event loop, the completion callback `finish` of every job that a pool thread has
  * completed. */
 void pool_collect(struct pool *p);

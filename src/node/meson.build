@@ -53,6 +53,7 @@ node_sources = files(
   'router/key_wait.c',
   'router/last_reply.c',
   'router/offload.c',
+  'router/prefetch.c',
   'router/publish_order.c',
   'router/request.c',
   'router/route.c',

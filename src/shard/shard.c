@@ -557,6 +557,7 @@ struct source {
     bool block, failed;
     uint64_t pending_position;
     uint64_t newest; /* An upper bound on the log position of all data that was read. */
+    bool first_attempt;
 };
 
 static enum view_result view_result_of(struct source *c, enum engine_result r)
@@ -579,7 +580,10 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     struct shard *s = c->shard;
     uint64_t at;
     ASSERT(key_is_ours(s, key)); /* The view rejects other keys. */
-    enum engine_result result = layers_get_at(s->layers, key, c->block, value, &at);
+    enum layers_read_mode mode = c->block           ? LAYERS_READ_BLOCKING
+                                 : c->first_attempt ? LAYERS_READ_FIRST_ATTEMPT
+                                                    : LAYERS_READ_CACHED;
+    enum engine_result result = layers_read(s->layers, key, mode, value, &at);
     if (at > s->applied && at > c->pending_position) c->pending_position = at;
     if (at < s->flushed) at = s->flushed; /* The engine does not record the position of a write. */
     if (at > c->newest) c->newest = at;
@@ -692,7 +696,7 @@ static void derive_rows(struct shard *s, struct view *v, struct source *source)
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
                                  int64_t wall_ms, uint64_t random, uint64_t *pending_position)
 {
-    struct source source = {s, task->block, false, 0, 0};
+    struct source source = {s, task->block, .first_attempt = task->first_attempt};
 
     evaluation_begin(s, v, &source, wall_ms, random);
     *pending_position = 0;
@@ -734,7 +738,7 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
 enum shard_result shard_read(struct shard *s, struct view *v, const struct shard_task *task,
                              uint64_t random)
 {
-    struct source source = {s, task->block, false, 0, 0};
+    struct source source = {s, task->block, .first_attempt = task->first_attempt};
     struct view_source src = {source_get, source_range, &source};
 
     ASSERT(s->next == 0 && s->state == SHARD_LIVE && !s->witness);

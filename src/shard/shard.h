@@ -247,7 +247,8 @@ struct shard_task {
     /* The command may run on a group that is sealed (stopped for a merge), in order to resume it. A
      * sealed group rejects all other commands. */
     bool on_sealed;
-    uint8_t db; /* The Redis database in which the task starts. */
+    uint8_t db;         /* The Redis database in which the task starts. */
+    bool first_attempt; /* The task has not missed the cache yet (LAYERS_READ_FIRST_ATTEMPT). */
 };
 /* Runs a command at the leader. On SHARD_DONE, its writes have joined the next log entry.
  * *pending_position is then the log position that must be committed before the reply may be sent,

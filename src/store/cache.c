@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "store/fetch.h"
 
 enum entry_state {
     ENTRY_VALUE,
@@ -33,6 +34,7 @@ struct value_cache {
     /* The entries up to cleared_at[i] are invalid if their class is i (cache_clear). */
     uint64_t cleared_at[64], last_cleared_at;
     const struct clear_scheme *scheme;
+    struct fetch_state fetches;
 };
 
 struct value_cache *value_cache_new(size_t bytes_max)
@@ -244,6 +246,16 @@ void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct byt
     struct entry *e = entry_get(c, key);
     if (e && e->state == ENTRY_RESERVED && e->serial == reservation)
         (void)cache_fill(c, key, value, absent);
+}
+
+size_t cache_capacity(const struct value_cache *c)
+{
+    return c->bytes_max;
+}
+
+struct fetch_state *cache_fetch_state(struct value_cache *c)
+{
+    return &c->fetches;
 }
 
 void value_cache_stats(const struct value_cache *c, struct value_cache_stats *out)

@@ -47,4 +47,9 @@ uint64_t cache_reserve(struct value_cache *c, struct bytes key);
 void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct bytes key,
                          struct bytes value, bool absent);
 
+/* Returns the number of bytes above which the cache evicts entries. */
+size_t cache_capacity(const struct value_cache *c);
+/* Returns the state of the disk reads that fill this cache (fetch.h). */
+struct fetch_state *cache_fetch_state(struct value_cache *c);
+
 #endif

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "store/cache.h"
+#include "store/fetch.h"
 #include "store/merge_iter.h"
 #include "store/ranges.h"
 #include "store/memtable.h"
@@ -171,15 +172,20 @@ static enum memtable_result layers_lookup(const struct layers *s, struct bytes k
 }
 
 /* Reads a key from the value cache, or else from the engine. */
-static enum engine_result layers_get_engine(struct layers *s, struct bytes key, bool block,
-                                            struct bytes *value)
+static enum engine_result layers_get_engine(struct layers *s, struct bytes key,
+                                            enum layers_read_mode mode, struct bytes *value)
 {
     switch (cache_get(s->cache, key, value)) {
     case CACHE_VALUE: return ENGINE_FOUND;
     case CACHE_ABSENT: return ENGINE_ABSENT;
     case CACHE_NONE: break;
     }
-    enum engine_result result = engine_get(s->engine, key, block, &s->scratch);
+    struct fetch_state *fetches = cache_fetch_state(s->cache);
+    bool first = mode == LAYERS_READ_FIRST_ATTEMPT;
+    if (first && fetch_skips_lookup(fetches)) return ENGINE_MISS;
+    enum engine_result result =
+        engine_get(s->engine, key, mode == LAYERS_READ_BLOCKING, &s->scratch);
+    if (first) fetch_note_lookup(fetches, result == ENGINE_MISS);
     if (result == ENGINE_FOUND || result == ENGINE_ABSENT) {
         struct bytes kept =
             cache_fill(s->cache, key, buf_bytes(&s->scratch), result == ENGINE_ABSENT);
@@ -190,8 +196,8 @@ static enum engine_result layers_get_engine(struct layers *s, struct bytes key, 
     return result;
 }
 
-enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
-                                 struct bytes *value, uint64_t *position)
+enum engine_result layers_read(struct layers *s, struct bytes key, enum layers_read_mode mode,
+                               struct bytes *value, uint64_t *position)
 {
     *value = (struct bytes){0};
     switch (layers_lookup(s, key, value, position)) {
@@ -199,7 +205,7 @@ enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
     case MEMTABLE_DELETED: return ENGINE_ABSENT;
     case MEMTABLE_NONE: break;
     }
-    return layers_get_engine(s, key, block, value);
+    return layers_get_engine(s, key, mode, value);
 }
 
 /* Adds all layers that are visible at position `upto` to the iterator. */
@@ -502,19 +508,10 @@ static uint64_t count_tombstones(const struct layers *s, struct bytes lo, struct
     return hidden;
 }
 
-static void fetch_extra_keys(struct layers_fetch *f)
-{
-    struct reader more = reader_of(buf_bytes(&f->extra_keys));
-    struct buf value = {0};
-    while (reader_remaining(&more)) (void)engine_get(f->engine, reader_blob(&more), true, &value);
-    buf_deinit(&value);
-}
-
 static void fetch_run(void *ctx)
 {
     struct layers_fetch *f = ctx;
     struct bytes lo = buf_bytes(&f->lo), hi = buf_bytes(&f->hi), key, value;
-    fetch_extra_keys(f);
     if (hi.size == 0) {
         f->result = engine_get(f->engine, lo, true, &f->value);
         return;
@@ -532,6 +529,15 @@ static void fetch_run(void *ctx)
     engine_iter_free(f->engine, it);
 }
 
+static void fetch_finish_if_complete(void *ctx)
+{
+    struct layers_fetch *f = ctx;
+    if (f->reading || (f->batch && !fetch_batch_is_idle(f->batch))) return;
+    fetch_batch_free(f->batch);
+    f->batch = NULL;
+    f->done(f->ctx, f);
+}
+
 static void fetch_done(void *ctx)
 {
     struct layers_fetch *f = ctx;
@@ -539,7 +545,45 @@ static void fetch_done(void *ctx)
         cache_fill_reserved(f->cache, f->reservation, buf_bytes(&f->lo), buf_bytes(&f->value),
                             f->result == ENGINE_ABSENT);
     buf_deinit(&f->value);
-    f->done(f->ctx, f);
+    f->reading = false;
+    fetch_finish_if_complete(f);
+}
+
+/* A key outside the group's range must not be cached, because another group's memtable may have
+ * it. A private cache is not used, because it may be freed before the fetch ends. */
+static bool fetch_add(struct layers *s, struct layers_fetch *f, struct bytes key, bool hint)
+{
+    struct bytes value;
+    uint64_t position;
+    if (!f->cache || !in_range(s, key) || (!f->hi.size && bytes_equal(key, buf_bytes(&f->lo))))
+        return true;
+    if (layers_lookup(s, key, &value, &position) != MEMTABLE_NONE &&
+        !MUTANT(prefetch_ignores_memtable))
+        return true;
+    if (!f->batch)
+        f->batch = fetch_batch_new(s->io, s->engine, s->cache, fetch_finish_if_complete, f);
+    return fetch_batch_add(f->batch, key, hint);
+}
+
+bool layers_fetch_hint(struct layers *s, struct layers_fetch *f, struct bytes key)
+{
+    ASSERT(layers_fetch_is_running(f));
+    return fetch_add(s, f, key, true);
+}
+
+void layers_fetch_submit(struct layers_fetch *f)
+{
+    if (f->batch) fetch_batch_submit(f->batch);
+}
+
+void layers_fetch_deinit(struct layers_fetch *f)
+{
+    fetch_batch_free(f->batch);
+    f->batch = NULL;
+    buf_deinit(&f->lo);
+    buf_deinit(&f->hi);
+    buf_deinit(&f->extra_keys);
+    buf_deinit(&f->value);
 }
 
 void layers_fetch(struct layers *s, struct layers_fetch *f)
@@ -557,8 +601,13 @@ void layers_fetch(struct layers *s, struct layers_fetch *f)
     } else if (f->limit) {
         f->keys_max = f->limit + count_tombstones(s, lo, hi);
     }
-    f->work = (struct io_work){.run = fetch_run, .done = fetch_done, .ctx = f};
+    f->work = (struct io_work){.run = fetch_run, .done = fetch_done, .ctx = f, .read = true};
+    f->reading = true;
+    f->batch = NULL;
     io_work(s->io, &f->work);
+    for (struct reader more = reader_of(buf_bytes(&f->extra_keys)); reader_remaining(&more);)
+        (void)fetch_add(s, f, reader_blob(&more), false);
+    layers_fetch_submit(f);
 }
 
 /* ---- writing ---- */

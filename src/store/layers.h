@@ -68,12 +68,24 @@ struct bytes layers_record(const struct layers *s);
 void layers_get_backend(const struct layers *s, struct io **io, struct engine **engine);
 
 /* ---- reading (includes the leader's pending writes) ---- */
-/* Reads the newest value of a key from a group's memtables or the storage engine. With block =
- * false, returns ENGINE_MISS if that needs the disk. Sets *position to the log position of the
- * memtable write that determined the result, or to 0 if the result came from the engine. The caller
- * uses the position to detect that it has read an uncommitted write. */
-enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
-                                 struct bytes *value, uint64_t *position);
+enum layers_read_mode {
+    LAYERS_READ_BLOCKING,
+    LAYERS_READ_CACHED, /* Returns ENGINE_MISS if the read needs the disk. */
+    /* Also returns ENGINE_MISS without trying the engine's block cache while most such tries fail.
+     * The retry after the fetch must use another mode, because the row may be only in that cache.
+     */
+    LAYERS_READ_FIRST_ATTEMPT,
+};
+/* Reads the newest value of a key from a group's memtables or the storage engine. Sets *position to
+ * the log position of the memtable write that determined the result, or to 0 if the result came
+ * from the engine. The caller uses the position to detect that it has read an uncommitted write. */
+enum engine_result layers_read(struct layers *s, struct bytes key, enum layers_read_mode mode,
+                               struct bytes *value, uint64_t *position);
+static inline enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
+                                               struct bytes *value, uint64_t *position)
+{
+    return layers_read(s, key, block ? LAYERS_READ_BLOCKING : LAYERS_READ_CACHED, value, position);
+}
 static inline enum engine_result layers_get(struct layers *s, struct bytes key, bool block,
                                             struct bytes *value)
 {
@@ -97,14 +109,15 @@ layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool bl
 /* A request to load keys from disk after a cache miss. A pool thread reads them, so that a later
  * non-blocking read finds them in a cache. The callback `done` then runs on the event loop. The
  * group's store may be freed in the meantime, but the cache and the storage engine may not. The
- * caller fills the key bounds `lo` and `hi` beforehand and frees them afterwards. */
+ * caller fills the key bounds `lo` and `hi` beforehand, and calls layers_fetch_deinit in the end.
+ */
 struct layers_fetch {
     struct buf lo, hi; /* The key range [lo, hi), or the single key `lo` if `hi` is empty. */
     bool reverse;      /* Read the range from its end. */
     uint32_t limit;    /* Maximum number of existing keys to load; 0 loads all. */
     size_t bytes_max;  /* Stop once keys and values of this size are loaded; 0 means no limit. */
-    /* Further keys to load from disk into the storage engine's cache, each prefixed with its
-     * length. */
+    /* Further keys to load, each prefixed with its length. They are read in parallel (fetch.h), and
+     * their read errors are ignored. */
     struct buf extra_keys;
     void (*done)(void *ctx, struct layers_fetch *f);
     void *ctx;
@@ -117,10 +130,24 @@ struct layers_fetch {
     struct value_cache *cache;
     uint64_t reservation, keys_max;
     struct buf value;
+    bool reading;              /* The read of `lo` has not finished. */
+    struct fetch_batch *batch; /* The further keys; NULL if there are none. */
 };
 /* Starts loading keys from disk into the cache on a pool thread. The request `f` must stay valid
  * until its `done` callback runs. */
 void layers_fetch(struct layers *s, struct layers_fetch *f);
+static inline bool layers_fetch_is_running(const struct layers_fetch *f)
+{
+    return f->reading || f->batch;
+}
+/* Adds to a running fetch a key that will probably be read soon. `s` is the store of the key's
+ * group, which may differ from that of the fetch. Returns false if the node is already loading as
+ * much as it may. Call layers_fetch_submit after the last hint. `done` waits for hints too. */
+bool layers_fetch_hint(struct layers *s, struct layers_fetch *f, struct bytes key);
+void layers_fetch_submit(struct layers_fetch *f);
+/* Frees the memory of a fetch. It must not be running, unless the I/O backend has been destroyed.
+ * The value cache must still exist. */
+void layers_fetch_deinit(struct layers_fetch *f);
 
 /* ---- writing ---- */
 /* Writes a key to the memtable as part of the log entry at `position`. Positions must not decrease

@@ -172,6 +172,46 @@ BOTH(batch_work_has_low_priority_and_does_not_block_other_work)
     world_end(&w);
 }
 
+struct reads {
+    struct io_work work[IO_READ_THREADS_MAX];
+    pthread_barrier_t all_running;
+    unsigned done;
+};
+
+static void read_run(void *ctx)
+{
+    pthread_barrier_wait(&((struct reads *)ctx)->all_running);
+}
+
+static void read_done(void *ctx)
+{
+    ((struct reads *)ctx)->done++;
+}
+
+static bool reads_are_done(void *ctx)
+{
+    return ((struct reads *)ctx)->done == IO_READ_THREADS_MAX;
+}
+
+/* The first round creates the threads, and the second has to wake all of them. */
+BOTH(reads_that_are_submitted_together_run_in_parallel)
+{
+    struct world w = {0};
+    struct reads r;
+    pthread_barrier_init(&r.all_running, NULL, IO_READ_THREADS_MAX);
+    world_start(&w, backend, NULL);
+    for (int round = 0; round < 2; round++) {
+        r.done = 0;
+        for (unsigned i = 0; i < IO_READ_THREADS_MAX; i++) {
+            r.work[i] = (struct io_work){read_run, read_done, &r, .read = true};
+            io_work(w.io, &r.work[i]);
+        }
+        world_run(&w, reads_are_done, &r);
+    }
+    world_end(&w);
+    pthread_barrier_destroy(&r.all_running);
+}
+
 static void task_sleeps(void *ctx)
 {
     (void)ctx;

@@ -56,6 +56,7 @@ foreach name : [
   'overload',
   'partial',
   'pipeline_order',
+  'prefetch',
   'pubsub',
   'ranking',
   'readonly',

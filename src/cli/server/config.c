@@ -270,7 +270,8 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
  * half of the available memory. All other sizes are derived from these two. */
 static const struct {
     uint64_t memory, wal_segment;
-} profiles[] = {{0, 64}, {128, 8}};
+    unsigned read_threads; /* as in struct server_options */
+} profiles[] = {{0, 64, 0}, {128, 8, 4}};
 
 struct tuning {
     uint64_t memory, wal_segment, databases;
@@ -285,7 +286,8 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
         {"profile", OPTION_CHOICE, &t->profile, .choices = profile_choices,
          .value = "default|small",
          .help = "A set of defaults for other options. For devices with little memory and disk, "
-                 "small sets --memory 128mb and --wal-segment-size 8mb. Default: default."},
+                 "small sets --memory 128mb and --wal-segment-size 8mb, and reads from disk with "
+                 "4 threads instead of 32. Default: default."},
         {"memory", OPTION_NUMBER, &t->memory, BUDGET_MIN >> 20, 1u << 24, .value = "SIZE",
          .unit = QUANTITY_MIB,
          .help = "The node's memory budget. Up to a quarter caches stored data. Above three "
@@ -337,6 +339,7 @@ static void tuning_apply(struct server_options *o, const struct tuning *t)
 {
     o->databases = (uint8_t)t->databases;
     o->memory = (t->memory ? t->memory : profiles[t->profile].memory) << 20;
+    o->read_threads = profiles[t->profile].read_threads;
     o->wal_segment = (t->wal_segment ? t->wal_segment : profiles[t->profile].wal_segment) << 20;
     o->io = (enum server_io)t->io;
     o->read_mode = (enum server_read_mode)t->read_mode;

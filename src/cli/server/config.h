@@ -62,9 +62,10 @@ struct server_options {
     /* The number of seconds that a node may be unreachable before its replicas are rebuilt on other
      * nodes. The option is used only when a new cluster is created. */
     unsigned dead_node_timeout_s;
-    unsigned replicas;    /* Per group, used at bootstrap. 0 if not given. */
-    uint64_t wal_segment; /* The size of a WAL file in bytes. */
-    uint64_t memory;      /* The memory budget in bytes; 0 for half of the available memory. */
+    unsigned replicas;     /* Per group, used at bootstrap. 0 if not given. */
+    uint64_t wal_segment;  /* The size of a WAL file in bytes. */
+    uint64_t memory;       /* The memory budget in bytes; 0 for half of the available memory. */
+    unsigned read_threads; /* The limit on parallel disk reads; 0 for the highest. */
     enum server_io io;
     enum server_read_mode read_mode;
     enum log_level log_level; /* Less severe lines are not written. */

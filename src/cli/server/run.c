@@ -307,8 +307,9 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     s->host = host_new(
         &(struct host_options){.data_dir = o->data_dir,
                                .backend = backends[o->io],
-                               /* For a flush, the expiry prefetch, and clients' reads. */
+                               /* For flushes, WAL segments and background reads. */
                                .pool_threads = 3,
+                               .read_threads = o->read_threads,
                                /* Two more, for reading task outputs and for the store. */
                                .batch_threads = job_slots(memory) + NODE_JOB_EXTRA_SLOTS + 2,
                                .log = log_line,

@@ -13,6 +13,7 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/pipeline_order.h"
 #include "node/core/settings.h"
+#include "node/router/prefetch.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -361,6 +362,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         commands++;
         n->clients.iteration_commands++;
     }
+    if (commands && c->pipeline_blocker)
+        prefetch_pipeline(c, &c->pipeline_blocker->fetch, bytes_of(in.data + done, in.size - done));
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;

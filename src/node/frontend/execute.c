@@ -195,6 +195,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
     struct eval_options options = options_of(c);
     options.cheap_only = slice_is_over(n);
+    options.first_attempt = true;
     options.publisher = publish_order_place(c, c->replies.seq + c->replies.count);
     /* Admission has checked the memory budget, except for EXEC, which is a local command there. */
     struct obstacle_query query = {.command = cmd,

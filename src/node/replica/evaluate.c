@@ -318,8 +318,13 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                     cmd->fanout != CMD_FANOUT_NONE || cmd->kind == CMD_IS_CATALOG ||
                     cmd->kind == CMD_IS_BACKFILL ||
                     (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
-    struct shard_task task = {
-        run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};
+    struct shard_task task = {run_command,
+                              &run,
+                              sees_all,
+                              o.block,
+                              .on_sealed = txn_is_group_command(cmd),
+                              .db = o.db,
+                              .first_attempt = o.first_attempt};
     size_t before = out->size;
     uint64_t seen_position,
         random = prng_u64(&n->random),

@@ -314,8 +314,9 @@ struct offload_result {
 struct eval_options {
     uint8_t version; /* RESP version */
     uint8_t db;
-    uint64_t more_dbs; /* as in struct request */
-    bool block;        /* read from disk synchronously instead of reporting a cache miss */
+    uint64_t more_dbs;  /* as in struct request */
+    bool block;         /* read from disk synchronously instead of reporting a cache miss */
+    bool first_attempt; /* as in struct shard_task */
     size_t reply_credit;
     uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
     uint64_t writer;                   /* replica_writer_id; 0: no client */

@@ -17,8 +17,8 @@
 #include "base/mem.h"
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
+#include "node/router/prefetch.h"
 #include "redis/command/blocking.h"
-#include "redis/command/database.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
 #include "redis/command/multi.h"
@@ -194,9 +194,7 @@ void request_free(struct request *r)
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
-    buf_deinit(&r->fetch.lo);
-    buf_deinit(&r->fetch.hi);
-    buf_deinit(&r->fetch.extra_keys);
+    if (r->fetch.done) layers_fetch_deinit(&r->fetch);
     struct node *n = r->node;
     bool large = r->bytes.capacity > SPARE_BYTES || r->reply.capacity > SPARE_BYTES;
     if (large || n->router.spare_count >= SPARES_MAX) {
@@ -454,53 +452,10 @@ static void request_drop(struct request *r)
 
 static void request_fetched(void *ctx, struct layers_fetch *f);
 
-struct prefetch {
-    struct request *request;
-    uint8_t db;
-};
-
-static void prefetch_key(void *ctx, struct bytes key)
-{
-    struct prefetch *p = ctx;
-    struct buf meta = {0};
-    keys_meta(&meta, node_slot(p->request->node, key), p->db, key);
-    buf_blob(&p->request->fetch.extra_keys, buf_bytes(&meta));
-    buf_deinit(&meta);
-}
-
-static void prefetch_lock_item(void *ctx, enum lock_mode mode, struct bytes key)
-{
-    if (mode < LOCK_RECORD) prefetch_key(ctx, key);
-}
-
-static void prefetch_command(void *ctx, const struct command *c, const struct cmd_args *a)
-{
-    struct prefetch *p = ctx;
-    int64_t db = c->kind == CMD_IS_SELECT && a->count == 2 ? database_of_select(a) : -1;
-    if (db >= 0 && db < KEYS_DATABASES) p->db = (uint8_t)db;
-    if (c->first) (void)command_keys(c, a, prefetch_key, p);
-}
-
-/* If one of many keys misses the cache, others probably will too, so fetch all of them at once. */
-static void prefetch_other_keys(struct request *r)
-{
-    struct prefetch p = {r, r->db};
-    buf_clear(&r->fetch.extra_keys);
-    if (r->misses > 1 || replica_is_offloadable_read(r->command) ||
-        (r->args.count < 8 && !txn_is_group_command(r->command)))
-        return;
-    if (r->command->kind == CMD_IS_LOCK && locks_items_valid(r->args.v[9]))
-        locks_items(r->args.v[9], prefetch_lock_item, &p);
-    else if (r->command->kind == CMD_IS_BATCH)
-        multi_commands(&r->args, prefetch_command, &p);
-    else
-        prefetch_command(&p, r->command, &r->args);
-}
-
 void request_fetch(struct request *r, struct group *g)
 {
     struct view *v = &r->node->view;
-    prefetch_other_keys(r);
+    prefetch_list_own_keys(r);
     request_set_state(r, REQUEST_FETCHING);
     buf_clear(&r->fetch.lo);
     buf_clear(&r->fetch.hi);
@@ -516,6 +471,7 @@ void request_fetch(struct request *r, struct group *g)
     r->fetch.done = request_fetched;
     r->fetch.ctx = r;
     layers_fetch(g->shard->layers, &r->fetch);
+    prefetch_followers(r);
 }
 
 static bool is_older_lock(const struct request *r, const struct request *other)
@@ -683,6 +639,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .db = r->db,
         .more_dbs = r->more_dbs,
         .block = r->misses >= MISSES_MAX || offloaded,
+        .first_attempt = r->misses == 0,
         .reply_credit = credit_available(r),
         .user_id = r->user_id,
         .follow_epoch = r->follow_epoch,

@@ -395,6 +395,9 @@ static void job_runs(void *ctx)
         h->work_delay_ns = 0;
         world_enter(w, h->id);
         j->of.work->run(j->of.work->ctx);
+        /* The event loop goes on between a read and its callback, so a write may overtake it. */
+        if (j->of.work->read && prng_chance(&w->random, 250000))
+            h->work_delay_ns += prng_below(&w->random, 5 * MILLISECOND);
         h->skew = skew;
         world_leave(w, h->id);
         if (h->dead) {

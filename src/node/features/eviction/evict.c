@@ -121,7 +121,7 @@ void evict_reset(struct eviction *x)
 void evict_free(struct eviction *x)
 {
     evict_reset(x);
-    buf_deinit(&x->fetch.lo), buf_deinit(&x->fetch.extra_keys), buf_deinit(&x->fetch.value);
+    layers_fetch_deinit(&x->fetch);
     mem_free(x);
 }
 
@@ -456,7 +456,7 @@ static void prefetch_done(void *ctx, struct layers_fetch *f)
     if (e) enqueue(ctx, e);
 }
 
-/* Loads the rows of the next candidates into the storage engine's cache. */
+/* Loads the rows of the next candidates into the caches. */
 static void prefetch_start(struct eviction *x, struct evictor *e)
 {
     struct layers_fetch *f = &x->fetch;
