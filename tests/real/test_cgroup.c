@@ -1,4 +1,4 @@
-/* The memory limit of control groups, read from imitations of /proc/self and /sys/fs/cgroup. */
+/* The limits of control groups, read from imitations of /proc/self and /sys/fs/cgroup. */
 #include "test.h"
 #include "cli/server/cgroup.h"
 
@@ -88,6 +88,26 @@ TEST(a_mount_of_a_subtree_counts_if_the_group_is_inside_it)
     put("near b/app/memory.limit_in_bytes", "1\n");
     put("v 1/app/memory.limit_in_bytes", "400\n");
     assert_int_equal(cgroup_memory_limit("."), 400);
+    end();
+}
+
+TEST(the_cpu_limit_is_the_smallest_quota_in_whole_cpus)
+{
+    begin("0::/pod/synod\n", V2_MOUNT);
+    put("v2/pod/synod/cpu.max", "max 100000\n");
+    assert_int_equal(cgroup_cpu_limit("."), UINT64_MAX);
+    put("v2/pod/synod/cpu.max", "400000 50000\n");
+    assert_int_equal(cgroup_cpu_limit("."), 8);
+    put("v2/pod/cpu.max", "250000 100000\n");
+    assert_int_equal(cgroup_cpu_limit("."), 2);
+    end();
+
+    begin("3:cpuset:/b\n2:cpu,cpuacct:/a\n", "31 1 0:3 / ./v1 rw - cgroup cgroup rw,cpu,cpuacct\n");
+    put("v1/a/cpu.cfs_period_us", "100000\n");
+    put("v1/a/cpu.cfs_quota_us", "-1\n");
+    assert_int_equal(cgroup_cpu_limit("."), UINT64_MAX);
+    put("v1/a/cpu.cfs_quota_us", "300000\n");
+    assert_int_equal(cgroup_cpu_limit("."), 3);
     end();
 }
 

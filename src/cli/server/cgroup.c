@@ -11,17 +11,55 @@
 struct hierarchy {
     const char *filesystem; /* The filesystem type in mountinfo. */
     const char *controller; /* The name in /proc/self/cgroup; empty in version 2. */
-    const char *files[3];   /* The files that hold a limit; ends with NULL. */
+    uint64_t (*limit)(const char *directory); /* Reads one group's limit; UINT64_MAX for none. */
 };
-
-static const struct hierarchy hierarchies[] = {{"cgroup2", "", {"memory.max", "memory.high"}},
-                                               {"cgroup", "memory", {"memory.limit_in_bytes"}}};
 
 static FILE *open_in(const char *directory, const char *name)
 {
     char path[PATH_MAX];
     int size = snprintf(path, sizeof path, "%s/%s", directory, name);
     return size < (int)sizeof path ? fopen(path, "re") : NULL;
+}
+
+/* Reads the first two numbers of a file. A number that is missing, "max" or -1 is UINT64_MAX. */
+static uint64_t read_number(const char *directory, const char *name, uint64_t *second)
+{
+    unsigned long long numbers[2] = {UINT64_MAX, UINT64_MAX};
+    FILE *f = open_in(directory, name);
+    if (f && fscanf(f, "%llu %llu", &numbers[0], &numbers[1]) < 1) numbers[0] = UINT64_MAX;
+    if (f) fclose(f);
+    if (second) *second = numbers[1];
+    return numbers[0];
+}
+
+static uint64_t memory_v2(const char *directory)
+{
+    uint64_t max = read_number(directory, "memory.max", NULL);
+    uint64_t high = read_number(directory, "memory.high", NULL);
+    return max < high ? max : high;
+}
+
+static uint64_t memory_v1(const char *directory)
+{
+    return read_number(directory, "memory.limit_in_bytes", NULL);
+}
+
+static uint64_t cpus_of(uint64_t quota_us, uint64_t period_us)
+{
+    bool limited = quota_us != UINT64_MAX && period_us && period_us != UINT64_MAX;
+    return limited ? quota_us / period_us : UINT64_MAX;
+}
+
+static uint64_t cpu_v2(const char *directory)
+{
+    uint64_t period_us, quota_us = read_number(directory, "cpu.max", &period_us);
+    return cpus_of(quota_us, period_us);
+}
+
+static uint64_t cpu_v1(const char *directory)
+{
+    return cpus_of(read_number(directory, "cpu.cfs_quota_us", NULL),
+                   read_number(directory, "cpu.cfs_period_us", NULL));
 }
 
 /* Returns true if the comma-separated list contains the word. Modifies the list. */
@@ -63,19 +101,15 @@ static char *unescape(char *path)
 }
 
 /* Returns the smallest limit in the directory mount_point + below and in its parents up to the
- * mount point. The word "max" in a file means no limit. */
+ * mount point. */
 static uint64_t limit_upward(const struct hierarchy *h, const char *mount_point, const char *below)
 {
     char directory[2 * PATH_MAX];
     uint64_t least = UINT64_MAX;
     snprintf(directory, sizeof directory, "%s%s", mount_point, below);
     for (;;) {
-        for (const char *const *name = h->files; *name; name++) {
-            unsigned long long limit;
-            FILE *f = open_in(directory, *name);
-            if (f && fscanf(f, "%llu", &limit) == 1 && limit < least) least = limit;
-            if (f) fclose(f);
-        }
+        uint64_t limit = h->limit(directory);
+        if (limit < least) least = limit;
         char *slash = strrchr(directory, '/');
         if (!slash || (size_t)(slash - directory) < strlen(mount_point)) return least;
         *slash = 0;
@@ -100,11 +134,11 @@ static uint64_t limit_of_mount(char *line, const struct hierarchy *h, const char
     return limit_upward(h, unescape(head[4]), group + size);
 }
 
-uint64_t cgroup_memory_limit(const char *proc)
+static uint64_t least_limit(const char *proc, const struct hierarchy hierarchies[2])
 {
     char group[PATH_MAX], line[LINE_BYTES_MAX];
     uint64_t least = UINT64_MAX;
-    for (size_t i = 0; i < sizeof hierarchies / sizeof *hierarchies; i++) {
+    for (size_t i = 0; i < 2; i++) {
         FILE *f = find_group(proc, &hierarchies[i], group) ? open_in(proc, "mountinfo") : NULL;
         while (f && fgets(line, sizeof line, f)) {
             uint64_t limit = limit_of_mount(line, &hierarchies[i], group);
@@ -113,4 +147,16 @@ uint64_t cgroup_memory_limit(const char *proc)
         if (f) fclose(f);
     }
     return least;
+}
+
+uint64_t cgroup_memory_limit(const char *proc)
+{
+    return least_limit(
+        proc, (struct hierarchy[]){{"cgroup2", "", memory_v2}, {"cgroup", "memory", memory_v1}});
+}
+
+uint64_t cgroup_cpu_limit(const char *proc)
+{
+    return least_limit(proc,
+                       (struct hierarchy[]){{"cgroup2", "", cpu_v2}, {"cgroup", "cpu", cpu_v1}});
 }

@@ -1,4 +1,4 @@
-/* The memory limit that Linux control groups set for this process (cgroups(7)). */
+/* The memory and CPU limits that Linux control groups set for this process (cgroups(7)). */
 #ifndef SYNOD_CLI_SERVER_CGROUP_H
 #define SYNOD_CLI_SERVER_CGROUP_H
 
@@ -9,5 +9,8 @@
  * Returns UINT64_MAX if no limit can be read. `proc` is "/proc/self", or in a test another
  * directory with the files `cgroup` and `mountinfo`. Blocks on file I/O. */
 uint64_t cgroup_memory_limit(const char *proc);
+/* Like cgroup_memory_limit, for the CPU quota in whole CPUs, rounded down: cpu.max in version 2,
+ * cpu.cfs_quota_us and cpu.cfs_period_us in version 1. */
+uint64_t cgroup_cpu_limit(const char *proc);
 
 #endif
