@@ -62,6 +62,15 @@ test-default-layout: all ## Run the client, application, large-value and job tes
 	@tools/deps --test
 	@tools/run-tests $(BUILD) default-layout
 
+.PHONY: threads-test
+HOST_TESTS = $(patsubst tests/host/test_%.c,tests/host/test_host_%,$(wildcard tests/host/test_*.c))
+threads-test: all ## Run the host tests under ThreadSanitizer, and the real-process tests, with I/O threads
+	@tools/deps --test
+	@$(MAKE) --no-print-directory VARIANT=tsan $(BUILD_tsan)/build.ninja
+	ninja -C $(BUILD_tsan) $(HOST_TESTS)
+	set -e; for test in $(HOST_TESTS); do SYNOD_TEST_IO_THREADS=4 $(BUILD_tsan)/$$test; done
+	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) real
+
 quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
 	@tools/deps --test
 	@tools/run-tests --quick $(BUILD)

@@ -120,8 +120,8 @@ static struct conn *conn_new(struct host *h, enum conn_state state, int fd,
     return c;
 }
 
-/* Marks the connection dead. conn_reap frees it once the kernel no longer uses its memory (H1,
- * H4). */
+/* Marks the connection dead. conn_reap frees it once neither the kernel nor an I/O thread uses it
+ * (H1, H4). */
 static void conn_kill(struct host *h, struct conn *c)
 {
     conn_set_state(c, CONN_DEAD);
@@ -129,7 +129,7 @@ static void conn_kill(struct host *h, struct conn *c)
     list_remove(&c->dirty);
     list_remove(&c->state_link);
     list_push(&h->dead, &c->state_link);
-    if (c->ops_in_flight) h->ops->cancel(h, c);
+    c->place == CONN_ON_LOOP ? h->ops->detach(h, c) : thread_conn_recall(c);
 }
 
 /* Sends the remaining output for at most HOST_CLOSE_NS and then closes. Input is read and discarded
@@ -137,6 +137,7 @@ static void conn_kill(struct host *h, struct conn *c)
 static void conn_flush_and_kill(struct host *h, struct conn *c)
 {
     conn_set_state(c, CONN_FLUSHING);
+    thread_conn_recall(c);
     c->deadline = host_now() + HOST_CLOSE_NS;
     list_remove(&c->state_link);
     list_push(&h->closing, &c->state_link);
@@ -183,7 +184,8 @@ void conn_reap(struct host *h)
     for (struct list *link = h->dead.next, *next; link != &h->dead; link = next) {
         next = link->next;
         struct conn *c = LIST_OF(link, struct conn, state_link);
-        if (c->ops_in_flight == 0 && !c->on_pool_thread) conn_free(h, c);
+        if (c->ops_in_flight == 0 && !c->on_pool_thread && c->place == CONN_ON_LOOP)
+            conn_free(h, c);
     }
     for (struct list *link = h->dead_listeners.next, *next; link != &h->dead_listeners;
          link = next) {
@@ -251,6 +253,14 @@ void conn_deliver(struct conn *c, struct bytes plain)
     if (c->state == CONN_OPEN) conn_buffer_input(h, c, plain.data + used, plain.size - used);
 }
 
+void conn_deliver_later(struct conn *c, struct bytes plain)
+{
+    struct host *h = host_of(c->io.io);
+    conn_buffer_input(h, c, plain.data, plain.size);
+    c->resumed = true;
+    conn_make_ready(h, c);
+}
+
 void conn_received(struct conn *c, const void *data, size_t size)
 {
     host_of(c->io.io)->stats.reads++;
@@ -281,8 +291,11 @@ void conn_pause(struct io *io, struct io_conn *ic, bool paused)
     if (c->paused && !paused) c->resumed = true;
     c->paused = paused;
     if (c->resumed || again) conn_make_ready(host_of(io), c);
+    if (c->place == CONN_ON_THREAD) thread_conn_update_pause(c);
 }
 
+/* The kernel keeps these conditions set, so the result is the same if an I/O thread has read the
+ * end of the stream and its report is still queued. */
 bool conn_has_ended(struct io *io, struct io_conn *ic)
 {
     const struct conn *c = conn_of(ic);
@@ -316,18 +329,20 @@ static void conn_flush(struct host *h, struct conn *c)
 {
     if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
     if (c->error) return;
-    if (c->tls) tls_conn_encrypt(c);
+    if (h->threads) thread_conn_place(h, c);
+    bool encrypts = c->tls && c->place == CONN_ON_LOOP;
+    if (encrypts) tls_conn_encrypt(c);
     size_t backlog = io_conn_backlog(&c->io);
     if (backlog >= IO_OUT_HIGH) c->io.wants_drained = true;
-    if (c->send_busy) return;
+    if (c->send_busy || c->place == CONN_LEAVING || c->place == CONN_RETURNING) return;
 
     if (backlog == 0) {
         conn_buf_recycle(h, &c->io.out);
         if (c->state == CONN_FLUSHING) conn_flushed(h, c);
         return;
     }
-    if (c->tls && c->sending.size == 0) return; /* waiting for the TLS handshake */
-    if (c->sending.size == 0) {                 /* no send is in flight, so swap the buffers (H2) */
+    if (encrypts && c->sending.size == 0) return; /* waiting for the TLS handshake */
+    if (c->sending.size == 0) { /* no send is in flight, so swap the buffers (H2) */
         struct buf empty = c->sending;
         c->sending = c->io.out;
         c->io.out = empty;
@@ -335,7 +350,7 @@ static void conn_flush(struct host *h, struct conn *c)
         c->io.sending = c->sending.size;
     }
     h->stats.writes++;
-    h->ops->send(h, c);
+    c->place == CONN_ON_LOOP ? h->ops->send(h, c) : thread_conn_send(h, c);
 }
 
 void conn_flush_all(struct host *h)
@@ -375,9 +390,17 @@ void conn_sent(struct conn *c, size_t size)
 void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
 {
     struct conn *c = conn_of(ic);
-    (void)io;
     if (c->state != CONN_OPEN || c->on_pool_thread || c->io.sending) return;
     /* Encryption allocates, so with a damaged heap the process may die without sending. */
+    if (c->tls && (c->place == CONN_ON_THREAD || c->place == CONN_RETURNING)) {
+        if (c->place == CONN_RETURNING) return;
+        c->sending = buf_copy(message); /* the session belongs to the thread */
+        c->io.sending = message.size;
+        thread_conn_send(host_of(io), c);
+        threads_submit(host_of(io));
+        (void)poll(NULL, 0, SEND_LAST_PAUSE_MS);
+        return;
+    }
     if (c->tls) {
         c->io.out = buf_copy(message);
         tls_conn_encrypt(c);
@@ -391,7 +414,7 @@ void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
 
 static void conn_opened(struct host *h, struct conn *c, enum tls_role role)
 {
-    if (c->io.out.size) conn_dirty(&h->io, &c->io);
+    if (c->io.out.size || h->threads) conn_dirty(&h->io, &c->io); /* see thread_conn_place */
     h->ops->attach(h, c);
     role ? tls_conn_begin(h, c, role) : c->io.handler->opened(c->io.ctx, &c->io);
 }
@@ -570,6 +593,11 @@ void conn_close(struct io *io, struct io_conn *ic, bool flush)
         conn_kill(h, c);
 }
 
+static void conn_read(struct host *h, struct conn *c)
+{
+    c->place == CONN_ON_LOOP ? h->ops->read(h, c) : thread_conn_read(c);
+}
+
 static void conn_step_ended(struct host *h, struct conn *c)
 {
     bool first = !c->io.ended;
@@ -596,7 +624,7 @@ static void conn_step_open(struct host *h, struct conn *c)
     if (c->error) {
         conn_make_ready(h, c);
     } else if (!c->eof) {
-        if (conn_reading(c)) h->ops->read(h, c);
+        if (conn_reading(c)) conn_read(h, c);
     } else if (c->last_input_iteration == h->stats.iterations) {
         conn_make_ready(h, c);
     } else {
@@ -626,13 +654,13 @@ static void conn_step(struct host *h, struct conn *c)
         if (c->error)
             conn_kill(h, c);
         else if (conn_reading(c))
-            h->ops->read(h, c);
+            conn_read(h, c);
         break;
     case CONN_LINGERING:
         if (c->error || c->eof)
             conn_kill(h, c);
         else
-            h->ops->read(h, c);
+            conn_read(h, c);
         break;
     case CONN_DEAD:
     case CONN_STATES: break;

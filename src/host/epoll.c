@@ -237,11 +237,10 @@ static void host_epoll_send(struct host *h, struct conn *c)
     if (n > 0) conn_sent(c, (size_t)n);
 }
 
-static void host_epoll_cancel(struct host *h, struct conn *c)
+/* Closing the descriptor is not enough, because a child process holds a copy until its exec. */
+static void host_epoll_detach(struct host *h, struct conn *c)
 {
-    (void)h;
-    /* With epoll there are no operations in flight; closing the descriptor is enough. */
-    ASSERT(c->ops_in_flight == 0);
+    if (c->fd >= 0) (void)epoll_ctl(h->poller->fd, EPOLL_CTL_DEL, c->fd, NULL);
 }
 
 const struct poller_ops epoll_ops = {
@@ -257,7 +256,7 @@ const struct poller_ops epoll_ops = {
     .attach = host_epoll_attach,
     .read = host_epoll_read,
     .send = host_epoll_send,
-    .cancel = host_epoll_cancel,
+    .detach = host_epoll_detach,
     .file_write = file_pool_write,
     .file_read = file_pool_read,
     .socket_flags = SOCK_NONBLOCK,

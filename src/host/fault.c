@@ -9,6 +9,7 @@ static bool fault_set(struct fault *f, struct bytes name, uint64_t value)
     if (bytes_equal(name, BYTES("enospc-room"))) return f->disk_free_bytes_max = value, true;
     if (bytes_equal(name, BYTES("dsync-delay-ms")))
         return f->dsync_delay_ns = value * 1000000, true;
+    if (bytes_equal(name, BYTES("move-one-in"))) return f->move_one_in = value, true;
     return false;
 }
 
@@ -16,7 +17,7 @@ bool fault_parse(struct fault *f, const char *text, char *error, size_t error_si
 {
     f->write_eio_after = UINT64_MAX;
     f->disk_free_bytes_max = INT64_MAX;
-    f->dsync_delay_ns = 0;
+    f->dsync_delay_ns = f->move_one_in = 0;
     atomic_init(&f->writes, 0);
 
     while (text && *text) {
@@ -28,8 +29,8 @@ bool fault_parse(struct fault *f, const char *text, char *error, size_t error_si
                      fault_set(f, bytes_of(text, name), (uint64_t)value);
         if (!known) {
             (void)snprintf(error, error_size,
-                           "unknown fault '%.*s'; use write-eio-after=N, enospc-room=BYTES or "
-                           "dsync-delay-ms=N",
+                           "unknown fault '%.*s'; use write-eio-after=N, enospc-room=BYTES, "
+                           "dsync-delay-ms=N or move-one-in=N",
                            (int)(size < 100 ? size : 100), text);
             return false;
         }

@@ -250,6 +250,7 @@ void host_free(struct host *h)
     ASSERT(!h->entered || pthread_equal(h->thread, pthread_self()));
     pool_free(h->dns_pool), pool_free(h->tls_pool); /* these pools still use connections */
     dns_free(h);
+    threads_free(h);
     if (h->poller) {
         conn_drop_all(h);
         h->ops->stop(h);
@@ -293,7 +294,9 @@ static uint64_t host_earliest(struct host *h, uint64_t deadline)
 {
     if (host_has_ready_work(h)) return 0;
     uint64_t conns = conn_deadline(h), files = files_deadline(h);
+    uint64_t threads = h->threads ? threads_deadline(h) : UINT64_MAX;
     if (conns < deadline) deadline = conns;
+    if (threads < deadline) deadline = threads;
     return files < deadline ? files : deadline;
 }
 
@@ -309,6 +312,7 @@ static void host_collect(struct host *h)
     pool_collect(h->file_pool);
     pool_collect(h->dns_pool);
     pool_collect(h->tls_pool);
+    if (h->threads) threads_collect(h);
 }
 
 void host_run(struct host *h)
@@ -332,10 +336,13 @@ void host_run(struct host *h)
                        ? h->io.client.end_iteration(h->io.client.ctx, host_now())
                        : UINT64_MAX;
         h->stats.iterations++;
+        if (h->threads) threads_step(h, now);
         conn_flush_all(h);
+        if (h->threads) threads_submit(h);
         conn_reap(h);
         loop_stats_end(h, host_now());
     }
+    if (h->threads) threads_recall_and_flush(h);
     h->ops->submit(h);
     atomic_store(&h->stopping, false);
 }

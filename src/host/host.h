@@ -31,7 +31,8 @@ struct host_options {
      * makes host_new fail.
      * - write-eio-after=N: every file write after the first N fails with -EIO and writes nothing.
      * - enospc-room=BYTES: io_disk_free_bytes never returns more than BYTES.
-     * - dsync-delay-ms=N: the completion of io_file_write is reported N ms late. */
+     * - dsync-delay-ms=N: the completion of io_file_write is reported N ms late.
+     * - move-one-in=N: a connection leaves its I/O thread after one in N events, at random. */
     const char *fault;
 };
 
@@ -96,6 +97,22 @@ bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t 
 bool host_configure_psk(struct host *h, struct bytes secret, struct bytes other_secret, char *error,
                         size_t error_size);
 
+#define HOST_THREADS_MAX 16
+
+/* I/O threads read and write sockets, and encrypt and decrypt TLS records, for the event loop. All
+ * handlers still run on the event loop, under the contract of base/io.h. */
+struct host_thread_options {
+    unsigned count; /* at most HOST_THREADS_MAX; 0 means none */
+    bool automatic; /* use the threads only while the event loop is busy with many clients */
+    const struct io_handler *handler; /* only its connections use threads; NULL means all */
+};
+/* Enables I/O threads. Call it at most once. On failure, returns false and writes the cause and the
+ * remedy to `error`. */
+bool host_configure_threads(struct host *h, const struct host_thread_options *options, char *error,
+                            size_t error_size);
+/* Returns the number of I/O threads that suits a process that may use `cpus` CPUs. */
+unsigned host_threads_for_cpus(unsigned cpus);
+
 /* Returns the port to which a listener is bound, which is useful after listening on port 0. */
 uint16_t host_listener_port(const struct io_listener *l);
 
@@ -116,6 +133,10 @@ struct host_stats {
     uint64_t file_write_ns_total, file_write_ns_max;
     /* Current connections, including those that are connecting or closing. */
     uint64_t connections;
+    unsigned threads;    /* I/O threads that are configured */
+    bool threads_active; /* connections move to the I/O threads */
+    /* The part of `connections`, `reads` and `writes` that I/O threads serve. */
+    uint64_t thread_connections, thread_reads, thread_writes;
 };
 void host_stats(const struct host *h, struct host_stats *out);
 

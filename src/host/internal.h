@@ -5,8 +5,9 @@
  * - conn.c manages each connection's input, output and lifetime. It never blocks and makes few
  *   system calls.
  * - A poller waits for events, transfers bytes and reports to conn.c.
- * - files.c manages the data directory, pool.c the threads, fault.c fault injection, loop_stats.c
- *   the timing of event loop iterations, and dns.c name lookups.
+ * - thread_conn.c lends connections to I/O threads (io_thread.h), which then replace the poller.
+ * - files.c manages the data directory, pool.c the thread pools, fault.c fault injection,
+ *   loop_stats.c the timing of event loop iterations, and dns.c name lookups.
  *
  * Threading: everything belongs to the thread in host_run, except host_wake and host_stop (any
  * thread), struct pool (has a mutex), struct io_file (immutable except for its reference count) and
@@ -14,7 +15,7 @@
  *
  * Invariants of a connection, checked by conn.c:
  * H1. Its memory, `sending` buffer and descriptor stay alive while `ops_in_flight` > 0, because the
- *     kernel may still use them.
+ *     kernel may still use them, and while an I/O thread has the connection.
  * H2. `sending` does not change while a send is in flight. New output goes to `out`.
  * H3. A handler is called only in state CONN_OPEN (`closed`: on leaving that state), and never from
  *     inside an io_* call.
@@ -68,11 +69,26 @@ enum conn_state {
     CONN_STATES,
 };
 
+/* Who reads and writes a connection's socket (thread_conn.c). */
+enum conn_place { CONN_ON_LOOP, CONN_LEAVING, CONN_ON_THREAD, CONN_RETURNING };
+
+/* A connection's state in thread_conn.c. I/O threads never access it. */
+struct conn_lent {
+    struct io_thread *thread;
+    struct io_thread_socket *socket; /* NULL unless CONN_ON_THREAD */
+    struct list link;
+    uint32_t period; /* the last period of load measurement in which the connection sent */
+    uint8_t sends;   /* counts the connection's first sends */
+    bool paused;     /* as last passed to io_thread_pause */
+    bool stalled;    /* the thread waits for io_thread_resume */
+};
+
 struct conn {
     struct io_conn io; /* must be first, so that conn_of can cast */
     int fd;
     int error;             /* negative errno to report in the next step, or 0 */
     uint8_t state;         /* enum conn_state */
+    uint8_t place;         /* enum conn_place */
     uint8_t ops_in_flight; /* poller operations not yet completed (H1) */
     bool eof : 1;          /* the remote end has finished sending */
     bool paused : 1;
@@ -100,6 +116,7 @@ struct conn {
     size_t sent;
     uint64_t last_input_iteration; /* iteration in which input last arrived */
     uint64_t deadline;             /* when closing or the TLS handshake times out */
+    struct conn_lent lent;
 };
 
 struct io_listener {
@@ -125,6 +142,7 @@ struct fault {
     uint64_t write_eio_after; /* writes that succeed before all fail; UINT64_MAX: no limit */
     uint64_t disk_free_bytes_max;
     uint64_t dsync_delay_ns;
+    uint64_t move_one_in; /* 0: connections do not move at random */
     atomic_uint_fast64_t writes;
 };
 
@@ -162,9 +180,9 @@ struct poller_ops {
     /* Sends the unsent part of a connection's output buffer (c->sending from offset c->sent), and
      * reports progress by calling conn_sent. */
     void (*send)(struct host *h, struct conn *c);
-    /* Cancels a closed connection's outstanding socket operations, so that it can be freed once
-     * their count (c->ops_in_flight) reaches 0, now or later. */
-    void (*cancel)(struct host *h, struct conn *c);
+    /* Stops polling c->fd and cancels its outstanding operations. The poller has finished with the
+     * connection once their count (c->ops_in_flight) reaches 0, now or later. */
+    void (*detach)(struct host *h, struct conn *c);
     /* Starts an asynchronous, durable file write, and reports the result by calling
      * files_write_done. */
     void (*file_write)(struct host *h, struct io_file *f, struct io_write *w);
@@ -234,6 +252,7 @@ struct host {
     uint64_t tls_warn_at, psk_warn_at;
     struct buf plain; /* scratch buffer for decrypted input */
 
+    struct host_threads *threads; /* NULL without I/O threads */
     struct fault fault;
     int dir_fd, lock_fd; /* -1 without a data directory */
     /* Protects the list of open files, because any thread may open and close files. */
@@ -290,8 +309,10 @@ static inline void conn_make_ready(struct host *h, struct conn *c)
 }
 
 /* Passes plaintext input to the connection owner's input callback, or buffers it. This and the next
- * three functions are for the TLS code in tls_conn.c. */
+ * four functions are for tls_conn.c and thread_conn.c. */
 void conn_deliver(struct conn *c, struct bytes plain);
+/* Buffers plaintext input, and passes it to the callback in the next step. */
+void conn_deliver_later(struct conn *c, struct bytes plain);
 /* Closes the connection with `error`, after trying to send its buffered output. */
 void conn_reject(struct host *h, struct conn *c, int error);
 struct buf conn_buf_take(struct host *h);
@@ -326,6 +347,45 @@ void tls_conn_encrypt(struct conn *c);
 int tls_conn_eof_error(const struct conn *c);
 void tls_conn_step_all(struct host *h, uint64_t now);
 void tls_conn_free(struct tls_conn *s); /* accepts NULL */
+/* Returns the connection's TLS session, or NULL if it has none. */
+struct tls *tls_conn_session(struct conn *c);
+/* Closes a connection whose established session has failed, and logs the reason. */
+void tls_conn_fail(struct host *h, struct conn *c);
+/* Takes over from an I/O thread. c->sending holds plaintext, of which the thread has sent c->sent
+ * bytes and encrypted `encrypted` more. */
+void tls_conn_continue(struct conn *c, size_t encrypted);
+
+/* ---- thread_conn.c: connections on I/O threads; except for threads_free, h->threads is set ----
+ */
+
+/* Called before each send. Starts to move the connection to a thread, if it should go to one. */
+void thread_conn_place(struct host *h, struct conn *c);
+/* Sends all of c->sending on a connection that is CONN_ON_THREAD. */
+void thread_conn_send(struct host *h, struct conn *c);
+/* These three functions do nothing unless the connection is CONN_ON_THREAD. The first is like
+ * poller_ops.read, the second passes the value of conn_reading to the thread, and the third starts
+ * to move the connection back. */
+void thread_conn_read(struct conn *c);
+void thread_conn_update_pause(struct conn *c);
+void thread_conn_recall(struct conn *c);
+
+/* The load during one period: CPU time as a percentage of one CPU, and the number of connections
+ * that sent something and could use a thread. */
+struct host_load {
+    uint64_t loop_percent, threads_percent;
+    unsigned clients;
+};
+/* Starts or stops using automatic threads, given the load of the last period. */
+void threads_adapt(struct host *h, struct host_load load);
+
+void threads_collect(struct host *h); /* handles the threads' reports, and so calls handlers */
+void threads_step(struct host *h, uint64_t now);
+void threads_submit(struct host *h); /* passes the orders of this iteration to the threads */
+uint64_t threads_deadline(const struct host *h);
+/* Waits until all connections are back on the event loop, and starts to send their output. Calls no
+ * handler. */
+void threads_recall_and_flush(struct host *h);
+void threads_free(struct host *h);
 
 /* ---- loop_stats.c: timing of event loop iterations, to detect stalls ---- */
 
@@ -334,6 +394,7 @@ void tls_conn_free(struct tls_conn *s); /* accepts NULL */
  * work. */
 void loop_stats_begin(struct host *h, uint64_t now);
 void loop_stats_end(struct host *h, uint64_t now);
+uint64_t loop_stats_cpu_ns(void); /* the calling thread's CPU time; a system call */
 void loop_stats_set_activity(struct io *io, const char *activity, uint32_t group);
 void loop_stats_get(struct io *io, struct io_loop_stats *out);
 
@@ -378,9 +439,9 @@ int files_list(struct io *io, const char *prefix, void (*each)(void *ctx, const 
                void *ctx);
 int64_t files_disk_free_bytes(struct io *io);
 
-/* ---- fault.c: injection of disk faults, for tests ---- */
+/* ---- fault.c: injection of faults, for tests ---- */
 
-/* Parses the comma-separated list of disk faults that a test wants injected (host_options.fault)
+/* Parses the comma-separated list of faults that a test wants injected (host_options.fault)
  * into *f. On failure, returns false and names the unknown fault in `error`. */
 bool fault_parse(struct fault *f, const char *text, char *error, size_t error_size);
 /* Counts a file write, and returns true if fault injection should fail it. Any thread. */

@@ -26,6 +26,11 @@ static uint64_t clock_ns(clockid_t clock)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
+uint64_t loop_stats_cpu_ns(void)
+{
+    return clock_ns(CLOCK_THREAD_CPUTIME_ID);
+}
+
 /* ---- activities ---- */
 
 static void activity_end(struct host_loop_stats *t, uint64_t now)
@@ -59,7 +64,7 @@ void loop_stats_begin(struct host *h, uint64_t now)
 
 static void cpu_sample(struct host_loop_stats *t, uint64_t now)
 {
-    t->cpu_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
+    t->cpu_ns = loop_stats_cpu_ns();
     t->cpu_at = now;
     t->busy_since_cpu_ns = 0;
 }
@@ -135,7 +140,7 @@ void loop_stats_get(struct io *io, struct io_loop_stats *out)
         return;
     }
     *out = t->total;
-    out->cpu_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
+    out->cpu_ns = loop_stats_cpu_ns();
     if (now - t->minute_at <= 2 * RECENT_NS) out->longest_recent = t->minute;
     if (now - t->minute_at <= RECENT_NS && t->previous_minute.ns > out->longest_recent.ns)
         out->longest_recent = t->previous_minute;

@@ -32,6 +32,9 @@ static inline bool tls_role_connects(enum tls_role role)
  * last for years and AES-GCM is safe for only about 2^24 records (RFC 8446, section 5.5). */
 #define TLS_PSK_RECORDS_PER_KEY (1u << 16)
 
+/* A session fails if reading makes its unsent ciphertext exceed this size. */
+#define TLS_UNSENT_BYTES_MAX (128u << 10)
+
 struct tls_context;
 
 /* Loads the certificate, key, CA and CRL files. On failure, returns NULL and writes the file and

@@ -97,6 +97,12 @@ static void fail(struct host *h, struct conn *c, const char *reason)
     conn_reject(h, c, key_rejected ? IO_PSK_REJECTED : -EPROTO);
 }
 
+void tls_conn_fail(struct host *h, struct conn *c)
+{
+    const char *reason = c->tls->tls.error;
+    fail(h, c, reason ? reason : "the remote end keeps sending but does not read");
+}
+
 /* Accounts for the memory of a handshake. Returns false, after failing the connection, if the
  * shared memory is used up. */
 static bool handshake_charge(struct host *h, struct tls_conn *s)
@@ -125,8 +131,7 @@ static void decrypt_records(struct host *h, struct conn *c, struct bytes in)
     if (h->plain.size) conn_deliver(c, buf_bytes(&h->plain));
     if (c->state != CONN_OPEN) return;
     if (result == TLS_CLOSED) conn_eof(c);
-    if (result == TLS_FAILED || t->out.size > ENCRYPT_CHUNK_BYTES)
-        fail(h, c, t->error ? t->error : "the remote end keeps sending but does not read");
+    if (result == TLS_FAILED || t->out.size > TLS_UNSENT_BYTES_MAX) tls_conn_fail(h, c);
 }
 
 static void start_handshake_step(struct host *h, struct tls_conn *s)
@@ -286,4 +291,23 @@ void tls_conn_encrypt(struct conn *c)
     }
     c->io.sending = c->sending.size - c->sent + s->plain.size - s->plain_at +
                     (c->on_pool_thread ? 0 : s->tls.out.size);
+}
+
+/* ---- I/O threads ---- */
+
+struct tls *tls_conn_session(struct conn *c)
+{
+    return c->tls ? &c->tls->tls : NULL;
+}
+
+void tls_conn_continue(struct conn *c, size_t encrypted)
+{
+    struct tls_conn *s = c->tls;
+    ASSERT(!s->plain.size);
+    if (c->sent + encrypted < c->sending.size) {
+        swap(&s->plain, &c->sending);
+        s->plain_at = c->sent + encrypted;
+    }
+    conn_buf_recycle(host_of(c->io.io), &c->sending);
+    c->sent = 0;
 }

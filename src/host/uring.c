@@ -268,9 +268,9 @@ static void uring_unlisten(struct host *h, struct io_listener *l)
     uring_cancel_fd(h->poller, l->fd);
 }
 
-static void uring_cancel(struct host *h, struct conn *c)
+static void uring_detach(struct host *h, struct conn *c)
 {
-    uring_cancel_fd(h->poller, c->fd);
+    if (c->ops_in_flight) uring_cancel_fd(h->poller, c->fd);
 }
 
 static void uring_connect(struct host *h, struct conn *c)
@@ -296,7 +296,7 @@ static void uring_arm_recv(struct poller *p, struct conn *c)
 
 static void uring_read(struct host *h, struct conn *c)
 {
-    if (!c->recv_armed && !c->eof) uring_arm_recv(h->poller, c);
+    if (!c->recv_armed && conn_reading(c)) uring_arm_recv(h->poller, c);
 }
 
 /* Sends through the ring. Measurements show the same cost as a direct send() for one connection,
@@ -528,7 +528,7 @@ const struct poller_ops uring_ops = {
     .attach = uring_read,
     .read = uring_read,
     .send = uring_send,
-    .cancel = uring_cancel,
+    .detach = uring_detach,
     .file_write = uring_file_write,
     .file_read = uring_file_read,
     .socket_flags = 0,

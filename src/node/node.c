@@ -419,6 +419,11 @@ bool node_wants_restart(const struct node *n)
     return n->storage.restart_requested && !n->frontend.shutdown.requested;
 }
 
+const struct io_handler *node_client_handler(void)
+{
+    return &client_handler;
+}
+
 struct node_host_info *node_host_info(struct node *n)
 {
     return &n->frontend.host_info;

@@ -302,8 +302,15 @@ struct node_host_info {
     uint64_t audit_lost_bytes;      /* audit log output that could not be written */
     bool key_reload_failed;         /* the last attempt to read the master keys again failed */
     uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */
+    struct node_io_threads {
+        uint32_t count; /* configured, whether or not they are in use */
+        bool active;
+        uint64_t clients, reads, writes; /* served by the threads */
+    } io_threads;
 };
 struct node_host_info *node_host_info(struct node *n);
+/* Returns the handler of client connections, so that the I/O backend can tell them from peers. */
+const struct io_handler *node_client_handler(void);
 
 /* Returns the lowest severity that the setting loglevel wants logged. */
 enum log_level node_log_level(const struct node *n);

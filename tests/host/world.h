@@ -1,6 +1,7 @@
 /* The fixture for host tests. It runs the event loop on one backend until a condition holds, and
  * fails the test after a timeout. BOTH(name) defines one test per backend from one body. The
- * io_uring tests are skipped on a machine that forbids io_uring. */
+ * io_uring tests are skipped on a machine that forbids io_uring. With SYNOD_TEST_IO_THREADS=N in
+ * the environment, all connections use N I/O threads and move at random. */
 #ifndef SYNOD_TESTS_HOST_WORLD_H
 #define SYNOD_TESTS_HOST_WORLD_H
 
@@ -47,7 +48,8 @@ struct world {
     void *ctx;
     uint64_t deadline;
     bool timed_out;
-    char dir[128]; /* the data directory; empty if the test uses no files */
+    bool configures_threads; /* the test calls host_configure_threads itself */
+    char dir[128];           /* the data directory; empty if the test uses no files */
 };
 
 static inline bool world_has_uring(void)
@@ -74,6 +76,9 @@ static inline uint64_t world_end_iteration(void *ctx, uint64_t now)
 static inline void world_start(struct world *w, enum host_backend backend, const char *fault)
 {
     char error[256] = "";
+    const char *io_threads = w->configures_threads ? NULL : getenv("SYNOD_TEST_IO_THREADS");
+    struct host_thread_options threads = {io_threads ? (unsigned)atoi(io_threads) : 0};
+    if (io_threads && !fault) fault = "move-one-in=16";
     bool by_threads = backend == WORLD_WRITES_BY_THREADS;
     struct host_options options = {.backend = by_threads ? HOST_URING : backend,
                                    .writes =
@@ -81,7 +86,8 @@ static inline void world_start(struct world *w, enum host_backend backend, const
                                    .data_dir = *w->dir ? w->dir : NULL,
                                    .fault = fault};
     w->host = host_new(&options, error, sizeof error);
-    if (!w->host) fail_msg("%s", error);
+    if (!w->host || !host_configure_threads(w->host, &threads, error, sizeof error))
+        fail_msg("%s", error);
     w->io = host_io(w->host);
     w->io->client.end_iteration = world_end_iteration;
     w->io->client.ctx = w;

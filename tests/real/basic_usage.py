@@ -43,6 +43,25 @@ def a_low_descriptor_limit_lowers_maxclients_and_is_logged(env):
 
 
 @scenario(backends=("epoll",))
+def io_threads_serve_clients_but_not_peers_and_are_off_on_small_machines(env):
+    c = env.cluster(nodes=3, groups=1)
+    forced, small, narrow = c.nodes
+    forced.extra = ["--io-threads", "3", "--fault", "move-one-in=0"]
+    small.extra = ["--io-threads", "auto", "--profile", "small"]
+    narrow.extra = ["--io-threads", "auto"]
+    narrow.prefix = ["taskset", "-c", ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))]
+    c.up()
+    with forced.conn() as conn:
+        until(20, "the threads serve one connection", lambda: b"\nio_threaded_clients:1\r" in conn.do("INFO", "server"))
+        expect(b"\nio_threads:3\r\nio_threads_active:1\r" in conn.do("INFO", "server"))
+        expect(conn.do("CONFIG", "GET", "io-threads") == [b"io-threads", b"3"])
+    for n in small, narrow:
+        expect(b"\nio_threads:0\r\nio_threads_active:0\r" in n.do("INFO", "server"), f"node {n.number} has I/O threads")
+        expect(n.do("CONFIG", "GET", "io-threads") == [b"io-threads", b"1"])
+    c.down()
+
+
+@scenario(backends=("epoll",))
 def shutdown_stops_the_node_without_a_reply(env):
     n = env.cluster(nodes=1).up().nodes[0]
     with n.conn() as conn:

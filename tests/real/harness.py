@@ -26,6 +26,10 @@ import traceback
 
 os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # every failed assertion must stop a server under test
 
+# SYNOD_TEST_IO_THREADS=N gives every server N I/O threads, and moves its connections at random.
+if IO_THREADS := os.environ.pop("SYNOD_TEST_IO_THREADS", None):
+    os.environ.update(SYNOD_IO_THREADS=IO_THREADS, SYNOD_FAULT="move-one-in=64")
+
 SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/verify
 SKIPPED = 77
 BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU

@@ -84,6 +84,16 @@ TEST(values_are_quoted_as_in_redis)
                         "a \"b\\n");
 }
 
+TEST(io_threads_is_automatic_by_default_and_takes_the_values_of_redis)
+{
+    assert_true(accepted("io-threads-do-reads yes", "redis.conf")->io_threads_auto);
+    assert_true(accepted("io-threads 4", "redis.conf --io-threads auto")->io_threads_auto);
+    assert_false(accepted("io-threads 1", "redis.conf")->io_threads_auto);
+    assert_int_equal(accepted("io-threads 1", "redis.conf")->io_threads, 0);
+    assert_int_equal(accepted("io-threads 4", "redis.conf")->io_threads, 4);
+    assert_int_equal(accepted("io-threads 128", "redis.conf")->io_threads, HOST_THREADS_MAX);
+}
+
 TEST(unsafe_unknown_and_malformed_directives_are_refused)
 {
     static const char *const cases[][2] = {
@@ -101,6 +111,7 @@ TEST(unsafe_unknown_and_malformed_directives_are_refused)
         {"requirepass \"a\\x00b\"", "NUL"},
         {"user ann on \">a nopass\"", "blank"},
         {"user ann on\naclfile users.acl", "cannot be combined"},
+        {"io-threads -1", "auto or a number"},
         {"timeout soon", "timeout cannot be 'soon'"},
         {"port 0\nunixsocket /tmp/s", "only with tls-port"},
         {"unixsocketperm 778", "octal"},

@@ -274,6 +274,7 @@ static const struct {
 } profiles[] = {{0, 64, 0}, {128, 8, 4}};
 
 struct tuning {
+    const char *io_threads;
     uint64_t memory, wal_segment, databases;
     int profile, scripting;
     int io, read_mode, redirect, log_level, log_format;
@@ -306,6 +307,11 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
         {"io", OPTION_CHOICE, &t->io, .choices = io_choices, .value = "auto|uring|epoll",
          .help = "The I/O backend. With auto, the node uses io_uring if it is available and epoll "
                  "otherwise. Default: auto."},
+        {"io-threads", OPTION_TEXT, &t->io_threads, .value = "auto|N",
+         .help = "Threads that read, write and encrypt for client connections. With auto, the node "
+                 "uses up to 6 while it is busy, and none with two CPUs or a memory budget below "
+                 "256mb. With a number, it always uses that many, up to 16; 0 and 1 mean none. "
+                 "Default: auto."},
         {"read-mode", OPTION_CHOICE, &t->read_mode, .choices = read_mode_choices,
          .value = "lease|quorum",
          .help = "How a leader confirms its leadership for a read: with a time-based lease, or "
@@ -324,7 +330,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .help = "For debugging: let an encrypted node write core dumps, which contain its master "
                  "keys and data."},
         {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
-         .help = "For tests only: inject a disk fault. Default: none."},
+         .help = "For tests only: inject a disk or connection fault. Default: none."},
         {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
          .help = "For tests only: inject a bug into a command (assert:NAME, segfault:NAME or "
                  "overflow:NAME). Default: none."},
@@ -347,6 +353,18 @@ static void tuning_apply(struct server_options *o, const struct tuning *t)
     o->log_format = (enum log_format)t->log_format;
     o->redirect = t->redirect == 1;
     o->scripting_disabled = !t->scripting;
+}
+
+/* Accepts the values of Redis's io-threads, where 1 means no I/O thread and 128 is the maximum. */
+static int io_threads_parse(struct server_options *o, const char *command, const char *text)
+{
+    int64_t count = 0;
+    o->io_threads_auto = !text || bytes_equal_nocase(bytes_str(text), "auto");
+    if (!o->io_threads_auto && (!bytes_to_i64(bytes_str(text), &count) || count < 0 || count > 128))
+        return cli_usage(command, "--io-threads must be auto or a number from 0 to 128, not '%s'",
+                         text);
+    o->io_threads = count < 2 ? 0 : count < HOST_THREADS_MAX ? (unsigned)count : HOST_THREADS_MAX;
+    return EXIT_DONE;
 }
 
 struct shape {
@@ -472,6 +490,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     int status = directives_read(
         &(struct directive_reader){&options, text, redis_conf_apply, &redis}, argc, argv);
     tuning_apply(o, &tuning);
+    if (status == EXIT_DONE) status = io_threads_parse(o, argv[0], tuning.io_threads);
     if (status == EXIT_DONE) status = redis_conf_finish(&redis);
     if (status == EXIT_DONE) status = tls_apply_options(o, &redis, tls);
     redis_conf_deinit(&redis);

@@ -67,6 +67,8 @@ struct server_options {
     uint64_t memory;       /* The memory budget in bytes; 0 for half of the available memory. */
     unsigned read_threads; /* The limit on parallel disk reads; 0 for the highest. */
     enum server_io io;
+    bool io_threads_auto;
+    unsigned io_threads; /* The number of I/O threads, unless io_threads_auto is set. */
     enum server_read_mode read_mode;
     enum log_level log_level; /* Less severe lines are not written. */
     enum log_format log_format;

@@ -91,7 +91,7 @@ static const char ignored_patterns[] =
     "bind-source-addr bio?cpulist cluster-* commandlog-* crash-* daemonize dbfilename disable-thp "
     "dual-channel-replication-enabled enable-debug-assert enable-module-command "
     "enable-protected-configs events-per-io-thread extended-redis-compatibility gopher-enabled "
-    "hash-seed hide-user-data-from-log ignore-warnings import-mode io-threads* "
+    "hash-seed hide-user-data-from-log ignore-warnings import-mode io-threads-do-reads "
     "key-memory-histograms list-max-ziplist-* locale-collate log-timestamp-format lookahead "
     "lua-replicate-commands masterauth masteruser max-new-* maxmemory-clients mptcp "
     "no-appendfsync-on-rewrite oom-score-adj* prefetch-batch-max-size primaryauth primaryuser "

@@ -18,6 +18,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <jemalloc/jemalloc.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -251,6 +252,35 @@ static uint32_t clients_limit(const struct server_options *o)
     return limit;
 }
 
+/* Returns the number of CPUs that the process's affinity and its control group allow. */
+static unsigned usable_cpus(void)
+{
+    cpu_set_t set;
+    long cpus = sched_getaffinity(0, sizeof set, &set) == 0 ? CPU_COUNT(&set)
+                                                            : sysconf(_SC_NPROCESSORS_ONLN);
+    uint64_t limit = cgroup_cpu_limit("/proc/self");
+    return limit < (uint64_t)cpus ? (unsigned)limit : (unsigned)cpus;
+}
+
+/* Only clients use I/O threads, so that heartbeats never wait behind their traffic. */
+static bool io_threads_configure(struct server *s, const struct server_options *o, uint64_t memory,
+                                 char *error, size_t error_size)
+{
+    struct host_thread_options threads = {o->io_threads, o->io_threads_auto, node_client_handler()};
+    if (threads.automatic && memory >= NODE_SMALL_BUDGET)
+        threads.count = host_threads_for_cpus(usable_cpus());
+    return host_configure_threads(s->host, &threads, error, error_size);
+}
+
+static void io_threads_report(struct server *s)
+{
+    struct host_stats stats;
+    host_stats(s->host, &stats);
+    node_host_info(s->node)->io_threads =
+        (struct node_io_threads){stats.threads, stats.threads_active, stats.thread_connections,
+                                 stats.thread_reads, stats.thread_writes};
+}
+
 static uint64_t server_end_iteration(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
@@ -263,6 +293,7 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
     uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
     security_end_iteration(&s->security, s->node);
     encryption_report(&s->encryption, s->node, now);
+    io_threads_report(s);
     enum log_level level = node_log_level(s->node);
     if (level != log_level_least) log_level_least = level;
     return deadline;
@@ -355,7 +386,9 @@ static bool server_open(struct server *s, const struct server_options *o, char *
 {
     if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
     uint64_t memory = memory_budget(o);
-    if (!open_host_and_engine(s, o, memory, error, error_size)) return false;
+    if (!open_host_and_engine(s, o, memory, error, error_size) ||
+        !io_threads_configure(s, o, memory, error, error_size))
+        return false;
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     const char *peers = o->initial_count ? s->initial_cluster : NULL;
     struct node_config config = {.listen = o->listen,

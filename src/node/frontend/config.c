@@ -107,6 +107,12 @@ static bool set_snapshot_rate(struct node *n, struct bytes value, bool apply)
     return true;
 }
 
+static void get_io_threads(struct node *n, struct buf *out)
+{
+    uint32_t count = n->frontend.host_info.io_threads.count;
+    buf_printf(out, "%u", count ? count : 1);
+}
+
 static void get_protected(struct node *n, struct buf *out)
 {
     put_yes_no(n->config.protected_mode, out);
@@ -137,7 +143,8 @@ static const struct node_parameter node_parameters[] = {
     {"databases", get_databases, .help = "The value of --databases."},
     {"dir", .fixed = "", .help = "The value of --dir, or else of --data."},
     {"enable-debug-command", .fixed = "yes", .help = "The value of --enable-debug-command."},
-    {"io-threads", .fixed = "1", .help = "Always 1: one event loop serves all connections."},
+    {"io-threads", get_io_threads,
+     .help = "The number of I/O threads that the node may use, or 1 for none. See --io-threads."},
     {"logfile", .fixed = "", .help = "The value of --logfile."},
     {"maxmemory-clients", .fixed = "0", .help = "Always 0. See node-memory."},
     {"min-replicas-to-write", .fixed = "0",

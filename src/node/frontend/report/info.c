@@ -36,6 +36,7 @@ static int64_t data_time_ahead_ms(struct node *n)
 
 static void info_server(struct node *n, struct buf *out)
 {
+    const struct node_io_threads *threads = &n->frontend.host_info.io_threads;
     uint64_t up = (n->now - n->lifecycle.started_at) / (1000 * MS);
     buf_printf(out,
                "redis_version:" REDIS_VERSION "\r\nsynod_version:" SYNOD_VERSION
@@ -60,6 +61,10 @@ static void info_server(struct node *n, struct buf *out)
     buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n",
                n->config.callbacks.audit != NULL,
                (unsigned long long)n->frontend.host_info.audit_lost_bytes);
+    buf_printf(out, "io_threads:%u\r\nio_threads_active:%d\r\nio_threaded_clients:%llu\r\n",
+               threads->count, threads->active, (unsigned long long)threads->clients);
+    buf_printf(out, "io_threaded_reads_processed:%llu\r\nio_threaded_writes_processed:%llu\r\n",
+               (unsigned long long)threads->reads, (unsigned long long)threads->writes);
     buf_printf(out, "clock_offset_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
     buf_printf(out, "data_time_ahead_ms:%lld\r\n", (long long)data_time_ahead_ms(n));
 }
