@@ -2,10 +2,14 @@
  * command, so that all rows are written and read back. The whole structure is checked after each
  * command. */
 #include "test.h"
+#include "base/assert_scope.h"
 #include "base/mem.h"
 #include "redis/encoding/counted_map.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+
+#include <sys/mman.h>
+#include <unistd.h>
 
 #define MODEL_MAX 4000
 
@@ -146,13 +150,35 @@ static void append(struct model *t, struct counted_map *e)
     }
 }
 
+/* Moves the cursor to an entry with one of the lookup functions. */
+static void move_to(struct model *t, struct counted_map *e, size_t at, struct counted_map_cursor *p)
+{
+    uint64_t how = prng_below(&t->random, 4);
+    if (how == 0 && !t->sequence) {
+        assert_true(counted_map_find(e, buf_bytes(&t->items[at].key), p));
+    } else if (how == 1 && at > 0) {
+        assert_true(counted_map_at(e, at - 1, p) && counted_map_next(e, p));
+    } else if (how == 2) {
+        (void)counted_map_at(e, at + 1, p);
+        assert_true(counted_map_prev(e, p));
+    } else {
+        assert_true(counted_map_at(e, at, p));
+    }
+}
+
 static void remove_range(struct model *t, struct counted_map *e)
 {
     size_t most = prng_chance(&t->random, 50000) ? t->count : 3;
     size_t n = 1 + prng_below(&t->random, most < t->count ? most : t->count);
     size_t from = prng_below(&t->random, t->count - n + 1);
     if (prng_chance(&t->random, 300000)) from = prng_chance(&t->random, 500000) ? 0 : t->count - n;
-    assert_true(counted_map_remove(e, from, n));
+    if (n == 1 && prng_chance(&t->random, 700000)) {
+        struct counted_map_cursor p;
+        move_to(t, e, from, &p);
+        assert_true(counted_map_remove_at(e, &p));
+    } else {
+        assert_true(counted_map_remove(e, from, n));
+    }
     for (size_t i = from; i < from + n; i++) {
         buf_deinit(&t->items[i].key);
         buf_deinit(&t->items[i].value);
@@ -238,6 +264,65 @@ static void model_run(uint64_t seed, uint32_t commands)
 TEST(a_counted_map_agrees_with_a_sorted_array)
 {
     for (uint64_t seed = 1; seed <= 24; seed++) model_run(seed, 400);
+}
+
+/* A map in which the root and all other runs are the same random bytes. */
+struct corrupt {
+    struct bytes run;
+    struct counted_map map;
+    uint64_t rank; /* The rank to look up. If it exceeds the count, a key is looked up. */
+    bool found;
+    struct counted_map_cursor cursor;
+};
+
+static enum view_result get_corrupt(void *ctx, struct bytes key, struct bytes *value)
+{
+    (void)key;
+    *value = ((struct corrupt *)ctx)->run;
+    return VIEW_FOUND;
+}
+
+static void look_up_corrupt(void *ctx)
+{
+    struct corrupt *c = ctx;
+    c->found = c->rank > c->map.count ? counted_map_seek(&c->map, BYTES("\2"), &c->cursor)
+                                      : counted_map_at(&c->map, c->rank, &c->cursor);
+}
+
+static bool is_within(struct bytes part, struct bytes whole)
+{
+    return part.data >= whole.data && part.size <= whole.size &&
+           (size_t)(part.data - whole.data) <= whole.size - part.size;
+}
+
+TEST(a_lookup_in_corrupt_rows_fails_an_assertion_or_stays_within_them)
+{
+    static const uint8_t alphabet[] = {0, 0, 1, 1, 2, 2, 3, 0x7f, 0x80, 0x81, 0xff};
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), found = 0, failed = 0;
+    uint8_t *pages = mmap(NULL, 2 * page, PROT_WRITE | PROT_READ, MAP_PRIVATE | MAP_ANON, -1, 0);
+    assert_int_equal(mprotect(pages + page, page, PROT_NONE), 0); /* Follows each run. */
+    struct prng random;
+    struct view view;
+    prng_init(&random, 1);
+    view_init(&view);
+    for (int i = 0; i < 20000; i++) {
+        size_t size = 1 + prng_below(&random, 14);
+        uint8_t *run = pages + page - size;
+        for (size_t j = 0; j < size; j++) run[j] = alphabet[prng_below(&random, sizeof alphabet)];
+        if (i % 10 == 0) memset(run, 0xff, size - 1); /* Up to the longest varint, and beyond. */
+        struct counted_map_rows rows = {.view = &view, .objid = 77};
+        struct corrupt c = {.run = bytes_of(run, size), .rank = prng_below(&random, 6)};
+        c.map = (struct counted_map){&rows, 3, (uint8_t)prng_below(&random, 3), c.run};
+        view_begin(&view, &(struct view_source){.get = get_corrupt, .ctx = &c}, 0, 1, 77, 0, 16384);
+        struct assert_failure failure;
+        failed += !assert_try(look_up_corrupt, &c, &failure);
+        found += c.found;
+        assert_true(!c.found ||
+                    (is_within(c.cursor.key, c.run) && is_within(c.cursor.value, c.run)));
+    }
+    assert_true(found > 100 && failed > 100);
+    view_deinit(&view);
+    assert_int_equal(munmap(pages, 2 * page), 0);
 }
 
 TEST(row_keys_sort_by_id_and_short_ids_keep_their_four_bytes)

@@ -33,6 +33,15 @@ TEST(lexicographic_ranges_are_correct_if_members_and_scores_have_the_same_order)
     world_deinit(&w);
 }
 
+TEST(an_integer_score_is_rounded_like_the_same_number_with_a_decimal_point)
+{
+    WORLD(w);
+    EXPECT_RUN(&w, "zadd z 9007199254740993 a 9007199254740995 b -9223372036854775807 c", "3");
+    EXPECT_RUN(&w, "zadd z ch 9007199254740993.0 a 9007199254740995.0 b -9223372036854775807.0 c",
+               "0");
+    world_deinit(&w);
+}
+
 TEST(a_change_of_a_large_set_writes_little)
 {
     WORLD(w);

@@ -19,13 +19,36 @@ struct entry {
     size_t end; /* offset of the next entry */
 };
 
-static inline struct entry entry_read(struct bytes run, size_t at)
+/* Decodes the varint at offset *at and advances *at. Searches spend most of their time here. They
+ * do not use a struct reader, because the compiler cannot keep it in registers. */
+static inline uint64_t varint_read(struct bytes run, size_t *at)
 {
-    struct reader r = {run.data + at, run.data + run.size, false};
-    struct entry x = {.key = reader_blob(&r)};
-    x.value = reader_blob(&r);
-    x.end = (size_t)(r.at - run.data);
-    ASSERT(!r.bad);
+    ASSERT(*at < run.size);
+    uint64_t byte = run.data[(*at)++];
+    if (__builtin_expect(byte < 0x80, 1)) return byte;
+    uint64_t number = byte & 0x7f;
+    for (unsigned shift = 7; byte >= 0x80; shift += 7) {
+        ASSERT(*at < run.size && shift < 64);
+        byte = run.data[(*at)++];
+        number |= (byte & 0x7f) << shift;
+    }
+    return number;
+}
+
+static inline struct bytes blob_read(struct bytes run, size_t *at)
+{
+    uint64_t size = varint_read(run, at);
+    ASSERT(size <= run.size - *at);
+    struct bytes blob = {run.data + *at, (size_t)size};
+    *at += blob.size;
+    return blob;
+}
+
+__attribute__((always_inline)) static inline struct entry entry_read(struct bytes run, size_t at)
+{
+    struct entry x = {.key = blob_read(run, &at)};
+    x.value = blob_read(run, &at);
+    x.end = at;
     return x;
 }
 
@@ -48,12 +71,20 @@ struct child_ref { /* the value of an entry in an inner run */
 
 static inline struct child_ref child_ref_read(struct bytes value)
 {
-    struct reader r = reader_of(value);
-    struct child_ref b = {.id = reader_varint(&r)};
+    size_t at = 0;
+    struct child_ref b = {.id = varint_read(value, &at)};
     if (MUTANT(run_id_32)) b.id = (uint32_t)b.id;
-    b.count = reader_varint(&r);
-    ASSERT(!r.bad && b.id != ROOT && b.count);
+    b.count = varint_read(value, &at);
+    ASSERT(b.id != ROOT && b.count);
     return b;
+}
+
+/* Returns child_ref_read(value).count. Most counts have one byte, which is the value's last. */
+static inline uint64_t child_count(struct bytes value)
+{
+    const uint8_t *end = value.data + value.size;
+    if (value.size >= 2 && (end[-2] | end[-1]) < 0x80) return end[-1];
+    return child_ref_read(value).count;
 }
 
 static void child_ref_put(struct buf *out, struct bytes key, struct child_ref b)
@@ -133,8 +164,8 @@ static struct buf *run_make_writable(struct counted_map *e, uint64_t id, struct 
     }
     struct buf *copy = map_get(&e->rows->changed, id);
     if (copy) return copy;
-    copy = mem_zalloc(sizeof *copy);
-    (void)buf_reserve(copy, run.size + RUN_SPARE);
+    copy = mem_alloc(sizeof *copy);
+    *copy = (struct buf){mem_alloc(run.size + RUN_SPARE), 0, run.size + RUN_SPARE};
     buf_append_bytes(copy, run);
     map_put(&e->rows->changed, id, copy);
     return copy;
@@ -312,29 +343,68 @@ static inline int compare(struct bytes key, const struct search_key *s)
     return bytes_compare(key, s->key);
 }
 
-/* In the inner run at level `l`, selects the child in which `key` belongs. If `key` is NULL,
- * selects the child that contains `rank`, or the last child. */
-static void choose_child(struct counted_map_cursor *p, unsigned l, const struct search_key *key,
-                         uint64_t rank)
+/* In the inner run at level `l`, selects the child in which `key` belongs. */
+static void choose_by_key(struct counted_map_cursor *p, unsigned l, const struct search_key *key)
 {
     struct bytes run = p->level[l].run;
-    struct entry x = entry_read(run, 0);
-    while (x.end < run.size) {
-        struct entry next = entry_read(run, x.end);
-        uint64_t count = child_ref_read(x.value).count;
-        if (key ? compare(next.key, key) > 0 : rank - p->rank < count) break;
-        p->rank += count;
-        p->level[l].at = x.end;
-        x = next;
+    size_t chosen = 0;
+    uint64_t rank = p->rank;
+    for (struct entry x = entry_read(run, 0); x.end < run.size;) {
+        size_t at = x.end;
+        if (compare(blob_read(run, &at), key) > 0) break;
+        rank += child_count(x.value);
+        chosen = x.end;
+        x.value = blob_read(run, &at);
+        x.end = at;
     }
+    p->level[l].at = chosen;
+    p->rank = rank;
+}
+
+/* In the inner run at level `l`, selects the child that contains `rank`, or the last child. */
+static void choose_by_rank(struct counted_map_cursor *p, unsigned l, uint64_t rank)
+{
+    struct bytes run = p->level[l].run;
+    size_t at = 0;
+    uint64_t left = rank - p->rank;
+    for (struct entry x; (x = entry_read(run, at)).end < run.size; at = x.end) {
+        uint64_t count = child_count(x.value);
+        if (left < count) break;
+        left -= count;
+    }
+    p->level[l].at = at;
+    p->rank = rank - left;
+}
+
+/* Returns the offset of the last entry that starts before offset `at`. */
+static size_t entry_before(struct bytes run, size_t at)
+{
+    size_t here = 0;
+    for (size_t end; (end = entry_read(run, here).end) < at;) here = end;
+    return here;
+}
+
+/* Moves the cursor from the root to the last entry or to the end of the map, which needs no
+ * counts. Queues and streams do this in most commands. */
+static bool descend_right(struct counted_map *e, uint64_t rank, struct counted_map_cursor *p)
+{
+    for (unsigned l = 0; l < e->depth; l++) {
+        p->level[l].at = entry_before(p->level[l].run, p->level[l].run.size);
+        if (!descend(e, p, l)) return false;
+    }
+    struct bytes run = p->level[e->depth].run;
+    p->level[e->depth].at = rank == e->count ? run.size : entry_before(run, run.size);
+    p->rank = rank;
+    return load_entry(e, p);
 }
 
 bool counted_map_at(struct counted_map *e, uint64_t rank, struct counted_map_cursor *p)
 {
     ASSERT(rank <= e->count);
     cursor_at_root(e, p);
+    if (e->count - rank <= 1) return descend_right(e, rank, p);
     for (unsigned l = 0; l < e->depth; l++) {
-        choose_child(p, l, NULL, rank);
+        choose_by_rank(p, l, rank);
         if (!descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
@@ -350,15 +420,19 @@ static bool search(struct counted_map *e, struct bytes key, struct counted_map_c
     struct search_key sought = {key, head_of(key)};
     cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
-        choose_child(p, l, &sought, 0);
+        choose_by_key(p, l, &sought);
         if (!descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
-    for (size_t at = 0; at < run.size; p->rank++) {
+    size_t at = 0;
+    uint64_t rank = p->rank;
+    for (; at < run.size; rank++) {
         struct entry x = entry_read(run, at);
         if (compare(x.key, &sought) >= 0) break;
-        p->level[e->depth].at = at = x.end;
+        at = x.end;
     }
+    p->level[e->depth].at = at;
+    p->rank = rank;
     return true;
 }
 
@@ -397,14 +471,6 @@ bool counted_map_next(struct counted_map *e, struct counted_map_cursor *p)
     p->level[l].at = entry_read(p->level[l].run, p->level[l].at).end;
     p->rank++;
     return load_entry(e, p) || next_run(e, p);
-}
-
-/* Returns the offset of the last entry that starts before offset `at`. */
-static size_t entry_before(struct bytes run, size_t at)
-{
-    size_t here = 0;
-    for (size_t end; (end = entry_read(run, here).end) < at;) here = end;
-    return here;
 }
 
 bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
@@ -501,7 +567,7 @@ static uint64_t count_in(struct bytes run, bool inner)
     uint64_t count = 0;
     for (size_t at = 0; at < run.size;) {
         struct entry x = entry_read(run, at);
-        count += inner ? child_ref_read(x.value).count : 1;
+        count += inner ? child_count(x.value) : 1;
         at = x.end;
     }
     return count;
@@ -732,7 +798,7 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
     if (count < 2 || e->depth == 0) return 0;
     cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
-        choose_child(p, l, NULL, from);
+        choose_by_rank(p, l, from);
         if (l + 1 < e->depth && !descend(e, p, l)) return 0;
     }
     unsigned l = e->depth - 1u;
@@ -745,13 +811,12 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
     return b.count;
 }
 
-/* Removes up to `count` entries, starting at rank `from`, from a single leaf. Returns the number
+/* Removes up to `count` entries, starting at the cursor, from the cursor's leaf. Returns the number
  * removed. */
-static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_cursor *p, uint64_t from,
+static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_cursor *p,
                                  uint64_t count)
 {
     uint64_t n = 0;
-    if (!counted_map_at(e, from, p)) return 0;
     struct bytes run = p->level[e->depth].run;
     size_t at = p->level[e->depth].at;
     for (; n < count && at < run.size; n++) at = entry_read(run, at).end;
@@ -769,6 +834,25 @@ static bool should_read_leaves(const struct counted_map *e, uint64_t count)
     return e->rows->entry_bytes / (int64_t)e->count <= BYTES_MAX / (int64_t)count;
 }
 
+/* Updates the tree above the cursor's leaf, which has lost `n` entries. */
+static bool finish_removal(struct counted_map *e, struct counted_map_cursor *p, uint64_t n)
+{
+    e->count -= n;
+    e->rows->entries -= (int64_t)n;
+    unsigned above = e->depth; /* an empty leaf's parent entry is removed, not recounted */
+    if (above && !p->level[e->depth].run.size) above--;
+    for (unsigned l = 0; l < above; l++) recount(e, p, l, -(int64_t)n);
+    return rebalance(e, p);
+}
+
+bool counted_map_remove_at(struct counted_map *e, struct counted_map_cursor *p)
+{
+    if (!view_work(e->rows->view, CHANGE_NS)) return false;
+    uint64_t n = remove_from_leaf(e, p, 1);
+    ASSERT(n == 1);
+    return finish_removal(e, p, n);
+}
+
 bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
 {
     struct counted_map_cursor p;
@@ -777,15 +861,9 @@ bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
     while (count) {
         if (!view_work(e->rows->view, CHANGE_NS)) return false;
         uint64_t n = reads ? 0 : remove_whole_leaf(e, &p, from, count);
-        if (!n) n = remove_from_leaf(e, &p, from, count);
-        if (!n) return false;
-        e->count -= n;
-        e->rows->entries -= (int64_t)n;
+        if (!n && counted_map_at(e, from, &p)) n = remove_from_leaf(e, &p, count);
+        if (!n || !finish_removal(e, &p, n)) return false;
         count -= n;
-        unsigned above = e->depth; /* an empty leaf's parent entry is removed, not recounted */
-        if (above && !p.level[e->depth].run.size) above--;
-        for (unsigned l = 0; l < above; l++) recount(e, &p, l, -(int64_t)n);
-        if (!rebalance(e, &p)) return false;
     }
     return true;
 }

@@ -128,6 +128,8 @@ bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, str
                         struct bytes value);
 /* Replaces the value of the entry at `p`. */
 bool counted_map_replace(struct counted_map *e, struct counted_map_cursor *p, struct bytes value);
+/* Removes the entry at `p`, which must come from a lookup that returned true. */
+bool counted_map_remove_at(struct counted_map *e, struct counted_map_cursor *p);
 /* Removes `count` entries, starting at rank `from`. The whole range must exist. */
 bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count);
 

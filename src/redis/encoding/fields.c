@@ -313,7 +313,7 @@ static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, st
     struct buf key = {0};
     if (from_ms == to_ms || (!to_ms && MUTANT(field_keeps_old_expiry))) return;
     if (from_ms && counted_map_find(due, due_key(&key, from_ms, field), &p))
-        (void)counted_map_remove(due, p.rank, 1);
+        (void)counted_map_remove_at(due, &p);
     if (to_ms && !counted_map_find(due, due_key(&key, to_ms, field), &p))
         (void)counted_map_insert(due, &p, buf_bytes(&key), (struct bytes){0});
     buf_deinit(&key);
@@ -412,7 +412,7 @@ static enum view_result maps_delete(struct fields_edit *e, struct bytes name, st
     buf_clear(&e->value);
     buf_append_bytes(&e->value, *value);
     *value = buf_bytes(&e->value);
-    if (!counted_map_remove(fields, p.rank, 1)) return VIEW_MISS;
+    if (!counted_map_remove_at(fields, &p)) return VIEW_MISS;
     due_move(e, ms, 0, key);
     if (!is_expired(e->v, ms)) return VIEW_FOUND;
     *value = (struct bytes){0};
@@ -527,7 +527,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
         bytes += p.key.size + p.value.size;
         note_field(&e, collection_member(p.key));
         if (v->events) buf_blob(&names, collection_member(p.key));
-        if (!counted_map_remove(&e.maps.map[0], p.rank, 1) || !counted_map_remove(due, 0, 1)) break;
+        if (!counted_map_remove_at(&e.maps.map[0], &p) || !counted_map_remove(due, 0, 1)) break;
     }
     uint64_t left = e.maps.map[0].count;
     bool more = left < o.count && !v->missed && is_expired(v, earliest_expiry(due));

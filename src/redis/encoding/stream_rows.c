@@ -248,7 +248,7 @@ static void put(struct stream *s)
 static void drop(struct stream *s)
 {
     struct counted_map_cursor p;
-    if (find(s, &p)) (void)counted_map_remove(&s->c.map[2], p.rank, 1);
+    if (find(s, &p)) (void)counted_map_remove_at(&s->c.map[2], &p);
 }
 
 static uint64_t rank_of_key(struct stream *s)

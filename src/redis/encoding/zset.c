@@ -16,6 +16,9 @@
 bool zset_score_parse(struct bytes text, double *score)
 {
     char copy[512], *end;
+    int64_t whole;
+    /* Most scores are integers, for which strtod is slow. The conversion rounds as strtod does. */
+    if (bytes_to_i64(text, &whole)) return *score = (double)whole, true;
     if (text.size == 0 || text.size >= sizeof copy || isspace(text.data[0])) return false;
     memcpy(copy, text.data, text.size);
     copy[text.size] = 0;
@@ -223,8 +226,7 @@ static bool index_put(struct collection *c, const struct zset_entry *entry, stru
 static bool index_remove(struct collection *c, struct bytes member)
 {
     struct counted_map_cursor p;
-    return find(&c->map[1], hash64(member, 0), member, &p) &&
-           counted_map_remove(&c->map[1], p.rank, 1);
+    return find(&c->map[1], hash64(member, 0), member, &p) && counted_map_remove_at(&c->map[1], &p);
 }
 
 /* ---- modification ---- */
@@ -239,8 +241,9 @@ static bool order_add(struct collection *c, const struct zset_entry *entry)
 
 static bool order_remove(struct collection *c, const struct zset_entry *entry)
 {
-    uint64_t rank;
-    return zset_rank(c, entry, &rank) && counted_map_remove(&c->map[0], rank, 1);
+    struct counted_map_cursor p;
+    return find(&c->map[0], zset_order(entry->score), entry->member, &p) &&
+           counted_map_remove_at(&c->map[0], &p);
 }
 
 bool zset_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)

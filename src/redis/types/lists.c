@@ -87,10 +87,9 @@ static void pop_some(struct counted_map *e, bool left, uint64_t count, struct re
 static void pop_one(struct counted_map *e, bool left, struct reply *out)
 {
     struct counted_map_cursor p;
-    uint64_t rank = left ? 0 : e->count - 1;
-    if (!counted_map_at(e, rank, &p)) return;
+    if (!counted_map_at(e, left ? 0 : e->count - 1, &p)) return;
     reply_bulk(out, p.value);
-    (void)counted_map_remove(e, rank, 1);
+    (void)counted_map_remove_at(e, &p);
 }
 
 static void pop(struct view *v, const struct cmd_args *a, bool left, struct reply *out)
@@ -199,10 +198,9 @@ static void move(struct view *v, const struct cmd_args *a, bool from_left, bool 
         return collection_end(&c);
     }
     if (!list_get(v, to, &d, out)) return collection_end(&c);
-    uint64_t rank = from_left ? 0 : e->count - 1;
-    if (counted_map_at(e, rank, &p)) {
+    if (counted_map_at(e, from_left ? 0 : e->count - 1, &p)) {
         struct buf item = buf_copy(p.value);
-        (void)counted_map_remove(e, rank, 1);
+        (void)counted_map_remove_at(e, &p);
         if (bytes_equal(from, to)) {
             (void)push(e, to_left, buf_bytes(&item));
         } else {
@@ -485,7 +483,7 @@ static void cmd_lrem(struct view *v, const struct cmd_args *a, struct reply *out
     bool more = e->count && counted_map_at(e, reverse ? e->count - 1 : 0, &p);
     while (removed < max && find(e, more, &p, a->v[3], reverse)) {
         uint64_t rank = p.rank;
-        if (!counted_map_remove(e, rank, 1)) break;
+        if (!counted_map_remove_at(e, &p)) break;
         removed++;
         more = reverse ? rank && counted_map_at(e, rank - 1, &p) : counted_map_at(e, rank, &p);
     }

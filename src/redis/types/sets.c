@@ -47,7 +47,7 @@ static bool add(struct counted_map *e, struct buf *scratch, struct bytes member)
 static bool remove_member(struct counted_map *e, struct buf *scratch, struct bytes member)
 {
     struct counted_map_cursor p;
-    return counted_map_find(e, key_of(scratch, member), &p) && counted_map_remove(e, p.rank, 1);
+    return counted_map_find(e, key_of(scratch, member), &p) && counted_map_remove_at(e, &p);
 }
 
 /* ---- members ---- */
