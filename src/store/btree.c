@@ -1,6 +1,16 @@
 #include "store/btree.h"
 
 #include "base/assert.h"
+#include "base/mutant.h"
+
+#define HINT_BITS 9
+#define HINTS     (1u << HINT_BITS) /* Also the number of keys at which a tree gets its hints. */
+
+struct btree_hint {
+    uint64_t
+        hash; /* Compared first, because reading another key's record may miss the CPU cache. */
+    struct btree_record **slot;
+};
 
 struct btree_inner {
     struct btree_node node;
@@ -204,6 +214,8 @@ static struct btree_record *leaf_split(struct btree *t, struct btree_leaf *l, st
     bool appending = !l->next && bytes_compare(key, btree_record_key(l->node.record[last])) > 0;
     struct btree_leaf *r = leaf_new(t);
     node_take_upper(&r->node, &l->node, appending ? last : BTREE_FANOUT / 2);
+    if (!MUTANT(hint_survives_split))
+        memset(l->node.record + l->node.count, 0, r->node.count * sizeof *l->node.record);
     r->next = l->next;
     r->prev = l;
     if (r->next) r->next->prev = r;
@@ -247,6 +259,26 @@ static void child_split(struct btree *t, struct btree_inner *p, unsigned at, str
 _Static_assert(sizeof(struct btree_leaf) == 1024,
                "a leaf must exactly fill a size class of the slab");
 
+/* ---- hints ---- */
+
+/* Hashes only the ends of the key, where the rows of a group differ (shard/key_layout.h). */
+static inline uint64_t hint_hash(struct bytes key)
+{
+    uint64_t last = head_of(key, key.size > 8 ? key.size - 8 : 0);
+    return (head_of(key, 0) * 0xbf58476d1ce4e5b9u + last) * 0x9e3779b97f4a7c15u;
+}
+
+static inline struct btree_hint *hint_of(const struct btree *t, uint64_t hash)
+{
+    return &t->hints[hash >> (64 - HINT_BITS)];
+}
+
+static inline bool hint_matches(const struct btree_hint *h, uint64_t hash, struct bytes key)
+{
+    return h->hash == hash && h->slot && *h->slot &&
+           (bytes_equal(btree_record_key(*h->slot), key) || MUTANT(hint_unchecked));
+}
+
 /* ---- the tree ---- */
 
 const struct btree_leaf *btree_seek(const struct btree *t, struct bytes key, unsigned *at)
@@ -272,6 +304,17 @@ struct btree_record **btree_find(const struct btree *t, struct bytes key)
     return equal ? &n->record[at] : NULL;
 }
 
+struct btree_record **btree_find_hinted(const struct btree *t, struct bytes key)
+{
+    if (!t->hints) return btree_find(t, key);
+    uint64_t hash = hint_hash(key);
+    struct btree_hint *h = hint_of(t, hash);
+    if (hint_matches(h, hash, key)) return h->slot;
+    struct btree_record **slot = btree_find(t, key);
+    if (slot) *h = (struct btree_hint){hash, slot};
+    return slot;
+}
+
 static void btree_grow(struct btree *t)
 {
     if (!t->root) {
@@ -284,7 +327,7 @@ static void btree_grow(struct btree *t)
     }
 }
 
-struct btree_record **btree_insert(struct btree *t, struct bytes key)
+static struct btree_record **insert_from_root(struct btree *t, struct bytes key)
 {
     btree_grow(t);
     struct btree_node *n = t->root;
@@ -307,6 +350,19 @@ struct btree_record **btree_insert(struct btree *t, struct bytes key)
     return &n->record[at];
 }
 
+struct btree_record **btree_insert(struct btree *t, struct bytes key)
+{
+    if (!t->hints) {
+        if (t->keys < HINTS) return insert_from_root(t, key);
+        size_t size = HINTS * sizeof *t->hints;
+        t->hints = memset(slab_alloc(t->slab, size), 0, size);
+    }
+    uint64_t hash = hint_hash(key);
+    struct btree_hint *h = hint_of(t, hash);
+    if (!hint_matches(h, hash, key)) *h = (struct btree_hint){hash, insert_from_root(t, key)};
+    return h->slot;
+}
+
 void btree_remove(struct btree *t, struct bytes key)
 {
     struct btree_record **slot = btree_find(t, key);
@@ -317,6 +373,7 @@ void btree_remove(struct btree *t, struct bytes key)
     n->count--;
     memmove(n->head + at, n->head + at + 1, (n->count - at) * sizeof *n->head);
     memmove(n->record + at, n->record + at + 1, (n->count - at) * sizeof *n->record);
+    if (!MUTANT(hint_survives_removal)) n->record[n->count] = NULL;
     t->keys--;
 }
 

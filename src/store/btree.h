@@ -6,6 +6,12 @@
  * its head. Keys with different heads are ordered by them. Only keys with equal heads need a full
  * comparison.
  *
+ * Most lookups repeat a recent one: a command reads a row and then writes it, and all commands on a
+ * large collection read the same inner rows. A large tree therefore has *hints*, a direct-mapped
+ * table from a hash of a key to the slot of a leaf in which the key was last seen. A hint is used
+ * only if that slot still holds the key, so changes need not update the table. INV-BTREE-1: a slot
+ * that a leaf no longer uses is NULL.
+ *
  * Records and nodes are allocated from the memtable's slab. Removal never merges nodes, because
  * memtables are short-lived and removals are rare. The tree has no locking of its own. */
 #ifndef SYNOD_STORE_BTREE_H
@@ -60,11 +66,14 @@ struct btree {
     struct btree_node *root; /* NULL until the first insertion. */
     struct btree_leaf *first;
     uint64_t keys;
+    struct btree_hint *hints; /* NULL while the tree is small. */
 };
 
 /* Returns the address of the pointer to the record with this key, or NULL if the key is absent. The
  * address is valid until the next insertion or removal. */
 struct btree_record **btree_find(const struct btree *t, struct bytes key);
+/* Like btree_find, but uses and updates the hints, so only one thread may call it. */
+struct btree_record **btree_find_hinted(const struct btree *t, struct bytes key);
 /* Finds or adds a key in the B+tree, and returns the address of the pointer to its record. For a
  * new key that pointer is NULL, and the caller must store a record there immediately. */
 struct btree_record **btree_insert(struct btree *t, struct bytes key);

@@ -520,7 +520,8 @@ struct memtable *memtable_split_pending(struct memtable *t)
 enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
                                   uint64_t *position)
 {
-    struct btree_record **slot = btree_find(&t->tree, key);
+    /* Several threads may read an immutable memtable, so its hints must not change. */
+    struct btree_record **slot = (t->frozen ? btree_find : btree_find_hinted)(&t->tree, key);
     if (!slot) return MEMTABLE_NONE;
     if (position) *position = (*slot)->position;
     if ((*slot)->deleted) return MEMTABLE_DELETED;

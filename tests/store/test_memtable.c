@@ -306,6 +306,45 @@ TEST(the_tree_agrees_with_a_sorted_array_on_keys_of_awkward_shapes)
     memtable_free(t);
 }
 
+/* Four consecutive keys differ only in the middle, so they have the same hint (store/btree.h). */
+static struct bytes hinted_key(uint64_t n, uint8_t storage[17])
+{
+    be64_put(storage, n / 4);
+    storage[8] = n % 4;
+    be64_put(storage + 9, n / 4);
+    return bytes_of(storage, 17);
+}
+
+TEST(lookups_are_right_after_splits_and_removals_have_moved_the_keys)
+{
+    enum { KEYS = 4000 };
+    static uint64_t applied[KEYS], newest[KEYS]; /* A value is its position; 0 means none. */
+    struct memtable *t = memtable_new(0);
+    uint8_t storage[17], text[8];
+    struct bytes value;
+    struct prng r;
+    prng_init(&r, 1);
+    for (uint64_t position = 1; position <= 20000; position++) {
+        /* The keys come from a moving window, so that most of them still have a hint. */
+        uint64_t first = position * (KEYS - 200) / 20000, n = first + prng_below(&r, 200);
+        memtable_put(t, position, hinted_key(n, storage), key_of(newest[n] = position, text));
+        if (position % 100 == 50) {
+            memtable_set_applied(t, position);
+            memcpy(applied, newest, sizeof applied);
+        } else if (position % 100 == 0) {
+            memtable_drop_pending(t);
+            memtable_check(t);
+            memcpy(newest, applied, sizeof newest);
+        }
+        n = first + prng_below(&r, 200);
+        assert_int_equal(memtable_get(t, hinted_key(n, storage), &value, NULL),
+                         newest[n] ? MEMTABLE_VALUE : MEMTABLE_NONE);
+        if (newest[n]) check_number(value, newest[n]);
+    }
+    assert_true(memtable_keys(t) > KEYS / 2);
+    memtable_free(t);
+}
+
 TEST(ascending_keys_fill_their_leaves_and_can_all_be_dropped)
 {
     struct memtable *t = memtable_new(0);
