@@ -1,6 +1,7 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
 #include "node/core/feature.h"
+#include "node/core/memory_budget.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
@@ -172,6 +173,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
 {
     struct node *n = ctx;
     if (n->lifecycle.dead) return UINT64_MAX;
+    uint64_t cache_at = value_cache_step(n->cache, now); /* the end of a flush is an event */
     if (n->loop.had_event) timer_set(&n->timers, &n->loop.tick_timer, n->loop.ticked_at + TICK);
     node_begin_event(n);
     n->now = now;
@@ -195,7 +197,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     more |= pubsub_end_iteration(n);
     monitor_end_iteration(n);
     peers_flush(n);
-    value_cache_end_iteration(n->cache);
+    more |= budget_end_iteration(n);
     scratch_trim(n);
     trace_use(NULL);
 
@@ -206,6 +208,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
     if (reads_at < deadline) deadline = reads_at;
+    if (cache_at < deadline) deadline = cache_at;
     if (!node_is_alone(n) && n->transport.heartbeat_at < deadline)
         deadline = n->transport.heartbeat_at;
     return n->loop.replies_ready || n->replicas.ready_groups || more ||

@@ -40,9 +40,6 @@ static void config_defaults(struct node_config *c)
     if (!c->memtable_bytes) c->memtable_bytes = 64u << 20;
     if (c->budget_bytes && c->memtable_bytes > c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR))
         c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
-    if (!c->cache_bytes) c->cache_bytes = 32u << 20;
-    if (c->budget_bytes && c->cache_bytes > c->budget_bytes / 16)
-        c->cache_bytes = (size_t)(c->budget_bytes / 16);
     default_u64(&c->inline_read_ns, 2 * MS);
     default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
     default_u32(&c->timing.lease_ms, 400);
@@ -251,7 +248,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     view_init(&n->view);
     n->view.colocation = &n->identity.colocation;
     script_init(n);
-    budget_set(n, n->config.budget_bytes);
+    budget_init(n);
     settings_init(n);
     local_handlers_init(n);
     client_bus_init(n);
@@ -292,7 +289,6 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     struct node *n = node_alloc(io, config);
     bool fresh;
 
-    n->cache = value_cache_new(n->config.cache_bytes);
     slice_begin(n);
     if (!advertised_names_fit(config, error, error_size)) goto fail;
     if (!auth_init(n, error, error_size)) goto fail;

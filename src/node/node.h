@@ -220,7 +220,7 @@ struct node_config {
     /* Limit on the total size of the node's memtables (in-memory write buffers). Above it, the
      * largest one is flushed to disk. 0: 64 MiB. */
     size_t memtable_bytes;
-    size_t cache_bytes; /* value cache; 0: 32 MiB */
+    size_t cache_bytes; /* value cache; 0: its share of the budget, or 32 MiB without a budget */
     /* Estimated CPU time that a read may use on the event loop before it is offloaded to another
      * thread; 0: 2 ms. */
     uint64_t inline_read_ns;

@@ -43,6 +43,7 @@ struct flush {
     size_t trash_at;
     struct memtable_cursor cursor;
     int error;
+    struct cache_warmer warmer; /* Reuses the cursor after the ingestion. */
 };
 
 struct layers {
@@ -108,6 +109,7 @@ struct layers *layers_new(const struct layers_options *o)
     s->flushed = o->flushed;
     s->ctx = o->ctx;
     s->memtable = memtable_new(0);
+    list_init(&s->flush.warmer.link);
     cache_invalidate_range(s->cache, o->lo, o->hi);
     return s;
 }
@@ -115,6 +117,7 @@ struct layers *layers_new(const struct layers_options *o)
 void layers_free(struct layers *s)
 {
     if (!s) return;
+    list_remove(&s->flush.warmer.link);
     memtable_free(s->memtable);
     memtable_free(s->immutable);
     if (s->owns_cache) value_cache_free(s->cache);
@@ -153,6 +156,15 @@ static bool in_range(const struct layers *s, struct bytes key)
 
 /* ---- reading ---- */
 
+/* Returns true if a wipe or a clear in this memtable hides the key in the older layers, and then
+ * sets *position to its log position. */
+static bool is_hidden_by(const struct layers *s, const struct memtable *t, struct bytes key,
+                         uint64_t *position)
+{
+    *position = memtable_last_wipe(t, ALL_VERSIONS);
+    return *position || clear_covers(s->scheme, memtable_cleared(t, ALL_VERSIONS, position), key);
+}
+
 /* Looks a key up in the memtables. A wipe or clear counts as a deletion. MEMTABLE_NONE means that
  * the engine must be read. */
 static enum memtable_result layers_lookup(const struct layers *s, struct bytes key,
@@ -162,10 +174,7 @@ static enum memtable_result layers_lookup(const struct layers *s, struct bytes k
     for (int i = 0; i < 2 && layer[i]; i++) {
         enum memtable_result found = memtable_get(layer[i], key, value, position);
         if (found != MEMTABLE_NONE) return found;
-        *position = memtable_last_wipe(layer[i], ALL_VERSIONS);
-        if (*position ||
-            clear_covers(s->scheme, memtable_cleared(layer[i], ALL_VERSIONS, position), key))
-            return MEMTABLE_DELETED;
+        if (is_hidden_by(s, layer[i], key, position)) return MEMTABLE_DELETED;
     }
     *position = 0;
     return MEMTABLE_NONE;
@@ -766,7 +775,7 @@ static void flush_succeeded(struct layers *s)
     end_borrowing(s);
 }
 
-static void flush_done(void *ctx)
+static void flush_end(void *ctx)
 {
     struct layers *s = ctx;
     ASSERT(s->flush.running && s->immutable);
@@ -776,6 +785,47 @@ static void flush_done(void *ctx)
     s->flush.wipe = NULL;
     if (s->flush.error == 0) flush_succeeded(s);
     s->flushed(s->ctx, s->flush.position, s->flush.error);
+}
+
+/* Returns true if the active memtable has replaced or hidden a row of the immutable one. */
+static bool is_superseded(const struct layers *s, struct bytes key)
+{
+    struct bytes value;
+    uint64_t position;
+    if (memtable_get(s->memtable, key, &value, NULL) != MEMTABLE_NONE)
+        return !MUTANT(warm_ignores_write);
+    return is_hidden_by(s, s->memtable, key, &position) && !MUTANT(warm_ignores_wipe);
+}
+
+/* Copies some rows of the ingested memtable into the value cache. Each KiB counts as another row.
+ * Rows beyond the group's range belong to the child of a split. */
+static bool flush_warm_cache(void *ctx, size_t rows)
+{
+    struct layers *s = ctx;
+    struct flush *f = &s->flush;
+    struct bytes key, value;
+    for (size_t done = 0; done < rows; done += 1 + (key.size + value.size) / 1024) {
+        enum memtable_result found = memtable_next(&f->cursor, &key, &value);
+        if (found == MEMTABLE_NONE || bytes_compare(key, buf_bytes(&s->hi)) >= 0) return false;
+        if (!ranges_cover(&f->trash, &f->trash_at, key) && !is_superseded(s, key))
+            cache_warm(s->cache, key, value, found == MEMTABLE_DELETED);
+    }
+    return true;
+}
+
+/* The flush counts as running until the cache has its rows. Reads thus find each row in memory
+ * throughout, and neither another flush nor a snapshot installation can overtake the copying. */
+static void flush_done(void *ctx)
+{
+    struct layers *s = ctx;
+    struct flush *f = &s->flush;
+    if (f->error) return flush_end(s);
+    f->trash_at = 0;
+    memtable_seek(s->immutable, buf_bytes(&s->lo), ALL_VERSIONS, &f->cursor);
+    f->warmer.step = flush_warm_cache;
+    f->warmer.done = flush_end;
+    f->warmer.ctx = s;
+    cache_warmer_start(s->cache, &f->warmer);
 }
 
 static int part_compare(const void *a, const void *b)

@@ -273,13 +273,23 @@ struct value_cache *value_cache_new(size_t bytes_max);
 void value_cache_free(struct value_cache *c);
 /* Removes all keys in [lo, hi) from the value cache. Call after changing that range in the storage
  * engine without going through a memtable, as a snapshot installation does. Opening a group's store
- * does this for its own range. Takes time proportional to the size of the cache. */
+ * does this for its own range. */
 void value_cache_invalidate(struct value_cache *c, struct bytes lo, struct bytes hi);
+/* Changes the limit. A cache that exceeds it shrinks over the next iterations. */
+void value_cache_set_limit(struct value_cache *c, size_t bytes_max);
+/* Makes each flush copy its rows into the value cache before it ends, in steps of `step_rows` rows
+ * or, while there are writes, more. A flush of more rows then ends only in value_cache_step. */
+void value_cache_warm_at_flush(struct value_cache *c, size_t step_rows);
+/* Does a bounded amount of background work, and may call a `flushed` callback. Call it once in each
+ * event loop iteration. Returns when more work is due, or UINT64_MAX. Times are in ns. */
+uint64_t value_cache_step(struct value_cache *c, uint64_t now);
 /* Frees the entries evicted from the value cache. Call once at the end of each event loop
- * iteration. All value pointers that reads of any group have returned become invalid. */
-void value_cache_end_iteration(struct value_cache *c);
+ * iteration. All value pointers that reads of any group have returned become invalid. Returns true
+ * if the cache exceeded its limit and has shrunk. It may need further iterations. */
+bool value_cache_end_iteration(struct value_cache *c);
 struct value_cache_stats {
-    uint64_t hits, misses, entries, bytes;
+    uint64_t hits, misses, entries;
+    uint64_t bytes, bytes_max; /* `bytes` includes the evicted entries until they are freed. */
 };
 void value_cache_stats(const struct value_cache *c, struct value_cache_stats *out);
 

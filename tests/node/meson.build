@@ -76,6 +76,7 @@ foreach name : [
   'txn',
   'txn_interactive',
   'users',
+  'value_cache',
   'versions',
   'writes',
 ]

@@ -111,6 +111,29 @@ def peak(node):
         return int(status.read().split("VmHWM:")[1].split()[0]) // 1024
 
 
+@scenario(backends=("epoll",), limit=240)
+def a_full_value_cache_returns_its_memory_before_commands_are_rejected(env):
+    c = env.cluster(nodes=1, groups=1, log_mib=64)
+    node = c.nodes[0]
+    node.extra = ["--memory", str(BUDGET)]
+    expect(c.up().execute("SET", "large", b"v" * VALUE) == b"OK")
+    for batch in range(180):
+        expect(node.do("MSET", *(part for i in range(250) for part in (f"{batch}:{i}", b"v" * 4000))) == b"OK")
+    until(60, "the flushes have filled the cache", lambda: info(node, "value_cache_bytes") > BUDGET / 5 * MIB)
+    sockets = []
+    while not sockets or sockets[-1].recv(1, socket.MSG_PEEK) == b"$":
+        expect(len(sockets) < BUDGET * MIB / VALUE, "no request was rejected")
+        sockets.append(non_reading_client(node, encode(("GET", "large"))))
+    cached = info(node, "value_cache_bytes")
+    print(f"# {len(sockets) - 1} unread replies, peak {peak(node)} MiB", flush=True)
+    expect(cached <= 8 * MIB, "a request was rejected while the cache had", cached, "bytes")
+    expect(len(sockets) * VALUE > BUDGET / 3 * MIB, "only", len(sockets), "replies fit in the budget")
+    expect(peak(node) < BUDGET, "the peak is", peak(node), "MiB")
+    for s in sockets:
+        s.close()
+    until(60, "the cache may grow again", lambda: node.do("GET", "0:0") and info(node, "value_cache_limit_bytes") == BUDGET // 4 * MIB)
+
+
 def first_reply(s):
     """Returns the start of the first reply that is not a simple string such as OK or QUEUED,
     without consuming it. Returns b"" if none has arrived.

@@ -35,9 +35,11 @@
 #include <sanitizer/lsan_interface.h>
 #endif
 
-#define SMALL_MEMORY  (512u << 20)
 #define JOB_SLOTS_MAX 8
 #define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
+/* The engine's block cache serves indexes, filters and range reads, and has 1/8 of the memory
+ * budget. Point reads use the value cache (node/core/memory_budget.c). */
+#define BLOCK_CACHE_DIVISOR 8
 
 /* Set by the signal handler. They can be global because a process runs one server. */
 static volatile sig_atomic_t stop_requested, reopen_requested;
@@ -316,14 +318,6 @@ static void initial_cluster_join(const struct server_options *o, char *out, size
         at += (size_t)snprintf(out + at, size - at, "%s%s", i ? "," : "", o->initial_cluster[i]);
 }
 
-/* Returns the size of the storage engine's block cache: a quarter of the memory budget. Clients may
- * use half of the budget (node/core/memory_budget.c). Libraries and buffers do not shrink with the
- * budget, so a small node gets less. With full caches it would otherwise reject all commands. */
-static size_t cache_of(uint64_t memory)
-{
-    return (size_t)(memory < SMALL_MEMORY ? memory / 8 : memory / 4);
-}
-
 /* Opens s->host and s->engine for a memory budget of `memory` bytes. */
 static bool open_host_and_engine(struct server *s, const struct server_options *o, uint64_t memory,
                                  char *error, size_t error_size)
@@ -356,7 +350,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     snprintf(path, sizeof path, "%s/engine", o->data_dir);
     s->engine = engine_rocks_open(
         &(struct engine_rocks_options){.path = path,
-                                       .cache_bytes = cache_of(memory),
+                                       .cache_bytes = (size_t)(memory / BLOCK_CACHE_DIVISOR),
                                        .keyring = s->encryption.keyring,
                                        .small_reserve = memory < NODE_SMALL_BUDGET,
                                        .reclaim_pause_ms = 2000,

@@ -1,6 +1,7 @@
 #include "node/core/memory_budget.h"
 #include "base/mem.h"
 #include "script/engine.h"
+#include "store/layers.h"
 
 #define CHECK_INTERVAL        (10 * MS)
 #define REFRESH_DIVISOR       64 /* measure again after 1/64 of the budget was allocated */
@@ -8,11 +9,47 @@
 #define RESERVE_DIVISOR       4  /* 1/4 is reserved for running work */
 #define RUNNING_MAX           2  /* budget_work items per thread pool */
 
+#define CACHE_DIVISOR        4           /* the value cache may use 1/4 of the budget, */
+#define CACHE_SMALL_DIVISOR  16          /* or 1/16 on a small node */
+#define CACHE_BYTES_DEFAULT  (32u << 20) /* without a budget */
+#define CACHE_FLOOR_DIVISOR  64          /* it does not shrink below 1/64 of the budget, */
+#define CACHE_FLOOR_BYTES    (8u << 20)  /* or below this size, because fetched rows need it */
+#define CACHE_CREDIT_DIVISOR 8           /* up to 1/8 counts as free until the cache has shrunk */
+#define WARM_STEPS_DIVISOR   (64u << 10) /* a step copies one row per 64 KiB of memtable limit */
+#define WARM_ROWS_MIN        16
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t cache_ceiling(const struct node *n)
+{
+    if (n->config.cache_bytes) return n->config.cache_bytes;
+    if (!n->config.budget_bytes) return CACHE_BYTES_DEFAULT;
+    return n->config.budget_bytes / (node_is_small(n) ? CACHE_SMALL_DIVISOR : CACHE_DIVISOR);
+}
+
+static uint64_t cache_floor(const struct node *n)
+{
+    uint64_t share = n->config.budget_bytes / CACHE_FLOOR_DIVISOR;
+    return smaller(cache_ceiling(n), share > CACHE_FLOOR_BYTES ? share : CACHE_FLOOR_BYTES);
+}
+
+void budget_init(struct node *n)
+{
+    n->cache = value_cache_new((size_t)cache_ceiling(n));
+    value_cache_warm_at_flush(n->cache,
+                              WARM_ROWS_MIN + n->config.memtable_bytes / WARM_STEPS_DIVISOR);
+    budget_set(n, n->config.budget_bytes);
+}
+
 void budget_set(struct node *n, uint64_t bytes)
 {
     n->config.budget_bytes = bytes;
     n->io->input_memory_max = (size_t)(bytes / INPUT_BACKLOG_DIVISOR);
     n->memory.at = 0;
+    if (bytes) value_cache_set_limit(n->cache, (size_t)cache_ceiling(n));
     struct script_limits *scripts = script_engine_limits(n->scripts.engine);
     scripts->memory = node_size_limit(n, SCRIPT_MEMORY);
     scripts->cache_bytes = node_size_limit(n, SCRIPT_CACHE);
@@ -33,16 +70,49 @@ static bool is_enforced(const struct node *n)
     return n->config.budget_bytes && n->config.callbacks.resident_bytes && !MUTANT(budget_ignored);
 }
 
+/* Measures the resident memory, and gives the value cache what the rest leaves of 9/16 of the
+ * budget. That is below the 5/8 from which writes wait for flushes. Returns the resident bytes
+ * without those that the cache is about to free. */
+static uint64_t measure_and_fit_cache(struct node *n)
+{
+    struct value_cache_stats cache;
+    value_cache_stats(n->cache, &cache);
+    uint64_t budget = n->config.budget_bytes, target = budget / 16 * 9, least = cache_floor(n);
+    /* Freed pages must return to the kernel before the cache shrinks because of them. */
+    bool may_shrink = smaller(cache.bytes, cache.bytes_max) > least;
+    uint64_t resident = n->config.callbacks.resident_bytes(
+        n->config.callbacks.ctx, may_shrink ? target : admission_limit(n));
+    /* The cache stops short of the target, so that not every measurement has to return pages. */
+    uint64_t room = target - budget / 32 + cache.bytes;
+    uint64_t limit = smaller(cache_ceiling(n), room > resident + least ? room - resident : least);
+    if (MUTANT(cache_ignores_budget) || (limit < cache.bytes_max && resident <= target))
+        limit = cache.bytes_max;
+    value_cache_set_limit(n->cache, (size_t)limit);
+    uint64_t excess = cache.bytes > limit ? cache.bytes - limit : 0;
+    return resident - smaller(resident, smaller(excess, budget / CACHE_CREDIT_DIVISOR));
+}
+
 void budget_refresh(struct node *n)
 {
     uint64_t taken = mem_allocated_total();
     bool due = n->now >= n->memory.at ||
                taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
     if (!due || !is_enforced(n)) return;
-    n->memory.resident_bytes =
-        n->config.callbacks.resident_bytes(n->config.callbacks.ctx, admission_limit(n));
+    n->memory.resident_bytes = measure_and_fit_cache(n);
     n->memory.allocated_bytes = taken;
     n->memory.at = n->now + CHECK_INTERVAL;
+}
+
+bool budget_end_iteration(struct node *n)
+{
+    bool shrunk = value_cache_end_iteration(n->cache);
+    if (shrunk) n->memory.at = 0;
+    if (n->now < n->memory.at) return false;
+    /* A follower fills its cache without any command that would measure the memory. */
+    struct value_cache_stats cache;
+    value_cache_stats(n->cache, &cache);
+    if (cache.bytes > cache_floor(n)) budget_refresh(n);
+    return shrunk;
 }
 
 bool budget_has(struct node *n, uint64_t bytes)

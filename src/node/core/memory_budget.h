@@ -1,6 +1,7 @@
 /* The node's memory budget. Once the process uses three quarters of the budget, the node rejects
  * client commands and disconnects clients that send large ones. The last quarter is reserved for
- * work that has already started.
+ * work that has already started. The value cache shrinks well before that point, and grows again
+ * when memory is free.
  *
  * Resident memory is measured every 10 ms, and sooner if any thread has allocated much since the
  * last measurement. Threading: event loop only. */
@@ -13,6 +14,8 @@
 #define ERR_MEMORY_BUDGET                                                                          \
     "OOM this node has used up its memory budget (node-memory), usually for replies that clients " \
     "do not read; nothing was changed, retry later"
+/* Creates the node's value cache, and applies the configured budget. */
+void budget_init(struct node *n);
 /* Sets the node's memory limit (its budget) in bytes; 0 means no limit. */
 void budget_set(struct node *n, uint64_t bytes);
 /* Counts `bytes` against the node's memory limit. Allocations are counted automatically; call this
@@ -34,6 +37,9 @@ static inline bool budget_applies_to(const struct command *cmd)
 /* Measures the process's resident memory if a measurement is due, and returns freed memory to the
  * kernel. Call it from loops that copy much data and cannot reject work. */
 void budget_refresh(struct node *n);
+/* Frees the memory that the value cache has given up. Call it at the end of each event loop
+ * iteration. Returns true if the cache is shrinking, and needs another iteration. */
+bool budget_end_iteration(struct node *n);
 
 /* A task for a background thread that builds a reply of unbounded size. Only a few such tasks run
  * at once, and each starts only if the node is within its memory budget. Otherwise the task is

@@ -110,6 +110,13 @@ static void info_memory(struct node *n, struct buf *out)
                (unsigned long long)memory, (double)memory / 1048576.0, (unsigned long long)memory,
                (unsigned long long)peak, (unsigned long long)n->config.budget_bytes, memtable_bytes,
                n->config.memtable_bytes);
+    struct value_cache_stats cache;
+    value_cache_stats(n->cache, &cache);
+    buf_printf(out,
+               "value_cache_bytes:%llu\r\nvalue_cache_limit_bytes:%llu\r\n"
+               "value_cache_hits:%llu\r\nvalue_cache_misses:%llu\r\n",
+               (unsigned long long)cache.bytes, (unsigned long long)cache.bytes_max,
+               (unsigned long long)cache.hits, (unsigned long long)cache.misses);
     buf_printf(out, "used_memory_rss_human:%.2fM\r\nused_memory_peak_human:%.2fM\r\n",
                (double)memory / 1048576.0, (double)peak / 1048576.0);
     buf_printf(out,
