@@ -13,6 +13,20 @@ add_project_arguments(cc.get_supported_arguments(
 add_project_arguments('-D_GNU_SOURCE', '-DSYNOD_VERSION="@0@"'.format(meson.project_version()), language: 'c')
 add_project_arguments('-Wshadow', '-Wno-unused-parameter', '-fno-omit-frame-pointer', language: 'cpp')
 
+# Link-time optimization, for the synod program of a release build. Only the libraries that every
+# data command runs take part (lto_args), which gives most of the gain in a fraction of the time.
+# Their objects also hold ordinary code, which all other programs link. clang cannot produce such
+# objects before version 18, and needs another linker for them, so its builds go without.
+lto_args = []
+lto_link_args = []
+if (get_option('buildtype') == 'release' and get_option('b_sanitize') == 'none' and
+    not get_option('b_lto') and cc.get_id() == 'gcc' and meson.get_compiler('cpp').get_id() == 'gcc' and
+    cc.links('int main(void) { return 0; }', args: ['-flto=auto', '-ffat-lto-objects'], name: 'LTO'))
+  lto_args = ['-flto', '-ffat-lto-objects']
+  lto_link_args = ['-flto', '-flto=auto'] # Only the first form overrides -fno-lto.
+  add_project_link_arguments('-fno-lto', language: ['c', 'cpp'])
+endif
+
 inc = include_directories('src')
 xxhash = dependency('libxxhash')
 threads = dependency('threads')
@@ -55,7 +69,7 @@ subdir('src/demo')
 
 synod = executable('synod', cli_main,
   dependencies: [cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
-  install: true)
+  link_args: lto_link_args, install: true)
 synod_sim = executable('synod-sim', 'src/sim/main.c', dependencies: [sim_dep, cli_dep, jemalloc])
 synod_demo = executable('synod-demo', 'src/demo/demo.c', dependencies: demo_dep)
 

@@ -7,5 +7,5 @@ wal_dep = declare_dependency(link_with: wal_lib, dependencies: crypto_dep)
 
 layers_lib = static_library('synod_layers',
   files('layers.c', 'merge_iter.c', 'ranges.c', 'clear.c', 'memtable.c', 'btree.c', 'slab.c', 'cache.c', 'fetch.c', 'engine_mem.c', 'engine_rocks.c', 'rocks_repair.c', 'rocks_reclaim.c', 'rocks_merge.c', 'rocks_fs.cc', 'rocks_crypt.cc'),
-  include_directories: inc, dependencies: [base_dep, crypto_dep, rocksdb, threads])
+  c_args: lto_args, include_directories: inc, dependencies: [base_dep, crypto_dep, rocksdb, threads])
 layers_dep = declare_dependency(link_with: layers_lib, dependencies: [base_dep, crypto_dep, rocksdb, threads])
