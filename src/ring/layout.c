@@ -15,7 +15,19 @@
 #define SPLIT_SPREAD_MAX 10 /* percent of multi-slot commands below which load causes sharding */
 #define MERGE_SPREAD_MIN 25 /* percent of multi-slot commands above which groups are merged */
 #define HOT_PERCENT_MIN  50 /* a hot group has more than this share of its leader's commands */
-#define GROUPS_PER_NODE  16 /* load causes no splits beyond this many groups per node */
+/* Load causes no splits beyond this many groups per node, and a cluster that has shrunk merges
+ * groups only beyond it. */
+#define GROUPS_PER_NODE 16
+#define SMALL_NODES_MAX 7 /* LAYOUT_GROUPS suffice for this many data nodes */
+
+uint32_t layout_groups_for_nodes(uint32_t data_nodes, uint32_t replicas)
+{
+    uint32_t groups = LAYOUT_GROUPS;
+    if (data_nodes <= replicas) return 1;
+    /* doubles while 4 * data_nodes is at least halfway to the next power of two */
+    while (data_nodes > SMALL_NODES_MAX && 4 * data_nodes >= groups + groups / 2) groups *= 2;
+    return groups;
+}
 
 struct layout_limits layout_limits(const struct ring_layout *s)
 {
@@ -77,6 +89,7 @@ struct decider {
     struct layout_decision *out;
     struct layout_limits limits;
     uint32_t groups, serving, ids_left; /* data groups, serving data nodes, unused group ids */
+    uint32_t expected;                  /* data nodes that serve, or probably will soon */
     int spread_percent;
     bool any_resizing, any_moving, all_led, all_healthy;
 };
@@ -88,6 +101,8 @@ static void survey(struct decider *d)
     d->limits = layout_limits(d->layout);
     d->groups = layout_data_groups(in);
     d->serving = layout_data_nodes(in, RING_NODE_SERVING);
+    d->expected = d->serving + layout_data_nodes(in, RING_NODE_DOWN) +
+                  layout_data_nodes(in, RING_NODE_JOINING);
     d->ids_left = RING_GROUPS_MAX - in->group_count;
     d->spread_percent = layout_spread_percent(in);
     d->all_led = d->all_healthy = true;
@@ -150,14 +165,24 @@ static bool load_calls_for_split(const struct decider *d, uint16_t position)
     return d->groups < GROUPS_PER_NODE * d->serving && least_busy_node(d, g->voters);
 }
 
-/* A node that is down or joining counts, because it will probably serve soon. */
 static bool commands_call_for_merge(const struct decider *d)
 {
     const struct ring_settings *s = d->in->settings;
-    uint32_t nodes = d->serving + layout_data_nodes(d->in, RING_NODE_DOWN) +
-                     layout_data_nodes(d->in, RING_NODE_JOINING);
-    return d->groups > 1 && nodes <= s->replicas && d->spread_percent > MERGE_SPREAD_MIN &&
+    return d->groups > 1 && d->expected <= s->replicas && d->spread_percent > MERGE_SPREAD_MIN &&
            !s->split_keys && !s->split_ops;
+}
+
+/* Only multi-slot commands reduce a cluster to one group, because its load may need more. */
+static uint32_t groups_after_shrinking(const struct decider *d)
+{
+    return layout_groups_for_nodes(d->expected ? d->expected : 1, 0);
+}
+
+static bool nodes_call_for_merge(const struct decider *d)
+{
+    const struct ring_settings *s = d->in->settings;
+    return (d->groups > GROUPS_PER_NODE * d->expected || MUTANT(layout_merges_load_splits)) &&
+           d->groups >= 2 * groups_after_shrinking(d) && !s->split_keys && !s->split_ops;
 }
 
 static void track(uint64_t *since, bool holds, uint64_t now_ms)
@@ -191,9 +216,10 @@ static bool may_turn(const struct decider *d, bool to_merge)
 static bool split_for_nodes(struct decider *d)
 {
     uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
-    if (d->serving <= d->in->settings->replicas || planned >= LAYOUT_GROUPS) return false;
+    uint32_t needed = layout_groups_for_nodes(d->serving, d->in->settings->replicas);
+    if (planned >= needed) return false;
     if (d->layout->goal && MUTANT(layout_merge_ignores_join)) return false;
-    d->out->goal = d->groups > LAYOUT_GROUPS ? d->groups : LAYOUT_GROUPS;
+    d->out->goal = d->groups > needed ? d->groups : needed;
     return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_NODES);
 }
 
@@ -258,19 +284,29 @@ static bool separate_halves(struct decider *d)
     return d->out->node && decide(d, LAYOUT_TRANSFER, LAYOUT_FOR_LOAD);
 }
 
-/* Every data node has a replica of every group here, so any of them knows the total size. */
-static bool merge_for_commands(struct decider *d)
+/* Returns an estimate of the size of one copy of all data, or UINT64_MAX if a report is missing. */
+static uint64_t data_bytes(const struct decider *d)
 {
-    if (!has_lasted(d, d->state->spread_since, MERGE_PERIODS) || !may_turn(d, true) ||
-        !d->all_healthy || d->any_moving)
-        return false;
+    uint64_t sum = 0, most = 0;
     for (int i = 1; i <= NODE_POSITIONS; i++) {
         const struct layout_node *n = &d->in->node[i];
-        if (is_serving(n) && (!n->reported || n->report.bytes >= d->limits.split_bytes / 2))
-            return false;
+        if (!is_serving(n)) continue;
+        if (!n->reported) return UINT64_MAX;
+        sum += n->report.bytes / d->in->settings->replicas;
+        if (n->report.bytes > most) most = n->report.bytes;
     }
-    d->out->goal = 1;
-    return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_COMMANDS);
+    return sum > most ? sum : most;
+}
+
+/* Merges ignore the sizes of the groups. All data must therefore fit well into one group, or a
+ * merged group could be split again for its size. */
+static bool merge_to(struct decider *d, uint32_t goal, uint64_t since, uint8_t reason)
+{
+    if (!has_lasted(d, since, MERGE_PERIODS) || !may_turn(d, true) || !d->all_healthy ||
+        d->any_moving || data_bytes(d) >= d->limits.split_bytes / 2)
+        return false;
+    d->out->goal = goal;
+    return decide(d, LAYOUT_SET_GOAL, reason);
 }
 
 /* ---- steps towards the goal ---- */
@@ -333,12 +369,14 @@ struct layout_decision layout_decide(const struct layout_input *in, struct layou
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++)
         track(&state->busy_since[i], automatic && load_calls_for_split(&d, i), in->now_ms);
     track(&state->spread_since, automatic && commands_call_for_merge(&d), in->now_ms);
+    track(&state->surplus_since, automatic && nodes_call_for_merge(&d), in->now_ms);
 
     if (automatic && split_for_nodes(&d)) return out;
     if (d.layout->goal)
         step_to_goal(&d);
     else if (automatic && !d.any_resizing)
         (void)(separate_halves(&d) || split_for_size(&d) || split_for_load(&d) ||
-               merge_for_commands(&d));
+               merge_to(&d, 1, state->spread_since, LAYOUT_FOR_COMMANDS) ||
+               merge_to(&d, groups_after_shrinking(&d), state->surplus_since, LAYOUT_FOR_NODES));
     return out;
 }

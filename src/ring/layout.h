@@ -17,6 +17,11 @@
 
 #define LAYOUT_GROUPS 16 /* the number of groups with which a cluster starts to shard */
 
+/* Returns the number of groups that this many data nodes need: one if every node can hold every
+ * group, 16 for up to seven nodes, and otherwise the power of two that is closest to four per node.
+ * A power of two gives groups of equal width, and changes only when the cluster has doubled. */
+uint32_t layout_groups_for_nodes(uint32_t data_nodes, uint32_t replicas);
+
 /* The thresholds from the cluster's settings, with defaults for those that are not set. */
 struct layout_limits {
     uint64_t period_ms;   /* all waiting times are multiples of this */
@@ -92,6 +97,7 @@ struct layout_input {
 struct layout_state {
     uint64_t busy_since[NODE_POSITIONS + 1]; /* by position: since when it calls for a split */
     uint64_t spread_since;                   /* since when the commands call for a merge */
+    uint64_t surplus_since;                  /* since when there are far too many groups */
     uint64_t declined_at;                    /* the last LAYOUT_DECLINE */
     uint64_t merge_at;                       /* the last LAYOUT_MERGE */
     uint32_t merge_absorbs;                  /* the group that it was to remove */
@@ -108,7 +114,7 @@ enum layout_action {
 };
 
 enum layout_reason {
-    LAYOUT_FOR_NODES = 1, /* there are more data nodes than replicas */
+    LAYOUT_FOR_NODES = 1, /* the number of data nodes calls for more or fewer groups */
     LAYOUT_FOR_SIZE,      /* `group` is too large, according to `peak` */
     LAYOUT_FOR_LOAD,      /* `group` overloads `node`, according to `peak` */
     LAYOUT_FOR_COMMANDS,  /* many commands involve several slots */

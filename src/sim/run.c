@@ -156,7 +156,8 @@ static void draw_colocation(struct sim *s)
 static void draw_layout(struct sim *s)
 {
     s->initial_groups = 0;
-    s->groups = s->knobs.replicas && s->knobs.replicas < s->initial_nodes ? LAYOUT_GROUPS : 1;
+    s->groups =
+        s->knobs.replicas ? layout_groups_for_nodes(s->initial_nodes, s->knobs.replicas) : 1;
     s->knobs.layout_period_ms = (uint32_t)PICK(s, 100, 200);
     SIM_COUNT(s, layout_runs);
 }

@@ -7,7 +7,7 @@
 
 #define MINUTE     60 /* the model's steps are seconds */
 #define GIB        (1ull << 30)
-#define GROUPS_MAX 128
+#define GROUPS_MAX 300
 
 struct model {
     struct ring_settings settings;
@@ -124,6 +124,81 @@ TEST(a_fourth_data_node_causes_16_equal_groups)
     assert_int_equal(m.cause.reason, LAYOUT_FOR_NODES);
     assert_int_equal(m.settings.layout.goal, 0);
     for (int i = 0; i < 16; i++) assert_int_equal(m.group[i].slot_lo, 1024 * i);
+}
+
+TEST(a_growing_cluster_keeps_about_four_groups_per_node)
+{
+    struct model m;
+    model_init(&m, 3, 1);
+    for (uint16_t nodes = 4; nodes <= NODE_POSITIONS; nodes++) {
+        set_nodes(&m, nodes);
+        uint32_t groups = run(&m, 3 * MINUTE);
+        if (nodes <= 7)
+            assert_int_equal(groups, 16);
+        else
+            assert_in_range(10 * groups / nodes, 27, 53);
+        for (uint32_t i = 0; i < groups; i++)
+            assert_int_equal(m.group[i].slot_lo, SLOT_COUNT / groups * i);
+    }
+    assert_int_equal(m.changes, 5);
+}
+
+TEST(a_fixed_number_does_not_follow_the_nodes)
+{
+    struct model few, many;
+    model_init(&few, 31, 16), model_init(&many, 4, 128);
+    few.settings.layout.automatic = many.settings.layout.automatic = false;
+    assert_int_equal(run(&few, 120 * MINUTE), 16);
+    assert_int_equal(run(&many, 120 * MINUTE), 128);
+}
+
+TEST(a_cluster_that_has_shrunk_to_a_quarter_merges_groups_an_hour_after_its_last_split)
+{
+    struct model m;
+    model_init(&m, 63, 16);
+    assert_int_equal(run(&m, 5 * MINUTE), 256);
+    set_nodes(&m, 15);
+    assert_int_equal(run(&m, 54 * MINUTE), 256);
+    assert_int_equal(run(&m, 10 * MINUTE), 64);
+    assert_int_equal(m.cause.reason, LAYOUT_FOR_NODES);
+    set_nodes(&m, 3);
+    assert_int_equal(run(&m, 180 * MINUTE), 16);
+    assert_int_equal(m.changes, 3);
+}
+
+TEST(each_obstacle_keeps_the_groups_of_a_cluster_that_has_shrunk)
+{
+    for (int obstacle = 0; obstacle <= 5; obstacle++) {
+        struct model m;
+        model_init(&m, 7, 128);
+        if (obstacle == 1) set_nodes(&m, 8); /* its load may have caused that many groups */
+        if (obstacle == 2) m.in.node[8].state = RING_NODE_DOWN;
+        for (int i = 1; i <= 7; i++) m.in.node[i].report.bytes = (obstacle == 3 ? 4 : 3) * GIB;
+        if (obstacle == 4) m.group[9].healthy = false;
+        if (obstacle == 5) m.settings.split_ops = 1000;
+        assert_int_equal(run(&m, 10 * MINUTE), 128);
+        assert_int_equal(run(&m, 5 * MINUTE), obstacle ? 128 : 16);
+    }
+}
+
+TEST(nodes_that_come_and_go_change_the_layout_once)
+{
+    struct model m;
+    model_init(&m, 7, 16);
+    for (int i = 0; i < 6; i++) {
+        set_nodes(&m, i % 2 ? 4 : 12);
+        assert_int_equal(run(&m, 120 * MINUTE), 64);
+    }
+    assert_int_equal(m.changes, 1);
+}
+
+TEST(new_nodes_end_the_merges_of_a_cluster_that_had_shrunk)
+{
+    struct model m;
+    model_init(&m, 5, 128);
+    while (run(&m, 1) > 40) continue;
+    set_nodes(&m, 8);
+    assert_int_equal(run(&m, 120 * MINUTE), 40);
 }
 
 TEST(moves_wait_for_splits_unless_a_group_is_unavailable)

@@ -67,7 +67,7 @@ static bool choose_shape(struct node *n, char *error, size_t error_size)
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
     id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
-    id->groups = c->groups ? c->groups : id->node_count <= id->replicas ? 1 : LAYOUT_GROUPS;
+    id->groups = c->groups ? c->groups : layout_groups_for_nodes(id->node_count, id->replicas);
     if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
         id->replicas > PAXOS_MEMBERS_MAX) {
         snprintf(error, error_size,
