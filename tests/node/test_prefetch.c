@@ -145,6 +145,9 @@ TEST(pipelines_and_multi_key_commands_are_read_in_parallel_through_any_node)
             /* A leader reads the first forwarded key alone. A miss on the client's node divides the
              * pipeline in two. */
             expect_parallel(&r, 64, groups == 1 ? 2 : 4);
+            send_keys(k, "", "SET ", " 0\r\n", 64, "PING");
+            expect_many(k, OK, 64), client_expect(k, "+PONG\r\n");
+            expect_parallel(&r, 64, groups == 1 ? 2 : 4);
             send_keys(k, "MGET", " ", "", 64, "");
             client_expect(k, "*64\r\n"), expect_many(k, V0, 64);
             expect_parallel(&r, 64, 1);
