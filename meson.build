@@ -13,8 +13,9 @@ add_project_arguments(cc.get_supported_arguments(
 add_project_arguments('-D_GNU_SOURCE', '-DSYNOD_VERSION="@0@"'.format(meson.project_version()), language: 'c')
 add_project_arguments('-Wshadow', '-Wno-unused-parameter', '-fno-omit-frame-pointer', language: 'cpp')
 
-# Link-time optimization, for the synod program of a release build. Only the libraries that every
-# data command runs take part (lto_args), which gives most of the gain in a fraction of the time.
+# Link-time optimization, for the synod program of a release build. Only the small libraries
+# below the commands take part (lto_args). With src/redis too, gcc took four times as long, and the
+# commands needed more instructions than without link-time optimization.
 # Their objects also hold ordinary code, which all other programs link. clang cannot produce such
 # objects before version 18, and needs another linker for them, so its builds go without.
 lto_args = []
