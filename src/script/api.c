@@ -165,6 +165,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     struct view_restart start = view_restart_point(e->view);
     for (try_command(e, c, a); e->view->missed; try_command(e, c, a)) {
         uint64_t paused_ns = engine_paused_ns(e);
+        if (key_discovery_skip_rows(e, c, start.mark)) return;
         if (e->key_discovery.active || !view_wait(e->view, &start))
             (void)engine_stop(e, L, STOP_VIEW);
         e->key_discovery.waits += engine_paused_ns(e) != paused_ns;

@@ -439,11 +439,12 @@ static void run_call(struct script_engine *e)
     e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
     e->read_only = e->call->read_only;
     bool ok = run_bounded(e, run_protected);
-    key_discovery_end(&e->key_discovery, v);
+    key_discovery_end(e);
     ASSERT(e->stop_reason != STOP_VIEW || v->missed);
     if (!ok && !v->missed) run_failed(e, mark, before);
     run_end(e);
-    if (e->calls.size && !v->missed) e->host.report_calls(e->host.ctx, buf_bytes(&e->calls));
+    if (e->calls.size && !v->missed && !v->miss.ahead.active)
+        e->host.report_calls(e->host.ctx, buf_bytes(&e->calls));
     buf_deinit(&e->calls);
     if (v->missed) return;
     uint64_t now = running_ns(e);

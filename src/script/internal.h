@@ -20,6 +20,7 @@
 #include "base/map.h"
 #include "redis/command/script.h"
 #include "script/engine.h"
+#include "shard/lookahead.h"
 
 #include <lauxlib.h>
 #include <lua.h>
@@ -90,6 +91,13 @@ struct key_discovery {
     /* Limits for a script that runs on guessed replies to discover its keys: the Lua instructions
      * allowed for finding each new key, and the instruction count at which the run stops. */
     uint64_t step_budget, step_deadline;
+    /* Active once a command that lacked a row has received a guessed reply. */
+    struct lookahead lookahead;
+    uint32_t rows; /* The number of rows that it had listed at the latest guess. */
+    /* The previous runs found enough rows to pay for this one, which therefore guesses at once. */
+    bool found_many_rows;
+    int64_t saved_ns; /* The estimated time that these consecutive runs have saved. */
+    bool guessed_key; /* A command on a key that is not locked has received a guessed reply. */
     uint32_t samples;
     struct {
         const struct command *command;
@@ -239,7 +247,13 @@ void key_discovery_record_reply(struct key_discovery *s, const struct command *c
  * continue, only to reveal more keys to lock, clears the view's miss and places a guessed reply in
  * `e->reply`. */
 void key_discovery_guess(struct script_engine *e, const struct command *c);
-void key_discovery_end(const struct key_discovery *s, struct view *v);
+/* Call this when the script's command `c` has missed. Returns true if the script should continue,
+ * only to reveal more missing rows. The command is then undone back to `start`, and `e->reply` has
+ * a guessed reply. */
+bool key_discovery_skip_rows(struct script_engine *e, const struct command *c,
+                             struct view_mark start);
+/* Ends a run. If it has received a guessed reply, leaves the view with a miss. */
+void key_discovery_end(struct script_engine *e);
 void key_discovery_deinit(struct key_discovery *s);
 
 /* Conversion between RESP replies and Lua values (convert.c). */

@@ -10,7 +10,11 @@
  * the script has not read yet.
  *
  * A script that can pause need not be discarded, so it guesses only when waiting has become more
- * expensive than a restart. Its restarts together at most triple the commands that it executes. */
+ * expensive than a restart. Its restarts together at most triple the commands that it executes.
+ *
+ * Missing rows of large collections are discovered in the same way (shard/lookahead.h). That takes
+ * one run for each level of their trees. These runs are exempt from the limit above while they save
+ * more time in waits than they take. */
 #include "script/internal.h"
 
 #define SAMPLE_BYTES (16u << 10)
@@ -18,11 +22,17 @@
 #define STEP_BUDGET_FACTOR 16
 #define WAITS_MIN          4 /* A script that can pause does so this often before it guesses. */
 #define WAIT_NS            1000000u /* The assumed cost of a pause, on a busy cluster. */
+/* Many commands find their rows present, because they share them with earlier ones. */
+#define ROW_STEP_BUDGET_FACTOR 64
+#define ROW_SAVES_NS           100000 /* The assumed gain from fetching a row with others. */
+#define RUNS_UNPAID            2
+#define ROWS_FOUND_MIN         4
 
 void key_discovery_begin(struct key_discovery *s)
 {
     s->commands_before = s->active ? s->commands : 0;
-    s->active = false;
+    s->active = s->guessed_key = false;
+    s->lookahead = (struct lookahead){0};
     s->samples = s->commands = s->waits = 0;
 }
 
@@ -58,6 +68,15 @@ static bool restart_pays_off(const struct script_engine *e)
            (uint64_t)s->waits * WAIT_NS >= engine_used_ns(e);
 }
 
+/* Call before each guess. `progress` is true if the command has revealed a new key or row. */
+static void extend_deadline(struct script_engine *e, uint64_t factor, bool progress)
+{
+    struct key_discovery *s = &e->key_discovery;
+    if (!s->active) s->step_budget = factor * (e->steps + e->stride) / s->commands;
+    if (!s->active || progress) s->step_deadline = e->steps + s->step_budget;
+    s->active = true;
+}
+
 void key_discovery_guess(struct script_engine *e, const struct command *c)
 {
     struct key_discovery *s = &e->key_discovery;
@@ -65,17 +84,48 @@ void key_discovery_guess(struct script_engine *e, const struct command *c)
     uint32_t i = sample_of(s, c);
     if (!v->miss.touch_denied || !v->miss.guesses || i == s->samples) return;
     if (!s->active && !restart_pays_off(e)) return;
-    if (!s->active) s->step_budget = STEP_BUDGET_FACTOR * (e->steps + e->stride) / s->commands;
-    if (!s->active || v->miss.guesses < s->guesses) s->step_deadline = e->steps + s->step_budget;
-    s->active = true;
+    extend_deadline(e, STEP_BUDGET_FACTOR, !s->guessed_key || v->miss.guesses < s->guesses);
+    s->guessed_key = true;
     s->guesses = v->miss.guesses;
     v->missed = v->miss.touch_denied = false; /* key_discovery_end() sets both flags again. */
     buf_append_bytes(&e->reply, buf_bytes(&s->sample[i].reply));
 }
 
-void key_discovery_end(const struct key_discovery *s, struct view *v)
+bool key_discovery_skip_rows(struct script_engine *e, const struct command *c,
+                             struct view_mark start)
 {
-    if (!s->active) return;
+    struct key_discovery *s = &e->key_discovery;
+    struct view *v = e->view;
+    uint32_t i = sample_of(s, c);
+    if (i == s->samples || MUTANT(lookahead_skips_scripts)) return false;
+    if (!s->active && !s->found_many_rows && !restart_pays_off(e)) return false;
+    if (!lookahead_continue(v, &s->lookahead)) return false;
+    view_rewind(v, start);
+    extend_deadline(e, ROW_STEP_BUDGET_FACTOR, v->miss.ahead.count > s->rows);
+    s->rows = v->miss.ahead.count;
+    buf_clear(&e->reply);
+    buf_append_bytes(&e->reply, buf_bytes(&s->sample[i].reply));
+    return true;
+}
+
+/* The top levels of a tree have few rows, so the first runs may cost more than they save. */
+static bool next_run_pays_off(struct script_engine *e, uint64_t rows)
+{
+    struct key_discovery *s = &e->key_discovery;
+    int64_t used_ns = (int64_t)engine_used_ns(e);
+    if (!s->found_many_rows) s->saved_ns = RUNS_UNPAID * used_ns;
+    s->saved_ns += (int64_t)rows * ROW_SAVES_NS - used_ns;
+    return s->saved_ns >= 0;
+}
+
+void key_discovery_end(struct script_engine *e)
+{
+    struct key_discovery *s = &e->key_discovery;
+    struct view *v = e->view;
+    uint64_t rows = s->lookahead.active && v->miss.pause ? v->miss.ahead.count : 0;
+    s->found_many_rows = rows >= ROWS_FOUND_MIN && next_run_pays_off(e, rows);
+    lookahead_end(v, &s->lookahead);
+    if (!s->guessed_key) return;
     v->missed = v->miss.touch_denied = true;
     v->refused = VIEW_ALLOWED;
 }

@@ -7,6 +7,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lock_table.h"
+#include "shard/lookahead.h"
 #include "shard/shard.h"
 
 #include <stdlib.h>
@@ -38,6 +39,8 @@ void view_deinit(struct view *v)
     buf_deinit(&v->miss.lo);
     buf_deinit(&v->miss.hi);
     buf_deinit(&v->miss.locked);
+    buf_deinit(&v->miss.ahead.rows);
+    map_deinit(&v->miss.ahead.misses);
     mem_free(v->writes.item);
     mem_free(v->writes.index);
     mem_free(v->writes.order);
@@ -122,6 +125,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     buf_clear(&v->messages);
     v->miss.guesses = 0;
     v->miss.pause = NULL;
+    lookahead_enable(v, false);
     v->leader.freeze = NULL;
     v->cluster_version = UINT8_MAX;
     v->leader.config = (struct bytes){0};
@@ -558,7 +562,8 @@ void view_restart(struct view *v, const struct view_restart *from)
 
 bool view_wait(struct view *v, const struct view_restart *from)
 {
-    if (!v->miss.pause || v->refused) return false;
+    if (!v->miss.pause || v->refused || v->miss.ahead.active) return false;
+    if (v->work < v->miss.ahead.defer_until && !v->miss.touch_denied) return false;
     view_restart(v, from);
     v->miss.pause->wait(v);
     return !v->missed;
@@ -594,6 +599,8 @@ static enum view_result view_miss(struct view *v, struct bytes lo, struct bytes 
 {
     if (v->missed) return VIEW_MISS;
     v->missed = true;
+    lookahead_note_miss(v, lo, hi);
+    if (v->miss.ahead.active) return VIEW_MISS;
     v->miss.reverse = reverse;
     buf_clear(&v->miss.lo);
     buf_clear(&v->miss.hi);
@@ -612,8 +619,8 @@ void view_adopt_miss(struct view *v, const struct view *other)
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi)
 {
     struct bytes missed = buf_bytes(&v->miss.lo);
-    if (!v->missed || v->refused || bytes_compare(missed, lo) < 0 || bytes_compare(missed, hi) >= 0)
-        return;
+    if (!v->missed || v->refused || v->miss.ahead.active) return;
+    if (bytes_compare(missed, lo) < 0 || bytes_compare(missed, hi) >= 0) return;
     v->missed = false;
     (void)view_miss(v, lo, hi, false);
 }

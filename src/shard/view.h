@@ -6,7 +6,8 @@
  *
  * Cache misses. A read of data that is not in memory returns VIEW_MISS and sets `missed`. The
  * command must then return immediately, and its reply is ignored. The runner fetches the keys in
- * miss.lo and miss.hi and runs the command again.
+ * miss.lo and miss.hi and runs the command again. Before it returns, the command may look for
+ * further missing rows, which the runner then fetches at the same time (shard/lookahead.h).
  *
  * Refusals. A view refuses a command that accesses keys outside the group's slots, or whose effects
  * or reply outgrow a log entry or a network frame. A refusal also sets `missed`, so the command
@@ -35,6 +36,7 @@
 
 #include "base/buf.h"
 #include "base/glob.h"
+#include "base/map.h"
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "ring/colocation.h"
@@ -184,6 +186,20 @@ struct view_pause {
     uint64_t cpu_ns, cpu_at_work;
 };
 
+/* The rows that an evaluation will probably miss after its first miss (shard/lookahead.h). */
+struct view_ahead {
+    bool enabled; /* The runner fetches these rows. False after view_begin. */
+    bool active;  /* The evaluation continues after a miss, and its result will be discarded. */
+    uint8_t missed_kind; /* The enum lookahead_kind of the latest miss. */
+    uint32_t repeats;    /* How often the row of the latest miss has been missed. */
+    /* While view.work is below this, view_wait leaves the wait for a row to an enclosing command,
+     * which looks ahead first. */
+    uint64_t defer_until;
+    uint32_t count;
+    struct buf rows;   /* `count` storage keys as blobs. The first miss is not among them. */
+    struct map misses; /* Maps the hash of a storage key to the number of its misses. */
+};
+
 /* The data that must be loaded after a cache miss before the command can run again. */
 struct view_miss {
     /* The keys to load after a cache miss: the range [lo, hi), or the single key `lo` if `hi` is
@@ -196,6 +212,7 @@ struct view_miss {
     bool touch_denied;        /* view.missed is set only because `touch` denied a key. */
     struct buf locked;        /* After view_refuse_locked: the lock item that the command needs. */
     struct view_pause *pause; /* NULL after view_begin: the evaluation cannot wait for the data. */
+    struct view_ahead ahead;
 };
 
 /* The allocator of the unique ids that a command gives to new collections and long strings. */

@@ -43,6 +43,7 @@ foreach name : [
   'large_txn',
   'layout',
   'leader_hooks',
+  'lookahead',
   'limits',
   'lock_order',
   'membership',

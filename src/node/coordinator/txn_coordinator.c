@@ -44,7 +44,7 @@ static void transaction_free(struct transaction *t)
     for (uint32_t i = 0; i < t->parts; i++) {
         struct txn_participant *p = &t->part[i];
         buf_deinit(&p->items), buf_deinit(&p->watches), buf_deinit(&p->effects);
-        buf_deinit(&p->lo), buf_deinit(&p->hi);
+        buf_deinit(&p->lo), buf_deinit(&p->hi), buf_deinit(&p->more_rows);
     }
     list_remove(&t->link);
     txn_batch_detach(t);
@@ -147,8 +147,10 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
-    while (reader_remaining(&r))
-        if (!remote_rows_add(t->rows, &r, !p->lo.size || !p->hi.size)) return false;
+    buf_clear(&p->more_rows);
+    /* Only the first result can be a range. */
+    for (bool keys = !p->lo.size || !p->hi.size; reader_remaining(&r); keys = true)
+        if (!remote_rows_add(t->rows, &r, keys)) return false;
     return true;
 }
 
@@ -289,18 +291,21 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
         buf_u8(&start, TXN_COMMAND_BLOCKS);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
+    buf_append_bytes(&number, buf_bytes(&p->more_rows));
+    size_t items_at = number.size;
     if (scan_txn_page_clears(buf_bytes(&p->lo)))
         locks_put_clear(&number, be16_get(p->slot), p->cleared_dbs);
     else if (scan_txn_is_page(buf_bytes(&p->lo)))
         locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
     struct bytes n = buf_bytes(&number);
-    struct bytes items = p->lo.size ? bytes_of(n.data + 16, n.size - 16) : next_items(p);
+    struct bytes items =
+        p->lo.size ? bytes_of(n.data + items_at, n.size - items_at) : next_items(p);
     /* Watched keys are checked with the last batch, when they are locked and can no longer
      * change. */
     if (p->items_requested < p->items.size) watches = (struct bytes){0};
     send_as(t, i, ++t->part[i].request_seq, true, "synod|lock",
             (struct bytes[]){id, buf_bytes(&start), bytes_of(n.data, 8), buf_bytes(&p->lo),
-                             buf_bytes(&p->hi), bytes_of(n.data + 8, 8), watches, items},
+                             buf_bytes(&p->hi), bytes_of(n.data + 8, items_at - 8), watches, items},
             8);
     buf_deinit(&start), buf_deinit(&number);
 }

@@ -76,6 +76,7 @@ struct txn_participant {
      * reply to the next LOCK request; empty if none. */
     struct buf lo, hi;
     bool reverse;
+    struct buf more_rows; /* further storage keys for that request, as blobs */
     /* The transaction locks all keys of this group, for a command such as KEYS or FLUSHDB. */
     bool scans;
     uint64_t cleared_dbs; /* the databases for which it holds LOCK_CLEAR here */
@@ -317,6 +318,8 @@ void transaction_open_view(struct transaction *t);
  * on the event loop. A transaction opened by BEGIN passes its own view, t->view; any other passes a
  * new one. */
 void transaction_prepare_view(struct transaction *t, struct view *v);
+/* Returns the argument of lookahead_enable for a run on `v`. */
+bool transaction_may_look_ahead(const struct transaction *t, const struct view *v);
 /* Sets the time at which the next run on `v` takes place. */
 void transaction_set_view_time(const struct transaction *t, struct view *v);
 /* Sets the state of follow mode in a view. Call it after node_prepare_view. */

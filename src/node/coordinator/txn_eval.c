@@ -1,7 +1,8 @@
 /* Evaluates a transaction over several groups. The command, or EXEC with all its commands, runs on
  * a view over the rows that the groups' leaders have returned. If a row is missing, it is fetched
- * and the evaluation starts again, or continues if it can pause (txn_script.c). The resulting
- * writes are split by group. */
+ * together with those that the evaluation expects to miss later (shard/lookahead.h). The evaluation
+ * then starts again, or continues if it can pause (txn_script.c). The resulting writes are split by
+ * group. */
 #include "base/assert.h"
 #include "redis/encoding/counted_map.h"
 #include "redis/internal/staged_copy.h"
@@ -19,6 +20,7 @@
 #include "redis/command/script.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "shard/lookahead.h"
 #include "redis/encoding/change.h"
 
 #include <stdio.h>
@@ -136,6 +138,13 @@ static void put_row(struct buf *out, struct bytes like, uint64_t id)
     counted_map_row_key(out, be16_get(like.data), be64_get(like.data + 3), id);
 }
 
+/* A script that pauses for a row of this node needs neither a round trip nor a new evaluation. */
+static bool is_local_to_script(const struct transaction *t, struct bytes row)
+{
+    return t->eval.script && group_serves(group_at_slot(t->node, be16_get(row.data))) &&
+           !MUTANT(local_fetch_widens);
+}
+
 /* Widens the fetch of a missing collection row. Each miss costs a round trip and a new evaluation,
  * so repeated misses fetch exponentially more neighbouring rows. If the previous row is known, the
  * command is reading upwards and the following rows are fetched; otherwise the preceding rows are.
@@ -144,7 +153,7 @@ static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
 {
     struct bytes row = buf_bytes(lo);
     uint64_t id;
-    if (hi->size || !counted_map_row_id(row, &id)) return false;
+    if (hi->size || !counted_map_row_id(row, &id) || is_local_to_script(t, row)) return false;
     uintptr_t doubled = count_collection_miss(t, row) / PREFETCH_AFTER;
     if (!doubled || remote_rows_bytes(t->rows) > node_size_limit(t->node, PREFETCH_BYTES_MAX))
         return false;
@@ -165,6 +174,23 @@ static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
     }
     buf_deinit(&below);
     return !up;
+}
+
+/* Sends the request that participant `first` has for the missed rows. The rows that the lookahead
+ * has listed are added to it, or are requested from their own groups at the same time. */
+static void request_rows(struct transaction *t, const struct view *v, uint32_t first)
+{
+    for (uint32_t i = 0; i < t->parts; i++)
+        if (i != first) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
+    for (struct reader r = reader_of(buf_bytes(&v->miss.ahead.rows)); reader_remaining(&r);) {
+        struct bytes row = reader_blob(&r);
+        uint32_t i = transaction_part_of_slot(t, be16_get(row.data));
+        if (i == t->parts) continue;
+        struct txn_participant *p = &t->part[i];
+        p->lo.size ? buf_blob(&p->more_rows, row) : buf_append_bytes(&p->lo, row);
+    }
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
+        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
 }
 
 /* Fetches the unknown part of the range that the evaluation missed, from the group in which it
@@ -190,7 +216,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
         p->lo = lo, p->hi = hi;
         p->reverse = reverse;
         lo = hi = (struct buf){0};
-        transaction_event(t, TXN_EV_LOCK_MORE, i);
+        request_rows(t, v, i);
     }
     buf_deinit(&lo), buf_deinit(&hi);
 }
@@ -395,6 +421,13 @@ void transaction_set_view_time(const struct transaction *t, struct view *v)
     v->lifetime.tracked = t->view || t->eval.script;
 }
 
+/* Guessed rows must leave room for those that are really read. */
+bool transaction_may_look_ahead(const struct transaction *t, const struct view *v)
+{
+    return v->cluster_version >= TXN_MORE_ROWS_CLUSTER_VERSION &&
+           remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX);
+}
+
 void transaction_prepare_view(struct transaction *t, struct view *v)
 {
     if (!t->view && !txn_batch_is_running(t)) view_open(t, v);
@@ -411,6 +444,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->scripts = script_engine_runner(t->node->scripts.engine);
     node_prepare_view(t->node, t->r->user_id, v);
     transaction_prepare_follow(t, v);
+    lookahead_enable(v, transaction_may_look_ahead(t, v));
     v->db = t->r->db;
     v->touch = touch;
     v->at_coordinator = v->watches_unchanged = true;

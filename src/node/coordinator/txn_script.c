@@ -21,6 +21,7 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/router/last_reply.h"
 #include "redis/command/scan_txn.h"
+#include "shard/lookahead.h"
 
 #define SPARES_MAX       8u         /* idle stacks and Lua states that are kept for reuse */
 #define SPARE_LUA_BYTES  (4u << 20) /* a larger Lua state is not kept */
@@ -156,6 +157,7 @@ static void on_miss(struct view *v)
         return view_refuse(v, VIEW_CROSS_GROUP);
     suspend(s, v, RUN_MISSED);
     eval->needs_locks = false;
+    lookahead_enable(v, transaction_may_look_ahead(s->t, v));
     (void)view_work(v, WAIT_WORK_NS);
 }
 

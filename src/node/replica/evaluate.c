@@ -13,6 +13,7 @@
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
 #include "node/replica/leader_hooks.h"
+#include "shard/lookahead.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -134,6 +135,7 @@ static void run_command(void *ctx, struct view *v)
     v->at_follower = !r->at_leader && !MUTANT(follower_expires_locked);
     v->eviction.access = r->group->node->replicas.key_uses;
     v->eviction.no_touch = r->o->no_touch;
+    lookahead_enable(v, r->at_leader);
     v->touch = touch;
     v->touch_ctx = r;
     if (!r->o->offloaded && !r->o->staged_string)
@@ -327,7 +329,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                               .first_attempt = o.first_attempt};
     size_t before = out->size;
     uint64_t seen_position,
-        random = prng_u64(&n->random),
+        random = o.seed ? o.seed : prng_u64(&n->random),
         began = random % SAMPLE_EVERY && !hot_session_is_active(n) ? 0 : io_now(n->io);
 
     io_set_activity(n->io, cmd->name, g->id);

@@ -317,6 +317,7 @@ struct eval_options {
     uint64_t more_dbs;  /* as in struct request */
     bool block;         /* read from disk synchronously instead of reporting a cache miss */
     bool first_attempt; /* as in struct shard_task */
+    uint64_t seed;      /* for the command's random numbers; 0 draws a new one */
     size_t reply_credit;
     uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
     uint64_t writer;                   /* replica_writer_id; 0: no client */

@@ -14,6 +14,7 @@
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/crash.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
@@ -456,6 +457,7 @@ void request_fetch(struct request *r, struct group *g)
 {
     struct view *v = &r->node->view;
     prefetch_list_own_keys(r);
+    buf_append_bytes(&r->fetch.extra_keys, buf_bytes(&v->miss.ahead.rows));
     request_set_state(r, REQUEST_FETCHING);
     buf_clear(&r->fetch.lo);
     buf_clear(&r->fetch.hi);
@@ -630,6 +632,12 @@ static uint64_t writer_of(const struct request *r)
                           : replica_writer_id(r->node->identity.node, request_order_id(r));
 }
 
+/* A command such as SPOP must choose the elements whose rows were fetched for it. */
+static uint64_t retry_seed(const struct request *r)
+{
+    return hash64(bytes_of(&r->id, sizeof r->id), r->arrived_at) | 1;
+}
+
 static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 {
     const struct offload_result *offloaded = offload_result(r);
@@ -640,6 +648,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .more_dbs = r->more_dbs,
         .block = r->misses >= MISSES_MAX || offloaded,
         .first_attempt = r->misses == 0,
+        .seed = r->misses && !MUTANT(retry_draws_again) ? retry_seed(r) : 0,
         .reply_credit = credit_available(r),
         .user_id = r->user_id,
         .follow_epoch = r->follow_epoch,

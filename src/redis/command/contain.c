@@ -1,5 +1,6 @@
 #include "redis/command/contain.h"
 #include "base/crash.h"
+#include "redis/command/elements.h"
 
 #define NOT_DATA_COMMAND (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP | CMD_SCRIPT)
 
@@ -11,11 +12,21 @@ struct invocation {
     struct reply *out;
 };
 
+static void run_with_many_args(const struct invocation *i)
+{
+    struct view_mark start = view_mark(i->view);
+    i->run(i->command, i->view, i->args, i->out);
+    if (i->view->missed) elements_look_ahead(i->command, i->view, i->args, start);
+}
+
 static void invoke(void *ctx)
 {
     const struct invocation *i = ctx;
     const struct containment *containment = i->view->containment;
-    i->run(i->command, i->view, i->args, i->out);
+    if (i->args->count < ELEMENTS_ARGS_MIN)
+        i->run(i->command, i->view, i->args, i->out);
+    else
+        run_with_many_args(i);
     if (containment && containment->planted_fault && !i->view->missed)
         containment->planted_fault(containment->ctx, i->command);
 }

@@ -5,10 +5,14 @@
 #include "redis/encoding/fields.h"
 #include "redis/protocol/resp.h"
 #include "shard/key_layout.h"
+#include "shard/lookahead.h"
 #include "shard/watch.h"
 
 #define ERR_BAD_ITEM                                                                               \
     "ERR malformed internal SYNOD EXEC request from another node; this is a bug in synod"
+
+#define ROUND_TRIP_NS      200000u /* the assumed cost of waiting for a row */
+#define LOOKAHEAD_GAIN_MIN 8u      /* rows */
 
 /* ---- encoding ---- */
 
@@ -218,19 +222,6 @@ static void run_select(struct view *v, const struct cmd_args *a, struct reply *o
     if (database_parse(a->v[1], KEYS_DATABASES, &v->db, out)) reply_ok(out);
 }
 
-/* Repeats the command after each miss for as long as the evaluation can wait. */
-static void run_item(const struct command *c, struct view *v, const struct cmd_args *a,
-                     struct reply *out)
-{
-    struct view_restart start = view_restart_point(v);
-    size_t before = out->out->size;
-    command_run_inner(c, v, a, out);
-    while (v->missed && view_wait(v, &start)) {
-        out->out->size = before;
-        command_run_inner(c, v, a, out);
-    }
-}
-
 /* Appends the item's reply. Returns its command, or NULL if it has none. */
 static const struct command *run_encoded(struct view *v, struct bytes item, struct buf *storage,
                                          struct reply *out)
@@ -243,8 +234,53 @@ static const struct command *run_encoded(struct view *v, struct bytes item, stru
     if (!c || !(multi_accepts(c) || scan_txn_accepts(c) || c->kind == CMD_IS_SELECT))
         reply_error(out, ERR_BAD_ITEM);
     else if (command_check_arity(c, &inner, out))
-        c->fn ? run_item(c, v, &inner, out) : run_select(v, &inner, out);
+        c->fn ? command_run_inner(c, v, &inner, out) : run_select(v, &inner, out);
     return c;
+}
+
+/* Lists the rows that the items after `missed` lack. `start` is the state before that item. Stops
+ * once the search for one more row has cost more than a round trip. For an evaluation that cannot
+ * pause, a round trip also costs the work that has been done so far. */
+static void look_ahead(struct view *v, const struct cmd_args *a, uint32_t missed,
+                       const struct view_restart *start, struct buf *storage)
+{
+    struct lookahead l = {0};
+    struct buf reply = {0};
+    struct view_mark mark = start->mark;
+    uint64_t patience = ROUND_TRIP_NS + (v->miss.pause ? 0 : v->work), found_at = v->work;
+    uint32_t found = v->miss.ahead.count;
+    for (uint32_t i = missed + 1; i < a->count && v->work - found_at <= patience; i++) {
+        bool undo = v->missed;
+        if (!lookahead_continue(v, &l)) break;
+        if (undo) view_rewind(v, mark);
+        mark = view_mark(v);
+        (void)run_encoded(v, a->v[i], storage, &(struct reply){&reply, 2});
+        buf_clear(&reply);
+        if (v->miss.ahead.count > found) found = v->miss.ahead.count, found_at = v->work;
+    }
+    if (l.active && v->refused != VIEW_INTERNAL_ERROR) view_rewind(v, start->mark);
+    lookahead_end(v, &l);
+    buf_deinit(&reply);
+}
+
+/* Runs item `i`, and repeats it after each miss for as long as the evaluation can wait. A script
+ * would wait for its rows by itself, and so hide the miss from the lookahead. It may do that only
+ * if it has run for long, or if looking ahead has found too little to be worth repeating it. */
+static const struct command *run_item(struct view *v, const struct cmd_args *a, uint32_t i,
+                                      struct buf *storage, struct reply *out)
+{
+    struct view_restart start = view_restart_point(v);
+    size_t before = out->out->size;
+    bool defers = v->miss.ahead.enabled && a->count - i > LOOKAHEAD_GAIN_MIN;
+    for (;; out->out->size = before) {
+        v->miss.ahead.defer_until = defers ? v->work + ROUND_TRIP_NS : 0;
+        const struct command *c = run_encoded(v, a->v[i], storage, out);
+        v->miss.ahead.defer_until = 0;
+        if (!v->missed) return c;
+        if (!MUTANT(lookahead_skips_exec)) look_ahead(v, a, i, &start, storage);
+        defers &= v->miss.ahead.count >= LOOKAHEAD_GAIN_MIN;
+        if (!view_wait(v, &start)) return c;
+    }
 }
 
 /* Replaces the reply in the bytes [from, to) of `out` with an error. */
@@ -268,7 +304,7 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_array(out, a->count - 3);
     for (uint32_t i = 3; i < a->count && !v->missed; i++) {
         size_t from = out->out->size;
-        const struct command *c = run_encoded(v, a->v[i], &storage, out);
+        const struct command *c = run_item(v, a, i, &storage, out);
         failed |= out->out->size > from && out->out->data[from] == '-';
         if (c && c->fn == follow_advance && !advance_to)
             advance_from = from, advance_to = out->out->size;

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/key_layout.h"
+#include "shard/lookahead.h"
 
 #include <stdlib.h>
 
@@ -11,6 +12,9 @@
 #define APPEND_NS    200  /* approximate cost of one append in a series */
 #define RUN_SPARE    64   /* spare bytes in a copied run, which usually gains an entry next */
 #define CHILDREN_MIN 4    /* a split leaves each inner run at least this many children */
+/* A cursor that misses after this many steps reads this many times as far ahead. */
+#define READ_AHEAD_STEPS  12
+#define READ_AHEAD_FACTOR 15
 
 /* ---- entries ---- */
 
@@ -119,8 +123,11 @@ bool counted_map_row_id(struct bytes key, uint64_t *id)
                         be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
 }
 
-static void prefetch_all_rows(const struct counted_map_rows *r)
+/* A lookahead can list only single rows. */
+static void prefetch_all_rows(struct counted_map *e)
 {
+    const struct counted_map_rows *r = e->rows;
+    if (r->view->miss.ahead.active) return counted_map_read_ahead(e, 0, e->count);
     uint8_t scratch[2][KEYS_SUB_HEAD];
     struct buf lo = {scratch[0], 0, sizeof scratch[0]}, hi = {scratch[1], 0, sizeof scratch[1]};
     keys_sub(&lo, r->slot, r->objid, (struct bytes){0});
@@ -130,9 +137,9 @@ static void prefetch_all_rows(const struct counted_map_rows *r)
 
 /* Reads run `id`. Sets *copy to its buffer in `changed`, or to NULL if it is unmodified. Returns
  * false after a cache miss. */
-static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, struct buf **copy)
+static inline bool run_read(struct counted_map_rows *r, uint64_t id, struct bytes *run,
+                            struct buf **copy)
 {
-    struct counted_map_rows *r = e->rows;
     *copy = map_get(&r->changed, id);
     if (*copy) return *run = buf_bytes(*copy), true;
 
@@ -142,9 +149,78 @@ static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, stru
     counted_map_row_key(&key, r->slot, r->objid, id);
     enum view_result got = view_get(r->view, buf_bytes(&key), run);
     ASSERT(got != VIEW_ABSENT); /* the storage engine verifies checksums, so no run gets lost */
-    if (got == VIEW_MISS && r->prefetch_all) prefetch_all_rows(r);
     return got == VIEW_FOUND;
 }
+
+/* Like run_read, but a miss takes `prefetch_all` into account. */
+static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, struct buf **copy)
+{
+    bool had_missed = e->rows->view->missed;
+    if (run_read(e->rows, id, run, copy)) return true;
+    if (e->rows->prefetch_all && !had_missed) prefetch_all_rows(e);
+    return false;
+}
+
+/* ---- reading ahead ---- */
+
+struct rank_range {
+    uint64_t from, to; /* [from, to) */
+    unsigned levels;   /* the number of tree levels to read below the root */
+};
+
+/* Reads the descendants of an inner run that have entries in the range. The run's first entry has
+ * rank `rank`. Returns false if the lookahead must end. */
+static bool read_below(struct counted_map *e, struct bytes run, uint64_t rank,
+                       struct rank_range range, struct lookahead *l)
+{
+    range.levels--;
+    for (size_t at = 0; at < run.size && rank < range.to;) {
+        struct entry x = entry_read(run, at);
+        struct child_ref b = child_ref_read(x.value);
+        struct bytes child;
+        struct buf *copy;
+        if (rank + b.count > range.from) {
+            if (!lookahead_continue(e->rows->view, l)) return false;
+            if (run_read(e->rows, b.id, &child, &copy) && range.levels &&
+                !read_below(e, child, rank, range, l))
+                return false;
+        }
+        rank += b.count;
+        at = x.end;
+    }
+    return true;
+}
+
+static void read_ahead(struct counted_map *e, struct rank_range range)
+{
+    struct lookahead l = {0};
+    if (!e->rows->view->missed || !range.levels || MUTANT(lookahead_skips_ranges)) return;
+    /* With prefetch_all, a first miss already covers the whole collection. */
+    if (e->rows->prefetch_all && !e->rows->view->miss.ahead.active) return;
+    (void)read_below(e, e->root, 0, range, &l);
+    lookahead_end(e->rows->view, &l);
+}
+
+void counted_map_read_ahead(struct counted_map *e, uint64_t from, uint64_t count)
+{
+    if (count) read_ahead(e, (struct rank_range){from, from + count, e->depth});
+}
+
+void counted_map_read_end(struct counted_map *e, bool last, uint64_t count)
+{
+    counted_map_read_ahead(e, last && count < e->count ? e->count - count : 0, count);
+}
+
+/* Call when a cursor could not move on from `rank`. Returns false. */
+static bool cursor_read_ahead(struct counted_map *e, uint64_t rank, bool reverse)
+{
+    uint64_t count = e->steps < READ_AHEAD_STEPS ? 0 : e->steps * READ_AHEAD_FACTOR;
+    if (reverse && count > rank) count = rank;
+    counted_map_read_ahead(e, reverse ? rank - count : rank, count);
+    return false;
+}
+
+/* ---- changed runs ---- */
 
 bool counted_map_allocates(struct counted_map_rows *r, size_t size)
 {
@@ -470,17 +546,19 @@ bool counted_map_next(struct counted_map *e, struct counted_map_cursor *p)
     unsigned l = e->depth;
     p->level[l].at = entry_read(p->level[l].run, p->level[l].at).end;
     p->rank++;
-    return load_entry(e, p) || next_run(e, p);
+    e->steps++;
+    return load_entry(e, p) || next_run(e, p) || cursor_read_ahead(e, p->rank, false);
 }
 
 bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
 {
     unsigned l = e->depth;
     if (p->rank == 0) return false;
+    e->steps++;
     while (p->level[l].at == 0) l--;
     p->level[l].at = entry_before(p->level[l].run, p->level[l].at);
     for (; l < e->depth; l++) {
-        if (!descend(e, p, l)) return false;
+        if (!descend(e, p, l)) return cursor_read_ahead(e, p->rank, true);
         p->level[l + 1].at = entry_before(p->level[l + 1].run, p->level[l + 1].run.size);
     }
     p->rank--;
@@ -853,6 +931,14 @@ bool counted_map_remove_at(struct counted_map *e, struct counted_map_cursor *p)
     return finish_removal(e, p, n);
 }
 
+/* Call when a removal of `count` more entries has failed. Returns false. */
+static bool removal_read_ahead(struct counted_map *e, uint64_t from, uint64_t count, bool leaves)
+{
+    if (e->depth)
+        read_ahead(e, (struct rank_range){from, from + count, e->depth - (leaves ? 0u : 1u)});
+    return false;
+}
+
 bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
 {
     struct counted_map_cursor p;
@@ -862,7 +948,8 @@ bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
         if (!view_work(e->rows->view, CHANGE_NS)) return false;
         uint64_t n = reads ? 0 : remove_whole_leaf(e, &p, from, count);
         if (!n && counted_map_at(e, from, &p)) n = remove_from_leaf(e, &p, count);
-        if (!n || !finish_removal(e, &p, n)) return false;
+        if (!n) return removal_read_ahead(e, from, count, reads);
+        if (!finish_removal(e, &p, n)) return false;
         count -= n;
     }
     return true;

@@ -63,6 +63,7 @@ struct counted_map {
     uint8_t depth;     /* 0 if the root is a leaf */
     struct bytes root; /* borrowed from the decoded record, or points into `copy` */
     struct buf copy;
+    uint64_t steps; /* how often a cursor has moved to a neighbouring entry */
 };
 
 /* A cursor: a position in a map, either on an entry or at the end. Any change to the map
@@ -110,6 +111,12 @@ bool counted_map_find(struct counted_map *e, struct bytes key, struct counted_ma
 bool counted_map_seek(struct counted_map *e, struct bytes key, struct counted_map_cursor *p);
 bool counted_map_next(struct counted_map *e, struct counted_map_cursor *p);
 bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p);
+/* If the view has missed, lists the missing tree nodes of `count` entries from rank `from` on, so
+ * that they are fetched with it (shard/lookahead.h). The range may exceed the map. A cursor that
+ * misses does this by itself, for several times the distance that it has already moved. */
+void counted_map_read_ahead(struct counted_map *e, uint64_t from, uint64_t count);
+/* Like counted_map_read_ahead, for the first or last `count` entries. */
+void counted_map_read_end(struct counted_map *e, bool last, uint64_t count);
 
 /* ---- modification ----
  *

@@ -184,6 +184,7 @@ void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, 
         stream_reply_entry(&p, out);
         if (--n == 0) break;
     }
+    counted_map_read_ahead(e, span.rank, span.count);
 }
 
 /* ---- map 2: keys and access ---- */

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "shard/lookahead.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -150,6 +151,19 @@ bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *r
     bool found = find(&c->map[0], zset_order(entry->score), entry->member, &p);
     *rank = p.rank;
     return found;
+}
+
+void zset_read_ahead(struct collection *c, uint64_t from, uint64_t count)
+{
+    struct view *v = c->rows.view;
+    struct counted_map_cursor p;
+    struct lookahead l = {0};
+    double score;
+    if (!v->missed || !c->map[1].count) return;
+    for (uint64_t i = 0; i < count && lookahead_continue(v, &l); i++)
+        if (counted_map_at(&c->map[0], from + i, &p))
+            (void)zset_find(c, collection_member(p.key), &score);
+    lookahead_end(v, &l);
 }
 
 /* ---- the index by member ---- */
@@ -302,7 +316,12 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
         if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));
     struct reader r = reader_of(buf_bytes(&members));
     bool ok = !e->rows->view->missed && counted_map_remove(e, from, count);
+    struct lookahead l = {0};
+    double score;
     while (ok && reader_remaining(&r)) ok = index_remove(c, reader_blob(&r));
+    while (reader_remaining(&r) && c->map[1].count && lookahead_continue(c->rows.view, &l))
+        (void)zset_find(c, reader_blob(&r), &score);
+    lookahead_end(c->rows.view, &l);
     buf_deinit(&members);
     return ok && index_maintain(c);
 }

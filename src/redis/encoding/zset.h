@@ -70,6 +70,10 @@ static inline void zset_prefetch_hint(struct collection *c, uint64_t count)
     c->rows.prefetch_all = count >= c->map[0].count / 256;
 }
 
+/* Call after a miss. Lists the missing rows that a removal of these ranks would need
+ * (shard/lookahead.h). The ranks must exist. */
+void zset_read_ahead(struct collection *c, uint64_t from, uint64_t count);
+
 /* ---- modification ----
  *
  * The members passed to the functions that change a sorted set must not point into the set itself.

@@ -15,6 +15,7 @@
 #include "shard/access_table.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "shard/lookahead.h"
 #include "shard/remote_rows.h"
 #include "shard/wait_table.h"
 
@@ -186,6 +187,29 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
         !note_lifetime(r->v, key);
 }
 
+/* Reads the range or row that a LOCK names, and then its further rows. All that are missing are
+ * loaded from disk together. Returns false after a cache miss. */
+static bool read_rows(struct view *v, const struct cmd_args *a, struct lock_owner *o,
+                      struct buf *out)
+{
+    size_t bytes_max =
+        TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2;
+    struct reader more = reader_of(a->v[7]);
+    struct lookahead l = {0};
+    if (remote_rows_encode(v, a->v[5], a->v[6], reader_u64(&more) != 0, bytes_max, out))
+        (void)note_lifetime(v, a->v[5]);
+    for (uint32_t i = 0; i < LOOKAHEAD_ROWS_MAX && out->size < bytes_max; i++) {
+        struct bytes row = reader_blob(&more);
+        if (more.bad || lookahead_kind_of(row) == LOOKAHEAD_OTHER || !lookahead_continue(v, &l))
+            break;
+        if (!MUTANT(flush_misses_hinted_database)) o->read_dbs |= keys_database_bit(row);
+        if (remote_rows_encode(v, row, (struct bytes){0}, false, bytes_max, out))
+            (void)note_lifetime(v, row);
+    }
+    lookahead_end(v, &l);
+    return !v->missed;
+}
+
 struct waiter_search {
     const struct wait_table *waits;
     bool found;
@@ -247,12 +271,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);
     else if (a->v[5].size)
-        r.failed =
-            !remote_rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
-                                TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES
-                                                                          : v->effects_max / 2,
-                                &payload) ||
-            !note_lifetime(v, a->v[5]);
+        r.failed = !read_rows(v, a, o, &payload);
     else
         locks_items(a->v[9], read_item, &r);
     if (v->lifetime.until_ms < o->live_until_ms) o->live_until_ms = v->lifetime.until_ms;

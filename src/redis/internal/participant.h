@@ -39,7 +39,9 @@
  * enum txn_command.
  * `token` identifies the locks that one leader granted; the first LOCK returns it. `lo`, `hi` and
  * `reverse` give a range to read. If `hi` is empty, only the row `lo` is read. If `lo` is empty,
- * the meta row of each item's key is read, in the database of the request.
+ * the meta row of each item's key is read, in the database of the request. With
+ * a `lo`, further storage keys may follow the 8 bytes of `reverse` as blobs. They are hints
+ * (shard/lookahead.h): their rows follow the first result for as long as the reply is small.
  *
  * The error TXNLOST means that the leader has no locks with this token, because an older
  * transaction wounded this one or because the leader has changed.
@@ -63,6 +65,8 @@
 /* Set there if a client is blocked on one of the request's keys, from the given cluster version. */
 #define TXN_LOCK_AWAITED            (1ull << 62)
 #define TXN_AWAITED_CLUSTER_VERSION 7
+/* The cluster version from which a leader returns the further rows of a LOCK. */
+#define TXN_MORE_ROWS_CLUSTER_VERSION 7
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
 /* Limits the number of object ids that one transaction allocates for new collections and long

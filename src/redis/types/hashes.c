@@ -8,6 +8,7 @@
 #include "redis/types/dump.h"
 #include "redis/types/expiry_time.h"
 #include "redis/types/value_type.h"
+#include "shard/lookahead.h"
 
 #include <limits.h>
 #include <math.h>
@@ -347,6 +348,21 @@ static void reply_choice(struct reply *out, const struct sampler *c, const struc
     if (values) reply_bulk(out, bytes_of(p + chosen->name, chosen->value));
 }
 
+static bool ignore_field(void *ctx, struct bytes name, struct bytes value)
+{
+    (void)ctx, (void)name, (void)value;
+    return true;
+}
+
+/* Lists the missing rows of the chosen fields that have not been read yet. */
+static void read_chosen_ahead(struct view *v, const struct object *o, const struct sampler *c)
+{
+    struct lookahead l = {0};
+    for (size_t i = c->at; i < c->count && lookahead_continue(v, &l); i++)
+        (void)fields_at(v, o, c->choices[i].index, ignore_field, NULL);
+    lookahead_end(v, &l);
+}
+
 /* Reads the chosen fields: by rank if they are a small part of the hash, or else in one scan.
  * Returns false after a cache miss. */
 static bool visit_chosen(struct view *v, const struct object *o, struct sampler *c)
@@ -355,6 +371,7 @@ static bool visit_chosen(struct view *v, const struct object *o, struct sampler 
         c->index = c->choices[c->at].index;
         few = fields_at(v, o, c->index, choose_one, c);
     }
+    if (v->missed) read_chosen_ahead(v, o, c);
     if (v->missed || c->at == c->count) return !v->missed;
     c->index = 0;
     return fields_each(v, o, 0, choose_one, c) && !v->missed;

@@ -8,6 +8,7 @@
 #include "redis/command/tables.h"
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
+#include "shard/lookahead.h"
 
 static bool list_get(struct view *v, struct bytes key, struct collection *c, struct reply *out)
 {
@@ -69,6 +70,13 @@ static void cmd_rpushx(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- popping ---- */
 
+/* Call after a pop of `count` elements has missed. */
+static void pop_read_ahead(struct counted_map *e, bool left, uint64_t count)
+{
+    uint64_t pops = lookahead_pops_expected(e->rows->view);
+    if (pops || count > 1) counted_map_read_end(e, !left, pops ? pops * count : count);
+}
+
 /* Removes up to `count` elements from one end, and replies with them as an array. */
 static void pop_some(struct counted_map *e, bool left, uint64_t count, struct reply *out)
 {
@@ -80,14 +88,15 @@ static void pop_some(struct counted_map *e, bool left, uint64_t count, struct re
         reply_bulk(out, p.value);
         if (++n == count) break;
     }
-    if (!e->rows->view->missed) (void)counted_map_remove(e, left ? 0 : e->count - count, count);
+    if (e->rows->view->missed) return pop_read_ahead(e, left, count);
+    (void)counted_map_remove(e, left ? 0 : e->count - count, count);
 }
 
 /* Removes the element at one end, and replies with it. */
 static void pop_one(struct counted_map *e, bool left, struct reply *out)
 {
     struct counted_map_cursor p;
-    if (!counted_map_at(e, left ? 0 : e->count - 1, &p)) return;
+    if (!counted_map_at(e, left ? 0 : e->count - 1, &p)) return pop_read_ahead(e, left, 1);
     reply_bulk(out, p.value);
     (void)counted_map_remove_at(e, &p);
 }
@@ -340,6 +349,7 @@ static void cmd_lrange(struct view *v, const struct cmd_args *a, struct reply *o
         reply_bulk(out, p.value);
         if (--n == 0) break;
     }
+    counted_map_read_ahead(e, r.from, r.count);
     collection_end(&c);
 }
 

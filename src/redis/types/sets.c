@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "shard/lookahead.h"
 
 #include <stdlib.h>
 
@@ -171,14 +172,16 @@ static void reply_ranks(struct counted_map *e, const uint64_t *rank, uint64_t co
                         struct reply *out)
 {
     struct counted_map_cursor p;
-    bool found = true;
-    for (uint64_t i = 0; found && i < count; i++) {
-        if (i && rank[i] - p.rank < STEP_MAX)
+    struct lookahead l = {0};
+    bool found = false;
+    for (uint64_t i = 0; i < count && lookahead_continue(e->rows->view, &l); i++) {
+        if (found && rank[i] - p.rank < STEP_MAX)
             while (found && p.rank < rank[i]) found = counted_map_next(e, &p);
         else
             found = counted_map_at(e, rank[i], &p);
-        if (found) reply_bulk(out, collection_member(p.key));
+        if (found && !l.active) reply_bulk(out, collection_member(p.key));
     }
+    lookahead_end(e->rows->view, &l);
 }
 
 static void reply_members(struct counted_map *e, struct reply *out)
@@ -214,13 +217,15 @@ static void reply_any(struct counted_map *e, uint64_t count, struct reply *out)
     size_t before = out->out->size;
     if (!view_work(v, count * DRAW_NS)) return;
     reply_array(out, count);
-    for (uint64_t i = 0; i < count && counted_map_at(e, prng_below(&v->random, e->count), &p);
-         i++) {
+    struct lookahead l = {0};
+    for (uint64_t i = 0; i < count && lookahead_continue(v, &l); i++) {
+        if (!counted_map_at(e, prng_below(&v->random, e->count), &p) || l.active) continue;
         reply_bulk(out, collection_member(p.key));
         if (out->out->size - before < ARGS_RANDOM_BYTES) continue;
         out->out->size = before;
         return reply_error(out, ERR_RANDOM_BYTES);
     }
+    lookahead_end(v, &l);
 }
 
 static void cmd_smembers(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -191,6 +191,7 @@ static void range(struct view *v, const struct cmd_args *a, enum by by, bool rev
         zset_reply(out, &x, r.scores);
         if (--n == 0) break;
     }
+    counted_map_read_ahead(e, s.from, s.count);
     collection_end(&c);
 }
 
@@ -241,6 +242,7 @@ static void cmd_zrangestore(struct view *v, const struct cmd_args *a, struct rep
     struct zset_entry *entries = mem_alloc((s.count + 1) * sizeof *entries);
     bool more = s.count && counted_map_at(&c.map[0], s.from, &p);
     for (; more && n < s.count; more = counted_map_next(&c.map[0], &p)) entries[n++] = zset_at(&p);
+    counted_map_read_ahead(&c.map[0], s.from, s.count);
     if (zset_store(v, &to, entries, n)) reply_i64(out, (int64_t)n);
     mem_free(entries);
     collection_end(&c);

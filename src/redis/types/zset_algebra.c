@@ -4,6 +4,7 @@
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
 #include "base/mem.h"
+#include "shard/lookahead.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -185,6 +186,7 @@ static void filter(struct view *v, struct merge *m)
 {
     struct counted_map *first = &m->order[0]->c.map[0];
     struct counted_map_cursor p;
+    struct lookahead l = {0};
     double score;
     bool more = first->count && counted_map_at(first, 0, &p);
     for (; more && m->count < m->limit; more = counted_map_next(first, &p)) {
@@ -196,7 +198,9 @@ static void filter(struct view *v, struct merge *m)
             if (exists && stays) x.score = aggregated(m->aggregate, x.score, score);
         }
         if (stays && view_allocates(v, sizeof x)) add(m, x);
+        if (!lookahead_continue(v, &l)) break;
     }
+    lookahead_end(v, &l);
 }
 
 struct union_entry {

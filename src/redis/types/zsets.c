@@ -13,6 +13,7 @@
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "shard/lookahead.h"
 
 #include <math.h>
 
@@ -132,7 +133,10 @@ static void pop_some(struct collection *c, bool last, uint64_t count, bool pairs
         reply_double(out, (long double)x.score);
         if (++n == count) break;
     }
-    (void)zset_remove_ranks(c, last ? e->count - count : 0, count);
+    if (zset_remove_ranks(c, last ? e->count - count : 0, count)) return;
+    uint64_t ahead = lookahead_pops_expected(e->rows->view) * count;
+    if (ahead > e->count) ahead = e->count;
+    zset_read_ahead(c, last ? e->count - ahead : 0, ahead);
 }
 
 /* ZPOPMIN key [count] */
@@ -323,14 +327,16 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
     if (!view_work(v, n * DRAW_NS)) return;
     if (!repeat && n < e->count && !view_allocates(v, n * DRAW_BYTES)) return;
     zset_prefetch_hint(c, n);
-    for (; i < n && items.size <= ARGS_RANDOM_BYTES; i++) {
+    struct lookahead l = {0};
+    for (; i < n && items.size <= ARGS_RANDOM_BYTES && lookahead_continue(v, &l); i++) {
         uint64_t rank = n == e->count && !repeat ? i
                         : repeat                 ? prng_below(&v->random, e->count)
                                                  : draw_distinct(v, &taken, e->count - n + i);
-        if (!counted_map_at(e, rank, &p)) break;
+        if (!counted_map_at(e, rank, &p) || l.active) continue;
         struct zset_entry x = zset_at(&p);
         zset_reply(&reply, &x, scores);
     }
+    lookahead_end(v, &l);
     if (repeat && items.size > ARGS_RANDOM_BYTES) {
         reply_error(out, ERR_RANDOM_BYTES);
     } else {

@@ -1,0 +1,76 @@
+#include "shard/lookahead.h"
+#include "base/hash.h"
+#include "shard/key_layout.h"
+
+#define MISS_NS 1000 /* A failed lookup takes longer than the view charges for a read. */
+
+enum lookahead_kind lookahead_kind_of(struct bytes row)
+{
+    if (keys_is_meta(row)) return LOOKAHEAD_META;
+    return row.size >= KEYS_SUB_HEAD && row.data[2] == KEYS_SUB ? LOOKAHEAD_ELEMENTS
+                                                                : LOOKAHEAD_OTHER;
+}
+
+/* Returns the number of misses of the row, including this one. If two rows have the same hash, the
+ * second is only fetched in a later round. */
+static uint32_t count_miss(struct view_ahead *a, struct bytes row)
+{
+    uint64_t hash = hash64(row, 0);
+    uintptr_t times = (uintptr_t)map_get(&a->misses, hash) + 1;
+    map_put(&a->misses, hash, (void *)times);
+    return (uint32_t)times;
+}
+
+void lookahead_note_miss(struct view *v, struct bytes lo, struct bytes hi)
+{
+    struct view_ahead *a = &v->miss.ahead;
+    a->missed_kind = (uint8_t)lookahead_kind_of(lo);
+    a->repeats = 0;
+    if (!a->active) {
+        a->count = 0;
+        buf_clear(&a->rows);
+        map_deinit(&a->misses);
+    } else if (a->missed_kind != LOOKAHEAD_OTHER && !hi.size && a->count < LOOKAHEAD_ROWS_MAX &&
+               (a->repeats = count_miss(a, lo)) == 1) {
+        a->count++;
+        buf_blob(&a->rows, lo);
+        v->work += MISS_NS;
+    }
+}
+
+bool lookahead_skip_miss(struct view *v, struct lookahead *l)
+{
+    struct view_ahead *a = &v->miss.ahead;
+    if (!a->enabled || v->refused || v->miss.touch_denied || a->missed_kind == LOOKAHEAD_OTHER ||
+        a->count >= LOOKAHEAD_ROWS_MAX || a->rows.size >= LOOKAHEAD_BYTES_MAX)
+        return false;
+    if (!l->active) {
+        *l = (struct lookahead){.active = true,
+                                .nested = a->active,
+                                .meters = v->meters,
+                                .dbs_written = v->dbs_written,
+                                .delayed_dbs = v->delayed_dbs,
+                                .objid_next = v->objids.next,
+                                .access = v->eviction.access};
+        if (!a->misses.count) (void)count_miss(a, buf_bytes(&v->miss.lo));
+        a->active = true;
+        v->eviction.access = NULL;
+    }
+    v->missed = false;
+    return true;
+}
+
+void lookahead_restore_miss(struct view *v, const struct lookahead *l)
+{
+    struct view_ahead *a = &v->miss.ahead;
+    a->active = l->nested;
+    if (!a->active) a->missed_kind = (uint8_t)lookahead_kind_of(buf_bytes(&v->miss.lo));
+    v->meters = l->meters;
+    v->dbs_written = l->dbs_written;
+    v->delayed_dbs = l->delayed_dbs;
+    v->objids.next = l->objid_next;
+    v->eviction.access = l->access;
+    v->missed = !MUTANT(lookahead_keeps_result) || v->missed;
+    v->miss.touch_denied = false;
+    if (v->refused != VIEW_INTERNAL_ERROR) v->refused = VIEW_ALLOWED;
+}
