@@ -260,7 +260,7 @@ TEST(keys_of_another_database_need_few_rounds)
 {
     struct buf request = {0};
     rigs_init("MSET", " @# #");
-    buf_printf(&request, "SELECT 1\r\nMULTI\r\nSELECT 0\r\n");
+    buf_printf(&request, "SELECT 1\r\nMULTI\r\nEXISTS {a}\r\nSELECT 0\r\n");
     for (uint32_t i = 0; i < STEPS; i++)
         put_line(&request, "INCR @#\r\n", tags[i % 2], next_element());
     buf_printf(&request, "EXEC\r\n");
@@ -275,10 +275,10 @@ TEST(a_script_at_its_leader_copies_only_the_rows_that_it_reads)
     r->c.member[0].node->config.inline_write_ns = 100000;
     r->lock_work_ns = 0;
     client_check(r->k,
-                 "EVAL \"for i = 1, 100000 do end for i = 1, 40 do "
+                 "EVAL \"for i = 1, 100000 do end for i = 1, 80 do "
                  "redis.call('hget', KEYS[1], 'f' .. i) end\" 1 {a}",
                  "$-1\r\n");
-    assert_in_range(r->lock_work_ns / 300, 40, 150);
+    assert_in_range(r->lock_work_ns / 300, 60, 130);
     rigs_deinit();
 }
 
