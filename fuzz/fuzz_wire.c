@@ -48,7 +48,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct wire_reply reply;
     struct wire_report report;
     struct wire_state state;
-    struct lease_heartbeat hb;
+    struct wire_heartbeat hb;
     struct lease_reply answer;
     struct reader r = reader_of(payload);
     struct paxos_message m;
@@ -61,7 +61,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct reader commands = r, replies = r;
     while (reader_remaining(&commands) && wire_get_command(&commands, &command, storage)) continue;
     while (reader_remaining(&replies) && wire_get_reply(&replies, &reply)) continue;
-    (void)wire_get_heartbeat(payload, &hb, &(uint64_t){0});
+    (void)wire_get_heartbeat(payload, &hb);
     (void)wire_get_heartbeat_reply(payload, &answer);
     wire_get_report(&r, &report);
     while (reader_remaining(&r) && wire_get_state(&r, &state)) continue;

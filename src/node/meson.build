@@ -94,6 +94,7 @@ node_sources = files(
   'cluster/disk_rollback.c',
   'cluster/handshake.c',
   'cluster/health.c',
+  'cluster/heartbeat.c',
   'cluster/join.c',
   'cluster/load_report.c',
   'cluster/map_log.c',

@@ -35,7 +35,8 @@ static const struct {
                           MODE(ELASTIC) | MODE(RESHAPE) | MODE(REPLACE) | MODE(FOLLOW), RESTRICTED},
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
-    [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM), ~(MODE(SWARM) | MODE(GENERAL))},
+    [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM),
+                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(LARGE))},
     [SIM_WITH_ORDER] = {"ordered-pipelines", 5, 0, FOCUSED},
 };
 

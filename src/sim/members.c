@@ -1,5 +1,6 @@
 /* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
  * inspecting their state. */
+#include "node/core/core.h"
 #include "node/core/evaluation.h"
 #include "ring/ring.h"
 #include "sim/checkers/serial_history.h"
@@ -552,6 +553,22 @@ static void check_id_is_unique(struct sim *s, const struct member *m)
     id->disk = m->disk_number;
 }
 
+/* Without faults, neither slow heartbeats nor a change of their rate may cause a suspicion. */
+static void check_slow_heartbeats(struct sim *s, const struct member *m)
+{
+    uint64_t now = world_now(s->w);
+    for (const struct member *o = s->member; o < s->member + s->nodes; o++) {
+        const struct peer *p = o->state == MEMBER_UP ? node_peer(m->node, o->id) : NULL;
+        if (!p || !p->heartbeats.distant || !p->out_ready) continue;
+        s->result->cover.slow_heartbeats += p->heartbeats.relaxed && p->heartbeats.peer_relaxed;
+        if (sim_expects_health(s, m->host, now) && sim_expects_health(s, o->host, now) &&
+            !s->id[o->id].removal_requested && !s->id[m->id].removal_requested &&
+            node_is_silent(m->node, o->id))
+            sim_fail(s, SIM_LIVENESS, "node %u suspects node %u although there is no fault",
+                     m->host + 1, o->host + 1);
+    }
+}
+
 void members_check_invariants(struct sim *s)
 {
     observe_node_states(s);
@@ -571,6 +588,7 @@ void members_check_invariants(struct sim *s)
         m->has_participated |= node_is_active(m->node);
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
         check_ranges_disjoint(s, m);
+        check_slow_heartbeats(s, m);
         if (world_write_failed(s->w, i))
             sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u kept running after a failed WAL write",
                      i + 1);

@@ -17,7 +17,7 @@
 #include "sim/sim.h"
 #include "sim/world/world.h"
 
-#define SIM_NODES_MAX  7 /* maximum number of hosts that can run a node */
+#define SIM_NODES_MAX  11 /* maximum number of hosts that can run a node */
 #define SIM_GROUPS_MAX 128
 
 struct sim;

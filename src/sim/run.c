@@ -43,12 +43,13 @@
 #define FEEDS_BOUND       (9 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
+#define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE */
 #define TICKS_DEFAULT     20000
 #define TICKS_PER_FEATURE 1500
 
-const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
-                                      "clocks", "elastic", "batches", "reshape", "replace",
-                                      "backup", "follow",  "feed",    "general", NULL};
+const char *const sim_mode_names[] = {
+    "swarm",   "calm",    "crashes", "network", "disks", "clocks",  "elastic", "batches",
+    "reshape", "replace", "backup",  "follow",  "feed",  "general", "large",   NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -112,8 +113,9 @@ static void draw_elastic(struct sim *s)
     bool replaces = s->options.mode == SIM_REPLACE;
     uint64_t spares = draw(s, replaces ? 2 : 0, 3);
     s->skips_ids = replaces || hash_mix(s->options.seed ^ 0x696473) % 2;
+    uint32_t nodes_max = s->options.mode == SIM_LARGE ? SIM_NODES_MAX : SMALL_NODES_MAX;
     s->nodes += (uint32_t)spares;
-    if (s->nodes > SIM_NODES_MAX) s->nodes = SIM_NODES_MAX;
+    if (s->nodes > nodes_max) s->nodes = nodes_max;
     draw_witness(s, spares);
     c->dead_node_timeout_ms = (uint32_t)PICK(s, 1000, 4000, 7000, SIM_GRACE_SHORT);
     if (s->initial_nodes == 5) c->replicas = (uint32_t)PICK(s, 3, 3, 5);
@@ -170,6 +172,10 @@ static void draw_knobs(struct sim *s)
     if (s->options.mode == SIM_GENERAL && !s->options.nodes && roll < 40) s->initial_nodes = 5;
     s->initial_groups = s->groups = (uint32_t)PICK(s, 1, 1, 2, 3, 4, 8);
     if (s->options.mode == SIM_BATCHES && s->groups == 1) s->initial_groups = s->groups = 6;
+    if (s->options.mode == SIM_LARGE && !s->options.nodes) {
+        s->initial_nodes = SMALL_NODES_MAX + 1;
+        s->knobs.replicas = roll < 85 ? 3 : 5;
+    }
     s->nodes = s->initial_nodes;
     if (sim_has(s, SIM_WITH_ELASTIC)) draw_elastic(s);
     if (sim_has(s, SIM_WITH_LAYOUT)) draw_layout(s);
@@ -215,7 +221,7 @@ static void draw_knobs(struct sim *s)
 static uint64_t fault_phase_ms(const struct sim *s)
 {
     if (s->options.ticks) return s->options.ticks;
-    if (s->options.mode != SIM_SWARM) return TICKS_DEFAULT;
+    if (s->options.mode != SIM_SWARM && s->options.mode != SIM_LARGE) return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
     if (s->fault_free) ms /= 2;
     return (uint64_t)(ms > TICKS_DEFAULT / 4 ? ms : TICKS_DEFAULT / 4);

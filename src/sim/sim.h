@@ -65,6 +65,7 @@ enum sim_mode {
     /* like SIM_SWARM, but the general workload has only those of the run's features beside it, and
      * more runs have splits and merges, or no faults */
     SIM_GENERAL,
+    SIM_LARGE, /* like SIM_SWARM, with enough nodes for slow heartbeats between some of them */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -115,7 +116,7 @@ struct sim_options {
     X(quorum_reads) X(one_node) X(five_nodes) X(one_node_isolated) X(applied) X(noops)             \
     X(reproposed) X(invalid) X(elections) X(rival_leaders) X(flushes) X(ingests) X(cache_misses)   \
     X(frames_lost) X(frames_duplicated) X(frames_delayed) X(resets) X(timeouts) X(half_open)       \
-    X(connects_refused) X(writes_torn) X(writes_failed) X(stalls)                                  \
+    X(connects_refused) X(writes_torn) X(writes_failed) X(stalls) X(slow_heartbeats)               \
     /* counters of client operations on single values (register workload) */                       \
     X(ops_done) X(ops_rejected) X(ops_oom) X(ops_unknown) X(reads) X(writes) X(swaps) X(adds)      \
     X(other_commands) X(pipelined) X(reconnects) X(checks_undecided)                               \

@@ -13,7 +13,9 @@
 #include "node/node.h"
 #include "sim/world/world.h"
 
+#ifndef CLUSTER_MAX /* test_many_nodes.c has its own build of the harness */
 #define CLUSTER_MAX 5
+#endif
 #define CLIENT_HOST CLUSTER_MAX
 #define CLIENTS_MAX 160
 

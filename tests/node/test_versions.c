@@ -186,16 +186,15 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
         struct wire_report report;
         struct wire_create create;
         struct wire_snap snap;
-        struct lease_heartbeat beat;
+        struct wire_heartbeat beat;
         struct lease_reply reply;
     } u;
-    uint64_t synced;
     switch (type) {
     case WIRE_HELLO:
         if (wire_get_hello(payload, &u.hello)) wire_put_hello(out, &u.hello);
         break;
     case WIRE_HEARTBEAT:
-        if (wire_get_heartbeat(payload, &u.beat, &synced)) wire_put_heartbeat(out, &u.beat, synced);
+        if (wire_get_heartbeat(payload, &u.beat)) wire_put_heartbeat(out, &u.beat);
         break;
     case WIRE_HEARTBEAT_REPLY:
         if (wire_get_heartbeat_reply(payload, &u.reply)) wire_put_heartbeat_reply(out, &u.reply);

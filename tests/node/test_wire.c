@@ -149,13 +149,12 @@ TEST(random_payloads_never_decode_into_anything_out_of_bounds)
         struct wire_hello hello;
         struct wire_command command;
         struct wire_reply reply;
-        struct lease_heartbeat hb;
+        struct wire_heartbeat hb;
         struct lease_reply lease_reply;
-        uint64_t synced;
         (void)wire_get_hello(payload, &hello);
         struct reader replies = reader_of(payload), commands = replies;
         while (reader_remaining(&replies) && wire_get_reply(&replies, &reply)) continue;
-        (void)wire_get_heartbeat(payload, &hb, &synced);
+        (void)wire_get_heartbeat(payload, &hb);
         (void)wire_get_heartbeat_reply(payload, &lease_reply);
         while (reader_remaining(&commands) && wire_get_command(&commands, &command, &storage)) {
             assert_true(command.args.count <= size);
@@ -172,7 +171,7 @@ TEST(random_payloads_never_decode_into_anything_out_of_bounds)
 TEST(only_self_contained_frames_may_be_lost_or_repeated)
 {
     struct buf b = {0};
-    wire_put_heartbeat(&b, &(struct lease_heartbeat){1, 2, 3}, 4);
+    wire_put_heartbeat(&b, &(struct wire_heartbeat){{1, 2, 3}, 4, true});
     assert_true(wire_frame_may_disturb(buf_bytes(&b)));
     buf_clear(&b);
     size_t begun = wire_begin(&b, WIRE_REPLY);

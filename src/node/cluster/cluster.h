@@ -251,6 +251,12 @@ bool colocation_adopt(struct node *n, struct bytes rows);
  * `c`. */
 bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wire_hello *h);
 
+/* ---- heartbeats (heartbeat.c) ---- */
+#define STATE_INTERVAL (500 * MS) /* between periodic STATE frames */
+/* Sends the heartbeats that are due. `with_state` is true if STATE frames follow at once. */
+void heartbeats_tick(struct node *n, bool with_state);
+void heartbeat_on_frame(struct peer *p, struct bytes payload);
+
 /* ---- connections to the other nodes (transport.c) ---- */
 #define TEXT_VERSION_TOO_OLD                                                                       \
     "the cluster needs a higher cluster version than the rejected node offers; start that node "   \

@@ -313,19 +313,6 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
     if (g && n->lifecycle.active) group_message(g, message, whole, p->id);
 }
 
-static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
-{
-    struct lease_heartbeat hb;
-    uint64_t synced;
-    if (!wire_get_heartbeat(payload, &hb, &synced) || !n->lifecycle.active) return;
-    if (synced > p->wal_synced) p->wal_synced = synced;
-    p->heartbeat_sent_at = hb.t_send;
-    if (p->report.stopping) node_send_state_now(n); /* the peer exits after the echo */
-    struct lease_reply a = lease_on_heartbeat(&n->leases, p->id, &hb, io_now(n->io));
-    struct buf *out = peer_out(n, p->id);
-    if (out) wire_put_heartbeat_reply(out, &a);
-}
-
 /* A rejection stops only a node that never participated, or one that was removed. A removal refers
  * to this node's own data directory id, so it cannot come from another cluster that now has the
  * peer's address. A node that was removed while offline may still hold replicas, but those were
@@ -353,6 +340,7 @@ static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struc
 {
     struct reader r = reader_of(payload);
     struct wire_command command;
+    peer_need_heartbeats(p); /* its commands may take locks, which its failure must release */
     while (reader_remaining(&r) && c == p->in && !n->lifecycle.dead) {
         if (!wire_get_command(&r, &command, &n->scratch)) return false;
         if (command.args.count)
@@ -390,7 +378,7 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     struct lease_reply lease_reply;
 
     switch (type) {
-    case WIRE_HEARTBEAT: on_heartbeat(n, p, payload); return true;
+    case WIRE_HEARTBEAT: heartbeat_on_frame(p, payload); return true;
     case WIRE_HEARTBEAT_REPLY:
         if (n->lifecycle.active && wire_get_heartbeat_reply(payload, &lease_reply))
             lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
@@ -842,11 +830,6 @@ static void send_states(struct node *n)
     buf_deinit(&all), buf_deinit(&changed);
 }
 
-static bool may_send_heartbeat(const struct node *n)
-{
-    return wal_write_age(n->wal, n->now) < n->config.timing.lease_ms * MS;
-}
-
 /* A peer sends a frame every half second. One that is silent for much longer is paused or
  * partitioned. TCP would keep its connections open for minutes, and they would stay in
  * retransmission back-off long after the partition has healed. */
@@ -890,8 +873,6 @@ static void peers_reap(struct node *n)
 void peers_tick(struct node *n)
 {
     peers_reap(n);
-    bool heartbeat =
-        n->lifecycle.active && n->now >= n->transport.heartbeat_at && may_send_heartbeat(n);
     bool state = n->now >= n->transport.state_at;
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
@@ -908,15 +889,10 @@ void peers_tick(struct node *n)
         bool may = !p->out && node_due(n, p->dial_at) &&
                    rollback_records_durable(n); /* HELLO must carry only durable information */
         if (p->address[0] && may && !is_address_reused(n, p)) dial(p);
-        struct buf *out = heartbeat ? peer_out(n, p->id) : NULL;
-        if (!out) continue;
-        struct lease_heartbeat hb = lease_send(&n->leases, p->id, io_now(n->io));
-        wire_put_heartbeat(out, &hb, wal_synced(n->wal));
     }
+    heartbeats_tick(n, state);
     if (state) send_states(n);
-    if (n->now >= n->transport.heartbeat_at)
-        n->transport.heartbeat_at = n->now + n->config.timing.heartbeat_ms * MS;
-    if (n->now >= n->transport.state_at) n->transport.state_at = n->now + 500 * MS;
+    if (n->now >= n->transport.state_at) n->transport.state_at = n->now + STATE_INTERVAL;
 }
 
 /* Iterates over positions instead of peers, because a removed node has no peer but becomes
@@ -928,21 +904,19 @@ bool peers_changed(struct node *n)
         uint16_t i = node_at_position(n, position);
         if (!i || i == n->identity.node) continue;
         const struct lease_peer *l = lease_peer_of(&n->leases, i);
+        const struct peer *p = node_peer(n, i);
+        bool distant = p && p->heartbeats.distant; /* no group depends on its lease */
         struct peer_liveness *seen = &n->transport.liveness[position],
                              now = {.node = i,
-                                    .silent = lease_suspects(&n->leases, i,
-                                                             n->config.timing.election_ms * MS,
-                                                             n->lifecycle.started_at, n->now),
-                                    .connected = node_peer(n, i) && node_peer(n, i)->out_ready,
-                                    .supports = l->supported_until > n->now,
+                                    .silent = node_is_silent(n, i),
+                                    .connected = p && p->out_ready,
+                                    .supports = !distant && l->supported_until > n->now,
                                     .mark = l->supported_mark};
         changed |= now.node != seen->node || now.silent != seen->silent ||
                    now.connected != seen->connected || now.supports != seen->supports ||
                    now.mark != seen->mark;
         *seen = now;
-        if (!now.silent)
-            node_schedule_tick(n, (l->heartbeat_at ? l->heartbeat_at : n->lifecycle.started_at) +
-                                      n->config.timing.election_ms * MS + 1);
+        if (!now.silent) node_schedule_tick(n, node_silent_after(n, i) + 1);
         if (now.supports) node_schedule_tick(n, l->supported_until);
     }
     return changed;

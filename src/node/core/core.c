@@ -50,13 +50,19 @@ void node_begin_event(struct node *n)
     trace_use(n->config.trace ? n->config.trace : &n->trace);
 }
 
+uint64_t node_silent_after(const struct node *n, uint16_t id)
+{
+    const struct peer *p = node_peer(n, id);
+    uint64_t last_at = lease_peer_of(&n->leases, id)->heartbeat_at;
+    uint64_t at = (last_at ? last_at : n->lifecycle.started_at) + n->config.timing.election_ms * MS;
+    return p && p->heartbeats.reachable_until > at ? p->heartbeats.reachable_until : at;
+}
+
 bool node_is_reachable(struct node *n, uint16_t id)
 {
     if (id == n->identity.node) return true;
     const struct peer *p = node_peer(n, id);
-    return p && p->out_ready &&
-           !lease_suspects(&n->leases, id, n->config.timing.election_ms * MS,
-                           n->lifecycle.started_at, n->now);
+    return p && p->out_ready && !node_is_silent(n, id);
 }
 
 /* A new disk that joins at a dead node's address replaces that node. An address belongs to one

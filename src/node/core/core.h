@@ -292,8 +292,15 @@ void node_restart(struct node *n, const char *format, ...) __attribute__((format
 /* Refreshes the node's cached time and selects the buffer that records this node's debug events.
  * Every I/O handler calls it first. */
 void node_begin_event(struct node *n);
-/* Returns true for this node, and for a connected peer from which a message arrived within the
- * election timeout. */
+/* Returns the time after which another node counts as silent unless a heartbeat arrives. That is
+ * one election timeout after the last one, or later if heartbeats are slow (cluster/heartbeat.c).
+ */
+uint64_t node_silent_after(const struct node *n, uint16_t id);
+static inline bool node_is_silent(const struct node *n, uint16_t id)
+{
+    return n->now > node_silent_after(n, id);
+}
+/* Returns true for this node, and for a connected peer that is not silent. */
 bool node_is_reachable(struct node *n, uint16_t id);
 /* Returns the id of the node that has taken over the address of dead node `id`, or 0 if there is
  * none. */

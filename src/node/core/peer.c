@@ -180,11 +180,25 @@ void peer_put_reply(struct peer *p, const struct wire_reply *r)
     if (p->replies.size >= BATCH_BYTES) batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
 }
 
+void peer_need_heartbeats(struct peer *p)
+{
+    struct node *n = p->node;
+    struct peer_heartbeats *h = &p->heartbeats;
+    h->needed_at = n->now;
+    if (!h->relaxed) return;
+    uint64_t until = n->now + n->config.timing.election_ms * MS;
+    if (until < h->reachable_until && !MUTANT(needed_timeout_long)) h->reachable_until = until;
+    h->relaxed = false;
+    h->due = true;
+    node_schedule_tick(n, 0);
+}
+
 void peers_flush(struct node *n)
 {
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
+        if (!list_empty(&p->forwarded)) peer_need_heartbeats(p);
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
         if (p->out_ready) {

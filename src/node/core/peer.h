@@ -21,6 +21,15 @@ struct peer_watch {   /* cluster/availability.c */
     int error; /* why the last outgoing connection ended: an errno; -1: closed; 0: timed out */
 };
 
+struct peer_heartbeats { /* cluster/heartbeat.c; all zeros means frequent heartbeats */
+    bool distant;        /* the cluster is large, and the peer shares no group with this node */
+    bool relaxed;        /* this node needs no frequent heartbeats from the peer */
+    bool peer_relaxed;   /* the peer needs none from this node */
+    bool due;            /* a heartbeat is to be sent now */
+    uint64_t needed_at;  /* the last call of peer_need_heartbeats */
+    uint64_t reachable_until; /* the peer is not silent before this time */
+};
+
 struct peer {
     struct node *node;
     uint16_t id;
@@ -56,6 +65,7 @@ struct peer {
     struct wire_report report; /* its latest report, received at report_at */
     uint64_t report_at;
     struct peer_watch watch;
+    struct peer_heartbeats heartbeats;
     struct list forwarded; /* requests sent on `out`, in order */
     size_t credit_bytes;   /* reply credit granted to it for large replies (flow_control.c) */
     struct buf commands;   /* encoded commands for the next COMMAND frame on `out` */
@@ -95,6 +105,9 @@ struct buf *peer_out(struct node *n, uint16_t to);
  * returns a buffer); a reply requires the incoming connection. */
 void peer_put_command(struct peer *p, const struct wire_command *c);
 void peer_put_reply(struct peer *p, const struct wire_reply *r);
+/* Requests frequent heartbeats from the peer for the next second or so. Call it when this node
+ * begins to wait for the peer. A failure is then detected within one election timeout. */
+void peer_need_heartbeats(struct peer *p);
 void peers_flush(struct node *n); /* sends the buffered frames; ends each loop iteration */
 /* Logs a warning about the peer, at most once in 10 s. */
 void peer_warn(struct peer *p, const char *text, const char *address);

@@ -220,23 +220,25 @@ void wire_put_text(struct buf *out, uint8_t type, const char *text)
     wire_end(out, begun);
 }
 
-void wire_put_heartbeat(struct buf *out, const struct lease_heartbeat *h, uint64_t synced)
+void wire_put_heartbeat(struct buf *out, const struct wire_heartbeat *h)
 {
     size_t begun = wire_begin(out, WIRE_HEARTBEAT);
-    buf_u64(out, h->incarnation);
-    buf_u64(out, h->seq);
-    buf_u64(out, h->t_send);
-    buf_u64(out, synced);
+    buf_u64(out, h->lease.incarnation);
+    buf_u64(out, h->lease.seq);
+    buf_u64(out, h->lease.t_send);
+    buf_u64(out, h->wal_synced);
+    if (h->relaxed) buf_u8(out, 1);
     wire_end(out, begun);
 }
 
-bool wire_get_heartbeat(struct bytes payload, struct lease_heartbeat *h, uint64_t *synced)
+bool wire_get_heartbeat(struct bytes payload, struct wire_heartbeat *h)
 {
     struct reader r = reader_of(payload);
-    h->incarnation = reader_u64(&r);
-    h->seq = reader_u64(&r);
-    h->t_send = reader_u64(&r);
-    *synced = reader_u64(&r);
+    h->lease.incarnation = reader_u64(&r);
+    h->lease.seq = reader_u64(&r);
+    h->lease.t_send = reader_u64(&r);
+    h->wal_synced = reader_u64(&r);
+    h->relaxed = reader_remaining(&r) && reader_u8(&r) & 1;
     return !r.bad;
 }
 

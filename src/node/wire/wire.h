@@ -81,6 +81,13 @@ struct wire_hello {
     struct bytes colocation; /* the sender's rules, as in colocation.text (ring/colocation.h) */
 };
 
+struct wire_heartbeat {
+    struct lease_heartbeat lease;
+    uint64_t wal_synced; /* the position up to which the sender's WAL is durable */
+    /* The sender needs no reply and no frequent heartbeats; since cluster version 7. */
+    bool relaxed;
+};
+
 /* A node's overall status, which it sends to the other nodes at the start of each periodic status
  * message (STATE frame), before the entries for its replicas. `synod status` and the health checks
  * use it. */
@@ -275,10 +282,8 @@ bool wire_open(struct bytes frame, uint8_t *type, struct bytes *payload);
 void wire_put_hello(struct buf *out, const struct wire_hello *h);
 bool wire_get_hello(struct bytes payload, struct wire_hello *h);
 void wire_put_text(struct buf *out, uint8_t type, const char *text);
-/* Encodes a heartbeat message for another node. `synced` is the position up to which the sender's
- * write-ahead log is durable. */
-void wire_put_heartbeat(struct buf *out, const struct lease_heartbeat *h, uint64_t synced);
-bool wire_get_heartbeat(struct bytes payload, struct lease_heartbeat *h, uint64_t *synced);
+void wire_put_heartbeat(struct buf *out, const struct wire_heartbeat *h);
+bool wire_get_heartbeat(struct bytes payload, struct wire_heartbeat *h);
 void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a);
 bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a);
 void wire_put_report(struct buf *out, const struct wire_report *r);

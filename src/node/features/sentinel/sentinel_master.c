@@ -79,6 +79,7 @@ static uint16_t replacement(struct node *n, uint64_t *suspected_at)
     /* The time counts only while this node reaches a majority. Otherwise this node, and not the
      * master, may be the one that is cut off or was paused. */
     if (!group_has_majority(n->group[0])) return *suspected_at = 0, 0;
+    if (node_peer(n, master)) peer_need_heartbeats(node_peer(n, master));
     if (node_is_reachable(n, master) || !ring_node_is_live(node_row(n, master))) {
         *suspected_at = 0;
     } else {

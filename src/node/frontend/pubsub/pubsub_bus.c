@@ -50,6 +50,7 @@ static void records_send(struct peer *p)
 {
     struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
     if (!rows->size) return;
+    peer_need_heartbeats(p); /* clients wait for its acknowledgement while it is reachable */
     size_t begun = wire_begin(&p->out_frames, WIRE_PUBSUB);
     buf_append_bytes(&p->out_frames, buf_bytes(rows));
     wire_end(&p->out_frames, begun);
@@ -497,11 +498,13 @@ static bool receives_all_invalidations(struct node *n)
     struct pubsub_bus *bus = n->pubsub.bus;
     bool all = true;
     NODE_FOR_EACH (n, i) {
-        const struct peer *p = connected_peer(n, i);
+        struct peer *p = connected_peer(n, i);
         uint8_t state = node_row(n, i)->state;
         if (!node_peer(n, i) || node_row(n, i)->witness ||
             (!p && (state == RING_NODE_DEAD || state == RING_NODE_REMOVED)))
             continue;
+        /* This node must notice a partition no later than the writers, which then stop waiting. */
+        if (p && !MUTANT(tracker_relaxes)) peer_need_heartbeats(p);
         bus->tracking_resync |= p && bus->peer[node_position(i)].up_since != p->up_since;
         all &= node_is_reachable(n, i) &&
                bus->peer[node_position(i)].acked_round >= bus->tracking_since_round;

@@ -1,0 +1,126 @@
+/* Sends and receives heartbeats, and chooses their rate for each peer.
+ *
+ * A node needs frequent heartbeats only from its neighbours, with which it shares a group, and from
+ * the peers that it waits for (peer_need_heartbeats). In a large cluster it *relaxes* towards all
+ * others: it marks its heartbeats as relaxed, and allows the peer one more STATE interval before it
+ * counts as unreachable. If both nodes are relaxed, heartbeats travel only with the STATE frames.
+ *
+ * A node's timeout depends only on its own need, which each of its heartbeats repeats. Two nodes
+ * therefore never have to agree on who is a neighbour. The rate cannot affect safety, because a
+ * lease lasts from the heartbeat that granted it. */
+#include "node/cluster/cluster.h"
+#include "base/mutant.h"
+
+#define RELAXED_CLUSTER_VERSION 7
+#define SMALL_PEERS_MAX         6 /* a node with at most this many peers never relaxes */
+#define NEED_LASTS_TIMEOUTS     4 /* a need ends after this many election timeouts without renewal */
+
+/* The targets of a move count, so that the rate rises before the new replica exists. */
+static uint64_t nodes_of(const struct group *g)
+{
+    const struct paxos_config *c = g->px ? paxos_config(g->px) : &g->row.config;
+    uint64_t nodes = g->px ? node_bit(g->node->identity.node) : 0;
+    if (!g->px && g->row.state != RING_GROUP_SERVING) return 0;
+    for (int i = 0; i < c->count; i++) nodes |= node_bit(c->member[i].node);
+    for (int i = 0; i < g->row.target_count; i++) nodes |= node_bit(g->row.target[i]);
+    return nodes;
+}
+
+/* Returns the set of this node's neighbours. In a small cluster, every node is one. */
+static uint64_t neighbours(const struct node *n)
+{
+    uint64_t set = 0;
+    uint32_t peers = 0;
+    NODE_FOR_EACH (n, i) peers += node_peer(n, i) != NULL;
+    if (peers <= SMALL_PEERS_MAX || !n->ring.epoch ||
+        (n->ring.cluster_version < RELAXED_CLUSTER_VERSION && !MUTANT(heartbeats_relax_early)))
+        return UINT64_MAX;
+    for (uint32_t i = 0; i < n->group_count && !MUTANT(neighbours_relax); i++) {
+        uint64_t nodes = nodes_of(n->group[i]);
+        if (nodes & node_bit(n->identity.node)) set |= nodes;
+    }
+    return set;
+}
+
+/* Starts or renews the longer timeout. The peer times its STATE frames by its own clock. */
+static void allow_slow_heartbeats(struct peer *p)
+{
+    const struct node *n = p->node;
+    uint64_t drift_ns = STATE_INTERVAL / 1000000 * 2 * n->config.timing.drift_ppm;
+    if (MUTANT(relaxed_timeout_short)) return;
+    p->heartbeats.reachable_until = lease_peer_of(&n->leases, p->id)->heartbeat_at +
+                                    STATE_INTERVAL + drift_ns + n->config.timing.election_ms * MS;
+}
+
+/* A silent peer is needed, because the longer timeout would make it reachable again. A node that
+ * stops waits for every peer to echo a heartbeat (frontend/shutdown.c). */
+static bool is_needed(const struct peer *p)
+{
+    const struct node *n = p->node;
+    return !p->heartbeats.distant || n->frontend.shutdown.stopping || node_is_silent(n, p->id);
+}
+
+static void choose_rates(struct node *n)
+{
+    uint64_t close = neighbours(n);
+    uint64_t need_ns = NEED_LASTS_TIMEOUTS * MS * n->config.timing.election_ms;
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
+        if (!p) continue;
+        struct peer_heartbeats *h = &p->heartbeats;
+        h->distant = !(close & node_bit(i));
+        if (is_needed(p)) peer_need_heartbeats(p);
+        if (!h->relaxed && n->now > h->needed_at + need_ns) {
+            h->relaxed = true;
+            allow_slow_heartbeats(p);
+        }
+        h->due |= !h->relaxed || !h->peer_relaxed;
+    }
+}
+
+/* A node whose WAL is stuck sends none, so that its leases expire and other nodes take over. */
+static bool may_send(const struct node *n)
+{
+    return n->lifecycle.active && wal_write_age(n->wal, n->now) < n->config.timing.lease_ms * MS;
+}
+
+void heartbeats_tick(struct node *n, bool with_state)
+{
+    if (n->now >= n->transport.heartbeat_at) {
+        n->transport.heartbeat_at = n->now + n->config.timing.heartbeat_ms * MS;
+        choose_rates(n);
+    }
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
+        if (!p) continue;
+        struct peer_heartbeats *h = &p->heartbeats;
+        h->due |= with_state && h->relaxed;
+        if (!h->due) continue;
+        struct buf *out = may_send(n) ? peer_out(n, p->id) : NULL;
+        h->due = !out && h->relaxed; /* a slow heartbeat must not be skipped */
+        if (!out) continue;
+        struct wire_heartbeat hb = {.lease = lease_send(&n->leases, p->id, io_now(n->io)),
+                                    .wal_synced = wal_synced(n->wal),
+                                    .relaxed = h->relaxed};
+        wire_put_heartbeat(out, &hb);
+    }
+}
+
+void heartbeat_on_frame(struct peer *p, struct bytes payload)
+{
+    struct node *n = p->node;
+    struct peer_heartbeats *h = &p->heartbeats;
+    struct wire_heartbeat hb;
+    if (!wire_get_heartbeat(payload, &hb) || !n->lifecycle.active) return;
+    if (hb.wal_synced > p->wal_synced) p->wal_synced = hb.wal_synced;
+    p->heartbeat_sent_at = hb.lease.t_send;
+    if (p->report.stopping) node_send_state_now(n); /* the peer exits after the echo */
+    struct lease_reply reply = lease_on_heartbeat(&n->leases, p->id, &hb.lease, io_now(n->io));
+    bool peer_needs = !hb.relaxed && !MUTANT(heartbeat_need_ignored);
+    h->due |= h->relaxed && h->peer_relaxed && peer_needs; /* its timeout is running already */
+    h->peer_relaxed = !peer_needs;
+    if (h->relaxed) allow_slow_heartbeats(p);
+    /* A relaxed peer shares no group with this node, so it has no use for a lease. */
+    struct buf *out = hb.relaxed ? NULL : peer_out(n, p->id);
+    if (out) wire_put_heartbeat_reply(out, &reply);
+}
