@@ -50,7 +50,7 @@ size_t placement_scratch_size(size_t nodes, size_t groups)
            aligned_size(groups, sizeof(struct plan_group)) +
            aligned_size(replicas, sizeof(uint16_t)) + aligned_size(nodes, sizeof(uint32_t)) +
            2 * aligned_size(replicas, sizeof(uint32_t)) + aligned_size(most, sizeof(uint64_t)) +
-           aligned_size(nodes, sizeof(bool));
+           aligned_size(nodes, sizeof(bool)) + 2 * aligned_size(nodes, sizeof(int32_t));
 }
 
 static void lay_out(struct plan *pl, void *scratch)
@@ -71,6 +71,8 @@ static void lay_out(struct plan *pl, void *scratch)
     pl->prev = carve(&at, replicas, sizeof *pl->prev);
     pl->sorted = carve(&at, nodes > groups ? nodes : groups, sizeof *pl->sorted);
     pl->rebalancing = carve(&at, nodes, sizeof *pl->rebalancing);
+    pl->shared_from = carve(&at, nodes, sizeof *pl->shared_from);
+    pl->shared_to = carve(&at, nodes, sizeof *pl->shared_to);
     ASSERT((size_t)(at - (uint8_t *)scratch) == placement_scratch_size(nodes, groups));
 }
 
@@ -206,6 +208,7 @@ static void index_nodes(struct plan *pl)
         pl->place_of[i] = (uint16_t)p;
         pl->head[p] = PLAN_REPLICA_NONE;
         pl->rebalancing[p] = false;
+        pl->shared_from[p] = pl->shared_to[p] = 0;
         if (nodes[i].role != PLACEMENT_ACTIVE) continue;
         pl->witnesses += nodes[i].witness;
         if (nodes[i].witness) continue;

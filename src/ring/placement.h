@@ -38,6 +38,11 @@
  *     for it. An odd count gets no witness, because the extra vote would only enlarge the majority.
  *     Witness nodes receive nothing else, and a witness has no weight.
  *
+ * R9. Two nodes are neighbours if they share a group. Among the moves that satisfy R6, those that
+ *     add the fewest neighbours are preferred (Cidon et al., "Copysets", USENIX ATC 2013). Fewer
+ *     neighbours mean fewer heartbeats, and fewer sets of failures that stop a group. The rule sets
+ *     no hard limit, and never causes a move.
+ *
  * Weight. A group's weight combines its fraction of the total size, its fraction of the total load,
  * and an equal amount per group, in the ratio that the options give. All weights sum to
  * PLACEMENT_WEIGHT_ALL. The weight of a group is capped at the largest node's share, because a

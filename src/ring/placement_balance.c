@@ -6,6 +6,9 @@
  * stops at the first partner with a good step and takes the step that helps most. A step that only
  * relocates a replica which this plan added is always preferred, because it copies nothing extra.
  *
+ * Among good steps, the one that adds the fewest neighbours is taken (R9). The search continues
+ * with the next partner while that step adds any.
+ *
  * Only a node beyond the tolerance may do more. It may make a partner worse, provided that the
  * partner ends up better than the subject is now. Failing that, it may exchange two replicas of
  * unequal weight, which copies both in order to shift their difference. */
@@ -23,6 +26,13 @@
 #define EXCHANGE_COPY_FACTOR_MAX 8
 /* Any step may copy at most this many times the weight by which it improves the balance. */
 #define GAIN_COPY_FACTOR_MAX 8
+
+/* R9 does not reduce a node's neighbours below this. With fewer, a cluster falls apart into sets of
+ * nodes that cannot even out their leaderships, and few nodes share the rebuild of a dead one. */
+#define NEIGHBOURS_ENOUGH 7
+/* R9 is ignored with more groups per node. Most nodes are then neighbours anyway, and the longer
+ * search would take too much time. */
+#define NEIGHBOURS_GROUPS_PER_NODE_MAX 8
 
 static uint64_t larger(uint64_t a, uint64_t b)
 {
@@ -74,6 +84,7 @@ struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject,
 struct step {
     struct plan_outcome outcome;
     uint64_t copied; /* weight of the existing voters that the step moves */
+    int neighbours;  /* the result of neighbours_added */
     bool leads;      /* a replica that moves is its group's current leader */
     /* The replica that moves, and the replica that it is exchanged for or PLAN_REPLICA_NONE. */
     uint32_t replica, back;
@@ -84,6 +95,8 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
 {
     if (a->outcome.verdict != b->outcome.verdict) return a->outcome.verdict > b->outcome.verdict;
     if (!a->copied != !b->copied) return !a->copied;
+    if (a->outcome.verdict == PLAN_GOOD && a->neighbours != b->neighbours)
+        return a->neighbours < b->neighbours;
     uint64_t left_a = larger(a->outcome.subject, pl->goal);
     uint64_t left_b = larger(b->outcome.subject, pl->goal);
     if (a->outcome.verdict == PLAN_BETTER) {
@@ -139,11 +152,55 @@ static bool is_worth_copying(const struct plan *pl, uint16_t subject, uint16_t p
     return (before - after) * GAIN_COPY_FACTOR_MAX >= shares_fill(step->copied, target);
 }
 
+static bool limits_neighbours(const struct plan *pl)
+{
+    return pl->active > NEIGHBOURS_ENOUGH + 1 &&
+           pl->group_count <= NEIGHBOURS_GROUPS_PER_NODE_MAX * pl->active &&
+           !MUTANT(placement_ignores_neighbours);
+}
+
+/* For each group on `place`, adds `amount` to the element of `shared` for each of its other nodes.
+ * Returns the number of elements that were 0, which is initially the node's number of neighbours.
+ */
+static int count_shared(const struct plan *pl, uint16_t place, int32_t *shared, int32_t amount)
+{
+    int neighbours = 0;
+    if (!limits_neighbours(pl)) return 0;
+    for (uint32_t s = pl->head[place]; s != PLAN_REPLICA_NONE; s = pl->next[s]) {
+        uint32_t g = plan_replica_group(s);
+        for (uint32_t i = 0; i < pl->group[g].count; i++) {
+            uint16_t other = pl->replica_place[plan_replica_of(g, i)];
+            if (other == place) continue;
+            neighbours += shared[other] == 0;
+            shared[other] += amount;
+        }
+    }
+    return neighbours;
+}
+
+/* Returns the neighbours that the destination gains if the replica moves, minus those that the
+ * source loses. Each counts only if that node has enough neighbours already. */
+static int neighbours_added(const struct plan *pl, uint32_t replica, int at_source,
+                            int at_destination)
+{
+    uint32_t g = plan_replica_group(replica);
+    int added = 0;
+    for (uint32_t i = 0; i < pl->group[g].count; i++) {
+        uint16_t other = pl->replica_place[plan_replica_of(g, i)];
+        if (plan_replica_of(g, i) == replica) continue;
+        added += at_destination >= NEIGHBOURS_ENOUGH && pl->shared_to[other] == 0;
+        added -= at_source > NEIGHBOURS_ENOUGH && pl->shared_from[other] == 1;
+    }
+    return added;
+}
+
 static void consider_single(const struct plan *pl, uint16_t subject, uint16_t partner,
                             struct step *best)
 {
     uint16_t from = plan_is_over(pl, subject) ? subject : partner;
     uint16_t to = from == subject ? partner : subject;
+    int at_source = count_shared(pl, from, pl->shared_from, 1);
+    int at_destination = count_shared(pl, to, pl->shared_to, 1);
     for (uint32_t s = pl->head[from]; s != PLAN_REPLICA_NONE; s = pl->next[s]) {
         struct step step = {.replica = s, .back = PLAN_REPLICA_NONE, .to = to};
         step.outcome = plan_evaluate_shift(pl, subject, partner, weight_of(pl, s));
@@ -151,8 +208,10 @@ static void consider_single(const struct plan *pl, uint16_t subject, uint16_t pa
         step.copied = copied_of(pl, s);
         if (!is_worth_copying(pl, subject, partner, &step)) continue;
         step.leads = leads_now(pl, s);
+        step.neighbours = neighbours_added(pl, s, at_source, at_destination);
         if (step_is_better(pl, &step, best) && may_move(pl, s) && may_go(pl, s, to)) *best = step;
     }
+    count_shared(pl, from, pl->shared_from, -1), count_shared(pl, to, pl->shared_to, -1);
 }
 
 static void consider_exchange(const struct plan *pl, uint16_t subject, uint16_t partner,
@@ -192,7 +251,7 @@ static void try_partners(struct plan *pl, uint16_t subject, uint32_t first, uint
     uint16_t hidden[PARTNERS_MAX];
     unsigned count = 0;
     shares_hide(l, subject);
-    while (count < PARTNERS_MAX && best->outcome.verdict != PLAN_GOOD) {
+    while (count < PARTNERS_MAX && (best->outcome.verdict != PLAN_GOOD || best->neighbours > 0)) {
         uint16_t partner = over ? shares_lowest(l, first, end) : shares_highest(l, first, end);
         if (partner == SHARES_NONE) break;
         if (over ? l->fill[partner] >= l->fill[subject] : l->fill[partner] <= l->fill[subject])

@@ -1,5 +1,5 @@
 /* The internal state of the replica placement planner, for use by placement*.c only. placement.c
- * describes the algorithm, and placement.h states the rules R1 to R8. A "place" is a node's index
+ * describes the algorithm, and placement.h states the rules R1 to R9. A "place" is a node's index
  * when the nodes are sorted by zone and then by id. */
 #ifndef SYNOD_RING_PLACEMENT_IMPL_H
 #define SYNOD_RING_PLACEMENT_IMPL_H
@@ -70,6 +70,9 @@ struct plan {
     /* One flag per node: true if the node's load has deviated too far from its fair share, so the
      * planner must move load until the node is within the stricter threshold `goal`. */
     bool *rebalancing;
+    /* By place: the number of groups that the node shares with the source and with the destination
+     * of the move that is being rated. All zeros at other times. */
+    int32_t *shared_from, *shared_to;
 };
 
 /* Sorts `key` in ascending order, in place, with heap sort. */

@@ -3,6 +3,7 @@
  * placement then converges. */
 #include "test.h"
 #include "base/prng.h"
+#include "ring/layout.h"
 #include "ring/placement.h"
 
 #define NODES  12
@@ -140,6 +141,71 @@ TEST(placement_converges_in_random_clusters)
     print_message("%zu moves made, %zu in the initial plans; at most %zu extra in one cluster\n",
                   made, wanted, longest);
     assert_true(made <= wanted + wanted / 4);
+}
+
+/* ---- growth ---- */
+
+#define LARGE_GROUPS 256
+
+struct large {
+    struct placement_node node[NODE_POSITIONS];
+    struct placement_group group[LARGE_GROUPS];
+    struct placement_summary sum;
+    struct placement_input in;
+};
+
+/* Adds a node, splits the groups as the layout requires, and carries out plans until none is left.
+ */
+static void grow(struct large *l, uint16_t zones, struct prng *r)
+{
+    struct placement_target target[LARGE_GROUPS];
+    uint16_t id = (uint16_t)++l->in.node_count;
+    l->node[id - 1] = (struct placement_node){.id = id, .zone = id % zones, .capacity = 100};
+    for (size_t *count = &l->in.group_count; *count < layout_groups_for_nodes(id, 3); *count *= 2)
+        memcpy(l->group + *count, l->group, *count * sizeof *l->group);
+    for (uint32_t g = 0; g < l->in.group_count; g++)
+        l->group[g].id = g, l->group[g].size = 1000 + prng_below(r, 20);
+    void *scratch = malloc(placement_scratch_size(id, l->in.group_count));
+    do {
+        placement_plan(&l->in, scratch, target, &l->sum);
+        for (size_t g = 0; g < l->in.group_count; g++) {
+            l->group[g].count = target[g].count, l->group[g].leader = target[g].leader;
+            memcpy(l->group[g].node, target[g].node, sizeof target[g].node);
+        }
+    } while (l->sum.groups_changed || l->sum.leaders_changed);
+    free(scratch);
+}
+
+/* Checks that the node has about its share of replicas and leaders. Returns its neighbours. */
+static size_t check_node(const struct large *l, uint16_t id)
+{
+    uint64_t neighbours = 0;
+    size_t replicas = 0, leads = 0, groups = l->in.group_count, nodes = l->in.node_count;
+    for (const struct placement_group *g = l->group; g < l->group + groups; g++) {
+        uint64_t set = node_bit(g->node[0]) | node_bit(g->node[1]) | node_bit(g->node[2]);
+        if (set & node_bit(id)) neighbours |= set, replicas++;
+        leads += g->leader == id;
+    }
+    assert_in_range(replicas, 3 * groups / nodes - 1, 3 * groups / nodes + 2);
+    assert_in_range(leads, groups / nodes - 1, groups / nodes + 2);
+    return (size_t)__builtin_popcountll(neighbours) - 1;
+}
+
+TEST(a_growing_cluster_has_few_neighbours_per_node_and_every_node_leads)
+{
+    struct prng r;
+    prng_init(&r, 1);
+    for (uint16_t zones = 1; zones <= 3; zones += 2) {
+        struct large l = {.in = {l.node, 0, l.group, 1, {3, 50, 1, 0, 3}}};
+        while (l.in.node_count < NODE_POSITIONS) {
+            size_t neighbours = 0;
+            grow(&l, zones, &r);
+            if (l.in.node_count < 24) continue;
+            for (uint16_t id = 1; id <= l.in.node_count; id++) neighbours += check_node(&l, id);
+            assert_in_range(neighbours, 1, 13 * l.in.node_count);
+            if (zones == 3) assert_int_equal(l.sum.groups_crowded, 0);
+        }
+    }
 }
 
 TEST_MAIN
