@@ -23,6 +23,8 @@ SYNOD      = $(BUILD)/synod
 SEEDS     ?= 5000
 # More options for bench/multi_key, such as --redis, --kvrocks and --earlier.
 MULTI_KEY ?=
+# An earlier build of synod, with which `make bench` compares this one.
+BEFORE    ?=
 SOAK_HOURS ?= 8
 SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
@@ -193,8 +195,10 @@ bench-migrate: program ## Measure the first copy of a live migration, and its la
 	tools/deps --test
 	bench/migrate --synod $(SYNOD)
 
-bench: all ## Run the benchmarks, with comparisons to Redis and etcd
+bench: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvrocks and etcd (needs micromamba)
 	tools/deps --test
+	bench/peers --synod $(SYNOD)
+	bench/scale --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/run --synod $(SYNOD)
 	bench/ring --synod $(SYNOD)
 	bench/jobs --synod $(SYNOD)
