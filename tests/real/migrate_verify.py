@@ -384,7 +384,8 @@ def the_fallback_survives_restarts_and_failovers(env):
             # Each flush would start a new copy, which would hide a missed change.
             workload.lines = [line for line in workload.lines if "FLUSHDB" not in line and "SWAPDB" not in line]
             workload.wait_progress(200)
-            expect(run(m.command("--verify"), timeout=300).returncode in (0, 3), "the sides differ")
+            verified = run(m.command("--verify"), timeout=300)
+            expect(verified.returncode in (0, 3), "--verify failed:", verified.stdout[-1500:], verified.stderr[-500:])
             cluster.nodes[0].kill()
             workload.wait_progress(2000)
             with Counters(source) as counters:
@@ -410,6 +411,7 @@ def the_fallback_notices_changes_without_notifications(env):
         tool(m, "--verify", has=["no differences"])
     second = Migration(env, cluster, source.url, "--scan", "--spool-dir", "second").start()
     expect(m.process.wait(60) == 1 and "taken over" in m.output(), m.output())
+    second.wait("the second copy is complete", lambda: "following:" in second.output())
     second.promote()
 
 
