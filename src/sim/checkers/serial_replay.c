@@ -254,6 +254,16 @@ static bool wrote_only_expiry(struct replay *p, const struct view *v)
     return any;
 }
 
+/* Returns true if the model has only noted that a key was written, as when HSET repeats a value. In
+ * a batch, such a transaction adds nothing if an earlier member has written the key. */
+static bool wrote_only_notes(const struct view *v)
+{
+    struct effect e;
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;)
+        if (e.op != EFFECT_NOTE) return false;
+    return true;
+}
+
 /* As in Redis, DBSIZE counts an expired key until it is deleted, and a read may not delete it. */
 static bool may_count_expired_key(const struct replay *p, const struct serial_request *r)
 {
@@ -292,7 +302,8 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     if (v->missed) return e->wrote ? fail(p, a, "the model refuses a request") : (void)0;
     if (a->outcome == OUTCOME_DONE && !r->completed && may_count_expired_key(p, r))
         buf_clear(&p->reply), buf_append_bytes(&p->reply, buf_bytes(&a->reply));
-    bool must_write = r->writes && ((r->has_token && !r->completed) || !wrote_only_expiry(p, v));
+    bool changes_data = !wrote_only_expiry(p, v) && !(e->txn && wrote_only_notes(v));
+    bool must_write = r->writes && ((r->has_token && !r->completed) || changes_data);
     bool answered = is_reply_to(p, a, e) && (e->wrote || !must_write),
          is_first = answered && !a->first;
     p->evaluations++;
