@@ -3,6 +3,7 @@
 #include "node/core/feature.h"
 #include "node/core/memory_budget.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/follower_reads.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
 #include "base/mem.h"
@@ -188,6 +189,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     bool more = expiry_turn(n);
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
+    if (n->frontend.follower_reads) follower_reads_end_iteration(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);

@@ -8,6 +8,7 @@
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/follower_reads.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -349,6 +350,7 @@ static void free_client_work(struct node *n)
         if (f->stop) f->stop(n);
     fork_server_free(n->fork_server);
     request_free_all(n);
+    follower_reads_free(n);
 }
 
 void node_free(struct node *n)

@@ -1,4 +1,6 @@
 #include "shard/access_table.h"
+#include "ring/slot.h"
+#include "shard/key_layout.h"
 #include "base/mem.h"
 
 #define WAYS            4
@@ -6,6 +8,7 @@
 #define BUCKETS_MAX     (1u << 22) /* 128 MiB; the index must not overlap the tag's bits */
 #define TIME_SHIFT      4
 #define HINT_TIME_SHIFT 6 /* A key that is in constant use produces about one hint per second. */
+#define TOUCHES_MAX     16384u
 #define HINTS_MAX       2048
 #define COUNTER_MAX     255u
 
@@ -126,19 +129,22 @@ static uint8_t counter_after_access(struct access_table *t, uint8_t counter)
 
 /* ---- interface ---- */
 
-void access_set(struct access_table *t, struct bytes meta_key, int64_t used_ms, uint8_t frequency)
+static void set(struct access_table *t, struct access_key key, int64_t used_ms, uint8_t frequency)
 {
-    struct access_key key = access_key_of(meta_key);
     store(t, key.id, time_of(used_ms), frequency);
     hint_add(t, key, frequency);
 }
 
-void access_touch(struct access_table *t, struct bytes meta_key, int64_t now_ms)
+void access_set(struct access_table *t, struct bytes meta_key, int64_t used_ms, uint8_t frequency)
 {
-    struct access_key key = access_key_of(meta_key);
+    set(t, access_key_of(meta_key), used_ms, frequency);
+}
+
+static inline void touch(struct access_table *t, struct access_key key, int64_t now_ms)
+{
     struct access_entry *e = find(&t->current, key.id);
     uint32_t now = time_of(now_ms);
-    if (!e) return access_set(t, meta_key, now_ms, ACCESS_FREQUENCY_NEW);
+    if (!e) return set(t, key, now_ms, ACCESS_FREQUENCY_NEW);
     if (t->shared_dbs >> key.db & 1) {
         uint8_t before = (uint8_t)e->tag_and_counter, after = before;
         if (t->lfu_dbs >> key.db & 1) after = counter_after_access(t, counter_of(t, e, now));
@@ -146,6 +152,26 @@ void access_touch(struct access_table *t, struct bytes meta_key, int64_t now_ms)
         if (after != before || (e->time ^ now) >> HINT_TIME_SHIFT) hint_add(t, key, after);
     }
     e->time = now;
+}
+
+void access_touch(struct access_table *t, struct bytes meta_key, int64_t now_ms)
+{
+    struct access_key key = access_key_of(meta_key);
+    if (!t->touches) return touch(t, key, now_ms);
+    if (t->touches->size >= TOUCHES_MAX * ACCESS_TOUCH_BYTES) return;
+    uint8_t *at = buf_reserve(t->touches, ACCESS_TOUCH_BYTES);
+    be64_put(at, (uint64_t)key.slot << 48 | key.id);
+    at[8] = key.db;
+    t->touches->size += ACCESS_TOUCH_BYTES;
+}
+
+void access_apply_touches(struct access_table *t, struct bytes touches, int64_t now_ms)
+{
+    for (size_t i = 0; i + ACCESS_TOUCH_BYTES <= touches.size; i += ACCESS_TOUCH_BYTES) {
+        const uint8_t *at = touches.data + i;
+        struct access_key key = {be64_get(at) & 0xffffffffffffull, be16_get(at), at[8]};
+        if (key.slot < SLOT_COUNT && key.db < KEYS_DATABASES) touch(t, key, now_ms);
+    }
 }
 
 void access_forget(struct access_table *t, struct bytes meta_key)

@@ -18,6 +18,7 @@
 
 #define ACCESS_FREQUENCY_NEW 5 /* The counter of a new key. */
 #define ACCESS_HINT_BYTES    9 /* slot:2, id:6 (both big-endian), counter:1 */
+#define ACCESS_TOUCH_BYTES   9 /* like a hint, with the database instead of the counter */
 
 struct access_entry {
     uint32_t tag_and_counter; /* The counter is the low byte. 0 if the entry is unused. */
@@ -40,6 +41,9 @@ struct access_table {
     uint64_t displaced; /* The number of entries that `current` has lost for lack of space. */
     struct prng random;
     struct buf hints; /* Bounded; the owner sends and clears them. */
+    /* While this is set, access_touch appends the access to it instead of changing the table. A
+     * follower sends these bytes to its leader. They are bounded. */
+    struct buf *touches;
 };
 
 struct access_key {
@@ -87,6 +91,8 @@ static inline bool access_table_has_overflowed(const struct access_table *t)
 {
     return t->displaced > t->current.bucket_mask / 4;
 }
+/* Records the accesses that another node has collected in its `touches`. */
+void access_apply_touches(struct access_table *t, struct bytes touches, int64_t now_ms);
 /* Applies one hint of ACCESS_HINT_BYTES from another node's table. */
 void access_apply_hint(struct access_table *t, const uint8_t *hint, int64_t now_ms);
 

@@ -553,6 +553,20 @@ void locks_note_wait(const struct lock_table *l, struct bytes key, enum lock_wai
     if (locks_still_block(l, &candidate)) *w = candidate;
 }
 
+/* Shared locks count towards the limit too, so that the walk is short. */
+bool locks_each_committing(const struct lock_table *l, uint32_t max,
+                           void (*each)(void *ctx, uint64_t hash), void *ctx)
+{
+    for (const struct lock_owner *o = l->first; o; o = o->next) {
+        if (o->committing && o->cleared_dbs) return false;
+        for (const struct lock *k = o->committing ? o->locks : NULL; k; k = k->next) {
+            if (!max--) return false;
+            if (k->mode == LOCK_EXCLUSIVE) each(ctx, k->hash);
+        }
+    }
+    return true;
+}
+
 bool locks_any_committing_by(const struct lock_table *l, uint64_t at)
 {
     const struct lock_owner *o = l->first;

@@ -107,6 +107,11 @@ void locks_clear(struct lock_table *l);
  * LOCK_EXCLUSIVE), and whether a transaction may have read a key (locks_read_by). */
 void locks_copy(struct lock_table *to, const struct lock_table *from);
 
+/* Calls `each` with hash64(key, 0) for every key for which readers must wait. Returns false if
+ * the committing transactions hold more than `max` locks, or if one of them is a flush. */
+bool locks_each_committing(const struct lock_table *l, uint32_t max,
+                           void (*each)(void *ctx, uint64_t hash), void *ctx);
+
 /* Returns the transaction's entry in the lock table, or NULL if it has none. */
 struct lock_owner *locks_find(const struct lock_table *l, struct txn_id id);
 

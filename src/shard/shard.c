@@ -742,8 +742,10 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
     struct view_source src = {source_get, source_range, &source};
 
     ASSERT(s->next == 0 && s->state == SHARD_LIVE && !s->witness);
-    view_begin(v, &src, s->now_ms, random, 0, s->slot_lo, s->slot_hi);
+    int64_t now_ms = task->now_ms > s->now_ms ? task->now_ms : s->now_ms;
+    view_begin(v, &src, now_ms, random, 0, s->slot_lo, s->slot_hi);
     task_run(s, v, task);
+    s->depends_on = source.newest > s->wiped ? source.newest : s->wiped;
     if (source.failed) return SHARD_FAILED;
     if (v->refused) return SHARD_REFUSED;
     return v->missed ? SHARD_MISS : SHARD_DONE;

@@ -249,6 +249,7 @@ struct shard_task {
     bool on_sealed;
     uint8_t db;         /* The Redis database in which the task starts. */
     bool first_attempt; /* The task has not missed the cache yet (LAYERS_READ_FIRST_ATTEMPT). */
+    int64_t now_ms;     /* For shard_read: a time that the leader's clock has reached, or 0. */
 };
 /* Runs a command at the leader. On SHARD_DONE, its writes have joined the next log entry.
  * *pending_position is then the log position that must be committed before the reply may be sent,
@@ -257,8 +258,9 @@ struct shard_task {
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
                                  int64_t wall_ms, uint64_t random, uint64_t *pending_position);
 /* Runs a command on a follower's applied state (a follower read). Any writes, such as deletions of
- * expired keys, are discarded. The command uses the timestamp of the last applied log entry as its
- * clock, so that a key never expires here before it does at the leader. */
+ * expired keys, are discarded. The command's clock is the timestamp of the last applied log entry,
+ * or task->now_ms if that is later, so that a key never expires here before it does at the leader.
+ * Sets s->depends_on. */
 enum shard_result shard_read(struct shard *s, struct view *v, const struct shard_task *task,
                              uint64_t random);
 /* Makes sure that a batch is open, so that the next proposal advances the commit timestamp even if

@@ -38,6 +38,7 @@ static void on_evaluation(void *ctx, const struct node_evaluation *e)
      * cannot rejoin, but it still answers requests that need no group. */
     if (m->damaged && !node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
     if (world_dead(m->s->w, m->host)) return;
+    if (e->site == EVALUATION_AT_FOLLOWER) client_pools_count_index_read(m->s, e->conn);
     changed_keys_check(m->s, &m->s->changed_keys, e);
     serial_history_on_evaluation(m->s->serial, &copy);
 }

@@ -120,6 +120,10 @@ struct sim_options {
     /* counters of client operations on single values (register workload) */                       \
     X(ops_done) X(ops_rejected) X(ops_oom) X(ops_unknown) X(reads) X(writes) X(swaps) X(adds)      \
     X(other_commands) X(pipelined) X(reconnects) X(checks_undecided)                               \
+    /* reads that followers served by a read index: all, and those of single workloads */          \
+    X(index_reads) X(index_reads_registers) X(index_reads_lists) X(index_reads_bank)               \
+    X(index_reads_general) X(index_reads_readers) X(index_reads_visibility)                        \
+    X(index_reads_snapshots) X(index_reads_follow)                                                 \
     /* counters of the checks of deadlines and of progress during faults (checkers/progress.h) */  \
     X(patient_clients) X(late_replies) X(lasting_outage) X(progress) X(progress_during_faults)     \
     X(progress_through_outage) X(progress_beside_lost_group)                                       \

@@ -60,6 +60,7 @@ foreach name : [
   'prefetch',
   'pubsub',
   'ranking',
+  'read_index',
   'readonly',
   'rebuild',
   'requests',
@@ -98,6 +99,8 @@ test('node_commands', executable('test_commands', 'test_commands.c', link_with: 
   dependencies: cluster_dep), suite: 'unit', timeout: 300)
 test('node_pops', executable('pop_explorer', 'pop_explorer.c', dependencies: cluster_dep),
   suite: 'explorer', timeout: 600, priority: 1)
+test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
+  include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
 
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
 info_reference = executable('info_reference', 'info_reference.c', dependencies: node_dep)

@@ -125,6 +125,7 @@ TEST(replies_are_not_computed_while_their_client_does_not_read)
     set.size += VALUE;
     buf_printf(&set, "\r\n");
     struct client *b = client_open(&c, other);
+    client_check(b, "CONFIG SET read-index no", "+OK\r\n"); /* the reads are forwarded */
     client_send(b, buf_bytes(&set));
     client_expect(b, "+OK\r\n");
 
@@ -420,6 +421,7 @@ TEST(a_resent_command_does_not_wait_for_a_later_one_that_lacks_reply_credit)
     cluster_init(&c, 3, GROUPS, 0);
     cluster_run(&c, 5000); /* leaderships have stopped moving */
     struct client *a = client_open(&c, 0), *b = client_open(&c, 0);
+    client_check(b, "CONFIG SET read-index no", "+OK\r\n"); /* the reads are forwarded */
     for (uint32_t i = 0; i < 2; i++) {
         key_led_by(&c, 1 + i, GROUPS, key[i]);
         client_sendf(b, "SET %s %0*u", key[i], VALUE, i);
@@ -463,6 +465,7 @@ TEST(a_new_leader_queues_commands_that_arrive_before_it_serves)
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0), one = (leader + 1) % 3, other = (leader + 2) % 3;
     for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, i % 2 ? one : other);
+    client_check(a[0], "CONFIG SET read-index no", "+OK\r\n"); /* the reads are forwarded */
     client_sendf(a[0], "SET k %01500d", 0);
     client_expect(a[0], "+OK\r\n");
     world_link(c.w, one, other)->latency_ns = 20 * MILLISECOND;
@@ -484,6 +487,7 @@ TEST(a_new_leader_returns_the_commands_behind_one_that_it_rejected)
     uint32_t leader = cluster_leader(&c, 0), successor = (leader + 1) % 3, far = (leader + 2) % 3;
     for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, far);
     struct client *k = client_open(&c, leader);
+    client_check(k, "CONFIG SET read-index no", "+OK\r\n"); /* the reads are forwarded */
     client_sendf(k, "SET k %01500d", 0);
     client_expect(k, "+OK\r\n");
     for (uint64_t ms = 50; ms <= 400; ms += 50) { /* gradually, so that no heartbeat is missed */

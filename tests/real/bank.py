@@ -171,7 +171,14 @@ class Bank(ThreadGroup):
             me.unknown += how == "unknown"
 
     def auditor(self, _, rng):
-        for _ in self.repeat(rng, self.audit):
+        def audit(r):
+            """A follower can serve the read of one counter, which transactions write."""
+            number = rng.randrange(TELLERS)
+            least = self.least[number]
+            count = int(r.get(self.tellers[number].counter) or 0)
+            expect(count >= least, "B4: a counter decreased from", least, "to", count)
+            self.audit(r)
+        for _ in self.repeat(rng, audit):
             pass
 
     def audit(self, r):

@@ -8,6 +8,7 @@ recorded with its times, in the text format of src/sim/checkers/check_linear.h, 
 checks the result. An operation with an unknown outcome (a lost connection, a timeout, -UNKNOWN) may
 take effect at any time or never. A rejected operation (-TRYAGAIN, -CLUSTERDOWN, -OOM) must have no
 effect and is omitted; if it did take effect, the checker finds a value that no operation wrote.
+Every node has clients, and a scenario fails unless followers serve some of their reads.
 
 Partitions use network namespaces (network.py).
 """
@@ -80,7 +81,7 @@ class History(ThreadGroup):
     def __init__(self, env, nodes):
         self.env, self.nodes = env, nodes
         self.lines, self.counts, self.slowest = [], {"done": 0, "not done": 0, "unknown": 0}, 0.0
-        self.errors = {}
+        self.errors, self.follower_reads = {}, 0
         self.stopping = threading.Event()
         self.lock = threading.Lock()
         self.threads = [threading.Thread(target=self._run, args=(i,), daemon=True) for i in range(CLIENTS)]
@@ -165,6 +166,11 @@ class History(ThreadGroup):
         before = self.done()
         until(seconds, f"{by} operations complete {what} ({self.counts}, {self.errors})", lambda: self.done() >= before + by)
 
+    def note_follower_reads(self):
+        """Records the reads that followers have served. A restart resets a node's counter."""
+        served = sum(self._client(node).info("stats")["read_index_reads"] for node in self.nodes)
+        self.follower_reads = max(self.follower_reads, served)
+
     def final_reads(self):
         """Reads every key through every node and adds those reads to the history."""
         for node in self.nodes:
@@ -180,9 +186,11 @@ class History(ThreadGroup):
     def check(self, cluster, at_least):
         self.stop()
         cluster.wait_ready(seconds=30)
+        self.note_follower_reads()
         self.final_reads()
         cluster.expect_equal_digests()
-        print(f"# {self.counts} {self.errors} slowest reply {self.slowest:.1f} s", flush=True)
+        print(f"# {self.counts} {self.errors} slowest reply {self.slowest:.1f} s, at least {self.follower_reads} reads at followers", flush=True)
+        expect(self.follower_reads > 0, "no follower served a read while the clients ran")
         path = os.path.join(self.env.dir, "history")
         with open(path, "w", encoding="ascii") as f:
             f.write("\n".join(self.lines) + "\n")
@@ -229,6 +237,7 @@ def histories_through_full_cluster_restarts_are_linearizable(env):
     with History(env, c.nodes) as h:
         for _ in range(env.scale(2, 12)):
             h.progress(300, 20, "before all nodes are killed")
+            h.note_follower_reads()
             c.kill_all()
             time.sleep(env.rng.random() * 0.3)
             for n in c.nodes:

@@ -14,6 +14,8 @@ enum evaluation_site {
     /* A leader starts a read on its state as of `position`, without later pending writes. There
      * is no reply yet. */
     EVALUATION_OF_PINNED_STATE,
+    /* A follower has answered a read from `conn` by a read index. */
+    EVALUATION_AT_FOLLOWER,
     /* A leader has answered a command with the error for `view->refused`. */
     EVALUATION_REFUSED,
     /* A coordinator has run a request, or one command after BEGIN, in transaction `txn`. */
@@ -36,6 +38,7 @@ struct node_evaluation {
     paxos_ballot ballot;
     uint64_t position;
     struct txn_id txn;
+    const struct io_conn *conn;
 };
 
 #endif

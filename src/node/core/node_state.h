@@ -139,6 +139,9 @@ struct node_stats {
     uint64_t offloaded, follower_reads, not_done, unknown, bad_frames, reads_lease, reads_quorum,
         elections, learned, refused_full, refused_memory, expired, evicted, snapshots_sent,
         snapshots_received;
+    /* Linearizable reads that a local follower served, the requests for a read index, and the reads
+     * that were forwarded after they had waited (frontend/follower_reads.h). */
+    uint64_t read_index_reads, read_index_rounds, read_index_forwarded;
     uint64_t keys_found, keys_absent; /* keyspace hits and misses of read-only commands */
     /* Counts of the commands with keys from this node's clients, and of those that involve more
      * than one hash slot. */

@@ -99,6 +99,12 @@ const struct setting setting_table[SETTING_COUNT] = {
          .help = "With yes, a connection's pipelined commands take effect in order even if they go "
                  "to different groups. Pipelines are then slower, and a connection is closed after "
                  "a write that fails because of a timeout or a failover."},
+    [SETTING_READ_INDEX] =
+        {"read-index", SETTING_YES_NO, "yes",
+         .help =
+             "With yes, a follower evaluates its clients' reads itself, after one round trip to "
+             "the leader for each batch. With no, it forwards them. Reads are linearizable in "
+             "both cases."},
     [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
                            .help = "How a leader confirms its leadership for a read. See "
                                    "--read-mode."},

@@ -75,6 +75,12 @@ static void note_buffered_reply(struct client *c, const struct queued_reply *a,
     pipeline_order_note_reply(c, reply);
 }
 
+static void note_unknown(struct client *c)
+{
+    c->node->stats.unknown++;
+    c->read_index.had_unknown = true;
+}
+
 /* Moves the first queued reply to the connection. Returns false if it cannot be sent yet. */
 static bool send_next_reply(struct client *c)
 {
@@ -87,7 +93,7 @@ static bool send_next_reply(struct client *c)
         if (a->request->state != REQUEST_DONE) return false;
         bool publishes = a->request->messages.size || c->replies.publishing.receipt.nodes;
         if (publishes && !publish_order_may_reply(c)) return false;
-        c->node->stats.unknown += a->request->failure.unknown;
+        if (a->request->failure.unknown) note_unknown(c);
         if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, buf_bytes(&a->request->reply));
         if (c->order.enabled) pipeline_order_note_reply(c, buf_bytes(&a->request->reply));
@@ -98,7 +104,7 @@ static bool send_next_reply(struct client *c)
         /* Time out even if the log cannot be written and no other replica can take over. */
         bool timed_out = state == BARRIER_WAIT;
         if (timed_out) state = a->barrier.read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
-        c->node->stats.unknown += state == BARRIER_UNKNOWN;
+        if (state == BARRIER_UNKNOWN) note_unknown(c);
         if (state != BARRIER_READY && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, bytes_of(c->replies.buf.data + c->replies.buf_at, a->size));
         if (c->order.enabled) note_buffered_reply(c, a, state);
@@ -198,6 +204,7 @@ struct client *client_new(struct node *n, struct io_conn *conn)
     list_push(&n->clients.all, &c->link);
     map_put(&n->clients.by_id, c->id, c);
     list_init(&c->waiting);
+    list_init(&c->read_index.link);
     n->clients.count++;
     io_conn_set_user(conn, c);
     io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
@@ -237,6 +244,7 @@ static void client_destroy(struct client *c)
     restore_cancel(c);
     list_remove(&c->link);
     list_remove(&c->waiting);
+    list_remove(&c->read_index.link);
     n->clients.count--;
     io_conn_set_user(c->conn, NULL);
     resp_args_deinit(&c->args);
@@ -338,6 +346,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     if (!c) return in.size; /* the connection was rejected and is closing */
     client_requeue_lost(c);
     c->active_at = n->now;
+    c->read_index.input = in;
     /* A migration orders its writes itself (guarantee G28). */
     c->order.enabled = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
     /* part of the time slice that is left for other clients */
@@ -356,8 +365,12 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         }
         if (size == 0) break;
         c->replies.request_bytes = (uint32_t)size;
+        c->read_index.command_end = done + (size_t)size;
         c->order.more_input = done + (size_t)size < in.size;
-        if (!c->args.count || dispatch_command(c)) done += (size_t)size;
+        if (!c->args.count || dispatch_command(c))
+            done += (size_t)size;
+        else if (c->read_index.repeats)
+            reserved_ns = INT64_MAX; /* it yields, unless it is stalled */
         resp_reset(&c->args);
         commands++;
         n->clients.iteration_commands++;

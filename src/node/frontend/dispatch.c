@@ -253,6 +253,18 @@ static enum resolve_result resolve_and_audit(struct client *c, const struct comm
     return how;
 }
 
+/* Queues the reply that starts at the offset `before`, unless the reply queue has grown beyond
+ * `answers` entries. Returns false if the command must be dispatched again. */
+static inline bool finish(struct client *c, uint32_t answers, size_t before)
+{
+    if (c->replies.count == answers) {
+        if (c->read_index.repeats) return false;
+        client_queue_reply(c, BARRIER_NONE, before);
+    }
+    if (c->order.enabled) pipeline_order_note_command(c);
+    return true;
+}
+
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
@@ -284,8 +296,26 @@ static bool dispatch(struct client *c, const struct command *cmd)
     }
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
-    if (c->replies.count == answers) client_queue_reply(c, BARRIER_NONE, before);
-    if (c->order.enabled) pipeline_order_note_command(c);
+    return finish(c, answers, before);
+}
+
+/* Continues a read that has waited at a follower. It has been counted and audited, but its user's
+ * permissions and its route may have changed. */
+static bool dispatch_again(struct client *c, const struct command *cmd)
+{
+    struct cmd_args a = {c->args.v, c->args.count};
+    struct reply out = {&c->replies.buf, c->version};
+    size_t before = c->replies.buf.size;
+    uint32_t answers = c->replies.count;
+    struct node_stats *stats = &c->node->stats;
+    uint64_t keyed = stats->keyed, multi_slot = stats->multi_slot;
+    c->read_index.repeats = false;
+    c->read_index.attempts++;
+    if (MUTANT(read_index_keeps_permission) || is_admitted(c, cmd, &a, &out))
+        dispatch_keyed(c, cmd, &a, false, &out);
+    stats->keyed = keyed, stats->multi_slot = multi_slot;
+    if (!finish(c, answers, before)) return false;
+    c->read_index.attempts = 0;
     return true;
 }
 
@@ -295,7 +325,7 @@ static bool dispatch_parsed(struct client *c)
         find_command(c->last_command, &(struct cmd_args){c->args.v, c->args.count});
     struct crash_note note = {cmd ? cmd->name : NULL, cmd ? cmd->parent : NULL};
     crash_note_push(&note);
-    bool taken = dispatch(c, cmd);
+    bool taken = c->read_index.repeats ? dispatch_again(c, cmd) : dispatch(c, cmd);
     crash_note_pop(&note);
     return taken;
 }

@@ -1,6 +1,7 @@
 /* Sends a client's command on keys to its group. If this node leads the group, the command is
  * evaluated at once. Otherwise it becomes a request; router/request.c explains how requests stay in
  * order. If the keys belong to several groups, it becomes a transaction. */
+#include "node/frontend/follower_reads.h"
 #include "node/frontend/pipeline_order.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -214,6 +215,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     bool waits = blocking_timeout(cmd, a, &ms);
     if (!served || overtakes || waits) {
         if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
+        if (!waits && !g->leading && follower_reads_try(c, cmd, a, g, options)) return;
         bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
         if (may_move && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return;
         if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;

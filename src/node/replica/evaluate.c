@@ -1,5 +1,5 @@
 /* Evaluates a command on a replica. The leader evaluates over all pending writes. A follower read
- * (READONLY) sees only applied entries. */
+ * sees only applied entries. */
 #include "node/replica/hot_session.h"
 #include "base/assert.h"
 #include "node/core/evaluation.h"
@@ -13,6 +13,7 @@
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
 #include "node/replica/leader_hooks.h"
+#include "node/replica/read_index.h"
 #include "shard/lookahead.h"
 
 /* limit for an offloaded command; equal to the request deadline */
@@ -278,6 +279,9 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
         /* the coordinator may publish once it has this vote */
         waits->message_ticket = g->leadership.outbox.added;
     }
+    /* The writer that woke a client must see what that client has taken. */
+    if (g->leadership.handoffs.count && !MUTANT(read_index_omits_pop))
+        read_index_expose(g, seen_position);
     if (blocked) handoff_begin_command(g, cmd, run->args, run->o->writer);
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
@@ -302,11 +306,14 @@ static void report_command(const struct evaluation *run, size_t reply_at, uint64
     replica_report(run->group, &e, offloaded ? offloaded->seed : seed);
 }
 
-static void features_note_command(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a)
+/* Returns the position for the barrier of the reply, which starts at the offset `reply_at`. */
+static uint64_t end_internal_command(struct evaluation *run, size_t reply_at, uint64_t position)
 {
-    FEATURE_FOR_EACH (g->node, f)
-        if (f->internal_command_ran) f->internal_command_ran(g, cmd, a);
+    FEATURE_FOR_EACH (run->group->node, f)
+        if (f->internal_command_ran) f->internal_command_ran(run->group, run->command, run->args);
+    if (run->command->kind != CMD_IS_READ_INDEX) return position;
+    buf_truncate(run->reply.out, reply_at);
+    return read_index_answer(run->group, run->args, &run->reply);
 }
 
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
@@ -343,7 +350,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     if (result == SHARD_DONE && txn_is_group_command(cmd))
         seen_position = txn_after_evaluate(g, cmd, a, seen_position);
-    if (result == SHARD_DONE && cmd->flags & CMD_INTERNAL) features_note_command(g, cmd, a);
+    if (result == SHARD_DONE && cmd->flags & CMD_INTERNAL)
+        seen_position = end_internal_command(&run, before, seen_position);
     if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);
         buf_clear(&n->view.messages);
@@ -370,6 +378,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     barrier->handoff_chain = watchers.handoff_chain;
     barrier->ignores_freeze = db_snapshot_is_freeze_command(cmd);
     if (barrier->ignores_freeze) group_freeze_after_command(g);
+    if (MUTANT(read_index_unconfirmed) && cmd->kind == CMD_IS_READ_INDEX) barrier->read_seq = 0;
     replica_count_command(n, cmd, &n->view);
     g->load.total++;
     /* The router counts declared keys, and cannot know that such a script uses further slots. */
@@ -380,19 +389,72 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     return EVAL_DONE;
 }
 
+/* Leaves the reply in place only if the result is EVAL_DONE. */
+static enum eval_result read_applied(struct evaluation *run, int64_t now_ms, uint64_t random)
+{
+    struct node *n = run->group->node;
+    struct shard_task task = {.run = run_command, .ctx = run, .db = run->o->db, .now_ms = now_ms};
+    struct buf *out = run->reply.out;
+    size_t before = out->size;
+    uint64_t began = hot_session_is_active(n) ? io_now(n->io) : 0;
+    enum shard_result result = shard_read(run->group->shard, &n->view, &task, random);
+    replica_charge_slice(n, run->command, &n->view);
+    if (result == SHARD_DONE && !n->view.messages.size) {
+        if (began)
+            hot_session_charge(n, run->command, run->args, io_now(n->io) - began,
+                               out->size - before);
+        return EVAL_DONE;
+    }
+    buf_truncate(out, before);
+    if (result == SHARD_MISS) return EVAL_CACHE_MISS;
+    return n->view.refused == VIEW_LONG_RUNNING ? EVAL_LONG_RUNNING : EVAL_RETRY_LATER;
+}
+
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
                            struct eval_options o, struct buf *out)
 {
-    struct node *n = g->node;
     struct evaluation run = {cmd, a, {out, o.version}, g, &o};
-    struct shard_task task = {.run = run_command, .ctx = &run, .db = o.db};
-    size_t before = out->size;
-    uint64_t began = hot_session_is_active(n) ? io_now(n->io) : 0;
-    enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
-    replica_charge_slice(n, cmd, &n->view);
-    if (result != SHARD_DONE || n->view.messages.size) return buf_truncate(out, before), false;
-    if (began) hot_session_charge(n, cmd, a, io_now(n->io) - began, out->size - before);
-    return true;
+    return read_applied(&run, 0, prng_u64(&g->node->random)) == EVAL_DONE;
+}
+
+/* R9: a read of one key takes effect directly after the write that it sees. The keys of any other
+ * read may have been locked by then, so it must see the state at the instant of the index. */
+static bool fits_index(const struct group *g, const struct command *cmd,
+                       const struct read_index *index)
+{
+    bool one_key = cmd->first == cmd->last && !cmd->keys && !(cmd->flags & CMD_NUMKEYS);
+    return one_key || !read_index_is_exceeded(g, index) || MUTANT(read_index_mixes_states);
+}
+
+enum eval_result replica_index_read(struct group *g, const struct command *cmd,
+                                    const struct cmd_args *a, const struct eval_options *o,
+                                    const struct read_index *index, struct read_usage *usage,
+                                    const struct io_conn *conn, struct buf *out)
+{
+    struct node *n = g->node;
+    struct evaluation run = {cmd, a, {out, o->version}, g, o};
+    size_t before = out->size, touched = usage->touches.size;
+    uint64_t random = prng_u64(&n->random);
+    io_set_activity(n->io, cmd->name, g->id);
+    n->replicas.key_uses->touches = &usage->touches;
+    enum eval_result result =
+        read_applied(&run, MUTANT(read_index_old_time) ? 0 : index->time_ms, random); /* R4 */
+    n->replicas.key_uses->touches = NULL;
+    if (result == EVAL_DONE && (view_wrote(&n->view) || !fits_index(g, cmd, index)))
+        result = EVAL_RETRY_LATER;
+    if (result != EVAL_DONE) {
+        buf_truncate(out, before), buf_truncate(&usage->touches, touched);
+        return result;
+    }
+    replica_count_command(n, cmd, &n->view);
+    usage->reads++;
+    if (random % SAMPLE_EVERY == 0) sample_put_keys(&usage->samples, cmd, a, o->db);
+    if (n->config.callbacks.on_evaluation)
+        replica_report(g,
+                       &(struct node_evaluation){EVALUATION_AT_FOLLOWER, cmd, a, o->db, &n->view,
+                                                 .conn = conn},
+                       random);
+    return EVAL_DONE;
 }
 
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,

@@ -187,6 +187,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     /* After a split and a merge, another leader may have written the keys that return. */
     if (g->slot_hi > slot_hi && !MUTANT(watch_survives_merge)) watch_clear(&g->watch);
     if (g->slot_hi != slot_hi) {
+        g->follower.index_min = e->position;
         replica_reads_invalidate(g);
         leader_hooks_reshaped(g);
     }

@@ -79,6 +79,7 @@ struct group_leadership {
      * confirmed batch. */
     uint64_t read_open, read_confirmed;
     bool has_unconfirmed_reads;
+    uint64_t exposed;   /* see read_index_expose */
     bool dirty;         /* has a batch of writes that is not yet proposed */
     uint16_t successor; /* replica named by group_hand_over; 0: none */
     int64_t time_ms;    /* the group's Unix time at time_at (group_time_ms) */
@@ -173,6 +174,9 @@ struct group_follower {
     /* This follower serves no reads before this time, because its leader may be delaying replies
      * for a database snapshot, and a follower read could reveal those writes early. */
     uint64_t reads_after;
+    /* The position of the last entry that took a database snapshot or changed the group's slots. A
+     * read index from before that entry is not used (read_index.c). */
+    uint64_t index_min;
 };
 
 /* The log entry whose replication latency is being measured (group.c, hot_keys.c). */

@@ -1,5 +1,5 @@
 /* Samples the commands that this node evaluates as leader, for latency histograms, hot keys and hot
- * hash slots.
+ * hash slots. The samples of keys include the reads that followers report (read_index.h).
  *
  * Hot keys are found with the algorithm of Misra and Gries ("Finding repeated elements", 1982),
  * which keeps every key that has more than 1/33 of the samples. Weights are halved every ten
@@ -10,8 +10,10 @@
 
 #include <stdlib.h>
 
-#define HALF_LIFE (10000 * MS)
-#define HOT_KEYS  (sizeof((struct command_stats *)0)->hot / sizeof(struct hot_key))
+#define HALF_LIFE        (10000 * MS)
+#define REMOTE_BYTES_MAX (4u << 10)
+#define FIRST_KEY        0x80 /* added to the database of a command's first key */
+#define HOT_KEYS         (sizeof((struct command_stats *)0)->hot / sizeof(struct hot_key))
 
 static int by_weight(const void *a, const void *b)
 {
@@ -37,11 +39,10 @@ static void note_slot(struct node *n, struct bytes key)
     if (s->count < SLOT_SAMPLES_MAX) s->count++;
 }
 
-static void note_key(void *ctx, struct bytes key)
+static void count_key(struct node *n, uint8_t db, struct bytes key)
 {
-    struct node *n = ctx;
     struct hot_key *hot = n->command_stats.hot, *unused = NULL;
-    uint64_t hash = hash64_numbered(key, n->view.db);
+    uint64_t hash = hash64_numbered(key, db);
     if (n->command_stats.slots.wanted) note_slot(n, key);
     for (size_t i = 0; i < HOT_KEYS; i++) {
         if (hot[i].hash == hash) return (void)hot[i].weight++;
@@ -50,9 +51,14 @@ static void note_key(void *ctx, struct bytes key)
     for (size_t i = 0; i < HOT_KEYS && !unused; i++) hot[i].weight--;
     if (!unused) return;
     *unused = (struct hot_key){
-        hash, 1, n->view.db,
-        (uint8_t)(key.size < sizeof unused->name ? key.size : sizeof unused->name)};
+        hash, 1, db, (uint8_t)(key.size < sizeof unused->name ? key.size : sizeof unused->name)};
     if (key.size) memcpy(unused->name, key.data, unused->size);
+}
+
+static void note_key(void *ctx, struct bytes key)
+{
+    struct node *n = ctx;
+    count_key(n, n->view.db, key);
 }
 
 static void note_lock(void *ctx, enum lock_mode mode, struct bytes key)
@@ -75,6 +81,38 @@ void sample_command(struct node *n, const struct command *cmd, const struct cmd_
     if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
     n->command_stats.slots.wanted = true;
     cmd->kind == CMD_IS_BATCH ? (void)multi_commands(a, note_command, n) : note_command(n, cmd, a);
+}
+
+struct key_writer {
+    struct buf *out;
+    uint8_t head;
+};
+
+static void put_key(void *ctx, struct bytes key)
+{
+    struct key_writer *w = ctx;
+    if (w->out->size + key.size > REMOTE_BYTES_MAX) return;
+    buf_u8(w->out, w->head);
+    buf_blob(w->out, key);
+    w->head &= FIRST_KEY - 1;
+}
+
+void sample_put_keys(struct buf *samples, const struct command *cmd, const struct cmd_args *a,
+                     uint8_t db)
+{
+    (void)command_keys(cmd, a, put_key, &(struct key_writer){samples, db | FIRST_KEY});
+}
+
+void sample_remote_keys(struct node *n, struct bytes samples)
+{
+    if (samples.size && n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
+    for (struct reader r = reader_of(samples); reader_remaining(&r);) {
+        uint8_t head = reader_u8(&r);
+        struct bytes key = reader_blob(&r);
+        if (r.bad) return;
+        n->command_stats.slots.wanted = head & FIRST_KEY;
+        count_key(n, head & (FIRST_KEY - 1), key);
+    }
 }
 
 void sample_chosen(struct group *g)

@@ -20,6 +20,8 @@
 #include "node/replica/lock_order.h"
 #include "node/replica/snapshot_pin.h"
 
+struct read_index;
+struct read_usage;
 struct timeline;
 
 struct replica_hooks {
@@ -350,6 +352,13 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
  * nothing appended, if the read cannot be completed from memory. */
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
                            struct eval_options o, struct buf *out);
+/* Like replica_follower_read, for a linearizable read from `conn` that read_index_admits. Adds it
+ * to `usage`. Returns EVAL_DONE, EVAL_CACHE_MISS, EVAL_LONG_RUNNING, or EVAL_RETRY_LATER if only
+ * the leader can answer. */
+enum eval_result replica_index_read(struct group *g, const struct command *cmd,
+                                    const struct cmd_args *a, const struct eval_options *o,
+                                    const struct read_index *index, struct read_usage *usage,
+                                    const struct io_conn *conn, struct buf *out);
 /* Writes the error reply for a command that was aborted while it ran, for example because it
  * exceeded a size limit; v->refused holds the cause. `effects_max` is the limit on one command's
  * writes, in bytes. */
@@ -394,6 +403,11 @@ struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, str
 #define SAMPLE_EVERY 128 /* one in this many evaluations is sampled */
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
                     uint64_t began);
+/* A follower appends the keys of a sampled read to `samples`, which stays small. Its leader passes
+ * those bytes to sample_remote_keys. */
+void sample_put_keys(struct buf *samples, const struct command *cmd, const struct cmd_args *a,
+                     uint8_t db);
+void sample_remote_keys(struct node *n, struct bytes samples);
 void sample_chosen(struct group *g);
 /* Reduces the access scores of the node's hottest (most used) keys as time passes, so that old
  * activity fades, and sorts the keys, hottest first. */

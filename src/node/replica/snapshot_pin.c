@@ -47,6 +47,7 @@ static void pin_release(struct pin *p)
 static void note_snapped(struct group *g, uint64_t snapshot_id)
 {
     struct shard *s = g->shard;
+    if (!MUTANT(read_index_ignores_freeze)) g->follower.index_min = s->applied;
     if (!g->leading) {
         g->follower.reads_after = g->node->now + FREEZE_MAX_NS;
         return;

@@ -81,6 +81,7 @@ void group_term_begin(struct group *g)
     g->leading = true;
     g->leadership.started_at = g->leadership.time_at = g->node->now;
     g->leadership.time_ms = 0;
+    g->leadership.exposed = 0;
     g->leadership.read_confirmed =
         g->leadership.read_open++; /* read rounds keep rising across terms */
     g->expiry.resume_ms = 0;

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/replica/replica.h"
+#include "node/replica/read_index.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 
@@ -194,10 +194,26 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     return may;
 }
 
+/* R8 of the read index. A transaction releases the groups that it has only read before its own
+ * writes, and those that precede it here, are chosen. */
+static void expose_writes(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                          uint64_t read_position)
+{
+    struct txn_id id;
+    bool applies = cmd->fn == txn_apply && txn_get_id(a->v[2], &id);
+    const struct lock_owner *o = applies ? locks_find(&g->locks, id) : NULL;
+    if (cmd->kind == CMD_IS_LOCK && !MUTANT(read_index_omits_locked_rows))
+        read_index_expose(g, read_position);
+    if ((cmd->kind == CMD_IS_HOLDS && !MUTANT(read_index_omits_earlier_writes)) ||
+        (o && o->committing && !MUTANT(read_index_omits_apply)))
+        read_index_expose(g, g->shard->written_high);
+}
+
 uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             uint64_t read_position)
 {
     struct txn_id id;
+    expose_writes(g, cmd, a, read_position);
     uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
     bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||
                        cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET;

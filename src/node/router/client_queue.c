@@ -182,6 +182,8 @@ static struct request *request_for(struct client *c, uint32_t i)
     r->follow_epoch = c->follow_epoch;
     if (publish_order_place(c, r->seq)) r->order.publisher = c->replies.publishing.publisher;
     c->requests.count++;
+    /* A later read must see what this command sees or writes, which an earlier round may lack. */
+    if (!MUTANT(read_index_outlives_request)) c->read_index.round_min = 0;
     r->credit.bytes = initial_credit(c);
     client_reserve_reply(r, r->credit.bytes);
     return r;

@@ -125,6 +125,20 @@ struct client_follower_reads {
     uint32_t lag_max_ms; /* READONLY: staleness limit for follower reads */
 };
 
+/* A client's linearizable reads at followers (frontend/follower_reads.h). */
+struct client_read_index {
+    /* While the client's input is parsed: that input, and where the current command ends in it. */
+    struct bytes input;
+    size_t command_end;
+    /* The first `covered_end` bytes of the connection had arrived before the round with the number
+     * `round_min` was sent. If that number is 0, their commands are forwarded. */
+    uint64_t covered_end, round_min;
+    struct list link; /* in the list of the round or the fetch for which it waits */
+    bool repeats;     /* its next command has been dispatched before, and had to wait */
+    bool had_unknown; /* it has received an UNKNOWN error */
+    uint8_t attempts; /* how often that command has been dispatched again */
+};
+
 enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAILED };
 
 /* The state of a client whose next command waits while its Lua script or function is fetched from
@@ -182,7 +196,8 @@ struct client {
      * its next one probably will too (blocked.c). */
     bool expects_to_block;
     struct client_follower_reads follower_reads;
-    /* the client's next command waits: it is postponed, or needs script code (script.c) */
+    struct client_read_index read_index;
+    /* the client's next command waits: it is postponed, or needs script code or a read index */
     bool stalled;
     struct client_script_wait script_wait;
     struct restore_task *restore;  /* RESTORE payload that is being parsed (restore.c) */

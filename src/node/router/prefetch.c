@@ -1,4 +1,5 @@
 #include "node/router/prefetch.h"
+#include "node/replica/read_index.h"
 #include "base/mutant.h"
 #include "node/core/settings.h"
 #include "redis/acl/user.h"
@@ -16,7 +17,8 @@
 struct prefetch {
     struct node *node;
     struct layers_fetch *fetch;
-    bool ahead; /* the keys belong to later commands, so they are only hints */
+    bool ahead;       /* the keys belong to later commands, so they are only hints */
+    bool at_follower; /* the client reads by a read index */
     uint32_t keys;
     uint8_t db;
     struct buf row;
@@ -36,7 +38,8 @@ static void add_key(void *ctx, struct bytes key)
     keys_meta(&p->row, slot, p->db, key);
     if (!p->ahead) return buf_blob(&p->fetch->extra_keys, buf_bytes(&p->row));
     const struct group *g = group_at_slot(p->node, slot);
-    if (group_serves(g) && !layers_fetch_hint(g->shard->layers, p->fetch, buf_bytes(&p->row)))
+    bool local = group_serves(g) || (p->at_follower && read_index_has_follower(g));
+    if (local && !layers_fetch_hint(g->shard->layers, p->fetch, buf_bytes(&p->row)))
         p->keys = AHEAD_KEYS_MAX;
 }
 
@@ -123,7 +126,8 @@ static bool add_pipelined(struct prefetch *p, const struct client *c, const stru
 void prefetch_pipeline(const struct client *c, struct layers_fetch *f, struct bytes input)
 {
     if (!input.size || c->needs_auth || !is_worth_looking_ahead(f)) return;
-    struct prefetch p = {c->node, f, .ahead = true, .db = c->db};
+    struct prefetch p = {c->node, f, .ahead = true, .at_follower = c->read_index.repeats,
+                         .db = c->db};
     struct resp_args args = {0};
     if (input.size > AHEAD_BYTES_MAX) input.size = AHEAD_BYTES_MAX;
     while (input.size && !is_full(&p)) {

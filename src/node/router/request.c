@@ -16,6 +16,7 @@
 #include "base/crash.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/replica/read_index.h"
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
 #include "node/router/prefetch.h"
@@ -356,6 +357,8 @@ void request_done(struct request *r)
                                                 .reply = buf_bytes(&r->reply),
                                                 .messages = buf_bytes(&r->messages)});
         if (r->origin.conn) buf_clear(&r->messages);
+        if (r->command->kind == CMD_IS_READ_INDEX)
+            read_index_send_commit(group_of(n, r->group), r->origin.node);
         request_free(r);
     } else if (r->callback.done) {
         r->callback.done(r->callback.ctx, request_outcome(r));

@@ -120,6 +120,7 @@ enum cmd_kind {
     /* SYNOD PASS, which wakes the next client that is blocked on a key
      * (redis/command/blocking.h). */
     CMD_IS_PASS,
+    CMD_IS_READ_INDEX,  /* SYNOD READ-INDEX (node/replica/read_index.h) */
     CMD_IS_FOLLOW_STEP, /* an internal command of follow mode (redis/command/follow.h) */
     /* Commands for derived data (node/replica/leader_hooks.h). They change no key, so they do not
      * wait for locks, and their replies wait for all earlier writes of the group. */

@@ -742,6 +742,13 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
             __VA_ARGS__                                                                            \
     }
 
+/* The leader's node replaces this reply, because a view does not know the log's positions. */
+static void cmd_read_index(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    (void)v, (void)a;
+    reply_ok(out);
+}
+
 const struct command ring_commands[] = {
     TRANSACTION("exec", CMD_WRITE | CMD_DENYOOM, multi_exec, "Runs a transaction",
                 .kind = CMD_IS_BATCH),
@@ -760,6 +767,10 @@ const struct command ring_commands[] = {
     {"once", "synod", -4, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0, 0,
      CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
      "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},
+    {"read-index", "synod", 5, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY | CMD_GROUP, 0, 0, 0,
+     CMD_FANOUT_NONE, cmd_read_index, "cluster", "synod 0.11", "O(N) for N reported reads",
+     "Returns the log position from which a follower may serve reads", "",
+     .kind = CMD_IS_READ_INDEX, .cluster_version = 7},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
            "<replicas | dead-node-timeout-ms | moves-max | split-keys | split-ops | "
            "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent> value"),

@@ -324,6 +324,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     struct serial_request *r = request_of(h, e);
     if (!r) return on_deletions(h, e);
     struct serial_event *event = evaluation_new(h, r, e);
+    event->at_follower = e->site == EVALUATION_AT_FOLLOWER;
     if (event->wrote) note_write(h, event->proposal);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;
     event->moment = moment_of_pinned_state(h, event->proposal);
@@ -343,8 +344,14 @@ void serial_history_on_applied(struct serial_history *h, uint32_t group,
                                const struct paxos_entry *entry)
 {
     uint64_t key = proposal_key((struct proposal){group, entry->origin, entry->position});
-    if (h && !map_get(&h->committed, key))
-        map_put(&h->committed, key, (void *)(intptr_t)commit_log_true_ms(h->s));
+    if (!h || map_get(&h->committed, key)) return;
+    map_put(&h->committed, key, (void *)(intptr_t)commit_log_true_ms(h->s));
+    map_put(&h->applied, key, (void *)(uintptr_t)++h->clock);
+}
+
+uint64_t serial_history_applied_moment(const struct serial_history *h, struct proposal p)
+{
+    return (uintptr_t)map_get(&h->applied, proposal_key(p));
 }
 
 bool serial_history_is_committed(const struct serial_history *h, struct proposal p)
@@ -397,7 +404,7 @@ void serial_history_free(struct serial_history *h)
         buf_deinit(&((struct serial_txn *)txn)->steps);
     buf_deinit(&h->events), buf_deinit(&h->requests);
     map_deinit(&h->by_fingerprint), map_deinit(&h->txns);
-    map_deinit(&h->committed), map_deinit(&h->first_write);
+    map_deinit(&h->committed), map_deinit(&h->applied), map_deinit(&h->first_write);
     serial_copies_free(h->copies);
     mem_free(h);
 }

@@ -6,6 +6,8 @@
  * sent. The order is not trusted, because these rules verify it. A violation is SIM_MODEL.
  *
  * M1. A reply equals the model's reply for an evaluation between the request and the reply.
+ *     For a read at a follower, that is any state from the request on, or a state that lacks only
+ *     writes which no replica had applied when the request was sent.
  * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
  * M3. A repeated idempotency token changes nothing, and gets the first reply (G11).
  * M4. An EXEC runs only if its watched keys have not changed, and no data of them has expired (G3).
@@ -98,6 +100,7 @@ struct serial_event {
     struct circumstances at;
     bool wrote;
     struct proposal proposal; /* for an evaluation at a leader */
+    bool at_follower;         /* a read by a read index; only proposal.group is valid */
     struct serial_txn *txn;   /* for an evaluation at a coordinator; otherwise NULL */
 
     struct serial_attempt *attempt; /* EVENT_SENT and EVENT_ENDED */
@@ -135,6 +138,7 @@ struct serial_history {
     struct buf requests, events; /* arrays of pointers */
     struct map by_fingerprint;   /* the requests that a node may still evaluate */
     struct map txns, committed;
+    struct map applied; /* for each committed proposal: the moment at which it was first applied */
     /* For each proposal with writes that matter here: the moment of the first of them. */
     struct map first_write;
     struct colocation rules;
@@ -176,6 +180,9 @@ void serial_history_on_applied(struct serial_history *h, uint32_t group,
 bool serial_history_is_committed(const struct serial_history *h, struct proposal p);
 /* Returns the true Unix time at which the first replica applied the entry, or 0 if none has. */
 int64_t serial_history_applied_ms(const struct serial_history *h, struct proposal p);
+
+/* Returns the moment at which the first replica applied the entry, or 0 if none has. */
+uint64_t serial_history_applied_moment(const struct serial_history *h, struct proposal p);
 
 /* Checks the rules (serial_replay.c). Call it once, after the cluster has converged. */
 void serial_history_check(struct serial_history *h);

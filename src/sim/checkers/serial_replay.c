@@ -314,6 +314,7 @@ static void on_evaluation(struct replay *p, const struct serial_event *e)
     if (answered && !a->took_effect) a->last = p->evaluations;
     if (e->wrote) check_effect(p, e, a, answered);
     if (!e->wrote && !(answered && e->reported == a->evaluated)) return;
+    if (e->at_follower) return; /* a follower forwards a read that finds expired data */
     check_watch(p, a, e);
     if (r->has_token && !r->completed)
         r->completed = true, r->completion = buf_copy(buf_bytes(&p->reply));
@@ -553,6 +554,36 @@ static bool place_txn(const struct serial_history *h, struct serial_event *e)
     return committed;
 }
 
+/* Returns true if the event is a write to the group that no replica had applied at `moment`. Only
+ * a transaction that writes to one group can be such a write. */
+static bool is_pending(const struct serial_history *h, const struct serial_event *e, uint32_t group,
+                       uint64_t moment)
+{
+    const struct serial_txn_step *step = e->txn ? (void *)e->txn->steps.data : NULL;
+    bool applies = step && step->type == STEP_VOTE && step->decides;
+    if (e->txn ? !applies : !e->wrote) return false;
+    struct proposal p = e->txn ? step->proposal : e->proposal;
+    return p.group == group && serial_history_applied_moment(h, p) > moment;
+}
+
+/* M1. Appends copies of a follower's read to `copies`, one for each state that it may have seen. */
+static void place_follower_read(const struct serial_history *h, const struct serial_event *read,
+                                struct serial_event *const *event, size_t count, struct buf *copies)
+{
+    const struct serial_attempt *a = attempt_before(read->request, read->reported);
+    uint64_t from = a ? a->sent : read->reported;
+    for (size_t i = 0; a && i < count; i++)
+        if (event[i]->moment < from && is_pending(h, event[i], read->proposal.group, a->sent))
+            from = event[i]->moment;
+    for (size_t i = 0; i < count; i++) {
+        if (!event[i]->wrote || event[i]->moment < from || event[i]->moment > read->reported)
+            continue;
+        struct serial_event before = *read;
+        before.moment = event[i]->moment - 1;
+        buf_append(copies, &before, sizeof before);
+    }
+}
+
 static int compare_events(const void *a, const void *b)
 {
     const struct serial_event *x = *(struct serial_event *const *)a,
@@ -602,13 +633,19 @@ void serial_history_check(struct serial_history *h)
         if (all[i]->txn ? place_txn(h, all[i])
                         : !all[i]->wrote || serial_history_is_committed(h, all[i]->proposal))
             event[count++] = all[i];
+    struct buf copies = {0};
+    for (size_t i = 0; i < count; i++)
+        if (event[i]->at_follower) place_follower_read(h, event[i], event, count, &copies);
+    struct serial_event *copy = (void *)copies.data;
+    event = mem_realloc(event, (count + copies.size / sizeof *copy + 1) * sizeof *event);
+    for (size_t i = 0; i < copies.size / sizeof *copy; i++) event[count++] = &copy[i];
     qsort(event, count, sizeof *event, compare_events);
     for (size_t i = 0; i < count && !h->s->stop; i++) replay_event(p, event[i]);
     for (size_t i = 0; i < count && !h->s->stop && sim_has(h->s, SIM_WITH_ORDER); i++)
         if (event[i]->type == EVENT_SENT) check_full_order(p, event[i]->attempt);
     if (!h->s->stop) serial_copies_check(h->copies);
     for (uint32_t i = 0; i < p->keys; i++) buf_deinit(&p->key[i].name);
-    buf_deinit(&p->flushes), buf_deinit(&p->reply);
+    buf_deinit(&p->flushes), buf_deinit(&p->reply), buf_deinit(&copies);
     sequential_free(p->model);
     mem_free(p);
     mem_free(event);

@@ -27,7 +27,8 @@ static const struct client_ops ops_table = {"list client",
                                             append_accepts_error,
                                             .any_database = true,
                                             .on_push = append_on_push,
-                                            .on_send = append_on_send};
+                                            .on_send = append_on_send,
+                                            SIM_INDEX_READS(lists)};
 
 static uint32_t draw(struct append_workload *a, uint32_t min, uint32_t max)
 {

@@ -351,8 +351,8 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
 
 /* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"bank client", 'B', next_request, on_result,
-                                            accepts_error};
+static const struct client_ops ops_table = {"bank client", 'B',           next_request,
+                                            on_result,     accepts_error, SIM_INDEX_READS(bank)};
 
 static void keys_choose(struct bank *b)
 {

@@ -399,6 +399,16 @@ bool client_pools_await_reply(const struct sim *s, uint64_t since)
     return false;
 }
 
+void client_pools_count_index_read(struct sim *s, const struct io_conn *conn)
+{
+    const struct io_conn *end = world_conn_other_end(conn);
+    SIM_COUNT(s, index_reads);
+    if (end && end->ctx == s->registers) SIM_COUNT(s, index_reads_registers);
+    if (!end || end->handler != &sim_client_handler) return;
+    size_t at = ((const struct sim_client *)end->ctx)->pool->ops->index_reads;
+    if (at) ++*(uint64_t *)(void *)((char *)&s->result->cover + at);
+}
+
 /* ---- event loop ---- */
 
 /* A node cannot tell an orderly close from a half-close, so only a reset shows it at once that the

@@ -105,6 +105,8 @@ struct client_ops {
     bool (*on_push)(void *ctx, struct sim_client *c, struct bytes raw);
     /* Called when the client starts to send its request number `index`. May be NULL. */
     void (*on_send)(void *ctx, struct sim_client *c, uint32_t index);
+    /* The offset in struct sim_cover of the counter of its reads that followers served; 0: none. */
+    size_t index_reads;
     bool always_times_out; /* if true, no client is patient */
     /* Returns the host to which the client connects. If NULL, clients choose at random. */
     uint32_t (*choose_node)(void *ctx, const struct sim_client *c);
@@ -146,6 +148,9 @@ void client_pool_extend_timeout(struct client_pool *pool);
 /* Returns true if a patient client of any pool is still waiting for a reply that it has awaited
  * since `since` or earlier, by the clock of the clients' host. */
 bool client_pools_await_reply(const struct sim *s, uint64_t since);
+/* Counts a read that a follower has served by a read index. `conn` is the node's end. */
+void client_pools_count_index_read(struct sim *s, const struct io_conn *conn);
+#define SIM_INDEX_READS(workload) .index_reads = offsetof(struct sim_cover, index_reads_##workload)
 /* Returns a random number in [min, max] from the pool's generator. */
 uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
 

@@ -301,8 +301,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 
 /* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"snapshot client", 'C', next_request, on_result,
-                                            .accepts_error = accepts_error};
+static const struct client_ops ops_table = {
+    "snapshot client",         'C', next_request, on_result, .accepts_error = accepts_error,
+    SIM_INDEX_READS(snapshots)};
 
 struct snapshot_workload *snapshot_workload_new(struct sim *s)
 {

@@ -383,7 +383,8 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
 
 static const struct client_ops tool_ops = {"migration client", 'F', next_for_tool, on_result,
                                            accepts_error};
-static const struct client_ops other_ops = {"ordinary client", 'f', next_for_other, on_result};
+static const struct client_ops other_ops = {"ordinary client", 'f', next_for_other, on_result,
+                                            SIM_INDEX_READS(follow)};
 
 struct follow_workload *follow_workload_new(struct sim *s, uint64_t fault_phase_ns)
 {

@@ -441,8 +441,9 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
 
 /* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"general client", 'G',           next_request,
-                                            on_result,        accepts_error, .on_send = on_send};
+static const struct client_ops ops_table = {
+    "general client",        'G', next_request, on_result, accepts_error, .on_send = on_send,
+    SIM_INDEX_READS(general)};
 
 /* FLUSHALL deletes the keys of the other workloads too. Only the registers can do without them. */
 static bool may_flush_all(const struct sim *s)

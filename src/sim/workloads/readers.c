@@ -112,8 +112,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 
 /* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"reader", 'I', next_request, on_result,
-                                            .any_database = true};
+static const struct client_ops ops_table = {
+    "reader", 'I', next_request, on_result, .any_database = true, SIM_INDEX_READS(readers)};
 
 struct readers *readers_new(struct sim *s)
 {

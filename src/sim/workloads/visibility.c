@@ -357,8 +357,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 
 /* ---- setup ---- */
 
-static const struct client_ops ops_table = {"visibility client", 'S', next_request, on_result,
-                                            .any_database = true};
+static const struct client_ops ops_table = {"visibility client",  'S',
+                                            next_request,         on_result,
+                                            .any_database = true, SIM_INDEX_READS(visibility)};
 
 struct visibility_workload *visibility_new(struct sim *s)
 {

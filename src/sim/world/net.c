@@ -536,6 +536,13 @@ bool world_conn_timed_out(const struct io_conn *base)
     return c->stream && c->stream->timed_out;
 }
 
+const struct io_conn *world_conn_other_end(const struct io_conn *base)
+{
+    const struct conn *c = (const struct conn *)(const void *)base;
+    const struct conn *other = c->stream ? c->stream->end[!c->side] : NULL;
+    return other ? &other->base : NULL;
+}
+
 /* ---- handlers ---- */
 
 struct conn *net_ready(struct host *h)

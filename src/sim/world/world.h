@@ -165,6 +165,8 @@ bool world_stalled(const struct world *w, uint32_t host);
 /* Returns true if a blocked link has made either end of the connection time out. The other end is
  * not notified, so a real program would learn of it only through TCP keepalive. */
 bool world_conn_timed_out(const struct io_conn *c);
+/* Returns the other end of a simulated connection, or NULL if that end no longer exists. */
+const struct io_conn *world_conn_other_end(const struct io_conn *c);
 /* Simulates shutdown(SHUT_WR) on an open connection: the peer sees the end of the stream, and this
  * side can still receive. */
 void world_half_close(struct io_conn *c);

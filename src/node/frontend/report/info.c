@@ -230,6 +230,10 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->snapshots_received, (unsigned long long)s->follower_reads,
                (unsigned long long)s->refused_memory);
     buf_printf(out,
+               "read_index_reads:%llu\r\nread_index_rounds:%llu\r\nread_index_forwarded:%llu\r\n",
+               (unsigned long long)s->read_index_reads, (unsigned long long)s->read_index_rounds,
+               (unsigned long long)s->read_index_forwarded);
+    buf_printf(out,
                "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\nexpired_keys:%llu\r\n"
                "total_error_replies:%llu\r\ntotal_net_output_bytes:%llu\r\n",
                (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,

@@ -1,0 +1,26 @@
+/* Linearizable reads at followers (docs/internals/read-index.md).
+ *
+ * A client whose read a local follower can serve is stalled, and the command stays in its input. At
+ * the end of the loop iteration, one request for a read index (replica/read_index.h), a *round*,
+ * goes to the leader of each group that has such clients. Once the follower has applied the index,
+ * the commands are dispatched again and evaluated here, without a request.
+ *
+ * Every wait is short and bounded. A read that cannot be served is forwarded to the leader as
+ * usual. Threading: event loop only. */
+#ifndef SYNOD_NODE_FRONTEND_FOLLOWER_READS_H
+#define SYNOD_NODE_FRONTEND_FOLLOWER_READS_H
+
+#include "node/frontend/frontend.h"
+
+/* Call for the client's current command, whose keys are in a group that this node does not lead.
+ * Returns false if the command must be forwarded. Otherwise its reply has been queued, or the
+ * client is stalled with read_index.repeats set. */
+bool follower_reads_try(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                        struct group *g, struct eval_options options);
+/* Sends this iteration's rounds, and resumes the clients whose rounds have ended. Call it before
+ * the groups end their iteration, if n->frontend.follower_reads exists. */
+void follower_reads_end_iteration(struct node *n);
+/* Call it after all clients and requests have been freed. */
+void follower_reads_free(struct node *n);
+
+#endif

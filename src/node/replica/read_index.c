@@ -1,0 +1,119 @@
+/* The leader's answer to SYNOD READ-INDEX, and a follower's checks of it (read_index.h). The rules
+ * R1 to R10 are those of docs/internals/read-index.md. */
+#include "node/replica/read_index.h"
+#include "base/hash.h"
+#include "redis/internal/participant.h"
+
+/* With more locked keys, the filter would send too many other reads to the leader. */
+#define LOCKED_KEYS_MAX 512u
+#define READS_MAX       (1u << 24) /* per request */
+
+/* ---- the leader ---- */
+
+static void put_locked_key(void *ctx, uint64_t hash)
+{
+    buf_u16(ctx, (uint16_t)(hash % READ_INDEX_FILTER_BITS));
+}
+
+static void note_usage(struct group *g, const struct cmd_args *a)
+{
+    struct node *n = g->node;
+    struct reader head = reader_of(a->v[2]);
+    uint32_t reads = reader_u32(&head);
+    if (MUTANT(read_index_hides_usage)) return;
+    g->load.total += reads < READS_MAX ? reads : READS_MAX;
+    sample_remote_keys(n, a->v[3]);
+    access_apply_touches(n->replicas.key_uses, a->v[4], n->view.now_ms);
+    slice_spend(n, 0, a->v[4].size);
+}
+
+/* An empty answer sends all reads to the leader. So it is during a hand-off, because the leader may
+ * have to delay a read until a woken client has been served. */
+uint64_t read_index_answer(struct group *g, const struct cmd_args *a, struct reply *out)
+{
+    uint64_t applied = g->shard->applied, exposed = g->leadership.exposed;
+    struct buf answer = {0};
+    note_usage(g, a);
+    buf_u64(&answer, applied);
+    buf_u64(&answer, exposed > applied ? exposed : applied);
+    buf_u64(&answer, (uint64_t)g->node->view.now_ms);
+    bool usable = MUTANT(read_index_ignores_locks) ||
+                  locks_each_committing(&g->locks, LOCKED_KEYS_MAX, put_locked_key, &answer);
+    if (g->leadership.handoffs.count && !MUTANT(read_index_ignores_handoff)) usable = false;
+    reply_bulk(out, usable ? buf_bytes(&answer) : BYTES(""));
+    buf_deinit(&answer);
+    return usable && exposed > applied ? exposed : 0;
+}
+
+/* Paxos sends no COMMIT while further entries are in flight, and the node delays the others. */
+void read_index_send_commit(struct group *g, uint16_t node)
+{
+    const struct group_peer *gp = group_peer(g, node);
+    if (!gp || !group_serves(g) || gp->applied >= g->shard->applied) return;
+    if (MUTANT(read_index_delays_commit)) return;
+    peer_put_paxos(g->node, node, g->id,
+                   &(struct paxos_message){.type = PAXOS_COMMIT,
+                                           .from = g->replica,
+                                           .to = group_replica_on(g, node),
+                                           .ballot = g->leadership.ballot,
+                                           .chosen = paxos_chosen(g->px),
+                                           .config = g->config_id.position});
+}
+
+/* ---- the follower ---- */
+
+void read_index_put_request(const struct read_usage *usage, struct buf *head,
+                            struct bytes arg[READ_INDEX_ARGS])
+{
+    buf_u32(head, (uint32_t)usage->reads);
+    arg[0] = buf_bytes(head);
+    arg[1] = buf_bytes(&usage->samples);
+    arg[2] = buf_bytes(&usage->touches);
+}
+
+bool read_index_get(struct bytes answer, struct read_index *out)
+{
+    struct reader r = reader_of(answer);
+    *out = (struct read_index){.applied = reader_u64(&r)};
+    out->position = reader_u64(&r);
+    out->time_ms = (int64_t)reader_u64(&r);
+    out->has_locks = reader_remaining(&r);
+    while (!r.bad && reader_remaining(&r)) {
+        uint32_t bit = reader_u16(&r) % READ_INDEX_FILTER_BITS;
+        out->locked[bit / 8] |= (uint8_t)(1u << bit % 8);
+    }
+    return !r.bad && out->position >= out->applied;
+}
+
+/* R7: a sealed replica keeps its slots, although a neighbour may have taken them over. */
+bool read_index_has_follower(const struct group *g)
+{
+    const struct shard *s = g->shard;
+    if (g->leading || !g->px || !s || s->witness || s->state != SHARD_LIVE) return false;
+    if (g->broken || g->damaged || g->rebuild.suspect || g->lifecycle.dropping) return false;
+    return (!s->sealed || MUTANT(read_index_ignores_seal)) && group_leader_is_reachable(g);
+}
+
+struct lock_search {
+    const struct read_index *index;
+    bool found;
+};
+
+static void search_key(void *ctx, struct bytes key)
+{
+    struct lock_search *s = ctx;
+    uint64_t bit = hash64(key, 0) % READ_INDEX_FILTER_BITS;
+    s->found |= s->index->locked[bit / 8] >> bit % 8 & 1;
+}
+
+/* The view refuses a key whose slot the replica does not have. */
+bool read_index_admits(struct group *g, const struct read_index *index, const struct command *cmd,
+                       const struct cmd_args *a)
+{
+    struct lock_search locks = {index, false};
+    if (g->shard->applied < index->position && !MUTANT(read_index_not_applied)) return false;
+    if (index->applied < g->follower.index_min || index->applied < g->installed) return false;
+    if (index->has_locks) (void)command_keys(cmd, a, search_key, &locks);
+    return !locks.found &&
+           (MUTANT(read_index_ignores_prepared) || txn_allows_follower_read(g, cmd, a));
+}
