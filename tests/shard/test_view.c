@@ -12,12 +12,12 @@ struct row {
     struct buf key, value;
 };
 
-struct map {
+struct sorted_rows {
     struct row row[4096];
     size_t count;
 };
 
-static void map_clear_rows(struct map *m)
+static void rows_clear(struct sorted_rows *m)
 {
     for (size_t i = 0; i < m->count; i++) {
         buf_deinit(&m->row[i].key);
@@ -26,16 +26,16 @@ static void map_clear_rows(struct map *m)
     m->count = 0;
 }
 
-static struct row *map_row(struct map *m, struct bytes key)
+static struct row *rows_find(struct sorted_rows *m, struct bytes key)
 {
     for (size_t i = 0; i < m->count; i++)
         if (bytes_equal(buf_bytes(&m->row[i].key), key)) return &m->row[i];
     return NULL;
 }
 
-static void map_set(struct map *m, struct bytes key, struct bytes value)
+static void rows_set(struct sorted_rows *m, struct bytes key, struct bytes value)
 {
-    struct row *r = map_row(m, key);
+    struct row *r = rows_find(m, key);
     if (!r) {
         assert_true(m->count < sizeof m->row / sizeof *m->row);
         r = &m->row[m->count++];
@@ -46,25 +46,25 @@ static void map_set(struct map *m, struct bytes key, struct bytes value)
     buf_append_bytes(&r->value, value);
 }
 
-static void map_unset(struct map *m, struct bytes key)
+static void rows_unset(struct sorted_rows *m, struct bytes key)
 {
-    struct row *r = map_row(m, key);
+    struct row *r = rows_find(m, key);
     if (!r) return;
     buf_deinit(&r->key);
     buf_deinit(&r->value);
     *r = m->row[--m->count];
 }
 
-static void map_copy(struct map *to, const struct map *from)
+static void rows_copy(struct sorted_rows *to, const struct sorted_rows *from)
 {
-    map_clear_rows(to);
+    rows_clear(to);
     for (size_t i = 0; i < from->count; i++)
-        map_set(to, buf_bytes(&from->row[i].key), buf_bytes(&from->row[i].value));
+        rows_set(to, buf_bytes(&from->row[i].key), buf_bytes(&from->row[i].value));
 }
 
 /* Returns the row in [lo, hi) that follows `after`, or the first row if `after` is NULL. */
-static struct row *map_next(struct map *m, struct bytes lo, struct bytes hi,
-                            const struct row *after, bool reverse)
+static struct row *rows_next(struct sorted_rows *m, struct bytes lo, struct bytes hi,
+                             const struct row *after, bool reverse)
 {
     struct row *best = NULL;
     for (size_t i = 0; i < m->count; i++) {
@@ -82,7 +82,7 @@ static struct row *map_next(struct map *m, struct bytes lo, struct bytes hi,
 /* ---- a source with random cache misses ---- */
 
 struct source {
-    struct map *map;
+    struct sorted_rows *map;
     struct prng *random;
     uint32_t miss_ppm;
 };
@@ -91,7 +91,7 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
 {
     struct source *s = ctx;
     if (prng_chance(s->random, s->miss_ppm)) return VIEW_MISS;
-    const struct row *r = map_row(s->map, key);
+    const struct row *r = rows_find(s->map, key);
     if (r) *value = buf_bytes(&r->value);
     return r ? VIEW_FOUND : VIEW_ABSENT;
 }
@@ -101,7 +101,7 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 {
     struct source *s = ctx;
     const struct row *r = NULL;
-    while ((r = map_next(s->map, lo, hi, r, reverse))) {
+    while ((r = rows_next(s->map, lo, hi, r, reverse))) {
         if (prng_chance(s->random, s->miss_ppm)) return VIEW_MISS;
         if (!each(each_ctx, buf_bytes(&r->key), buf_bytes(&r->value))) return VIEW_FOUND;
     }
@@ -112,8 +112,9 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 
 struct rig {
     struct view view;
-    struct map state, expected; /* The applied data, and the data that the view should show. */
-    struct map at_mark;         /* The expected data after a rewind to `mark`. */
+    struct sorted_rows state,
+        expected;               /* The applied data, and the data that the view should show. */
+    struct sorted_rows at_mark; /* The expected data after a rewind to `mark`. */
     struct view_mark mark;
     struct source source;
     struct prng random;
@@ -132,9 +133,9 @@ static struct rig *rig_new(uint64_t seed, uint32_t miss_ppm)
 static void rig_free(struct rig *r)
 {
     view_deinit(&r->view);
-    map_clear_rows(&r->state);
-    map_clear_rows(&r->expected);
-    map_clear_rows(&r->at_mark);
+    rows_clear(&r->state);
+    rows_clear(&r->expected);
+    rows_clear(&r->at_mark);
     struct buf *bufs[] = {&r->key, &r->value, &r->lo, &r->hi};
     for (size_t i = 0; i < 4; i++) buf_deinit(bufs[i]);
     mem_free(r);
@@ -144,8 +145,8 @@ static void rig_begin(struct rig *r)
 {
     struct view_source source = {source_get, source_range, &r->source};
     view_begin(&r->view, &source, 1000, prng_u64(&r->random), 1 << 16, 0, 4);
-    map_copy(&r->expected, &r->state);
-    map_copy(&r->at_mark, &r->state);
+    rows_copy(&r->expected, &r->state);
+    rows_copy(&r->at_mark, &r->state);
     r->mark = view_mark(&r->view);
 }
 
@@ -179,7 +180,7 @@ struct walk {
 static bool walk_each(void *ctx, struct bytes key, struct bytes value)
 {
     struct walk *w = ctx;
-    w->at = map_next(&w->rig->expected, w->lo, w->hi, w->at, w->reverse);
+    w->at = rows_next(&w->rig->expected, w->lo, w->hi, w->at, w->reverse);
     assert_non_null(w->at);
     assert_true(bytes_equal(key, buf_bytes(&w->at->key)));
     assert_true(bytes_equal(value, buf_bytes(&w->at->value)));
@@ -199,7 +200,7 @@ static void check_range(struct rig *r)
         assert_true(bytes_equal(buf_bytes(&r->view.miss.hi), w.hi));
         assert_int_equal(r->view.miss.reverse, w.reverse);
     } else if (result == VIEW_ABSENT) {
-        assert_null(map_next(&r->expected, w.lo, w.hi, w.at, w.reverse)); /* No row was skipped. */
+        assert_null(rows_next(&r->expected, w.lo, w.hi, w.at, w.reverse)); /* No row was skipped. */
     } else {
         assert_int_equal(w.left, 0);
     }
@@ -208,7 +209,7 @@ static void check_range(struct rig *r)
 static void check_get(struct rig *r, struct bytes key)
 {
     struct bytes value;
-    const struct row *row = map_row(&r->expected, key);
+    const struct row *row = rows_find(&r->expected, key);
     switch (view_get(&r->view, key, &value)) {
     case VIEW_FOUND:
         assert_non_null(row);
@@ -229,12 +230,12 @@ static void copy_within(struct rig *r)
 {
     struct bytes from = random_key(r, &r->lo), to = random_key(r, &r->hi), value;
     if (view_get(&r->view, from, &value) != VIEW_FOUND) return;
-    const struct row *row = map_row(&r->expected, from);
+    const struct row *row = rows_find(&r->expected, from);
     assert_non_null(row);
     buf_clear(&r->value);
     buf_append_bytes(&r->value, buf_bytes(&row->value));
     view_put(&r->view, to, value);
-    map_set(&r->expected, to, buf_bytes(&r->value));
+    rows_set(&r->expected, to, buf_bytes(&r->value));
 }
 
 static void rig_operate(struct rig *r)
@@ -246,13 +247,13 @@ static void rig_operate(struct rig *r)
     case 2: {
         struct bytes value = random_value(r);
         view_put(&r->view, key, value);
-        map_set(&r->expected, key, value);
+        rows_set(&r->expected, key, value);
         break;
     }
     case 3:
     case 4:
         view_del(&r->view, key);
-        map_unset(&r->expected, key);
+        rows_unset(&r->expected, key);
         break;
     case 5: copy_within(r); break;
     case 6:
@@ -261,29 +262,29 @@ static void rig_operate(struct rig *r)
     default:
         if (prng_below(&r->random, 10)) break;
         view_clear(&r->view, 0, 4, 1);
-        map_clear_rows(&r->expected);
+        rows_clear(&r->expected);
     }
 }
 
 /* Applies the effects to the map, as a follower would. */
-static void effects_apply(struct map *m, struct bytes effects)
+static void effects_apply(struct sorted_rows *m, struct bytes effects)
 {
     struct reader reader = reader_of(effects);
     struct effect e;
     int more;
     while ((more = effects_next(&reader, &e)) == 1) {
-        if (e.op == EFFECT_PUT) map_set(m, e.key, e.value);
-        if (e.op == EFFECT_DEL) map_unset(m, e.key);
-        if (e.op == EFFECT_CLEAR) map_clear_rows(m);
+        if (e.op == EFFECT_PUT) rows_set(m, e.key, e.value);
+        if (e.op == EFFECT_DEL) rows_unset(m, e.key);
+        if (e.op == EFFECT_CLEAR) rows_clear(m);
     }
     assert_int_equal(more, 0);
 }
 
-static void maps_equal(struct map *a, struct map *b)
+static void maps_equal(struct sorted_rows *a, struct sorted_rows *b)
 {
     assert_int_equal(a->count, b->count);
     for (size_t i = 0; i < a->count; i++) {
-        const struct row *r = map_row(b, buf_bytes(&a->row[i].key));
+        const struct row *r = rows_find(b, buf_bytes(&a->row[i].key));
         assert_non_null(r);
         assert_true(bytes_equal(buf_bytes(&a->row[i].value), buf_bytes(&r->value)));
     }
@@ -294,11 +295,11 @@ static void rig_mark_or_rewind(struct rig *r)
 {
     uint64_t dice = prng_below(&r->random, 40);
     if (dice == 0 && !r->view.missed) {
-        map_copy(&r->at_mark, &r->expected);
+        rows_copy(&r->at_mark, &r->expected);
         r->mark = view_mark(&r->view);
     } else if (dice == 1 || (r->view.missed && dice < 30)) {
         view_rewind(&r->view, r->mark);
-        map_copy(&r->expected, &r->at_mark);
+        rows_copy(&r->expected, &r->at_mark);
     }
 }
 
@@ -407,7 +408,7 @@ TEST(a_reply_that_grows_beyond_its_bound_ends_the_reading)
     for (int i = 0; i < 50; i++) {
         buf_clear(&r->key);
         buf_u8(&r->key, 0), buf_u8(&r->key, 1), buf_u8(&r->key, (uint8_t)i);
-        map_set(&r->state, buf_bytes(&r->key), bytes_of(large, sizeof large));
+        rows_set(&r->state, buf_bytes(&r->key), bytes_of(large, sizeof large));
     }
     for (int reverse = 0; reverse < 2; reverse++) {
         rig_begin(r);
