@@ -213,6 +213,10 @@ static bool next_for_other(void *ctx, struct sim_client *c)
     if (w->phase == POSITION_KNOWN) return send_line(w, c, COUNT_KEYS, "DBSIZE");
     if (w->phase != FOLLOWING || !w->run) return false;
     if (client_pool_draw(c->pool, 0, 1)) return put_write(w, c), true;
+    if (client_pool_draw(c->pool, 0, 1)) { /* a follower can serve this one */
+        begin(w, c, READ, "a read of the first counter");
+        return put(c, "GET %s", w->key[0]), true;
+    }
     begin(w, c, READ, "a read of all counters");
     put(c, "MULTI");
     for (uint32_t i = 0; i < COUNTERS; i++) put(c, i < STRINGS ? "GET %s" : "HGET %s f", w->key[i]);
@@ -296,15 +300,16 @@ static void on_batch(struct follow_workload *w, struct sim_client *c, struct byt
 
 static void on_read(struct follow_workload *w, struct sim_client *c, struct bytes raw)
 {
-    struct bytes item[COUNTERS];
+    struct bytes item[COUNTERS] = {raw};
     int64_t from = client_of(w, c)->applied_before;
-    if (!reply_items(raw, item, COUNTERS)) return sim_client_fail_protocol(c, raw);
+    uint32_t count = c->commands == 1 ? 1 : COUNTERS;
+    if (count > 1 && !reply_items(raw, item, count)) return sim_client_fail_protocol(c, raw);
     for (int64_t number = from; number <= last_sent(w); number++) {
         uint32_t i = 0;
-        while (i < COUNTERS &&
+        while (i < count &&
                number_in(reply_parse(item[i])) == visible_value(state_after(w, number), i))
             i++;
-        if (i == COUNTERS) return (void)SIM_COUNT(c->pool->s, follow_reads);
+        if (i == count) return (void)SIM_COUNT(c->pool->s, follow_reads);
     }
     sim_fail(c->pool->s, SIM_ATOMICITY, "a read matches none of the batches %lld to %lld: %.*s",
              (long long)from, (long long)last_sent(w), (int)raw.size, (const char *)raw.data);

@@ -121,14 +121,17 @@ static void put_slot(struct sim_client *c, const char *key, bool counts)
 static void put_read(struct visibility_workload *o, struct sim_client *c,
                      struct visibility_client *l)
 {
-    static const uint32_t lags[] = {600, 1000, 3000, 3600000};
+    static const uint32_t lags[] = {600, 1000, 3000, 3600000, 0}; /* 0: a linearizable read */
     char lag[16];
     l->read_owner = (uint32_t)draw(o, 0, o->pool.count - 1);
     l->read_set_number = o->client[l->read_owner].keys.number;
     l->readonly_connection = c->connection_count;
-    l->lag_ms = lags[draw(o, 0, 3)];
+    l->lag_ms = lags[draw(o, 0, 4)];
     snprintf(lag, sizeof lag, "%u", l->lag_ms);
-    sim_client_put(c, "READONLY", "MAXLAG", lag);
+    if (l->lag_ms)
+        sim_client_put(c, "READONLY", "MAXLAG", lag);
+    else
+        sim_client_put(c, "READWRITE", NULL, NULL);
     sim_client_put(c, "GET", o->client[l->read_owner].keys.key[l->key], NULL);
 }
 
