@@ -425,6 +425,8 @@ TEST(a_pipeline_of_heavy_commands_yields_to_a_later_client)
     enum { COUNT = 120, SIZE = 400 };
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
+    /* Both pipelines must reach the leader together, because the work takes no simulated time. */
+    client_check(client_open(&c, 0), "CONFIG SET read-index no", OK);
     for (uint32_t node = 0; node < c.nodes; node++) {
         struct client *first = client_open(&c, node), *second = client_open(&c, node);
         client_check(first, "SETRANGE a 399 v", ":400\r\n");

@@ -16,9 +16,9 @@
 #define REPORT_DELAY_NS TICK        /* until reads are reported by a round of their own */
 #define REPORT_BYTES    (16u << 10) /* a report of this size is sent at once */
 #define AHEAD_MAX       256         /* commands of a pipeline that are examined before it waits */
-/* After this many waits, a read stops waiting for rounds and the disk, or for time slices. */
+/* A read is forwarded after this many waits for rounds, the disk or time slices. The leader has a
+ * fair queue for its time slices, while here the same client may get each one. */
 #define ATTEMPTS_MAX 8
-#define TURNS_MAX    64
 #define FETCH_KEYS   4096u
 #define FETCH_BYTES  (256u << 10)
 #define ROUND_UNSENT UINT64_MAX
@@ -338,10 +338,9 @@ static void cover_input(struct client *c, const struct group *g)
 /* Returns true if the client now waits until it can try again. */
 static bool retry_later(struct client *c, struct group *g, enum eval_result result)
 {
-    uint8_t attempts = c->read_index.attempts;
-    if (result == EVAL_CACHE_MISS && attempts < ATTEMPTS_MAX) return fetch_start(c, g), true;
-    if (result != EVAL_LONG_RUNNING || !slice_is_over(c->node) || attempts >= TURNS_MAX)
-        return false;
+    if (c->read_index.attempts >= ATTEMPTS_MAX) return false;
+    if (result == EVAL_CACHE_MISS) return fetch_start(c, g), true;
+    if (result != EVAL_LONG_RUNNING || !slice_is_over(c->node)) return false;
     c->read_index.repeats = true; /* client_data yields to other clients */
     return true;
 }
