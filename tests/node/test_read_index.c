@@ -155,10 +155,29 @@ TEST(the_leader_learns_of_the_reads_at_followers)
     uint64_t load = leader->group[0]->load.total;
     send_repeated(r.reader, "GET k", 1000, "");
     for (int i = 0; i < 1000; i++) client_expect(r.reader, BULK(1));
-    cluster_run(&r.c, 50);
+    cluster_run(&r.c, 100);
     assert_int_equal(served(&r), 1001);
     assert_in_range(leader->group[0]->load.total - load, 1000, 1100);
     client_check(r.writer, "SYNOD HOT", "*1\r\n*3\r\n" BULK(k));
+    rig_deinit(&r);
+}
+
+TEST(a_follower_that_cannot_read_its_store_forwards_the_read_and_is_rebuilt)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    client_check(r.writer, "SET k 1", OK);
+    cluster_run(&r.c, 100);
+    assert_true(group_flush(follower(&r)->group[0]));
+    cluster_run(&r.c, 1000);
+    value_cache_invalidate(follower(&r)->cache, BYTES(""), BYTES("\xff\xff"));
+    engine_mem_corrupt(r.c.member[r.follower].disk, BYTES("\0\1"), BYTES("\xff\xff"));
+    client_check(r.reader, "GET k", BULK(1));
+    assert_int_equal(served(&r), 0);
+    cluster_run(&r.c, 20000);
+    assert_true(r.c.member[r.follower].installs > 0);
+    client_check(r.reader, "GET k", BULK(1));
+    assert_int_equal(served(&r), 1);
     rig_deinit(&r);
 }
 

@@ -204,6 +204,8 @@ TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
+    /* All reads must reach the leader. */
+    client_check(client_open(&c, 0), "CONFIG SET read-index no", "+OK\r\n");
     for (uint32_t round = 0; round < 3; round++) {
         struct client *k = client_open(&c, 0);
         for (int i = 0; i < 40; i++) fill(k, "long-enough-for-some-flushes-of-the-small-memory-");

@@ -13,8 +13,8 @@
 #define LAG_NS_MAX       (5 * MS)   /* from the answer until its position is applied */
 /* After clients have waited in vain, reads are forwarded for this many times as long. */
 #define PAUSE_FACTOR    10
-#define REPORT_DELAY_NS TICK        /* until reads are reported by a round of their own */
-#define REPORT_BYTES    (16u << 10) /* a report of this size is sent at once */
+#define REPORT_DELAY_NS (50 * MS)   /* until reads are reported by a round of their own */
+#define REPORT_BYTES    (48u << 10) /* a report of this size is sent at once */
 #define AHEAD_MAX       256         /* commands of a pipeline that are examined before it waits */
 /* A read is forwarded after this many waits for rounds, the disk or time slices. The leader has a
  * fair queue for its time slices, while here the same client may get each one. */

@@ -407,6 +407,7 @@ static enum eval_result read_applied(struct evaluation *run, int64_t now_ms, uin
     }
     buf_truncate(out, before);
     if (result == SHARD_MISS) return EVAL_CACHE_MISS;
+    if (result == SHARD_FAILED) (void)rebuild_on_read_error(run->group);
     return n->view.refused == VIEW_LONG_RUNNING ? EVAL_LONG_RUNNING : EVAL_RETRY_LATER;
 }
 
