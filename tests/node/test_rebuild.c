@@ -1,7 +1,9 @@
 /* A suspect replica is rebuilt from a peer's snapshot, and clients do not notice. A replica never
  * discards data that no other replica has. */
 #include "cluster.h"
+#include "node/core/core.h"
 #include "shard/key_layout.h"
+#include "store/cache.h"
 
 #define KEYS 50
 
@@ -212,6 +214,7 @@ TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read)
         cluster_run(&c, 3000);
         uint32_t node = cluster_leader(&c, 0);
         engine_mem_corrupt(c.member[node].disk, BYTES("\0\1"), BYTES("\xff\xff"));
+        value_cache_invalidate(c.member[node].node->cache, BYTES(""), BYTES("\xff\xff"));
         c.member[node].installs = 0;
         expect_all(k, "long-enough-for-some-flushes-of-the-small-memory-");
         for (int i = 0; i < 200 && !(c.member[node].installs && same_digests(&c)); i++)
