@@ -77,7 +77,7 @@ static inline void world_start(struct world *w, enum host_backend backend, const
 {
     char error[256] = "";
     const char *io_threads = w->configures_threads ? NULL : getenv("SYNOD_TEST_IO_THREADS");
-    struct host_thread_options threads = {io_threads ? (unsigned)atoi(io_threads) : 0};
+    struct host_thread_options threads = {.count = io_threads ? (unsigned)atoi(io_threads) : 0};
     if (io_threads && !fault) fault = "move-one-in=16";
     bool by_threads = backend == WORLD_WRITES_BY_THREADS;
     struct host_options options = {.backend = by_threads ? HOST_URING : backend,
