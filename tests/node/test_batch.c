@@ -570,6 +570,8 @@ static bool reads_after_acl_change(const char *command, uint32_t node_offset, co
     cluster_init(&c, 3, 4, 3);
     struct client *admin = client_open(&c, 0);
     struct client *k = client_open(&c, (leader_of(&c, "a") + node_offset) % 3);
+    /* A read that a follower serves is not postponed, but checked again (test_read_index.c). */
+    client_check(admin, "CONFIG SET read-index no", OK);
     client_check(admin, "ACL SETUSER u on nopass +@all ~a ~b ~{a}secret", OK);
     client_check(admin, "SETRANGE a 399999 x", ":400000\r\n");
     client_check(k, "AUTH u x", OK);

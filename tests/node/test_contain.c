@@ -178,7 +178,8 @@ static void probe_run(struct probe *p, const char *command, bool enabled)
     v.touch = probe_touch;
     v.touch_ctx = p;
     v.containment = &r.containment;
-    contain_run(probe_command, command_named(command), &v, NULL, &(struct reply){&reply, 2});
+    contain_run(probe_command, command_named(command), &v, &(struct cmd_args){0},
+                &(struct reply){&reply, 2});
     assert_int_equal(v.refused, VIEW_INTERNAL_ERROR);
     assert_int_equal(reply.size, 0);
     assert_null(assert_scope_current);
