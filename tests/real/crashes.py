@@ -67,15 +67,22 @@ def a_crash_leaves_a_report_without_user_data(env):
         expect(re.search(rf"#\d+ fault_{fault}\b", log) and "end of the crash report" in log and SECRET not in log, log)
 
 
-def expect_one_crash(c):
-    """Checks that a crashing read kills only one node. The read before it in the pipeline is resent
-    if its reply was lost.
-    """
+def stable_follower(c):
+    """Stores the key "a", and returns a node that stays a follower."""
     expect(c.execute("SET", "a", 1) == b"OK")
     leader = c.nodes[0]  # once the cluster map names this node, it stays the leader
     expect(not isinstance(c.execute("SYNOD", "GROUP", "TRANSFER", 0, leader.id), Err))
     until(20, "node 1 leads", lambda: c.leaders() == [[leader.id]] * 3)
-    with c.others(leader)[0].conn() as k:
+    return c.others(leader)[0]
+
+
+def expect_one_crash(c):
+    """Checks that a crashing read that is forwarded kills only one node. The read before it in the
+    pipeline is resent if its reply was lost.
+    """
+    follower = stable_follower(c)
+    expect(follower.do("CONFIG", "SET", "read-index", "no") == b"OK")
+    with follower.conn() as k:
         expect(k.do("GET", "a") == b"1")
         replies = k.pipeline([("GET", "a"), ("STRLEN", "a")])
         expect(replies[0] == b"1" and "the node crashed" in replies[1], replies)
@@ -86,6 +93,18 @@ def expect_one_crash(c):
 @scenario()
 def a_read_that_crashes_its_leader_is_not_sent_to_the_next_one(env):
     expect_one_crash(cluster_with(env, "segfault:strlen", nodes=3))
+
+
+@scenario(backends=("epoll",))
+def a_read_that_crashes_a_follower_gets_an_error_behind_the_earlier_replies(env):
+    c = cluster_with(env, "segfault:strlen", nodes=3)
+    follower = stable_follower(c)
+    until(20, "the follower serves reads", lambda: follower.do("GET", "a") == b"1" and counter(follower, "read_index_reads"))
+    with follower.conn() as k:
+        replies = k.pipeline([("GET", "a"), ("PING",), ("STRLEN", "a")])
+    expect(replies[:2] == [b"1", b"PONG"] and "the node crashed" in replies[2], replies)
+    # A follower that lags forwards the read, so either node may have run it.
+    until(20, "one node has ended", lambda: sum(n.alive() for n in c.nodes) == 2)
 
 
 @scenario(backends=("epoll",))

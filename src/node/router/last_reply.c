@@ -1,11 +1,24 @@
 #include "node/router/last_reply.h"
 #include "node/router/request.h"
 
-/* Replies are matched to commands by their order, so all earlier ones must have been sent. */
+#define EARLIER_BYTES_MAX (32u << 10) /* on the signal stack */
+
+/* Replies are matched to commands by their order, so all earlier ones must be sent first. That is
+ * possible only for those that wait for nothing, such as the reads that a follower has served. */
 static void send_to_client(struct client *c, uint32_t own_replies)
 {
-    if (c->replies.count == own_replies && !io_conn_backlog(c->conn))
-        io_conn_send_last(c->conn, BYTES(LAST_REPLY));
+    uint8_t memory[EARLIER_BYTES_MAX + sizeof LAST_REPLY];
+    struct buf out = {.data = memory, .capacity = sizeof memory};
+    size_t earlier = 0;
+    for (uint32_t i = 0; i + own_replies < c->replies.count; i++) {
+        const struct queued_reply *a = client_reply_at(c, i);
+        if (a->request || a->barrier.group != BARRIER_NONE.group) return;
+        earlier += a->size;
+    }
+    if (earlier > EARLIER_BYTES_MAX || io_conn_backlog(c->conn)) return;
+    if (earlier) buf_append(&out, c->replies.buf.data + c->replies.buf_at, earlier);
+    buf_append_bytes(&out, BYTES(LAST_REPLY));
+    io_conn_send_last(c->conn, buf_bytes(&out));
 }
 
 static void send_to_origin(const struct request *r)
