@@ -135,8 +135,9 @@ static uint64_t resident_now(void)
  * causes a page fault for every page. The option that disables this does not affect the first
  * arena, which the event loop uses (findings/jemalloc-oversize-first-arena.sh), so allocator_tune
  * sets it there. A background thread is enabled because jemalloc otherwise releases memory only
- * during allocations, and an idle node would never shrink. */
-const char *malloc_conf = "oversize_threshold:0,max_background_threads:1";
+ * during allocations, and an idle node would never shrink. All threads share one arena, because the
+ * read threads would otherwise fragment the block cache over four arenas per CPU. */
+const char *malloc_conf = "narenas:1,oversize_threshold:0,max_background_threads:1";
 
 static void allocator_tune(void)
 {
