@@ -23,7 +23,7 @@ Cpu = collections.namedtuple("Cpu", "loop all")  # µs of the main thread, and o
 Load = collections.namedtuple("Load", "words lines connections depth rounds")
 PEER_PORT_OFFSET = 10000
 BOOTSTRAP_NODES_MAX = 16
-ports = itertools.count(7600)
+ports = itertools.count(int(os.environ.get("PORT", 7600)))
 
 
 def encode(*words):
@@ -45,6 +45,8 @@ class Server:
 
     def __init__(self, name, command, environment=None, port=None):
         self.name, self.port, self.folder, self.connections = name, port or next(ports), folder(), []
+        if not isinstance(run.execute(self.port, "PING"), ConnectionRefusedError):
+            raise RuntimeError(f"port {self.port} is in use; set PORT to the first of 100 free ports")
         self.process = subprocess.Popen([str(word).format(port=self.port, folder=self.folder) for word in command],
                                         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True,
                                         env={**os.environ, **(environment or {})})
