@@ -73,7 +73,9 @@ static void key_refresh(struct replay *p, struct tracked_key *k, const struct se
     k->written = k->hidden && !state.digest ? k->hidden : e->moment;
     k->hidden = 0;
     if (k->settled < e->settled) k->settled = e->settled;
-    k->lingers = !e->wrote;
+    /* Even a request that writes leaves an expired key in place while a transaction locks it. */
+    bool expired = k->state.expires && k->state.expire_ms >= 0 && k->state.expire_ms < e->at.now_ms;
+    k->lingers = !e->wrote || (expired && !state.digest && e->type == EVENT_EVALUATION);
     k->state = state;
     serial_copies_add_version(p->h->copies, k->db, buf_bytes(&k->name), state, e);
 }
