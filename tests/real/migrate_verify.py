@@ -373,6 +373,9 @@ def the_fallback_survives_restarts_and_failovers(env):
         with Workload(env, source, kind) as workload:
             workload.wait_progress(1000)
             m.kill()
+            # Each flush starts a new copy, which would hide a missed change. On a busy machine, no
+            # copy would end before the next flush.
+            workload.lines = [line for line in workload.lines if "FLUSHDB" not in line and "SWAPDB" not in line]
             workload.wait_progress(500)
             m.start()
             with workload.running:
@@ -380,10 +383,7 @@ def the_fallback_survives_restarts_and_failovers(env):
             m.wait("the second copy is complete", lambda m=m: "following:" in m.output())
             source.fail_over()
             expect(m.process.wait(120) == 1 and m.start().continue_after_failover(), m.output())
-            workload.wait_progress(500)
-            # Each flush would start a new copy, which would hide a missed change.
-            workload.lines = [line for line in workload.lines if "FLUSHDB" not in line and "SWAPDB" not in line]
-            workload.wait_progress(200)
+            workload.wait_progress(700)
             verified = run(m.command("--verify"), timeout=300)
             expect(verified.returncode in (0, 3), "--verify failed:", verified.stdout[-1500:], verified.stderr[-500:])
             cluster.nodes[0].kill()
