@@ -69,7 +69,7 @@ enum conn_state {
     CONN_STATES,
 };
 
-/* Who reads and writes a connection's socket (thread_conn.c). */
+/* The thread that reads and writes a connection's socket (thread_conn.c). */
 enum conn_place { CONN_ON_LOOP, CONN_LEAVING, CONN_ON_THREAD, CONN_RETURNING };
 
 /* A connection's state in thread_conn.c. I/O threads never access it. */
