@@ -209,17 +209,18 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     h->dir_fd = h->lock_fd = -1;
     host_init_lists(h);
     pthread_mutex_init(&h->files_mutex, NULL);
-    h->pool = pool_new(options->pool_threads ? options->pool_threads : 2, false, host_pool_wake, h);
+    h->pool =
+        pool_new(options->pool_threads ? options->pool_threads : 2, POOL_NORMAL, host_pool_wake, h);
     h->read_pool = pool_new(options->read_threads ? options->read_threads : IO_READ_THREADS_MAX,
-                            false, host_pool_wake, h);
-    h->client_pool = pool_new(2, false, host_pool_wake, h);
-    h->remote_pool = pool_new(REMOTE_THREADS_MAX, false, host_pool_wake, h);
-    h->file_pool = pool_new(2, false, host_pool_wake, h);
-    h->tls_pool = pool_new(1, false, host_pool_wake, h);
-    h->dns_pool = pool_new(DNS_THREADS_MAX, false, host_pool_wake, h);
+                            POOL_BATCH, host_pool_wake, h);
+    h->client_pool = pool_new(2, POOL_NORMAL, host_pool_wake, h);
+    h->remote_pool = pool_new(REMOTE_THREADS_MAX, POOL_NORMAL, host_pool_wake, h);
+    h->file_pool = pool_new(2, POOL_NORMAL, host_pool_wake, h);
+    h->tls_pool = pool_new(1, POOL_NORMAL, host_pool_wake, h);
+    h->dns_pool = pool_new(DNS_THREADS_MAX, POOL_NORMAL, host_pool_wake, h);
     list_init(&h->dns_entries);
     h->batch_pool =
-        pool_new(options->batch_threads ? options->batch_threads : 2, true, host_pool_wake, h);
+        pool_new(options->batch_threads ? options->batch_threads : 2, POOL_IDLE, host_pool_wake, h);
     h->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
 
     if (h->wake_fd < 0 || getrandom(&seed, sizeof seed, 0) != sizeof seed) {

@@ -19,17 +19,17 @@ struct pool {
     size_t deferred_count;
     unsigned threads, started;
     size_t pending; /* jobs waiting or running; protected by the mutex */
-    bool low_priority;
+    enum pool_policy policy;
     void (*wake)(void *ctx);
     void *ctx;
     pthread_t thread[POOL_THREADS_MAX];
 };
 
-struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ctx), void *ctx)
+struct pool *pool_new(unsigned threads, enum pool_policy policy, void (*wake)(void *ctx), void *ctx)
 {
     struct pool *p = mem_zalloc(sizeof *p);
     p->threads = threads < 1 ? 1 : threads > POOL_THREADS_MAX ? POOL_THREADS_MAX : threads;
-    p->low_priority = low_priority;
+    p->policy = policy;
     p->wake = wake;
     p->ctx = ctx;
     pthread_mutex_init(&p->mutex, NULL);
@@ -45,7 +45,9 @@ static void *pool_thread(void *arg)
     struct pool *p = arg;
     void *signal_stack = crash_thread_begin();
     /* On Linux this affects only the calling thread. A failure is harmless. */
-    if (p->low_priority) (void)sched_setscheduler(gettid(), SCHED_IDLE, &(struct sched_param){0});
+    if (p->policy != POOL_NORMAL)
+        (void)sched_setscheduler(gettid(), p->policy == POOL_IDLE ? SCHED_IDLE : SCHED_BATCH,
+                                 &(struct sched_param){0});
     pthread_mutex_lock(&p->mutex);
     for (;;) {
         while (!p->stopping && list_empty(&p->waiting)) pthread_cond_wait(&p->arrived, &p->mutex);

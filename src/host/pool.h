@@ -22,10 +22,19 @@ struct pool_job {
     void (*drop)(struct pool_job *job);
 };
 
+/* The scheduling policy of a pool's threads; see sched(7). */
+enum pool_policy {
+    POOL_NORMAL,
+    /* A woken thread gets its normal share of CPU time, but preempts no other thread. Short jobs
+     * then run one after another on the free cores, and more threads join only if jobs block. */
+    POOL_BATCH,
+    POOL_IDLE, /* Any other thread in the process's session or control group preempts these. */
+};
+
 /* Creates a pool of at most `threads` threads. `wake` is called when finished jobs are ready for
- * pool_collect. With `low_priority`, the threads run as SCHED_IDLE, so any other thread in the
- * process's session or control group preempts them. */
-struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ctx), void *ctx);
+ * pool_collect. */
+struct pool *pool_new(unsigned threads, enum pool_policy policy, void (*wake)(void *ctx),
+                      void *ctx);
 /* Frees the thread pool after waiting for its running jobs. Every job whose completion callback has
  * not run gets its cleanup callback `drop` instead. Accepts NULL. */
 void pool_free(struct pool *p);

@@ -7,7 +7,7 @@
 #include "base/mutant.h"
 #include "store/cache.h"
 
-#define JOB_ROWS_MAX      4
+#define JOB_ROWS_MAX      8
 #define PLACEHOLDER_BYTES 128 /* The memory that a queued row needs besides its key. */
 /* The fractions of the cache for the placeholders of all rows, for those of hints, and for the
  * loaded values. */
