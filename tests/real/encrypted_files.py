@@ -167,18 +167,26 @@ def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(
     plain = [c.joined(c.newcomer(encrypted).start()) for _ in range(2)]
     c.settled({n.id: (2, 2) for n in c.nodes})
     expect(field(encrypted, "all", "snapshots_sent") > 0, "the encrypted node sent no snapshot")
-    expect(any("value" in found for found in search(plain[0].dir, "engine/*.sst").values()), "the plain node has no SST with the values")
+    until(60, "the plain node has an SST with the values", lambda: any("value" in found for found in search(plain[0].dir, "engine/*.sst").values()))
 
     encrypted.kill()
-    altered = max(pathlib.Path(encrypted.dir).glob("engine/*.sst"), key=os.path.getsize)
-    data = bytearray(altered.read_bytes())
-    data[len(data) // 2] ^= 1
-    altered.write_bytes(data)
+    # A kill during a compaction leaves several files with the values, and only one of them is live.
+    altered = [path for path in pathlib.Path(encrypted.dir).glob("engine/*.sst") if path.stat().st_size > KEYS * 500]
+    for path in altered:
+        data = bytearray(path.read_bytes())
+        data[len(data) // 2] ^= 1
+        path.write_bytes(data)
     sent = sum(field(n, "all", "snapshots_sent") for n in plain)
     encrypted.start()
-    # Computing the digests reads all rows, and a failed read starts the scrub.
-    until(120, "the altered file is removed", lambda: not altered.exists() or encrypted.do("SYNOD", "DIGEST") is None, pause=0.2)
+
+    def is_reported():
+        encrypted.digests()  # reads all rows, and a failed read starts the scrub
+        return any(f"SST file {path.stem} of the storage engine is damaged" in encrypted.log_text() for path in altered)
+    until(60, "the node reports the altered file", is_reported, pause=0.2)
+    until(120, "the altered files are removed", lambda: not any(path.exists() for path in altered))
     c.wait_ready(seconds=60)
+    # A replica has no digest until it is rebuilt, so equal digests alone would prove nothing.
+    until(120, "both replicas are rebuilt", lambda: len(encrypted.digests()) == 2, pause=0.2)
     c.expect_equal_digests(seconds=120)
     expect(sum(field(n, "all", "snapshots_sent") for n in plain) > sent, "no plain node sent a snapshot")
     expect_planted(c, encrypted)

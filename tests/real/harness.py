@@ -447,7 +447,8 @@ class Cluster:
 
     def expect_equal_digests(self, seconds=20):
         """Waits until all replicas of each group reach the same log position. Fails immediately if
-        two replicas at one position have different data.
+        two replicas at one position have different data. Ignores a replica that has no digest,
+        such as one that is being rebuilt.
         """
         def agree():
             seen = [n.digests() for n in self.nodes if n.alive()]

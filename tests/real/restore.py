@@ -215,14 +215,16 @@ def a_failed_or_killed_restore_is_never_served_and_can_be_repeated(env):
             stuck.kill()
     refused(n.command(), "did not finish", "run it again")
 
-    objects = [p for p in pathlib.Path(source[0]).glob("*/data/**/*") if p.is_file()]
-    lost = max(objects, key=lambda p: p.stat().st_mtime_ns)
-    lost.rename(f"{env.dir}/lost")
+    # The newest object alone would not do, because the node may have died before it wrote its index.
+    lost = [p for p in pathlib.Path(source[0]).glob("*/data/*") if p.stat().st_mtime_ns > times[0] * 10**6]
+    for path in lost:
+        path.rename(f"{env.dir}/{path.name}")
     failed = run(restore_command(n, source))
-    expect(failed.returncode == 1 and lost.name in failed.stderr, failed.stderr)
+    expect(failed.returncode == 1 and any(path.name in failed.stderr for path in lost), failed.stderr)
     refused(n.command(), "did not finish")
 
-    os.rename(f"{env.dir}/lost", lost)
+    for path in lost:
+        os.rename(f"{env.dir}/{path.name}", path)
     run([*restore_command(n, source), "--if-empty"], check=True)
     refused(restore_command(n, source), "not empty")
     expect(c.up().execute("GET", "planted-key") == b"second-planted-value")
