@@ -14,4 +14,6 @@ test('jobs_check', executable('test_jobs_check', 'test_jobs.c', include_director
   suite: 'unit')
 test('cycles', executable('test_cycles', 'test_cycles.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),
   suite: 'unit')
+test('serial', executable('test_serial', 'test_serial.c', include_directories: test_inc, dependencies: [sim_dep, cmocka]),
+  suite: 'unit')
 test('synod-check', find_program('test_check_main'), args: [synod_check], suite: 'unit')

@@ -192,19 +192,22 @@ static uint64_t moment_of_pinned_state(const struct serial_history *h, struct pr
     return h->clock;
 }
 
-/* A read of a pinned state runs at the time at which it was offloaded. Moves it before the leader's
- * reads of the same state at later times, which may have found further keys expired. */
-static void place_by_time(const struct serial_history *h, struct serial_event *pinned)
+/* A read of a pinned state runs at the time at which it was offloaded, and the leader's reads at
+ * later times may have found further keys expired. Adds a copy of it before each of those reads.
+ * It also keeps its own place, because its state may contain a transaction that follows them. */
+static void place_by_time(struct serial_history *h, const struct serial_event *pinned)
 {
-    struct serial_event **all = (void *)h->events.data;
     struct proposal p = pinned->proposal;
-    for (size_t i = h->events.size / sizeof *all; i--;) {
-        const struct serial_event *e = all[i];
+    for (size_t i = h->events.size / sizeof pinned; i--;) {
+        struct serial_event **all = (void *)h->events.data, *e = all[i]; /* the array grows */
         if (e->txn || e->proposal.group != p.group || e->proposal.ballot != p.ballot) continue;
         if (e->wrote && e->proposal.position <= p.position) return;
-        if (e->at.now_ms > pinned->at.now_ms && e->moment <= pinned->moment &&
-            e->reported == e->moment)
-            pinned->moment = e->moment - 1;
+        if (e->at.now_ms <= pinned->at.now_ms || e->moment > pinned->moment ||
+            e->reported != e->moment)
+            continue;
+        struct serial_event *copy = mem_dup(pinned, sizeof *pinned);
+        copy->moment = e->moment - 1;
+        buf_append(&h->events, &copy, sizeof copy);
     }
 }
 
