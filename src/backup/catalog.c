@@ -319,6 +319,10 @@ enum archive_result catalog_check_end(const struct catalog *c, struct object_err
         uint64_t stray;
         if (find_stray(c, folders[i], &stray, error) == ARCHIVE_FAILED) return ARCHIVE_FAILED;
         if (!stray || MUTANT(backup_overlooks_stray)) continue;
+        /* After a new checkpoint, the next index may only have been pruned. */
+        bool same;
+        if (compare_checkpoint(c, &same, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+        if (!same) return ARCHIVE_OK;
         archive_name(c->archive.cluster, folders[i], stray, name);
         return archive_error(error, ARCHIVE_FENCED,
                              "backup object %s%s has a higher number than the newest index, so the "

@@ -1421,6 +1421,33 @@ TEST(a_deposed_coordinator_does_not_mistake_its_successor_for_another_cluster)
     stop(&t);
 }
 
+TEST(a_deposed_coordinator_does_not_mistake_pruning_for_damage)
+{
+    struct fixture t;
+    struct object_error error;
+    start_with_option(&t, 3, 1, "backup-retention-seconds", "1");
+    uint32_t old = cluster_leader(&t.c, 0);
+    struct node *deposed = t.c.member[old].node;
+    const struct backup_coordinator *c = backup_of(deposed)->coordinator;
+    connect_to(&t, (old + 1) % 3);
+    struct catalog *outdated = load(&t);
+    cluster_isolate(&t.c, old, true);
+    cluster_run(&t.c, 300); /* its last round ends, so no append tells it of the successor */
+    world_pause(t.c.w, old, 10 * SECOND);
+    AWAIT(&t, status(&t)->coordinator && status(&t)->coordinator != deposed->identity.node);
+    int64_t requested_ms = request_full(&t);
+    AWAIT(&t, status(&t)->oldest_ms >= requested_ms && !world_paused(t.c.w, old));
+
+    AWAIT(&t,
+          backup_of(deposed)->coordinator != c || c->check.job.was_pruned || c->check.damage.count);
+    assert_ptr_equal(backup_of(deposed)->coordinator, c);
+    cluster_run(&t.c, 500);
+    assert_int_equal(backup_status(deposed)->damages, 0);
+    assert_int_equal(catalog_check_end(outdated, &error), ARCHIVE_OK);
+    catalog_free(outdated);
+    stop(&t);
+}
+
 TEST(coordinators_that_could_not_claim_the_backup_do_not_lock_the_cluster_out)
 {
     struct fixture t;

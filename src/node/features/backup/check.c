@@ -77,9 +77,8 @@ static void skip_to(struct scrub *s, uint64_t index)
     memset(s->previous, 0, sizeof s->previous);
 }
 
-static void run_check(void *ctx) /* on a pool thread */
+static void run_scrubs(struct check_job *j)
 {
-    struct check_job *j = &((struct backup_coordinator *)ctx)->check.job;
     j->patrol.cost_bytes = 0;
     if (!j->start) {
         j->result = scrub_find_start(&j->archive, j->first_index, &j->full, &j->start, &j->error);
@@ -90,6 +89,27 @@ static void run_check(void *ctx) /* on a pool thread */
     j->result = scrub_step(&j->archive, &j->fresh, FRESH_STEP_BYTES, &j->error);
     if (j->patrols && (j->result == ARCHIVE_OK || j->result == ARCHIVE_END))
         j->result = scrub_step(&j->archive, &j->patrol, PATROL_STEP_BYTES, &j->error);
+}
+
+/* A successor or `synod backup prune` may have pruned the full backup, and this coordinator learns
+ * that only at its next append. A pruner records the floor before it deletes anything
+ * (INV-CATALOG-3), so a catalog that is loaded after the failure shows it. */
+static void look_for_prune(struct check_job *j)
+{
+    struct catalog *catalog;
+    struct object_error error;
+    enum archive_result result = catalog_load(&j->archive, &catalog, &error);
+    if (result == ARCHIVE_FAILED) j->result = result, j->error = error;
+    if (result != ARCHIVE_OK) return;
+    j->was_pruned = catalog_status(catalog).first_index > (j->start ? j->start : j->first_index);
+    catalog_free(catalog);
+}
+
+static void run_check(void *ctx) /* on a pool thread */
+{
+    struct check_job *j = &((struct backup_coordinator *)ctx)->check.job;
+    run_scrubs(j);
+    if (j->result == ARCHIVE_DAMAGED && !MUTANT(backup_mistakes_prune)) look_for_prune(j);
 }
 
 static void schedule_patrol(struct check *k, const struct node *n)
@@ -135,6 +155,7 @@ static void on_checked(void *ctx)
         return;
     }
     k->error[0] = 0;
+    k->is_outdated |= j->was_pruned;
     /* The objects of a full backup that is no longer the newest may have been pruned. */
     if (k->is_outdated || !c->claimed || j->full.id != c->view.restorable.id) return;
     if (key_stays_missing(k, n) || (!passed && j->result != ARCHIVE_NO_KEY)) note_damage(c);

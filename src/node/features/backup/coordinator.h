@@ -81,13 +81,14 @@ struct check_job {
     struct scrub fresh;   /* follows the appends */
     struct scrub patrol;  /* reads everything from `start` on, again and again */
     bool patrols;
+    bool was_pruned; /* since the coordinator's view of the catalog, which explains the failure */
     enum archive_result result;
     struct object_error error;
 };
 
 struct check {
     struct check_job job;
-    bool is_outdated; /* the archive was claimed anew, so the job's progress is void */
+    bool is_outdated; /* the job's progress is void, as after a new claim or a prune */
     uint64_t due_at, patrol_at;
     uint64_t rate; /* backup-check-rate, as of patrol_at */
     uint64_t key_missing_since;
