@@ -132,4 +132,29 @@ TEST(a_read_of_a_pinned_state_must_see_a_state_that_has_existed)
     assert_false(accepts_pinned_read("*2\r\n$-1\r\n$-1\r\n"));
 }
 
+/* A request writes and finds `a` expired, while a transaction locks `locked_key`. */
+static bool accepts_count_of_expired_key(const char *locked_key)
+{
+    struct fixture *t = start();
+    struct lock_table locks = {0};
+    struct buf items = {0};
+    locks_put_item(&items, LOCK_SHARED, bytes_str(locked_key));
+    (void)locks_take(&locks, (struct txn_id){1, 1}, 0, buf_bytes(&items), 0);
+    run_at_leader(t, 1, "SET a 1 PXAT 15", "+OK\r\n");
+    t->view.leader.locks = &locks;
+    run_at_leader(t, 20, "BITOP OR b a c", ":0\r\n");
+    struct serial_request *r = serial_request_new(t->history, SERIAL_KEYSPACE);
+    add_step(r, "DBSIZE");
+    reply(t, serial_attempt_begin(t->history, r, NULL), ":1\r\n");
+    locks_clear(&locks);
+    buf_deinit(&items);
+    return finish(t);
+}
+
+TEST(dbsize_may_count_a_key_that_a_write_found_expired_only_if_the_key_was_locked)
+{
+    assert_true(accepts_count_of_expired_key("a"));
+    assert_false(accepts_count_of_expired_key("d"));
+}
+
 TEST_MAIN

@@ -329,6 +329,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     struct serial_event *event = evaluation_new(h, r, e);
     event->at_follower = e->site == EVALUATION_AT_FOLLOWER;
     if (event->wrote) note_write(h, event->proposal);
+    if (event->wrote && e->view->leader.locks) locks_copy(&event->locks, e->view->leader.locks);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;
     event->moment = moment_of_pinned_state(h, event->proposal);
     place_by_time(h, event);
@@ -384,6 +385,7 @@ static void event_free(struct serial_event *e)
         mem_free(e->attempt);
     }
     buf_deinit(&e->runs), buf_deinit(&e->key);
+    locks_clear(&e->locks);
     mem_free(e);
 }
 

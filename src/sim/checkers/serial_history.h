@@ -28,6 +28,7 @@
 #define SYNOD_SIM_CHECKERS_SERIAL_HISTORY_H
 
 #include "base/map.h"
+#include "shard/lock_table.h"
 #include "sim/checkers/sequential.h"
 #include "sim/workloads/client.h"
 
@@ -106,7 +107,8 @@ struct serial_event {
     struct serial_attempt *attempt; /* EVENT_SENT and EVENT_ENDED */
     struct serial_request *request; /* EVENT_EVALUATION */
     bool watch_failed;
-    struct buf runs; /* for SERIAL_BEGIN: an array of struct serial_run */
+    struct lock_table locks; /* a copy of the leader's locks, if the evaluation wrote */
+    struct buf runs;         /* for SERIAL_BEGIN: an array of struct serial_run */
 
     /* EVENT_DELETION: a leader has removed a key, or some of its fields, outside any request.
      * EVENT_WATCH: a leader has begun to watch a key. */
