@@ -511,6 +511,61 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     s->overload = overload_new(s);
 }
 
+static void workloads_free(struct sim *s)
+{
+    registers_free(s->registers);
+    snapshot_workload_free(s->snapshots);
+    job_workload_free(s->jobs);
+    backup_workload_free(s->backup);
+    bank_free(s->bank);
+    append_free(s->append);
+    general_free(s->general);
+    queues_free(s->queues);
+    caches_free(s->caches);
+    follow_workload_free(s->follow);
+    feeds_free(s->feeds);
+    readers_free(s->readers);
+    pubsub_workload_free(s->pubsub);
+    overload_free(s->overload);
+    visibility_free(s->visibility);
+}
+
+static void schedule_starts(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->initial_nodes; i++)
+        world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
+    if (s->witness)
+        world_after(s->w, draw(s, 0, 2 * SECOND), join_witness, &s->member[s->initial_nodes]);
+}
+
+static void log_configuration(struct sim *s)
+{
+    world_log(
+        s->w, s->clients_host,
+        "%u nodes, %u spare%s, %u groups, %s reads, lease %u ms, election %u ms, heartbeat %u "
+        "ms, drift %u ppm",
+        s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (including a witness)" : "",
+        s->groups, s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum",
+        s->knobs.timing.lease_ms, s->knobs.timing.election_ms, s->knobs.timing.heartbeat_ms,
+        s->knobs.timing.drift_ppm);
+    if (s->knobs.age.counters)
+        world_log(s->w, s->clients_host, "counters start at %llu, replica ids at %u",
+                  (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);
+    if (s->knobs.colocate) world_log(s->w, s->clients_host, "--colocate %s", s->knobs.colocate);
+}
+
+/* Runs the checks that need the whole run, until one fails. */
+static void check_results(struct sim *s)
+{
+    if (!s->stop) members_check_digests(s);
+    if (!s->stop && !feeds_flush_all(s->feeds) && !general_flushes_all(s->general))
+        check_history(s);
+    if (!s->stop) append_check_history(s->append);
+    if (!s->stop) queues_check_losses(s->queues);
+    if (!s->stop) backup_workload_check_archive(s->backup);
+    if (!s->stop && s->serial) serial_history_check(s->serial);
+}
+
 void sim_run(const struct sim_options *options, struct sim_result *result)
 {
     struct sim *s = mem_zalloc(sizeof *s);
@@ -530,51 +585,17 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     features_start(s, fault_phase_ns);
     workloads_new(s, fault_phase_ns);
     s->progress = progress_new(s);
-    for (uint32_t i = 0; i < s->initial_nodes; i++)
-        world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
-    if (s->witness)
-        world_after(s->w, draw(s, 0, 2 * SECOND), join_witness, &s->member[s->initial_nodes]);
+    schedule_starts(s);
     world_after(s->w, CHECK_INTERVAL, check_invariants, s);
-    world_log(
-        s->w, s->clients_host,
-        "%u nodes, %u spare%s, %u groups, %s reads, lease %u ms, election %u ms, heartbeat %u "
-        "ms, drift %u ppm",
-        s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (including a witness)" : "",
-        s->groups, s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum",
-        s->knobs.timing.lease_ms, s->knobs.timing.election_ms, s->knobs.timing.heartbeat_ms,
-        s->knobs.timing.drift_ppm);
-    if (s->knobs.age.counters)
-        world_log(s->w, s->clients_host, "counters start at %llu, replica ids at %u",
-                  (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);
-    if (s->knobs.colocate) world_log(s->w, s->clients_host, "--colocate %s", s->knobs.colocate);
+    log_configuration(s);
     nemesis_start(s->nemesis, fault_phase_ns);
     run_for(s, fault_phase_ns);
 
     if (!s->stop) phase_liveness(s);
-    if (!s->stop) members_check_digests(s);
-    if (!s->stop && !feeds_flush_all(s->feeds) && !general_flushes_all(s->general))
-        check_history(s);
-    if (!s->stop) append_check_history(s->append);
-    if (!s->stop) queues_check_losses(s->queues);
-    if (!s->stop) backup_workload_check_archive(s->backup);
-    if (!s->stop && s->serial) serial_history_check(s->serial);
+    check_results(s);
     cover_world(s);
     members_deinit(s);
-    registers_free(s->registers);
-    snapshot_workload_free(s->snapshots);
-    job_workload_free(s->jobs);
-    backup_workload_free(s->backup);
-    bank_free(s->bank);
-    append_free(s->append);
-    general_free(s->general);
-    queues_free(s->queues);
-    caches_free(s->caches);
-    follow_workload_free(s->follow);
-    feeds_free(s->feeds);
-    readers_free(s->readers);
-    pubsub_workload_free(s->pubsub);
-    overload_free(s->overload);
-    visibility_free(s->visibility);
+    workloads_free(s);
     operator_free(s->operator);
     progress_free(s->progress);
     result->hash = world_hash(s->w);

@@ -316,24 +316,84 @@ static uint64_t end_internal_command(struct evaluation *run, size_t reply_at, ui
     return read_index_answer(run->group, run->args, &run->reply);
 }
 
+/* Reports and announces a command that has run. Its reply starts at the offset `reply_at`. Returns
+ * the position for the barrier of the reply. */
+static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t seed,
+                            uint64_t position, struct reply_barrier *watchers)
+{
+    struct group *g = run->group;
+    const struct command *cmd = run->command;
+    if (g->node->config.callbacks.on_evaluation) report_command(run, reply_at, seed);
+    notify_watchers(run, position, watchers);
+    if (txn_is_group_command(cmd)) position = txn_after_evaluate(g, cmd, run->args, position);
+    return cmd->flags & CMD_INTERNAL ? end_internal_command(run, reply_at, position) : position;
+}
+
+/* Discards the output of a command that had no effect. Returns EVAL_DONE if it has replaced the
+ * reply with an error. */
+static enum eval_result end_failed_command(struct evaluation *run, size_t reply_at,
+                                           enum shard_result result)
+{
+    struct group *g = run->group;
+    struct node *n = g->node;
+    buf_truncate(run->reply.out, reply_at);
+    buf_clear(&n->view.messages);
+    if (result == SHARD_MISS) {
+        n->stats.misses++;
+        return EVAL_CACHE_MISS;
+    }
+    if (result == SHARD_FAILED) {
+        if (rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
+        replica_reply_io_error(&run->reply);
+        return EVAL_DONE;
+    }
+    enum eval_result verdict = refusal_result(&n->view, run);
+    if (verdict != EVAL_DONE) return verdict;
+    replica_reply_refused(n, &run->reply, &n->view, g->shard->effects_max);
+    struct node_evaluation e = {EVALUATION_REFUSED, run->command, run->args, .view = &n->view};
+    replica_report(g, &e, 0);
+    return EVAL_DONE;
+}
+
+/* `has_run` is false for the error reply of a command that had no effect. */
+static void set_barrier(const struct evaluation *run, bool has_run, uint64_t seen_position,
+                        const struct reply_barrier *watchers, struct reply_barrier *barrier)
+{
+    struct group *g = run->group;
+    uint64_t visible_position = has_run ? g->shard->depends_on : 0;
+    *barrier = group_barrier(g, seen_position, has_run && view_wrote(&g->node->view));
+    barrier->visible_position = visible_position;
+    barrier->invalidation_round = watchers->invalidation_round;
+    barrier->message_ticket = watchers->message_ticket;
+    barrier->handoff_chain = watchers->handoff_chain;
+    barrier->ignores_freeze = db_snapshot_is_freeze_command(run->command);
+    if (MUTANT(read_index_unconfirmed) && run->command->kind == CMD_IS_READ_INDEX)
+        barrier->read_seq = 0;
+}
+
+/* Returns true if the reply depends on all pending writes, and not only on those of its keys. */
+static bool reads_all(const struct evaluation *run)
+{
+    const struct command *cmd = run->command;
+    return run->o->offloaded || cmd->flags & CMD_SCANS_KEYSPACE || cmd->fanout != CMD_FANOUT_NONE ||
+           cmd->kind == CMD_IS_CATALOG || cmd->kind == CMD_IS_BACKFILL ||
+           (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(run->args->v[5]));
+}
+
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                                   const struct cmd_args *a, struct eval_options o, struct buf *out,
                                   struct reply_barrier *barrier)
 {
     struct node *n = g->node;
-    struct reply reply = {out, o.version};
-    struct evaluation run = {cmd, a, reply, g, &o, .at_leader = true};
-    bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE ||
-                    cmd->fanout != CMD_FANOUT_NONE || cmd->kind == CMD_IS_CATALOG ||
-                    cmd->kind == CMD_IS_BACKFILL ||
-                    (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
-    struct shard_task task = {run_command,
-                              &run,
-                              sees_all,
-                              o.block,
+    struct evaluation run = {cmd, a, {out, o.version}, g, &o, .at_leader = true};
+    struct shard_task task = {.run = run_command,
+                              .ctx = &run,
+                              .reads_all = reads_all(&run),
+                              .block = o.block,
                               .on_sealed = txn_is_group_command(cmd),
                               .db = o.db,
                               .first_attempt = o.first_attempt};
+    struct reply_barrier watchers = {0};
     size_t before = out->size;
     uint64_t seen_position,
         random = o.seed ? o.seed : prng_u64(&n->random),
@@ -344,41 +404,16 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
     replica_charge_slice(n, cmd, &n->view);
-    if (result == SHARD_DONE && n->config.callbacks.on_evaluation)
-        report_command(&run, before, random);
-    struct reply_barrier watchers = {0};
-    if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
-    if (result == SHARD_DONE && txn_is_group_command(cmd))
-        seen_position = txn_after_evaluate(g, cmd, a, seen_position);
-    if (result == SHARD_DONE && cmd->flags & CMD_INTERNAL)
-        seen_position = end_internal_command(&run, before, seen_position);
-    if (result != SHARD_DONE) { /* the command had no effect */
-        buf_truncate(out, before);
-        buf_clear(&n->view.messages);
+    if (result == SHARD_DONE)
+        seen_position = end_command(&run, before, random, seen_position, &watchers);
+    if (result != SHARD_MISS) n->replicas.reply_bytes_needed = run.reply_bytes_needed;
+    if (result != SHARD_DONE) {
+        enum eval_result verdict = end_failed_command(&run, before, result);
+        if (verdict != EVAL_DONE) return verdict;
     }
-    if (result == SHARD_MISS) {
-        n->stats.misses++;
-        return EVAL_CACHE_MISS;
-    }
-    enum eval_result verdict = result == SHARD_REFUSED ? refusal_result(&n->view, &run) : EVAL_DONE;
-    n->replicas.reply_bytes_needed = run.reply_bytes_needed;
-    if (verdict != EVAL_DONE) return verdict;
-    if (result == SHARD_FAILED && rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
-    if (result == SHARD_FAILED) replica_reply_io_error(&reply);
-    if (result == SHARD_REFUSED) {
-        replica_reply_refused(n, &reply, &n->view, g->shard->effects_max);
-        replica_report(g, &(struct node_evaluation){EVALUATION_REFUSED, cmd, a, .view = &n->view},
-                       0);
-    }
-    uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
-    *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
-    barrier->visible_position = visible_position;
-    barrier->invalidation_round = watchers.invalidation_round;
-    barrier->message_ticket = watchers.message_ticket;
-    barrier->handoff_chain = watchers.handoff_chain;
-    barrier->ignores_freeze = db_snapshot_is_freeze_command(cmd);
+    set_barrier(&run, result == SHARD_DONE, seen_position, &watchers, barrier);
     if (barrier->ignores_freeze) group_freeze_after_command(g);
-    if (MUTANT(read_index_unconfirmed) && cmd->kind == CMD_IS_READ_INDEX) barrier->read_seq = 0;
+
     replica_count_command(n, cmd, &n->view);
     g->load.total++;
     /* The router counts declared keys, and cannot know that such a script uses further slots. */
