@@ -4,11 +4,12 @@
 #include "node/groups/groups.h"
 #include "redis/protocol/reply_parse.h"
 
-#define OK        "+OK\r\n"
-#define NIL       "$-1\r\n"
-#define BULK(c)   "$1\r\n" #c "\r\n"
-#define BIG_BYTES 50000u
-#define BIG_READS 80u /* their replies exceed what a node buffers for a client */
+#define OK          "+OK\r\n"
+#define NIL         "$-1\r\n"
+#define BULK(c)     "$1\r\n" #c "\r\n"
+#define NO_FUNCTION "-ERR Function not found\r\n"
+#define BIG_BYTES   50000u
+#define BIG_READS   80u /* their replies exceed what a node buffers for a client */
 
 /* With two groups, keys with the tag {b} are in group 0, and those with {a} in group 1. */
 struct rig {
@@ -518,6 +519,26 @@ TEST(a_read_that_waits_loses_a_revoked_permission)
     client_sendf(r.reader, "GET k");
     client_sendf(r.writer, "ACL SETUSER u -get");
     assert_true(bytes_starts_with(client_reply(r.reader, &r.reply), "-NOPERM"));
+    rig_deinit(&r);
+}
+
+/* Both waits stall the client, and the libraries arrive while the round is unanswered. */
+TEST(a_fetch_of_the_function_libraries_does_not_resume_a_read)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    struct client *caller = client_open(&r.c, r.follower);
+    client_check(r.reader, "FCALL f 0", NO_FUNCTION);
+    set_latency(&r, r.follower, r.leader, 50);
+    client_sendf(caller, "FCALL f 0");
+    cluster_run(&r.c, 20);
+    client_check(r.reader, "GET k", NIL);
+    assert_int_equal(served(&r), 1);
+    client_expect(caller, NO_FUNCTION);
+    /* The fetch has left no result in the client either, so this script is looked up. */
+    client_sendf(r.writer, "SCRIPT LOAD \"return 1\"");
+    (void)client_reply(r.writer, &r.reply);
+    client_check(r.reader, "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0", ":1\r\n");
     rig_deinit(&r);
 }
 

@@ -1,6 +1,7 @@
 /* The rounds of read indexes, and the clients that wait for them (follower_reads.h). The rules R1
  * to R10 are those of docs/internals/read-index.md. */
 #include "node/frontend/follower_reads.h"
+#include "base/assert.h"
 #include "base/crash.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
@@ -110,6 +111,7 @@ static void mark_busy(struct follower *f)
 
 static void stall(struct client *c, struct list *clients)
 {
+    ASSERT(list_empty(&c->read_index.link));
     list_push(clients, &c->read_index.link);
     c->stalled = c->read_index.repeats = true;
 }

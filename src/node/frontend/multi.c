@@ -119,7 +119,6 @@ bool multi_must_run_early(struct client *c, const struct command *cmd, const str
     if (!m->active || m->failed || m->ran_early || !admission_runs_when_queued(cmd)) return false;
     command_full_name(cmd, name);
     c->stalled = true;
-    c->script_wait.for_functions = false;
     router_send(c->node, 0,
                 &(struct router_command){name, a->v + 2, a->count - 2, on_early_reply, c});
     return true;

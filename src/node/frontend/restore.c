@@ -121,7 +121,6 @@ enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
     c->restore = begin(c->node, *payload, c->follow_epoch ? 0 : c->node->wall_ms);
     c->restore->client = c;
     c->stalled = true;
-    c->script_wait.for_functions = false;
     return RESOLVE_STALLED;
 }
 

@@ -104,6 +104,8 @@ static void stall(struct client *c)
 static void unstall(struct client *c, bool failed)
 {
     c->stalled = false;
+    /* The client may next be stalled for another reason, which a library fetch must not end. */
+    if (!MUTANT(library_fetch_wakes_reader)) c->script_wait.for_functions = false;
     c->script_wait.fetch = failed ? SCRIPT_FETCH_FAILED : SCRIPT_FETCH_DONE;
     client_update_pause(c);
 }
@@ -258,7 +260,6 @@ static void fetch_body(struct client *c, struct bytes sha)
         lower[i] = (char)(d >= 'A' && d <= 'F' ? d + 32 : d);
     }
     stall(c);
-    c->script_wait.for_functions = false;
     send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c);
 }
 
