@@ -306,6 +306,26 @@ TEST(a_read_waits_for_a_write_of_its_connection_with_an_unknown_outcome)
     rig_deinit(&r);
 }
 
+/* R6. The retry fails without an effect, but the outcome of the first attempt stays unknown. */
+TEST(a_connection_uses_no_rounds_after_the_retry_of_an_idempotent_write_has_failed)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    stall_disks(&r, true);
+    client_sendf(r.reader, "IDEMPOTENT token SET k 1");
+    cluster_run(&r.c, 5);
+    cluster_isolate(&r.c, r.follower, true);
+    stall_disks(&r, false);
+    assert_true(bytes_starts_with(client_reply(r.reader, &r.reply), "-UNKNOWN"));
+    cluster_isolate(&r.c, r.follower, false);
+    cluster_run(&r.c, 3000);
+    client_check(r.reader, "GET k", BULK(1));
+    assert_int_equal(served(&r), 0);
+    client_check(client_open(&r.c, r.follower), "GET k", BULK(1));
+    assert_int_equal(served(&r), 1);
+    rig_deinit(&r);
+}
+
 /* R7. */
 TEST(a_read_needs_the_round_of_the_group_that_has_its_key)
 {

@@ -81,6 +81,13 @@ static void note_unknown(struct client *c)
     c->read_index.had_unknown = true;
 }
 
+/* A request with an idempotency token or with several steps has that outcome only in its reply. */
+static bool has_unknown_outcome(const struct request *r)
+{
+    return r->failure.unknown || (bytes_starts_with(buf_bytes(&r->reply), "-UNKNOWN ") &&
+                                  !MUTANT(read_index_after_unknown_retry));
+}
+
 /* Moves the first queued reply to the connection. Returns false if it cannot be sent yet. */
 static bool send_next_reply(struct client *c)
 {
@@ -93,7 +100,7 @@ static bool send_next_reply(struct client *c)
         if (a->request->state != REQUEST_DONE) return false;
         bool publishes = a->request->messages.size || c->replies.publishing.receipt.nodes;
         if (publishes && !publish_order_may_reply(c)) return false;
-        if (a->request->failure.unknown) note_unknown(c);
+        if (has_unknown_outcome(a->request)) note_unknown(c);
         if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, buf_bytes(&a->request->reply));
         if (c->order.enabled) pipeline_order_note_reply(c, buf_bytes(&a->request->reply));
