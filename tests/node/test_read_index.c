@@ -378,9 +378,9 @@ static void overtake_transaction(struct rig *r, const char *transaction)
 }
 
 /* Reads a key whose write cannot be chosen for now. */
-static void expect_pending_value(struct rig *r, const char *key)
+static void expect_pending_value(struct rig *r, const char *read)
 {
-    client_sendf(r->reader, "GET %s", key);
+    client_sendf(r->reader, "%s", read);
     cluster_run(&r->c, 5);
     assert_int_equal(r->reader->got.size, 0);
     stall_disks(r, false);
@@ -395,7 +395,7 @@ TEST(a_read_waits_for_a_transaction_that_is_only_in_the_memory_of_the_leader)
     struct rig r;
     rig_init(&r, 3, 2);
     overtake_transaction(&r, READS_B_WRITES_A);
-    expect_pending_value(&r, "{a}");
+    expect_pending_value(&r, "GET {a}");
     rig_deinit(&r);
 }
 
@@ -416,7 +416,7 @@ TEST(a_read_waits_for_the_pending_writes_of_a_validated_transaction)
     overtake_transaction(&r, READS_B_WRITES_A);
     stall_disks(&r, true);
     cluster_run(&r.c, LINK_MS + 5);
-    expect_pending_value(&r, "{a}");
+    expect_pending_value(&r, "GET {a}");
     rig_deinit(&r);
 }
 
@@ -427,7 +427,7 @@ TEST(a_read_waits_for_a_pending_write_that_a_transaction_has_read)
     drop_log(&r, r.leader, r.other, true), drop_log(&r, r.leader, r.follower, true);
     client_sendf(r.writer, "SET {a} 1");
     overtake_transaction(&r, "MGET {a} {b}");
-    expect_pending_value(&r, "{a}");
+    expect_pending_value(&r, "GET {a}");
     rig_deinit(&r);
 }
 
@@ -440,7 +440,7 @@ TEST(a_read_waits_for_a_pending_write_that_precedes_a_validated_transaction)
     drop_log(&r, r.leader, r.other, true), drop_log(&r, r.leader, r.follower, true);
     client_sendf(r.writer, "COPY {a} {a}2");
     overtake_transaction(&r, "MULTI\r\nGET {b}\r\nSET {a} 2\r\nEXEC");
-    expect_pending_value(&r, "{a}2");
+    expect_pending_value(&r, "GET {a}2");
     rig_deinit(&r);
 }
 
@@ -575,6 +575,59 @@ TEST(each_read_of_an_ordered_pipeline_has_its_own_round)
     drop_log(&r, r.leader, r.follower, true);
     client_check(r.writer, "SET {a} 1", OK);
     client_expect(r.reader, NIL BULK(1));
+    rig_deinit(&r);
+}
+
+/* ---- R11: clients that rely on notifications ---- */
+
+static void write_without_disks(struct rig *r, const char *write)
+{
+    stall_disks(r, true);
+    client_sendf(r->writer, "%s", write);
+    cluster_run(&r->c, 5);
+}
+
+/* EXEC would succeed after a read of the old value, and the write would be lost. */
+TEST(a_read_after_watch_sees_an_earlier_write_that_left_the_meta_row_alone)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    for (int i = 0; i < 100; i++) client_sendf(r.writer, "HSET h %d %0100d", i, 0);
+    for (int i = 0; i < 100; i++) client_expect(r.writer, ":1\r\n");
+    client_check(r.writer, "HSET h f 0", ":1\r\n");
+    write_without_disks(&r, "HSET h f 1");
+    client_check(r.reader, "WATCH h", OK);
+    expect_pending_value(&r, "HGET h f");
+    rig_deinit(&r);
+}
+
+/* One connection receives the invalidations for a cache that other connections fill. */
+TEST(a_read_after_an_invalidation_sees_its_write)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    struct client *listener = client_open(&r.c, r.follower);
+    client_sendf(listener, "HELLO 3");
+    (void)client_reply(listener, &r.reply);
+    client_check(listener, "CLIENT TRACKING on BCAST", OK);
+    cluster_run(&r.c, 50);
+    buf_clear(&listener->got);
+    write_without_disks(&r, "SET k 1");
+    client_expect(listener, ">2\r\n$10\r\ninvalidate\r\n*1\r\n" BULK(k));
+    expect_pending_value(&r, "GET k");
+    rig_deinit(&r);
+}
+
+TEST(a_read_after_subscribe_sees_an_earlier_write_that_caused_no_event)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    struct client *listener = client_open(&r.c, r.follower);
+    client_check(r.writer, "CONFIG SET notify-keyspace-events KA", OK);
+    write_without_disks(&r, "SET k 1");
+    client_sendf(listener, "SUBSCRIBE __keyspace@0__:k");
+    (void)client_reply(listener, &r.reply);
+    expect_pending_value(&r, "GET k");
     rig_deinit(&r);
 }
 

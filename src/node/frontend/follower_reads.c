@@ -1,5 +1,5 @@
 /* The rounds of read indexes, and the clients that wait for them (follower_reads.h). The rules R1
- * to R10 are those of docs/internals/read-index.md. */
+ * to R11 are those of docs/internals/read-index.md. */
 #include "node/frontend/follower_reads.h"
 #include "base/assert.h"
 #include "base/crash.h"

@@ -282,6 +282,10 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     /* The writer that woke a client must see what that client has taken. */
     if (g->leadership.handoffs.count && !MUTANT(read_index_omits_pop))
         read_index_expose(g, seen_position);
+    /* R11 of the read index: EXEC detects only later writes, so reads must see the earlier ones.
+     * WATCH itself waits only for those that have changed the key's meta row. */
+    if (n->view.begins_watch && !MUTANT(read_index_ignores_watch))
+        read_index_expose(g, g->shard->written_high);
     if (blocked) handoff_begin_command(g, cmd, run->args, run->o->writer);
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},

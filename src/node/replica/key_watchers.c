@@ -50,7 +50,7 @@ void replica_publish(struct group *g, struct bytes effects, const struct publish
 /* ---- client-side cache invalidation ---- */
 
 /* Invalidation is sent before the write is chosen. A needless invalidation is harmless, and any
- * later read either sees the write or waits for it. Returns the value for
+ * later read either sees the write or waits for it (R11 of the read index). Returns the value for
  * reply_barrier.invalidation_round. */
 static uint64_t invalidate(struct group *g, struct bytes effects, uint64_t writer)
 {

@@ -1,5 +1,5 @@
 /* The leader's answer to SYNOD READ-INDEX, and a follower's checks of it (read_index.h). The rules
- * R1 to R10 are those of docs/internals/read-index.md. */
+ * R1 to R11 are those of docs/internals/read-index.md. */
 #include "node/replica/read_index.h"
 #include "base/hash.h"
 #include "redis/internal/participant.h"
@@ -27,10 +27,19 @@ static void note_usage(struct group *g, const struct cmd_args *a)
     slice_spend(n, 0, a->v[4].size);
 }
 
+/* R11. Returns true if a client may rely on a notification for every write that its reads have not
+ * seen. For a pending write, that notification has been sent or omitted already. */
+static bool notifies_clients(const struct node *n)
+{
+    return (n->invalidation.enabled && !MUTANT(read_index_ignores_tracking)) ||
+           (n->pubsub.events && n->pubsub.has_subscribers && !MUTANT(read_index_ignores_events));
+}
+
 /* An empty answer sends all reads to the leader. So it is during a hand-off, because the leader may
  * have to delay a read until a woken client has been served. */
 uint64_t read_index_answer(struct group *g, const struct cmd_args *a, struct reply *out)
 {
+    if (notifies_clients(g->node)) read_index_expose(g, g->shard->written_high);
     uint64_t applied = g->shard->applied, exposed = g->leadership.exposed;
     struct buf answer = {0};
     note_usage(g, a);
