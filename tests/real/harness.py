@@ -425,6 +425,11 @@ class Cluster:
     def any(self):
         return next(n for n in self.nodes if n.alive())
 
+    def forward_reads(self):
+        """Makes followers forward their clients' reads to the leader instead of serving them."""
+        expect(self.execute("CONFIG", "SET", "read-index", "no") == b"OK")
+        until(20, "all nodes forward reads", lambda: all(n.do("CONFIG", "GET", "read-index")[1] == b"no" for n in self.nodes))
+
     def leaders(self):
         """Returns each node's list of group leaders, or None if a node lacks a leader for some
         group. Leaders change during the first seconds after the bootstrap.
@@ -781,7 +786,7 @@ def options_parse(description):
     parser.add_argument("--hiredis", help="the hiredis test program (tests/clients)")
     parser.add_argument("--node-modules", help="directory for the npm packages (default: a temporary directory)")
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
-    parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the commit, "
+    parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the seed, "
                         "unless SYNOD_TEST_BOTH_BACKENDS is set")
     parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
     parser.add_argument("--at-once", action="store_true", help="run both backends in parallel")
@@ -789,8 +794,11 @@ def options_parse(description):
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
     parser.add_argument("--only", help="run only the scenarios whose name contains this text")
     parser.add_argument("--keep", action="store_true", help="keep the directories of failed scenarios")
-    parser.add_argument("--seed", type=int, default=int(time.time()))
+    parser.add_argument("--seed", type=int, default=os.environ.get("SYNOD_TEST_SEED"),
+                        help="the seed of all random choices (default: SYNOD_TEST_SEED, or 1, or the time with --long and --minutes)")
     options = parser.parse_args()
+    if options.seed is None:
+        options.seed = int(time.time()) if options.long or options.minutes else 1
     options.synod = os.path.abspath(options.synod)
     return options
 
@@ -861,11 +869,9 @@ def run_in_parallel(backends):
     return 0 if results <= {0, SKIPPED} else 1
 
 
-def backend_for(name):
-    """Returns one backend for a scenario. The choice is fixed for a commit and varies between commits."""
-    git = shutil.which("git")
-    commit = run([git, "-C", os.path.dirname(os.path.abspath(__file__)), "rev-parse", "HEAD"]).stdout if git else ""
-    return BACKENDS[hashlib.sha256((name + commit).encode()).digest()[0] % len(BACKENDS)]
+def backend_for(name, seed):
+    """Returns one backend for a scenario. The choice varies between scenarios and between seeds."""
+    return BACKENDS[hashlib.sha256(f"{name} {seed}".encode()).digest()[0] % len(BACKENDS)]
 
 
 def main(description=None):
@@ -884,7 +890,7 @@ def main(description=None):
         if options.only and options.only not in fn.__name__:
             continue
         if one_backend and len(supported) > 1:
-            supported = (backend_for(fn.__name__),)
+            supported = (backend_for(fn.__name__, options.seed),)
         for io in supported:
             if io in BACKENDS and io not in backends or not io and options.at_once and options.io != BACKENDS[0]:
                 continue

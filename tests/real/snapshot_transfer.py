@@ -51,7 +51,7 @@ class Fill:
 
     def check(self, node, part=4):
         with node.conn(30) as conn:
-            for i in random.sample(range(self.count), self.count // part):
+            for i in random.Random(part).sample(range(self.count), self.count // part):
                 expect(conn.do("GET", f"{self.tag}:{i}") == self.value(i), f"{self.tag}:{i} is wrong through node {node.number}")
 
 
