@@ -38,6 +38,7 @@ def three_nodes_bootstrap_a_cluster_and_each_serves_any_key(env):
 @scenario(limit=60)
 def readonly_connections_read_from_followers_within_their_lag_bound(env):
     c = env.cluster().up()
+    until(30, "leaders are balanced", c.leaders_balanced)  # the follower must stay one
     leader = c.leader_of("k")
     follower = c.others(leader)[0]
     stale = lambda: int(re.search(rb"follower_reads:(\d+)", follower.do("INFO", "stats"))[1])

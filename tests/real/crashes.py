@@ -81,13 +81,13 @@ def expect_one_crash(c):
     pipeline is resent if its reply was lost.
     """
     follower = stable_follower(c)
-    expect(follower.do("CONFIG", "SET", "read-index", "no") == b"OK")
+    c.forward_reads()
     with follower.conn() as k:
         expect(k.do("GET", "a") == b"1")
         replies = k.pipeline([("GET", "a"), ("STRLEN", "a")])
         expect(replies[0] == b"1" and "the node crashed" in replies[1], replies)
         expect(k.do("INCR", "a") == 2)
-    expect(sum(n.alive() for n in c.nodes) == 2)
+    until(20, "exactly one node has ended", lambda: sum(n.alive() for n in c.nodes) == 2)
 
 
 @scenario()

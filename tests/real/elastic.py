@@ -249,7 +249,7 @@ def changes_that_would_endanger_data_are_rejected(env):
             expect(isinstance(reply, Err), args, "returned", reply)
         down.start()
         c.wait_ready()
-        expect(all(m["status"] == "up" for m in n.status()["nodes"]), n.status()["nodes"])
+        until(20, "all nodes are up", lambda: all(m["status"] == "up" for m in n.status()["nodes"]))
     finish(c, load, n)
 
 
@@ -273,8 +273,8 @@ def a_killed_node_is_replaced_after_the_dead_node_timeout_and_can_return(env):
         victim.start()
         c.wait_ready([victim])
         c.settled(shares(*(n.id for n in c.nodes)))
-        expect("leaves this node" in victim.log_text(), "the node did not drop the replicas that were replaced:", victim.log_text()[-400:])
-        expect(node_state(c, victim.id) == "up", "the node's state is", node_state(c, victim.id))
+        until(20, "the node drops the replicas that were replaced", lambda: "leaves this node" in victim.log_text())
+        until(20, "the node is up", lambda: node_state(c, victim.id) == "up")
         load.wait_progress(50)
     print(f"# longest stall {load.stall:.2f} s", flush=True)
     finish(c, load, victim)

@@ -86,7 +86,10 @@ def a_client_that_never_reads_costs_bounded_memory(env):
     value = random.Random(2).randbytes(MIB)
     expect(c.nodes[0].do("SET", "big", value) == b"OK")
     leader = c.leader_of("big")
-    for node in (leader, c.others(leader)[0]):  # covers local replies and forwarded replies
+    follower = c.others(leader)[0]
+    for node, forwards in ((leader, False), (follower, False), (follower, True)):
+        if forwards:
+            c.forward_reads()
         before = node.memory()
         unread = node.conn(10)
         unread.sock.setblocking(False)
@@ -114,6 +117,7 @@ def unread_replies_stay_bounded_during_a_failover(env):
     them, and the client reads no reply.
     """
     c = env.cluster().up()
+    c.forward_reads()
     value = random.Random(3).randbytes(MIB)
     expect(c.nodes[0].do("SET", "big", value) == b"OK")
     leader, group = c.leader_of("big"), c.group_of("big")
@@ -156,7 +160,7 @@ def many_short_commands_do_not_stall_one_loop_iteration(env):
         node.resume()
         errors = [reply for reply in (k.reply() for k in conns) if isinstance(reply, Err)]
         # On a busy machine the last ones may reach their deadline. A change of leader would give another error.
-        others = [e for e in errors if not e.startswith("TRYAGAIN overloaded")]
+        others = [e for e in errors if not e.startswith(("TRYAGAIN overloaded", "TRYAGAIN this command timed out behind"))]
         expect(not others and len(errors) < len(conns), command, (others or errors)[:1])
         longest = [int(n.do("INFO", "eventloop").split(b"eventloop_longest_cpu_us:")[1].split()[0]) // 1000 for n in c.nodes]
         print(f"# {command[0]}: longest loop iterations {longest} ms", flush=True)

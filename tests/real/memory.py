@@ -174,6 +174,14 @@ def expect_within_budget(env, prepare, begin=lambda node: None, nodes=1):
 
 @scenario(backends=("epoll",))
 def reads_forwarded_in_one_frame_stay_within_the_budget(env):
+    def prepare(node):
+        node.cluster.forward_reads()
+        return "GET", "a"
+    expect_within_budget(env, prepare, nodes=3)
+
+
+@scenario(backends=("uring",))
+def reads_at_a_follower_stay_within_the_budget(env):
     expect_within_budget(env, lambda node: ("GET", "a"), nodes=3)
 
 

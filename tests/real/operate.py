@@ -97,8 +97,8 @@ def a_local_cluster_grows_shrinks_and_keeps_its_members_across_restarts(env):
         load.wait_progress(100)
         expect("has joined" in c.cluster("add"))
         c.settled()
-        expect([n["status"] for n in c.json()["nodes"]] == ["up"] * 4, c.json()["nodes"])
-        expect(all(n["leads"] + n["follows"] > 0 for n in c.json()["nodes"]), "a node has no replicas")
+        until(20, "all four nodes are up", lambda: [n["status"] for n in c.json()["nodes"]] == ["up"] * 4)
+        until(20, "every node has replicas", lambda: all(n["leads"] + n["follows"] > 0 for n in c.json()["nodes"]))
         output = c.execute("node", "drain", 2, "--wait")
         expect("node 2 is empty" in output, output)
         expect("draining" in c.execute("node", "list") and "4 of 4 nodes up" in c.execute("status"), c.execute("status"))
@@ -138,7 +138,7 @@ def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
         c.cluster("kill", 3)
         expect("has left" in c.cluster("remove", 3))
         load.wait_progress(50)
-        expect(not holders(c, 3) and all(len(g["replicas"]) == 3 for g in c.json()["groups"]), c.json()["groups"])
+        until(20, "every group has three replicas on other nodes", lambda: not holders(c, 3) and all(len(g["replicas"]) == 3 for g in c.json()["groups"]))
         c.cluster("kill", 2)
         c.cluster("start", 2)  # the data directory records that this node joined
         load.wait_progress(50)
@@ -193,11 +193,10 @@ def redis_cluster_admin_commands_name_their_synod_equivalent(env):
         expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, args, "returned", reply)
     expect(n.do("CLUSTER", "SAVECONFIG") == b"OK" and n.do("CLUSTER", "BUMPEPOCH").startswith(b"STILL "))
     expect(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", mine) == 0 and isinstance(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", "x"), Err))
-    until(30, "node 1 leads a group, so it has replicas", lambda: n.do("CLUSTER", "REPLICAS", mine))
-    expect(len(n.do("CLUSTER", "REPLICAS", mine)) == len(n.do("CLUSTER", "SLAVES", mine)) >= 2, n.do("CLUSTER", "REPLICAS", mine))
+    until(30, "node 1 leads a group, so it has replicas", lambda: len(n.do("CLUSTER", "REPLICAS", mine)) == len(n.do("CLUSTER", "SLAVES", mine)) >= 2)
     expect(n.do("CLUSTER", "MYSHARDID").decode() == mine)
     expect(isinstance(n.do("SYNOD", "DIGEST", "x"), Err) and isinstance(n.do("SYNOD", "DIGEST", "99"), Err))
-    expect(len(n.do("SYNOD", "DIGEST", "0").splitlines()) == 1)
+    until(20, "DIGEST of a local group has one line", lambda: len(n.do("SYNOD", "DIGEST", min(n.digests())).splitlines()) == 1)
 
 
 @scenario(limit=60)

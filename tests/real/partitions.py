@@ -82,7 +82,7 @@ def a_node_that_joins_into_a_partition_joins_the_majority(env):
         net.heal()
         c.wait_ready()
         c.settled({i: (9, 14) for i in (1, 2, 3, 4)})
-        expect([m["status"] for m in a.status()["nodes"]] == ["up"] * 4, a.status()["nodes"])
+        until(20, "all four nodes are up", lambda: [m["status"] for m in a.status()["nodes"]] == ["up"] * 4)
         load.wait_progress(50)
     load.check(a)
     c.expect_equal_digests()

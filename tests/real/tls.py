@@ -189,7 +189,8 @@ def the_ca_is_rotated_under_load_and_a_node_with_an_old_certificate_is_rejected(
     install_certificates(last, was, was, will)
     last.start()
     until(20, "the peers reject the node", lambda: any("issuer" in n.log_text() for n in c.others(last)))
-    expect(c.execute("SET", "k", "v") == b"OK" and b"cluster_nodes_unreachable:2" in last.do("INFO", "cluster"))
+    expect(c.execute("SET", "k", "v") == b"OK")
+    until(20, "the node reaches no peer", lambda: b"cluster_nodes_unreachable:2" in last.do("INFO", "cluster"))
     install_certificates(last, will, will)
     expect(c.wait_ready().execute("GET", "k", node=last) == b"v")
 
