@@ -56,9 +56,14 @@ run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its option
 	@tools/deps --demo || true
 	@$(BUILD)/synod-demo $(RUN)
 
-test: all ## Run all tests
+test: all ## Run the tests that every change must pass
 	@tools/deps --test
 	@tools/run-tests $(BUILD)
+
+.PHONY: test-full
+test-full: all ## Also run the largest explorations, more seeds, heavy scenarios and both I/O backends
+	@tools/deps --test
+	@tools/run-tests --full $(BUILD)
 
 test-default-layout: all ## Run the client, application, large-value and job tests with one group
 	@tools/deps --test

@@ -97,8 +97,10 @@ test('node_job_task', executable('test_job_task', 'test_job_task.c', dependencie
   suite: 'unit', timeout: 180, env: {'JOB_WORKER': job_worker.full_path()}, depends: job_worker)
 test('node_commands', executable('test_commands', 'test_commands.c', link_with: grammar_lib,
   dependencies: cluster_dep), suite: 'unit', timeout: 300)
-test('node_pops', executable('pop_explorer', 'pop_explorer.c', dependencies: cluster_dep),
-  suite: 'explorer', timeout: 600, priority: 1)
+pop_explorer = executable('pop_explorer', 'pop_explorer.c', dependencies: cluster_dep)
+test('node_pops', pop_explorer, suite: 'explorer-full', timeout: 600, priority: 1)
+test('node_pops_sample', pop_explorer, args: 'move_within_a_group_with_the_first_waiter_on_the_leader',
+  suite: 'explorer', timeout: 600)
 test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
   include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
 

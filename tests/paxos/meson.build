@@ -23,8 +23,10 @@ paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', include_
 paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep, cmocka])
 
-# Exhaustive at the bounds of docs/internals/paxos.md.
-test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer', timeout: 900)
+# Exhaustive at the bounds of docs/internals/paxos.md. Only `make test-full` runs the suite
+# explorer-full.
+test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer-full', timeout: 900)
+test('paxos explorer crash', paxos_explorer, args: ['--dups', '0', '--fetches', '0'], suite: 'explorer', timeout: 300)
 test('paxos explorer catch-up', paxos_explorer, args: ['--crashes', '0', '--dups', '0'], suite: 'explorer', timeout: 300)
 test('paxos explorer resignation', paxos_explorer, args: ['--handovers', '1', '--data', '0', '--dups', '0', '--fetches', '0'],
   suite: 'explorer', timeout: 300)
@@ -34,7 +36,7 @@ test('paxos explorer leases', paxos_explorer, args: ['--leases', '--crashes', '0
   '--times', '3', '--beats', '1', '--handovers', '0'], suite: 'explorer', timeout: 600)
 test('paxos explorer lease walks', paxos_explorer, args: ['--leases', '--walks', '300000'], suite: 'explorer', timeout: 300)
 test('paxos explorer reconfiguration', paxos_explorer_reconfig, args: ['--learners', '0', '--data', '0', '--crashes', '0',
-  '--dups', '0', '--fetches', '0'], suite: 'explorer', timeout: 900)
+  '--dups', '0', '--fetches', '0'], suite: 'explorer-full', timeout: 900)
 test('paxos explorer two reconfigurations', paxos_explorer_reconfig, args: ['--ballots', '1', '--configs', '2', '--data', '0',
   '--crashes', '0', '--dups', '0', '--fetches', '0'], suite: 'explorer', timeout: 300)
 test('paxos explorer reconfiguration crash', paxos_explorer_reconfig, args: ['--ballots', '1', '--data', '0', '--dups', '0',
@@ -46,4 +48,4 @@ test('paxos explorer reconfiguration walks', paxos_explorer_reconfig, args: ['--
 test('paxos explorer reconfiguration lease walks', paxos_explorer_reconfig, args: ['--leases', '--ballots', '3', '--beats', '4',
   '--walks', '100000'], suite: 'explorer', timeout: 300)
 test('paxos mutants', find_program('mutants.sh'), args: [paxos_explorer, paxos_hunt, paxos_trace_mutants, paxos_explorer_reconfig,
-  paxos_reconfig_mutants], suite: 'explorer', timeout: 600)
+  paxos_reconfig_mutants], suite: 'explorer-full', timeout: 600)

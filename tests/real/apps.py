@@ -4,9 +4,9 @@ is killed and a group moves.
 
 Usage: apps.py SYNOD [--node-modules DIR] [--long]
 
-The default is Sidekiq, Celery, and BullMQ under a prefix that no colocation rule covers. --long runs
-all libraries, as `make apps` does. It also makes library calls that touch thousands of keys in one
-script or transaction, with 1 and 16 groups.
+The default is Sidekiq, and BullMQ under a prefix that no colocation rule covers. `make test-full`
+adds Celery. --long runs all libraries, as `make apps` does. It also makes library calls that touch
+thousands of keys in one script or transaction, with 1 and 16 groups.
 """
 import importlib.util
 import os
@@ -149,7 +149,7 @@ def with_groups(check, groups):
 
 if __name__ == "__main__":
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq-spread", "sidekiq", "celery"):
-        scenario(limit=400, backends=("epoll",))(does_each_job_once(each))
+        scenario(limit=400, backends=("epoll",), heavy=each == "celery")(does_each_job_once(each))
     for each in LARGE_CALLS if "--long" in sys.argv else ():
         for count in (1, 16):
             scenario(limit=200, backends=("epoll",))(with_groups(each, count))

@@ -248,7 +248,7 @@ def run_membership_changes(env, redirect):
     c.expect_equal_digests()
 
 
-@scenario(limit=150)
+@scenario(limit=150, heavy=True)
 def cluster_clients_survive_membership_changes_with_forwarding(env):
     run_membership_changes(env, "forward")
 

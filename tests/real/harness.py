@@ -31,6 +31,7 @@ if IO_THREADS := os.environ.pop("SYNOD_TEST_IO_THREADS", None):
     os.environ.update(SYNOD_IO_THREADS=IO_THREADS, SYNOD_FAULT="move-one-in=64")
 
 SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/verify
+FULL = bool(os.environ.get("SYNOD_TEST_FULL"))  # set by `make test-full`
 SKIPPED = 77
 BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU
 BACKENDS = ("uring", "epoll")
@@ -680,12 +681,13 @@ class Load(ThreadGroup):
 SCENARIOS = []
 
 
-def scenario(limit=60, backends=BACKENDS, needs_server=True):
+def scenario(limit=60, backends=BACKENDS, needs_server=True, heavy=False):
     """Registers a scenario. `limit` is the time in seconds after which it counts as hung, or None.
-    A scenario that needs no server runs only once.
+    A scenario that needs no server runs only once. A `heavy` one runs only in `make test-full`, with
+    --long, or if --only selects it.
     """
     def register(fn):
-        SCENARIOS.append((fn, limit, backends if needs_server else ("",)))
+        SCENARIOS.append((fn, limit, backends if needs_server else ("",), heavy))
         return fn
     return register
 
@@ -787,7 +789,7 @@ def options_parse(description):
     parser.add_argument("--node-modules", help="directory for the npm packages (default: a temporary directory)")
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
     parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the seed, "
-                        "unless SYNOD_TEST_BOTH_BACKENDS is set")
+                        "unless SYNOD_TEST_FULL is set")
     parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
     parser.add_argument("--at-once", action="store_true", help="run both backends in parallel")
     parser.add_argument("--long", action="store_true", help="run the longer variants, for make soak")
@@ -884,10 +886,13 @@ def main(description=None):
     if "uring" in backends or options.one_backend:
         good, output = uring_works(options.synod)
         forbidden = None if good else output
-    one_backend = options.one_backend and not forbidden and not os.environ.get("SYNOD_TEST_BOTH_BACKENDS")
+    one_backend = options.one_backend and not forbidden and not FULL
     results = []
-    for fn, limit, supported in SCENARIOS:
+    for fn, limit, supported, heavy in SCENARIOS:
         if options.only and options.only not in fn.__name__:
+            continue
+        if heavy and not (FULL or options.long or options.only):
+            print(f"skip {fn.__name__}: make test-full runs it", flush=True)
             continue
         if one_backend and len(supported) > 1:
             supported = (backend_for(fn.__name__, options.seed),)

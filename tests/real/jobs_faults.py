@@ -158,7 +158,7 @@ def a_job_fails_with_a_reason_when_its_snapshot_is_dropped(env):
     forget_all(c)
 
 
-@scenario(limit=90, backends=("epoll",))
+@scenario(limit=90, backends=("epoll",), heavy=True)
 def attempts_that_fail_on_a_full_disk_are_retried_on_other_nodes(env):
     small = f"{env.dir}/small"
     os.mkdir(small)

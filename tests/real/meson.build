@@ -114,13 +114,13 @@ if is_variable('synod')
   alone = ['faults', 'memory', 'partitions']
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # started first
-  # These run on both I/O backends. The others do so only in `make verify-full`.
-  both_backends = ['cluster', 'tls', 'faults', 'disk_rollback']
+  # These run on both I/O backends. The others do so only in `make test-full`.
+  both_backends = ['cluster', 'tls', 'faults']
   foreach name, more : real_tests
     backends = name in both_backends or '--io' in more ? [] : ['--one-backend']
     test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700, is_parallel: name not in alone,
       priority: (name in longest).to_int() - (name in alone).to_int(), args: [files(name + '.py'), synod, more, backends, name in alone ? ['--at-once'] : []])
-    # The long variant, for `meson test --suite slow`, which is part of `make soak`.
+    # The long variant, for `tools/run-tests build slow`.
     test('long-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 3600, is_parallel: false,
       args: [files(name + '.py'), synod, more, '--long'])
   endforeach

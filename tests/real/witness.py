@@ -61,7 +61,7 @@ def two_nodes_and_a_witness_survive_killing_any_one(env):
     print(f"# longest stall {load.stall:.2f} s", flush=True)
 
 
-@scenario(limit=180, backends=("epoll",))
+@scenario(limit=180, backends=("epoll",), heavy=True)
 def a_witness_stays_small(env):
     c, w = two_and_a_witness(env)
     value = os.urandom(1 * MB)

@@ -3,6 +3,9 @@ txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'exp
   files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
+# Only `make test-full` runs the largest searches.
+txn_largest = ['one', 'read and written', 'two interactive']
+
 # Exhaustive within these bounds. The random walks cover larger bounds.
 foreach name, args : {
     'one': ['--access', 'ww', '--crashes', '1', '--changes', '1', '--losses', '1', '--failures', '1', '--impatience', '1'],
@@ -29,6 +32,6 @@ foreach name, args : {
       '--failures', '1', '--impatience', '1', '--walks', '100000'],
     'walks in three groups': ['--groups', '3', '--access', 'www,rww,wr.', '--crashes', '1', '--changes', '2', '--losses', '1',
       '--failures', '1', '--walks', '50000']}
-  test('txn explorer ' + name, txn_explorer, args: args, suite: 'explorer', timeout: 300)
+  test('txn explorer ' + name, txn_explorer, args: args, suite: name in txn_largest ? 'explorer-full' : 'explorer', timeout: 300)
 endforeach
 test('txn mutants', find_program('mutants.sh'), args: txn_explorer, suite: 'explorer', timeout: 300)
