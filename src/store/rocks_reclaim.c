@@ -254,7 +254,9 @@ static uint64_t survey_step(struct rocks_reclaim *r)
     r->await_snapshot = r->released = false;
     pthread_mutex_unlock(&r->lock);
     struct survey s = survey_run(r, quiet);
-    bool merged = quiet && rocks_merge_idle(r->options.db, r->options.budget(r->options.ctx));
+    /* A merge would only fail on the same damage as the survey. */
+    bool merged =
+        quiet && !s.failed && rocks_merge_idle(r->options.db, r->options.budget(r->options.ctx));
     pthread_mutex_lock(&r->lock);
     r->stats.merges += merged;
     r->survey_requested |= s.again || (s.pinned && r->released);
