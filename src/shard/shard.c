@@ -705,6 +705,7 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
         return SHARD_REFUSED;
     }
     task_run(s, v, task);
+    if (v->lifetime.kept_expired) s->kept_expired_ms = v->now_ms;
     if (v->objids.next - objid_first(s) > SHARD_OBJECTS_MAX && !v->refused)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
     if (v->objids.exhausted && v->objids.next != (objid_first(s) | s->objects) && !v->refused)

@@ -89,8 +89,10 @@ struct shard {
     /* The clock by which the group expires keys, in ms: the timestamp of the last applied log
      * entry, or of the entry that the leader is building if that is later. */
     int64_t now_ms;
-    bool batch_pins;    /* The entry that the leader is building has a DB_SNAPSHOT effect. */
-    int64_t entry_ms;   /* The time in the last applied entry, which is the same on all replicas. */
+    bool batch_pins;  /* The entry that the leader is building has a DB_SNAPSHOT effect. */
+    int64_t entry_ms; /* The time in the last applied entry, which is the same on all replicas. */
+    /* The time of this replica's last evaluation that set view_lifetime.kept_expired, or 0. */
+    int64_t kept_expired_ms;
     uint64_t commit_ts; /* The commit timestamp of the last valid DATA entry; 0 if it had none. */
     /* The follow epoch (redis/command/follow.h) at `applied`, and the highest one that this leader
      * has written in its term. */

@@ -262,6 +262,9 @@ struct view_feed {
 struct view_lifetime {
     bool tracked;     /* Set by the runner; false after view_begin. */
     int64_t until_ms; /* The earliest expiry time of the live keys and fields; else INT64_MAX. */
+    /* The evaluation has found a key or field expired and could not delete it. It is set even if
+     * `tracked` is not. */
+    bool kept_expired;
 };
 
 struct view {

@@ -3,6 +3,8 @@
  * in group 3; b and c are in other groups. */
 #include "cluster.h"
 #include "node/core/clock.h"
+#include "node/groups/groups.h"
+#include "node/replica/replica.h"
 #include "internal_requests.h"
 
 #define OK   "+OK\r\n"
@@ -291,6 +293,55 @@ TEST(an_offloaded_read_waits_for_a_transaction_that_persists_its_key)
     cluster_run(&c, 100);
     client_check(k, "COMMIT", OK);
     client_expect(one, "$1\r\nv\r\n"), client_expect(two, "$1\r\nv\r\n");
+    cluster_deinit(&c);
+}
+
+/* Offloads `read` while a write is pending. The leader applies the next entries together with that
+ * write, and its sweep lags behind. Returns 25 ms later. */
+static void offload_behind_write(struct cluster *c, struct client *k, const char *read)
+{
+    uint32_t leader = cluster_leader(c, 3);
+    struct group *g = group_of(c->member[leader].node, 3);
+    struct client *other = client_open(c, leader);
+    g->expiry.resume_ms = group_time_ms(g) + 1000;
+    for (uint32_t n = 0; n < c->nodes; n++)
+        if (n != leader) world_pause(c->w, n, 60 * MILLISECOND);
+    client_sendf(other, "SET {a}other 1");
+    cluster_run(c, 5);
+    g->node->config.inline_read_ns = 1;
+    client_sendf(k, "%s", read);
+    cluster_run(c, 20);
+    g->node->config.inline_read_ns = UINT64_MAX;
+}
+
+TEST(an_offloaded_read_does_not_see_expired_data_together_with_a_later_write)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 10000);
+    uint32_t leader = cluster_leader(&c, 3);
+    struct client *k = client_open(&c, leader), *writer = client_open(&c, leader);
+    struct client *holder = client_open(&c, leader);
+
+    /* GET cannot delete the expired key, because a transaction locks it. */
+    client_check(k, "SET a v PX 20", OK);
+    offload_behind_write(&c, k, "MGET a {a}later");
+    client_sendf(holder, "BEGIN\r\nGET a");
+    cluster_run(&c, 5);
+    client_check(writer, "GET a", "$-1\r\n");
+    client_check(writer, "SET {a}later 1", OK);
+    client_expect(k, "*2\r\n$-1\r\n$1\r\n1\r\n");
+
+    /* The writer deletes only the first of many expired fields. */
+    struct buf line = {0};
+    buf_printf(&line, "HSETEX {a}h PX 20 FIELDS 200");
+    for (int i = 0; i < 200; i++) buf_printf(&line, " f%03d v", i);
+    buf_u8(&line, 0);
+    client_check(k, (const char *)line.data, ":1\r\n");
+    offload_behind_write(&c, k, "HMGET {a}h f199 later");
+    client_check(writer, "HGET {a}h f199\r\nHSET {a}h later 1", "$-1\r\n:1\r\n");
+    client_expect(k, "*2\r\n$-1\r\n$1\r\n1\r\n");
+    buf_deinit(&line);
     cluster_deinit(&c);
 }
 

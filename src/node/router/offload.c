@@ -9,6 +9,10 @@
  * has locked its keys. The leader's lock table cannot decide this, because it also reflects writes
  * that are not yet applied (seed 70000044).
  *
+ * A read runs at the time at which it was offloaded, but its state may contain later writes. Those
+ * may follow a command that found data expired and could not delete it. The read restarts if it
+ * may have found such data live.
+ *
  * Writes and EXEC. The command runs as a transaction that the leader coordinates. It first locks
  * its keys, in the same loop iteration in which its WATCH keys were checked; other clients can
  * still read them. If it still holds the locks afterwards, an ordinary evaluation applies its
@@ -42,6 +46,7 @@ struct offload {
     struct reply_barrier barrier;
     uint16_t slot_lo;
     int64_t now_ms;
+    int64_t live_until_ms; /* the data that a read finds live must not expire before this time */
     uint64_t seed;
     size_t reply_bytes_needed;
     /* regardless of the available credit */
@@ -267,7 +272,8 @@ static void done(void *ctx)
         offload_free(r);
         return group_mark_active(g); /* retry at the next tick: the lock may already be released */
     }
-    if (a->lock_blocked) {
+    bool revives = a->view.lifetime.until_ms < a->live_until_ms && !MUTANT(offload_revives_expired);
+    if (a->lock_blocked || revives) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */
         return;
@@ -392,6 +398,8 @@ static void pin_state(struct offload *a, struct group *g)
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;
+        a->live_until_ms = s->kept_expired_ms < s->entry_ms ? s->kept_expired_ms : s->entry_ms;
+        v->lifetime.tracked = a->live_until_ms > a->now_ms;
         struct node_evaluation e = {
             EVALUATION_OF_PINNED_STATE, a->r->command, &a->r->args, v->db, v,
             .position = s->applied};

@@ -544,7 +544,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
 
 void fields_sweep(struct view *v, struct bytes key)
 {
-    (void)sweep(v, key, SWEEP_ON_ACCESS);
+    if (sweep(v, key, SWEEP_ON_ACCESS)) v->lifetime.kept_expired = true;
 }
 
 bool fields_sweep_row(struct view *v, struct bytes row)
