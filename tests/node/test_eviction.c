@@ -535,7 +535,11 @@ TEST(other_groups_evict_in_place_of_a_group_that_is_down)
     long limit = limit_to_percent(k, 99);
     cluster_run(&c, 200);
     cluster_kill(&c, dead);
+    /* After two seconds, groups would evict by size even if they still waited for the dead one. */
+    uint64_t deadline = world_now(c.w) + 1900 * MILLISECOND;
     set_keys(k, "{b}", 300, 500, 0);
+    while (used_bytes(k) > limit && world_now(c.w) < deadline) cluster_run(&c, 10);
+    assert_true(world_now(c.w) < deadline);
     cluster_run(&c, 1000);
     assert_in_range(used_bytes(k), limit * 95 / 100, limit);
     cluster_deinit(&c);
