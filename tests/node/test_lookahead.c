@@ -282,4 +282,47 @@ TEST(a_script_at_its_leader_copies_only_the_rows_that_it_reads)
     rigs_deinit();
 }
 
+/* Returns the number of turns that the request's scripts take, which measures their work. */
+static uint64_t count_turns(struct rig *r, const char *request)
+{
+    const struct node_stats *stats = &r->c.member[0].node->stats;
+    uint64_t before = stats->script_yields;
+    exchange(r, bytes_str(request));
+    return stats->script_yields - before;
+}
+
+#define LONG_SCRIPT  "EVAL \"for i = 1, 3000000 do end\" 1 {a}\r\n"
+#define PAUSED(call) "EVAL \"for i = 1, 100000 do end redis.call(" call ")\" 2 {a} {b}\r\n"
+
+/* A run that can pause has no limit on its work that would end a lookahead. */
+TEST(a_lookahead_adds_little_work_to_a_run_that_can_pause)
+{
+    rigs_init("ZADD @", " # #" PAD);
+    struct rig *r = &rigs[GROUPS_ON_DISK];
+    r->c.member[0].node->config.inline_write_ns = 100000;
+    uint64_t alone = count_turns(r, LONG_SCRIPT);
+    uint64_t turns = count_turns(r, "MULTI\r\nZADD {a} 3000 5" PAD "\r\nZADD {b} 3000 5" PAD
+                                    "\r\n" LONG_SCRIPT "EXEC\r\n");
+    assert_in_range(turns, alone / 2, 3 * alone);
+    assert_in_range(count_turns(r, PAUSED("'zdiff', 2, '{a}', '{b}'")), 1, 500);
+    assert_in_range(count_turns(r, PAUSED("'zpopmin', '{a}', 1000")), 1, 300);
+    rigs_deinit();
+}
+
+/* Such a command runs with a seed that is kept for its retries. */
+TEST(commands_that_miss_are_sampled)
+{
+    struct buf line = {0};
+    rigs_init("MSET", " @# #");
+    struct rig *r = &rigs[DISK];
+    move_to_disk(r), r->k = client_open(&r->c, 0);
+    for (uint32_t i = 0; i < 1000; i++, buf_clear(&line)) {
+        put_line(&line, "GET @#\r\n", tags[0], i);
+        exchange(r, buf_bytes(&line));
+    }
+    assert_in_range(r->c.member[0].node->command_stats.slots.count, 1, 30);
+    buf_deinit(&line);
+    rigs_deinit();
+}
+
 TEST_MAIN

@@ -635,10 +635,11 @@ static uint64_t writer_of(const struct request *r)
                           : replica_writer_id(r->node->identity.node, request_order_id(r));
 }
 
-/* A command such as SPOP must choose the elements whose rows were fetched for it. */
+/* A command such as SPOP must choose the elements whose rows were fetched for it. The seed must
+ * not be 0, and its low bits must stay random, because they select the sampled commands. */
 static uint64_t retry_seed(const struct request *r)
 {
-    return hash64(bytes_of(&r->id, sizeof r->id), r->arrived_at) | 1;
+    return hash64(bytes_of(&r->id, sizeof r->id), r->arrived_at) | 1ull << 63;
 }
 
 static enum eval_result run(struct request *r, struct group *g, bool cheap_only)

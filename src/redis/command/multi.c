@@ -13,6 +13,7 @@
 
 #define ROUND_TRIP_NS      200000u /* the assumed cost of waiting for a row */
 #define LOOKAHEAD_GAIN_MIN 8u      /* rows */
+#define ITEM_ROUND_TRIPS   8u      /* a lookahead abandons an item that costs more than this */
 
 /* ---- encoding ---- */
 
@@ -240,7 +241,8 @@ static const struct command *run_encoded(struct view *v, struct bytes item, stru
 
 /* Lists the rows that the items after `missed` lack. `start` is the state before that item. Stops
  * once the search for one more row has cost more than a round trip. For an evaluation that cannot
- * pause, a round trip also costs the work that has been done so far. */
+ * pause, a round trip also costs the work that has been done so far. A long item is cut short,
+ * because it would run in every round, and a script may never end without the skipped writes. */
 static void look_ahead(struct view *v, const struct cmd_args *a, uint32_t missed,
                        const struct view_restart *start, struct buf *storage)
 {
@@ -248,13 +250,17 @@ static void look_ahead(struct view *v, const struct cmd_args *a, uint32_t missed
     struct buf reply = {0};
     struct view_mark mark = start->mark;
     uint64_t patience = ROUND_TRIP_NS + (v->miss.pause ? 0 : v->work), found_at = v->work;
+    uint64_t work_max = v->work_max;
     uint32_t found = v->miss.ahead.count;
     for (uint32_t i = missed + 1; i < a->count && v->work - found_at <= patience; i++) {
         bool undo = v->missed;
         if (!lookahead_continue(v, &l)) break;
         if (undo) view_rewind(v, mark);
         mark = view_mark(v);
+        uint64_t item_max = v->work + ITEM_ROUND_TRIPS * patience;
+        if (item_max < work_max && !MUTANT(lookahead_runs_long_items)) v->work_max = item_max;
         (void)run_encoded(v, a->v[i], storage, &(struct reply){&reply, 2});
+        v->work_max = work_max;
         buf_clear(&reply);
         if (v->miss.ahead.count > found) found = v->miss.ahead.count, found_at = v->work;
     }

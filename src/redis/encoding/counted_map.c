@@ -123,11 +123,15 @@ bool counted_map_row_id(struct bytes key, uint64_t *id)
                         be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
 }
 
-/* A lookahead can list only single rows. */
+/* A lookahead can list only single rows. That takes a walk over the whole map, so it is not
+ * repeated for the command's further misses. */
 static void prefetch_all_rows(struct counted_map *e)
 {
-    const struct counted_map_rows *r = e->rows;
-    if (r->view->miss.ahead.active) return counted_map_read_ahead(e, 0, e->count);
+    struct counted_map_rows *r = e->rows;
+    if (r->view->miss.ahead.active) {
+        r->prefetch_all = MUTANT(lookahead_repeats_walk);
+        return counted_map_read_ahead(e, 0, e->count);
+    }
     uint8_t scratch[2][KEYS_SUB_HEAD];
     struct buf lo = {scratch[0], 0, sizeof scratch[0]}, hi = {scratch[1], 0, sizeof scratch[1]};
     keys_sub(&lo, r->slot, r->objid, (struct bytes){0});
