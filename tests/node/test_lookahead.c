@@ -309,6 +309,22 @@ TEST(a_lookahead_adds_little_work_to_a_run_that_can_pause)
     rigs_deinit();
 }
 
+TEST(a_long_lookahead_moves_to_a_thread)
+{
+    struct buf request = {0};
+    rigs_init("ZADD @", " # #" PAD);
+    struct rig *r = &rigs[GROUPS_ON_DISK];
+    r->c.member[0].node->config.inline_write_ns = 200000;
+    buf_printf(&request, "MULTI\r\nEXISTS {b}\r\nZREM {a}");
+    for (uint32_t i = 0; i < 2 * STEPS; i++) put_line(&request, " #" PAD, "", next_element());
+    buf_printf(&request, "\r\nEXEC\r\n");
+    r->locks = 0;
+    exchange(r, buf_bytes(&request));
+    assert_in_range(r->locks, 3, 14);
+    buf_deinit(&request);
+    rigs_deinit();
+}
+
 /* Such a command runs with a seed that is kept for its retries. */
 TEST(commands_that_miss_are_sampled)
 {

@@ -560,6 +560,14 @@ void transaction_run_inline(struct transaction *t, struct view *v, bool bounded)
     keep_planned_locks(t, v);
 }
 
+/* Returns true if the limit on inline work has ended a lookahead. Further rounds on the event loop
+ * would end at the same step, and would find hardly any rows. Scripts pause by their own rule. */
+static bool lookahead_needs_thread(const struct transaction *t, const struct view *v)
+{
+    return v->missed && !v->refused && v->work > v->work_max && !t->batching.promoted &&
+           !script_is_contained_in(t->r->command, &t->r->args) && !MUTANT(lookahead_stays_inline);
+}
+
 /* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
  * of its earlier commands. If `bounded` is set, a long evaluation moves to a worker thread. */
 static void evaluate(struct transaction *t, bool bounded)
@@ -567,6 +575,7 @@ static void evaluate(struct transaction *t, bool bounded)
     struct view *v = t->view ? t->view : &t->node->view;
     transaction_prepare_view(t, v);
     transaction_run_inline(t, v, bounded);
+    if (lookahead_needs_thread(t, v)) t->eval.long_running = true;
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v, false);
     if (t->batching.promoted) return transaction_reject(t);
     undo_command(t, true);
