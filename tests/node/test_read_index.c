@@ -618,6 +618,26 @@ TEST(a_read_after_an_invalidation_sees_its_write)
     rig_deinit(&r);
 }
 
+/* OBJECT usually waits until its node has reported the reads that it has served. */
+TEST(an_invalidation_does_not_overtake_the_reply_to_a_tracked_subcommand)
+{
+    struct rig r;
+    rig_init(&r, 3, 1);
+    struct client *tracker = client_open(&r.c, r.follower);
+    client_sendf(tracker, "HELLO 3");
+    (void)client_reply(tracker, &r.reply);
+    client_check(tracker, "CLIENT TRACKING on", OK);
+    cluster_run(&r.c, 50);
+    buf_clear(&tracker->got);
+    client_check(r.reader, "GET k", NIL);
+    set_latency(&r, r.follower, r.leader, 50);
+    client_sendf(tracker, "OBJECT ENCODING k");
+    cluster_run(&r.c, 5);
+    client_sendf(r.writer, "SET k 1");
+    client_expect(tracker, "$3\r\nint\r\n>2\r\n$10\r\ninvalidate\r\n*1\r\n" BULK(k));
+    rig_deinit(&r);
+}
+
 TEST(a_read_after_subscribe_sees_an_earlier_write_that_caused_no_event)
 {
     struct rig r;

@@ -408,9 +408,11 @@ bool follower_reads_try(struct client *c, const struct command *cmd, const struc
         done = is_enabled_for(c) && try_read(c, cmd, a, g, &options);
         c->node->stats.read_index_forwarded += repeats && !done;
     } else if (cmd->parent && cmd->first && !repeats && g->node->frontend.follower_reads) {
-        /* OBJECT IDLETIME and OBJECT FREQ must reflect the reads that this node has served. */
+        /* OBJECT IDLETIME and OBJECT FREQ must reflect the reads that this node has served. A
+         * tracked read must not wait, because its only invalidation could precede its reply. */
         struct follower *f = follower_of(g);
-        done = f->usage.reads && wait_for_round(c, f, ROUND_UNSENT);
+        bool may_wait = !c->tracker || MUTANT(read_index_stalls_tracker);
+        done = may_wait && f->usage.reads && wait_for_round(c, f, ROUND_UNSENT);
     }
     return done;
 }
