@@ -3,7 +3,9 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define PUBLISHERS 3 /* the first clients publish, and the others subscribe */
+#define PUBLISHERS 3          /* the first clients publish, and the others subscribe */
+#define OWNER      PUBLISHERS /* the subscriber whose cache FILLER may fill */
+#define FILLER     (OWNER + 1)
 #define SCRIPT                                                                                     \
     "local n = redis.call('incr', KEYS[1]) if KEYS[2] then redis.call('incr', KEYS[2]) end "       \
     "redis.call('publish', 'news', ARGV[1] .. ':' .. n) return n"
@@ -11,7 +13,7 @@
 /* minimum number of PING replies before a missing invalidation counts as a failure */
 #define STALE_PINGS 20
 
-enum step { STEP_HELLO, STEP_SUBSCRIBE, STEP_TRACK, STEP_READ, STEP_CACHED };
+enum step { STEP_HELLO, STEP_SUBSCRIBE, STEP_TRACK, STEP_READ, STEP_CACHED, STEP_FILLING };
 
 struct subscriber {
     uint32_t connection;
@@ -29,6 +31,7 @@ struct pubsub_workload {
     struct buf message;         /* a byte of flags for each message number */
     size_t sending[PUBLISHERS]; /* the message number of each publisher's current request */
     int64_t value;              /* the highest acknowledged value of the key */
+    bool shares_cache; /* OWNER tracks with BCAST, and FILLER reads for it without tracking */
     bool quiet;
 };
 
@@ -58,6 +61,8 @@ static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
     char number[24];
     for (uint32_t i = PUBLISHERS; i < l->pool.count; i++)
         if (is_stale(l, i)) return false;
+    /* So would a concurrent write, so one publisher is alone in every other second. */
+    if (l->shares_cache && c->id && world_now(l->pool.s->w) / SECOND % 2) return false;
     l->sending[c->id] = l->message.size;
     snprintf(number, sizeof number, "%zu", l->message.size);
     buf_u8(&l->message, 0);
@@ -68,6 +73,29 @@ static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
     /* A transaction that only reads the other group has a shorter commit. */
     sim_client_put(c, client_pool_draw(&l->pool, 0, 1) ? "INCR" : "GET", other, NULL);
     sim_client_put(c, "EXEC", NULL, NULL);
+    return true;
+}
+
+/* Builds the requests that differ if two connections share a cache. Returns false for the others.
+ */
+static bool put_shared(struct pubsub_workload *l, struct sim_client *c)
+{
+    static const char *const track[] = {"CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "heard"};
+    struct subscriber *owner = &l->subscriber[OWNER];
+    enum step step = l->subscriber[c->id].step;
+    if (step < STEP_TRACK) return false;
+    if (c->id == OWNER && step == STEP_TRACK) {
+        sim_client_begin(c, "CLIENT");
+        sim_client_put_head(c, sizeof track / sizeof *track);
+        for (size_t i = 0; i < sizeof track / sizeof *track; i++) sim_client_put_arg(c, track[i]);
+        sim_client_put_end(c);
+        return true;
+    }
+    /* The owner is still in STEP_FILLING if the last read has failed. */
+    bool fills = c->id == FILLER && (owner->step == STEP_READ || owner->step == STEP_FILLING);
+    if (fills) owner->step = STEP_FILLING;
+    sim_client_begin(c, fills ? "GET" : "PING");
+    sim_client_put(c, c->request_name, fills ? "heard" : NULL, NULL);
     return true;
 }
 
@@ -87,6 +115,7 @@ static bool next_request(void *ctx, struct sim_client *c)
         h->connection = c->connection_count, h->step = STEP_HELLO, h->newest = 0;
         for (size_t i = 0; i < l->message.size; i++) l->message.data[i] &= (uint8_t) ~(1 << c->id);
     }
+    if (l->shares_cache && put_shared(l, c)) return true;
     sim_client_begin(c, words[h->step][0]);
     sim_client_put(c, words[h->step][0], words[h->step][1], words[h->step][2]);
     return true;
@@ -117,7 +146,9 @@ static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
     struct bytes item[3];
     int64_t number, value;
     if (!reply_items(raw, item, 3)) {
-        if (h->step == STEP_CACHED) h->step = STEP_READ;
+        if (h->step == STEP_CACHED || h->step == STEP_FILLING) h->step = STEP_READ;
+        /* The next read should arrive while the write is pending. */
+        if (l->shares_cache && l->pool.client[FILLER].open) l->pool.client[FILLER].next_at = 0;
         SIM_COUNT(l->pool.s, invalidated);
         return true;
     }
@@ -151,6 +182,13 @@ static void on_ping_reply(struct pubsub_workload *l, struct sim_client *c)
                  c->id, c->node + 1, (long long)h->value, (long long)l->value);
 }
 
+static void cache_value(struct subscriber *h, struct bytes raw)
+{
+    h->step = STEP_CACHED;
+    h->value = h->pings = 0;
+    (void)bytes_to_i64(reply_parse(raw).bytes, &h->value);
+}
+
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct pubsub_workload *l = ctx;
@@ -163,9 +201,12 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         if (value > l->value) l->value = value;
     } else if (!strcmp(c->request_name, "PING")) {
         on_ping_reply(l, c);
-    } else if (h->step++ == STEP_READ) {
-        h->value = h->pings = 0;
-        (void)bytes_to_i64(reply_parse(raw).bytes, &h->value);
+    } else if (strcmp(c->request_name, "GET") != 0) {
+        h->step++;
+    } else if (!l->shares_cache) {
+        cache_value(h, raw);
+    } else if (l->subscriber[OWNER].step == STEP_FILLING) { /* no invalidation has arrived since */
+        cache_value(&l->subscriber[OWNER], raw);
     }
 }
 
@@ -181,6 +222,7 @@ struct pubsub_workload *pubsub_workload_new(struct sim *s)
     l->pool = (struct client_pool){
         .ops = &ops_table, .ctx = l, .random = random, .count = PUBLISHERS + 2};
     client_pool_start(&l->pool, s);
+    l->shares_cache = client_pool_draw(&l->pool, 0, 1);
     SIM_COUNT(s, pubsub_runs);
     return l;
 }

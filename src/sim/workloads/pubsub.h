@@ -1,6 +1,7 @@
 /* The pub/sub and client-side caching workload, which runs in a quarter of the seeds. Three clients
  * increment one key and publish its new value in the same script or transaction. Two others
- * subscribe to the channel and cache the key with CLIENT TRACKING. The workload checks that:
+ * subscribe to the channel and cache the key with CLIENT TRACKING. In half of the runs they share
+ * one cache: one receives the invalidations, and the other reads. The workload checks that:
  * - a message is delivered at most once per connection, and in the order of the increments;
  * - no message of a rejected transaction is delivered;
  * - a stale cached value is eventually invalidated;

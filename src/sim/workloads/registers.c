@@ -60,6 +60,7 @@ struct client {
     uint32_t count;
     int64_t seen[OBJECTS_MAX]; /* last value read from each object, used for compare-and-set */
     uint32_t watched;          /* index + 1 of the object under WATCH; 0 if none */
+    bool must_read;            /* the read of that object has not been sent yet */
     bool unwatch;              /* the connection may have a leftover WATCH, so send UNWATCH */
 };
 
@@ -307,21 +308,27 @@ static void client_send_object(struct client *c, uint32_t object, uint8_t kind,
     client_expect(c, p);
 }
 
-/* Sends WATCH and a read. If the read finds a value, the client's next request replaces it
- * (send_watched). */
+/* If this read finds a value, the client's next request replaces it (send_watched). */
+static void send_watched_read(struct client *c)
+{
+    struct history_op op = {.object = c->watched - 1, .client = c->id, .kind = HISTORY_READ};
+    const char *name = put_op(c, io_conn_out(c->conn), &c->l->object[op.object], &op);
+    c->must_read = false;
+    client_expect(c, (struct pending){
+                         .op = history_call(&c->l->s->history, op), .name = name, .watches = true});
+}
+
+/* A follower serves the read only if it is sent after the reply to WATCH. */
 static void send_watch(struct client *c, uint32_t object)
 {
     struct buf *out = io_conn_out(c->conn);
-    const struct object *o = &c->l->object[object];
     put_head(out, 2);
     put_str(out, "WATCH");
-    put_str(out, o->key);
+    put_str(out, c->l->object[object].key);
     client_expect(c, (struct pending){NO_OP, NULL, "WATCH"});
-    struct history_op op = {.object = object, .client = c->id, .kind = HISTORY_READ};
-    const char *name = put_op(c, out, o, &op);
     c->watched = object + 1;
-    client_expect(c, (struct pending){
-                         .op = history_call(&c->l->s->history, op), .name = name, .watches = true});
+    c->must_read = true;
+    if (!draw(c->l, 0, 3)) send_watched_read(c);
 }
 
 /* Sends a transaction that replaces the watched value. It succeeds only if no client wrote the key
@@ -332,17 +339,18 @@ static void send_watched(struct client *c)
     struct buf *out = io_conn_out(c->conn);
     uint32_t object = c->watched - 1;
     const struct object *o = &l->object[object];
+    const char *name = o->field[0] ? "HSET" : "SET";
     struct history_op op = {.object = object,
                             .client = c->id,
                             .kind = HISTORY_COMPARE,
                             .expect = c->seen[object],
-                            .arg = ++l->next_value};
+                            .arg = o->counter ? c->seen[object] + 1 : ++l->next_value};
     c->watched = 0;
     c->unwatch = true; /* in case MULTI or EXEC is rejected */
     send_queued(c, NULL, "MULTI");
-    put_object(out, o, "SET", 1);
+    put_object(out, o, name, 1);
     put_arg(out, value_text(l, o, op.arg));
-    client_expect(c, (struct pending){NO_OP, NULL, "SET"});
+    client_expect(c, (struct pending){NO_OP, NULL, name});
     put_head(out, 1);
     put_str(out, "EXEC");
     SIM_COUNT(l->s, watched);
@@ -393,6 +401,7 @@ static const char *const breadth[][8] = {
     {"SCAN", "0", "COUNT", "1#"},
     {"RANDOMKEY"},
     {"DBSIZE"},
+    {"FCALL", "missing", "0"}, /* stalls its client while the node fetches the libraries */
     {"PING"},
     {"TIME"},
     {"ECHO", "@"},
@@ -525,8 +534,8 @@ static bool parse_op_result(struct client *c, const struct history_op *op, struc
     case HISTORY_WRITE: return reply_is_text(v) && bytes_equal(v.bytes, BYTES("OK"));
     case HISTORY_COMPARE:
         *nil = false;
-        *result = reply_is_text(v);
-        return v.type == REPLY_TYPE_NIL || reply_is_text(v);
+        *result = o->field[0] ? v.type == REPLY_TYPE_INTEGER : reply_is_text(v);
+        return v.type == REPLY_TYPE_NIL || *result;
     case HISTORY_ADD: *result = v.number; return v.type == REPLY_TYPE_INTEGER;
     default:
         *result = v.number;
@@ -588,7 +597,9 @@ static void client_on_reply(struct client *c, const struct pending *p, struct by
         c->watched = 0;
         c->unwatch = true;
     }
+    if (c->watched && c->must_read) c->next_at = 0; /* while earlier writes are still pending */
     if (refused || unknown) c->next_at = io_now(l->io) + draw(l, 5, 80) * MILLISECOND;
+    if (!strcmp(p->name, "FCALL") && bytes_equal(v.bytes, BYTES("ERR Function not found"))) return;
     if (v.type == REPLY_TYPE_ERROR && !refused && !unknown) {
         client_fail_protocol(c, p, raw);
     } else if (p->op == NO_OP) {
@@ -702,15 +713,17 @@ static void client_send_next(struct client *c)
         c->unwatch = false;
     }
     if (c->watched) {
-        send_watched(c);
+        c->must_read ? send_watched_read(c) : send_watched(c);
         return;
     }
-    if (!c->reader && prng_chance(&l->random, l->multi_ppm / 2)) {
+    if (!c->reader && prng_chance(&l->random, l->multi_ppm)) {
+        /* Prefer counters in hashes, because WATCH does not wait for a pending write that keeps the
+         * size of a large hash. */
         uint32_t object = draw_active_object(l);
-        if (!l->object[object].counter && !l->object[object].field[0]) {
-            send_watch(c, object);
-            return;
-        }
+        for (int i = 0; i < 4 && !(l->object[object].counter && l->object[object].field[0]); i++)
+            object = draw_active_object(l);
+        send_watch(c, object);
+        return;
     }
     uint32_t burst =
         prng_chance(&l->random, l->pipeline_ppm) ? (uint32_t)draw(l, 2, PIPELINE_MAX) : 1;
