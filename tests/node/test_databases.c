@@ -104,6 +104,13 @@ TEST(a_blocked_client_gets_only_items_of_its_own_database)
     cluster_run(&c, 100);
     client_sendf(one, "BLPOP b a 0.5");
     cluster_run(&c, 100);
+    /* MOVE changes the name in two databases, so it would wake both clients of a shared queue. */
+    client_check(client_in(&c, 2, 1), "RPUSH a w", ":1\r\n");
+    uint64_t pushed_at = world_now(c.w);
+    client_expect(one, "*2\r\n" ONE("a") ONE("w"));
+    assert_in_range(world_now(c.w) - pushed_at, 0, 20 * MILLISECOND);
+    client_sendf(one, "BLPOP b a 0.5");
+    cluster_run(&c, 100);
     client_check(k, "RPUSH a x y", ":2\r\n");
     client_check(k, "MOVE a 1", ":1\r\n");
     client_expect(one, "*2\r\n" ONE("a") ONE("x"));
