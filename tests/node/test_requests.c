@@ -1253,7 +1253,7 @@ TEST(the_staged_pieces_of_an_unfinished_command_are_deleted)
         send_letters(k, SET_PREFIX, "a", (char)('a' + steps / 6));
         for (int i = 0; i < steps; i++) cluster_run(&c, 1);
         other = client_open(&c, (leader + 1) % 3);
-        if (steps % 4 == 1) { /* FLUSHALL also deletes pieces that no key refers to yet */
+        if (steps % 4 == 1) { /* FLUSHALL keeps the pieces that no key refers to yet */
             client_check(other, "FLUSHALL", "+OK\r\n");
             client_expect(k, "+OK\r\n");
         } else {

@@ -636,4 +636,30 @@ TEST(a_meta_record_with_more_than_one_chunk_of_inline_data_is_malformed)
     assert_false(object_decode_value(bytes_of(record, sizeof record), &o));
 }
 
+/* Returns true if a command would now attach the staged chunks instead of writing them again. */
+static bool reuses_chunks(struct world *w, struct staged_string *staged)
+{
+    struct view *v = world_begin(w);
+    staged_string_open(v, staged);
+    return v->staged.value == staged;
+}
+
+TEST(a_staged_string_is_not_reused_after_its_chunks_have_expired)
+{
+    static const uint8_t text[2 * STRING_VALUE_CHUNK];
+    struct staged_string staged = {.bytes = {text, sizeof text}, .slot = 7};
+    struct buf marker = {0};
+    WORLD(w);
+    staged_string_write(world_begin(&w), &staged, sizeof text);
+    world_apply(&w, buf_bytes(&w.view.effects)); /* world_commit rejects chunks without a key */
+    assert_true(reuses_chunks(&w, &staged));
+
+    keys_staged(&marker, staged.slot, (uint64_t)staged.until_ms, staged.objid);
+    staged_string_expire(world_begin(&w), buf_bytes(&marker));
+    world_commit(&w);
+    assert_false(reuses_chunks(&w, &staged));
+    buf_deinit(&marker);
+    world_deinit(&w);
+}
+
 TEST_MAIN
