@@ -472,7 +472,7 @@ TEST(a_slow_clock_does_not_make_the_keys_of_a_node_look_cold)
     cluster_run(&c, 2000);
     set_keys(k, "{t}", 0, 150, 0);
     churn(k, 0, 4, 150);
-    (void)limit_to_percent(k, 100);
+    (void)limit_to_percent(k, 70);
     churn(k, 4, 14, 150);
     assert_int_equal(count_keys(k, "EXISTS", "{t}", 150), 150);
     cluster_deinit(&c);

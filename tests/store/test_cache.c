@@ -202,6 +202,22 @@ TEST(a_flush_fills_the_cache_in_steps_and_no_read_misses_meanwhile)
     world_deinit(&w);
 }
 
+TEST(a_flush_does_not_cache_a_row_that_was_written_again)
+{
+    struct world w;
+    world_init(&w, false, 1000000, 1);
+    struct rig r = {w.cache};
+    value_cache_warm_at_flush(w.cache, 10);
+    for (unsigned i = 0; i < 2; i++) layers_put(w.layers, 1, key_of(&r, "a0", i), BYTES("old"));
+    (void)iterate(&r, 1);
+    assert_true(layers_flush(w.layers, 1, BYTES("r")));
+    layers_put(w.layers, 2, key_of(&r, "a0", 1), BYTES("new"));
+    pool_finish(&w.pool);
+    assert_true(is_cached(&r, key_of(&r, "a0", 0)));
+    assert_false(is_cached(&r, key_of(&r, "a0", 1)));
+    world_deinit(&w);
+}
+
 /* The model has the slots "a0" to "a3". A split gives the last two to a second group. The third
  * byte of a key is its class. A value is a number, padded to a size that depends on it. */
 enum { SLOTS = 4, CLASSES = 2, NAMES = 6, KEYS = SLOTS * CLASSES * NAMES, FETCHES = 4 };
