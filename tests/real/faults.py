@@ -160,7 +160,8 @@ def many_short_commands_do_not_stall_one_loop_iteration(env):
         node.resume()
         errors = [reply for reply in (k.reply() for k in conns) if isinstance(reply, Err)]
         # On a busy machine the last ones may reach their deadline. A change of leader would give another error.
-        others = [e for e in errors if not e.startswith(("TRYAGAIN overloaded", "TRYAGAIN this command timed out behind"))]
+        deadlines = "TRYAGAIN overloaded", "TRYAGAIN this command timed out behind", "ERR the script did not finish within its deadline"
+        others = [e for e in errors if not e.startswith(deadlines)]
         expect(not others and len(errors) < len(conns), command, (others or errors)[:1])
         longest = [int(n.do("INFO", "eventloop").split(b"eventloop_longest_cpu_us:")[1].split()[0]) // 1000 for n in c.nodes]
         print(f"# {command[0]}: longest loop iterations {longest} ms", flush=True)
