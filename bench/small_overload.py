@@ -69,7 +69,7 @@ def attack(name, commands, **options):
     def run(env):
         overload(env, commands, **options)
     run.__name__ = name
-    scenario(limit=120, backends=("uring",))(run)
+    scenario(limit=120, backends=("uring", "epoll"))(run)
 
 
 HOARD = "local t = {} for i = 1, 1e6 do t[i] = string.rep('v', 1e5) .. i redis.call('GET', i) end"

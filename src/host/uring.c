@@ -281,10 +281,14 @@ static void uring_connect(struct host *h, struct conn *c)
     io_uring_prep_connect(uring_sqe(h->poller, TAG_CONNECT, c), c->fd, &c->address.any, size);
 }
 
+/* A multishot receive empties the socket before the connection's owner can pause it, which may be
+ * several MiB for each connection. While the node has too much unprocessed input, a receive
+ * therefore takes only one buffer. */
 static void uring_arm_recv(struct poller *p, struct conn *c)
 {
     struct io_uring_sqe *sqe = uring_sqe(p, TAG_RECV, c);
-    if (p->multishot)
+    const struct io *io = c->io.io;
+    if (p->multishot && (!io->input_memory_max || io->input_memory < io->input_memory_max))
         io_uring_prep_recv_multishot(sqe, c->fd, NULL, 0, 0);
     else
         io_uring_prep_recv(sqe, c->fd, NULL, URING_BUFFER_BYTES, 0);

@@ -536,6 +536,44 @@ BOTH(a_paused_connection_stops_reading_at_the_total_input_memory_limit)
     world_end(&w);
 }
 
+static size_t pause_at_first_data(void *ctx, struct io_conn *c, struct bytes in)
+{
+    ((struct end *)ctx)->calls++;
+    io_conn_pause(c, true);
+    (void)in;
+    return 0;
+}
+
+static bool end_has_input(void *ctx)
+{
+    return ((struct end *)ctx)->calls > 0;
+}
+
+/* The first connection exceeds the limit. The socket of the second is full before its first read.
+ */
+BOTH(a_connection_reads_little_ahead_at_the_total_input_memory_limit)
+{
+    static const struct io_handler pausing = {
+        .opened = end_opened, .data = pause_at_first_data, .closed = end_closed};
+    static const uint8_t input[64u << 10];
+    struct world w = {0};
+    struct end server[2] = {0};
+    int fd[2];
+    world_start(&w, backend, NULL);
+    w.io->input_memory_max = 1;
+    for (int i = 0; i < 2; i++) {
+        char address[32];
+        world_listen(&w, &pausing, &server[i], address);
+        fd[i] = world_socket(address);
+        while (send(fd[i], input, sizeof input, MSG_NOSIGNAL | MSG_DONTWAIT) > 0) continue;
+        world_run(&w, end_has_input, &server[i]);
+        world_idle(&w, 5);
+    }
+    assert_in_range(server[1].conn->input_bytes, 1, sizeof input);
+    close(fd[0]), close(fd[1]);
+    world_end(&w);
+}
+
 BOTH(input_that_exceeds_its_limit_closes_the_connection)
 {
     struct world w = {0};
