@@ -43,6 +43,7 @@
 #define FEEDS_BOUND       (9 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
+#define MERGE_BOUND       (10 * SECOND)
 #define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE */
 #define TICKS_DEFAULT     20000
 #define TICKS_PER_FEATURE 1500
@@ -387,14 +388,34 @@ static void await_overload(struct sim *s, uint64_t began)
     }
 }
 
+/* Returns the number of groups in the newest cluster map, or 0 if no running node has one. */
+static uint32_t count_groups(const struct sim *s)
+{
+    const struct node *map = members_newest_map(s);
+    struct ring_row row;
+    uint32_t count = 0;
+    for (uint32_t g = 0; map && g < s->groups; g++)
+        count += node_ring_row(map, RING_ROW_GROUP, s->group_id[g], &row) &&
+                 row.group.state != RING_GROUP_FREE;
+    return count;
+}
+
+/* Merges run one after the other, and each may need a move first. Each new minimum of the number of
+ * groups therefore extends the bound. A cluster that keeps splitting and merging still fails. */
 static void await_convergence(struct sim *s)
 {
     char missing[200];
-    uint64_t end = world_now(s->w) + CONVERGENCE_BOUND;
+    uint64_t began = world_now(s->w), bound = CONVERGENCE_BOUND;
+    uint32_t fewest = count_groups(s);
     while (!s->stop && !members_converged(s, missing, sizeof missing)) {
-        if (world_now(s->w) >= end)
+        uint32_t groups = count_groups(s);
+        if (groups && groups < fewest) {
+            fewest = groups;
+            bound += MERGE_BOUND;
+        }
+        if (world_now(s->w) >= began + bound)
             sim_fail(s, SIM_LIVENESS, "the cluster has not converged after %u s: %s",
-                     (unsigned)(CONVERGENCE_BOUND / SECOND), missing);
+                     (unsigned)(bound / SECOND), missing);
         run_for(s, 20 * MILLISECOND);
     }
 }
