@@ -1,5 +1,5 @@
 # The simulated network, disks and clocks. This library does not depend on the node.
-world_lib = static_library('synod_world', files('world/world.c', 'world/net.c', 'world/disk.c'), include_directories: inc, dependencies: [base_dep])
+world_lib = static_library('synod_world', files('world/world.c', 'world/net.c', 'world/zones.c', 'world/disk.c'), include_directories: inc, dependencies: [base_dep])
 sim_world_dep = declare_dependency(link_with: world_lib, dependencies: [base_dep])
 
 # The history checkers.

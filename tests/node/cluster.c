@@ -155,6 +155,7 @@ static void member_init(struct cluster *c, uint32_t i)
     snprintf(m->peer, sizeof m->peer, "10.0.0.%u:17000", i + 1);
     m->config = (struct node_config){.listen = m->listen,
                                      .peer = m->peer,
+                                     .zone = c->zone[i],
                                      .backend_name = "sim",
                                      .jobs.slots = 2,
                                      .callbacks.fatal = on_fatal,
@@ -342,6 +343,71 @@ uint32_t cluster_other(struct cluster *c, uint32_t group)
     for (uint32_t i = 0; i < c->nodes; i++)
         if (c->member[i].node && i != leader) return i;
     return leader;
+}
+
+/* ---- zones ---- */
+
+/* Returns the world's number for a zone, which is one more than the zone's first node. */
+static uint32_t zone_number(const struct cluster *c, const char *zone)
+{
+    for (uint32_t i = 0; i < CLUSTER_MAX; i++)
+        if (strcmp(c->zone[i], zone) == 0) return i + 1;
+    fail_msg("no node is in zone '%s'", zone);
+    return 0;
+}
+
+void cluster_set_zones(struct cluster *c, const char *zones)
+{
+    for (uint32_t i = 0; *zones; i++) {
+        size_t size = strcspn(zones, ",");
+        assert_true(i < CLUSTER_MAX && size < sizeof c->zone[i]);
+        snprintf(c->zone[i], sizeof c->zone[i], "%.*s", (int)size, zones);
+        world_set_zone(c->w, i, zone_number(c, c->zone[i]));
+        zones += size + (zones[size] == ',');
+    }
+}
+
+static void set_routes(struct cluster *c, const char *a, const char *b, const uint64_t *latency_ns,
+                       const uint64_t *bytes_per_s)
+{
+    for (uint32_t i = 1; i <= WORLD_ZONES_MAX; i++)
+        for (uint32_t j = 1; j <= WORLD_ZONES_MAX; j++) {
+            if (i == j || (a && i != zone_number(c, a)) || (b && j != zone_number(c, b))) continue;
+            struct world_route *out = world_route(c->w, i, j), *back = world_route(c->w, j, i);
+            if (latency_ns) out->latency_ns = back->latency_ns = *latency_ns;
+            if (bytes_per_s) out->bytes_per_s = back->bytes_per_s = *bytes_per_s;
+        }
+}
+
+void cluster_set_rtt(struct cluster *c, const char *a, const char *b, uint32_t ms)
+{
+    set_routes(c, a, b, &(uint64_t){ms * MILLISECOND / 2}, NULL);
+}
+
+void cluster_set_bandwidth(struct cluster *c, const char *a, const char *b, uint64_t bytes_per_s)
+{
+    set_routes(c, a, b, NULL, &bytes_per_s);
+}
+
+void cluster_isolate_zone(struct cluster *c, const char *zone, bool blocked)
+{
+    uint32_t number = zone_number(c, zone);
+    for (uint32_t i = 0; i < c->nodes; i++)
+        for (uint32_t j = 0; j < c->nodes; j++)
+            if ((zone_number(c, c->zone[i]) == number) != (zone_number(c, c->zone[j]) == number))
+                world_block(c->w, i, j, blocked);
+}
+
+void cluster_init_zones(struct cluster *c, const char *zones, uint32_t groups, uint32_t replicas,
+                        uint32_t rtt_ms)
+{
+    uint32_t nodes = 1;
+    for (const char *at = zones; *at; at++) nodes += *at == ',';
+    cluster_prepare(c, nodes, groups, replicas);
+    cluster_set_zones(c, zones);
+    cluster_set_rtt(c, NULL, NULL, rtt_ms);
+    for (uint32_t i = 0; i < nodes; i++) cluster_start(c, i);
+    cluster_settle(c);
 }
 
 /* ---- clients ---- */

@@ -50,6 +50,7 @@ struct cluster {
     char initial_cluster[CLUSTER_MAX * 32];
     struct client client[CLIENTS_MAX];
     uint32_t clients;
+    char zone[CLUSTER_MAX][32]; /* by node; empty without cluster_set_zones */
 };
 
 /* Starts a cluster and returns once every group has a serving leader. Pass 0 for `groups` or
@@ -101,6 +102,19 @@ void cluster_resign(struct cluster *c, uint32_t node);
 /* Returns a running node that does not lead the group, or the leader if no other node is
  * running. */
 uint32_t cluster_other(struct cluster *c, uint32_t group);
+
+/* Like cluster_init, with one node for each name in `zones`, such as "east,east,west", and the same
+ * round-trip time between all zones. A client is always beside the node that it connects to. */
+void cluster_init_zones(struct cluster *c, const char *zones, uint32_t groups, uint32_t replicas,
+                        uint32_t rtt_ms);
+/* Assigns zones to the nodes, after cluster_prepare. Further names are for nodes that join. */
+void cluster_set_zones(struct cluster *c, const char *zones);
+/* These functions change the routes between zones `a` and `b` in both directions, at any time. NULL
+ * stands for every zone. A bandwidth of 0 removes the limit. */
+void cluster_set_rtt(struct cluster *c, const char *a, const char *b, uint32_t ms);
+void cluster_set_bandwidth(struct cluster *c, const char *a, const char *b, uint64_t bytes_per_s);
+/* Blocks or unblocks the links between the zone's nodes and all other nodes. */
+void cluster_isolate_zone(struct cluster *c, const char *zone, bool blocked);
 
 /* Connects a client to the node's client port. The cluster owns the client. */
 struct client *client_open(struct cluster *c, uint32_t node);

@@ -126,6 +126,47 @@ static struct world *toy_world(uint64_t seed)
 
 /* ---- network ---- */
 
+/* Returns the time in ms until each of the clients has received the echo of `size` bytes. */
+static uint64_t echo_ms(struct toy *clients, int count, size_t size)
+{
+    struct world *w = clients->w;
+    uint64_t began = world_now(w);
+    void *data = mem_zalloc(size);
+    for (int i = 0; i < count; i++) toy_send(&clients[i], data, size);
+    for (int i = 0; i < count; i++) {
+        while (clients[i].got.size < size) assert_true(world_step(w));
+        buf_clear(&clients[i].got);
+    }
+    mem_free(data);
+    return (world_now(w) - began) / MILLISECOND;
+}
+
+TEST(a_route_between_zones_delays_data_and_shares_its_bandwidth)
+{
+    struct toy server = {0}, clients[2] = {0};
+    struct world *w = world_new(&(struct world_options){.seed = 1, .hosts = 3});
+    toy_start(&server, w, 0, true);
+    world_set_zone(w, 0, 1);
+    world_route(w, 1, 2)->latency_ns = 30 * MILLISECOND;
+    world_route(w, 2, 1)->latency_ns = 70 * MILLISECOND;
+    for (uint32_t i = 0; i < 2; i++) {
+        world_set_zone(w, i + 1, 2);
+        toy_start(&clients[i], w, i + 1, false);
+        toy_connect(&clients[i], "10.0.0.1:7");
+    }
+    assert_int_equal(echo_ms(clients, 2, 1), 200); /* includes the handshake */
+    assert_int_equal(echo_ms(clients, 1, 1), 100);
+    assert_in_range(echo_ms(clients, 1, 2000000), 100, 110);
+    world_route(w, 2, 1)->bytes_per_s = 1000000;
+    assert_in_range(echo_ms(clients, 1, 2000000), 2100, 2110);
+    assert_in_range(echo_ms(clients, 2, 2000000), 3800, 4400);
+    world_set_zone(w, 1, 1);
+    assert_int_equal(echo_ms(clients, 1, 1), 0);
+    toy_kill(&server, WORLD_EXIT);
+    for (int i = 0; i < 2; i++) toy_kill(&clients[i], WORLD_EXIT);
+    world_free(w);
+}
+
 /* Echoes many bytes over slow links that fragment the stream. Every byte must come back once and in
  * order. Returns the hash of the run. */
 static uint64_t echo_run(uint64_t seed)

@@ -24,7 +24,7 @@ struct event {
 struct host {
     struct io io; /* must be first, because host_of casts a struct io pointer to its host */
     struct world *w;
-    uint32_t id;
+    uint32_t id, zone;
     bool running;     /* a program has been booted on this host */
     bool dead;        /* the program has ended, but world_reap has not been called yet */
     bool powered;     /* false after WORLD_POWER until the next boot */
@@ -88,6 +88,7 @@ struct world {
     uint64_t stream_next;
     struct host *host[WORLD_HOSTS_MAX];
     struct world_link link[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
+    struct world_route route[WORLD_ZONES_MAX + 1][WORLD_ZONES_MAX + 1];
 };
 
 /* Schedules the callback run(ctx) after `delay` ns of simulated time. The simulator owns the
@@ -136,6 +137,12 @@ void net_free_closed(struct host *h);
 void net_reap(struct host *h, enum world_death how);
 void net_unblocked(struct world *w, uint32_t from, uint32_t to);
 void net_free(struct world *w);
+
+/* ---- Routes between zones (zones.c) ---- */
+/* Returns the route from one host to another. Within a zone, all its fields are 0. */
+const struct world_route *route_between(const struct world *w, uint32_t from, uint32_t to);
+/* Returns the number of bytes by which TCP would enlarge a connection's window on this route. */
+size_t route_extra_window(const struct world_route *r);
 
 /* ---- The simulated disk (disk.c) ---- */
 struct job;

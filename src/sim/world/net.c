@@ -10,6 +10,8 @@
 #include "sim/world/internal.h"
 
 #define READ_MAX (64u << 10)
+/* On a route with limited bandwidth, a large write arrives gradually, in pieces of this size. */
+#define THIN_PIECE_BYTES (16u << 10)
 
 enum chunk_kind { CHUNK_DATA, CHUNK_FIN, CHUNK_RESET };
 
@@ -30,6 +32,7 @@ struct pipe {
     size_t in_flight;   /* bytes sent that have not arrived yet */
     struct buf arrived; /* bytes in the receiver's socket buffer */
     uint64_t last_due;
+    uint64_t sent_at; /* when the last byte will have entered a route with limited bandwidth */
     struct event *event;
     bool held, ended; /* held: waiting for a blocked link; ended: FIN has arrived */
 };
@@ -84,6 +87,7 @@ static void pipe_clear(struct pipe *p)
     }
     p->tail = NULL;
     p->in_flight = 0;
+    p->sent_at = 0;
 }
 
 /* A frame that is held back and sent later. */
@@ -134,6 +138,12 @@ static struct world_link *pipe_link(const struct pipe *p)
     return &s->w->link[s->host[p->side]][s->host[!p->side]];
 }
 
+static const struct world_route *pipe_route(const struct pipe *p)
+{
+    const struct stream *s = p->stream;
+    return route_between(s->w, s->host[p->side], s->host[!p->side]);
+}
+
 static void conn_ready(struct conn *c)
 {
     struct host *h = conn_host(c);
@@ -164,13 +174,30 @@ static void pipe_wake(struct pipe *p)
     p->event = world_event(w, p->head->due > w->now ? p->head->due - w->now : 0, pipe_step, p);
 }
 
+/* Queues `size` bytes on the pipe's route, and returns the time that they take to cross it. */
+static uint64_t pipe_cross_route(struct pipe *p, size_t size)
+{
+    struct world *w = p->stream->w;
+    const struct world_route *r = pipe_route(p);
+    uint64_t senders = 1;
+    if (!r->bytes_per_s) return r->latency_ns;
+    for (struct list *at = w->streams.next; at != &w->streams; at = at->next)
+        for (int i = 0; i < 2; i++) {
+            const struct pipe *other = &LIST_OF(at, struct stream, in_world)->pipe[i];
+            senders += other != p && other->sent_at > w->now && pipe_route(other) == r;
+        }
+    if (p->sent_at < w->now) p->sent_at = w->now;
+    p->sent_at += senders * size * SECOND / r->bytes_per_s;
+    return p->sent_at - w->now + r->latency_ns;
+}
+
 static void pipe_append(struct pipe *p, uint8_t kind, struct bytes data)
 {
     struct world *w = p->stream->w;
     struct world_link *l = pipe_link(p);
     struct host *sender = w->host[p->stream->host[p->side]];
     uint64_t due = w->now + sender->skew + l->latency_ns + prng_below(&w->random, l->jitter_ns) +
-                   l->ns_per_kib * (data.size / 1024);
+                   l->ns_per_kib * (data.size / 1024) + pipe_cross_route(p, data.size);
     struct chunk *c = mem_alloc(sizeof *c + data.size);
 
     if (due < p->last_due) due = p->last_due;
@@ -191,6 +218,10 @@ static void pipe_send(struct pipe *p, struct bytes data)
 {
     struct world *w = p->stream->w;
     w->counts.bytes += data.size;
+    while (data.size > THIN_PIECE_BYTES && pipe_route(p)->bytes_per_s) {
+        pipe_append(p, CHUNK_DATA, (struct bytes){data.data, THIN_PIECE_BYTES});
+        data = (struct bytes){data.data + THIN_PIECE_BYTES, data.size - THIN_PIECE_BYTES};
+    }
     while (data.size > 1 && prng_chance(&w->random, pipe_link(p)->split_ppm)) {
         size_t n = 1 + (size_t)prng_below(&w->random, data.size - 1);
         pipe_append(p, CHUNK_DATA, (struct bytes){data.data, n});
@@ -433,9 +464,9 @@ static void conn_flush(struct conn *c, bool all)
     struct buf *out = &c->base.out;
 
     if (!s->open || c->broken || out->size == 0) return;
-    size_t used = p->in_flight + p->arrived.size, space = all                ? SIZE_MAX
-                                                          : used < s->window ? s->window - used
-                                                                             : 0;
+    size_t used = p->in_flight + p->arrived.size;
+    size_t window = s->window + route_extra_window(pipe_route(p));
+    size_t space = all ? SIZE_MAX : used < window ? window - used : 0;
     size_t n =
         s->framed ? frames_send(p, buf_bytes(out), space) : (out->size < space ? out->size : space);
     if (!s->framed && n) pipe_send(p, (struct bytes){out->data, n});
@@ -675,6 +706,14 @@ static struct io_listener *listener_find(const struct host *h, const char *addre
     return NULL;
 }
 
+/* Draws the time that a packet of the handshake takes from one host to another. */
+static uint64_t handshake_delay(struct world *w, uint32_t from, uint32_t to)
+{
+    const struct world_link *l = &w->link[from][to];
+    return route_between(w, from, to)->latency_ns + l->latency_ns +
+           prng_below(&w->random, l->jitter_ns);
+}
+
 static void connect_completes(void *ctx)
 {
     struct stream *s = ctx;
@@ -728,8 +767,7 @@ static void connect_arrives(void *ctx)
         w->counts.connects++;
         conn_ready(c);
     }
-    world_after(w, back->latency_ns + prng_below(&w->random, back->jitter_ns), connect_completes,
-                s);
+    world_after(w, handshake_delay(w, s->host[1], s->host[0]), connect_completes, s);
 }
 
 struct io_conn *net_connect(struct io *io, const char *address, const struct io_handler *handler,
@@ -750,9 +788,7 @@ struct io_conn *net_connect(struct io *io, const char *address, const struct io_
     snprintf(s->address, sizeof s->address, "%s", address);
     s->connect_deadline = w->now + world_draw(w, SECOND, 5 * SECOND);
     s->refs++;
-    struct world_link *l = &w->link[h->id][s->host[1]];
-    world_after(w, h->skew + l->latency_ns + prng_below(&w->random, l->jitter_ns), connect_arrives,
-                s);
+    world_after(w, h->skew + handshake_delay(w, h->id, s->host[1]), connect_arrives, s);
     return &c->base;
 }
 

@@ -21,6 +21,7 @@
 #include "base/prng.h"
 
 #define WORLD_HOSTS_MAX 32
+#define WORLD_ZONES_MAX 8
 
 #define WORLD_EPOCH_MS 1700000000000 /* the true Unix time at which a world begins */
 
@@ -68,6 +69,13 @@ struct world_link {
      * between nodes. */
     uint32_t drop_ppm, duplicate_ppm, delay_ppm;
     uint64_t delay_ns; /* maximum extra delay of a delayed frame */
+};
+
+/* The path from one zone to another, in one direction. It adds to the link between any two hosts of
+ * these zones. A change applies to data that is sent afterwards. */
+struct world_route {
+    uint64_t latency_ns;
+    uint64_t bytes_per_s; /* shared equally by the connections that are sending; 0: no limit */
 };
 
 struct world_disk {
@@ -141,6 +149,13 @@ void world_enter(struct world *w, uint32_t host);
 void world_leave(struct world *w, uint32_t host);
 void world_die(struct world *w, uint32_t host);
 void world_reap(struct world *w, uint32_t host, enum world_death how);
+
+/* ---- zones ---- */
+/* Puts a host into a zone from 1 to WORLD_ZONES_MAX. Hosts start in zone 0, which has no distance
+ * from any zone. */
+void world_set_zone(struct world *w, uint32_t host, uint32_t zone);
+/* Returns the route between two different zones, which the caller may change at any time. */
+struct world_route *world_route(struct world *w, uint32_t from_zone, uint32_t to_zone);
 
 /* ---- fault injection ---- */
 struct world_link *world_link(struct world *w, uint32_t from, uint32_t to);
