@@ -9,9 +9,9 @@
 
 /* ---- leader ---- */
 
-static uint64_t wait_min(const struct paxos *px)
+static uint64_t wait_min(const struct paxos *px, int i)
 {
-    return px->opt.election_timeout_ns / 8;
+    return distance_resend_wait(px, px->opt.config.member[i].replica);
 }
 
 /* Sends peer i all entries from its `next` position up to `streamed`, in as few ACCEPT messages as
@@ -25,7 +25,7 @@ void leader_stream(struct step_ctx *t, int i)
 
     /* The peer was up to date, so its resend timer starts now. */
     if (peer->match >= px->chosen && peer->next == peer->match + 1) {
-        peer->resend_wait = wait_min(px);
+        peer->resend_wait = wait_min(px, i);
         peer->resend_at = t->now + peer->resend_wait;
     }
     struct paxos_entry entries[PAXOS_ENTRIES_MAX];
@@ -55,7 +55,10 @@ static void stream_all(struct step_ctx *t)
         leader_stream(t, i);
         /* Pause a peer that falls too far behind until it replies. Catch-up then sends the entries
          * that it missed. */
-        if (peer->next - peer->match > 2ull * px->opt.inflight_entries_max + 8) peer->paused = true;
+        uint64_t lag = peer->next - peer->match, lag_max = 2ull * px->opt.inflight_entries_max + 8;
+        if (lag > lag_max &&
+            lag - lag_max > paxos_transit_entries_max(px, px->opt.config.member[i].replica))
+            peer->paused = true;
     }
 }
 
@@ -159,8 +162,8 @@ void leader_begin(struct step_ctx *t)
                                     .chosen = promised ? peer->chosen : 0,
                                     .mark = peer->mark,
                                     .marked = promised,
-                                    .resend_at = t->now + wait_min(px),
-                                    .resend_wait = wait_min(px)};
+                                    .resend_at = t->now + wait_min(px, i),
+                                    .resend_wait = wait_min(px, i)};
         peer->live = promised || !lease_suspects(px->opt.leases, node, px->opt.election_timeout_ns,
                                                  t->now, t->now);
     }
@@ -325,7 +328,7 @@ void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m)
     struct paxos_peer *peer = &px->peer[i];
     if (position > peer->match) {
         peer->match = position;
-        peer->resend_wait = wait_min(px);
+        peer->resend_wait = wait_min(px, i);
         peer->resend_at = t->now + peer->resend_wait;
     }
     if (m->chosen > peer->chosen) peer->chosen = m->chosen;

@@ -95,7 +95,7 @@ static void fetch(struct step_ctx *t, uint16_t from, uint64_t position)
 {
     struct paxos *px = t->px;
     px->fetch_from = from;
-    px->fetch_at = t->now + px->opt.election_timeout_ns / 8;
+    px->fetch_at = t->now + distance_resend_wait(px, from);
     paxos_send(
         t, from, 0,
         (struct paxos_message){.type = PAXOS_FETCH, .position = position, .chosen = px->chosen});
@@ -201,7 +201,10 @@ static void probe_peers(struct step_ctx *t)
             /* check again later */
             if (t->now >= peer->resend_at) peer->resend_at = t->now + timeout;
         }
-        if (peer->live && !was) peer->resend_wait = timeout / 8, peer->resend_at = t->now;
+        if (peer->live && !was) {
+            peer->resend_wait = distance_resend_wait(px, px->opt.config.member[i].replica);
+            peer->resend_at = t->now;
+        }
         if (!peer->live || !lags(px, peer) || t->now < peer->resend_at) continue;
 
         peer->repaired = 0;

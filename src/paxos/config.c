@@ -193,12 +193,12 @@ bool config_follows(const struct paxos *px, const struct paxos_entry *e)
 static void peers_remap(struct step_ctx *t, const struct paxos_config *from)
 {
     struct paxos *px = t->px;
-    uint64_t wait = px->opt.election_timeout_ns / 8;
     struct paxos_peer old[PAXOS_MEMBERS_MAX];
     memcpy(old, px->peer, sizeof old);
     if (MUTANT(peers_by_index)) return;
     for (int i = 0; i < px->opt.config.count; i++) {
         int k = index_of(from, px->opt.config.member[i].replica);
+        uint64_t wait = distance_resend_wait(px, px->opt.config.member[i].replica);
         px->peer[i] = k >= 0 ? old[k]
                              : (struct paxos_peer){.next = px->chosen + 1,
                                                    .live = true,

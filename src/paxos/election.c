@@ -94,13 +94,29 @@ void election_leaderless(struct step_ctx *t, uint64_t delay)
     if (!paxos_is_voter(px) && !px->remind_wait) config_remind(t, px->opt.election_timeout_ns);
 }
 
+/* Returns the number of voters that precede this replica in the member list and will probably
+ * campaign. A node that failed together with the leader may not be suspected yet, so half the
+ * timeout applies here. */
+static uint64_t earlier_candidates(const struct paxos *px, uint64_t now)
+{
+    uint64_t count = 0;
+    for (int i = 0; i < px->self; i++) {
+        const struct paxos_member *m = &px->opt.config.member[i];
+        uint64_t last_at = lease_peer_of(px->opt.leases, m->node)->heartbeat_at;
+        count += m->role == PAXOS_VOTER && m->replica != px->leader &&
+                 now < last_at + px->opt.election_timeout_ns / 2;
+    }
+    return count;
+}
+
 /* Staggers the first campaign by member index, so that there is usually a single candidate. Retries
  * use random back-off. */
 static uint64_t first_delay(struct step_ctx *t)
 {
     uint64_t unit = t->px->opt.election_timeout_ns / 8;
     uint64_t rank = t->px->self < 0 ? 0 : (uint64_t)t->px->self;
-    return rank * unit + paxos_random(t, unit / 2);
+    uint64_t distance = earlier_candidates(t->px, t->now) * paxos_quorum_rtt(t->px, t->now);
+    return rank * unit + distance + paxos_random(t, unit / 2);
 }
 
 void election_restart(struct step_ctx *t)
@@ -112,7 +128,16 @@ static uint64_t retry_delay(struct step_ctx *t)
 {
     uint64_t timeout = t->px->opt.election_timeout_ns;
     uint64_t spread = timeout / 4 * (t->px->attempts < 4 ? t->px->attempts + 1 : 4);
-    return timeout / 8 + paxos_random(t, spread);
+    return timeout / 8 + paxos_random(t, spread + 2 * paxos_quorum_rtt(t->px, t->now));
+}
+
+/* Returns the time at which the current pre-vote or phase 1 fails. It is computed at each check,
+ * because the first campaign may start before any round trip has been measured. A first attempt
+ * waits for the nearest majority. Later ones wait for all, because a near member may not vote. */
+static uint64_t campaign_end(const struct paxos *px, uint64_t now)
+{
+    uint64_t rtt = px->attempts > 1 ? distance_farthest_rtt(px, now) : paxos_quorum_rtt(px, now);
+    return px->candidate_until + 2 * rtt;
 }
 
 /* Sends RESIGNED to all members. Only a leader that is stepping down reports its chosen position.
@@ -168,7 +193,7 @@ void election_step_down(struct step_ctx *t, bool announce)
     log_window_trim(t); /* followers keep no chosen entries in memory */
     if (was != PAXOS_PRECANDIDATE && announce) election_send_resigned(t, 0, 0);
     /* A former leader waits longer, so that other replicas campaign first. */
-    uint64_t timeout = px->opt.election_timeout_ns;
+    uint64_t timeout = px->opt.election_timeout_ns + paxos_quorum_rtt(px, t->now);
     px->campaign_at =
         t->now + (was == PAXOS_LEADER ? 2 * timeout + paxos_random(t, timeout) : retry_delay(t));
     ASSERT(px->role == PAXOS_FOLLOWER && px->floor == px->chosen);
@@ -210,7 +235,10 @@ static void request_votes(struct step_ctx *t)
         if (i != px->self && !(px->votes >> i & 1) &&
             (paxos_member_votes(px, i) || include_learners))
             paxos_send(t, px->opt.config.member[i].replica, pre ? 0 : paxos_reply_lsn(px), m);
-    px->vote_resend_at = t->now + px->opt.election_timeout_ns / 8;
+    /* Pre-votes are small, and poll for the end of a lease. A promise may carry many entries. */
+    uint64_t wait = px->opt.election_timeout_ns / 8 + (pre ? 0 : paxos_quorum_rtt(px, t->now));
+    uint64_t end = campaign_end(px, t->now);
+    px->vote_resend_at = t->now + wait < end ? t->now + wait : end;
 }
 
 /* Returns a ballot above all known ballots, including the one that proposed the current
@@ -414,7 +442,7 @@ void election_on_prevote(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
     if (px->leader == m->from && px->role == PAXOS_FOLLOWER)
-        election_leaderless(t, px->opt.election_timeout_ns);
+        election_leaderless(t, px->opt.election_timeout_ns + 2 * distance_rtt(px, m->from));
 
     if (px->role == PAXOS_LEADER && m->promised > px->ballot)
         campaign_with_higher_ballot(t);
@@ -474,15 +502,26 @@ void election_on_prepare(struct step_ctx *t, const struct paxos_message *m)
     else if (!election_permits(px, m->from, m->released, t->now))
         election_reject(t, m, PAXOS_F_LEASE);
     else {
-        if (px->role != PAXOS_FOLLOWER) election_step_down(t, false);
+        /* Members that promised this replica's ballot reject the new candidate until they learn of
+         * its release. Waiting for the next campaign would cost several round trips. */
+        uint64_t rtt = distance_rtt(px, m->from) + paxos_quorum_rtt(px, t->now);
+        if (px->role != PAXOS_FOLLOWER) election_step_down(t, rtt && px->role == PAXOS_CANDIDATE);
         election_promise(t, m->ballot);
-        election_leaderless(t, px->opt.election_timeout_ns +
+        election_leaderless(t, px->opt.election_timeout_ns + rtt +
                                    paxos_random(t, px->opt.election_timeout_ns));
         promise_send(t, m);
     }
 }
 
 /* ---- leadership transfer and resignation ---- */
+
+/* Returns the time at which a step of a leadership transfer fails if it starts now. */
+static uint64_t transfer_end(const struct step_ctx *t)
+{
+    const struct paxos *px = t->px;
+    return t->now + px->opt.election_timeout_ns + 2 * distance_rtt(px, px->transfer.to) +
+           paxos_quorum_rtt(px, t->now);
+}
 
 /* Starts a leadership transfer. The leader waits until all its entries are chosen and the target
  * has them, then releases its lease, and only then sends TIMEOUT_NOW. */
@@ -494,7 +533,7 @@ void election_on_transfer(struct step_ctx *t, uint16_t to)
         px->opt.config.member[i].role != PAXOS_VOTER)
         return;
     px->transfer.to = to;
-    px->transfer.until = t->now + px->opt.election_timeout_ns;
+    px->transfer.until = transfer_end(t);
     election_transfer_ready(t);
 }
 
@@ -506,7 +545,7 @@ void election_transfer_ready(struct step_ctx *t)
     if (px->chosen < px->streamed || px->peer[i].match < px->streamed) return;
 
     px->transfer.lease_released = true;
-    px->transfer.until = t->now + px->opt.election_timeout_ns;
+    px->transfer.until = transfer_end(t);
     paxos_send(t, px->transfer.to, 0,
                (struct paxos_message){.type = PAXOS_TIMEOUT_NOW,
                                       .ballot = px->ballot,
@@ -572,7 +611,7 @@ void election_tick(struct step_ctx *t)
             election_prevote(t);
         break;
     default:
-        if (t->now >= px->candidate_until)
+        if (t->now >= campaign_end(px, t->now))
             election_step_down(t, true);
         else if (t->now >= px->vote_resend_at)
             request_votes(t);
@@ -582,10 +621,8 @@ void election_tick(struct step_ctx *t)
 uint64_t election_deadline(const struct paxos *px)
 {
     if (px->role == PAXOS_LEADER) return px->transfer.to ? px->transfer.until : UINT64_MAX;
-    if (px->role != PAXOS_FOLLOWER)
-        return px->vote_resend_at < px->candidate_until ? px->vote_resend_at : px->candidate_until;
+    if (px->role != PAXOS_FOLLOWER) return px->vote_resend_at;
     if (px->leader == 0) return paxos_may_campaign(px) ? px->campaign_at : UINT64_MAX;
-    uint64_t last_at = lease_peer_of(px->opt.leases, paxos_node_of(px, px->leader))->heartbeat_at;
-    if (last_at == 0) last_at = px->leader_since;
-    return last_at + px->opt.election_timeout_ns + 1;
+    return 1 + lease_suspected_after(px->opt.leases, paxos_node_of(px, px->leader),
+                                     px->opt.election_timeout_ns, px->leader_since);
 }

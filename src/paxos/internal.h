@@ -124,8 +124,8 @@ struct paxos {
     paxos_ballot released;
     uint64_t promise_lsn; /* sequence number of the log write of the candidate's vote for itself */
     uint64_t campaign_at; /* when to campaign if there is still no leader; UINT64_MAX: never */
-    uint64_t candidate_until;
-    uint64_t vote_resend_at; /* when to resend PREVOTE or PREPARE */
+    uint64_t candidate_until; /* when the campaign fails, before round trips are added */
+    uint64_t vote_resend_at;  /* when to resend PREVOTE or PREPARE, or to give up */
     uint32_t attempts;
     uint8_t votes; /* bit i is set if member i granted its vote */
 
@@ -190,6 +190,13 @@ void config_update_role(struct step_ctx *t);
 void config_remind(struct step_ctx *t, uint64_t wait);
 void config_on_message(struct step_ctx *t, const struct paxos_message *m);
 void config_tick(struct step_ctx *t);
+
+/* ---- distance.c: round-trip times, in ns; all are 0 within a data centre ---- */
+uint64_t distance_rtt(const struct paxos *px, uint16_t replica);
+/* Returns the round-trip time to the farthest reachable voting member. */
+uint64_t distance_farthest_rtt(const struct paxos *px, uint64_t now);
+/* Returns how long to wait for a reply from `replica` before a request is repeated. */
+uint64_t distance_resend_wait(const struct paxos *px, uint16_t replica);
 
 /* ---- log_window.c: the in-memory buffer of recent log entries ---- */
 struct paxos_cell *log_window_at(const struct paxos *px, uint64_t position);
@@ -267,6 +274,7 @@ uint64_t catchup_deadline(const struct paxos *px);
 
 /* ---- read.c: linearizable reads, by leader lease or by quorum confirmation ---- */
 uint64_t read_support_end(const struct paxos *px);
+uint64_t read_contact_end(const struct paxos *px);
 void read_request(struct step_ctx *t, uint64_t seq);
 void read_start(struct step_ctx *t);
 void read_on_confirm(struct step_ctx *t, const struct paxos_message *m);

@@ -8,6 +8,8 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
+#define RTT_PERIOD_NS 1000000000u
+
 /* Builds a mark or a heartbeat number: an incarnation tag in the high 32 bits and a wrapping count
  * in the low 32 bits. The tag equals the incarnation up to 2^32 - 1 and then restarts at 1, because
  * a result of 0 means "none". */
@@ -70,6 +72,32 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
     return (struct lease_heartbeat){.incarnation = t->incarnation, .seq = p->seq, .t_send = now};
 }
 
+/* A period ends only with a sample, so the first delayed replies after an outage do not replace the
+ * last good value. */
+static void record_rtt(struct lease_peer *p, uint64_t rtt, uint64_t now)
+{
+    uint32_t sample = rtt > LEASE_RTT_MAX_NS ? LEASE_RTT_MAX_NS : rtt ? (uint32_t)rtt : 1;
+    if (!p->rtt_current || now - p->rtt_since >= RTT_PERIOD_NS) {
+        p->rtt_previous = p->rtt_current;
+        p->rtt_current = sample;
+        p->rtt_since = now;
+    } else if (sample < p->rtt_current) {
+        p->rtt_current = sample;
+    }
+}
+
+uint64_t lease_rtt(const struct lease_table *t, uint16_t peer)
+{
+    const struct lease_peer *p = lease_peer_of(t, peer);
+    return p->rtt_previous && p->rtt_previous < p->rtt_current ? p->rtt_previous : p->rtt_current;
+}
+
+uint64_t lease_distant_rtt(const struct lease_table *t, uint16_t peer)
+{
+    uint64_t rtt = lease_rtt(t, peer);
+    return rtt < LEASE_DISTANT_NS || MUTANT(rtt_ignored) ? 0 : rtt;
+}
+
 /* The peer granted `duration` on its clock, starting when it received the heartbeat, which was
  * after t_send. The two clocks may differ in rate by twice the drift, so that much is subtracted
  * (L2). */
@@ -87,12 +115,13 @@ void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_rep
     uint64_t slack = MUTANT(lease_no_drift) ? 0 : t->duration / 1000000 * 2 * t->drift_ppm;
     uint64_t from = MUTANT(lease_from_receipt) ? now : a->t_send;
     uint64_t until = from + t->duration - slack;
-    p->replied_at = now;
+    record_rtt(p, now - a->t_send, now);
     /* Replies may be reordered. Keep the latest expiry, and for equal expiries the latest mark. */
     if (until > p->supported_until ||
         (until == p->supported_until && a->mark > p->supported_mark)) {
         p->supported_until = until;
         p->supported_mark = a->mark;
+        p->contact_until = now + t->duration - slack;
     }
 }
 
@@ -141,11 +170,15 @@ uint64_t lease_mark(const struct lease_table *t, uint16_t peer)
     return tagged(t->incarnation, t->peer[node_position(peer)].groups_taken);
 }
 
+uint64_t lease_suspected_after(const struct lease_table *t, uint16_t peer, uint64_t timeout,
+                               uint64_t since)
+{
+    uint64_t last_at = lease_peer_of(t, peer)->heartbeat_at;
+    return (last_at ? last_at : since) + timeout + lease_distant_rtt(t, peer);
+}
+
 bool lease_suspects(const struct lease_table *t, uint16_t peer, uint64_t timeout, uint64_t since,
                     uint64_t now)
 {
-    if (peer == t->self) return false;
-    uint64_t last_at = lease_peer_of(t, peer)->heartbeat_at;
-    if (last_at == 0) last_at = since;
-    return now > last_at && now - last_at > timeout;
+    return peer != t->self && now > lease_suspected_after(t, peer, timeout, since);
 }

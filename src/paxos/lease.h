@@ -13,7 +13,10 @@
  * Marks: P's mark for X consists of P's incarnation (process start number) and the number of times
  * that P has voted for another candidate in one of X's groups. X relies on P for a group only if
  * the mark that P sent with its vote in that group equals the mark in P's heartbeat reply. Equal
- * marks prove that P took no group from X in between, so grants need no list of groups. */
+ * marks prove that P took no group from X in between, so grants need no list of groups.
+ *
+ * Round trips: each reply echoes t_send, so it also measures the round-trip time (RTT) to the peer.
+ * Timeouts follow that measurement. Safety never depends on it. */
 #ifndef SYNOD_PAXOS_LEASE_H
 #define SYNOD_PAXOS_LEASE_H
 
@@ -22,6 +25,10 @@
 #include <stdint.h>
 
 #include "base/node_id.h"
+
+/* A peer with a shorter RTT is in the same data centre, and no timeout is extended for it. */
+#define LEASE_DISTANT_NS (5 * 1000000u)
+#define LEASE_RTT_MAX_NS (1000 * 1000000u)
 
 struct lease_peer {
     uint16_t generation;           /* the number of lower node ids with the position of this peer */
@@ -44,7 +51,13 @@ struct lease_peer {
      * only for groups in which the peer last reported `supported_mark`, its count of such votes. */
     uint64_t supported_until;
     uint64_t supported_mark;
-    uint64_t replied_at; /* when its last heartbeat reply arrived */
+    /* Like supported_until, but counted from the reply's arrival, so it does not depend on the
+     * distance. It shows that the peer still follows this node's leaders, and is not a lease. */
+    uint64_t contact_until;
+    /* The lowest RTT in the current period, which began at rtt_since, and in the previous one; 0 if
+     * there was no sample. */
+    uint64_t rtt_since;
+    uint32_t rtt_current, rtt_previous;
 };
 
 struct lease_table {
@@ -92,6 +105,13 @@ void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_rep
  * heartbeat replies carry a different count, or if none has arrived. */
 uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint64_t mark);
 
+/* Returns the lowest RTT to node `peer` among the replies of the last one to two seconds, at most
+ * LEASE_RTT_MAX_NS. Queues and busy processors delay only some replies, so they hardly affect the
+ * minimum. A silent peer keeps its last value. Returns 0 if no reply has ever arrived. */
+uint64_t lease_rtt(const struct lease_table *t, uint16_t peer);
+/* Returns lease_rtt if it is at least LEASE_DISTANT_NS, and otherwise 0. */
+uint64_t lease_distant_rtt(const struct lease_table *t, uint16_t peer);
+
 /* Handles a heartbeat from node `peer`: grants it a leader lease and returns the reply to send.
  * Returns a zeroed reply if the peer id is invalid or the heartbeat is from an earlier run of the
  * peer's process. */
@@ -108,8 +128,12 @@ void lease_note_group_taken(struct lease_table *t, uint16_t holder);
 /* Returns this node's mark for node `peer`: a value that changes whenever this node restarts or
  * votes to replace one of the peer's leaders, and that the peer uses to validate its leases. */
 uint64_t lease_mark(const struct lease_table *t, uint16_t peer);
-/* Returns true if no heartbeat from `peer` has arrived for more than `timeout` ns. If none ever
- * arrived, the time counts from `since`. */
+/* Returns the time after which `peer` is suspected unless a heartbeat arrives. That is `timeout` ns
+ * after its last heartbeat, or after `since` if none ever arrived. A distant peer gets one more
+ * RTT, which TCP needs to repair a lost packet. */
+uint64_t lease_suspected_after(const struct lease_table *t, uint16_t peer, uint64_t timeout,
+                               uint64_t since);
+/* Returns true if `now` is later than lease_suspected_after. */
 bool lease_suspects(const struct lease_table *t, uint16_t peer, uint64_t timeout, uint64_t since,
                     uint64_t now);
 

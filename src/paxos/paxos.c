@@ -7,6 +7,7 @@
  * - read.c: read confirmation rounds and the expiry of a group's lease.
  * - log_window.c: the in-memory log, and marking entries as chosen.
  * - lease.c: lease grants between nodes.
+ * - distance.c: the round-trip times by which timeouts grow.
  * - config.c: quorums and membership changes. */
 #include "paxos/internal.h"
 
@@ -238,8 +239,9 @@ static uint64_t first_campaign(struct step_ctx *t)
         /* A new group: the preferred replica goes first and the others are staggered after it, all
          * well within an election timeout. */
         bool first = px->opt.preferred ? px->opt.preferred == px->opt.replica : rank == 0;
-        return t->now + (first ? 0 : timeout / 4 + rank * timeout / 8) +
-               paxos_random(t, timeout / 32);
+        uint64_t wait =
+            timeout / 4 + rank * timeout / 8 + (rank + 1) * paxos_quorum_rtt(px, t->now);
+        return t->now + (first ? 0 : wait) + paxos_random(t, timeout / 32);
     }
     /* The last promise was to this replica itself, so no other leader or lease is known. */
     if (paxos_ballot_replica(px->promised) == px->opt.replica)
@@ -573,7 +575,7 @@ bool paxos_is_quiescent(const struct paxos *px, uint64_t now)
     if (px->last > px->floor || px->remind_at || catchup_deadline(px) != UINT64_MAX) return false;
     if (px->role == PAXOS_LEADER)
         return px->serving && !px->transfer.to && !px->read.round_open &&
-               read_support_end(px) > now;
+               read_contact_end(px) > now;
     /* The caller reports a node as unreachable only if it has received a heartbeat from it
      * before. */
     uint16_t node = px->leader ? paxos_node_of(px, px->leader) : 0;

@@ -349,7 +349,8 @@ struct paxos_options {
      * Paxos state machine. */
     struct lease_table *leases;
     /* How long a follower waits without a heartbeat from the leader before it campaigns. A random
-     * delay of up to the same length is added. */
+     * delay of up to the same length is added. This timeout and those derived from it grow with the
+     * round-trip times in `leases`. */
     uint64_t election_timeout_ns;
     /* The replica that starts the first election in a new group; 0 selects the first member. */
     uint16_t preferred;
@@ -483,6 +484,12 @@ uint64_t paxos_lease_end(const struct paxos *px);
 /* Returns the highest log index that member `replica`, of any role, is known to have stored (Raft's
  * matchIndex). Returns 0 unless this replica is the leader. */
 uint64_t paxos_match(const struct paxos *px, uint16_t replica);
+/* Returns the round-trip time to the nearest majority of reachable members, or to the farthest
+ * voting member if no majority is reachable. Returns 0 within a data centre (LEASE_DISTANT_NS). */
+uint64_t paxos_quorum_rtt(const struct paxos *px, uint64_t now);
+/* Returns the number of entries by which paxos_match of a healthy member may trail a busy leader
+ * because of the distance alone. Returns 0 within a data centre. */
+uint64_t paxos_transit_entries_max(const struct paxos *px, uint16_t replica);
 /* Returns the earliest time at which the Paxos state machine needs a timer event (PAXOS_EV_TICK),
  * or UINT64_MAX if no timeout is pending. */
 uint64_t paxos_deadline(const struct paxos *px);

@@ -29,6 +29,20 @@ uint64_t read_support_end(const struct paxos *px)
     return paxos_quorum_value(&px->opt.config, end, quorum);
 }
 
+/* Returns the time until which heartbeat replies show that a quorum still follows this leader. A
+ * distant quorum does that although each of its leases has expired when the reply arrives. */
+uint64_t read_contact_end(const struct paxos *px)
+{
+    uint64_t end[PAXOS_MEMBERS_MAX];
+    if (MUTANT(quorum_check_needs_lease)) return read_support_end(px);
+    for (int i = 0; i < px->opt.config.count; i++) {
+        const struct lease_peer *p = lease_peer_of(px->opt.leases, px->opt.config.member[i].node);
+        bool follows = px->peer[i].marked && px->peer[i].mark == p->supported_mark;
+        end[i] = i == px->self ? UINT64_MAX : follows ? p->contact_until : 0;
+    }
+    return paxos_quorum_value(&px->opt.config, end, paxos_quorum_accept(&px->opt.config));
+}
+
 static void confirm_send(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -39,7 +53,8 @@ static void confirm_send(struct step_ctx *t)
                                               .ballot = px->ballot,
                                               .seq = px->read.round,
                                               .chosen = px->chosen});
-    px->read.round_resend_at = t->now + px->opt.election_timeout_ns / 8;
+    px->read.round_resend_at =
+        t->now + px->opt.election_timeout_ns / 8 + 2 * paxos_quorum_rtt(px, t->now);
 }
 
 static void round_close_if_confirmed(struct step_ctx *t)
@@ -136,8 +151,8 @@ void read_tick(struct step_ctx *t)
     struct paxos *px = t->px;
     if (px->role != PAXOS_LEADER) return;
 
-    uint64_t timeout = px->opt.election_timeout_ns;
-    bool supported = read_support_end(px) > t->now;
+    uint64_t timeout = px->opt.election_timeout_ns + 2 * paxos_quorum_rtt(px, t->now);
+    bool supported = read_contact_end(px) > t->now;
     /* A period without checks (rare ticks, a paused process) is no evidence of a lost quorum, so
      * restart the timeout. */
     if (supported || t->now - px->checked_at > timeout) px->quorum_at = t->now;
@@ -157,7 +172,7 @@ uint64_t read_deadline(const struct paxos *px)
 {
     if (px->role != PAXOS_LEADER || paxos_is_sole_voter(px)) return UINT64_MAX;
     if (px->read.round_open) return px->read.round_resend_at;
-    uint64_t end = read_support_end(px), check = px->quorum_at + px->opt.leases->duration;
+    uint64_t end = read_contact_end(px), check = px->quorum_at + px->opt.leases->duration;
     uint64_t at = end < check ? end : check;
     return at > px->read.round_resend_at ? at : px->read.round_resend_at;
 }

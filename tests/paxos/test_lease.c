@@ -40,6 +40,42 @@ TEST(a_lease_counts_from_the_send_time_minus_the_drift_of_two_clocks)
     assert_int_equal(lease_supported_until(&t, 2, 8), 0);
 }
 
+#define MS 1000000ull
+
+/* Delivers replies from node 2 every 50 ms for `for_ms`. One in ten takes `rtt_ms`, and the others
+ * wait for `queue_ms` more. */
+static void exchange(struct lease_table *t, uint64_t *now, uint64_t for_ms, uint64_t rtt_ms,
+                     uint64_t queue_ms)
+{
+    for (uint64_t i = 0; i < for_ms / 50; i++) {
+        *now += 50 * MS;
+        struct lease_heartbeat hb =
+            lease_send(t, 2, *now - (rtt_ms + (i % 10 ? queue_ms : 0)) * MS);
+        struct lease_reply a = {.incarnation = 1, .seq = hb.seq, .t_send = hb.t_send, .mark = 9};
+        lease_on_reply(t, 2, &a, *now);
+    }
+}
+
+TEST(the_round_trip_time_follows_the_distance_but_not_the_load)
+{
+    struct lease_table t;
+    uint64_t now = 10000 * MS;
+    lease_init(&t, 1, 1, L, 5000, now, true);
+    assert_int_equal(lease_rtt(&t, 2), 0);
+    exchange(&t, &now, 5000, 1, 300);
+    assert_int_equal(lease_rtt(&t, 2), 1 * MS);
+    assert_int_equal(lease_distant_rtt(&t, 2), 0);
+    exchange(&t, &now, 2050, 600, 0);
+    assert_int_equal(lease_distant_rtt(&t, 2), 600 * MS);
+    exchange(&t, &now, 50, 30, 0);
+    assert_int_equal(lease_distant_rtt(&t, 2), 30 * MS);
+    now += 5000 * MS; /* an outage, after which an old reply arrives first */
+    exchange(&t, &now, 50, 5000, 0);
+    assert_int_equal(lease_rtt(&t, 2), 30 * MS);
+    exchange(&t, &now, 2050, 5000, 0);
+    assert_int_equal(lease_rtt(&t, 2), LEASE_RTT_MAX_NS);
+}
+
 TEST(replies_to_heartbeats_that_were_never_sent_are_ignored)
 {
     struct lease_table t;

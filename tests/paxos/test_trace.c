@@ -326,6 +326,23 @@ TEST(a_leader_without_support_steps_down)
     node_end(&n);
 }
 
+TEST(a_leader_whose_leases_expire_in_transit_keeps_leading_and_sends_nothing)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    node_lead(&n);
+    n.quiet = true;
+    n.now += NODE_LEASE;
+    for (int i = 0; i < 100; i++) {
+        struct lease_heartbeat hb = lease_send(&n.leases, 2, n.now - NODE_LEASE);
+        struct lease_reply a = {.incarnation = 1, .seq = hb.seq, .t_send = hb.t_send, .mark = 7};
+        lease_on_reply(&n.leases, 2, &a, n.now);
+        node_tick(&n, 100);
+        assert_true(paxos_is_quiescent(&n.px, n.now));
+        assert_true(paxos_lease_end(&n.px) <= n.now);
+    }
+    node_end(&n);
+}
+
 /* RESIGNED from a follower must carry no chosen position. Replica 3 may still follow ballot 1.1
  * with A at position 2, and would treat A as chosen. */
 TEST(a_follower_that_resigns_sends_no_chosen_position)

@@ -9,11 +9,13 @@
  * therefore never have to agree on who is a neighbour. The rate cannot affect safety, because a
  * lease lasts from the heartbeat that granted it. */
 #include "node/cluster/cluster.h"
+#include "node/core/rtt.h"
 #include "base/mutant.h"
 
 #define RELAXED_CLUSTER_VERSION 7
 #define SMALL_PEERS_MAX         6 /* a node with at most this many peers never relaxes */
 #define NEED_LASTS_TIMEOUTS     4 /* a need ends after this many election timeouts without renewal */
+#define RELAXED_REPLY_EVERY     4 /* one in this many relaxed heartbeats gets a reply, for the RTT */
 
 /* The targets of a move count, so that the rate rises before the new replica exists. */
 static uint64_t nodes_of(const struct group *g)
@@ -49,7 +51,8 @@ static void allow_slow_heartbeats(struct peer *p)
     uint64_t drift_ns = STATE_INTERVAL / 1000000 * 2 * n->config.timing.drift_ppm;
     if (MUTANT(relaxed_timeout_short)) return;
     p->heartbeats.reachable_until = lease_peer_of(&n->leases, p->id)->heartbeat_at +
-                                    STATE_INTERVAL + drift_ns + n->config.timing.election_ms * MS;
+                                    STATE_INTERVAL + drift_ns + n->config.timing.election_ms * MS +
+                                    lease_distant_rtt(&n->leases, p->id);
 }
 
 /* A silent peer is needed, because the longer timeout would make it reachable again. A node that
@@ -78,6 +81,14 @@ static void choose_rates(struct node *n)
     }
 }
 
+static void update_allowance(struct node *n)
+{
+    uint64_t most = 0;
+    NODE_FOR_EACH (n, i)
+        if (node_allowance(n, i) > most && node_is_reachable(n, i)) most = node_allowance(n, i);
+    n->transport.allowance_max = most;
+}
+
 /* A node whose WAL is stuck sends none, so that its leases expire and other nodes take over. */
 static bool may_send(const struct node *n)
 {
@@ -89,6 +100,7 @@ void heartbeats_tick(struct node *n, bool with_state)
     if (n->now >= n->transport.heartbeat_at) {
         n->transport.heartbeat_at = n->now + n->config.timing.heartbeat_ms * MS;
         choose_rates(n);
+        update_allowance(n);
     }
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
@@ -121,6 +133,7 @@ void heartbeat_on_frame(struct peer *p, struct bytes payload)
     h->peer_relaxed = !peer_needs;
     if (h->relaxed) allow_slow_heartbeats(p);
     /* A relaxed peer shares no group with this node, so it has no use for a lease. */
-    struct buf *out = hb.relaxed ? NULL : peer_out(n, p->id);
+    if (hb.relaxed && hb.lease.seq % RELAXED_REPLY_EVERY) return;
+    struct buf *out = peer_out(n, p->id);
     if (out) wire_put_heartbeat_reply(out, &reply);
 }

@@ -911,13 +911,15 @@ bool peers_changed(struct node *n)
                                     .silent = node_is_silent(n, i),
                                     .connected = p && p->out_ready,
                                     .supports = !distant && l->supported_until > n->now,
+                                    .in_contact = !distant && l->contact_until > n->now,
                                     .mark = l->supported_mark};
         changed |= now.node != seen->node || now.silent != seen->silent ||
                    now.connected != seen->connected || now.supports != seen->supports ||
-                   now.mark != seen->mark;
+                   now.in_contact != seen->in_contact || now.mark != seen->mark;
         *seen = now;
         if (!now.silent) node_schedule_tick(n, node_silent_after(n, i) + 1);
         if (now.supports) node_schedule_tick(n, l->supported_until);
+        if (now.in_contact) node_schedule_tick(n, l->contact_until);
     }
     return changed;
 }

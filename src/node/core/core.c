@@ -53,8 +53,8 @@ void node_begin_event(struct node *n)
 uint64_t node_silent_after(const struct node *n, uint16_t id)
 {
     const struct peer *p = node_peer(n, id);
-    uint64_t last_at = lease_peer_of(&n->leases, id)->heartbeat_at;
-    uint64_t at = (last_at ? last_at : n->lifecycle.started_at) + n->config.timing.election_ms * MS;
+    uint64_t at = lease_suspected_after(&n->leases, id, n->config.timing.election_ms * MS,
+                                        n->lifecycle.started_at);
     return p && p->heartbeats.reachable_until > at ? p->heartbeats.reachable_until : at;
 }
 

@@ -293,8 +293,8 @@ void node_restart(struct node *n, const char *format, ...) __attribute__((format
  * Every I/O handler calls it first. */
 void node_begin_event(struct node *n);
 /* Returns the time after which another node counts as silent unless a heartbeat arrives. That is
- * one election timeout after the last one, or later if heartbeats are slow (cluster/heartbeat.c).
- */
+ * one election timeout after the last one, or later if the node is distant (paxos/lease.h) or its
+ * heartbeats are slow (cluster/heartbeat.c). */
 uint64_t node_silent_after(const struct node *n, uint16_t id);
 static inline bool node_is_silent(const struct node *n, uint16_t id)
 {

@@ -174,7 +174,7 @@ struct node_stats {
  * timers, so a change of this status wakes them, for example to elect a new leader. */
 struct peer_liveness {
     uint16_t node;
-    bool silent, connected, supports;
+    bool silent, connected, supports, in_contact;
     uint64_t mark;
 };
 

@@ -1,5 +1,5 @@
 /* Buffers frames for other nodes during a loop iteration and sends them at its end. */
-#include "node/core/core.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 
@@ -186,7 +186,7 @@ void peer_need_heartbeats(struct peer *p)
     struct peer_heartbeats *h = &p->heartbeats;
     h->needed_at = n->now;
     if (!h->relaxed) return;
-    uint64_t until = n->now + n->config.timing.election_ms * MS;
+    uint64_t until = n->now + n->config.timing.election_ms * MS + node_allowance(n, p->id);
     if (until < h->reachable_until && !MUTANT(needed_timeout_long)) h->reachable_until = until;
     h->relaxed = false;
     h->due = true;

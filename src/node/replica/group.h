@@ -85,6 +85,7 @@ struct group_peer {
     /* If the other replica's data is unreliable and must be replaced: the lowest log index that a
      * snapshot sent to it must cover. */
     uint64_t snapshot_position_min;
+    struct catch_up catch_up;
     bool reading;            /* log entries are being read from the WAL for it */
     bool needs_snapshot;     /* it needs entries that the WAL no longer has */
     uint64_t create_sent_at; /* when a CREATE frame was last sent to it */

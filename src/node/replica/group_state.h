@@ -64,6 +64,16 @@ struct group_wal {
     uint32_t learns; /* WAL reads in progress for lagging followers */
 };
 
+/* The entries from the WAL that are on their way to a distant replica (catch_up.c). */
+struct catch_up {
+    /* The first position that the replica has not acknowledged, and the first that has not been
+     * sent. Both are 0 if no entries are on their way. */
+    uint64_t acked, next;
+    uint64_t progress_at;
+    uint32_t bytes; /* estimated size of the entries in between */
+    bool resumed;   /* Paxos sends the entries from `next` on */
+};
+
 /* A ring buffer of Paxos messages that wait until a WAL write is durable (group.c). */
 struct deferred_messages {
     struct deferred_message *item;
@@ -74,6 +84,7 @@ struct deferred_messages {
 struct group_leadership {
     paxos_ballot ballot;
     uint64_t started_at;
+    uint64_t proposed_at; /* of its last entry */
     /* Reads are confirmed in numbered batches, by proving that this node was still the leader after
      * they ran. These are the numbers of the batch that collects new reads and of the last
      * confirmed batch. */

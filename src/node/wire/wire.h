@@ -84,7 +84,7 @@ struct wire_hello {
 struct wire_heartbeat {
     struct lease_heartbeat lease;
     uint64_t wal_synced; /* the position up to which the sender's WAL is durable */
-    /* The sender needs no reply and no frequent heartbeats; since cluster version 7. */
+    /* The sender needs no lease and no frequent heartbeats; since cluster version 7. */
     bool relaxed;
 };
 
