@@ -1,6 +1,8 @@
 /* Implements the test harness of cluster.h. */
 #include "cluster.h"
 
+#include "backup/catalog.h"
+#include "backup/replay.h"
 #include "base/mem.h"
 #include "node/wire/wire.h"
 #include "redis/encoding/fields.h"
@@ -186,11 +188,12 @@ void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through)
     join(c, node, through, true);
 }
 
-void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
+static void prepare(struct cluster *c, uint64_t seed, uint32_t nodes, uint32_t groups,
+                    uint32_t replicas)
 {
     size_t at = 0;
     *c = (struct cluster){.nodes = nodes};
-    c->w = world_new(&(struct world_options){.seed = 7,
+    c->w = world_new(&(struct world_options){.seed = seed,
                                              .hosts = CLUSTER_MAX + 1,
                                              .framed_hosts = CLUSTER_MAX,
                                              .frame = wire_frame_size,
@@ -209,6 +212,41 @@ void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_
     }
     world_boot(c->w, CLIENT_HOST);
     world_io(c->w, CLIENT_HOST)->client = (struct io_client){client_iterate, c};
+}
+
+void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
+{
+    prepare(c, 7, nodes, groups, replicas);
+}
+
+void cluster_prepare_beside(struct cluster *c, struct cluster *first, uint32_t nodes,
+                            uint32_t groups, uint32_t replicas)
+{
+    prepare(c, world_hash(first->w), nodes, groups, replicas);
+    world_couple(first->w, c->w);
+}
+
+int64_t cluster_restore(struct cluster *c, const struct archive *archive,
+                        struct restored_point point)
+{
+    struct catalog *catalog;
+    struct object_error error;
+    struct replay_result result;
+    struct restored_summary summary;
+    if (catalog_load(archive, &catalog, &error) != ARCHIVE_OK) fail_msg("%s", error.text);
+    if (!point.time_ms) point.time_ms = catalog_status(catalog).restorable_ms;
+    point.cluster = archive->cluster;
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        struct engine *e = engine_mem_open(c->member[i].disk);
+        struct replay_options options = {.catalog = catalog, .to_ms = point.time_ms, .engine = e};
+        if (!replay_run(&options, &result)) fail_msg("%s", result.error);
+        point.now_ms = result.now_ms;
+        if (!restored_prepare(e, &point, &summary, result.error, sizeof result.error))
+            fail_msg("%s", result.error);
+        engine_close(e);
+    }
+    catalog_free(catalog);
+    return point.time_ms;
 }
 
 static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas,

@@ -10,6 +10,7 @@
 #include "test.h"
 
 #include "base/buf.h"
+#include "node/cluster/restored.h"
 #include "node/node.h"
 #include "sim/world/world.h"
 
@@ -19,6 +20,7 @@
 #define CLIENT_HOST CLUSTER_MAX
 #define CLIENTS_MAX 160
 
+struct archive;
 struct cluster;
 
 struct member {
@@ -60,6 +62,15 @@ void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
 /* Like cluster_init, but starts no node. The test may change each member's `config`, and then calls
  * cluster_start and cluster_settle. */
 void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
+/* Like cluster_prepare, for a second cluster that shares the time of `first`, but not its network.
+ * Every function that runs or waits for one of the two then runs both. */
+void cluster_prepare_beside(struct cluster *c, struct cluster *first, uint32_t nodes,
+                            uint32_t groups, uint32_t replicas);
+/* Restores a backup into the empty disks of a prepared cluster, as `synod restore` does. If
+ * point.time_ms is 0, restores the newest point. Sets point.cluster and point.now_ms itself.
+ * Returns the time that it has restored. */
+int64_t cluster_restore(struct cluster *c, const struct archive *archive,
+                        struct restored_point point);
 /* Like cluster_init, with the production WAL segment size of 64 MiB, so that the largest values
  * fit. */
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);

@@ -245,6 +245,25 @@ TEST(every_moment_can_be_restored_within_two_intervals)
     stop(&t);
 }
 
+TEST(a_cluster_of_another_size_starts_from_the_backup_while_the_old_one_runs)
+{
+    struct fixture t;
+    struct cluster copy;
+    start(&t, 1, 2, 1);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    cluster_prepare_beside(&copy, &t.c, 3, 3, 3);
+    cluster_restore(&copy, &(struct archive){t.reader, status(&t)->cluster},
+                    (struct restored_point){0});
+    client_sendf(t.client, "SET later 1");
+    for (uint32_t i = 0; i < copy.nodes; i++) cluster_start(&copy, i);
+    cluster_settle(&copy);
+    assert_int_equal(t.client->got.size, strlen("+OK\r\n"));
+    client_check(client_open(&copy, 2), "DBSIZE", ":5\r\n");
+    cluster_deinit(&copy);
+    stop(&t);
+}
+
 TEST(an_uploader_caches_new_entries_until_it_has_uploaded_them)
 {
     struct fixture t;

@@ -669,4 +669,35 @@ TEST(background_work_runs_later_and_then_calls_its_completion_callback)
     world_free(w);
 }
 
+struct moment {
+    struct world *own, *other;
+    uint64_t own_ns, other_ns;
+};
+
+static void note_moment(void *ctx)
+{
+    struct moment *m = ctx;
+    m->own_ns = world_now(m->own);
+    m->other_ns = world_now(m->other);
+}
+
+TEST(coupled_worlds_run_each_others_events_in_the_order_of_time)
+{
+    struct world *a = toy_world(1), *b = toy_world(2);
+    struct moment early = {b, a}, middle = {a, b}, late = {b, b};
+    world_run(a, SECOND, NULL);
+    world_couple(a, b);
+    world_after(b, 3 * SECOND, note_moment, &late);
+    world_after(a, 2 * SECOND, note_moment, &middle);
+    world_after(b, SECOND, note_moment, &early);
+    world_run(a, 3 * SECOND + 1, NULL);
+    assert_true(early.own_ns == 2 * SECOND && early.other_ns == 2 * SECOND);
+    assert_true(middle.own_ns == 3 * SECOND && middle.other_ns == 3 * SECOND);
+    assert_true(late.own_ns == 0 && world_now(b) == 3 * SECOND + 1);
+    world_free(a);
+    world_run(b, 5 * SECOND, NULL);
+    assert_true(world_now(b) == 5 * SECOND);
+    world_free(b);
+}
+
 TEST_MAIN

@@ -76,6 +76,7 @@ struct host {
 
 struct world {
     struct world_options options;
+    struct world *coupled; /* see world_couple; usually NULL */
     uint64_t now, hash, order;
     struct heap_entry {
         uint64_t at, order; /* copied from the event, to avoid a cache miss in each comparison */

@@ -60,13 +60,29 @@ void world_after(struct world *w, uint64_t delay, void (*fn)(void *ctx), void *c
     (void)world_event(w, delay, fn, ctx);
 }
 
+/* Returns `w` or the world that is coupled to it, whichever has the next event, or NULL. */
+static struct world *next_world(struct world *w)
+{
+    struct world *other = w->coupled;
+    if (other && other->heap_count && (!w->heap_count || other->heap[0].at < w->heap[0].at))
+        return other;
+    return w->heap_count ? w : NULL;
+}
+
+static void set_time(struct world *w, uint64_t now)
+{
+    w->now = now;
+    if (w->coupled) w->coupled->now = now;
+}
+
 bool world_step(struct world *w)
 {
+    w = next_world(w);
+    if (!w) return false;
     struct event *e = heap_pop(w);
-    if (!e) return false;
     ASSERT(e->at >= w->now);
     if (e->run) {
-        w->now = e->at;
+        set_time(w, e->at);
         w->counts.events++;
         w->hash = hash_mix(w->hash ^ e->at ^ e->order << 40);
         e->run(e->ctx);
@@ -77,9 +93,19 @@ bool world_step(struct world *w)
 
 void world_run(struct world *w, uint64_t until, const bool *stop)
 {
-    while (!(stop && *stop) && w->heap_count && w->heap[0].at <= until)
-        if (!world_step(w)) break;
-    if (!(stop && *stop) && w->now < until) w->now = until;
+    struct world *next;
+    while (!(stop && *stop) && (next = next_world(w)) && next->heap[0].at <= until)
+        (void)world_step(next);
+    if (!(stop && *stop) && w->now < until) set_time(w, until);
+}
+
+void world_couple(struct world *a, struct world *b)
+{
+    ASSERT(!a->coupled && !b->coupled);
+    world_run(a, b->now, NULL);
+    world_run(b, a->now, NULL);
+    a->coupled = b;
+    b->coupled = a;
 }
 
 void world_hash_event(struct world *w, uint64_t kind, uint64_t a, uint64_t b)
@@ -444,6 +470,7 @@ void world_free(struct world *w)
 {
     if (!w) return;
     for (uint32_t i = 0; i < w->options.hosts; i++) ASSERT(!w->host[i]->running);
+    if (w->coupled) w->coupled->coupled = NULL;
     net_free(w);
     for (uint32_t i = 0; i < w->options.hosts; i++) {
         disk_free(w->host[i]);

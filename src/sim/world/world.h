@@ -112,6 +112,10 @@ struct world *world_new(const struct world_options *options);
  * have been ended (world_die) and cleaned up (world_reap). */
 void world_free(struct world *w);
 
+/* Gives two worlds one virtual time: running either then runs the events of both. They share no
+ * hosts and no network. The one that is behind first catches up. Freeing either ends this. */
+void world_couple(struct world *a, struct world *b);
+
 /* Returns the virtual time since the world was created, in ns, without any host's clock drift. */
 uint64_t world_now(const struct world *w);
 /* Returns a hash of all events so far. Two runs with equal hashes behaved identically. */
