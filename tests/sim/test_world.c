@@ -167,6 +167,29 @@ TEST(a_route_between_zones_delays_data_and_shares_its_bandwidth)
     world_free(w);
 }
 
+TEST(a_distant_host_that_lost_power_resets_a_connection_that_keeps_sending)
+{
+    struct toy server = {0}, client = {0};
+    struct world *w = toy_world(1);
+    world_set_zone(w, 0, 1);
+    world_set_zone(w, 2, 2);
+    world_route(w, 1, 2)->latency_ns = 100 * MILLISECOND;
+    toy_start(&server, w, 0, true);
+    toy_start(&client, w, 2, false);
+    toy_connect(&client, "10.0.0.1:7");
+    world_run(w, SECOND, NULL);
+    toy_kill(&server, WORLD_POWER);
+    toy_start(&server, w, 0, true);
+    for (int i = 0; i < 20 && client.conn; i++) {
+        toy_send(&client, "x", 1);
+        world_run(w, world_now(w) + 10 * MILLISECOND, NULL);
+    }
+    assert_int_equal(client.error, -ECONNRESET);
+    toy_kill(&server, WORLD_EXIT);
+    toy_kill(&client, WORLD_EXIT);
+    world_free(w);
+}
+
 /* Echoes many bytes over slow links that fragment the stream. Every byte must come back once and in
  * order. Returns the hash of the run. */
 static uint64_t echo_run(uint64_t seed)
