@@ -523,6 +523,16 @@ bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode
     return k;
 }
 
+const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct bytes key)
+{
+    struct item i = item_of(LOCK_EXCLUSIVE, key);
+    for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
+        if (k->owner->state == LOCK_PREPARED) return k->owner;
+    for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
+        if (o->cleared_dbs && o->state == LOCK_PREPARED) return o;
+    return NULL;
+}
+
 bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
 {
     struct item i = item_of(LOCK_EXCLUSIVE, key);

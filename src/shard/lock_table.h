@@ -208,6 +208,9 @@ void locks_drop(struct lock_table *l, struct lock_owner *o);
  * read is serialized before it. */
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode);
 
+/* Returns a prepared transaction that holds a lock on the key or flushes the group, or NULL. */
+const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct bytes key);
+
 /* Returns true if a transaction that holds a lock on the key, or on the whole group, may have read
  * the key at or before the time `ms`, on the clock by which the group expires keys. */
 bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms);

@@ -99,6 +99,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->changes.notes = v->changes.may_refuse = false;
     v->changes.op = NULL;
     v->changes.txn[0] = v->changes.txn[1] = 0;
+    v->changes.txn_ms = 0;
     v->feed = (struct view_feed){0};
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
@@ -127,6 +128,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->miss.pause = NULL;
     lookahead_enable(v, false);
     v->leader.freeze = NULL;
+    v->leader.commit_ms = 0;
     v->cluster_version = UINT8_MAX;
     v->leader.config = (struct bytes){0};
 }

@@ -139,6 +139,9 @@ struct view_leader {
     struct freeze *freeze; /* This leader's reply freeze for a database snapshot (txn/freeze.h). */
     uint64_t leadership;   /* Uniquely identifies the current leader term. */
     uint32_t group;
+    /* The Unix time of the commit clock (node/core/commit_clock.h), for the commands that need it:
+     * PREPARE and those of change feeds. It is 0 below TXN_TIME_CLUSTER_VERSION. */
+    int64_t commit_ms;
 };
 
 /* Data of a command that was replicated in pieces before the command runs, because it is too large
@@ -247,6 +250,7 @@ struct view_changes {
     bool notes;            /* Every change of a key must have a note. */
     bool may_refuse;       /* The evaluation can be refused or repeated for its derived rows. */
     uint64_t txn[2];       /* The id of the prepared transaction that commits; otherwise zero. */
+    int64_t txn_ms;        /* Its commit time, which all its groups share; 0 if it has none. */
     const char *op;        /* The name of the running operation; NULL if it is unknown. */
     struct buf row, value; /* Scratch space for one note. */
 };

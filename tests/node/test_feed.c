@@ -646,6 +646,131 @@ TEST(a_cross_group_transaction_whose_events_do_not_fit_is_refused_and_the_feed_c
     tear_down(&f);
 }
 
+/* ---- markers as consistent cuts ---- */
+
+struct timed_entry {
+    struct bytes op, key, txn;
+    int64_t time_ms;
+};
+
+/* Reads a whole feed into `entry`, which then points into f->reply. Returns the count. */
+static size_t read_times(struct fixture *f, const char *feed, struct timed_entry entry[200])
+{
+    struct parsed_reply entries, item, id, fields, name, value;
+    size_t count = 0;
+    client_sendf(f->k, "XRANGE __feed__:%s - + COUNT 200", feed);
+    entries = next_reply(f, f->k);
+    while (reply_parse_next(&entries, &item) && reply_parse_next(&item, &id) &&
+           reply_parse_next(&item, &fields)) {
+        struct timed_entry *e = &entry[count++];
+        *e = (struct timed_entry){0};
+        while (reply_parse_next(&fields, &name) && reply_parse_next(&fields, &value)) {
+            if (bytes_equal(name.bytes, BYTES("op"))) e->op = value.bytes;
+            if (bytes_equal(name.bytes, BYTES("key"))) e->key = value.bytes;
+            if (bytes_equal(name.bytes, BYTES("txn"))) e->txn = value.bytes;
+            if (bytes_equal(name.bytes, BYTES("time")))
+                assert_true(bytes_to_i64(value.bytes, &e->time_ms));
+        }
+        entries.bytes = fields.bytes;
+    }
+    return count;
+}
+
+/* Checks the times of all entries, and returns the number of events with the operation `op`. */
+static size_t check_cuts(struct fixture *f, const char *feed, const char *op)
+{
+    struct timed_entry e[200];
+    size_t count = read_times(f, feed, e), found = 0;
+    for (size_t i = 0; i < count; i++) {
+        found += bytes_equal(e[i].op, bytes_str(op));
+        for (size_t earlier = 0; earlier < i && e[i].key.size; earlier++) {
+            if (!e[earlier].key.size || bytes_equal(e[earlier].key, e[i].key))
+                assert_in_range(e[i].time_ms, e[earlier].time_ms, INT64_MAX);
+            if (bytes_equal(e[earlier].txn, e[i].txn))
+                assert_int_equal(e[earlier].time_ms, e[i].time_ms);
+        }
+    }
+    return found;
+}
+
+/* Returns the time of the last event of `key` in the feed f. */
+static int64_t last_time(struct fixture *f, const char *key)
+{
+    struct timed_entry e[200];
+    size_t i = read_times(f, "f", e);
+    while (i && !bytes_equal(e[i - 1].key, bytes_str(key))) i--;
+    assert_true(i);
+    return e[i - 1].time_ms;
+}
+
+TEST(a_transaction_has_one_time_that_no_later_write_precedes_although_the_clocks_differ)
+{
+    static const char *const later[] = {"{b}", "{d}", "{e}", "{f}"};
+    for (uint32_t fast = 0; fast < 3; fast++) {
+        struct fixture f;
+        char line[32];
+        set_up(&f, 3, GROUPS, "FEED CREATE f MATCH *");
+        world_wall_jump(f.c.w, fast, 900);
+        cluster_run(&f.c, 1000);
+        run(&f, "MSET {a} 1 {c} 1;INCR {a};INCR {c};MSET {a} 3 {c} 3");
+        for (size_t i = 0; i < 4; i++) {
+            snprintf(line, sizeof line, "SET %s 1", later[i]);
+            run(&f, line);
+        }
+        cluster_run(&f.c, 1500);
+        assert_int_equal(check_cuts(&f, "f", "mset"), 4);
+        for (size_t i = 0; i < 4; i++)
+            assert_in_range(last_time(&f, later[i]), last_time(&f, "{a}"), INT64_MAX);
+        tear_down(&f);
+    }
+}
+
+static uint32_t count_prepared(struct fixture *f)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < 2 * 3; i++) {
+        const struct group *g = group_of_key(f, i % 3, i < 3 ? "{a}" : "{b}");
+        count += g->leading && g->locks.first && g->locks.first->state == LOCK_PREPARED;
+    }
+    return count;
+}
+
+/* Cuts off the coordinator of an MSET when both groups have prepared it, or once one has decided.
+ */
+static void set_up_in_doubt(struct fixture *f, bool decided)
+{
+    set_up(f, 3, GROUPS, "MSET {a} 0 {b} 0;FEED CREATE f MATCH *");
+    cluster_resign(&f->c, 2);
+    client_sendf(f->k, "MSET {a} 1 {b} 1");
+    while (count_prepared(f) < 2) assert_true(world_step(f->c.w));
+    while (decided && count_prepared(f) == 2) assert_true(world_step(f->c.w));
+    cluster_isolate(&f->c, 2, true);
+    f->k = client_open(&f->c, 0);
+}
+
+TEST(a_recovered_transaction_has_one_time_and_markers_wait_for_it)
+{
+    for (int decided = 0; decided < 2; decided++) {
+        struct fixture f;
+        set_up_in_doubt(&f, decided);
+        cluster_run(&f.c, 6000);
+        assert_int_equal(check_cuts(&f, "f", "mset"), 2);
+        assert_in_range(check_cuts(&f, "f", "marker"), 3, 200);
+        tear_down(&f);
+    }
+}
+
+TEST(the_initial_value_of_a_key_is_not_later_than_a_prepared_transaction_that_changes_it)
+{
+    struct fixture f;
+    set_up_in_doubt(&f, false);
+    run(&f, "FEED CREATE g MATCH * SNAPSHOT");
+    cluster_run(&f.c, 6000);
+    assert_int_equal(check_cuts(&f, "g", "snapshot"), 2);
+    assert_int_equal(check_cuts(&f, "g", "mset"), 2);
+    tear_down(&f);
+}
+
 TEST(definitions_are_checked_and_limited)
 {
     struct fixture f;

@@ -11,6 +11,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/script.h"
+#include "shard/entry.h"
 
 #include <inttypes.h>
 
@@ -177,10 +178,12 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
             transaction_event(t, TXN_EV_NO, i);
         }
     } else if (result.type == REPLY_TYPE_INTEGER) { /* replies to PREPARED, RESOLVE and DECIDE */
+        struct txn_answer answer = txn_answer_of(result.number);
         t->retryable = true;
-        t->publishing.overtaken |= result.number == 1;
-        if (result.number <= 0)
-            transaction_event(t, result.number == 0 ? TXN_EV_NO : TXN_EV_NO_RECORD, i);
+        t->publishing.overtaken |= answer.value == 1;
+        if (answer.value == 1) t->commit_ms = answer.time_ms;
+        if (answer.value <= 0)
+            transaction_event(t, answer.value == 0 ? TXN_EV_NO : TXN_EV_NO_RECORD, i);
         else if (!transaction_publish_on_vote(t, i))
             transaction_event(t, TXN_EV_YES, i);
     } else if (!transaction_publish_on_vote(t, i)) {
@@ -216,6 +219,7 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t seq, bool co
     struct buf id = {0}, number = {0};
     txn_put_id(&id, t->id);
     buf_u64(&number, commit);
+    buf_u64(&number, (uint64_t)t->commit_ms);
     send_as(t, i, seq, false, "synod|finish", (struct bytes[]){buf_bytes(&id), buf_bytes(&number)},
             2);
     buf_deinit(&id), buf_deinit(&number);
@@ -325,6 +329,18 @@ static void put_record(struct transaction *t, uint32_t i, struct buf *out)
     buf_deinit(&groups);
 }
 
+/* The votes have raised this node's commit clock to the time of every PREPARE. The client's later
+ * writes get at least the same time, because its reply has not left yet. */
+static void send_decide(struct transaction *t, uint32_t i, struct bytes id)
+{
+    struct buf time = {0};
+    if (!t->commit_ms) t->commit_ms = commit_ts_ms(t->node->commit_clock.latest);
+    buf_u64(&time, (uint64_t)t->commit_ms);
+    send(t, i, "synod|decide", (struct bytes[]){id, buf_bytes(&time)},
+         node_cluster_version(t->node) >= TXN_TIME_CLUSTER_VERSION ? 2 : 1);
+    buf_deinit(&time);
+}
+
 static void send_part(struct transaction *t, uint32_t i)
 {
     struct txn_participant *p = &t->part[i];
@@ -355,7 +371,7 @@ static void send_part(struct transaction *t, uint32_t i)
         break;
     case TXN_FX_QUERY_PREPARED: send(t, i, "synod|prepared", &d, 1); break;
     case TXN_FX_RESOLVE: send(t, i, "synod|resolve", &d, 1); break;
-    case TXN_FX_DECIDE: send(t, i, "synod|decide", &d, 1); break;
+    case TXN_FX_DECIDE: send_decide(t, i, d); break;
     case TXN_FX_FINISH: send_finish(t, i, ++p->request_seq, p->commit); break;
     default: ASSERT(!"not an effect for a participant");
     }

@@ -192,6 +192,7 @@ struct transaction {
     /* A second deadline in ns, set when two-phase commit first sends PREPARE. The transaction times
      * out at the later of its two deadlines, so that a commit that starts late can still finish. */
     uint64_t commit_until;
+    int64_t commit_ms; /* the commit time (struct txn_record); 0 until it is known */
     /* Three counters of the transaction: its earlier attempts, its requests to groups that await a
      * reply, and the extra round trips that it made to fetch locks or data. */
     uint32_t tries, in_flight, fetches;

@@ -29,6 +29,7 @@ struct txn_recovery { /* one group's recovery of one transaction */
     uint32_t in_flight;
     bool failed, forgets;
     bool conclusive; /* a reply to PREPARED has already settled the outcome */
+    int64_t time_ms; /* the commit time if it is known, or else the latest time of a PREPARE */
 };
 
 static struct txn_recovery *recovery_new(struct group *g, struct txn_id id)
@@ -38,15 +39,48 @@ static struct txn_recovery *recovery_new(struct group *g, struct txn_id id)
     return e;
 }
 
-static void send_step(struct node *n, uint32_t group, const char *name, struct txn_id id,
-                      int commit, router_done_fn *done, void *ctx)
+/* Sends a command whose arguments are the transaction's id and, unless it is empty, `more`. */
+static void send_with(struct txn_recovery *e, uint32_t group, const char *name, struct bytes more,
+                      router_done_fn *done)
 {
-    struct buf text = {0}, number = {0};
-    txn_put_id(&text, id);
-    buf_u64(&number, commit > 0);
-    router_send_args(n, group, name, (struct bytes[]){buf_bytes(&text), buf_bytes(&number)},
-                     commit < 0 ? 1 : 2, done, ctx);
-    buf_deinit(&text), buf_deinit(&number);
+    struct buf id = {0};
+    txn_put_id(&id, e->id);
+    router_send_args(e->node, group, name, (struct bytes[]){buf_bytes(&id), more},
+                     more.size ? 2 : 1, done, e);
+    buf_deinit(&id);
+}
+
+static void send_step(struct txn_recovery *e, uint32_t group, const char *name,
+                      router_done_fn *done)
+{
+    send_with(e, group, name, (struct bytes){0}, done);
+}
+
+static void send_decide(struct txn_recovery *e, router_done_fn *done)
+{
+    struct buf time = {0};
+    if (e->time_ms) buf_u64(&time, (uint64_t)e->time_ms);
+    send_with(e, e->primary, "synod|decide", buf_bytes(&time), done);
+    buf_deinit(&time);
+}
+
+static void send_finish(struct txn_recovery *e, uint32_t group, bool commit, router_done_fn *done)
+{
+    struct buf outcome = {0};
+    buf_u64(&outcome, commit);
+    buf_u64(&outcome, MUTANT(txn_recovery_loses_time) ? 0 : (uint64_t)e->time_ms);
+    send_with(e, group, "synod|finish", buf_bytes(&outcome), done);
+    buf_deinit(&outcome);
+}
+
+/* Returns true if the reply to DECIDE, PREPARED or RESOLVE reports a commit, and adopts its time.
+ */
+static bool learn_commit(struct txn_recovery *e, struct parsed_reply result)
+{
+    struct txn_answer answer = txn_answer_of(result.number);
+    if (result.type != REPLY_TYPE_INTEGER || answer.value != 1) return false;
+    e->time_ms = answer.time_ms;
+    return true;
 }
 
 /* Returns the reply of a group that need not be queried. */
@@ -63,14 +97,14 @@ static void on_last_reply(void *ctx, struct parsed_reply result)
 
 static void finish_here(struct txn_recovery *e, bool commit)
 {
-    send_step(e->node, e->group, "synod|finish", e->id, commit, on_last_reply, e);
+    send_finish(e, e->group, commit, on_last_reply);
 }
 
 static void on_resolve_reply(void *ctx, struct parsed_reply result)
 {
     struct txn_recovery *e = ctx;
     if (result.type == REPLY_TYPE_INTEGER)
-        finish_here(e, result.number > 0);
+        finish_here(e, learn_commit(e, result));
     else
         mem_free(e); /* a later tick retries */
 }
@@ -79,7 +113,7 @@ static void on_resolve_reply(void *ctx, struct parsed_reply result)
 static void on_decide_reply(void *ctx, struct parsed_reply result)
 {
     struct txn_recovery *e = ctx;
-    if (result.type == REPLY_TYPE_INTEGER && result.number && e->primary != e->group)
+    if (learn_commit(e, result) && e->primary != e->group)
         finish_here(e, true);
     else
         mem_free(e);
@@ -92,7 +126,7 @@ static void resolve_at_primary(struct txn_recovery *e)
     if (group_is_merged_away(e->node, e->primary))
         finish_here(e, false);
     else
-        send_step(e->node, e->primary, "synod|resolve", e->id, -1, on_resolve_reply, e);
+        send_step(e, e->primary, "synod|resolve", on_resolve_reply);
 }
 
 /* All participants have replied. If all are prepared, the transaction is committed, and its client
@@ -102,17 +136,19 @@ static void on_all_polled(struct txn_recovery *e)
     if (e->failed || e->conclusive)
         mem_free(e);
     else
-        send_step(e->node, e->primary, "synod|decide", e->id, -1, on_decide_reply, e);
+        send_decide(e, on_decide_reply);
 }
 
 static void on_prepared_reply(void *ctx, struct parsed_reply result)
 {
     struct txn_recovery *e = ctx;
     bool replied = result.type == REPLY_TYPE_INTEGER;
-    bool conclusive = replied && result.number != 2 && !e->conclusive;
+    struct txn_answer answer = txn_answer_of(replied ? result.number : 0);
+    bool conclusive = replied && answer.value != 2 && !e->conclusive;
+    if (answer.time_ms > e->time_ms) e->time_ms = answer.time_ms;
     e->failed |= !replied;
     e->conclusive |= conclusive;
-    if (conclusive && result.number == 1) /* the primary reports a commit */
+    if (conclusive && learn_commit(e, result))
         finish_here(mem_dup(e, sizeof *e), true);
     else if (conclusive)
         resolve_at_primary(mem_dup(e, sizeof *e));
@@ -127,7 +163,7 @@ static void poll_participants(struct txn_recovery *e, struct reader *groups)
         if (group_is_merged_away(e->node, group))
             on_prepared_reply(e, local_result(0));
         else
-            send_step(e->node, group, "synod|prepared", e->id, -1, on_prepared_reply, e);
+            send_step(e, group, "synod|prepared", on_prepared_reply);
     }
     if (--e->in_flight == 0) on_all_polled(e);
 }
@@ -162,7 +198,7 @@ static void on_finish_reply(void *ctx, struct parsed_reply result)
     if (e->failed || !e->forgets)
         mem_free(e);
     else
-        send_step(e->node, e->group, "synod|forget", e->id, -1, on_last_reply, e);
+        send_step(e, e->group, "synod|forget", on_last_reply);
 }
 
 /* The primary sends FINISH to all participants, and deletes its decision once all have replied. */
@@ -184,7 +220,7 @@ static void finish_participants(struct txn_recovery *e)
         if (group == e->group || group_is_merged_away(n, group))
             on_finish_reply(e, local_result(1));
         else
-            send_step(n, group, "synod|finish", e->id, 1, on_finish_reply, e);
+            send_finish(e, group, true, on_finish_reply);
     }
     on_finish_reply(e, local_result(1));
 }
@@ -192,7 +228,7 @@ static void finish_participants(struct txn_recovery *e)
 static void on_decision_confirmed(void *ctx, struct parsed_reply result)
 {
     struct txn_recovery *e = ctx;
-    if (reply_is_integer(result, 1))
+    if (learn_commit(e, result))
         finish_participants(e);
     else
         mem_free(e);
@@ -207,7 +243,7 @@ static void recover_decided(struct group *g, struct lock_owner *o)
     if (MUTANT(txn_decision_before_chosen))
         finish_participants(e);
     else
-        send_step(g->node, g->id, "synod|prepared", o->id, -1, on_decision_confirmed, e);
+        send_step(e, g->id, "synod|prepared", on_decision_confirmed);
 }
 
 static void owner_tick(struct group *g, struct lock_owner *o)

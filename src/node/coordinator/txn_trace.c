@@ -166,6 +166,7 @@ static const char *describe_result(const struct transaction *t, uint32_t part, c
                                    struct parsed_reply result)
 {
     bool nil = result.type == REPLY_TYPE_NIL;
+    bool committed = result.type == REPLY_TYPE_INTEGER && txn_answer_of(result.number).value == 1;
     bool wrote = t->machine.commits && t->state[part].writes;
     switch (phase[0]) {
     case 'L': return nil ? "rejected: a watched key was modified" : "locked";
@@ -173,11 +174,9 @@ static const char *describe_result(const struct transaction *t, uint32_t part, c
     case 'P': return reply_is_integer(result, 0) ? "not prepared" : "prepared";
     case 'R':
         if (strcmp(phase, "RELEASE") == 0) return "all was still locked, and is released";
-        return reply_is_integer(result, 1) ? "committed" : "ended";
+        return committed ? "committed" : "ended";
     case 'A': return "committed and applied";
-    case 'D':
-        return reply_is_integer(result, 1) ? "committed: this group is the primary"
-                                           : "unknown transaction";
+    case 'D': return committed ? "committed: this group is the primary" : "unknown transaction";
     default: return wrote ? "applied" : "released";
     }
 }

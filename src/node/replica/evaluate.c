@@ -150,6 +150,7 @@ static void run_command(void *ctx, struct view *v)
         v->leader.freeze = &r->group->freeze;
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;
+        if (r->command->fn == txn_prepare) v->leader.commit_ms = group_commit_ms(r->group);
     }
     v->changes.may_refuse = true;
     if (leader_hooks_any(r->group)) leader_hooks_prepare_view(r->group, r->command, v);

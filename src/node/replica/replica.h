@@ -82,6 +82,10 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
 /* Returns the group's current Unix time in ms, against which its keys' expiry times are compared.
  * It is never earlier than the timestamps in the group's log. */
 int64_t group_time_ms(struct group *g);
+/* Returns the Unix time of the node's commit clock. The group's next entry, and everything that a
+ * later message of this node causes, will have at least this time. Returns 0 below
+ * TXN_TIME_CLUSTER_VERSION. */
+int64_t group_commit_ms(struct group *g);
 /* Returns the conditions (the barrier) that must hold before the reply to a just-executed command
  * may be sent. `seen_position` is the last log index that the command depends on. Also schedules
  * the replication of a write or, for a read, the check that this node is still the leader. */

@@ -5,7 +5,9 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "redis/internal/participant.h"
 #include "shard/access_table.h"
+#include "shard/entry.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 
@@ -112,6 +114,13 @@ int64_t group_time_ms(struct group *g)
     g->leadership.time_ms = t;
     g->leadership.time_at = n->now;
     return t;
+}
+
+int64_t group_commit_ms(struct group *g)
+{
+    struct node *n = g->node;
+    if (node_cluster_version(n) < TXN_TIME_CLUSTER_VERSION) return 0;
+    return commit_ts_ms(commit_clock_issue(&n->commit_clock, n->wall_ms, n->now));
 }
 
 void group_record_proposal_result(struct group *g, const struct paxos_entry *e, bool valid)

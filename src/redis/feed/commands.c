@@ -12,6 +12,7 @@
 #include "base/mutant.h"
 #include "redis/command/scan.h"
 #include "redis/feed/sink.h"
+#include "redis/internal/participant.h"
 #include "redis/internal/cluster_map_rows.h"
 
 #define SCAN_KEYS_MAX  1000         /* visited by one FEED-SCAN */
@@ -195,6 +196,12 @@ static bool page_add(void *ctx, uint64_t cursor, const struct object *o)
     return true;
 }
 
+static void request_event(struct view *v, struct bytes row, uint64_t feed)
+{
+    int64_t time_ms = txn_time_of_value(v, keys_suffix(row, KEYS_META_HEAD), feed_time_ms(v));
+    feed_note_snapshot(v, row, feed, (struct feed_hash_rest){.time_ms = time_ms});
+}
+
 /* Requests an event for each key of one page of the selected database. The events pass through the
  * outbox, so they are ordered with the writes of their keys. */
 static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -210,12 +217,12 @@ static void feed_scan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (p.bytes_max > p.feed->backlog_bytes_max / 4) p.bytes_max = p.feed->backlog_bytes_max / 4;
     view_lift_effects_max(v); /* a page has at least one key, however large its event is */
     if (scan_slots(v, from, v->slot_hi, page_add, &p)) {
-        for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r);)
-            feed_note_snapshot(v, reader_blob(&r), id, (struct feed_hash_rest){0});
+        for (struct reader r = reader_of(buf_bytes(&p.rows)); reader_remaining(&r) && !v->missed;)
+            request_event(v, reader_blob(&r), id);
         if (p.full && MUTANT(feed_scan_skips_key)) p.cursor++;
         reply_array(out, 3);
         reply_i64(out, (int64_t)(p.full ? p.cursor : scan_slot_cursor(v->slot_hi)));
-        reply_i64(out, v->now_ms);
+        reply_i64(out, feed_time_ms(v));
         reply_i64(out, (int64_t)v->feed.used_dbs);
     }
     buf_deinit(&p.rows), buf_deinit(&p.row);

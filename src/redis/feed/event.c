@@ -66,7 +66,7 @@ static void add_row(struct feed_builder *b, uint64_t feed, uint16_t slot,
 
 void feed_builder_overflow(struct feed_builder *b, const struct view *v, uint64_t feed)
 {
-    add_row(b, feed, v->slot_lo, &(struct feed_event){FEED_EVENT_OVERFLOW, v->now_ms});
+    add_row(b, feed, v->slot_lo, &(struct feed_event){FEED_EVENT_OVERFLOW, b->time_ms});
 }
 
 /* ---- the fields of one event ---- */
@@ -79,8 +79,9 @@ struct change {
     struct bytes row, op;
     uint8_t db;
     struct object object; /* the key's final state */
-    int64_t time_ms;
-    int64_t expire_ms; /* the key's expiry time as clients know it */
+    int64_t time_ms;      /* of the event */
+    int64_t now_ms;       /* the group's time for expiry */
+    int64_t expire_ms;    /* the key's expiry time as clients know it */
     bool replaced;
     struct feed_hash_rest rest; /* the objid is 0 unless a further event must follow */
     size_t bytes_max;           /* of all rows of the evaluation */
@@ -232,7 +233,6 @@ static void report(struct change *c)
 static void report_rest(struct change *c, struct feed_hash_rest rest)
 {
     if (c->object.type != OBJECT_HASH || c->object.objid != rest.objid) return;
-    c->time_ms = rest.time_ms;
     event_begin(c);
     put_fields_from(c, rest.position, "changed");
     event_end(c);
@@ -294,7 +294,7 @@ static bool change_open(struct change *c, const struct feed_note *note)
     enum view_result found = view_get(c->view, note->row, &value);
     bool valid = found != VIEW_FOUND || object_decode_value(value, &c->object);
     ASSERT(valid);
-    c->expire_ms = expiry_time_to_unix_at(c->time_ms, c->builder->wall_ms, c->object.expire_ms);
+    c->expire_ms = expiry_time_to_unix_at(c->now_ms, c->builder->wall_ms, c->object.expire_ms);
     return found != VIEW_MISS;
 }
 
@@ -317,6 +317,7 @@ static void report_notes(struct change c, const struct feed_note *first,
         buf_append_bytes(&b->names, n->fields);
     }
     b->has_changes |= !first->feed;
+    if (first->feed) c.time_ms = first->rest.time_ms;
     if (!change_open(&c, end - 1)) return;
     for (uint32_t i = 0; i < b->feeds; i++) {
         c.feed = b->feed[i];
@@ -356,9 +357,9 @@ static void report_flush(struct feed_builder *b, const struct view *v, uint64_t 
     if (db >= 0) put_number(&b->fields, "db", db);
     put_number(&b->fields, "first-slot", v->slot_lo);
     put_number(&b->fields, "last-slot", v->slot_hi - 1);
-    put_commit(b, v->now_ms);
+    put_commit(b, b->time_ms);
     add_row(b, feed, v->slot_lo,
-            &(struct feed_event){FEED_EVENT_FLUSH, v->now_ms, .fields = buf_bytes(&b->fields)});
+            &(struct feed_event){FEED_EVENT_FLUSH, b->time_ms, .fields = buf_bytes(&b->fields)});
     b->has_changes = true;
 }
 
@@ -390,7 +391,7 @@ static void collect(struct feed_builder *b, const struct effect *e)
 static void report_transaction(struct feed_builder *b, struct view *v, uint8_t member,
                                size_t bytes_max)
 {
-    struct change c = {b, v, .time_ms = v->now_ms, .bytes_max = bytes_max};
+    struct change c = {b, v, .time_ms = b->time_ms, .now_ms = v->now_ms, .bytes_max = bytes_max};
     if (!b->notes.size && !b->cleared_dbs) return;
     name_transaction(b, v, member);
     report_flushes(b, v);
@@ -404,7 +405,7 @@ static void report_transaction(struct feed_builder *b, struct view *v, uint8_t m
         while (next < end && !first->feed && bytes_equal(next->row, first->row)) next++;
         report_notes(c, first, next);
     }
-    v->now_ms = c.time_ms;
+    v->now_ms = c.now_ms;
     buf_clear(&b->notes);
 }
 

@@ -30,7 +30,7 @@ static inline int feed_position_compare(struct feed_position a, struct feed_posi
 struct feed_hash_rest {
     uint64_t objid;    /* 0 stands for the whole value of any key */
     uint64_t position; /* a scan position (redis/encoding/fields.h) */
-    int64_t time_ms;   /* the time of the event that began the hash */
+    int64_t time_ms;   /* of the event; later parts have that of the first */
 };
 
 /* Requests an event with the current value of the key whose meta row is `row`, for one feed. The
@@ -67,6 +67,12 @@ void feed_event_key_encode(const struct feed_event_key *k, uint8_t out[FEED_EVEN
 bool feed_event_key_decode(struct bytes key, struct feed_event_key *k);
 bool feed_event_decode(struct bytes value, struct feed_event *e);
 
+/* Returns the current time of the clock that events and markers use. Only for a leader's view. */
+static inline int64_t feed_time_ms(const struct view *v)
+{
+    return v->leader.commit_ms ? v->leader.commit_ms : v->now_ms;
+}
+
 /* The size in bytes beyond which the fields of a hash continue in another event. */
 static inline size_t feed_event_fields_max(const struct view *v)
 {
@@ -80,6 +86,7 @@ struct feed_builder {
     uint32_t feeds;
     uint32_t group;            /* input: part of the id of a single-group transaction */
     int64_t wall_ms;           /* input: the node's time of day */
+    int64_t time_ms;           /* input: the time of the events */
     struct feed_position next; /* input and output: the position of the next event */
     struct buf rows;           /* output: the key and the value of each row, as blobs */
     bool has_changes; /* output: some events are not initial data or parts of a large hash */

@@ -294,10 +294,8 @@ static void reply_info(const struct view *v, const struct feed *feed, const stru
     reply_number(out, "length", f->stream.exists ? (int64_t)stream_length(&f->stream) : 0);
     reply_number(out, "bytes", f->stream.exists ? (int64_t)f->bytes : 0);
     reply_number(out, "marker-time", marker_ms);
-    reply_number(out, "lag-ms",
-                 !marker_ms              ? -1
-                 : v->now_ms > marker_ms ? v->now_ms - marker_ms
-                                         : 0);
+    int64_t lag_ms = feed_time_ms(v) - marker_ms;
+    reply_number(out, "lag-ms", !marker_ms ? -1 : lag_ms > 0 ? lag_ms : 0);
 }
 
 void feed_sink_info(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -48,6 +48,13 @@ bool txn_row_id(struct bytes key, struct txn_id *id)
     return true;
 }
 
+/* Returns 0 if the time is absent, or too large for a struct txn_answer. */
+static int64_t time_get(struct reader *r)
+{
+    uint64_t ms = reader_u64(r);
+    return ms < INT64_MAX / 4 ? (int64_t)ms : 0;
+}
+
 void txn_record_put(struct buf *out, const struct txn_record *r)
 {
     buf_u8(out, r->state);
@@ -55,9 +62,11 @@ void txn_record_put(struct buf *out, const struct txn_record *r)
     buf_u32(out, r->primary);
     buf_varint(out, r->count);
     buf_append_bytes(out, r->groups);
-    if (r->state != TXN_PREPARED) return;
-    buf_blob(out, r->items);
-    buf_blob(out, r->effects);
+    if (r->state == TXN_PREPARED) {
+        buf_blob(out, r->items);
+        buf_blob(out, r->effects);
+    }
+    if (r->time_ms) buf_u64(out, (uint64_t)r->time_ms);
 }
 
 bool txn_record_get(struct bytes in, struct txn_record *r)
@@ -76,6 +85,7 @@ bool txn_record_get(struct bytes in, struct txn_record *r)
     } else if (r->state != TXN_DECIDED) {
         return false;
     }
+    if (reader_remaining(&at)) r->time_ms = time_get(&at);
     return !at.bad && reader_remaining(&at) == 0 && locks_items_valid(r->items);
 }
 
@@ -119,12 +129,13 @@ static void row_key(const struct view *v, struct txn_id id, struct buf *out)
     keys_txn(out, v->slot_lo, id.coordinator, id.seq);
 }
 
-static void row_put(struct view *v, struct txn_id id, struct bytes record)
+static void row_put(struct view *v, struct txn_id id, const struct txn_record *r)
 {
-    struct buf key = {0};
+    struct buf key = {0}, record = {0};
     row_key(v, id, &key);
-    view_put(v, buf_bytes(&key), record);
-    buf_deinit(&key);
+    txn_record_put(&record, r);
+    view_put(v, buf_bytes(&key), buf_bytes(&record));
+    buf_deinit(&key), buf_deinit(&record);
 }
 
 static void row_del(struct view *v, struct txn_id id)
@@ -136,14 +147,28 @@ static void row_del(struct view *v, struct txn_id id)
 }
 
 /* G6: reads the transaction's row, so that the reply is delayed until the last write to that row is
- * chosen. */
-static void depend_on_row(struct view *v, struct txn_id id)
+ * chosen. Returns the record's time, which the copy in the lock table may lack. */
+static int64_t depend_on_row(struct view *v, struct txn_id id)
 {
     struct buf key = {0};
     struct bytes record;
+    struct txn_record r;
     row_key(v, id, &key);
-    (void)view_get(v, buf_bytes(&key), &record);
+    bool found = view_get(v, buf_bytes(&key), &record) == VIEW_FOUND && txn_record_get(record, &r);
     buf_deinit(&key);
+    return found ? r.time_ms : 0;
+}
+
+int64_t txn_time_of_value(struct view *v, struct bytes key, int64_t now_ms)
+{
+    const struct lock_owner *o = locks_prepared_owner(v->leader.locks, key);
+    int64_t prepared_ms = o && !MUTANT(feed_scan_ignores_prepared) ? depend_on_row(v, o->id) : 0;
+    return prepared_ms ? prepared_ms : now_ms;
+}
+
+static void reply_answer(struct reply *out, int value, int64_t time_ms)
+{
+    reply_i64(out, value > 0 ? value + 4 * time_ms : value);
 }
 
 /* ---- evaluation at the leader ---- */
@@ -390,7 +415,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         v->refused = VIEW_NO_OBJIDS;
         return;
     }
-    row_put(v, id_of(a), a->v[4]);
+    r.time_ms = v->leader.commit_ms;
+    row_put(v, id_of(a), &r);
     reply_ok(out);
 }
 
@@ -424,40 +450,46 @@ bool txn_preview_commit(const struct view *v, struct view *commit)
     return false;
 }
 
+/* A group that prepared without a time may since have reported a marker above the commit time. Its
+ * events therefore get the current time. */
+static void commit_prepared(struct view *v, const struct lock_owner *o, int64_t prepared_ms,
+                            int64_t commit_ms)
+{
+    v->changes.txn_ms = prepared_ms && !MUTANT(feed_times_differ_by_group) ? commit_ms : 0;
+    commit_effects(v, o->id, record_of(o).effects);
+}
+
 /* A transaction can commit here only if it is prepared here, and only once. */
 void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
-    struct txn_record r;
-    struct buf record = {0};
-    depend_on_row(v, id_of(a));
+    int64_t time_ms = depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_PREPARED) {
-        r = record_of(o);
-        struct txn_record decided = r;
+        struct reader given = reader_of(a->count > 3 ? a->v[3] : (struct bytes){0});
+        struct txn_record decided = record_of(o);
         decided.state = TXN_DECIDED;
-        txn_record_put(&record, &decided);
-        commit_effects(v, o->id, r.effects);
-        row_put(v, o->id, buf_bytes(&record));
-        buf_deinit(&record);
+        decided.time_ms = time_get(&given);
+        commit_prepared(v, o, time_ms, decided.time_ms);
+        row_put(v, o->id, &decided);
+        time_ms = decided.time_ms;
     }
-    reply_i64(out, o && o->state != LOCK_OPEN);
+    reply_answer(out, o && o->state != LOCK_OPEN, time_ms);
 }
 
 void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
-    struct txn_record r;
-    bool commit = number_of(a->v[3]) != 0;
-    depend_on_row(v, id_of(a));
+    struct reader outcome = reader_of(a->v[3]);
+    bool commit = reader_u64(&outcome) != 0;
+    int64_t prepared_ms = depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_DECIDED) {
         reply_error(out, ERR_BAD);
         return;
     }
     if (o && o->state == LOCK_PREPARED) {
-        r = record_of(o);
-        if (commit) commit_effects(v, o->id, r.effects);
+        if (commit) commit_prepared(v, o, prepared_ms, time_get(&outcome));
         row_del(v, o->id);
     }
     reply_ok(out);
@@ -468,9 +500,9 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
 void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     const struct lock_owner *o = owner_of(v, a);
-    depend_on_row(v, id_of(a));
+    int64_t time_ms = depend_on_row(v, id_of(a));
     if (v->missed) return;
-    reply_i64(out, !o || o->state == LOCK_OPEN ? 0 : o->state == LOCK_PREPARED ? 2 : 1);
+    reply_answer(out, !o || o->state == LOCK_OPEN ? 0 : o->state == LOCK_PREPARED ? 2 : 1, time_ms);
 }
 
 /* Sent once some participant is known not to be prepared (G2). If the transaction has not committed
@@ -478,10 +510,10 @@ void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
 void txn_resolve(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
-    depend_on_row(v, id_of(a));
+    int64_t time_ms = depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_PREPARED) row_del(v, o->id);
-    reply_i64(out, !o ? -1 : o->state == LOCK_DECIDED);
+    reply_answer(out, !o ? -1 : o->state == LOCK_DECIDED, time_ms);
 }
 
 /* Returns the next transaction in `ids` that is decided here, or NULL at the end. */
@@ -514,7 +546,7 @@ void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
     const struct lock_owner *o = owner_of(v, a);
     struct buf state = {0};
     struct txn_record r;
-    depend_on_row(v, id_of(a));
+    (void)depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (!o) {
         reply_nil(out);
@@ -768,7 +800,7 @@ const struct command txn_commands[] = {
     TXN("apply", 6, CMD_WRITE | CMD_DENYOOM, txn_apply,
         "Commits a transaction that writes only to this group"),
     TXN("apply-free", 6, CMD_WRITE, txn_apply, "Like APPLY, but allowed on a full disk"),
-    TXN("decide", 3, CMD_WRITE, txn_decide, "Commits a prepared transaction at its primary group"),
+    TXN("decide", -3, CMD_WRITE, txn_decide, "Commits a prepared transaction at its primary group"),
     TXN("finish", 4, CMD_WRITE, txn_finish,
         "Applies or discards the prepared writes of a transaction", .kind = CMD_IS_FINISH),
     TXN("forget", 3, CMD_WRITE, txn_forget, "Deletes decisions that all participants have received",

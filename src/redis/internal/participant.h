@@ -23,16 +23,27 @@
  *       Writes part of a large copy (redis/internal/staged_copy.h).
  *   APPLY txn token effects items
  *       Commits in one phase, if this is the only group that writes. Only leaders of cluster
- * version 6 read the lock items. PREPARE txn token record Stores the record. From now on, only the
- * primary's decision can end the transaction. DECIDE txn Commits at the primary, which must be
- * prepared. Replies 1, or 0 if it is not. FINISH txn commit Applies (commit = 1) or discards
- * (commit = 0) the prepared writes, and releases the locks. PREPARED txn Replies 2 if the
- * transaction is prepared here, 1 if this is the primary and it has committed, or 0 if it is not
- * prepared here and never will be. RESOLVE txn Sent to the primary once some participant is known
- * not to be prepared. Replies 1 if the transaction had already committed, 0 if it is now aborted,
- * or -1 if it is unknown here and will stay so. FORGET txn txn ... Deletes decisions at the primary
- * once all participants have them. The ids are one argument. STATE txn Replies with an encoded
- * struct txn_state, or nil if the transaction is unknown here.
+ *       version 6 read the lock items.
+ *   PREPARE txn token record
+ *       Stores the record. From now on, only the primary's decision can end the transaction.
+ *   DECIDE txn [time:8]
+ *       Commits at the primary, which must be prepared. Replies 1, or 0 if it is not.
+ *   FINISH txn commit
+ *       Applies (commit:8 = 1) or discards (0) the prepared writes, and releases the locks. The
+ *       commit time (8 bytes) may follow in the same argument.
+ *   PREPARED txn
+ *       Replies 2 if the transaction is prepared here, 1 if this is the primary and it has
+ *       committed, or 0 if it is not prepared here and never will be.
+ *   RESOLVE txn
+ *       Sent to the primary once some participant is known not to be prepared. Replies 1 if the
+ *       transaction had already committed, 0 if it is now aborted, or -1 if it is unknown here and
+ *       will stay so.
+ *   FORGET txn txn ...
+ *       Deletes decisions at the primary once all participants have them. The ids are one argument.
+ *   STATE txn
+ *       Replies with an encoded struct txn_state, or nil if the transaction is unknown here.
+ *
+ * The replies 1 and 2 also carry the time of the group's record; see struct txn_answer.
  *
  * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). A LOCK for a command
  * between BEGIN and COMMIT, or for a blocking command such as BLMOVE, appends one byte to it, an
@@ -48,7 +59,7 @@
  *
  * A record is state:1 ('P' or 'D'), start:8, primary:4, the number of groups that prepare (LEB128),
  * and group:4 for each of them, including the primary. A 'P' record continues with the lock items
- * (blob; shard/lock_table.h) and the writes (blob). */
+ * (blob; shard/lock_table.h) and the writes (blob). A stored record may end with time:8. */
 #ifndef SYNOD_REDIS_INTERNAL_PARTICIPANT_H
 #define SYNOD_REDIS_INTERNAL_PARTICIPANT_H
 
@@ -67,6 +78,8 @@
 #define TXN_AWAITED_CLUSTER_VERSION 7
 /* The cluster version from which a leader returns the further rows of a LOCK. */
 #define TXN_MORE_ROWS_CLUSTER_VERSION 7
+/* The cluster version from which transactions have commit times, and feeds use the commit clock. */
+#define TXN_TIME_CLUSTER_VERSION 7
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
 /* Limits the number of object ids that one transaction allocates for new collections and long
@@ -81,6 +94,9 @@ struct txn_record {
     uint32_t primary, count;
     struct bytes groups; /* `count` group ids of 4 bytes each */
     struct bytes items, effects;
+    /* Unix ms on the commit clock, or 0 for none: when the group prepared, or if the record is a
+     * decision, the transaction's commit time. That is at least the time of every PREPARE. */
+    int64_t time_ms;
 };
 enum { TXN_PREPARED = 'P', TXN_DECIDED = 'D' };
 enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w', TXN_COMMAND_BLOCKS = 'b' };
@@ -99,6 +115,21 @@ struct txn_state {
 /* Decodes a participant's reply to a query about a transaction's state (SYNOD STATE); s->groups
  * points into `in`. Returns false if it is malformed. */
 bool txn_state_get(struct bytes in, struct txn_state *s);
+
+/* The integer reply to DECIDE, PREPARED or RESOLVE, which is `value` + 4 * `time_ms`. */
+struct txn_answer {
+    int value;       /* -1 to 2 */
+    int64_t time_ms; /* of the group's record; 0 if there is none */
+};
+static inline struct txn_answer txn_answer_of(int64_t reply)
+{
+    return (struct txn_answer){(int)(reply % 4), reply / 4};
+}
+
+/* Returns the time for an event that reports the current value of `key`. That is `now_ms`, or the
+ * time at which a transaction that may change the key was prepared, because the transaction's
+ * events will follow and may be that early. May cause a cache miss. Only for a leader's view. */
+int64_t txn_time_of_value(struct view *v, struct bytes key, int64_t now_ms);
 
 void txn_record_put(struct buf *out, const struct txn_record *r);
 /* Decodes a transaction record; its fields point into `in`. Returns false if it is malformed. */

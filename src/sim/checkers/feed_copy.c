@@ -30,7 +30,8 @@ __attribute__((format(printf, 2, 3))) static bool fail(struct feed_copy *c, cons
 static void clear_key(struct feed_key *k)
 {
     mem_free(k->fields);
-    *k = (struct feed_key){.slot = k->slot, .position = {k->position[0], k->position[1]}};
+    *k = (struct feed_key){
+        .slot = k->slot, .time_ms = k->time_ms, .position = {k->position[0], k->position[1]}};
 }
 
 void feed_copy_deinit(struct feed_copy *c)
@@ -38,7 +39,7 @@ void feed_copy_deinit(struct feed_copy *c)
     for (int db = 0; db < FEED_SIM_DBS; db++)
         for (int i = 0; i < FEED_SIM_KEYS; i++) clear_key(&c->key[db][i]);
     buf_deinit(&c->seen);
-    map_deinit(&c->serial_of_txn);
+    map_deinit(&c->serial_of_txn), map_deinit(&c->time_of_txn);
     *c = (struct feed_copy){0};
 }
 
@@ -99,7 +100,23 @@ static struct event event_of(struct bytes fields)
 
 /* ---- applying ---- */
 
-/* Checks F1. */
+/* Checks F6. */
+static bool check_cut(struct feed_copy *c, struct feed_key *k, const struct event *e)
+{
+    bool snapshot = is(e->op, "snapshot");
+    if (!c->has_cuts || (snapshot && is(e->fields, "changed"))) return true;
+    if (e->time_ms < k->time_ms)
+        return fail(c, "F6: the key's previous event had the time %lld", (long long)k->time_ms);
+    k->time_ms = e->time_ms;
+    if (snapshot) return true;
+    int64_t txn_ms = (intptr_t)map_get(&c->time_of_txn, hash64(e->txn, 0));
+    if (txn_ms && txn_ms != e->time_ms)
+        return fail(c, "F6: another event of the transaction has the time %lld", (long long)txn_ms);
+    map_put(&c->time_of_txn, hash64(e->txn, 0), (void *)(intptr_t)e->time_ms);
+    return true;
+}
+
+/* Checks F1 and F6. */
 static bool advance(struct feed_copy *c, struct feed_key *k, const struct event *e)
 {
     struct bytes second = reply_find(e->position, "-");
@@ -112,7 +129,7 @@ static bool advance(struct feed_copy *c, struct feed_key *k, const struct event 
         return fail(c, "F1: the key's previous event had the position %llu-%llu",
                     (unsigned long long)k->position[0], (unsigned long long)k->position[1]);
     k->position[0] = (uint64_t)n, k->position[1] = (uint64_t)m;
-    return true;
+    return check_cut(c, k, e);
 }
 
 /* Checks F4 if the event is the first to show a traced write's value in one of its keys. A copy of

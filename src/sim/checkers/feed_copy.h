@@ -8,6 +8,8 @@
  *     transactions have different ones. A rejected write has no event.
  * F5. Once the writes have ended, the copy equals the database, and has seen every acknowledged
  *     write and all or nothing of every other transaction.
+ * F6. The events of one transaction have one time, and the times of a key's events never decrease,
+ *     so each marker is a consistent cut. The later parts of a large hash are exempt.
  *
  * The keys are "fed:N" in two databases, and the hash fields are "fN". F4 and F5 concern *traced*
  * writes: the write with the serial number n stores the unique value n * FEED_SERIAL_STEP.
@@ -42,7 +44,7 @@ struct feed_text {
 
 struct feed_key {
     enum { FEED_KEY_NONE, FEED_KEY_STRING, FEED_KEY_HASH } type;
-    int64_t expire_ms, slot;
+    int64_t expire_ms, slot, time_ms;
     uint64_t position[2];
     struct feed_text string, *fields; /* FEED_SIM_FIELDS fields, or NULL unless it is a hash */
 };
@@ -52,11 +54,13 @@ struct feed_copy {
     /* The writes from this serial number on were sent after FEED CREATE had returned. */
     uint32_t first_serial;
     bool complete;   /* the initial data has ended, or the feed began before the first write */
+    bool has_cuts;   /* F6 applies, because the cluster version has not been below 7 */
     bool overflowed; /* the feed has reported that it stopped */
     int64_t marker_ms, newest_event_ms;
     struct feed_key key[FEED_SIM_DBS][FEED_SIM_KEYS];
     struct buf seen;          /* for each serial number, a byte with a bit for each key seen */
     struct map serial_of_txn; /* by the hash of a transaction id */
+    struct map time_of_txn;   /* likewise */
     uint64_t events, snapshots, expired, evicted, flushed;
     char why[200];
 };

@@ -96,6 +96,7 @@ struct feed_outbox {
     struct feed_mark mark; /* the newest */
     int64_t next_mark_ms;  /* a mark that waits for prepared transactions; 0: none */
     uint64_t next_mark_at;
+    bool uses_group_time; /* the cluster version was below TXN_TIME_CLUSTER_VERSION */
     struct feed_driver driver;
 };
 
@@ -123,7 +124,7 @@ void feed_outbox_reshaped(struct group *g);
 /* Returns true if the relay has fallen behind. Writers wait only while it makes progress, so that
  * the outage of the stream's group does not spread. */
 bool feed_outbox_delays(struct group *g, const struct command *cmd, bool holds_locks);
-/* Fills in view.feed. */
+/* Fills in view.feed and view.leader.commit_ms. */
 void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
 /* Adds the rows of an evaluation's events to the view. */
 void feed_outbox_derive(struct group *g, struct view *v, enum derive_mode mode, size_t room_bytes);
@@ -132,6 +133,8 @@ void feed_outbox_written(struct group *g, struct bytes effects);
 
 /* ---- for the relay and the driver ---- */
 
+/* Returns group_commit_ms. While that is 0, events and marks use the group's time instead. */
+int64_t feed_outbox_commit_ms(struct feed_outbox *o);
 /* Returns true if the queues are complete. Otherwise retries a load that has failed. */
 bool feed_outbox_is_loaded(struct feed_outbox *o);
 /* Ends a reference. Returns false if the outbox is closed; it may then have been freed. */

@@ -31,21 +31,24 @@ static struct bytes row_key(const struct feed_queue *q, size_t i, uint8_t key[FE
 /* ---- marks ---- */
 
 /* All groups mark the same whole seconds, so that the stream gets one marker for each. A
- * transaction is acknowledged when it is prepared, so the mark waits for its writes. */
+ * transaction that is already prepared may get an earlier time, so the mark waits for its writes.
+ */
 static void mark_tick(struct feed_outbox *o)
 {
     struct group *g = o->group;
     struct shard *s = g->shard;
-    int64_t now_ms = group_time_ms(g), passed_ms = now_ms % MARK_INTERVAL_MS;
+    int64_t group_ms = group_time_ms(g), commit_ms = feed_outbox_commit_ms(o);
+    int64_t now_ms = commit_ms ? commit_ms : group_ms, passed_ms = now_ms % MARK_INTERVAL_MS;
     group_schedule_tick(g, o->node->now + (uint64_t)(MARK_INTERVAL_MS - passed_ms) * MS);
     if (!o->next_mark_ms && now_ms - passed_ms > o->mark.ms) {
         o->next_mark_ms = now_ms - passed_ms;
         o->next_mark_at = o->node->now;
     }
     if (!o->next_mark_ms) return;
-    bool waits = locks_any_committing_by(&g->locks, o->next_mark_at);
-    if (waits || !replica_may_write(g, false) || !shard_mark_time(s, now_ms)) return;
-    o->mark = (struct feed_mark){o->next_mark_ms, s->now_ms, s->objid_base + s->next};
+    bool waits =
+        locks_any_committing_by(&g->locks, o->next_mark_at) && !MUTANT(feed_mark_ignores_prepared);
+    if (waits || !replica_may_write(g, false) || !shard_mark_time(s, group_ms)) return;
+    o->mark = (struct feed_mark){o->next_mark_ms, now_ms, s->objid_base + s->next};
     o->next_mark_ms = 0;
     (void)group_barrier(g, s->next, true);
 }
