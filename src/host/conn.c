@@ -451,6 +451,8 @@ struct io_conn *conn_connect(struct io *io, const char *address, const struct io
 
 static void conn_start(struct host *h, struct conn *c)
 {
+    int error = delay_connection(&h->fault, &c->address);
+    if (error) return conn_broken(c, error);
     c->fd = socket(c->address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | h->ops->socket_flags, 0);
     if (c->fd < 0) {
         conn_broken(c, -errno);

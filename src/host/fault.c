@@ -10,6 +10,10 @@ static bool fault_set(struct fault *f, struct bytes name, uint64_t value)
     if (bytes_equal(name, BYTES("dsync-delay-ms")))
         return f->dsync_delay_ns = value * 1000000, true;
     if (bytes_equal(name, BYTES("move-one-in"))) return f->move_one_in = value, true;
+    if (bytes_equal(name, BYTES("delay-us"))) return f->delay_ns = value * 1000, true;
+    if (bytes_equal(name, BYTES("delay-port")) && value <= UINT16_MAX &&
+        f->delay_ports < sizeof f->delay_port / sizeof *f->delay_port)
+        return f->delay_port[f->delay_ports++] = (uint16_t)value, true;
     return false;
 }
 
@@ -17,7 +21,8 @@ bool fault_parse(struct fault *f, const char *text, char *error, size_t error_si
 {
     f->write_eio_after = UINT64_MAX;
     f->disk_free_bytes_max = INT64_MAX;
-    f->dsync_delay_ns = f->move_one_in = 0;
+    f->dsync_delay_ns = f->move_one_in = f->delay_ns = 0;
+    f->delay_ports = 0;
     atomic_init(&f->writes, 0);
 
     while (text && *text) {
@@ -30,7 +35,7 @@ bool fault_parse(struct fault *f, const char *text, char *error, size_t error_si
         if (!known) {
             (void)snprintf(error, error_size,
                            "unknown fault '%.*s'; use write-eio-after=N, enospc-room=BYTES, "
-                           "dsync-delay-ms=N or move-one-in=N",
+                           "dsync-delay-ms=N, move-one-in=N, delay-us=N or delay-port=PORT",
                            (int)(size < 100 ? size : 100), text);
             return false;
         }

@@ -32,7 +32,9 @@ struct host_options {
      * - write-eio-after=N: every file write after the first N fails with -EIO and writes nothing.
      * - enospc-room=BYTES: io_disk_free_bytes never returns more than BYTES.
      * - dsync-delay-ms=N: the completion of io_file_write is reported N ms late.
-     * - move-one-in=N: a connection leaves its I/O thread after one in N events, at random. */
+     * - move-one-in=N: a connection leaves its I/O thread after one in N events, at random.
+     * - delay-port=PORT, up to 32 times, and delay-us=N: outgoing IPv4 connections to these ports
+     *   deliver their bytes N microseconds late, in both directions. */
     const char *fault;
 };
 

@@ -143,6 +143,9 @@ struct fault {
     uint64_t disk_free_bytes_max;
     uint64_t dsync_delay_ns;
     uint64_t move_one_in; /* 0: connections do not move at random */
+    uint64_t delay_ns;    /* of each direction of the connections to these ports: */
+    uint16_t delay_port[32];
+    size_t delay_ports;
     atomic_uint_fast64_t writes;
 };
 
@@ -446,6 +449,12 @@ int64_t files_disk_free_bytes(struct io *io);
 bool fault_parse(struct fault *f, const char *text, char *error, size_t error_size);
 /* Counts a file write, and returns true if fault injection should fail it. Any thread. */
 bool fault_write_fails(struct fault *f);
+
+/* ---- delay.c: delayed links, for tests ---- */
+
+/* If connections to *a must be delayed, starts a relay for one connection and replaces *a by its
+ * address. Returns 0 or a negative errno. */
+int delay_connection(const struct fault *f, union host_address *a);
 
 /* ---- file_pool.c: file I/O on threads, which ends in files_write_done or files_read_done ---- */
 

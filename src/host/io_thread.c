@@ -7,10 +7,10 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "host/pool.h"
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -321,18 +321,12 @@ struct io_thread *io_thread_new(void (*wake)(void *ctx), void *ctx)
     return NULL;
 }
 
-/* The thread blocks all signals except fatal ones, because the event loop's thread handles them. */
 int io_thread_start(struct io_thread *t)
 {
-    sigset_t all, old;
     if (t->loop.started) return 0;
-    sigfillset(&all);
-    crash_signals_remove(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int error = pthread_create(&t->loop.thread, NULL, thread_main, t);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    int error = pool_start_thread(&t->loop.thread, thread_main, t);
     t->loop.started = !error;
-    return -error;
+    return error;
 }
 
 void io_thread_free(struct io_thread *t)

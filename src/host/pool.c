@@ -72,16 +72,20 @@ static void *pool_thread(void *arg)
     return NULL;
 }
 
-/* Starts a thread with all signals blocked except fatal ones, because the event loop's thread
- * handles signals. */
-static bool pool_add_thread(struct pool *p)
+int pool_start_thread(pthread_t *thread, void *(*run)(void *), void *ctx)
 {
     sigset_t all, old;
     sigfillset(&all);
     crash_signals_remove(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
-    bool added = pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0;
+    int error = pthread_create(thread, NULL, run, ctx);
     pthread_sigmask(SIG_SETMASK, &old, NULL);
+    return -error;
+}
+
+static bool pool_add_thread(struct pool *p)
+{
+    bool added = pool_start_thread(&p->thread[p->started], pool_thread, p) == 0;
     p->started += added;
     ASSERT(p->started > 0); /* without a thread no job could ever finish */
     return added;

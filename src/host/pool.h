@@ -9,6 +9,8 @@
 
 #include "base/list.h"
 
+#include <pthread.h>
+
 struct pool;
 
 struct pool_job {
@@ -46,5 +48,9 @@ void pool_submit(struct pool *p);
 /* Runs, on the event loop, the completion callback `finish` of every job that a pool thread has
  * completed. */
 void pool_collect(struct pool *p);
+
+/* Starts a thread outside any pool. It blocks all signals except fatal ones, because the event
+ * loop's thread handles them. Returns 0 or a negative errno. */
+int pool_start_thread(pthread_t *thread, void *(*run)(void *), void *ctx);
 
 #endif

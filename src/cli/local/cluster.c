@@ -52,6 +52,13 @@ void cluster_address(const struct cluster *c, unsigned n, char out[OPTION_ADDRES
     snprintf(out, OPTION_ADDRESS_MAX, "127.0.0.1:%u", c->port + n - 1);
 }
 
+struct bytes cluster_zone(const struct cluster *c, unsigned n)
+{
+    const char *at = c->zones;
+    while (--n) at = strchr(at, ',') ? strchr(at, ',') + 1 : c->zones;
+    return bytes_of(at, strcspn(at, ","));
+}
+
 /* ---- the directory ---- */
 
 void cluster_close(struct cluster *c)
@@ -61,7 +68,8 @@ void cluster_close(struct cluster *c)
 
 static int conf_line(struct cluster *c, const char *path, int number, char *line)
 {
-    static const char *const names[] = {"nodes", "added", "removed", "port", "groups", "founded"};
+    static const char *const names[] = {"nodes",  "added",  "removed", "port",
+                                        "groups", "rtt-ms", "founded"};
     char *value = strchr(line, ' ');
     int64_t n = 0;
     size_t i = 0;
@@ -71,6 +79,10 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
                         number);
 
     struct bytes name = bytes_of(line, (size_t)(value - line));
+    if (bytes_equal(name, BYTES("zones"))) {
+        snprintf(c->zones, sizeof c->zones, "%s", value + 1);
+        return EXIT_DONE;
+    }
     while (i < sizeof names / sizeof *names && !bytes_equal(name, bytes_str(names[i]))) i++;
     if (i == sizeof names / sizeof *names) {
         buf_printf(&c->extra, "%s\n", line);
@@ -86,6 +98,7 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
     case 2: c->removed[n] = true; break;
     case 3: c->port = (unsigned)n; break;
     case 4: c->groups = (unsigned)n; break;
+    case 5: c->rtt_ms = (unsigned)n; break;
     default: c->bootstrapped = true;
     }
     return EXIT_DONE;
@@ -147,6 +160,8 @@ int cluster_save(const struct cluster *c)
     if (!out) return cli_fail("cannot write %s: %s", draft, strerror(errno));
     fprintf(out, "# Written by `synod cluster`.\nnodes %u\nport %u\n", c->initial_nodes, c->port);
     if (c->groups) fprintf(out, "groups %u\n", c->groups);
+    if (*c->zones) fprintf(out, "zones %s\n", c->zones);
+    if (c->rtt_ms) fprintf(out, "rtt-ms %u\n", c->rtt_ms);
     if (c->nodes > c->initial_nodes) fprintf(out, "added %u\n", c->nodes - c->initial_nodes);
     for (unsigned n = 1; n <= c->nodes; n++)
         if (c->removed[n]) fprintf(out, "removed %u\n", n);
@@ -206,6 +221,23 @@ static void args_initial_cluster(const struct cluster *c, struct args *a)
     buf_deinit(&peers);
 }
 
+/* A node delays the connections that it opens, also to nodes that are added after its start. */
+static void args_zone(const struct cluster *c, unsigned n, struct args *a)
+{
+    struct bytes zone = cluster_zone(c, n);
+    struct buf text = buf_copy(zone);
+    buf_u8(&text, 0);
+    if (zone.size) args_add(a, "--zone"), args_add(a, (const char *)text.data);
+    buf_clear(&text);
+    buf_printf(&text, "delay-us=%u", c->rtt_ms * 500);
+    for (unsigned i = 1; i <= CLUSTER_NODES_MAX && c->port + i - 1 + 10000 <= UINT16_MAX; i++)
+        if (!bytes_equal(cluster_zone(c, i), zone))
+            buf_printf(&text, ",delay-port=%u", c->port + i - 1 + 10000);
+    buf_u8(&text, 0);
+    if (c->rtt_ms) args_add(a, "--fault"), args_add(a, (const char *)text.data);
+    buf_deinit(&text);
+}
+
 bool cluster_joins(const struct cluster *c, unsigned n)
 {
     char path[PATH_BYTES];
@@ -232,6 +264,7 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
     } else {
         args_initial_cluster(c, a);
     }
+    args_zone(c, n, a);
     args_extra(a, &c->extra, via != 0);
 }
 

@@ -2,8 +2,8 @@
  * are in one directory:
  *
  *   cluster.conf   one "name value" per line: nodes (the initial count), added (the count of
- *                  later nodes), removed (one line per removed node), port, groups, `founded` (1
- *                  after bootstrap), and options that are passed to every server
+ *                  later nodes), removed (one line per removed node), port, groups, zones, rtt-ms,
+ *                  `founded` (1 after bootstrap), and options that are passed to every server
  *   nodeN/         the data of node N, where N counts from 1
  *   nodeN.log      its output
  *   nodeN.pid      "PID START"; the process's start time guards against PID reuse
@@ -25,6 +25,7 @@
 #define CLUSTER_NODES_MAX SERVER_INITIAL_NODES_MAX
 #define CLUSTER_DIR_MAX   3072 /* Leaves space in a path for the file names above. */
 #define CLUSTER_WAIT_MS   20000
+#define CLUSTER_ZONES_MAX 480 /* Fits in a line of cluster.conf. */
 
 struct cluster {
     char dir[CLUSTER_DIR_MAX]; /* An absolute path. */
@@ -33,7 +34,10 @@ struct cluster {
     bool removed[CLUSTER_NODES_MAX + 1];
     bool bootstrapped;
     unsigned port;
-    unsigned groups;     /* 0: the cluster chooses the number. */
+    unsigned groups; /* 0: the cluster chooses the number. */
+    /* Names that commas separate, or empty. The nodes take them in turn, and then repeat them. */
+    char zones[CLUSTER_ZONES_MAX];
+    unsigned rtt_ms;     /* Added to each round trip between nodes of different zones. */
     const char *program; /* The server's path (borrowed), or NULL for this program. */
     struct buf extra;    /* "name value" lines of options for every server, without a NUL. */
 };
@@ -91,6 +95,8 @@ int cluster_down(const struct cluster *c);
 pid_t cluster_pid(const struct cluster *c, unsigned n);
 /* Prints the address of the web console of the first running node. */
 void cluster_print_console(const struct cluster *c);
+/* Returns the zone of node n, which points into c->zones. It is empty if there is no list. */
+struct bytes cluster_zone(const struct cluster *c, unsigned n);
 /* Writes the client address of node n to `out`. */
 void cluster_address(const struct cluster *c, unsigned n, char out[OPTION_ADDRESS_MAX]);
 

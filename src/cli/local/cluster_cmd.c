@@ -2,6 +2,7 @@
 #include "cli/request.h"
 #include "cli/local/cluster.h"
 #include "cli/commands.h"
+#include "ring/ring.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -45,9 +46,9 @@ static const struct {
 enum { PASSED = sizeof passed_options / sizeof *passed_options };
 
 struct cluster_request {
-    const char *dir;
-    uint64_t nodes, port, groups;
-    bool nodes_given, port_given, groups_given, passed_given, secure;
+    const char *dir, *zones;
+    uint64_t nodes, port, groups, rtt_ms;
+    bool rtt_given, nodes_given, port_given, groups_given, passed_given, secure;
     const char *passed[PASSED];
 };
 
@@ -66,6 +67,11 @@ static int shape_check(const struct cluster *c, const struct cluster_request *q)
     if (q->secure && !cluster_use_credentials(c))
         return cli_fail("%s holds a cluster that was created without --secure; use another --dir",
                         c->dir);
+    if (q->zones && strcmp(q->zones, c->zones) != 0)
+        return cli_fail("%s holds a cluster with other zones; omit --zones, or use another --dir",
+                        c->dir);
+    if (q->rtt_given && q->rtt_ms != c->rtt_ms && cluster_running(c, 0))
+        return cli_fail("cannot change --rtt while nodes run; run `synod cluster down` first");
     char groups[16] = "auto";
     if (c->groups) snprintf(groups, sizeof groups, "%u", c->groups);
     if ((q->nodes_given && q->nodes != c->initial_nodes) || (q->port_given && q->port != c->port) ||
@@ -73,6 +79,39 @@ static int shape_check(const struct cluster *c, const struct cluster_request *q)
         return cli_fail("%s holds a cluster that was created with %u nodes and --groups %s at port "
                         "%u; omit --nodes, --groups and --port, or use another --dir",
                         c->dir, c->initial_nodes, groups, c->port);
+    return EXIT_DONE;
+}
+
+/* Validates --zones, and sets the default number of nodes from it. */
+static int zones_check(const char *command, struct cluster_request *q)
+{
+    unsigned count = 0;
+    if (!q->zones) return EXIT_DONE;
+    for (const char *at = q->zones; at; count++) {
+        size_t size = strcspn(at, ", \t\r\n");
+        if (!size || size >= RING_ZONE_BYTES || (at[size] && at[size] != ','))
+            return cli_usage(command,
+                             "--zones needs names of 1 to %d characters without spaces, such as "
+                             "east,central,west",
+                             RING_ZONE_BYTES - 1);
+        at = at[size] ? at + size + 1 : NULL;
+    }
+    if (count > CLUSTER_NODES_MAX || strlen(q->zones) >= CLUSTER_ZONES_MAX)
+        return cli_usage(command, "--zones takes at most %d names and %d characters",
+                         CLUSTER_NODES_MAX, CLUSTER_ZONES_MAX - 1);
+    if (!q->nodes_given) q->nodes = count;
+    return EXIT_DONE;
+}
+
+/* Checks --rtt and --zone against the zones of the new or existing cluster, and adopts --rtt. */
+static int links_put(const char *command, struct cluster *c, const struct cluster_request *q)
+{
+    for (size_t i = 0; i < PASSED && *c->zones; i++)
+        if (q->passed[i] && strcmp(passed_options[i].name, "zone") == 0)
+            return cli_usage(command, "--zone contradicts the cluster's --zones; omit it");
+    if (q->rtt_ms && !*c->zones)
+        return cli_usage(command, "--rtt delays the links between zones, so it needs --zones");
+    if (q->rtt_given) c->rtt_ms = (unsigned)q->rtt_ms;
     return EXIT_DONE;
 }
 
@@ -99,7 +138,9 @@ static void address_print(const struct cluster *c, unsigned n)
 {
     char address[OPTION_ADDRESS_MAX];
     cluster_address(c, n, address);
-    printf("node %u  %s  pid %d\n", n, address, (int)cluster_pid(c, n));
+    struct bytes zone = cluster_zone(c, n);
+    printf("node %u  %s  pid %d%s%.*s\n", n, address, (int)cluster_pid(c, n),
+           zone.size ? "  zone " : "", (int)zone.size, (const char *)zone.data);
 }
 
 /* Records that bootstrap is complete. From then on, a node that has lost its data joins the cluster
@@ -111,33 +152,45 @@ static int mark_bootstrapped(struct cluster *c)
     return cluster_save(c);
 }
 
-static int cluster_up(const char *command, const struct cluster_request *q)
+/* Creates the cluster's directory, or updates the options of the existing cluster. */
+static int cluster_configure(const char *command, struct cluster *c,
+                             const struct cluster_request *q)
+{
+    bool found;
+    int status = cluster_open(c, q->dir, &found);
+    if (status != EXIT_DONE) return status;
+    if (found) {
+        status = shape_check(c, q);
+    } else {
+        if (strlen(q->dir) >= CLUSTER_DIR_MAX)
+            return cli_fail("the path %s is too long; use a shorter --dir", q->dir);
+        strcpy(c->dir, q->dir);
+        strcpy(c->zones, q->zones ? q->zones : "");
+        c->nodes = c->initial_nodes = (unsigned)q->nodes;
+        c->port = (unsigned)q->port, c->groups = (unsigned)q->groups;
+    }
+    extra_put(c, q);
+    if (status == EXIT_DONE) status = links_put(command, c, q);
+    if (status == EXIT_DONE && (!found || q->passed_given || q->rtt_given))
+        status = cluster_create(c);
+    if (status == EXIT_DONE && (found ? q->passed_given && cluster_use_credentials(c) : q->secure))
+        status = cluster_secure(c);
+    return status;
+}
+
+static int cluster_up(const char *command, struct cluster_request *q)
 {
     struct cluster c;
-    bool found, started[CLUSTER_NODES_MAX + 1] = {0};
-    if (q->port + q->nodes - 1 + 10000 > 65535)
+    bool started[CLUSTER_NODES_MAX + 1] = {0};
+    int status = zones_check(command, q);
+    if (status == EXIT_DONE && q->port + q->nodes - 1 + 10000 > 65535)
         return cli_usage(
             command,
             "--port %llu is too high: the peer ports, which are 10000 higher, would exceed 65535",
             (unsigned long long)q->port);
-    int status = passed_check(command, q);
-    if (status == EXIT_DONE) status = cluster_open(&c, q->dir, &found);
+    if (status == EXIT_DONE) status = passed_check(command, q);
     if (status != EXIT_DONE) return status;
-
-    if (found) {
-        status = shape_check(&c, q);
-    } else {
-        if (strlen(q->dir) >= CLUSTER_DIR_MAX)
-            return cli_fail("the path %s is too long; use a shorter --dir", q->dir);
-        strcpy(c.dir, q->dir);
-        c.nodes = c.initial_nodes = (unsigned)q->nodes;
-        c.port = (unsigned)q->port, c.groups = (unsigned)q->groups;
-    }
-    extra_put(&c, q);
-    if (status == EXIT_DONE && (!found || q->passed_given)) status = cluster_create(&c);
-    if (status == EXIT_DONE && (found ? q->passed_given && cluster_use_credentials(&c) : q->secure))
-        status = cluster_secure(&c);
-
+    status = cluster_configure(command, &c, q);
     for (unsigned n = 1; n <= c.nodes && status == EXIT_DONE; n++) {
         if (c.removed[n]) continue;
         started[n] = cluster_pid(&c, n) == 0;
@@ -151,7 +204,7 @@ static int cluster_up(const char *command, const struct cluster_request *q)
         cluster_print_console(&c);
         if (cluster_use_credentials(&c)) cluster_print_credentials(&c);
     } else {
-        for (unsigned n = 1; n <= c.nodes; n++)
+        for (unsigned n = 1; n <= CLUSTER_NODES_MAX; n++)
             if (started[n] && cluster_pid(&c, n)) (void)cluster_signal(&c, n, SIGTERM);
     }
     cluster_close(&c);
@@ -289,11 +342,12 @@ static int verb_check(const char *command, const char *verb)
 int cmd_cluster(int argc, char **argv)
 {
     struct cluster_request q = {.dir = "./synod-data", .nodes = 3, .port = 7001};
-    struct option table[5 + PASSED + 1] = {
+    struct option table[7 + PASSED + 1] = {
         {"dir", OPTION_TEXT, &q.dir, .value = "DIR",
          .help = "The directory for the nodes' data, logs and pid files. Default: ./synod-data."},
         {"nodes", OPTION_NUMBER, &q.nodes, 1, CLUSTER_NODES_MAX, .value = "N",
-         .help = "The number of nodes. Default: 3.", .given = &q.nodes_given},
+         .help = "The number of nodes. Default: 3, or one for each name in --zones.",
+         .given = &q.nodes_given},
         {"port", OPTION_NUMBER, &q.port, 1, 55535, .value = "PORT",
          .help = "The client port of node 1. Node N uses PORT + N - 1. Default: 7001.",
          .given = &q.port_given},
@@ -301,12 +355,19 @@ int cmd_cluster(int argc, char **argv)
          .help = "The number of groups (shards). With auto, the cluster chooses and changes the "
                  "number. Default: auto.",
          .given = &q.groups_given},
+        {"zones", OPTION_TEXT, &q.zones, .value = "LIST",
+         .help = "The zone of each node, such as east,east,central,central,west. Further nodes "
+                 "repeat the list. Default: one zone."},
+        {"rtt", OPTION_NUMBER, &q.rtt_ms, 0, 1000, .value = "DURATION", .given = &q.rtt_given,
+         .unit = QUANTITY_MILLISECONDS,
+         .help = "Delay the links between nodes of different zones by this round-trip time. "
+                 "Clients are not delayed. Default: no delay."},
         {"secure", OPTION_FLAG, &q.secure,
          .help =
              "Generate certificates and users, and enable TLS, authentication and the audit log."},
     };
     for (size_t i = 0; i < PASSED; i++)
-        table[5 + i] = (struct option){passed_options[i].name,
+        table[7 + i] = (struct option){passed_options[i].name,
                                        OPTION_TEXT,
                                        &q.passed[i],
                                        .value = passed_options[i].value,
@@ -324,7 +385,8 @@ int cmd_cluster(int argc, char **argv)
             "missing subcommand: up, down, restart, add, remove, kill, pause, resume or start");
     if (verb_check(argv[0], verb) != EXIT_DONE) return EXIT_USAGE;
     bool up = strcmp(verb, "up") == 0;
-    if (!up && (q.secure || q.nodes_given || q.port_given || q.groups_given || q.passed_given))
+    if (!up && (q.secure || q.zones || q.rtt_given || q.nodes_given || q.port_given ||
+                q.groups_given || q.passed_given))
         return cli_usage(argv[0], "%s accepts no option other than --dir", verb);
     bool add = strcmp(verb, "add") == 0, restart = strcmp(verb, "restart") == 0;
     if (up || add || restart || strcmp(verb, "down") == 0) {
