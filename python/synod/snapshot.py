@@ -115,7 +115,7 @@ class Snapshot:
 
 
 class Split:
-    """A range of slots in a snapshot, and the nodes that have it, with the followers first.
+    """A range of slots in a snapshot, and the nodes that have it, in order of preference.
 
     A Split can be pickled and sent to a worker. The pickle contains the password.
     """

@@ -95,6 +95,7 @@ void node_on_timer(struct timer *a)
     client_bus_tick(n);
     redirect_tick(n);
     monitor_tick(n);
+    db_snapshot_attempt_tick(n);
     db_snapshot_creations_tick(n);
     snapshot_leases_tick(n);
     snapshot_opens_tick(n);

@@ -63,7 +63,7 @@ node_sources = files(
   'router/timeout.c',
   'router/transition.c',
   'router/wait_replicas.c',
-  'coordinator/db_snapshot.c',
+  'coordinator/db_snapshot.c', 'coordinator/db_snapshot_attempt.c',
   'coordinator/read_ahead.c',
   'coordinator/snapshot_lease.c',
   'coordinator/snapshot_stream.c',

@@ -184,6 +184,7 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
                                                  .on_free = blocked_free,
                                                  .cross_group = txn_from_request,
                                                  .long_script = txn_from_leader,
+                                                 .snapshot_attempt = db_snapshot_attempt_begin,
                                                  .abandoned = blocked_is_abandoned};
 static const struct cluster_hooks cluster_hooks = {.pubsub_frame = pubsub_on_frame,
                                                    .clients_frame = client_frame_receive,
@@ -344,6 +345,7 @@ static void free_client_work(struct node *n)
     txn_free_all(n);
     txn_scripts_free(n);
     db_snapshot_creations_free(n);
+    db_snapshot_attempt_free(n);
     snapshot_opens_free(n);
     restore_free_all(n);
     FEATURE_FOR_EACH (n, f)

@@ -71,11 +71,12 @@ void effects_merge(struct buf *out, uint32_t group, uint64_t sealed)
     buf_u64(out, sealed);
 }
 
-void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms)
+void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms, uint16_t extra_ms)
 {
     buf_u8(out, EFFECT_DB_SNAPSHOT);
     buf_u64(out, snapshot_id);
-    buf_u64(out, ttl_ms);
+    buf_u32(out, (uint32_t)ttl_ms), buf_u16(out, (uint16_t)(ttl_ms >> 32));
+    buf_u16(out, extra_ms);
 }
 
 void effects_follow(struct buf *out, uint32_t epoch)
@@ -141,7 +142,9 @@ int effects_next(struct reader *r, struct effect *e)
         break;
     case EFFECT_DB_SNAPSHOT:
         e->snapshot_id = reader_u64(r);
-        e->ttl_ms = reader_u64(r);
+        e->ttl_ms = reader_u32(r);
+        e->ttl_ms |= (uint64_t)reader_u16(r) << 32;
+        e->extra_ms = reader_u16(r);
         break;
     case EFFECT_FOLLOW: e->follow_epoch = reader_u32(r); break;
     default: return -1;

@@ -16,7 +16,7 @@
  *   SPLIT        group:4, at:2, config blob
  *   SEAL         on:1                     stops or resumes service before a merge
  *   MERGE        group:4, sealed:8
- *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:8
+ *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:6, extra_ms:2
  *   NOTE         key blob, value blob     never in a log entry (redis/encoding/change.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
  *
@@ -70,6 +70,7 @@ struct effect {
     uint64_t dbs;         /* CLEAR: the bit set of the databases. */
     uint64_t snapshot_id; /* DB_SNAPSHOT: the id of the database snapshot. */
     uint64_t ttl_ms;      /* DB_SNAPSHOT: how long to pin the state; 0 releases the pin. */
+    uint16_t extra_ms;    /* DB_SNAPSHOT: added to the limit of the freeze (txn/freeze.h). */
     int64_t delta, bytes; /* COUNT: the changes in keys and in live bytes. */
     /* The key and value that the effect writes. For a TRASH effect (delete by prefix), `key` is the
      * prefix. For a group SPLIT, `value` is the new group's membership. */
@@ -88,7 +89,7 @@ void effects_count_change(struct buf *out, struct key_count change);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);
 void effects_seal(struct buf *out, bool on);
 void effects_merge(struct buf *out, uint32_t group, uint64_t sealed);
-void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms);
+void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms, uint16_t extra_ms);
 void effects_follow(struct buf *out, uint32_t epoch);
 
 /* Returns the change that a COUNT effect describes. */

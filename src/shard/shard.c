@@ -33,7 +33,7 @@ struct shard_owner {
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
                    bool deleted);
     void (*txn)(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted);
-    void (*db_snapshot)(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
+    void (*db_snapshot)(void *ctx, struct shard *s, const struct effect *e);
     void *ctx;
 };
 
@@ -296,7 +296,7 @@ static void report_db_snapshots(struct shard *s, struct bytes effects)
     struct reader r = reader_of(effects);
     struct effect e;
     while (o->db_snapshot && effects_next(&r, &e) == 1)
-        if (e.op == EFFECT_DB_SNAPSHOT) o->db_snapshot(o->ctx, s, e.snapshot_id, e.ttl_ms);
+        if (e.op == EFFECT_DB_SNAPSHOT) o->db_snapshot(o->ctx, s, &e);
 }
 
 static bool apply_value(struct shard *s, uint64_t position, struct bytes value, bool was_pending,

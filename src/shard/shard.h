@@ -175,9 +175,9 @@ struct shard_options {
      * full storage key (key_layout.h). May be NULL. */
     void (*txn)(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted);
     /* Called after applying a log entry that creates or releases a cluster-wide database snapshot.
-     * The callback should keep the replica's current state readable for ttl_ms, or release that
-     * state if ttl_ms is 0. Never called on a witness (a replica without data). May be NULL. */
-    void (*db_snapshot)(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
+     * The callback should keep the replica's current state readable for e->ttl_ms, or release that
+     * state if that is 0. Never called on a witness (a replica without data). May be NULL. */
+    void (*db_snapshot)(void *ctx, struct shard *s, const struct effect *e);
     void *ctx;
 };
 

@@ -459,11 +459,11 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed)
     v->structural = true;
 }
 
-void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms)
+void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms, uint16_t extra_ms)
 {
     if (v->missed) return;
     ASSERT(!v->structural);
-    effects_db_snapshot(&v->effects, snapshot_id, ttl_ms);
+    effects_db_snapshot(&v->effects, snapshot_id, ttl_ms, extra_ms);
 }
 
 void view_raise_follow_epoch(struct view *v, uint32_t epoch)

@@ -522,8 +522,9 @@ void view_seal(struct view *v, bool on);
  * write. */
 void view_merge(struct view *v, uint32_t group, uint64_t sealed);
 /* Makes each replica keep its state as of this command's log entry readable for ttl_ms, as part of
- * the cluster-wide database snapshot snapshot_id. A ttl_ms of 0 releases that state. */
-void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms);
+ * the cluster-wide database snapshot snapshot_id. A ttl_ms of 0 releases that state. extra_ms
+ * is as in struct effect. */
+void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms, uint16_t extra_ms);
 /* Raises the group's follow epoch to `epoch`, unless it is already higher. */
 void view_raise_follow_epoch(struct view *v, uint32_t epoch);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A

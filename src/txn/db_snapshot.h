@@ -2,14 +2,13 @@
  * (docs/internals/snapshots.md). It is a pure state machine: the caller passes in events and
  * performs the emitted actions (effects). Not thread-safe.
  *
- * 1. FREEZE: every group's leader starts delaying client replies. The groups must cover each hash
- *    slot exactly once.
+ * 1. FREEZE: every leader reserves its group. The groups must cover each hash slot exactly once.
  *
- * 2. SNAP: every group commits a SNAP entry to its log. Replicas pin (retain) their state as of
- *    that entry.
+ * 2. SNAP: every leader freezes, that is, starts delaying client replies, and proposes a SNAP
+ *    entry. Replicas pin (retain) their state as of that entry.
  *
- * 3. RESUME: every leader confirms that it stayed frozen throughout, and unfreezes. The snapshot
- *    then exists (DB_SNAPSHOT_FX_CREATED).
+ * 3. RESUME: every leader unfreezes. Once its entry is chosen, it confirms that it stayed frozen
+ *    throughout. The snapshot then exists (DB_SNAPSHOT_FX_CREATED).
  *
  * Any failure aborts the attempt: all groups are requested to unfreeze and to drop their pinned
  * state. Each attempt has a unique id, so late messages are harmless. If the coordinator dies,
@@ -35,8 +34,7 @@ enum db_snapshot_phase {
 struct db_snapshot_part { /* The snapshot coordinator's state for one group. */
     bool outstanding;     /* a request to this group awaits its reply */
     /* The hash slots that the group owns, [slot_lo, slot_hi), used to check that the snapshot
-     * covers every slot. The caller sets them when the group's leader confirms that it is delaying
-     * replies (FREEZE). */
+     * covers every slot. The caller sets them from the reply to FREEZE. */
     uint16_t slot_lo, slot_hi;
 };
 
@@ -50,8 +48,8 @@ struct db_snapshot_attempt {
 enum db_snapshot_event_type {
     DB_SNAPSHOT_EV_BEGIN,
     /* Event: a group completed the current step of taking the snapshot. Depending on the step, its
-     * leader has started to delay replies, has committed the log entry that marks the snapshot
-     * point, or has confirmed that it delayed replies throughout. */
+     * leader has reserved it, has proposed the log entry that marks the snapshot point, or has
+     * confirmed that it delayed replies throughout. */
     DB_SNAPSHOT_EV_YES,
     DB_SNAPSHOT_EV_NO,     /* the request failed, or its outcome is unknown */
     DB_SNAPSHOT_EV_TIMEOUT /* the attempt has timed out */

@@ -3,11 +3,12 @@
  * redis/internal/db_snapshot.h) and the real transaction coordinator (txn/twopc.h). Everything
  * around them is a small model.
  *
- * There are two groups, each with a log. Entries are first pending and then chosen, all at once. A
- * new leader keeps any prefix of the pending entries, and has no freeze. Requests arrive in any
- * order. A request may arrive twice, or arrive although its sender considers it lost. A freeze may
- * expire at any time. The snapshot coordinator may time out or crash, and then retries. A reply is
- * sent once the entries that it depends on are chosen and no freeze delays it.
+ * There are two groups, each with a log. An entry holds a batch of commands. It is first open, then
+ * proposed, and then chosen. A new leader keeps any prefix of the proposed entries, and has no
+ * reservation. Requests arrive in any order. A request may arrive twice, or arrive although its
+ * sender considers it lost. A reservation may expire in any phase. The snapshot coordinator may
+ * time out or crash, and then retries. A reply is sent once the entries that it depends on are
+ * chosen and no freeze delays it.
  *
  * The clients ("actors") are:
  *   1  writes x in group 0 and, after the reply, y in group 1
@@ -16,19 +17,21 @@
  *   3  writes u in group 1 after T is acknowledged as committed
  *   4  reads T's write in group 0; if it exists, writes v in group 1
  *   5  reads T's write in group 1; if it exists, writes w in group 0
+ *   6  writes q in group 1
+ *   7  writes p in group 0 and, after the reply, reads q at a follower, with a read index
  *
  * Each created snapshot is checked for these properties:
  * - It contains y or z only if it contains x, and u, v or w only if it contains T.
  * - It contains T in both groups or in neither (docs/internals/two-phase-commit.md).
  * - It contains every write that was acknowledged before the snapshot was requested.
+ * - If it contains q but not p, then 7 has found q.
  *
- *   explorer [--actors 12T345] [--changes N] [--losses N] [--doubles N] [--runouts N]
- *            [--crashes N] [--attempts N] [--early 1] [--max-states N]
+ *   explorer [--actors 12T34567] [--changes N] [--losses N] [--doubles N] [--runouts N]
+ *            [--crashes N] [--attempts N] [--old GROUPS] [--max-states N]
  *
- * The options bound the leader changes, lost requests, duplicated requests, expired freezes,
- * crashes and snapshot attempts. With --early, each group gets its SNAP as soon as that group alone
- * is frozen. This causes no violation, because correctness only requires a group to stay frozen
- * from its SNAP until all SNAPs are chosen (docs/internals/snapshots.md).
+ * The options bound the leader changes, lost requests, duplicated requests, expired reservations,
+ * crashes and snapshot attempts. --old is a bit set of the groups whose leaders behave as in synod
+ * 0.10: they are frozen from FREEZE on, and acknowledge SNAP once it is chosen.
  *
  * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage or
  * too many states. */
@@ -47,14 +50,27 @@
 sigjmp_buf on_assert;
 
 enum { GROUPS = 2, REQUESTS = 14, PENDING = 8, ATTEMPTS = 2, LIST = 200 };
-/* X and W are in group 0, the others in group 1 */
-enum { X = 1, W = 2, Y = 1, Z = 2, U = 4, V = 8 };
+/* X, W and P are in group 0, the others in group 1 */
+enum { X = 1, W = 2, P = 4, Y = 1, Z = 2, U = 4, V = 8, Q = 16 };
 
-enum kind { WRITE, READ_X, READ_T, PREPARE, DECIDE, FINISH, FORGET, FREEZE, SNAP, RESUME, LETGO };
-static const char *const kind_name[] = {"WRITE",  "READ x", "READ T", "PREPARE", "DECIDE", "FINISH",
-                                        "FORGET", "FREEZE", "SNAP",   "RESUME",  "LETGO"};
-enum actor { ONE, TWO, TXN, THREE, FOUR, FIVE, SNAPSHOT };
-static const char actor_name[] = "12T345C";
+enum kind {
+    WRITE,
+    READ_X,
+    READ_Q,
+    READ_T,
+    PREPARE,
+    DECIDE,
+    FINISH,
+    FORGET,
+    FREEZE,
+    SNAP,
+    RESUME,
+    LETGO
+};
+static const char *const kind_name[] = {"WRITE",  "READ x", "READ q", "READ T", "PREPARE", "DECIDE",
+                                        "FINISH", "FORGET", "FREEZE", "SNAP",   "RESUME",  "LETGO"};
+enum actor { ONE, TWO, TXN, THREE, FOUR, FIVE, SIX, SEVEN, SNAPSHOT };
+static const char actor_name[] = "12T34567C";
 enum stage { NOWHERE, SENT, HELD };
 enum t_state { T_NONE, T_PREPARED, T_DECIDED, T_DONE, T_ABORTED };
 
@@ -69,8 +85,9 @@ struct request {
     uint8_t rows, unused[3]; /* RESUME: the t_state in the returned rows */
 };
 
-struct entry {
+struct entry { /* one command of a log entry */
     uint8_t kind, bit, attempt, commit;
+    uint8_t ends; /* it is the last command of a proposed entry */
 };
 
 struct pinned {
@@ -78,7 +95,9 @@ struct pinned {
 };
 
 struct group {
-    uint8_t bits, t, term, pending;
+    uint8_t bits, t, term;
+    uint8_t pending, proposed;  /* commands in `log`, and those of them in proposed entries */
+    uint8_t exposed, unused[2]; /* a read index includes this many of them */
     struct entry log[PENDING];
     struct pinned pinned[ATTEMPTS + 1];
     struct freeze freeze;
@@ -96,7 +115,7 @@ struct world {
     struct txn_part part[GROUPS];
     uint8_t attempt, attempt_active, created; /* `attempt` is the attempt's number */
     uint8_t acked_before[GROUPS], outcome_before;
-    uint8_t early[GROUPS]; /* the group's SNAP is chosen before the coordinator requests it */
+    uint8_t missed_q; /* 7 has had its reply, without q */
     uint8_t rows[GROUPS];
     uint64_t leadership[GROUPS];
     struct db_snapshot_attempt machine;
@@ -107,8 +126,8 @@ _Static_assert(sizeof(struct world) % 8 == 0, "worlds are stored as 64-bit words
 
 static struct world world, *w = &world;
 static uint32_t changes_max = 1, losses_max = 1, doubles_max = 1, runouts_max = 1, crashes_max = 1,
-                attempts_max = 2;
-static bool early, on[SNAPSHOT + 1], narrate;
+                attempts_max = 2, old_groups;
+static bool on[SNAPSHOT + 1], narrate;
 static const char *violation;
 
 static void violate(const char *message)
@@ -209,11 +228,20 @@ static void group_now(uint32_t g, uint8_t *bits, uint8_t *t)
     for (uint32_t i = 0; i < x->pending; i++) entry_apply(&x->log[i], bits, t, g);
 }
 
+static void propose(struct group *x)
+{
+    x->proposed = x->pending;
+    if (x->pending) x->log[x->pending - 1].ends = true;
+}
+
+/* Batching matters only for the commands that follow a SNAP. Others are proposed at once. */
 static void log_add(struct group *x, struct request *a)
 {
     ASSERT(x->pending < PENDING);
+    bool joins = x->proposed < x->pending;
     x->log[x->pending++] = (struct entry){a->kind, a->bit, a->attempt, a->commit};
     a->place = x->pending;
+    if (!joins && a->kind != SNAP) propose(x);
 }
 
 /* Returns T's transaction row in the encoding that a leader uses. */
@@ -239,11 +267,12 @@ static uint8_t rows_t(struct bytes rows)
 static void freeze_normalize(struct freeze *h)
 {
     h->now = 1;
-    if (!h->snapshot_id) h->since = h->until = 0;
+    h->since = 0;
+    h->until = h->snapshot_id ? 2 : 0;
     h->cooldown_until = h->last_ns = 0;
 }
 
-/* Evaluates a snapshot command at the leader. */
+/* Evaluates a snapshot command at the leader. A RESUME may have to be delivered again. */
 static void evaluate_snapshot_command(struct request *a)
 {
     static struct view view;
@@ -266,7 +295,15 @@ static void evaluate_snapshot_command(struct request *a)
     view.leader.freeze = &x->freeze;
     view.leader.leadership = x->term + 1u;
     x->freeze.now = 1;
-    fn[a->kind](&view, &(struct cmd_args){v, 5}, &(struct reply){&reply, 2});
+    fn[a->kind](&view, &(struct cmd_args){v, a->kind == FREEZE ? 3 : 5},
+                &(struct reply){&reply, 2});
+    freeze_normalize(&x->freeze);
+    if (view.refused) {
+        a->stage = SENT;
+        a->term = a->place = a->yes = 0;
+        return;
+    }
+    a->place = 0; /* these commands read no data */
     a->yes = reply.data[0] != '-';
     if (a->kind == FREEZE && a->yes) a->saw = (uint8_t)(x->term + 1); /* the leader term */
     if (a->kind == RESUME && a->yes) {
@@ -278,7 +315,7 @@ static void evaluate_snapshot_command(struct request *a)
     struct reader r = reader_of(buf_bytes(&view.effects));
     while (effects_next(&r, &e) == 1)
         if (e.op == EFFECT_DB_SNAPSHOT && e.ttl_ms) log_add(x, a);
-    freeze_normalize(&x->freeze);
+    if (a->kind == SNAP && !MUTANT(read_index_omits_snapshot)) x->exposed = x->pending;
 }
 
 /* Returns false if the request cannot run yet, for example because T has locked its key. */
@@ -288,6 +325,17 @@ static bool deliverable(const struct request *a)
     group_now(a->group, &bits, &t);
     bool full = w->group[a->group].pending == PENDING;
     return a->stage == SENT && !full && !(a->kind == READ_T && t == T_PREPARED);
+}
+
+/* A follower may have applied no more than the index requires: the chosen entries, and those with
+ * exposed commands. */
+static void read_q_at_index(const struct group *x, struct request *a)
+{
+    uint8_t bits = x->bits, t = x->t;
+    a->place = x->exposed;
+    while (a->place && a->place < x->pending && !x->log[a->place - 1].ends) a->place++;
+    for (uint32_t i = 0; i < a->place; i++) entry_apply(&x->log[i], &bits, &t, 1);
+    a->saw = bits & Q;
 }
 
 static void deliver(struct request *a)
@@ -302,6 +350,7 @@ static void deliver(struct request *a)
     switch (a->kind) {
     case WRITE: log_add(x, a); break;
     case READ_X: a->saw = bits & X; break;
+    case READ_Q: read_q_at_index(x, a); break;
     case READ_T: a->saw = t == T_DECIDED || t == T_DONE; break;
     case PREPARE: /* only the first leader has T's locks (G1) */
         a->yes = t == T_NONE && x->term == 0;
@@ -321,23 +370,38 @@ static void deliver(struct request *a)
     }
 }
 
+static uint8_t minus(uint8_t a, uint8_t b)
+{
+    return a > b ? (uint8_t)(a - b) : 0;
+}
+
+/* Chooses the first proposed entry. A SNAP pins the state after the whole entry. */
 static void choose(uint32_t g)
 {
     struct group *x = &w->group[g];
-    for (uint32_t i = 0; i < x->pending; i++) {
-        entry_apply(&x->log[i], &x->bits, &x->t, g);
-        if (x->log[i].kind != SNAP) continue;
+    uint8_t count = 0;
+    do entry_apply(&x->log[count], &x->bits, &x->t, g);
+    while (!x->log[count++].ends);
+    for (uint32_t i = 0; i < count; i++) {
         struct pinned *k = &x->pinned[x->log[i].attempt];
-        if (!k->taken) *k = (struct pinned){true, x->bits, x->t, 0};
+        if (x->log[i].kind != SNAP || k->taken) continue;
+        *k = (struct pinned){true, x->bits, x->t, 0};
         freeze_on_snap_applied(&x->freeze, x->log[i].attempt, 1, rows_of(x->t));
     }
-    memset(x->log, 0, sizeof x->log);
-    x->pending = 0;
+    memmove(x->log, x->log + count, (PENDING - count) * sizeof *x->log);
+    memset(x->log + PENDING - count, 0, count * sizeof *x->log);
+    x->pending -= count, x->proposed -= count;
+    x->exposed = minus(x->exposed, count);
     for (uint32_t i = 0; i < w->request_count; i++)
-        if (w->request[i].group == g) w->request[i].place = 0;
+        if (w->request[i].group == g) w->request[i].place = minus(w->request[i].place, count);
 }
 
 static void on_reply(struct request a);
+
+static bool is_client_read(const struct request *a)
+{
+    return a->kind >= READ_X && a->kind <= READ_T;
+}
 
 /* Handles a request that certainly had no effect. A client's node resends it; the snapshot
  * coordinator aborts its attempt. */
@@ -359,21 +423,23 @@ static void undo(uint32_t i)
     }
 }
 
+/* The new leader serves once the commands that it keeps are chosen. */
 static void change(uint32_t g, uint32_t keep)
 {
     struct group *x = &w->group[g];
     for (uint32_t i = keep; i < x->pending; i++) x->log[i] = (struct entry){0};
-    x->pending = (uint8_t)keep;
+    x->pending = x->proposed = (uint8_t)keep;
+    x->exposed = 0;
     freeze_on_leadership_lost(&x->freeze, 1);
     freeze_normalize(&x->freeze);
     for (uint32_t i = w->request_count; i-- > 0;) {
         struct request *a = &w->request[i];
-        bool read =
-            a->kind == READ_X || a->kind == READ_T || a->kind == FREEZE || a->kind == RESUME;
+        bool read = is_client_read(a) || a->kind == RESUME;
         if (a->group == g && a->stage == HELD && a->term == x->term && (read || a->place > keep))
             undo(i);
     }
     x->term++;
+    while (x->proposed) choose(g);
 }
 
 /* ---- the snapshot ---- */
@@ -393,6 +459,15 @@ static bool has_t(const struct pinned *k, bool in)
     return done || (k->t == T_PREPARED && in && !MUTANT(db_snapshot_no_overlay));
 }
 
+/* The snapshot would be ordered before p, p before the read, the read before q, and q before the
+ * snapshot. */
+static void check_follower_read(void)
+{
+    if (w->created && w->missed_q && w->group[1].pinned[w->attempt].bits & Q &&
+        !(w->group[0].pinned[w->attempt].bits & P))
+        violate("a read that follows the snapshot misses one of its writes");
+}
+
 static void check_snapshot(void)
 {
     struct db_snapshot_txn_row row[GROUPS];
@@ -404,6 +479,7 @@ static void check_snapshot(void)
     db_snapshot_resolve_txns(row, rows);
     const struct pinned *k[GROUPS] = {&w->group[0].pinned[w->attempt],
                                       &w->group[1].pinned[w->attempt]};
+    check_follower_read();
     if (!k[0]->taken || !k[1]->taken)
         violate("a snapshot is created although a group has not pinned its state");
     bool in = rows && row[0].included, t = has_t(k[0], in), x = k[0]->bits & X;
@@ -430,9 +506,7 @@ static void snapshot_sink_fx(void *ctx, const struct db_snapshot_effect *fx)
     (void)ctx;
     switch (fx->type) {
     case DB_SNAPSHOT_FX_FREEZE: snapshot_send(FREEZE, fx->part); break;
-    case DB_SNAPSHOT_FX_SNAP:
-        if (!early) snapshot_send(SNAP, fx->part);
-        break;
+    case DB_SNAPSHOT_FX_SNAP: snapshot_send(SNAP, fx->part); break;
     case DB_SNAPSHOT_FX_RESUME: snapshot_send(RESUME, fx->part); break;
     case DB_SNAPSHOT_FX_RELEASE:
         request_add((struct request){.kind = LETGO,
@@ -458,7 +532,6 @@ static void snapshot_begin(void)
     w->attempt_active = true;
     memcpy(w->acked_before, w->acked, sizeof w->acked);
     w->outcome_before = w->outcome;
-    memset(w->early, 0, sizeof w->early);
     db_snapshot_attempt_init(&w->machine, w->snapshot_part, GROUPS);
     snapshot_step(DB_SNAPSHOT_EV_BEGIN, 0);
 }
@@ -472,16 +545,9 @@ static void snapshot_on_reply(const struct request *a)
         w->snapshot_part[g].slot_lo = (uint16_t)(g ? 8192 : 0);
         w->snapshot_part[g].slot_hi = (uint16_t)(g ? SLOT_COUNT : 8192);
         w->leadership[g] = a->saw;
-        if (early) {
-            snapshot_send(SNAP, g);
-            return;
-        }
     }
     if (a->kind == RESUME) w->rows[g] = a->rows;
     snapshot_step(a->yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, g);
-    if (!early || w->machine.phase != DB_SNAPSHOT_SNAPPING || !w->attempt_active) return;
-    for (uint32_t i = 0; i < GROUPS; i++)
-        snapshot_step(DB_SNAPSHOT_EV_YES, i); /* the SNAPs were sent earlier */
 }
 
 /* ---- clients ---- */
@@ -503,6 +569,11 @@ static void on_reply(struct request a)
         snapshot_on_reply(&a);
     } else if (a.actor == TXN) {
         if (!w->t_dead) t_step(a.yes ? TXN_EV_YES : TXN_EV_NO, a.group);
+    } else if (a.actor == SEVEN && a.kind == WRITE) {
+        (void)request_add((struct request){.kind = READ_Q, .actor = SEVEN, .group = 1});
+    } else if (a.actor == SEVEN) {
+        w->missed_q = !a.saw;
+        check_follower_read();
     } else if (w->at[a.actor] == 1) {
         bool goes_on = a.actor == ONE || a.saw;
         static const uint8_t bit[] = {[ONE] = Y, [TWO] = Z, [FOUR] = V, [FIVE] = W};
@@ -521,6 +592,8 @@ static void client_begin(uint32_t actor)
     case TWO: request_add((struct request){.kind = READ_X, .actor = TWO}); break;
     case TXN: t_begin(); break;
     case THREE: follow(THREE, 1, U); break;
+    case SIX: follow(SIX, 1, Q); break;
+    case SEVEN: follow(SEVEN, 0, P); break;
     default:
         request_add(
             (struct request){.kind = READ_T, .actor = (uint8_t)actor, .group = actor == FIVE});
@@ -534,6 +607,7 @@ enum act {
     SNAPSHOT_BEGIN,
     DELIVER,
     RELEASE,
+    PROPOSE,
     CHOOSE,
     CHANGE,
     LOSE,
@@ -549,11 +623,15 @@ struct action {
 static bool may_leave(const struct request *a)
 {
     struct group *x = &w->group[a->group];
-    bool passes = a->kind >= FREEZE;
-    bool read = a->kind == READ_X || a->kind == READ_T;
     struct freeze h = x->freeze;
-    if (a->stage != HELD || a->place) return false;
-    return passes || a->term != x->term || !freeze_delays_reply(&h, 1, read);
+    bool old = old_groups >> a->group & 1;
+    if (a->stage != HELD) return false;
+    if (a->kind == SNAP && a->term == x->term && !old)
+        return freeze_may_acknowledge(a->place, x->proposed + 1u);
+    if (a->place) return false;
+    if (old && h.snapshot_id) freeze_begin(&h);
+    return a->kind >= FREEZE || a->term != x->term ||
+           !freeze_delays_reply(&h, 1, is_client_read(a));
 }
 
 static uint32_t actions(struct action *out)
@@ -577,9 +655,10 @@ static uint32_t actions(struct action *out)
     }
     for (uint8_t g = 0; g < GROUPS; g++) {
         struct group *x = &w->group[g];
-        if (x->pending) out[n++] = (struct action){CHOOSE, g, 0};
-        for (uint8_t k = 0; k <= x->pending && w->changes < changes_max; k++)
-            out[n++] = (struct action){CHANGE, g, k};
+        if (x->proposed < x->pending) out[n++] = (struct action){PROPOSE, g, 0};
+        if (x->proposed) out[n++] = (struct action){CHOOSE, g, 0};
+        for (uint8_t k = 0; k <= x->proposed && w->changes < changes_max; k++)
+            if (!k || x->log[k - 1].ends) out[n++] = (struct action){CHANGE, g, k};
         if (x->freeze.snapshot_id && w->runouts < runouts_max)
             out[n++] = (struct action){EXPIRE, g, 0};
     }
@@ -609,9 +688,12 @@ static void crash(bool txn)
 
 static void act(struct action a)
 {
-    static const char *const name[] = {
-        "begin",      "a snapshot begins",  "arrives", "reply",  "chosen", "leader change", "lost",
-        "duplicated", "the freeze expires", "crash",   "timeout"};
+    static const char *const name[] = {"begin",         "a snapshot begins",
+                                       "arrives",       "reply",
+                                       "proposed",      "chosen",
+                                       "leader change", "lost",
+                                       "duplicated",    "the reservation expires",
+                                       "crash",         "timeout"};
     struct request request =
         a.type >= DELIVER && a.type != CHOOSE ? w->request[a.a] : (struct request){0};
     if (narrate) {
@@ -631,6 +713,7 @@ static void act(struct action a)
         request_remove(a.a);
         on_reply(request);
         break;
+    case PROPOSE: propose(&w->group[a.a]); break;
     case CHOOSE: choose(a.a); break;
     case CHANGE:
         w->changes++;
@@ -648,15 +731,17 @@ static void act(struct action a)
         break;
     case EXPIRE:
         w->runouts++;
-        (void)freeze_is_active(&w->group[a.a].freeze, w->group[a.a].freeze.until);
+        (void)freeze_is_reserved(&w->group[a.a].freeze, w->group[a.a].freeze.until);
         freeze_normalize(&w->group[a.a].freeze);
         break;
     case CRASH: crash(a.a); break;
     default: w->crashes++; snapshot_step(DB_SNAPSHOT_EV_TIMEOUT, 0);
     }
-    /* Pending entries only delay replies, which may be late anyway. So once no more leader changes
-     * are allowed, entries are chosen immediately. */
-    for (uint32_t g = 0; g < GROUPS && w->changes >= changes_max; g++) choose(g);
+    /* Except for a read index, proposed entries only delay replies, which may be late anyway. So
+     * once no more leader changes are allowed, they are chosen immediately. */
+    for (uint32_t g = 0; g < GROUPS && w->changes >= changes_max && !on[SEVEN]; g++)
+        while (w->group[g].proposed) choose(g);
+    for (uint32_t g = 0; g < GROUPS && !on[SEVEN]; g++) w->group[g].exposed = 0;
     if (!w->attempt_active) { /* clear unused fields, so that equal states compare equal */
         w->machine = (struct db_snapshot_attempt){0};
         memset(w->snapshot_part, 0, sizeof w->snapshot_part);
@@ -777,15 +862,14 @@ int main(int argc, char **argv)
         uint32_t *value;
     } bounds[] = {{"--changes", &changes_max}, {"--losses", &losses_max},
                   {"--doubles", &doubles_max}, {"--runouts", &runouts_max},
-                  {"--crashes", &crashes_max}, {"--attempts", &attempts_max}};
+                  {"--crashes", &crashes_max}, {"--attempts", &attempts_max},
+                  {"--old", &old_groups}};
     take_actors("12");
     for (int i = 1; i + 1 < argc; i += 2) {
         const char *a = argv[i], *v = argv[i + 1];
         bool known = true;
         if (!strcmp(a, "--actors"))
             take_actors(v);
-        else if (!strcmp(a, "--early"))
-            early = atoi(v);
         else if (!strcmp(a, "--max-states"))
             states_max = (uint64_t)atoll(v);
         else

@@ -13,6 +13,10 @@ few="--changes 1 --losses 0 --doubles 0 --runouts 1 --crashes 0 --attempts 1"
 expect_detected freeze_skips_reads "$explorer" --actors 12 $few
 expect_detected freeze_ends_at_snap "$explorer" --actors 12 $few
 expect_detected freeze_falsely_confirmed "$explorer" --actors 12 $few
+expect_detected freeze_acknowledges_open_batch "$explorer" --actors 12 $few
+expect_detected freeze_confirms_unchosen "$explorer" --actors 12 $few
+expect_detected freeze_survives_leadership "$explorer" --actors 12 $few
+expect_detected read_index_omits_snapshot "$explorer" --actors 67 $few
 expect_detected db_snapshot_no_overlay "$explorer" --actors T3 $few
 expect_detected db_snapshot_only_decided "$explorer" --actors T3 $few
 

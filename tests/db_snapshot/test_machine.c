@@ -110,51 +110,70 @@ TEST(an_attempt_is_aborted_unless_its_groups_cover_each_slot_exactly_once)
     }
 }
 
-TEST(a_freeze_belongs_to_one_snapshot_and_is_followed_by_a_cooldown)
+#define MS 1000000ull
+
+static struct freeze frozen_for(uint64_t id, uint16_t extra_ms)
 {
     struct freeze h = {.now = 1000};
-    assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE);
-    assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE); /* a duplicate request */
-    assert_int_equal(freeze_begin(&h, 8), FREEZE_BUSY);
-    assert_true(freeze_delays_reply(&h, 1000, true) && freeze_delays_reply(&h, 1000, false));
-    assert_false(freeze_was_continuous(&h, 7)); /* no SNAP yet */
-    freeze_on_snap_applied(&h, 8, 4, BYTES("x"));
-    assert_false(freeze_was_continuous(&h, 7));
-    freeze_on_snap_applied(&h, 7, 5, BYTES("y"));
-    assert_true(freeze_was_continuous(&h, 7));
-    assert_false(freeze_was_continuous(&h, 8));
-    assert_int_equal(h.position, 5);
-    h.now = 1000 + 50000000;
-    freeze_end(&h, 7, h.now);
-    assert_false(freeze_delays_reply(&h, h.now, true));
-    assert_false(freeze_was_continuous(&h, 7));
-    assert_int_equal(freeze_begin(&h, 7), FREEZE_ALREADY_ENDED); /* a late duplicate */
-    assert_int_equal(freeze_begin(&h, 8), FREEZE_COOLING_DOWN);
-    h.now += FREEZE_COOLDOWN_FACTOR * 50000000;
-    assert_int_equal(freeze_begin(&h, 8), FREEZE_ACTIVE);
+    assert_int_equal(freeze_reserve(&h, id, extra_ms), FREEZE_GRANTED);
+    freeze_begin(&h);
+    return h;
 }
 
-TEST(an_expired_freeze_is_not_reported_as_continuous)
+TEST(a_reservation_belongs_to_one_attempt_and_delays_no_reply)
 {
     struct freeze h = {.now = 1000};
-    assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE);
-    freeze_on_snap_applied(&h, 7, 5, BYTES("y"));
-    h.now = 1000 + FREEZE_MAX_NS - 1;
-    assert_true(freeze_was_continuous(&h, 7));
-    h.now++;
-    assert_false(freeze_was_continuous(&h, 7));
-    h.now--; /* the clock is monotonic, but the freeze would stay expired even if it were not */
-    assert_false(freeze_delays_reply(&h, h.now, false));
-
-    h = (struct freeze){.now = 1000};
-    freeze_end(&h, 9, 1000); /* cancelled before its FREEZE arrived */
-    assert_int_equal(freeze_begin(&h, 9), FREEZE_ALREADY_ENDED);
+    assert_int_equal(freeze_reserve(&h, 7, 0), FREEZE_GRANTED);
+    assert_int_equal(freeze_reserve(&h, 7, 0), FREEZE_GRANTED); /* a duplicate request */
+    assert_int_equal(freeze_reserve(&h, 8, 0), FREEZE_BUSY);
+    assert_false(freeze_delays_reply(&h, h.now, true) || freeze_delays_reply(&h, h.now, false));
+    assert_int_equal(freeze_resume(&h, 7), FREEZE_INTERRUPTED);
+    h.now += 2 * freeze_limit_ns(0);
+    assert_false(freeze_is_reserved(&h, h.now));
+    assert_int_equal(freeze_reserve(&h, 7, 0), FREEZE_ALREADY_ENDED);
+    freeze_end(&h, 9, h.now); /* cancelled before its FREEZE arrived */
+    assert_int_equal(freeze_reserve(&h, 9, 0), FREEZE_ALREADY_ENDED);
     h.slots_changing = true;
-    assert_int_equal(freeze_begin(&h, 10), FREEZE_SLOTS_CHANGING);
+    assert_int_equal(freeze_reserve(&h, 10, 0), FREEZE_SLOTS_CHANGING);
     h.slots_changing = false;
-    assert_int_equal(freeze_begin(&h, 10), FREEZE_ACTIVE);
-    freeze_on_leadership_lost(&h, 1000);
-    assert_false(freeze_was_continuous(&h, 10));
+    assert_int_equal(freeze_reserve(&h, 10, 0), FREEZE_GRANTED); /* no cooldown without a freeze */
+}
+
+TEST(a_freeze_ends_at_resume_and_is_confirmed_once_its_entry_is_applied)
+{
+    struct freeze h = frozen_for(7, 0);
+    assert_true(freeze_delays_reply(&h, h.now, true) && freeze_delays_reply(&h, h.now, false));
+    assert_int_equal(freeze_resume(&h, 8), FREEZE_INTERRUPTED);
+    h.now += 50 * MS;
+    assert_int_equal(freeze_resume(&h, 7), FREEZE_UNDECIDED);
+    freeze_begin(&h); /* a duplicate SNAP */
+    assert_false(freeze_delays_reply(&h, h.now, true));
+    h.now += 70 * MS;
+    freeze_on_snap_applied(&h, 8, 4, BYTES("x"));
+    assert_int_equal(freeze_resume(&h, 7), FREEZE_UNDECIDED);
+    freeze_on_snap_applied(&h, 7, 5, BYTES("y"));
+    assert_int_equal(freeze_resume(&h, 7), FREEZE_CONFIRMED);
+    assert_int_equal(h.position, 5);
+    assert_int_equal(h.last_ns, 50 * MS);
+    freeze_end(&h, 7, h.now);
+    h.now = 1000 + 50 * MS * (1 + FREEZE_COOLDOWN_FACTOR) - 1;
+    assert_int_equal(freeze_reserve(&h, 8, 0), FREEZE_COOLING_DOWN);
+    h.now++;
+    assert_int_equal(freeze_reserve(&h, 8, 0), FREEZE_GRANTED);
+}
+
+TEST(an_interrupted_freeze_is_not_confirmed)
+{
+    struct freeze h = frozen_for(7, 300);
+    freeze_on_snap_applied(&h, 7, 5, BYTES("y"));
+    assert_true(freeze_delays_reply(&h, h.now + 550 * MS - 1, false));
+    assert_false(freeze_delays_reply(&h, h.now + 550 * MS, false));
+    assert_int_equal(freeze_resume(&h, 7), FREEZE_INTERRUPTED);
+
+    h = frozen_for(7, 0);
+    freeze_on_snap_applied(&h, 7, 5, BYTES("y"));
+    freeze_on_leadership_lost(&h, h.now);
+    assert_int_equal(freeze_resume(&h, 7), FREEZE_INTERRUPTED);
 }
 
 static struct db_snapshot_txn_row row(uint64_t seq, uint32_t group, bool decided,

@@ -29,6 +29,7 @@ foreach name : [
   'contain',
   'databases',
   'db_snapshot',
+  'db_snapshot_regions',
   'diagnostics',
   'disk_rollback',
   'eviction',

@@ -115,7 +115,7 @@ TEST(a_readonly_client_never_goes_back_in_time)
 }
 
 /* A follower cannot know when its leader stops withholding replies, so it waits for the longest
- * freeze (FREEZE_MAX_NS). */
+ * freeze (FREEZE_LIMIT_MS). */
 TEST(followers_serve_no_reads_while_a_snapshot_may_freeze_their_leader)
 {
     struct cluster c;

@@ -176,7 +176,7 @@ void health_rebalance_leaders(struct node *n)
     uint32_t transferred = 0;
     for (uint32_t i = 0; i < n->group_count && transferred < REBALANCE_GROUPS_MAX; i++) {
         struct group *g = n->group[i];
-        if (!g->leading || group_is_frozen(g)) continue;
+        if (!g->leading || group_is_reserved(g)) continue;
         uint16_t preferred = group_preferred_leader(g), to = group_replica_on(g, preferred);
         struct peer *p = preferred == n->identity.node ? NULL : node_peer(n, preferred);
         const struct group_peer *gp = p ? group_peer(g, preferred) : NULL;

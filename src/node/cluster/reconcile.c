@@ -334,7 +334,7 @@ void reconcile(struct group *g)
     if (!g->leading) follower_tick(g);
     if (!g->leading || g->broken) return;
     drain_tick(g);
-    if (!group_due(g, g->reconcile.next_at) || group_is_frozen(g)) return;
+    if (!group_due(g, g->reconcile.next_at) || group_is_reserved(g)) return;
     g->reconcile.next_at = n->now + ACTIVE_EVERY;
     send_missing_creates(g);
     if (!n->ring.epoch || g->row.state == RING_GROUP_FREE) return;

@@ -16,11 +16,11 @@
 #include "node/router/request.h"
 
 /* ---- db_snapshot.c ---- */
-/* Starts creating a consistent snapshot of the whole database, with this node as the coordinator.
+/* Starts creating a consistent snapshot of the whole database.
  * Completes request `r` later, with the snapshot's name or an error. The snapshot expires after
  * `ttl_ms`. `job` is the id of the job that needs the snapshot, or 0 if a client requested it. */
 void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job);
-/* Times out and retries the database snapshots that this node is creating. */
+/* Retries the database snapshots that this node is creating. */
 void db_snapshot_creations_tick(struct node *n);
 /* Abandons all database snapshots that this node is creating, at shutdown. */
 void db_snapshot_creations_free(struct node *n);
@@ -28,6 +28,15 @@ void db_snapshot_creations_free(struct node *n);
  * waiting for replies. An unreachable group releases the data later, when it next checks which
  * snapshots still exist, or when the snapshot expires. */
 void db_snapshot_release(struct node *n, uint64_t snapshot_id);
+
+/* ---- db_snapshot_attempt.c ---- */
+/* Runs the request SYNOD SNAPSHOT-ATTEMPT (redis/internal/db_snapshot.h) with this node as the
+ * coordinator. Completes it at once if another attempt is running or a group has no leader. */
+void db_snapshot_attempt_begin(struct request *r);
+/* Returns the longest time that an attempt can take. */
+uint64_t db_snapshot_attempt_timeout(const struct node *n);
+void db_snapshot_attempt_tick(struct node *n);
+void db_snapshot_attempt_free(struct node *n);
 
 /* ---- snapshot_lease.c ---- */
 /* Periodically checks how long this node must keep the old versions of its data that database

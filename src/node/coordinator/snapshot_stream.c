@@ -68,6 +68,23 @@ static bool pin_matches_row(const struct pin *p, const struct db_snapshot_meta *
     return false;
 }
 
+/* Readers on other threads use the list of transactions, so it is written only once. */
+static void pin_take_row(struct pin *p, const struct db_snapshot_meta *row)
+{
+    if (!p->has_row) buf_append_bytes(&p->transactions, row->committed_txns);
+    p->has_row = true;
+}
+
+/* One reply serves all of the node's pins, because group 0 may be far away. */
+static void pins_take_row(struct node *n, const struct db_snapshot_meta *row)
+{
+    for (uint32_t i = 0; i < row->parts; i++) {
+        const struct group *g = group_find(n, db_snapshot_part_get(row, i).group);
+        struct pin *p = g ? pin_find(g, row->id) : NULL;
+        if (p && !p->has_row && pin_matches_row(p, row)) pin_take_row(p, row);
+    }
+}
+
 static void open_tick(struct snapshot_stream *s);
 
 static void on_snapshot_row(void *ctx, struct parsed_reply result)
@@ -87,9 +104,8 @@ static void on_snapshot_row(void *ctx, struct parsed_reply result)
         open_failed(s, "NOSNAPSHOT there is no such snapshot: it has expired, was dropped, or "
                        "never existed; create a new one");
     } else {
-        s->pin->has_row = true;
-        buf_clear(&s->pin->transactions);
-        buf_append_bytes(&s->pin->transactions, row.committed_txns);
+        pin_take_row(s->pin, &row);
+        pins_take_row(s->node, &row);
         open_tick(s);
     }
 }

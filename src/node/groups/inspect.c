@@ -26,7 +26,7 @@ bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
                                     .config = g->config};
     if (!g->shard) return true;
     bool reshapes = g->reshape.age || g->reconcile.reshape_position || g->row.sealed;
-    out->frozen = g->freeze.snapshot_id && n->now < g->freeze.until;
+    out->frozen = g->freeze.phase == FREEZE_FROZEN && n->now < g->freeze.until;
     out->splitting = reshapes && g->row.split_id;
     out->merging = reshapes && (g->row.merge_id || g->row.merging);
     out->applied = g->shard->applied;

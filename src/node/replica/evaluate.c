@@ -230,6 +230,10 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_LOCKED) return EVAL_LOCKED;
     if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
     if (v->refused == VIEW_DELAYED) return EVAL_RETRY_LATER;
+    if (v->refused == VIEW_RETRY_LATER && cmd->fn == db_snapshot_cmd_resume)
+        return EVAL_RETRY_LATER;
+    if (v->refused == VIEW_CROSS_GROUP && cmd->fn == db_snapshot_cmd_attempt)
+        return EVAL_CROSS_GROUP;
     if (v->refused == VIEW_LONG_RUNNING) return run->o->offloaded ? EVAL_DONE : EVAL_LONG_RUNNING;
     if (v->refused == VIEW_REPLY_TOO_LARGE &&
         run->o->reply_credit < replica_reply_max(run->group->node, cmd))
@@ -318,7 +322,8 @@ static uint64_t end_internal_command(struct evaluation *run, size_t reply_at, ui
         if (f->internal_command_ran) f->internal_command_ran(run->group, run->command, run->args);
     if (run->command->kind != CMD_IS_READ_INDEX) return position;
     buf_truncate(run->reply.out, reply_at);
-    return read_index_answer(run->group, run->args, &run->reply);
+    uint16_t from = node_at_position(run->group->node, replica_writer_position(run->o->writer));
+    return read_index_answer(run->group, from, run->args, &run->reply);
 }
 
 /* Reports and announces a command that has run. Its reply starts at the offset `reply_at`. Returns
@@ -371,7 +376,6 @@ static void set_barrier(const struct evaluation *run, bool has_run, uint64_t see
     barrier->invalidation_round = watchers->invalidation_round;
     barrier->message_ticket = watchers->message_ticket;
     barrier->handoff_chain = watchers->handoff_chain;
-    barrier->ignores_freeze = db_snapshot_is_freeze_command(run->command);
     if (MUTANT(read_index_unconfirmed) && run->command->kind == CMD_IS_READ_INDEX)
         barrier->read_seq = 0;
 }
@@ -405,9 +409,11 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         began = random % SAMPLE_EVERY && !hot_session_is_active(n) ? 0 : io_now(n->io);
 
     io_set_activity(n->io, cmd->name, g->id);
-    if (db_snapshot_is_freeze_command(cmd)) group_freeze_before_command(g);
+    bool for_snapshot = cmd->flags & CMD_GROUP && db_snapshot_is_freeze_command(cmd);
+    if (for_snapshot) group_freeze_before_command(g);
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
+    if (for_snapshot) group_freeze_after_command(g, cmd);
     replica_charge_slice(n, cmd, &n->view);
     if (result == SHARD_DONE)
         seen_position = end_command(&run, before, random, seen_position, &watchers);
@@ -417,7 +423,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         if (verdict != EVAL_DONE) return verdict;
     }
     set_barrier(&run, result == SHARD_DONE, seen_position, &watchers, barrier);
-    if (barrier->ignores_freeze) group_freeze_after_command(g);
+    if (for_snapshot) group_freeze_exempt(cmd, barrier);
 
     replica_count_command(n, cmd, &n->view);
     g->load.total++;

@@ -494,8 +494,10 @@ static void propose(struct group *g)
     if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)stamped_size_max))
         return; /* the window is full, so the batch keeps growing */
     /* The batch also keeps growing while the WAL is busy. Larger batches mean fewer entries,
-     * messages and wake-ups on all nodes. */
-    if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
+     * messages and wake-ups on all nodes. All groups stay frozen until a SNAP is proposed. */
+    if (g->shard->batch_pins)
+        node_mark_replies_ready(g->node);
+    else if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
         return list_push(&g->node->replicas.batching_groups, &g->schedule.batching);
 
     shard_compact_batch(g->shard);

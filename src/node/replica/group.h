@@ -40,6 +40,7 @@ struct reply_barrier {
     /* True if this reply belongs to a command that creates a database snapshot. A leader briefly
      * delays (freezes) other replies during that creation, but not this one. */
     bool ignores_freeze;
+    bool acknowledges_snap; /* the entry at `position` need only be proposed (txn/freeze.h) */
 };
 #define BARRIER_NONE ((struct reply_barrier){.group = UINT32_MAX})
 

@@ -1,7 +1,8 @@
 /* The leader's answer to SYNOD READ-INDEX, and a follower's checks of it (read_index.h). The rules
- * R1 to R11 are those of docs/internals/read-index.md. */
+ * R1 to R12 are those of docs/internals/read-index.md. */
 #include "node/replica/read_index.h"
 #include "base/hash.h"
+#include "node/core/rtt.h"
 #include "redis/internal/participant.h"
 
 /* With more locked keys, the filter would send too many other reads to the leader. */
@@ -35,9 +36,16 @@ static bool notifies_clients(const struct node *n)
            (n->pubsub.events && n->pubsub.has_subscribers && !MUTANT(read_index_ignores_events));
 }
 
+/* Returns true if node `from` gets a forwarded read's reply sooner than an entry is chosen. */
+static bool is_nearer_than_majority(const struct group *g, uint16_t from)
+{
+    return !node_allowance(g->node, from) && paxos_quorum_rtt(g->px, g->node->now);
+}
+
 /* An empty answer sends all reads to the leader. So it is during a hand-off, because the leader may
  * have to delay a read until a woken client has been served. */
-uint64_t read_index_answer(struct group *g, const struct cmd_args *a, struct reply *out)
+uint64_t read_index_answer(struct group *g, uint16_t from, const struct cmd_args *a,
+                           struct reply *out)
 {
     if (notifies_clients(g->node)) read_index_expose(g, g->shard->written_high);
     uint64_t applied = g->shard->applied, exposed = g->leadership.exposed;
@@ -49,6 +57,7 @@ uint64_t read_index_answer(struct group *g, const struct cmd_args *a, struct rep
     bool usable = MUTANT(read_index_ignores_locks) ||
                   locks_each_committing(&g->locks, LOCKED_KEYS_MAX, put_locked_key, &answer);
     if (g->leadership.handoffs.count && !MUTANT(read_index_ignores_handoff)) usable = false;
+    if (exposed > applied && is_nearer_than_majority(g, from)) usable = false;
     reply_bulk(out, usable ? buf_bytes(&answer) : BYTES(""));
     buf_deinit(&answer);
     return usable && exposed > applied ? exposed : 0;

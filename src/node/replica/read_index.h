@@ -35,8 +35,9 @@ struct read_usage {
 
 /* ---- the leader ---- */
 
-/* Evaluates SYNOD READ-INDEX. Returns the position for the reply's barrier. */
-uint64_t read_index_answer(struct group *g, const struct cmd_args *a, struct reply *out);
+/* Evaluates SYNOD READ-INDEX for node `from`. Returns the position for the reply's barrier. */
+uint64_t read_index_answer(struct group *g, uint16_t from, const struct cmd_args *a,
+                           struct reply *out);
 /* Call when the answer is sent to `node`. Tells its replica which entries are chosen. */
 void read_index_send_commit(struct group *g, uint16_t node);
 /* Makes all later indexes include the pending writes up to `position`, because an operation that

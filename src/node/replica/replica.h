@@ -61,10 +61,12 @@ void consistency_reset(struct group *g); /* discards all results; call after a s
  * that create a database snapshot. They maintain the freeze, a short period in which the leader
  * delays replies. */
 void group_freeze_before_command(struct group *g);
-void group_freeze_after_command(struct group *g);
-/* Returns true while the group's leader delays its replies to clients, because a cluster-wide
- * database snapshot is being created. */
-bool group_is_frozen(struct group *g);
+void group_freeze_after_command(struct group *g, const struct command *cmd);
+/* Adjusts the barrier of the reply to such a command, which the freeze does not delay. */
+void group_freeze_exempt(const struct command *cmd, struct reply_barrier *barrier);
+/* Returns true if a database snapshot is being taken. The leader must not split or merge the group
+ * meanwhile, and should not change its members or hand it over. */
+bool group_is_reserved(struct group *g);
 /* Returns true if this waiting reply must be delayed further, because the leader briefly withholds
  * replies while a cluster-wide database snapshot is created. */
 bool group_freeze_delays(struct group *g, const struct reply_barrier *h);
@@ -173,6 +175,11 @@ void replica_wake_all(struct group *g);
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 {
     return (uint64_t)node_position(node) << 56 | client;
+}
+/* Returns the position of the node in such an id. */
+static inline uint16_t replica_writer_position(uint64_t writer)
+{
+    return writer >> 56 & 0x7f; /* an unordered request sets the highest bit of `client` */
 }
 
 /* Moves the messages of node->view to the group's outbox, which orders them by the keys that the

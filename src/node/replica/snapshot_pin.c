@@ -11,6 +11,7 @@
 #include "node/replica/replica.h"
 #include "base/mem.h"
 #include "redis/internal/db_snapshot.h"
+#include "shard/effects.h"
 
 /* A pin outlives its lease by this much, so that the node learns of a last-moment renewal even if
  * group 0 has a failover just then. */
@@ -42,21 +43,26 @@ static void pin_release(struct pin *p)
     if (!p->readers) pin_end(p);
 }
 
-/* The leader records the prepared transactions for the coordinator. A follower suspends follower
- * reads for as long as its leader may be frozen. */
-static void note_snapped(struct group *g, uint64_t snapshot_id)
+/* The leader records the prepared transactions for the coordinator, and fails the attempt if it
+ * cannot. `pinned` is false if the replica has too many pins. */
+static void note_snapped(struct group *g, uint64_t snapshot_id, bool pinned)
 {
     struct shard *s = g->shard;
-    if (!MUTANT(read_index_ignores_freeze)) g->follower.index_min = s->applied;
-    if (!g->leading) {
-        g->follower.reads_after = g->node->now + FREEZE_MAX_NS;
-        return;
-    }
-    if (g->freeze.snapshot_id != snapshot_id || g->freeze.snapped) return;
+    if (g->freeze.snapshot_id != snapshot_id || g->freeze.position) return;
     buf_clear(&g->freeze_rows);
-    bool read = shard_txns_each(s, db_snapshot_txn_put, &g->freeze_rows);
-    if (read && g->freeze_rows.size <= DB_SNAPSHOT_TXN_BYTES_MAX)
+    if (pinned && shard_txns_each(s, db_snapshot_txn_put, &g->freeze_rows) &&
+        g->freeze_rows.size <= DB_SNAPSHOT_TXN_BYTES_MAX)
         freeze_on_snap_applied(&g->freeze, snapshot_id, s->applied, buf_bytes(&g->freeze_rows));
+    else
+        freeze_end(&g->freeze, snapshot_id, g->node->now);
+}
+
+/* A follower suspends READONLY reads for as long as its leader may be frozen. */
+static void suspend_follower_reads(struct group *g, uint16_t extra_ms)
+{
+    uint64_t until = g->node->now + freeze_limit_ns(MUTANT(freeze_limit_unsent) ? 0 : extra_ms);
+    if (!MUTANT(read_index_ignores_freeze)) g->follower.index_min = g->shard->applied;
+    if (!g->leading && g->follower.reads_after < until) g->follower.reads_after = until;
 }
 
 static uint32_t pin_count(const struct group *g)
@@ -66,34 +72,41 @@ static uint32_t pin_count(const struct group *g)
     return count;
 }
 
-void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms)
+static void pin_add(struct group *g, const struct effect *e)
 {
-    struct group *g = ctx;
     struct node *n = g->node;
-    struct pin *p = pin_find(g, snapshot_id);
-    if (!ttl_ms) {
-        if (p) pin_release(p);
-        return;
-    }
-    if (p || pin_count(g) >= 2 * DB_SNAPSHOTS_MAX) return;
-    p = mem_zalloc(sizeof *p);
+    struct shard *s = g->shard;
+    struct pin *p = mem_zalloc(sizeof *p);
     *p = (struct pin){.group = g,
-                      .snapshot_id = snapshot_id,
+                      .snapshot_id = e->snapshot_id,
                       .position = s->applied,
                       .slot_lo = s->slot_lo,
                       .slot_hi = s->slot_hi,
                       .now_ms = s->entry_ms,
-                      .wall_ms = g->node->wall_ms,
+                      .wall_ms = n->wall_ms,
                       .state = layers_pin_new(s->layers)};
-    if (ttl_ms > DB_SNAPSHOT_TTL_MAX_MS) ttl_ms = DB_SNAPSHOT_TTL_MAX_MS;
-    uint64_t now = io_now(n->io);
-    p->expires_at = now + (ttl_ms + PIN_GRACE_MS) * MS;
-    p->listed_by = now + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
+    uint64_t ttl_ms = e->ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? e->ttl_ms : DB_SNAPSHOT_TTL_MAX_MS;
+    /* The TTL starts when the row is written, up to six round trips later. */
+    uint64_t start = io_now(n->io) + 3 * MS * e->extra_ms;
+    p->expires_at = start + (ttl_ms + PIN_GRACE_MS) * MS;
+    p->listed_by = start + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
     list_push(&g->pins, &p->link);
     n->replicas.pin_count++;
-    note_snapped(g, snapshot_id);
     trace_line("group %u: pinned position %llu for database snapshot %016llx", g->id,
-               (unsigned long long)p->position, (unsigned long long)snapshot_id);
+               (unsigned long long)p->position, (unsigned long long)p->snapshot_id);
+}
+
+void pin_on_snap_applied(void *ctx, struct shard *s, const struct effect *e)
+{
+    struct group *g = ctx;
+    struct pin *p = pin_find(g, e->snapshot_id);
+    (void)s;
+    if (p && !e->ttl_ms) pin_release(p);
+    if (p || !e->ttl_ms) return;
+    bool pins = pin_count(g) < 2 * DB_SNAPSHOTS_MAX;
+    if (pins) pin_add(g, e);
+    suspend_follower_reads(g, e->extra_ms);
+    note_snapped(g, e->snapshot_id, pins);
 }
 
 void pins_tick(struct group *g)

@@ -21,9 +21,9 @@ struct pin {
 };
 
 /* Called when a replica applies the log entry (SNAP) that marks a database snapshot. Retains (pins)
- * the replica's current data for `ttl_ms` so that the snapshot can be read, or releases the
- * retained data if `ttl_ms` is 0. */
-void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
+ * the replica's current data for e->ttl_ms so that the snapshot can be read, or releases the
+ * retained data if that is 0. */
+void pin_on_snap_applied(void *ctx, struct shard *s, const struct effect *e);
 void pins_tick(struct group *g); /* releases expired pins */
 void pins_drop(struct group *g); /* releases all pins; readers may finish */
 void pins_free(struct group *g); /* frees all pins at shutdown */

@@ -167,7 +167,11 @@ static enum barrier_state past_term_barrier_state(const struct node *n, const st
 enum barrier_state group_barrier_state(struct group *g, const struct reply_barrier *h)
 {
     if (MUTANT(reply_before_chosen)) return BARRIER_READY;
-    if (h->term == g->term && group_freeze_delays(g, h)) return BARRIER_WAIT;
+    if (h->term == g->term && g->freeze.snapshot_id) {
+        if (group_freeze_delays(g, h)) return BARRIER_WAIT;
+        if (h->acknowledges_snap && freeze_may_acknowledge(h->position, g->shard->next))
+            return BARRIER_READY;
+    }
     if (h->term == g->term)
         return h->position <= g->shard->applied && h->read_seq <= g->leadership.read_confirmed
                    ? BARRIER_READY

@@ -719,7 +719,12 @@ static enum attempt evaluate(struct request *r, struct group *g)
     case EVAL_NEEDS_CREDIT: credit_request(r); return ATTEMPT_WAITING;
     case EVAL_BLOCKED: key_wait_begin(r, g); return ATTEMPT_WAITING;
     case EVAL_RETRY_LATER: return n->view.refused == VIEW_DELAYED ? delay(r, g) : ATTEMPT_WAITING;
-    case EVAL_CROSS_GROUP: request_become_cross_group(r); return ATTEMPT_FINISHED;
+    case EVAL_CROSS_GROUP:
+        if (r->command->fn == db_snapshot_cmd_attempt)
+            n->hooks.router->snapshot_attempt(r);
+        else
+            request_become_cross_group(r);
+        return ATTEMPT_FINISHED;
     case EVAL_DONE: break;
     }
     if (blocking_is_wakeup(r->command, buf_bytes(&r->reply))) r->barrier = BARRIER_NONE;

@@ -22,6 +22,8 @@ struct router_hooks {
     /* Hook that the router calls, at the leader, for a request with a script that must be able to
      * pause, because it is long or has missed several times. */
     void (*long_script)(struct request *r);
+    /* Takes over SYNOD SNAPSHOT-ATTEMPT at the leader. */
+    void (*snapshot_attempt)(struct request *r);
     /* Returns true for a blocking command that must not run because its client has disconnected. */
     bool (*abandoned)(const struct request *r);
 };

@@ -114,8 +114,8 @@ bool db_snapshot_name_get(struct bytes name, uint64_t *id)
 
 /* ---- commands at a group's leader ----
  *
- * These commands read no data, so a cache miss never makes them run twice. They may therefore
- * change the freeze state directly. */
+ * These commands change the freeze state directly. That is safe, because running one again has no
+ * further effect. */
 
 static const char *const freeze_errors[] = {
     [FREEZE_BUSY] = "TRYAGAIN another snapshot is being created; retry shortly",
@@ -136,10 +136,11 @@ static bool parse_id(struct view *v, const struct cmd_args *a, uint64_t *id, str
 
 void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    uint64_t id;
+    uint64_t id, extra_ms = a->count > 3 ? number_of(a->v[3]) : 0;
     if (!parse_id(v, a, &id, out)) return;
-    enum freeze_result result = freeze_begin(v->leader.freeze, id);
-    if (result != FREEZE_ACTIVE) {
+    if (extra_ms > FREEZE_EXTRA_MAX_MS) return reply_error(out, ERR_BAD);
+    enum freeze_result result = freeze_reserve(v->leader.freeze, id, (uint16_t)extra_ms);
+    if (result != FREEZE_GRANTED) {
         reply_error(out, freeze_errors[result]);
         return;
     }
@@ -178,14 +179,17 @@ static bool order_transactions(struct lock_table *l, int64_t now_ms)
     return true;
 }
 
+static bool is_same_term(const struct view *v, const struct cmd_args *a)
+{
+    return v->leader.leadership == number_of(a->v[3]) || MUTANT(freeze_survives_leadership);
+}
+
 void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t id, ttl_ms = number_of(a->v[4]);
     if (!parse_id(v, a, &id, out)) return;
-    bool frozen = freeze_is_active(v->leader.freeze, v->leader.freeze->now) &&
-                  v->leader.freeze->snapshot_id == id;
-    bool same = v->leader.leadership == number_of(a->v[3]);
-    if (!(frozen && same) && !MUTANT(freeze_falsely_confirmed)) {
+    struct freeze *h = v->leader.freeze;
+    if (!freeze_is_reserved(h, h->now) || h->snapshot_id != id || !is_same_term(v, a)) {
         reply_error(out, TEXT_LOST);
         return;
     }
@@ -194,7 +198,8 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
                          "just expired, so no snapshot can be created; retry shortly");
         return;
     }
-    view_db_snapshot(v, id, ttl_ms);
+    freeze_begin(h);
+    view_db_snapshot(v, id, ttl_ms, h->extra_ms);
     reply_ok(out);
 }
 
@@ -203,11 +208,12 @@ void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct rep
     uint64_t id;
     if (!parse_id(v, a, &id, out)) return;
     struct freeze *h = v->leader.freeze;
-    bool same = v->leader.leadership == number_of(a->v[3]) || MUTANT(freeze_falsely_confirmed);
-    if (freeze_was_continuous(h, id) && same) {
+    enum freeze_verdict verdict = is_same_term(v, a) ? freeze_resume(h, id) : FREEZE_INTERRUPTED;
+    if (verdict == FREEZE_UNDECIDED) return view_refuse(v, VIEW_RETRY_LATER);
+    if (verdict == FREEZE_CONFIRMED) {
         struct buf b = {0};
         buf_u64(&b, h->position);
-        buf_u64(&b, h->now - h->since);
+        buf_u64(&b, h->last_ns);
         buf_append_bytes(&b, h->rows);
         reply_bulk(out, buf_bytes(&b));
         buf_deinit(&b);
@@ -221,9 +227,19 @@ void db_snapshot_cmd_letgo(struct view *v, const struct cmd_args *a, struct repl
 {
     uint64_t id;
     if (!parse_id(v, a, &id, out)) return;
-    if (number_of(a->v[3]) && !v->leader.freeze->slots_changing) view_db_snapshot(v, id, 0);
+    if (number_of(a->v[3]) && !v->leader.freeze->slots_changing) view_db_snapshot(v, id, 0, 0);
     freeze_end(v->leader.freeze, id, v->leader.freeze->now);
     reply_ok(out);
+}
+
+/* The node that leads the group then runs the attempt (node/coordinator/db_snapshot_attempt.c). */
+void db_snapshot_cmd_attempt(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    uint64_t ttl_ms = number_of(a->v[2]);
+    if (ttl_ms && ttl_ms <= DB_SNAPSHOT_TTL_MAX_MS)
+        view_refuse(v, VIEW_CROSS_GROUP);
+    else
+        reply_error(out, ERR_BAD);
 }
 
 /* ---- snapshot metadata in group 0 ---- */
@@ -417,16 +433,18 @@ static void cmd_snapshot(struct view *v, const struct cmd_args *a, struct reply 
     }
 
 const struct command db_snapshot_commands[] = {
-    INTERNAL_ROW("freeze", 3, CMD_READONLY, db_snapshot_cmd_freeze,
-                 "Makes a group withhold its replies for a database snapshot"),
+    INTERNAL_ROW("freeze", -3, CMD_READONLY, db_snapshot_cmd_freeze,
+                 "Reserves a group for a database snapshot"),
     INTERNAL_ROW("letgo", 4, CMD_WRITE, db_snapshot_cmd_letgo,
                  "Aborts a snapshot attempt, or releases the state of a dropped snapshot"),
     INTERNAL_ROW("resume", 4, CMD_READONLY, db_snapshot_cmd_resume,
                  "Ends the freeze of a group, and reports whether it was uninterrupted"),
     INTERNAL_ROW("snap", 5, CMD_WRITE, db_snapshot_cmd_snap,
-                 "Makes each replica retain its current state for a snapshot"),
+                 "Freezes a group, and makes each replica retain its state for a snapshot"),
     INTERNAL_ROW("snapshot", -3, CMD_WRITE, cmd_snapshot,
                  "Changes snapshot metadata: PUT, RENEW, DROP"),
+    INTERNAL_ROW("snapshot-attempt", 4, CMD_READONLY, db_snapshot_cmd_attempt,
+                 "Makes this leader coordinate one attempt to take a snapshot"),
     INTERNAL_ROW("snapshot-read", -3, CMD_READONLY, cmd_snapshot,
                  "Reads snapshot metadata: GET, LIST, LEASES, ORPHANS"),
 };

@@ -1,18 +1,21 @@
 /* The internal commands and stored metadata of database snapshots (docs/internals/snapshots.md). A
  * database snapshot is a consistent set of log positions, one per group.
  *
- * To create one, a coordinator freezes every group, has each append a SNAP entry to its log, and
- * resumes them. A frozen leader withholds its replies to clients. Numbers in arguments are 8 bytes,
- * little-endian. In the formats, name:N is a field of N bytes, and `leadership` identifies the
- * leader's current term.
+ * To create one, a coordinator reserves every group, has each freeze and append a SNAP entry to its
+ * log, and resumes them. A frozen leader withholds its replies to clients. Numbers in arguments are
+ * 8 bytes, little-endian. In the formats, name:N is a field of N bytes, and `leadership` identifies
+ * the leader's current term.
  *
  * Subcommands of SYNOD at a group's leader:
- * - FREEZE id: starts to withhold replies. Replies with a bulk string: leadership:8 slot_lo:2
- *   slot_hi:2.
- * - SNAP id leadership ttl_ms: appends a SNAP entry to the log, if the group is still frozen. Each
- *   replica retains its state at that entry.
- * - RESUME id leadership: ends the freeze. If it was never interrupted, replies with a bulk string:
- *   position of the SNAP:8, frozen_ns:8, transactions.
+ * - SNAPSHOT-ATTEMPT ttl_ms job: makes the leader's node coordinate one attempt. Replies with the
+ *   snapshot's metadata row, which the sender must PUT.
+ * - FREEZE id [extra_ms]: reserves the group (txn/freeze.h). Replies with a bulk string:
+ *   leadership:8 slot_lo:2 slot_hi:2.
+ * - SNAP id leadership ttl_ms: starts the freeze and appends a SNAP entry to the log, if the group
+ *   is still reserved. Replies once the entry is proposed. Each replica retains its state at that
+ *   entry.
+ * - RESUME id leadership: ends the freeze. If it was never interrupted, waits until the SNAP entry
+ *   is applied, and replies with a bulk string: its position:8, frozen_ns:8, transactions.
  * - LETGO id kept: ends the freeze, and rejects later freezes for this id. If `kept` is 1, the
  *   replicas also release their retained state.
  *
@@ -42,13 +45,17 @@
 #include "txn/db_snapshot.h"
 #include "txn/freeze.h"
 
+/* The cluster version that adds SNAPSHOT-ATTEMPT and extra_ms. */
+#define DB_SNAPSHOT_DISTANT_VERSION 7
+
 #define DB_SNAPSHOTS_MAX       32
 #define DB_SNAPSHOT_TTL_MAX_MS (24 * 3600 * 1000ull)
 /* While a database snapshot is created, each replication group reports its prepared and decided
  * two-phase commit transactions. The attempt fails if one group's list exceeds this many bytes. */
 #define DB_SNAPSHOT_TXN_BYTES_MAX (1u << 20)
 
-cmd_fn db_snapshot_cmd_freeze, db_snapshot_cmd_snap, db_snapshot_cmd_resume, db_snapshot_cmd_letgo;
+cmd_fn db_snapshot_cmd_freeze, db_snapshot_cmd_snap, db_snapshot_cmd_resume, db_snapshot_cmd_letgo,
+    db_snapshot_cmd_attempt;
 /* Returns true for the internal commands that create a database snapshot: FREEZE, SNAP, RESUME and
  * LETGO. Leaders withhold other replies while a snapshot is created, but never the replies to these
  * commands. */

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 
 #define CHAINS 2
-/* The highest network latency at which snapshots must succeed. A snapshot freeze lasts about ten
- * one-way trips between nodes and is limited to 250 ms. */
+/* The highest latency of a link at which snapshots must succeed. Each link's jitter is as large as
+ * its latency, whereas the limit of a freeze follows only the lowest round-trip time. */
 #define LATENCY_MAX (10 * MILLISECOND)
 
 #define READS_MAX 40 /* attempts to read one split of a snapshot */

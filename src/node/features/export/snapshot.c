@@ -4,6 +4,7 @@
 #include "node/features/export/export.h"
 #include "node/coordinator/snapshot_read.h"
 #include "base/mem.h"
+#include "node/core/rtt.h"
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
 #include "redis/command/scan.h"
@@ -222,8 +223,15 @@ void snapshot_list_command(struct local_context *l)
 
 /* ---- splits ---- */
 
-/* Writes the addresses of the nodes that hold a group's part, with the leader last. `rotation`
- * selects the first follower, to spread the readers. */
+/* Returns 0 for a node in this data centre, 1 for a distant one, and 2 for an unreachable one. */
+static int distance_of(struct node *n, uint16_t node)
+{
+    if (node == n->identity.node) return 0;
+    return node_is_reachable(n, node) ? node_allowance(n, node) > 0 : 2;
+}
+
+/* Writes the addresses of the nodes that hold a group's part, the near ones first. Among those, the
+ * leader is last. `rotation` selects the first follower, to spread the readers. */
 static void put_nodes(const struct client *c, uint32_t group, uint32_t rotation, struct reply *out)
 {
     struct node *n = c->node;
@@ -232,9 +240,12 @@ static void put_nodes(const struct client *c, uint32_t group, uint32_t rotation,
     const struct group *g = group_find(n, group);
     if (count && node[count - 1] == group_leader_node(g)) followers--;
     reply_array(out, count);
-    for (uint32_t i = 0; i < followers; i++)
-        reply_bulk_str(out, client_address_of(c, node[(rotation + i) % followers]).text);
-    if (followers < count) reply_bulk_str(out, client_address_of(c, node[followers]).text);
+    for (int distance = 0; distance <= 2; distance++) {
+        for (uint32_t i = 0; i < count; i++) {
+            uint16_t id = node[i < followers ? (rotation + i) % followers : i];
+            if (distance_of(n, id) == distance) reply_bulk_str(out, client_address_of(c, id).text);
+        }
+    }
 }
 
 static void handle_splits(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
