@@ -31,6 +31,7 @@ static void address_add(struct retry_client *rc, struct bytes host, int64_t port
 static void discover_nodes(struct retry_client *rc)
 {
     const struct client_reply *r = client_call(rc->client, "CLUSTER SLOTS");
+    if (r) rc->discovered_ms = clock_ms();
     if (!r || r->type != CLIENT_ARRAY) return;
     for (size_t i = 0; i < r->count; i++) {
         const struct client_reply *range = &r->items[i];
@@ -144,6 +145,19 @@ void retry_client_append_attach(struct client *c, int64_t run)
     client_appendf(c, "SYNOD FOLLOW ATTACH %lld", (long long)run);
 }
 
+/* `unanswered` is true if a node replied to another command just before the last attempt. */
+static void give_up(bool unanswered, size_t argc, const struct bytes *argv, const char *error)
+{
+    if (unanswered && argc)
+        cli_fail("the nodes are running, but %.*s does not complete; check `synod status` (last "
+                 "error: %s)",
+                 (int)argv[0].size, (const char *)argv[0].data, error);
+    else
+        cli_fail(
+            "no node of the cluster replies; check that the nodes are running (last error: %s)",
+            error);
+}
+
 /* `run` is NULL if the connection need not be attached. */
 static const struct client_reply *call(struct retry_client *rc, const int64_t *run,
                                        uint32_t timeout_ms, size_t argc, const struct bytes *argv)
@@ -154,9 +168,7 @@ static const struct client_reply *call(struct retry_client *rc, const int64_t *r
     while (!is_stopped(rc)) {
         bool late = clock_ms() - started_ms > RETRY_CLIENT_GIVE_UP_MS;
         if (late && !rc->client) {
-            cli_fail(
-                "no node of the cluster replies; check that the nodes are running (last error: %s)",
-                error);
+            give_up(clock_ms() - rc->discovered_ms < 2ull * timeout_ms, argc, argv, error);
             return NULL;
         }
         if (!rc->client) retry_client_try_connect(rc, error, sizeof error);

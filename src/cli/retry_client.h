@@ -19,9 +19,10 @@ struct retry_client {
     char address[RETRY_CLIENT_NODES_MAX][OPTION_ADDRESS_MAX];
     unsigned addresses, next; /* `next` indexes the address to try next. */
     struct client *client;    /* NULL while disconnected. */
-    int stop_fd;      /* A wait is interrupted when this descriptor is readable; -1 for none. */
-    bool stopped;     /* The last call was interrupted and has no reply. */
-    uint64_t resends; /* Counts the attempts with a lost reply or an uncertain one. */
+    int stop_fd;  /* A wait is interrupted when this descriptor is readable; -1 for none. */
+    bool stopped; /* The last call was interrupted and has no reply. */
+    uint64_t discovered_ms; /* When a node last replied to CLUSTER SLOTS. */
+    uint64_t resends;       /* Counts the attempts with a lost reply or an uncertain one. */
     /* An optional callback that receives a line of text for the user when the client loses its
      * connection to a node, and when it has switched to another node. */
     void (*report)(void *ctx, const char *line);

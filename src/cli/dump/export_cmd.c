@@ -7,6 +7,7 @@
 #include "cli/dump/exporter.h"
 #include "cli/retry_client.h"
 #include "rdb/format.h"
+#include "ring/slot.h"
 
 #include <poll.h>
 #include <signal.h>
@@ -17,6 +18,9 @@
 #define LEASE_DEFAULT_S    60
 #define LEASE_MAX_S        86400
 #define RENEWALS_PER_LEASE 6 /* Leaves most of the lease for a failover or a stalled disk. */
+/* A node retries SNAPSHOT CREATE for up to 32 s if the cluster's round trips take a second. Its
+ * error names the cause, so the export waits for it. */
+#define CREATE_TIMEOUT_MS 45000
 
 static const char usage[] =
     "usage: synod export FILE.rdb [options]\n\n"
@@ -41,7 +45,7 @@ static void show(struct export *e)
     double seconds = (double)(now - e->began_ms + 1) / 1000;
     if (now - e->shown_ms < 100 && !exporter_is_done(x)) return;
     e->shown_ms = now;
-    progress_update(&e->bar, x->done, x->splits, "%llu keys, %.0f keys/s, %.1f MB/s",
+    progress_update(&e->bar, exporter_progress(x), SLOT_COUNT, "%llu keys, %.0f keys/s, %.1f MB/s",
                     (unsigned long long)x->file.total, (double)x->file.total / seconds,
                     (double)x->file.size / 1e6 / seconds);
 }
@@ -70,19 +74,20 @@ static void print_result(const struct export *e)
 }
 
 /* Returns a successful reply, or NULL after printing an error. */
-static const struct client_reply *call_args(struct export *e, size_t arg_count, const char **text)
+static const struct client_reply *call_args(struct export *e, uint32_t timeout_ms, size_t arg_count,
+                                            const char **text)
 {
     struct bytes args[4];
     for (size_t i = 0; i < arg_count; i++) args[i] = bytes_str(text[i]);
-    const struct client_reply *r =
-        retry_client_call(&e->client, RETRY_CLIENT_TIMEOUT_MS, arg_count, args);
+    const struct client_reply *r = retry_client_call(&e->client, timeout_ms, arg_count, args);
     if (r && r->type != CLIENT_ERROR) return r;
     if (r) (void)admin_report_error(r);
     return NULL;
 }
 
 #define CALL(e, ...)                                                                               \
-    call_args((e), sizeof((const char *[]){__VA_ARGS__}) / sizeof(char *),                         \
+    call_args((e), RETRY_CLIENT_TIMEOUT_MS,                                                        \
+              sizeof((const char *[]){__VA_ARGS__}) / sizeof(char *),                              \
               (const char *[]){__VA_ARGS__})
 
 static bool is_stopped(struct export *e)
@@ -96,7 +101,8 @@ static bool create_snapshot(struct export *e, uint64_t ttl_s)
 {
     char seconds[24];
     (void)snprintf(seconds, sizeof seconds, "%llu", (unsigned long long)ttl_s);
-    const struct client_reply *r = CALL(e, "SNAPSHOT", "CREATE", "TTL", seconds);
+    const struct client_reply *r =
+        call_args(e, CREATE_TIMEOUT_MS, 4, (const char *[]){"SNAPSHOT", "CREATE", "TTL", seconds});
     if (!r) return false;
     (void)snprintf(e->exporter.snapshot, sizeof e->exporter.snapshot, "%.*s", (int)r->text.size,
                    (const char *)r->text.data);
@@ -162,7 +168,7 @@ static bool save(struct export *e)
     if (!lease_snapshot(e)) return false;
     const struct client_reply *r = CALL(e, "FUNCTION", "DUMP");
     if (!r || !dump_file_functions(&x->file, r->text)) return false;
-    r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, "128");
+    r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, EXPORTER_SPLITS);
     if (!r) return false;
     if (!exporter_splits(x, r))
         return (void)cli_fail("unexpected reply to SNAPSHOT SPLITS; check that the node runs a "

@@ -2,11 +2,13 @@
 
 #include "base/mem.h"
 #include "cli/clock.h"
+#include "redis/command/scan.h"
 
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 
-#define CONNECT_MS       1000
+#define CONNECT_MS       3000 /* TLS and AUTH take several round trips. */
 #define REPLY_TIMEOUT_MS 20000
 #define STUCK_MS         60000
 #define RETRY_MS         200
@@ -30,19 +32,38 @@ static void drop(struct exporter *x, struct export_reader *r, const char *why)
     r->connect_at_ms = clock_ms() + (r->replica ? 0 : RETRY_MS);
 }
 
+/* Returns a split that no reader has taken, or NULL. Prefers one that begins with `address`. */
+static struct export_split *next_split(struct exporter *x, const char *address)
+{
+    struct export_split *other = NULL;
+    for (size_t i = 0; x->taken < x->splits && i < x->splits; i++) {
+        struct export_split *s = &x->split[i];
+        if (!s->taken && strcmp(s->address[0], address) == 0) return s;
+        if (!s->taken && !other) other = s;
+    }
+    return other;
+}
+
+/* Gives the reader its next split, and keeps its connection if possible. */
 static void begin(struct exporter *x, struct export_reader *r)
 {
-    client_free(r->client);
-    r->client = NULL;
-    r->split = x->next < x->splits ? &x->split[x->next++] : NULL;
+    const char *connected = r->client ? r->split->address[r->replica] : "";
+    r->split = next_split(x, connected);
+    if (!r->split || strcmp(r->split->address[0], connected) != 0) {
+        client_free(r->client);
+        r->client = NULL;
+    }
     r->replica = 0;
     r->connect_at_ms = 0;
-    if (r->split) snapshot_walk_begin(&r->walk, x->snapshot, r->split->range);
+    if (!r->split) return;
+    r->split->taken = true;
+    x->taken++;
+    snapshot_walk_begin(&r->walk, x->snapshot, r->split->range);
 }
 
 static bool must_select(const struct export_reader *r)
 {
-    return r->selected != snapshot_walk_database(&r->walk);
+    return r->walk.step != WALK_DATABASES && r->selected != snapshot_walk_database(&r->walk);
 }
 
 static void send_request(struct exporter *x, struct export_reader *r)
@@ -70,7 +91,10 @@ static void take(struct exporter *x, struct export_reader *r, struct parsed_repl
     } else if (snapshot_walk_take(&r->walk, reply)) {
         x->progress_ms = clock_ms();
         x->file_owner = snapshot_walk_is_inside_value(&r->walk) ? r : NULL;
-        if (r->walk.step == WALK_DONE) x->done++, begin(x, r);
+        if (r->walk.step != WALK_DONE) return;
+        x->done++;
+        x->slots_done += (uint32_t)(r->split->slot_hi - r->split->slot_lo);
+        begin(x, r);
     } else {
         drop(x, r, "unexpected reply");
     }
@@ -138,12 +162,27 @@ bool exporter_splits(struct exporter *x, const struct client_reply *r)
         if (nodes->type != CLIENT_ARRAY || !nodes->count) return false;
         (void)snprintf(s->range, sizeof s->range, "%.*s", (int)row->items[0].text.size,
                        (const char *)row->items[0].text.data);
+        if (sscanf(s->range, "%hu-%hu", &s->slot_lo, &s->slot_hi) != 2) return false;
+        s->slot_hi++;
         for (; s->addresses < nodes->count && s->addresses < EXPORTER_REPLICAS_MAX; s->addresses++)
             (void)snprintf(s->address[s->addresses], OPTION_ADDRESS_MAX, "%.*s",
                            (int)nodes->items[s->addresses].text.size,
                            (const char *)nodes->items[s->addresses].text.data);
     }
     return true;
+}
+
+/* A split counts in part only during its last database, so that the estimate never decreases. */
+uint32_t exporter_progress(const struct exporter *x)
+{
+    uint32_t slots = x->slots_done;
+    for (const struct export_reader *r = x->reader; r < x->reader + EXPORTER_READERS; r++) {
+        if (!r->split || r->walk.dbs & (r->walk.dbs - 1)) continue;
+        uint64_t slot = strtoull(r->walk.cursor, NULL, 10) / scan_slot_cursor(1);
+        if (slot > r->split->slot_lo && slot < r->split->slot_hi)
+            slots += (uint32_t)slot - r->split->slot_lo;
+    }
+    return slots;
 }
 
 void exporter_deinit(struct exporter *x)

@@ -1,8 +1,8 @@
 /* Copies a database snapshot into a dump file. The snapshot is divided into splits (ranges of hash
- * slots), and several connections each read one split from a node that has a replica of it. If a
- * node fails, the outstanding request is resent to the next replica. A value that is too large for
- * one reply arrives in parts, and the other connections do not write to the file until it is
- * complete. Single-threaded. */
+ * slots), and several connections each read one split at a time from a node that has a replica of
+ * it. If a node fails, the outstanding request is resent to the next replica. A value that is too
+ * large for one reply arrives in parts, and the other connections do not write to the file until it
+ * is complete. Single-threaded. */
 #ifndef SYNOD_CLI_DUMP_EXPORTER_H
 #define SYNOD_CLI_DUMP_EXPORTER_H
 
@@ -13,12 +13,16 @@
 
 #define EXPORTER_READERS      6
 #define EXPORTER_REPLICAS_MAX 8
+/* The number of splits to request. Each costs at least two round trips. */
+#define EXPORTER_SPLITS "16"
 
 struct export_split {
     char range[16];
     char address[EXPORTER_REPLICAS_MAX]
                 [OPTION_ADDRESS_MAX]; /* The nodes from which this hash slot range can be read. */
     unsigned addresses;
+    uint16_t slot_lo, slot_hi;
+    bool taken;
 };
 
 struct export_reader {
@@ -36,7 +40,8 @@ struct exporter {
     enum rdb_target target;
     char snapshot[17];
     struct export_split *split;
-    size_t splits, next, done;
+    size_t splits, taken, done;
+    uint32_t slots_done; /* In the splits that are done. */
     struct export_reader reader[EXPORTER_READERS];
     struct export_reader *file_owner; /* The reader that has partly written a value, or NULL. */
     bool write_failed;
@@ -57,6 +62,8 @@ static inline bool exporter_is_done(const struct exporter *x)
 {
     return x->done == x->splits;
 }
+/* Estimates how many of the SLOT_COUNT hash slots have been written. */
+uint32_t exporter_progress(const struct exporter *x);
 void exporter_deinit(struct exporter *x);
 
 #endif
