@@ -25,6 +25,17 @@ groups:
           description: >-
             A majority of the group's replicas is down or partitioned. Run `synod status` to find
             those nodes and bring them back. If their disks are lost, see docs/how-to/recover.md.
+      - alert: SynodZoneLossNotSurvived
+        # max() ignores a single partitioned node. A cluster in one zone never raises this alert.
+        expr: max(synod_zone_loss_survived and synod_zones > 1) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The cluster would not survive the loss of a zone.
+          description: >-
+            Some group would have no majority without one zone, and that zone may have the only
+            copies of recent writes. Run `synod status` to see the zone and the remedy.
       - alert: SynodClusterAbsent
         expr: absent(synod_groups and redis_up == 1)
         for: 1m

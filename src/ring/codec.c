@@ -10,6 +10,8 @@
 
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2 };
+/* Flags of the settings row, from cluster version 7. Each announces an optional record. */
+enum { SETTINGS_ZONES = 1 };
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -44,6 +46,14 @@ static void layout_put(const struct ring_layout *l, struct buf *out)
     buf_varint(out, l->busy_percent);
     buf_varint(out, l->period_ms);
     buf_varint(out, l->split_bytes);
+}
+
+static void zones_put(const struct ring_zones *z, struct buf *out)
+{
+    buf_u8(out, z->survive_zone);
+    buf_u8(out, z->listed);
+    buf_varint(out, (uint64_t)z->moved_ms);
+    for (int i = 0; i < RING_LEADER_ZONES_MAX; i++) buf_blob(out, bytes_str(z->leaders[i]));
 }
 
 void ring_custody_encode(const struct ring_custody *c, struct buf *out)
@@ -95,8 +105,10 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->merge_keys);
     if (!s->cluster_version) return;
     buf_u8(out, s->cluster_version);
-    buf_u16(out, 0); /* reserved */
+    bool has_zones = s->zones.survive_zone || s->zones.leaders[0][0];
+    buf_u16(out, has_zones ? SETTINGS_ZONES : 0);
     layout_put(&s->layout, out);
+    if (has_zones) zones_put(&s->zones, out);
     if (s->sentinel.epoch || s->backup_id || s->has_feeds)
         buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
     if (s->backup_id || s->has_feeds) buf_u64(out, s->backup_id);
@@ -179,6 +191,15 @@ static void layout_get(struct reader *r, struct ring_layout *l)
     l->split_bytes = reader_varint(r);
 }
 
+static void zones_get(struct reader *r, struct ring_zones *z)
+{
+    z->survive_zone = reader_bounded(r, 1);
+    z->listed = reader_bounded(r, 1);
+    z->moved_ms = (int64_t)reader_bounded(r, INT64_MAX / 2);
+    for (int i = 0; i < RING_LEADER_ZONES_MAX; i++) text_get(r, z->leaders[i], RING_ZONE_BYTES);
+    r->bad |= !z->leaders[0][0] && (z->listed || !z->survive_zone);
+}
+
 static void settings_get(struct reader *r, struct ring_settings *s)
 {
     s->cluster = reader_u64(r);
@@ -194,9 +215,11 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     if (!reader_remaining(r)) return;
     s->cluster_version = reader_u8(r);
     r->bad |= !s->cluster_version;
-    (void)reader_u16(r);
+    uint16_t flags = reader_u16(r);
     if (!reader_remaining(r)) return; /* an old version, for which the caller has its own error */
     layout_get(r, &s->layout);
+    if (s->cluster_version >= RING_ZONES_CLUSTER_VERSION && flags & SETTINGS_ZONES)
+        zones_get(r, &s->zones);
     if (!reader_remaining(r)) return;
     s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     s->sentinel.epoch = reader_bounded(r, INT64_MAX);

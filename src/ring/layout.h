@@ -58,6 +58,8 @@ struct layout_report {
     struct layout_peak largest;
     /* The busiest group that it leads. The amount is its percentage of the node's commands. */
     struct layout_peak hottest;
+    /* By position: its round-trip time to each node, or 0 if it does not reach that node. */
+    uint32_t rtt_us[NODE_POSITIONS + 1];
 };
 void layout_report_encode(const struct layout_report *r, struct buf *out);
 /* Returns false if the input is malformed. */

@@ -1,8 +1,9 @@
 /* Encodes and decodes the measurements from which a cluster chooses its layout (layout.h). */
 #include "ring/layout.h"
 
-#define RATE_MAX  (1ull << 40) /* bounds a peer's numbers, so that their sums cannot overflow */
-#define BYTES_MAX (1ull << 56)
+#define RATE_MAX   (1ull << 40) /* bounds a peer's numbers, so that their sums cannot overflow */
+#define BYTES_MAX  (1ull << 56)
+#define RTT_US_MAX 60000000
 
 static void peak_put(const struct layout_peak *p, struct buf *out)
 {
@@ -29,6 +30,8 @@ void layout_report_encode(const struct layout_report *r, struct buf *out)
     buf_varint(out, r->bytes);
     peak_put(&r->largest, out);
     peak_put(&r->hottest, out);
+    for (uint8_t i = 1; i <= NODE_POSITIONS; i++)
+        if (r->rtt_us[i]) buf_u8(out, i), buf_varint(out, r->rtt_us[i]);
 }
 
 bool layout_report_decode(struct bytes in, struct layout_report *out)
@@ -40,5 +43,11 @@ bool layout_report_decode(struct bytes in, struct layout_report *out)
     out->bytes = reader_bounded(&r, BYTES_MAX);
     peak_get(&r, &out->largest);
     peak_get(&r, &out->hottest);
+    memset(out->rtt_us, 0, sizeof out->rtt_us);
+    while (!r.bad && reader_remaining(&r)) {
+        uint64_t position = reader_bounded(&r, NODE_POSITIONS);
+        uint64_t rtt_us = reader_bounded(&r, RTT_US_MAX);
+        if (!r.bad) out->rtt_us[position] = (uint32_t)rtt_us;
+    }
     return !r.bad;
 }

@@ -22,6 +22,8 @@
  * larger deviation of the two nodes that it touches, so the list decreases, and it cannot decrease
  * forever. A step limit (work_exhausted) also bounds the time. */
 #include "ring/placement_impl.h"
+#include "base/mutant.h"
+#include "ring/zones.h"
 
 #include <string.h>
 
@@ -152,9 +154,22 @@ static unsigned replicas_in_zone(const struct plan *pl, uint32_t g, uint16_t zon
     return count;
 }
 
+static bool lacks_home(const struct plan *pl, uint32_t g)
+{
+    return pl->home != SHARES_NONE && !replicas_in_zone(pl, g, pl->home);
+}
+
+static bool is_last_at_home(const struct plan *pl, uint32_t g, uint32_t index)
+{
+    return index < pl->group[g].count &&
+           pl->zone_of[pl->replica_place[plan_replica_of(g, index)]] == pl->home &&
+           replicas_in_zone(pl, g, pl->home) == 1;
+}
+
 bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving)
 {
     unsigned in_zone = 0;
+    if (pl->zone_of[place] != pl->home && is_last_at_home(pl, g, leaving)) return false;
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
         uint16_t at = pl->replica_place[plan_replica_of(g, i)];
         if (at == place) return false;
@@ -218,6 +233,22 @@ static void index_nodes(struct plan *pl)
     }
 }
 
+/* While all nodes of the preferred zone are down, no zone takes its place, because a short outage
+ * must not move data. */
+static uint16_t home_zone(const struct plan *pl)
+{
+    uint16_t home = SHARES_NONE;
+    uint8_t highest = 0;
+    for (uint16_t p = 0; p < pl->place_count && pl->in->options.voter_near_leaders; p++) {
+        enum placement_role role = role_of(pl, p);
+        if (role != PLACEMENT_ACTIVE && role != PLACEMENT_DOWN) continue;
+        if (node_at(pl, p)->leader_preference <= highest) continue;
+        highest = node_at(pl, p)->leader_preference;
+        home = pl->zone_of[p];
+    }
+    return home != SHARES_NONE && pl->zone_active[home] ? home : SHARES_NONE;
+}
+
 /* fits[k] is the number of replicas of one group that fit on active nodes with at most k per
  * zone. */
 struct spread {
@@ -235,23 +266,33 @@ static struct spread spread_of_active(const struct plan *pl)
     return s;
 }
 
-/* Returns the smallest per-zone limit with which the group's desired replicas fit. Its voters on
- * down nodes add space of their own. */
-static uint8_t spread_for(const struct plan *pl, const struct spread *s, uint32_t g)
+/* Returns how many replicas of the group fit with at most `most` per zone. Its voters on down nodes
+ * add space of their own. If `all_down` is set, they do so even beyond the limit. */
+static size_t room_for(const struct plan *pl, const struct spread *s, uint32_t g, uint8_t most,
+                       bool all_down)
 {
-    const struct plan_group *group = &pl->group[g];
-    for (uint8_t most = 1; most < PLACEMENT_REPLICAS_MAX; most++) {
-        size_t fits = s->fits[most];
-        for (uint32_t i = 0; i < group->down; i++) {
-            uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
-            unsigned before = 0;
-            for (uint32_t j = 0; j < i; j++)
-                before += pl->zone_of[pl->replica_place[plan_replica_of(g, j)]] == zone;
-            fits += pl->zone_active[zone] + before < most;
-        }
-        if (fits >= group->desired) return most;
+    size_t fits = s->fits[most];
+    for (uint32_t i = 0; i < pl->group[g].down; i++) {
+        uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
+        unsigned before = 0;
+        for (uint32_t j = 0; j < i; j++)
+            before += pl->zone_of[pl->replica_place[plan_replica_of(g, j)]] == zone;
+        fits += pl->zone_active[zone] + before < most || (all_down && before >= most);
     }
-    return PLACEMENT_REPLICAS_MAX;
+    return fits;
+}
+
+/* Sets the smallest per-zone limit with which the group's desired replicas fit. If they do not fit
+ * within zone_voters_max, the group gets fewer. */
+static void choose_spread(struct plan *pl, const struct spread *s, uint32_t g)
+{
+    struct plan_group *group = &pl->group[g];
+    group->spread = 1;
+    while (group->spread < pl->zone_voters_max &&
+           room_for(pl, s, g, group->spread, false) < group->desired)
+        group->spread++;
+    size_t room = room_for(pl, s, g, group->spread, true);
+    if (room < group->desired) group->desired = (uint8_t)room;
 }
 
 /* ---- 1. keep ---- */
@@ -300,7 +341,7 @@ static void keep_group(struct plan *pl, const struct spread *s, uint32_t g)
     size_t most = pl->active + group->down, wanted = pl->in->options.replicas;
     group->desired = (uint8_t)(wanted < most ? wanted : most);
     while (group->down && group->count > group->desired) remove_replica(pl, g, 0);
-    group->spread = spread_for(pl, s, g);
+    choose_spread(pl, s, g);
 }
 
 /* Returns part * own / all without overflow. */
@@ -342,16 +383,29 @@ static void weigh(struct plan *pl)
     }
 }
 
+/* Raises the home zone's share to `least`, at the expense of the other zones. */
+static void reserve_home_share(struct plan *pl, uint64_t least, uint64_t total)
+{
+    struct shares_zone home = pl->zone[pl->home];
+    uint64_t share = 0;
+    for (uint32_t p = home.first; p < home.end; p++) share += pl->shares.target[p];
+    if (share >= least) return;
+    pl->zone[pl->home].limit = 0;
+    shares_compute_targets(&pl->shares, pl->zone, pl->zone_count, total - least);
+    shares_compute_targets(&pl->shares, &home, 1, least);
+}
+
 /* Computes each node's fair share for the current group weights. */
 static void compute_shares(struct plan *pl)
 {
-    uint64_t total = 0, all = 0, spread = 0;
+    uint64_t total = 0, all = 0, spread = 0, at_home = 0;
     for (uint32_t g = 0; g < pl->group_count; g++) {
         const struct plan_group *group = &pl->group[g];
         if (group->lost) continue;
         all += group->weight;
         total += group->weight * (uint64_t)(group->desired - group->down);
         spread += group->weight * group->spread;
+        if (!group->down) at_home += group->weight;
     }
     for (size_t z = 0; z < pl->zone_count; z++) pl->zone[z].limit = spread;
     for (uint32_t g = 0; g < pl->group_count; g++)
@@ -363,6 +417,7 @@ static void compute_shares(struct plan *pl)
     for (uint32_t p = 0; p < pl->place_count; p++)
         pl->shares.limit[p] = plan_node_is_active(pl, (uint16_t)p) ? all : 0;
     shares_compute_targets(&pl->shares, pl->zone, pl->zone_count, total);
+    if (pl->home != SHARES_NONE) reserve_home_share(pl, at_home, total);
 }
 
 /* Allows a small excess, because one group is exactly a whole share when every node holds every
@@ -423,6 +478,7 @@ static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zo
     for (uint32_t i = group->down; i < group->count; i++) {
         uint16_t p = pl->replica_place[plan_replica_of(g, i)];
         if (zone != SHARES_NONE && pl->zone_of[p] != zone) continue;
+        if (zone == SHARES_NONE && !group->down && is_last_at_home(pl, g, i)) continue;
         unsigned crowd = replicas_in_zone(pl, g, pl->zone_of[p]);
         if (crowd <= group->spread) crowd = 0;
         bool leads = node_at(pl, p)->id == pl->in->groups[g].leader;
@@ -462,6 +518,8 @@ static void trim(struct plan *pl)
             trim_replica(pl, g, index);
             i = UINT32_MAX; /* restart the loop */
         }
+        if (group->count && group->count == group->desired && !group->down && lacks_home(pl, g))
+            trim_replica(pl, g, replica_to_remove(pl, g, SHARES_NONE));
     }
 }
 
@@ -504,6 +562,8 @@ static struct ranges forbidden(const struct plan *pl, uint32_t g)
 
 static uint16_t emptiest_for(const struct plan *pl, uint32_t g)
 {
+    if (lacks_home(pl, g))
+        return shares_lowest(&pl->shares, pl->zone[pl->home].first, pl->zone[pl->home].end);
     struct ranges r = forbidden(pl, g);
     uint16_t best = SHARES_NONE;
     uint32_t from = 0;
@@ -539,40 +599,90 @@ static void fill(struct plan *pl)
             plan_link(pl, plan_replica_of(g, i), pl->replica_place[plan_replica_of(g, i)]);
 }
 
-/* ---- witnesses (R8) ---- */
+/* ---- draining voters (R2) and witnesses (R8) ---- */
+
+/* Returns true if the zone of `place` can take another voter of the group. `staying` is a bit set
+ * of indexes into the group's current voters: the draining ones that stay. */
+static bool zone_has_room(const struct plan *pl, uint32_t g, unsigned staying, uint16_t place)
+{
+    const struct placement_group *now = &pl->in->groups[g];
+    unsigned voters = replicas_in_zone(pl, g, pl->zone_of[place]);
+    for (unsigned i = 0; staying >> i; i++)
+        voters +=
+            staying >> i & 1 && pl->zone_of[place_of_node(pl, now->node[i])] == pl->zone_of[place];
+    return voters < pl->zone_voters_max;
+}
+
+static bool may_be_witness(const struct plan *pl, uint32_t g, unsigned staying, uint16_t place)
+{
+    return place != SHARES_NONE && node_at(pl, place)->witness &&
+           (zone_has_room(pl, g, staying, place) || MUTANT(witness_ignores_zones));
+}
 
 /* Returns the node id for the group's witness, in case it needs one, or 0 if no node is
  * available. */
-static uint16_t witness_for(const struct plan *pl, uint32_t g)
+static uint16_t witness_for(const struct plan *pl, uint32_t g, unsigned staying)
 {
     const struct placement_group *now = &pl->in->groups[g];
     uint16_t leaving = 0;
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
-        if (place == SHARES_NONE || !node_at(pl, place)->witness) continue;
+        if (!may_be_witness(pl, g, staying, place)) continue;
         uint8_t role = node_at(pl, place)->role;
         if (role == PLACEMENT_ACTIVE || role == PLACEMENT_DOWN) return now->node[i];
         if (role == PLACEMENT_DRAINING) leaving = now->node[i];
     }
-    size_t skip = pl->witnesses ? now->id % pl->witnesses : 0;
-    for (size_t i = 0; pl->witnesses && i < pl->in->node_count; i++) {
-        const struct placement_node *node = &pl->in->nodes[i];
-        if (node->witness && node->role == PLACEMENT_ACTIVE && skip-- == 0) return node->id;
-    }
+    size_t count = 0;
+    for (size_t i = 0; pl->witnesses && i < pl->in->node_count; i++)
+        count += pl->in->nodes[i].role == PLACEMENT_ACTIVE &&
+                 may_be_witness(pl, g, staying, pl->place_of[i]);
+    for (size_t i = 0, skip = count ? now->id % count : 0; count; i++)
+        if (pl->in->nodes[i].role == PLACEMENT_ACTIVE &&
+            may_be_witness(pl, g, staying, pl->place_of[i]) && skip-- == 0)
+            return pl->in->nodes[i].id;
     return leaving;
 }
 
-static uint16_t witness_beside(const struct plan *pl, uint32_t g, unsigned count)
+static uint16_t witness_beside(const struct plan *pl, uint32_t g, unsigned staying)
 {
+    unsigned count = pl->group[g].count + (unsigned)__builtin_popcount(staying);
     bool tie = count >= 2 && count % 2 == 0 && count < pl->in->options.replicas;
-    return tie ? witness_for(pl, g) : 0;
+    return tie ? witness_for(pl, g, staying) : 0;
 }
 
 /* Returns the number of data replicas that the group needs. A witness can stand in for one. */
 static unsigned data_replicas_desired(const struct plan *pl, uint32_t g)
 {
     unsigned replicas = pl->in->options.replicas, count = pl->group[g].count;
-    return replicas - (count + 1 == replicas && witness_beside(pl, g, count));
+    return replicas - (count + 1 == replicas && witness_beside(pl, g, 0));
+}
+
+/* Returns the draining voters that stay because replicas are missing, as a bit set of indexes into
+ * the group's current voters. The leader stays before the others. */
+static unsigned draining_that_stay(const struct plan *pl, uint32_t g)
+{
+    const struct placement_group *now = &pl->in->groups[g];
+    if (!pl->group[g].draining) return 0;
+    unsigned staying = 0, missing = data_replicas_desired(pl, g) - pl->group[g].count;
+    for (int leader = 1; leader >= 0; leader--)
+        for (unsigned i = 0; i < now->count && missing; i++) {
+            uint16_t place = place_of_node(pl, now->node[i]);
+            if ((now->node[i] == now->leader) != leader ||
+                role_of(pl, place) != PLACEMENT_DRAINING || !zone_has_room(pl, g, staying, place))
+                continue;
+            staying |= 1u << i;
+            missing--;
+        }
+    return staying;
+}
+
+/* Returns true if options.survive_zone leaves a group short of voters. Such a group keeps voters
+ * that the plan drops, so the planned loads are not the real ones. */
+static bool lacks_zones(const struct plan *pl)
+{
+    for (uint32_t g = 0; g < pl->group_count && pl->in->options.survive_zone; g++)
+        if (!pl->group[g].lost && pl->group[g].count < data_replicas_desired(pl, g)) return true;
+    return false;
 }
 
 /* ---- summary ---- */
@@ -642,29 +752,23 @@ static void add_target(const struct placement_group *now, struct placement_targe
 bool plan_draining_leader_stays(const struct plan *pl, uint32_t g)
 {
     const struct placement_group *now = &pl->in->groups[g];
-    return pl->group[g].count < data_replicas_desired(pl, g) && is_voter(now, now->leader) &&
-           role_of(pl, place_of_node(pl, now->leader)) == PLACEMENT_DRAINING;
+    unsigned staying = draining_that_stay(pl, g);
+    for (unsigned i = 0; i < now->count; i++)
+        if (now->node[i] == now->leader) return staying >> i & 1;
+    return false;
 }
 
-/* Writes the voters that stay, in input order. Draining voters stay while replicas are missing, the
- * leader before the others (R2). */
-static void write_kept(struct plan *pl, uint32_t g, struct placement_target *t)
+/* Writes the voters that stay, in input order. */
+static void write_kept(struct plan *pl, uint32_t g, unsigned staying, struct placement_target *t)
 {
     const struct placement_group *now = &pl->in->groups[g];
     const struct plan_group *group = &pl->group[g];
-    unsigned missing = data_replicas_desired(pl, g) - group->count;
-    bool leader_stays = plan_draining_leader_stays(pl, g);
-    pl->sum->groups_drain_blocked += group->draining && missing;
-    missing -= leader_stays;
+    pl->sum->groups_drain_blocked += staying != 0;
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
-        bool kept = leader_stays && now->node[i] == now->leader;
+        bool kept = staying >> i & 1;
         for (uint32_t j = 0; j < group->count; j++)
             kept |= pl->replica_place[plan_replica_of(g, j)] == place;
-        if (!kept && missing && role_of(pl, place) == PLACEMENT_DRAINING) {
-            kept = true;
-            missing--;
-        }
         if (kept) add_target(now, t, now->node[i]);
     }
 }
@@ -696,11 +800,12 @@ static void write_target(struct plan *pl, uint32_t g, struct placement_target *t
         t->leader = is_voter(now, now->leader) ? now->leader : 0;
         return;
     }
-    write_kept(pl, g, t);
+    unsigned staying = draining_that_stay(pl, g);
+    write_kept(pl, g, staying, t);
     for (uint32_t i = 0; i < group->count; i++)
         if (plan_replica_is_new(pl, plan_replica_of(g, i)))
             add_target(now, t, node_at(pl, pl->replica_place[plan_replica_of(g, i)])->id);
-    uint16_t witness = witness_beside(pl, g, t->count);
+    uint16_t witness = witness_beside(pl, g, staying);
     if (witness) add_target(now, t, witness);
     t->changed |= t->count != now->count;
     t->leader = leader_of(pl, g, t);
@@ -721,13 +826,17 @@ void placement_plan(const struct placement_input *in, void *scratch,
                       .tolerance = in->options.tolerance_permille * SHARES_FILL_ONE / 1000,
                       .work = WORK_PER_REPLICA * (in->group_count * in->options.replicas + 64)};
     pl.goal = pl.tolerance / 2;
+    pl.zone_voters_max = in->options.survive_zone && !MUTANT(plan_ignores_survive_zone)
+                             ? (uint8_t)zone_voters_max(in->options.replicas)
+                             : PLACEMENT_REPLICAS_MAX;
     lay_out(&pl, scratch);
     index_nodes(&pl);
+    pl.home = home_zone(&pl);
     keep(&pl);
     trim(&pl);
     summarize_minimum(&pl);
     fill(&pl);
-    plan_balance(&pl);
+    if (!lacks_zones(&pl)) plan_balance(&pl);
     summary->imbalance_after = plan_imbalance(&pl);
     for (uint32_t g = 0; g < pl.group_count; g++) summarize_group(&pl, g);
     plan_leaders(&pl);

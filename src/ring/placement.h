@@ -18,25 +18,29 @@
  * R3. A group gets min(options.replicas, active nodes + its voters on down nodes) replicas.
  * R4. No zone holds two replicas of one group if there are at least as many zones as replicas. With
  *     fewer zones, the largest number in one zone is as small as the zones and their nodes allow.
- *     Voters on down nodes stay even if two of them share a zone.
+ *     Voters on down nodes stay even if two of them share a zone. With options.survive_zone, a zone
+ *     holds less than half of options.replicas, counting draining voters and the witness. This
+ *     overrides R2 and R3, so a group may get fewer replicas. With options.voter_near_leaders, each
+ *     group without a voter on a down node has a replica in the zone that R7 prefers most.
  * R5. A group keeps every voter that R2 to R4 do not remove, unless R6 moves it.
  * R6. Each node's weight should equal its fair share. A node is rebalanced only if it deviates by
  *     more than the tolerance, and then to within half the tolerance if possible. A small drift
  *     therefore moves nothing, and a rebalanced node stays stable. Two voters are exchanged only if
  *     the net weight shifted is at least an eighth of the weight copied. Every move or exchange
  *     must also improve the balance by that much. This rule moves no voter of a group that has a
- *     voter on a down node.
- * R7. A group's leader is on an active node if the group has a voter on one. For balance, a leader
- *     moves only from or to a node whose leader load deviates by more than the tolerance. One plan
- *     changes the known leaders of at most a quarter of the groups, apart from leaders that may no
- *     longer lead.
+ *     voter on a down node, and none at all while options.survive_zone leaves a group short.
+ * R7. A group's leader is on an active node if the group has a voter on one. Among those voters,
+ *     only the ones with the highest leader_preference may lead. For balance, a leader moves only
+ *     from or to a node whose leader load deviates by more than the tolerance. One plan changes the
+ *     known leaders of at most a quarter of the groups, apart from leaders that may no longer lead.
  * R8. A group gets a witness (a replica that votes but stores no data) if it has fewer replicas
  *     than desired because active nodes are lacking, and its replica count is even and at least
  *     two. It keeps its current witness while that node is up or down but not dead. Otherwise the
  *     group id selects one of the active witness nodes. With only two data nodes, three replicas
  *     thus become two replicas and a witness. A draining voter need not stay if a witness makes up
  *     for it. An odd count gets no witness, because the extra vote would only enlarge the majority.
- *     Witness nodes receive nothing else, and a witness has no weight.
+ *     Witness nodes receive nothing else, and a witness has no weight. With options.survive_zone, a
+ *     group also gets a witness if zones are lacking, but only from a zone that has room (R4).
  *
  * R9. Two nodes are neighbours if they share a group. Among the moves that satisfy R6, those that
  *     add the fewest neighbours are preferred (Cidon et al., "Copysets", USENIX ATC 2013). Fewer
@@ -89,6 +93,7 @@ struct placement_node {
     uint16_t zone;     /* nodes with equal numbers are in the same zone */
     uint32_t capacity; /* relative weight; 100 is a standard node, and 0 is treated as 1 */
     bool witness;      /* the node holds only witness replicas, which vote but store no data (R8) */
+    uint8_t leader_preference; /* of the node's zone (R7); 0 is the lowest */
 };
 
 struct placement_group {
@@ -110,6 +115,7 @@ struct placement_options {
      * group's weight, the quantity that placement balances across nodes. An example is 3:1:1; all
      * zeros mean 0:0:1. Size or command rate is ignored if it is zero for every group. */
     uint16_t size_part, load_part, count_part;
+    bool survive_zone, voter_near_leaders; /* see R4 */
 };
 
 /* The current state of the cluster, as input for the replica placement planner. A group whose
@@ -206,6 +212,9 @@ struct placement_move {
     uint16_t source;
     uint16_t add;  /* node that receives a replica; 0: none */
     uint16_t drop; /* node that loses its replica once the new replica votes; 0: none */
+    /* With options.survive_zone, a step adds or removes two replicas at once if one zone would
+     * otherwise hold half of the voters in between. */
+    uint16_t add_too, drop_too;
 };
 
 struct placement_limits {
@@ -215,12 +224,14 @@ struct placement_limits {
 
 /* Selects the replica moves to start now from a placement plan (`targets`), most urgent first.
  * Groups with a voter on a dead node or with too few voters come first, ordered by how close they
- * are to losing their majority. Groups with a voter on a draining node follow, and then all others.
+ * are to losing their majority. Groups with a voter on a draining node follow, then those with too
+ * many voters in all or in one zone, and then all others.
  *
  * `running` lists the moves in progress. They count against the limits on concurrent moves, and
  * their groups are skipped. Groups without any replica are skipped too, and so are groups without a
  * majority of voters up, because they cannot commit a membership change. A move that only removes a
- * replica copies no data, so only the cluster-wide limit applies to it.
+ * replica copies no data, so only the cluster-wide limit applies to it. With options.survive_zone,
+ * every move satisfies zone_margin_permits (zones.h), and a group without such a move is skipped.
  *
  * Returns the number of moves written to `moves`, which must have space for limits.total elements.
  * `scratch` is working memory of placement_scratch_size bytes. */

@@ -34,6 +34,7 @@ struct plan_group {
     uint8_t down;
     uint8_t draining; /* number of its current voters on draining nodes */
     uint8_t leader;   /* index of the replica planned as leader; equals `count` if there is none */
+    uint8_t leader_preference; /* the highest among its replicas on active nodes (R7) */
     bool lost, heavy;
 };
 
@@ -43,7 +44,9 @@ struct plan {
     uint32_t group_count;
     uint16_t place_count;
     size_t zone_count, active, active_zones;
-    size_t witnesses; /* number of active witness nodes */
+    size_t witnesses;        /* number of active witness nodes */
+    uint8_t zone_voters_max; /* the limit of options.survive_zone (R4), or a number beyond reach */
+    uint16_t home; /* the zone in which every group needs a replica (R4), or SHARES_NONE */
     /* Two thresholds for the deviation of a node's load from its fair share, where SHARES_FILL_ONE
      * is 100%. The planner starts to rebalance a node that deviates by more than `tolerance`, and
      * stops once the node is within `goal`. */
@@ -128,8 +131,8 @@ bool plan_clip(uint64_t *weight, uint64_t largest);
  * voting replica of the group. */
 bool plan_replica_is_new(const struct plan *pl, uint32_t replica);
 /* Returns true if group `g` may get a replica on node `place` without having two replicas on one
- * node (R1) or too many in one zone (R4). `leaving` is the index of the replica that would be
- * removed in exchange; pass an unused index if there is none. */
+ * node (R1), or too many or too few in one zone (R4). `leaving` is the index of the replica that
+ * would be removed in exchange; pass an unused index if there is none. */
 bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving);
 /* Returns true if the group's leader is on a node that is being drained (emptied for removal) but
  * must stay there, because the group would otherwise have too few replicas (rule R2 of

@@ -2,7 +2,7 @@
  *
  * A leader's weight consists of its group's load and a constant per group; data size does not
  * count. A node's fair share of leader weight is proportional to its capacity, but at most the
- * weight of leading every group that it holds.
+ * weight of leading every group that it may lead.
  *
  * Groups whose leader is unknown or may no longer lead come first, heaviest first. Each gets the
  * voter on the emptiest node. Nodes beyond the tolerance then give leaderships to other voters of
@@ -21,6 +21,29 @@ static uint16_t node_id(const struct plan *pl, uint16_t place)
     return place == SHARES_NONE ? 0 : pl->in->nodes[pl->node_of[place]].id;
 }
 
+static uint8_t preference_of(const struct plan *pl, uint32_t g, uint32_t index)
+{
+    uint16_t place = pl->replica_place[plan_replica_of(g, index)];
+    return pl->in->nodes[pl->node_of[place]].leader_preference;
+}
+
+/* Returns true if the replica is on an active node, in the best zone that the group has. */
+static bool may_lead(const struct plan *pl, uint32_t g, uint32_t index)
+{
+    const struct plan_group *group = &pl->group[g];
+    return index >= group->down && preference_of(pl, g, index) == group->leader_preference;
+}
+
+static void find_best_zones(struct plan *pl)
+{
+    for (uint32_t g = 0; g < pl->group_count; g++) {
+        struct plan_group *group = &pl->group[g];
+        for (uint32_t i = group->down; i < group->count; i++)
+            if (preference_of(pl, g, i) > group->leader_preference)
+                group->leader_preference = preference_of(pl, g, i);
+    }
+}
+
 /* Returns true if leading from `place` would replace the group's known current leader. */
 static bool is_change(const struct plan *pl, uint32_t g, uint16_t place)
 {
@@ -33,7 +56,7 @@ static void set_leader(struct plan *pl, uint32_t g, uint32_t index)
     struct plan_group *group = &pl->group[g];
     struct shares *l = &pl->shares;
     uint16_t before = place_of_leader(pl, g), after = pl->replica_place[plan_replica_of(g, index)];
-    ASSERT(index >= group->down && index < group->count && plan_node_is_active(pl, after));
+    ASSERT(index < group->count && may_lead(pl, g, index) && plan_node_is_active(pl, after));
     if (before != SHARES_NONE) {
         shares_set_load(l, before, l->load[before] - group->leader_weight);
         pl->leaders_changed -= is_change(pl, g, before);
@@ -54,7 +77,8 @@ static void compute_shares(struct plan *pl)
         const struct plan_group *group = &pl->group[g];
         if (group->count > group->down) total += group->leader_weight;
         for (uint32_t i = group->down; i < group->count; i++)
-            l->limit[pl->replica_place[plan_replica_of(g, i)]] += group->leader_weight;
+            if (may_lead(pl, g, i))
+                l->limit[pl->replica_place[plan_replica_of(g, i)]] += group->leader_weight;
     }
     for (size_t z = 0; z < pl->zone_count; z++) pl->zone[z].limit = SHARES_LOAD_MAX;
     shares_compute_targets(l, pl->zone, pl->zone_count, total);
@@ -132,7 +156,9 @@ static bool next_candidate(const struct plan *pl, struct walk *w, uint32_t *i)
         while (*i < group->count) {
             w->index = w->gives ? (*i)++ : index;
             if (!w->gives) *i = group->count;
-            if (w->index < group->down || w->index == group->leader) continue;
+            if (w->index == group->leader ||
+                !may_lead(pl, plan_replica_group(w->replica), w->index))
+                continue;
             w->other =
                 w->gives
                     ? pl->replica_place[plan_replica_of(plan_replica_group(w->replica), w->index)]
@@ -222,7 +248,7 @@ static bool rebalance_leaders(struct plan *pl, uint16_t place)
 
 /* ---- phase entry point ---- */
 
-/* Keeps each current leader that is still a voter on an active node. */
+/* Keeps each current leader that may still lead. */
 static void keep_leaders(struct plan *pl)
 {
     struct shares *l = &pl->shares;
@@ -236,7 +262,7 @@ static void keep_leaders(struct plan *pl)
             pl->leaders_changed += pl->in->groups[g].leader != 0;
         for (uint32_t i = group->down; i < group->count; i++) {
             uint16_t p = pl->replica_place[plan_replica_of(g, i)];
-            if (node_id(pl, p) != pl->in->groups[g].leader) continue;
+            if (node_id(pl, p) != pl->in->groups[g].leader || !may_lead(pl, g, i)) continue;
             group->leader = (uint8_t)i;
             l->load[p] += group->leader_weight;
         }
@@ -248,10 +274,11 @@ static void assign_leader(struct plan *pl, uint32_t g)
 {
     const struct plan_group *group = &pl->group[g];
     uint32_t best = group->down;
+    while (!may_lead(pl, g, best)) best++;
     for (uint32_t i = best + 1; i < group->count; i++) {
         uint16_t a = pl->replica_place[plan_replica_of(g, i)],
                  b = pl->replica_place[plan_replica_of(g, best)];
-        if (shares_lower(&pl->shares, a, b) == a) best = i;
+        if (may_lead(pl, g, i) && shares_lower(&pl->shares, a, b) == a) best = i;
     }
     set_leader(pl, g, best);
 }
@@ -271,6 +298,7 @@ static void assign_missing_leaders(struct plan *pl)
 void plan_leaders(struct plan *pl)
 {
     size_t stuck;
+    find_best_zones(pl);
     plan_compute_shares_and_clip(pl, compute_shares, clip);
     keep_leaders(pl);
     pl->sum->leader_imbalance_before = plan_imbalance(pl);

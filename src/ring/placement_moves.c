@@ -1,12 +1,14 @@
 /* Selects the replica moves to start now from a placement plan, most urgent first. */
 #include "ring/placement_impl.h"
+#include "base/mutant.h"
+#include "ring/zones.h"
 
 #include <string.h>
 
 /* Urgency ranks, lowest first. Ranks 0 to SPARE_MAX are for groups with a dead or missing voter;
  * the rank is the number of further voters that the group can lose and still have a majority. */
 #define SPARE_MAX 3u
-enum { RANK_DRAINING = SPARE_MAX + 1, RANK_REST, RANKS, RANK_NONE = RANKS };
+enum { RANK_DRAINING = SPARE_MAX + 1, RANK_MISPLACED, RANK_REST, RANKS, RANK_NONE = RANKS };
 
 struct moves {
     const struct placement_input *in;
@@ -48,6 +50,36 @@ static bool has(const uint16_t *node, size_t count, uint16_t id)
     return false;
 }
 
+/* Returns the zone_margin of the group's voters after the move. */
+static int margin_after(const struct placement_input *in, const struct placement_group *g,
+                        const struct placement_move *move)
+{
+    uint16_t node[PLACEMENT_REPLICAS_MAX + 2] = {move->add, move->add_too};
+    uint16_t zone[PLACEMENT_REPLICAS_MAX + 2];
+    int voters = 0, most = 0;
+    memcpy(node + 2, g->node, g->count * sizeof *node);
+    for (size_t i = 0, known = 0; i < g->count + 2u; i++) {
+        if (!node[i] || node[i] == move->drop || node[i] == move->drop_too) continue;
+        voters++;
+        size_t at = node_index(in, node[i]);
+        if (at == in->node_count) continue;
+        int inside = 1;
+        for (size_t j = 0; j < known; j++) inside += zone[j] == in->nodes[at].zone;
+        zone[known++] = in->nodes[at].zone;
+        if (inside > most) most = inside;
+    }
+    return voters - 2 * most;
+}
+
+/* Returns true if the group has too many voters, or too many in one zone. The plan's other moves
+ * assume a certain repair of it. If they ran first, the next plan could choose another repair and
+ * undo them, again and again. */
+static bool is_misplaced(const struct placement_input *in, const struct placement_group *g)
+{
+    return g->count > in->options.replicas ||
+           (in->options.survive_zone && margin_after(in, g, &(struct placement_move){0}) <= 0);
+}
+
 static unsigned rank_of(const struct placement_input *in, const struct placement_group *g,
                         const struct placement_target *t)
 {
@@ -62,7 +94,8 @@ static unsigned rank_of(const struct placement_input *in, const struct placement
     }
     if (up < majority) return RANK_NONE;
     if (danger) return up - majority < SPARE_MAX ? up - majority : SPARE_MAX;
-    return draining ? RANK_DRAINING : RANK_REST;
+    if (draining) return RANK_DRAINING;
+    return is_misplaced(in, g) ? RANK_MISPLACED : RANK_REST;
 }
 
 /* Returns the node to copy from: the leader if it is up, otherwise the first voter that is up. */
@@ -86,48 +119,91 @@ static void occupy(struct moves *m, uint16_t id)
     if (i < m->in->node_count) m->busy[i]++;
 }
 
-/* Chooses the voter to remove: dead first, then down, then draining, then active. Among equals the
- * leader comes last. */
-static uint16_t drop_of(const struct placement_input *in, const struct placement_group *g,
-                        const struct placement_target *t)
+/* Rates the removal of a voter: dead is best, then down, then draining, then active. Among equals
+ * the leader comes last. */
+static int drop_value(const struct placement_input *in, const struct placement_group *g,
+                      uint16_t id)
 {
     static const uint8_t order[] = {[PLACEMENT_DEAD] = 8,
                                     [PLACEMENT_DOWN] = 6,
                                     [PLACEMENT_DRAINING] = 4,
                                     [PLACEMENT_ACTIVE] = 2};
-    uint16_t best = 0;
-    int best_value = -1;
-    for (size_t i = 0; i < g->count; i++) {
-        if (has(t->node, t->count, g->node[i])) continue;
-        int value = order[role_of(in, g->node[i])] + (g->node[i] != g->leader);
-        if (value <= best_value) continue;
-        best = g->node[i];
-        best_value = value;
-    }
-    return best;
+    return id ? order[role_of(in, id)] + (id != g->leader) : 0;
 }
 
-/* Returns false if the per-node limits do not allow the move now. */
-static bool start_move(struct moves *m, const struct placement_group *g,
+/* The search for one group's next move. */
+struct search {
+    const struct placement_input *in;
+    const struct placement_group *g;
+    uint16_t add[PLACEMENT_REPLICAS_MAX], drop[PLACEMENT_REPLICAS_MAX]; /* the candidates */
+    unsigned add_count, drop_count;
+    struct placement_move best;
+    int best_value; /* 0: no move has been found */
+};
+
+static void consider(struct search *s, struct placement_move move)
+{
+    int value = 1 + drop_value(s->in, s->g, move.drop) + drop_value(s->in, s->g, move.drop_too);
+    if (s->in->options.survive_zone && !MUTANT(move_ignores_zones)) {
+        int after = margin_after(s->in, s->g, &move);
+        if (!zone_margin_permits(margin_after(s->in, s->g, &(struct placement_move){0}), after))
+            return;
+        if (after > 0) value += 32; /* more than any two removals */
+    }
+    if (value > s->best_value) s->best = move, s->best_value = value;
+}
+
+static void consider_growing(struct search *s, unsigned lack)
+{
+    for (unsigned i = 0; i < s->add_count; i++)
+        consider(s, (struct placement_move){.add = s->add[i]});
+    if (s->best_value || lack < 2) return;
+    for (unsigned i = 0; i < s->add_count; i++)
+        for (unsigned j = 0; j < i; j++)
+            consider(s, (struct placement_move){.add = s->add[j], .add_too = s->add[i]});
+}
+
+static void consider_replacing(struct search *s)
+{
+    for (unsigned i = 0; i < s->add_count; i++)
+        for (unsigned j = 0; j < s->drop_count; j++)
+            consider(s, (struct placement_move){.add = s->add[i], .drop = s->drop[j]});
+}
+
+static void consider_shrinking(struct search *s)
+{
+    for (unsigned i = 0; i < s->drop_count; i++)
+        consider(s, (struct placement_move){.drop = s->drop[i]});
+    if (s->best_value || s->g->count < s->in->options.replicas + 2) return;
+    for (unsigned i = 0; i < s->drop_count; i++)
+        for (unsigned j = 0; j < i; j++)
+            consider(s, (struct placement_move){.drop = s->drop[j], .drop_too = s->drop[i]});
+}
+
+/* Starts no move if the per-node limits or the zones allow none now. */
+static void start_move(struct moves *m, const struct placement_group *g,
                        const struct placement_target *t)
 {
-    struct placement_move move = {.group = g->id};
+    struct search s = {.in = m->in, .g = g};
     unsigned missing = 0;
-    for (size_t i = 0; i < t->count && !move.add; i++) {
+    for (size_t i = 0; i < t->count; i++) {
         if (has(g->node, g->count, t->node[i])) continue;
         missing++;
-        if (below_limit(m, t->node[i])) move.add = t->node[i];
+        if (below_limit(m, t->node[i])) s.add[s.add_count++] = t->node[i];
     }
-    if (missing && !move.add) return false;
-    if (move.add) {
-        move.source = source_of(m->in, g);
-        if (!below_limit(m, move.source)) return false;
-        occupy(m, move.source);
-        occupy(m, move.add);
+    for (size_t i = 0; i < g->count; i++)
+        if (!has(t->node, t->count, g->node[i])) s.drop[s.drop_count++] = g->node[i];
+    if (g->count < t->count) consider_growing(&s, t->count - g->count);
+    if (!s.best_value) consider_replacing(&s);
+    if (!missing) consider_shrinking(&s);
+    if (!s.best_value) return;
+    s.best.group = g->id;
+    if (s.best.add) {
+        s.best.source = source_of(m->in, g);
+        if (!below_limit(m, s.best.source)) return;
+        occupy(m, s.best.source), occupy(m, s.best.add), occupy(m, s.best.add_too);
     }
-    if (g->count + (move.add != 0) > t->count) move.drop = drop_of(m->in, g, t);
-    m->out[m->count++] = move;
-    return true;
+    m->out[m->count++] = s.best;
 }
 
 static bool is_running(const struct placement_move *running, size_t count, uint32_t group)
@@ -147,14 +223,14 @@ size_t placement_first_moves(const struct placement_input *in,
     memset(m.busy, 0, in->node_count * sizeof *m.busy);
     for (size_t i = 0; i < running_count; i++) {
         if (running[i].add) occupy(&m, running[i].source);
-        if (running[i].add) occupy(&m, running[i].add);
+        if (running[i].add) occupy(&m, running[i].add), occupy(&m, running[i].add_too);
     }
     for (unsigned rank = 0; rank < RANKS; rank++)
         for (size_t g = 0; g < in->group_count; g++) {
             if (running_count + m.count >= limits.total) return m.count;
             if (!targets[g].changed || rank_of(in, &in->groups[g], &targets[g]) != rank) continue;
             if (!is_running(running, running_count, in->groups[g].id))
-                (void)start_move(&m, &in->groups[g], &targets[g]);
+                start_move(&m, &in->groups[g], &targets[g]);
         }
     return m.count;
 }

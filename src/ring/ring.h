@@ -128,6 +128,18 @@ struct ring_sentinel {
     uint64_t epoch;  /* the number of changes */
 };
 
+#define RING_ZONES_CLUSTER_VERSION 7
+#define RING_LEADER_ZONES_MAX      5
+
+/* The settings `survive` and `leader-zones` (zones.h). All zeros are the defaults. */
+struct ring_zones {
+    bool survive_zone; /* no change may make a group depend on one zone */
+    bool listed;       /* the operator has set `leaders`; otherwise the placement driver does */
+    int64_t moved_ms;  /* when the driver last moved the leaders, by the clock of group 0; or 0 */
+    /* The zones for leaders, the best first. Unused elements are empty. */
+    char leaders[RING_LEADER_ZONES_MAX][RING_ZONE_BYTES];
+};
+
 #define RING_CUSTODY_CLUSTER_VERSION 7
 #define RING_CUSTODY_WRITERS         8
 #define RING_CUSTODY_KEYS            16
@@ -174,6 +186,7 @@ struct ring_settings {
      * this in total; 0 disables this rule. */
     uint64_t merge_keys;
     struct ring_layout layout;
+    struct ring_zones zones;
     struct ring_sentinel sentinel;
     /* The random name of the cluster's backup archive; 0 until the first backup. `cluster` does not
      * serve, because clusters that are created at the same addresses share it. */

@@ -165,7 +165,7 @@ static void member_init(struct cluster *c, uint32_t i)
                                      .callbacks.ctx = m};
 }
 
-static void join(struct cluster *c, uint32_t node, uint32_t through, bool witness)
+void cluster_prepare_join(struct cluster *c, uint32_t node, uint32_t through, bool witness)
 {
     assert_int_equal(node, c->nodes);
     c->nodes++;
@@ -175,17 +175,18 @@ static void join(struct cluster *c, uint32_t node, uint32_t through, bool witnes
     c->member[node].config.age = c->member[through].config.age;
     c->member[node].config.wal_segment_bytes = c->member[through].config.wal_segment_bytes;
     c->member[node].config.wal_quota_bytes = c->member[through].config.wal_quota_bytes;
-    cluster_start(c, node);
 }
 
 void cluster_join(struct cluster *c, uint32_t node, uint32_t through)
 {
-    join(c, node, through, false);
+    cluster_prepare_join(c, node, through, false);
+    cluster_start(c, node);
 }
 
 void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through)
 {
-    join(c, node, through, true);
+    cluster_prepare_join(c, node, through, true);
+    cluster_start(c, node);
 }
 
 static void prepare(struct cluster *c, uint64_t seed, uint32_t nodes, uint32_t groups,

@@ -14,7 +14,7 @@
 #include "node/node.h"
 #include "sim/world/world.h"
 
-#ifndef CLUSTER_MAX /* test_many_nodes.c has its own build of the harness */
+#ifndef CLUSTER_MAX /* a test with more nodes has its own build of the harness */
 #define CLUSTER_MAX 5
 #endif
 #define CLIENT_HOST CLUSTER_MAX
@@ -92,6 +92,8 @@ void cluster_expect_refusal(struct cluster *c, uint32_t node, const char *text);
  * next unused number. */
 void cluster_join(struct cluster *c, uint32_t node, uint32_t through);
 void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through);
+/* Like those two, but the test may change the member's `config` and then calls cluster_start. */
+void cluster_prepare_join(struct cluster *c, uint32_t node, uint32_t through, bool witness);
 /* Stops the node abruptly. Its disk is kept. */
 void cluster_kill(struct cluster *c, uint32_t node);
 /* Blocks or unblocks the node's links to all other nodes, in both directions. */

@@ -89,6 +89,8 @@ endforeach
 
 test('node_many_nodes', executable('test_many_nodes', 'test_many_nodes.c', 'cluster.c', c_args: '-DCLUSTER_MAX=31',
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
+test('node_zones', executable('test_zones', 'test_zones.c', 'cluster.c', c_args: '-DCLUSTER_MAX=6',
+  include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 180)
 test('node_script', executable('test_node_script', 'test_script.c', dependencies: cluster_dep),
   suite: 'unit', timeout: 180)
 test('node_job', executable('test_job_node', 'test_job.c', dependencies: cluster_dep),

@@ -184,6 +184,23 @@ TEST(a_dead_master_is_replaced_once_and_does_not_get_its_role_back)
     }
 }
 
+TEST(with_one_group_the_master_follows_the_leader_and_a_failover_takes_the_leader_along)
+{
+    struct cluster c;
+    start(&c, 1);
+    make_leader(&c, 2);
+    cluster_run(&c, 9000);
+    assert_int_equal(agreed(&c, NOBODY), 0);
+    cluster_run(&c, 2000);
+    assert_int_equal(agreed(&c, NOBODY), 2);
+    expect_at(&c, 0, "SENTINEL FAILOVER mymaster", "+OK\r\n");
+    cluster_run(&c, 15000);
+    assert_int_not_equal(cluster_leader(&c, 0), 2);
+    assert_int_equal(agreed(&c, NOBODY), cluster_leader(&c, 0));
+    expect_changes(&c, 0, 2);
+    cluster_deinit(&c);
+}
+
 /* The paused and the isolated leader both lose contact with a healthy master. */
 TEST(faults_of_other_nodes_and_short_stalls_of_the_master_change_nothing)
 {

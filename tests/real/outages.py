@@ -237,6 +237,16 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
 
 
 @long_scenario
+def the_alert_about_zones_fires_when_the_third_zone_is_lost(env):
+    c = with_http(env.cluster(groups=1, log_mib=8))
+    for n, zone in zip(c.nodes, "abc"):
+        n.extra += ["--zone", zone]
+    c.up()
+    until(30, "the metrics have a round-trip time", lambda: 'synod_zone_rtt_seconds{from="a",to="c"}' in http(http_address(c.nodes[0]), "metrics")[1])
+    Prometheus(env, c.nodes).expect_fires("SynodZoneLossNotSurvived", c.nodes[2].kill)
+
+
+@long_scenario
 def the_alert_about_a_contained_assertion_fires(env):
     n = with_http(env.cluster(nodes=1, log_mib=8)).nodes[0]
     n.prefix = ["env", "-u", "SYNOD_FATAL_ASSERTIONS"]

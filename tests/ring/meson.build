@@ -8,3 +8,5 @@ test('layout_rules', executable('test_layout_rules', 'test_layout_rules.c', incl
   dependencies: [ring_dep, cmocka]), suite: 'unit')
 test('shares', executable('test_shares', 'test_shares.c', include_directories: test_inc, dependencies: [ring_dep, cmocka]),
   suite: 'unit')
+test('zone_rules', executable('test_zone_rules', 'test_zone_rules.c', include_directories: test_inc,
+  dependencies: [ring_dep, cmocka]), suite: 'unit', timeout: 120)

@@ -4,6 +4,7 @@
 #include "cli/request.h"
 
 #include <stdio.h>
+#include <string.h>
 
 static const char usage[] =
     "usage: synod set NAME VALUE [options]\n\n"
@@ -17,9 +18,10 @@ struct change {
     const char *zero_word; /* The word to send instead of 0, or NULL. */
     enum quantity_unit unit;
     uint64_t value;
+    const char *text; /* The value of a setting that is not a number, or NULL. */
 };
 
-/* Parses the command line against `settings`, whose entries all store into change->value. */
+/* Parses the command line against `settings`, whose entries all store into `change`. */
 static int parse_arguments(const struct option *settings, struct change *change, int argc,
                            char **argv)
 {
@@ -53,6 +55,15 @@ static int parse_change(struct change *change, int argc, char **argv)
         {"replicas", OPTION_NUMBER, value, 1, 5, .value = "N",
          .help = "The number of replicas per group, as far as there are enough nodes. Default: the "
                  "value of --replicas at bootstrap."},
+        {"survive", OPTION_TEXT, &change->text, .value = "node|zone",
+         .help =
+             "With zone, every group keeps a majority of its voters outside of any one zone, and "
+             "changes that would break this are refused. It needs three zones, and 3 or 5 "
+             "replicas. Default: node."},
+        {"leader-zones", OPTION_TEXT, &change->text, .value = "ZONES",
+         .help = "Up to five zones, separated by commas. Each group is led from the first one that "
+                 "has a healthy replica. With auto, leaders move near the clients if zones are "
+                 "more than 5 ms apart. Default: auto."},
         {"dead-node-timeout-ms", OPTION_NUMBER, value, 1000, 86400000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS,
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
@@ -94,10 +105,12 @@ int cmd_set(int argc, char **argv)
     char text[QUANTITY_TEXT_SIZE];
     int status = parse_change(&change, argc, argv);
     if (status != EXIT_DONE) return status;
+    if (change.text && (!change.text[0] || strchr(change.text, ' ')))
+        return cli_usage(argv[0], "the value of %s must be one word without spaces", change.name);
 
     struct client *c = admin_connect(change.at);
     if (!c) return EXIT_FAILED;
-    const char *word = change.value ? NULL : change.zero_word;
+    const char *word = change.text ? change.text : change.value ? NULL : change.zero_word;
     snprintf(text, sizeof text, "%llu", (unsigned long long)change.value);
     status = admin_call_ok(c, "SYNOD SET %s %s", change.name, word ? word : text);
     if (status == EXIT_DONE)

@@ -79,6 +79,40 @@ void status_print_nodes(FILE *out, const struct cluster_status *o)
     for (size_t i = 0; i < o->node_count; i++) print_node(out, &o->node[i], address, zone, state);
 }
 
+/* ---- zones ---- */
+
+static int rtt_width(const struct status_zone *z)
+{
+    return strlen(z->name) > 9 ? (int)strlen(z->name) : 9;
+}
+
+/* Prints one row per zone, with a column of round-trip times for each zone. */
+static void print_zones(FILE *out, const struct status_zones *z)
+{
+    int width = 4;
+    for (size_t i = 0; i < z->count; i++)
+        if ((int)strlen(z->zone[i].name) > width) width = (int)strlen(z->zone[i].name);
+    fprintf(out, "%-*s  %8s  %5s  %14s  rtt:", width, "zone", "nodes up", "leads",
+            "groups at risk");
+    for (size_t i = 0; i < z->count; i++)
+        fprintf(out, " %*s", rtt_width(&z->zone[i]), z->zone[i].name);
+    for (const struct status_zone *row = z->zone; row < z->zone + z->count; row++) {
+        char text[48];
+        snprintf(text, sizeof text, "%lld of %lld", (long long)row->nodes_up,
+                 (long long)row->nodes);
+        fprintf(out, "\n%-*s  %8s  %5lld  %14lld      ", width, row->name, text,
+                (long long)row->leads, (long long)row->groups_at_risk);
+        for (size_t i = 0; i < z->count; i++) {
+            snprintf(text, sizeof text, "%.1f ms", row->rtt_us[i] / 1000.0);
+            fprintf(out, " %*s", rtt_width(&z->zone[i]), row->rtt_us[i] > 0 ? text : "-");
+        }
+    }
+    fprintf(out, "\nsettings: survive %s, leader-zones %s", z->survive, z->leader_zones);
+    if (strcmp(z->leader_zones, "auto") == 0)
+        fprintf(out, " (now %s)", z->leader_zone[0] ? z->leader_zone : "any zone");
+    fputs("\n\n", out);
+}
+
 /* ---- groups ---- */
 
 /* Formats the slot ranges like "0-1023,2048". */
@@ -358,6 +392,7 @@ void status_print(FILE *out, const struct cluster_status *o)
             o->cluster, o->state, (long long)o->epoch, (long long)o->self, o->version);
     status_print_nodes(out, o);
     fputc('\n', out);
+    if (o->zones.count > 1) print_zones(out, &o->zones);
     status_print_groups(out, o);
     fputc('\n', out);
     status_print_moves(out, o);
@@ -368,6 +403,9 @@ void status_print(FILE *out, const struct cluster_status *o)
     if (o->following)
         fprintf(out, "follow mode: on; only the migration writes, and nothing expires, until "
                      "`synod migrate --promote`\n");
+    if (o->zones.count)
+        fprintf(out, "survives the loss of a zone: %s%s\n",
+                o->zones.survives_zone_loss ? "yes" : "no, ", o->zones.reason);
     if (o->safe_to_stop)
         fprintf(out, "safe to stop a node: yes\n");
     else if (o->safe_to_stop_reason[0])

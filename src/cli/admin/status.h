@@ -10,7 +10,8 @@
  *   version        the replying node's software version
  *   epoch          the version of the cluster map; 0 until the map is first written
  *   state          "ok": every group has a serving leader
- *                  "degraded": the same, but a replica is down or being rebuilt
+ *                  "degraded": the same, but a replica is down or being rebuilt, or the setting
+ *                  `survive zone` is not met
  *                  "failing": some group has no leader
  *                  "joining": the replying node is not yet a member of a cluster
  *   summary        the state as a sentence (optional)
@@ -31,6 +32,19 @@
  *                  true if that share is high, but the number of nodes keeps the cluster sharded
  *     period_ms, split_bytes, split_busy_percent
  *                  the thresholds for automatic changes
+ *   zones          an object about the failure zones (docs/how-to/monitor.md), with:
+ *     survive, leader_zones
+ *                  the two settings, as text
+ *     leader_order the zones that are preferred for leaders now, the best first; may be empty
+ *     survives_zone_loss
+ *                  true if every group would keep a reachable majority without any one zone
+ *     groups_at_risk, reason
+ *                  the number of groups that would not, and the cause and remedy as text
+ *     list         an array of objects, one per zone, each with:
+ *       name, nodes, nodes_up
+ *       leads, groups_at_risk
+ *                  the numbers of groups that it leads, and that would stop without it
+ *       rtt_us     the round-trip time to each zone of the list, in microseconds; -1 if unknown
  *   backup         an object, present if continuous backup is on (docs/how-to/back-up.md), with:
  *     state        "starting", "running" or "failing"
  *     last_point_ms, last_point_age_ms

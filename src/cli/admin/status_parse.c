@@ -37,6 +37,32 @@ static struct status_layout read_layout(const json_t *j)
         .faster_in_one_group = json_is_true(json_object_get(j, "faster_in_one_group"))};
 }
 
+static void read_zone(struct status_zone *z, const json_t *j)
+{
+    text_copy(z->name, sizeof z->name, json_string_value(json_object_get(j, "name")));
+    z->nodes = json_integer_value(json_object_get(j, "nodes"));
+    z->nodes_up = json_integer_value(json_object_get(j, "nodes_up"));
+    z->leads = json_integer_value(json_object_get(j, "leads"));
+    z->groups_at_risk = json_integer_value(json_object_get(j, "groups_at_risk"));
+    for (size_t i = 0; i < STATUS_NODES_MAX; i++)
+        z->rtt_us[i] = (int32_t)json_integer_value(json_array_get(json_object_get(j, "rtt_us"), i));
+}
+
+static void read_zones(struct status_zones *z, const json_t *j)
+{
+    const json_t *list = json_object_get(j, "list");
+    text_copy(z->survive, sizeof z->survive, json_string_value(json_object_get(j, "survive")));
+    text_copy(z->leader_zones, sizeof z->leader_zones,
+              json_string_value(json_object_get(j, "leader_zones")));
+    text_copy(z->leader_zone, sizeof z->leader_zone,
+              json_string_value(json_array_get(json_object_get(j, "leader_order"), 0)));
+    text_copy(z->reason, sizeof z->reason, json_string_value(json_object_get(j, "reason")));
+    z->survives_zone_loss = json_is_true(json_object_get(j, "survives_zone_loss"));
+    z->count = json_array_size(list) < STATUS_NODES_MAX ? json_array_size(list) : STATUS_NODES_MAX;
+    z->zone = z->count ? mem_zalloc(z->count * sizeof *z->zone) : NULL;
+    for (size_t i = 0; i < z->count; i++) read_zone(&z->zone[i], json_array_get(list, i));
+}
+
 static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *error)
 {
     const char *id, *version, *state;
@@ -57,6 +83,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     o->safe_to_stop = json_is_true(json_object_get(stop, "safe"));
     text_copy(o->safe_to_stop_reason, sizeof o->safe_to_stop_reason, reason ? reason : "");
     o->layout = read_layout(json_object_get(j, "layout"));
+    read_zones(&o->zones, json_object_get(j, "zones"));
     o->following = json_is_true(json_object_get(j, "following"));
     o->backup = read_backup(json_object_get(j, "backup"));
     return true;
@@ -253,6 +280,7 @@ void status_free(struct cluster_status *o)
 {
     mem_free(o->group);
     mem_free(o->txn);
+    mem_free(o->zones.zone);
     *o = (struct cluster_status){0};
 }
 

@@ -67,6 +67,18 @@ struct status_group {
     int64_t merges_with; /* The group that this one absorbs during a merge; otherwise 0. */
 };
 
+/* The "zones" object of the reply. All zeros if the node is too old to report it. */
+struct status_zones {
+    char survive[8], leader_zones[200], leader_zone[40], reason[240];
+    bool survives_zone_loss;
+    size_t count;
+    struct status_zone {
+        char name[40];
+        int64_t nodes, nodes_up, leads, groups_at_risk;
+        int32_t rtt_us[STATUS_NODES_MAX]; /* To each zone; -1 if unknown. */
+    } * zone;
+};
+
 struct cluster_status {
     char cluster[20], version[20], state[16];
     int64_t epoch, self, replicas, dead_node_timeout_ms, moves_max; /* -1 if not reported. */
@@ -80,6 +92,7 @@ struct cluster_status {
         int64_t groups, goal, multi_slot_percent;
         bool faster_in_one_group;
     } layout;
+    struct status_zones zones;
     bool following; /* Only a live migration may write. */
     /* The "backup" object of the reply. All zeros if backup is off. */
     struct status_backup {

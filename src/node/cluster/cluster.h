@@ -99,11 +99,15 @@ uint64_t placement_driver_group_load(const struct node *n, uint32_t group);
 /* Measures this node and sends the result to the other nodes, once per load_report_interval. */
 void load_report_tick(struct node *n);
 uint64_t load_report_interval(const struct node *n); /* in ns */
+/* Returns true if the cluster makes decisions from the measurements, so that nodes send them. */
+bool load_report_is_needed(const struct node *n);
 /* Stores another node's measurements. Returns false if the frame is malformed. */
 bool load_report_on_frame(struct peer *p, struct bytes payload);
 /* Fills in `in` from the cluster map and the nodes' recent measurements. It has no groups if this
  * node has no map yet. The caller frees in->group with mem_free. */
 void load_report_describe(struct node *n, struct layout_input *in);
+/* Like load_report_describe, but leaves out the groups, so there is nothing to free. */
+void load_report_describe_nodes(struct node *n, struct layout_input *in);
 void load_report_free(struct node *n);
 
 /* ---- starting a node and forming a new cluster (bootstrap.c) ---- */

@@ -1,8 +1,11 @@
 /* Measures this node's load and data size, and exchanges the results with the other nodes in LOAD
- * frames. The placement driver chooses the number of groups from them (ring/layout.h). Nothing is
- * measured or sent while the operator has fixed that number. */
+ * frames, together with its round-trip times. The placement driver chooses the number of groups
+ * (ring/layout.h) and the leaders' zone (ring/zones.h) from them. Nothing is measured or sent while
+ * the operator has fixed that number and all nodes are in one zone. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
+#include "node/cluster/zones.h"
+#include "node/core/rtt.h"
 
 #include <stdlib.h>
 
@@ -176,7 +179,29 @@ static void measure_load(struct load_reports *l)
     own->hottest = hottest_group(n);
 }
 
+static void measure_rtts(struct node *n, struct layout_report *own)
+{
+    memset(own->rtt_us, 0, sizeof own->rtt_us);
+    NODE_FOR_EACH (n, i)
+        if (node_is_reachable(n, i))
+            own->rtt_us[node_position(i)] = (uint32_t)((node_rtt(n, i) + 999) / 1000);
+}
+
 /* ---- frames ---- */
+
+static bool reports_zones(const struct node *n)
+{
+    if (n->ring.cluster_version < RING_ZONES_CLUSTER_VERSION) return false;
+    NODE_FOR_EACH (n, i)
+        if (node_is_member(n, i) && strcmp(node_zone(n, i), node_zone(n, n->identity.node)) != 0)
+            return true;
+    return false;
+}
+
+bool load_report_is_needed(const struct node *n)
+{
+    return n->ring.layout.automatic || reports_zones(n);
+}
 
 static void broadcast(struct node *n, const struct layout_report *r)
 {
@@ -191,12 +216,14 @@ static void broadcast(struct node *n, const struct layout_report *r)
 
 void load_report_tick(struct node *n)
 {
-    if (!n->ring.layout.automatic || !n->lifecycle.active || !n->group_count) return;
+    if (!n->lifecycle.active || !n->group_count || !load_report_is_needed(n)) return;
     struct load_reports *l = reports_of(n);
     if (!node_every(n, &l->next_at, load_report_interval(n))) return;
-    if (!l->running && n->now >= l->size_at) sizes_start(l);
+    bool needs_sizes = n->ring.layout.automatic;
+    if (needs_sizes && !l->running && n->now >= l->size_at) sizes_start(l);
     measure_load(l);
-    if (!l->has_sizes) return;
+    if (reports_zones(n)) measure_rtts(n, &l->report[node_position(n->identity.node)]);
+    if (needs_sizes && !l->has_sizes) return;
     l->report_at[node_position(n->identity.node)] = n->now;
     l->report_from[node_position(n->identity.node)] = n->identity.node;
     broadcast(n, &l->report[node_position(n->identity.node)]);
@@ -225,11 +252,16 @@ static struct layout_group describe_group(struct group *g)
                                .moving = r->target_count > 0,
                                .resizing = r->split_id || r->merge_id || r->merging,
                                .healthy = true};
+    uint8_t best_zone = 0;
     for (int i = 0; i < r->config.count; i++) {
         const struct paxos_member *m = &r->config.member[i];
-        if (m->role == PAXOS_VOTER) out.voters |= node_bit(m->node);
-        out.healthy &= node_row(g->node, m->node)->state == RING_NODE_SERVING &&
-                       node_is_reachable(g->node, m->node);
+        const struct ring_node *row = node_row(g->node, m->node);
+        uint8_t zone = zone_preference(&g->node->ring.zones, row);
+        bool healthy = row->state == RING_NODE_SERVING && node_is_reachable(g->node, m->node);
+        out.healthy &= healthy;
+        if (m->role != PAXOS_VOTER) continue;
+        if (healthy && zone > best_zone) best_zone = zone, out.voters = 0;
+        if (zone >= best_zone) out.voters |= node_bit(m->node);
     }
     return out;
 }
@@ -240,20 +272,29 @@ static int by_slot(const void *a, const void *b)
     return (x->slot_lo > y->slot_lo) - (x->slot_lo < y->slot_lo);
 }
 
-void load_report_describe(struct node *n, struct layout_input *in)
+void load_report_describe_nodes(struct node *n, struct layout_input *in)
 {
     const struct load_reports *l = reports_of(n);
     uint64_t age_max = 3 * load_report_interval(n) + 1000 * MS;
     *in = (struct layout_input){
         .settings = &n->ring, .now_ms = n->now / MS + 1, .wall_ms = n->wall_ms};
-    for (int i = 1; i <= NODE_POSITIONS; i++)
-        in->node[i] =
+    for (int i = 1; i <= NODE_POSITIONS; i++) {
+        struct layout_node *node = &in->node[i];
+        *node =
             (struct layout_node){.id = n->nodes.row[i].id,
                                  .state = n->nodes.row[i].state,
                                  .witness = n->nodes.row[i].witness,
                                  .reported = l->report_from[i] == n->nodes.row[i].id &&
                                              l->report_at[i] && n->now - l->report_at[i] <= age_max,
                                  .report = l->report[i]};
+        if (!node->reported) memset(node->report.rtt_us, 0, sizeof node->report.rtt_us);
+    }
+    measure_rtts(n, &in->node[node_position(n->identity.node)].report);
+}
+
+void load_report_describe(struct node *n, struct layout_input *in)
+{
+    load_report_describe_nodes(n, in);
     in->group = mem_alloc((n->group_count + 1) * sizeof *in->group);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING)

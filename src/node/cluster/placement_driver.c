@@ -8,6 +8,7 @@
  * its leader. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
+#include "node/cluster/zones.h"
 #include "ring/placement.h"
 
 #include <stdio.h>
@@ -36,6 +37,7 @@ struct placement_driver {
     uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
     uint32_t report_count;
     struct layout_state layout;
+    struct zone_choice_state zone_choice;
 };
 
 static struct placement_driver *driver_of(struct node *n)
@@ -205,15 +207,8 @@ struct plan {
     struct placement_input in;
     struct placement_summary summary;
     uint32_t running_count;
+    struct zone_table zones;
 };
-
-static uint16_t zone_number(const struct node *n, uint16_t id)
-{
-    NODE_FOR_EACH (n, i) /* a zone is numbered after its lowest node id */
-        if (node_row(n, i)->id && strcmp(node_row(n, i)->zone, node_row(n, id)->zone) == 0)
-            return i;
-    return id;
-}
 
 static int role_of(uint8_t state)
 {
@@ -230,11 +225,13 @@ static void plan_node(struct plan *p, const struct node *n, const struct ring_no
 {
     int role = r->id ? role_of(r->state) : -1;
     if (role < 0) return;
-    p->node[p->in.node_count++] = (struct placement_node){.id = r->id,
-                                                          .role = (uint8_t)role,
-                                                          .zone = zone_number(n, r->id),
-                                                          .capacity = r->capacity,
-                                                          .witness = r->witness};
+    p->node[p->in.node_count++] =
+        (struct placement_node){.id = r->id,
+                                .role = (uint8_t)role,
+                                .zone = (uint16_t)(zone_of_node(&p->zones, r->id) - p->zones.zone),
+                                .capacity = r->capacity,
+                                .witness = r->witness,
+                                .leader_preference = zone_preference(&n->ring.zones, r)};
 }
 
 static bool has_voter_on(const struct ring_group *r, uint16_t node)
@@ -259,7 +256,7 @@ static void plan_running(struct plan *p, const struct ring_group *r, uint16_t le
     struct placement_move *m = &p->running[p->running_count++];
     *m = (struct placement_move){.group = r->id, .source = leader};
     for (int i = 0; i < r->target_count; i++)
-        if (!has_voter_on(r, r->target[i])) m->add = r->target[i];
+        if (!has_voter_on(r, r->target[i])) m->add_too = m->add, m->add = r->target[i];
     for (int i = 0; i < r->config.count && r->target_count; i++)
         if (!ring_group_is_target(r, r->config.member[i].node)) m->drop = r->config.member[i].node;
 }
@@ -282,6 +279,7 @@ static bool plan_make(struct plan *p, struct node *n)
     p->group = mem_zalloc((n->group_count + 1) * sizeof *p->group);
     p->target = mem_zalloc((n->group_count + 1) * sizeof *p->target);
     p->running = mem_zalloc((n->group_count + 1) * sizeof *p->running);
+    node_zones(n, &p->zones);
     NODE_FOR_EACH (n, i) plan_node(p, n, node_row(n, i));
     struct group **sorted = groups_sorted_by_id(n);
     for (uint32_t i = 0; i < n->group_count; i++)
@@ -293,7 +291,9 @@ static bool plan_make(struct plan *p, struct node *n)
                                                .tolerance_permille = TOLERANCE,
                                                .size_part = 1,
                                                .load_part = 0,
-                                               .count_part = 3};
+                                               .count_part = 3,
+                                               .survive_zone = n->ring.zones.survive_zone,
+                                               .voter_near_leaders = n->ring.zones.listed};
     p->scratch = mem_alloc(placement_scratch_size(p->in.node_count, p->in.group_count) + 1);
     if (!p->in.node_count || !p->in.group_count) return false;
     placement_plan(&p->in, p->scratch, p->target, &p->summary);
@@ -315,17 +315,50 @@ static const struct placement_group *planned_group(const struct plan *p, uint32_
     return NULL;
 }
 
-/* Requests a move by writing the list of nodes that should hold the group's voters afterwards. */
-static void request_move(struct placement_driver *d, const struct plan *p,
-                         const struct placement_move *m)
+/* The nodes that should hold a group's voters. */
+struct voters {
+    uint64_t set;
+    uint32_t count;
+    uint16_t node[PAXOS_MEMBERS_MAX];
+};
+
+static void voters_add(struct voters *v, uint16_t node)
 {
-    uint64_t number[1 + PAXOS_MEMBERS_MAX] = {m->group};
-    uint32_t count = 1;
+    if (!node || v->count == PAXOS_MEMBERS_MAX) return;
+    v->node[v->count++] = node;
+    v->set |= node_bit(node);
+}
+
+static struct voters voters_after(const struct plan *p, const struct placement_move *m)
+{
     const struct placement_group *g = planned_group(p, m->group);
+    struct voters v = {0};
     for (int i = 0; g && i < g->count; i++)
-        if (g->node[i] != m->drop) number[count++] = g->node[i];
-    if (m->add) number[count++] = m->add;
-    if (count > 1) send_command(d, "TARGET", number, count);
+        if (g->node[i] != m->drop && g->node[i] != m->drop_too) voters_add(&v, g->node[i]);
+    voters_add(&v, m->add), voters_add(&v, m->add_too);
+    return v;
+}
+
+static void request_voters(struct placement_driver *d, uint32_t group, struct voters v)
+{
+    uint64_t number[1 + PAXOS_MEMBERS_MAX] = {group};
+    for (uint32_t i = 0; i < v.count; i++) number[1 + i] = v.node[i];
+    if (v.count) send_command(d, "TARGET", number, 1 + v.count);
+}
+
+/* With `survive zone`, a target may keep dead voters. Returns true if the reconciler can reach it
+ * nevertheless: it gives up no live voter for a dead one, and a leader that is to be removed needs
+ * another data voter to hand over to. */
+static bool is_reachable_target(const struct node *n, uint64_t now, uint64_t target)
+{
+    uint64_t alive = 0, data = 0;
+    NODE_FOR_EACH (n, i) {
+        if (node_row(n, i)->state < RING_NODE_DEAD) alive |= node_bit(i);
+        if (!node_row(n, i)->witness) data |= node_bit(i);
+    }
+    return __builtin_popcountll(target & alive & data) >= 2 &&
+           (!(target & ~alive) ||
+            __builtin_popcountll(target & alive) >= __builtin_popcountll(now & alive));
 }
 
 /* A new member needs a serving node and a free replica id. An existing voter may be down, but not
@@ -338,27 +371,50 @@ static bool may_be_target(const struct node *n, const struct ring_group *r, uint
     return has_voter_on(r, node) ? state < RING_NODE_DEAD : state == RING_NODE_SERVING;
 }
 
-/* Cancels one move whose destination has died or is being drained; existing voters stay instead.
- * The dead node may have become a voter by then, next to a leader that was due to be removed.
- * Returns true if it sent a command. */
+/* Returns the group's target without the nodes that have died or are being drained; existing voters
+ * stay instead. The dead node may have become a voter by then, next to a leader that was due to be
+ * removed. */
+static struct voters valid_target(const struct node *n, const struct ring_group *r)
+{
+    struct voters v = {0};
+    for (int k = 0; k < r->target_count; k++)
+        if (may_be_target(n, r, r->target[k])) voters_add(&v, r->target[k]);
+    for (int k = 0; k < r->config.count && v.count < r->target_count; k++) {
+        uint16_t node = r->config.member[k].node;
+        if (!ring_group_is_target(r, node) && has_voter_on(r, node) && may_be_target(n, r, node))
+            voters_add(&v, node);
+    }
+    return v;
+}
+
+/* With `survive zone`, a dead voter stays unless a node in a suitable zone takes its place. The
+ * move then continues if it still can, and otherwise the group returns to its present voters.
+ * Changes `v`, the result of valid_target, accordingly; an empty list means that the move
+ * continues. */
+static void keep_zones(const struct node *n, const struct zone_table *t, const struct ring_group *r,
+                       struct voters *v)
+{
+    uint64_t now = zone_voters(&r->config), target = zone_targets(r);
+    if (v->count == r->target_count && zone_permits(t, now, v->set)) return;
+    bool continues = zone_permits(t, now, target) && !(target & ~now & ~v->set) &&
+                     is_reachable_target(n, now, target);
+    *v = (struct voters){0};
+    for (int k = 0; k < r->config.count && !continues; k++)
+        if (r->config.member[k].role != PAXOS_LEARNER) voters_add(v, r->config.member[k].node);
+}
+
+/* Corrects the target of one move that cannot finish. Returns true if it sent a command. */
 static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p)
 {
     struct node *n = d->node;
     for (uint32_t i = 0; i < p->running_count; i++) {
         const struct ring_group *r = &group_of(n, p->running[i].group)->row;
-        uint64_t number[1 + PAXOS_MEMBERS_MAX] = {r->id};
-        uint32_t count = 1;
-        for (int k = 0; k < r->target_count; k++)
-            if (may_be_target(n, r, r->target[k])) number[count++] = r->target[k];
-        if (count == 1u + r->target_count) continue;
-        for (int k = 0; k < r->config.count && count < 1u + r->target_count; k++) {
-            uint16_t node = r->config.member[k].node;
-            if (!ring_group_is_target(r, node) && has_voter_on(r, node) &&
-                may_be_target(n, r, node))
-                number[count++] = node;
-        }
-        if (count == 1) continue;
-        send_command(d, "TARGET", number, count);
+        struct voters v = valid_target(n, r);
+        if (n->ring.zones.survive_zone && r->target_count && !r->merge_id &&
+            !MUTANT(cancel_ignores_zones))
+            keep_zones(n, &p->zones, r, &v);
+        if (!v.count || v.set == zone_targets(r)) continue;
+        request_voters(d, r->id, v);
         return true;
     }
     return false;
@@ -440,14 +496,20 @@ static bool may_move(const struct placement_driver *d, const struct plan *p,
                      const struct placement_move *m)
 {
     const struct placement_group *g = planned_group(p, m->group);
-    if (m->add) return ring_can_add_replica(&group_of(d->node, m->group)->row.config);
+    const struct paxos_config *now = &group_of(d->node, m->group)->row.config;
+    if (p->in.options.survive_zone &&
+        !is_reachable_target(d->node, zone_voters(now), voters_after(p, m).set))
+        return false;
+    if (m->add) return ring_can_add_replica(now);
     return !g || g->count > d->node->ring.replicas;
 }
 
 /* Returns true if the move only improves the balance, and neither adds redundancy nor empties a
  * node. */
-static bool is_optional(const struct node *n, const struct placement_move *m)
+static bool is_optional(struct node *n, const struct plan *p, const struct placement_move *m)
 {
+    uint64_t voters = zone_voters(&group_of(n, m->group)->row.config);
+    if (p->in.options.survive_zone && zone_margin(&p->zones, voters) <= 0) return false;
     return m->add && m->drop && node_row(n, m->drop)->state == RING_NODE_SERVING;
 }
 
@@ -463,7 +525,7 @@ static bool next_move(struct placement_driver *d, struct plan *p, bool hold_opti
         &p->in, p->target, p->running, p->running_count,
         (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX}, p->scratch, move);
     for (size_t i = 0; i < count; i++) {
-        if (!may_move(d, p, &move[i]) || (hold_optional && is_optional(d->node, &move[i])))
+        if (!may_move(d, p, &move[i]) || (hold_optional && is_optional(d->node, p, &move[i])))
             continue;
         *out = move[i];
         return true;
@@ -492,16 +554,44 @@ static bool change_layout(struct placement_driver *d)
     return l.hold_moves;
 }
 
+static void log_leader_zones(struct node *n, const struct zone_choice *c)
+{
+    char text[160] = "leaders may be in any zone again, because the zones are close to each other";
+    if (c->count)
+        snprintf(text, sizeof text, "leaders move to zone %s, because %s", c->zone[0]->name,
+                 c->moves ? "it is now the closest to the clients" : "the zones are far apart");
+    node_log(n, LOG_LEVEL_INFO, "leader-zones auto: %s", text);
+}
+
+/* Carries out `leader-zones auto`. Returns true if it sent a command. */
+static bool choose_leader_zones(struct placement_driver *d)
+{
+    struct node *n = d->node;
+    struct zone_table zones;
+    struct layout_input in;
+    struct zone_choice c;
+    if (n->ring.cluster_version < RING_ZONES_CLUSTER_VERSION) return false;
+    node_zones(n, &zones);
+    load_report_describe_nodes(n, &in);
+    if (!zone_choose_leaders(&in, &zones, &d->zone_choice, &c)) return false;
+    uint64_t number[1 + RING_LEADER_ZONES_MAX] = {c.moves};
+    for (uint32_t i = 0; i < c.count; i++)
+        number[1 + i] = n->nodes.row[__builtin_ctzll(c.zone[i]->nodes)].id;
+    log_leader_zones(n, &c);
+    send_command(d, "ZONES", number, 1 + c.count);
+    return true;
+}
+
 static void rebalance_groups(struct placement_driver *d)
 {
     struct plan p;
     struct placement_move move;
-    if (!d->node->ring.moves_max) return;
+    if (!d->node->ring.moves_max || choose_leader_zones(d)) return;
     bool hold = change_layout(d);
     if (d->command_pending) return;
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
         if (next_move(d, &p, hold, &move))
-            request_move(d, &p, &move);
+            request_voters(d, move.group, voters_after(&p, &move));
         else if (!hold && !request_leader_change(d, &p) && !d->node->ring.layout.goal &&
                  !request_split(d))
             (void)request_merge(d);
@@ -528,6 +618,7 @@ void placement_driver_tick(struct node *n)
         for (uint16_t i = 1; i <= NODE_POSITIONS; i++) d->seen_at[i] = n->now;
         d->leading = true;
         d->layout = (struct layout_state){0};
+        d->zone_choice = (struct zone_choice_state){0};
         if (MUTANT(layout_forgets_goal)) send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
@@ -540,7 +631,7 @@ void placement_driver_tick(struct node *n)
     rebalance_groups(d);
     uint64_t took = io_now(n->io) - began;
     d->plan_soonest = n->now + PLAN_EVERY + PLAN_TIME_DIVISOR * took;
-    uint64_t idle = n->ring.layout.automatic ? load_report_interval(n) : PLAN_IDLE;
+    uint64_t idle = load_report_is_needed(n) ? load_report_interval(n) : PLAN_IDLE;
     d->plan_at = d->plan_soonest + (d->command_pending || n->ring.layout.goal ? 0 : idle);
 }
 
@@ -575,10 +666,11 @@ void placement_driver_describe_plan(struct node *n, struct buf *out)
         s->groups_changed, s->replicas_moved, (unsigned long long)s->size_moved,
         s->imbalance_before / 10.0, s->imbalance_after / 10.0);
     if (s->groups_under_replicated)
-        buf_printf(
-            out,
-            "%zu groups have fewer than %u replicas because there are too few nodes; add a node\n",
-            s->groups_under_replicated, n->ring.replicas);
+        buf_printf(out, "%zu groups have fewer than %u replicas because there are too few %s\n",
+                   s->groups_under_replicated, n->ring.replicas,
+                   n->ring.zones.survive_zone
+                       ? "nodes in different zones; add a node to a zone that lacks one"
+                       : "nodes; add a node");
     if (s->groups_drain_blocked)
         buf_printf(
             out,

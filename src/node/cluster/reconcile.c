@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "paxos/msg.h"
+#include "node/cluster/zones.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 
@@ -171,6 +172,34 @@ static bool is_safe(const struct group *g, const struct paxos_config *c)
     return live_after > after / 2 && live_after >= (live_before < after ? live_before : after);
 }
 
+/* Adapts `next` to the setting `survive zone`. Returns false if the target itself breaks the
+ * setting; the placement driver then cancels the move. A group that absorbs a sealed one must reach
+ * its target in any case, because the sealed group serves no commands until then.
+ *
+ * A leader that is to be removed is an extra voter in `next`, which can give its zone half of the
+ * votes. One learner then waits for the next leader, which promotes it and removes this one in a
+ * single entry. If that does not help, all members stay as they are until the hand-over. */
+static bool keep_zones(const struct group *g, struct paxos_config *next)
+{
+    struct zone_table t;
+    uint64_t now = zone_voters(&g->config);
+    if (!g->node->ring.zones.survive_zone || g->row.merge_id) return true;
+    node_zones(g->node, &t);
+    if (!zone_permits(&t, now, zone_targets(&g->row))) return false;
+    if (zone_permits(&t, now, zone_voters(next)) || MUTANT(leaving_leader_ignores_zones))
+        return true;
+    for (int i = 0; i < next->count; i++) {
+        struct paxos_config c = *next;
+        if (now & node_bit(c.member[i].node)) continue;
+        c.member[i].role = PAXOS_LEARNER;
+        if (!zone_permits(&t, now, zone_voters(&c)) || !is_safe(g, &c)) continue;
+        *next = c;
+        return true;
+    }
+    *next = g->config;
+    return true;
+}
+
 /* The leader is to be removed. It transfers its leadership to a target voter that has caught up,
  * and the new leader then removes it. */
 static void hand_over_to_target(struct group *g)
@@ -211,7 +240,7 @@ static void reconcile_members(struct group *g)
     if (!may_change(g)) return;
     if (add_learners(g)) return;
     struct paxos_config next = next_config(g, &ready);
-    if (!ready || !is_safe(g, &next)) return;
+    if (!ready || !is_safe(g, &next) || !keep_zones(g, &next)) return;
     if (!same_members(&next, &g->config))
         request_config(g, &next);
     else if (!is_target(g, g->node->identity.node))

@@ -1,6 +1,7 @@
 /* Decides whether this node has caught up, and whether a node may be stopped (stop_check.h). */
 #include "node/cluster/stop_check.h"
 #include "node/cluster/cluster.h"
+#include "node/cluster/zones.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -76,13 +77,26 @@ static bool check_replica(struct group *g, struct stop_verdict *v)
     return true;
 }
 
-/* Returns true if placement will add this node to a group that has too few replicas (rules R3 and
- * R8 in ring/placement.h). Moves that only improve the balance do not count. */
+static bool zone_is_full(const struct group *g, const struct ring_node *node)
+{
+    const struct node *n = g->node;
+    const struct paxos_config *c = &g->row.config;
+    uint32_t copies = 0;
+    if (!n->ring.zones.survive_zone) return false;
+    for (int i = 0; i < c->count; i++)
+        copies += c->member[i].role == PAXOS_VOTER &&
+                  strcmp(node_zone(n, c->member[i].node), node_zone(n, node->id)) == 0;
+    return copies >= zone_voters_max(n->ring.replicas);
+}
+
+/* Returns true if placement will add this node to a group that has too few replicas (rules R3, R4
+ * and R8 in ring/placement.h). Moves that only improve the balance do not count. */
 static bool is_needed_by(const struct group *g, const struct ring_node *node)
 {
     const struct paxos_config *c = &g->row.config;
     uint32_t copies = count_role(c, PAXOS_VOTER);
     if (node->state != RING_NODE_SERVING || copies >= g->node->ring.replicas) return false;
+    if (zone_is_full(g, node)) return false;
     return !node->witness || (copies % 2 == 0 && !count_role(c, PAXOS_WITNESS));
 }
 

@@ -5,6 +5,7 @@
 #include "node/frontend/server_commands.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/cluster/zones.h"
 #include "node/core/settings.h"
 #include "ring/slot.h"
 
@@ -15,6 +16,7 @@ struct node_info {
     char id[41], host[RING_ADDRESS_BYTES];
     int64_t port, bus;
     bool up;
+    const char *zone; /* empty if it was given none */
 };
 
 static void split_address(const char *address, char *host, size_t size, int64_t *port)
@@ -41,7 +43,7 @@ struct node_name cluster_node_name(const struct node *n, uint16_t id)
 static struct node_info node_info_of(const struct client *c, uint16_t id)
 {
     struct node *n = c->node;
-    struct node_info p = {.up = true};
+    struct node_info p = {.zone = node_availability_zone(n, id)};
     char peer_host[RING_ADDRESS_BYTES];
     struct address at = client_address_of(c, id);
     memcpy(p.id, cluster_node_name(n, id).text, sizeof p.id);
@@ -145,7 +147,9 @@ static void reply_node_info(const struct client *c, uint16_t id, struct reply *o
     reply_bulk_str(out, p.host);
     reply_i64(out, p.port);
     reply_bulk_str(out, p.id);
-    reply_array(out, 0);
+    if (!p.zone[0]) return reply_array(out, 0);
+    reply_map(out, 1);
+    reply_bulk_str(out, "availability-zone"), reply_bulk_str(out, p.zone);
 }
 
 /* Lists only reachable voters, because clients keep using a node for as long as the slot map names
@@ -256,7 +260,7 @@ static void range_pair(void *ctx, struct group *g, int lo, int hi)
 static void shard_node(const struct client *c, uint16_t id, bool master, struct reply *out)
 {
     struct node_info p = node_info_of(c, id);
-    reply_map(out, 7);
+    reply_map(out, p.zone[0] ? 8 : 7);
     reply_bulk_str(out, "id"), reply_bulk_str(out, p.id);
     reply_bulk_str(out, "port"), reply_i64(out, p.port);
     reply_bulk_str(out, "ip"), reply_bulk_str(out, p.host);
@@ -264,6 +268,7 @@ static void shard_node(const struct client *c, uint16_t id, bool master, struct 
     reply_bulk_str(out, "role"), reply_bulk_str(out, master ? "master" : "replica");
     reply_bulk_str(out, "replication-offset"), reply_i64(out, 0);
     reply_bulk_str(out, "health"), reply_bulk_str(out, p.up ? "online" : "fail");
+    if (p.zone[0]) reply_bulk_str(out, "availability-zone"), reply_bulk_str(out, p.zone);
 }
 
 static void cluster_shards(struct local_context *l)

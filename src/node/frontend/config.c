@@ -8,6 +8,7 @@
  * the cluster map, or changes this node. It refuses to do both, which could not be atomic. */
 #include "node/frontend/server_commands.h"
 #include "base/quantity.h"
+#include "node/cluster/zones.h"
 #include "node/core/settings.h"
 #include "redis/command/notify.h"
 #include "ring/parameters.h"
@@ -35,6 +36,11 @@ static void put_yes_no(bool yes, struct buf *out)
 static void get_colocate(struct node *n, struct buf *out)
 {
     if (n->identity.node) buf_printf(out, "%s", colocation_name(&n->identity.colocation));
+}
+
+static void get_zone(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%s", node_availability_zone(n, n->identity.node));
 }
 
 static void get_databases(struct node *n, struct buf *out)
@@ -134,6 +140,7 @@ static const struct node_parameter node_parameters[] = {
      .help = "Fixed at always: a write is durable before its reply."},
     {"appendonly", .fixed = "yes",
      .help = "Always yes, because every write goes to the write-ahead log."},
+    {"availability-zone", get_zone, .help = "The value of --zone, or empty for the default zone."},
     {"bind", get_bind, .help = "The hosts on which the node listens for clients."},
     {"cluster-allow-reads-when-down", .fixed = "no",
      .help = "Always no: a read needs a majority of its group."},

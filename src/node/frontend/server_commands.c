@@ -2,6 +2,7 @@
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
 #include "node/frontend/server_commands.h"
+#include "node/cluster/zones.h"
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -187,7 +188,8 @@ static void local_hello(struct local_context *l)
     c->version = l->out->version = version;
     /* pushes in the new version must follow this reply */
     c->pushes_after = c->replies.seq + c->replies.count + 1;
-    reply_map(l->out, 7);
+    const char *zone = node_availability_zone(l->n, l->n->identity.node);
+    reply_map(l->out, zone[0] ? 8 : 7);
     reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
     reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, REDIS_VERSION);
     reply_bulk_str(l->out, "proto"), reply_i64(l->out, version);
@@ -198,6 +200,7 @@ static void local_hello(struct local_context *l)
     reply_bulk_str(l->out,
                    info_reports_replica(l->n, &(struct reported_master){0}) ? "replica" : "master");
     reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
+    if (zone[0]) reply_bulk_str(l->out, "availability_zone"), reply_bulk_str(l->out, zone);
 }
 
 #define LAG_MAX_MS 1000

@@ -1,6 +1,11 @@
 /* A group's membership and leadership: which nodes have its replicas, which one leads, and which
  * one should. */
 #include "node/replica/replica.h"
+#include "ring/zones.h"
+
+#define SUCCESSOR_LAG_MAX                                                                          \
+    64 /* log positions; a voter that lags more is not chosen for its zone                         \
+        */
 
 static uint16_t node_of_member(const struct group *g, uint16_t replica)
 {
@@ -42,21 +47,49 @@ struct group_peer *group_peer(struct group *g, uint16_t node)
     return free;
 }
 
+/* A voter that is about to leave the group would only hand the leadership over again. */
+static bool is_lasting_voter(const struct group *g, const struct paxos_member *m)
+{
+    return m->role == PAXOS_VOTER &&
+           (!g->row.target_count || ring_group_is_target(&g->row, m->node));
+}
+
+/* Returns the zone_preference of a voter that could lead now, or -1 if it could not or if leaders
+ * have no zones. */
+static int zone_merit(const struct group *g, uint16_t node)
+{
+    struct node *n = g->node;
+    if (!n->ring.zones.leaders[0][0] || node_row(n, node)->state != RING_NODE_SERVING) return -1;
+    if (node != n->identity.node &&
+        !(node_is_reachable(n, node) && peer_accepts_leadership(n, node)))
+        return -1;
+    for (int i = 0; i < GROUP_PEERS; i++)
+        if (g->peer[i].node == node && g->peer[i].suspect) return -1;
+    return zone_preference(&n->ring.zones, node_row(n, node));
+}
+
 /* Spreads leaderships over the nodes: uses the leader that the cluster map names, or else picks a
- * voter by group id. A voter that is about to leave the group is skipped, because it would only
- * hand the leadership over again. */
+ * voter by group id. If leaders have zones, only the healthy voters in the best zone count, so a
+ * failover needs no help from group 0. This node then does not pick by id if it is one of them,
+ * because another node may consider different voters healthy and would hand the leadership back. */
 uint16_t group_preferred_leader(const struct group *g)
 {
-    uint16_t voter[PAXOS_MEMBERS_MAX];
+    uint16_t voter[PAXOS_MEMBERS_MAX], self = g->node->identity.node;
     uint32_t count = 0;
+    int best = -1;
     for (int i = 0; i < g->config.count; i++) {
-        if (g->config.member[i].role != PAXOS_VOTER) continue;
-        if (g->row.target_count && !ring_group_is_target(&g->row, g->config.member[i].node))
-            continue;
-        voter[count++] = g->config.member[i].node;
-        if (g->config.member[i].node == g->row.leader) return g->row.leader;
+        const struct paxos_member *m = &g->config.member[i];
+        if (!is_lasting_voter(g, m)) continue;
+        int merit = zone_merit(g, m->node);
+        if (merit > best) best = merit, count = 0;
+        if (merit == best) voter[count++] = m->node;
     }
-    return count ? voter[g->id % count] : 0;
+    uint16_t preferred = count ? voter[g->id % count] : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (voter[i] == g->row.leader) return voter[i];
+        if (voter[i] == self && best >= 0) preferred = self;
+    }
+    return preferred;
 }
 
 /* Returns the leader that the local replica follows, or 0 if there is no reachable one. */
@@ -142,6 +175,7 @@ bool group_can_write(struct group *g)
 void group_hand_over_to_best(struct group *g)
 {
     uint16_t best = 0;
+    int best_merit = -1;
     for (int i = 0; i < g->config.count; i++) {
         uint16_t replica = g->config.member[i].replica;
         const struct peer *p = node_peer(g->node, g->config.member[i].node);
@@ -151,7 +185,11 @@ void group_hand_over_to_best(struct group *g)
         if (replica == g->replica || g->config.member[i].role != PAXOS_VOTER || !p ||
             !p->out_ready || !p->in)
             continue;
-        if (!best || paxos_match(g->px, replica) > paxos_match(g->px, best)) best = replica;
+        uint64_t match = paxos_match(g->px, replica);
+        int merit = match + SUCCESSOR_LAG_MAX < paxos_chosen(g->px) ? -1 : zone_merit(g, p->id);
+        if (!best || merit > best_merit ||
+            (merit == best_merit && match > paxos_match(g->px, best)))
+            best = replica, best_merit = merit;
     }
     if (best) group_hand_over(g, best);
 }

@@ -316,6 +316,7 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
                      (long long)node, (long long)id);
         return;
     }
+    if (!zones_check_leader(&c, &g, (uint16_t)node)) return;
     if (g.leader != node) {
         g.leader = (uint16_t)node;
         map_put_group(&c, &g);
@@ -326,21 +327,26 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
-/* MAP MASTER epoch node: names the node as Sentinel's master, unless the master has changed since
- * Sentinel's `epoch`. A late or repeated request therefore has no effect. */
+/* MAP MASTER epoch node [group]: names the node as Sentinel's master and as the group's preferred
+ * leader, unless the master has changed since Sentinel's `epoch`. A late or repeated request
+ * therefore has no effect. */
 static void map_master(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     struct ring_node n;
+    struct ring_group g = {0};
     int64_t epoch, id;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch) || !arg_i64(&c, a, 4, &id) ||
         !map_get_node(&c, id, &n))
         return;
+    if (a->count > 5 && (!arg_i64(&c, a, 5, &id) || !map_get_group(&c, id, &g))) return;
     if (n.witness) return reply_error(out, ERR_SYNTAX);
     if ((uint64_t)epoch == c.settings.sentinel.epoch) {
         c.settings.sentinel = (struct ring_sentinel){n.id, c.settings.sentinel.epoch + 1};
         c.settings.epoch++;
         c.changed = true;
+        g.leader = n.id;
+        if (paxos_config_member(&g.config, n.id) >= 0) map_put_group(&c, &g);
     }
     map_change_end_with_epoch(&c);
     reply_ok(out);
@@ -406,16 +412,16 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},      {"join", map_join},
-                {"state", map_state},    {"report", map_report},
-                {"target", map_target},  {"born", map_split_done},
-                {"leader", map_leader},  {"split", cmd_group},
-                {"merge", map_merge},    {"sealed", map_sealed},
-                {"open", map_open},      {"merged", map_merged},
-                {"goal", map_goal},      {"level", map_cluster_version},
-                {"users", map_users},    {"master", map_master},
-                {"config", map_config},  {"backup", map_backup},
-                {"custody", map_custody}};
+    } part[] = {{"boot", map_boot},       {"join", map_join},
+                {"state", map_state},     {"report", map_report},
+                {"target", map_target},   {"born", map_split_done},
+                {"leader", map_leader},   {"split", cmd_group},
+                {"merge", map_merge},     {"sealed", map_sealed},
+                {"open", map_open},       {"merged", map_merged},
+                {"goal", map_goal},       {"level", map_cluster_version},
+                {"users", map_users},     {"master", map_master},
+                {"config", map_config},   {"backup", map_backup},
+                {"custody", map_custody}, {"zones", map_leader_zones}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
@@ -477,6 +483,7 @@ static bool leaving_compute(struct map_change *c, struct leaving *l)
 
 static bool leaving_refused(struct map_change *c, const struct leaving *l, const char *operation)
 {
+    if (!zones_check_leaving(c, l->node, operation)) return true;
     /* a witness counts as a replica: placement.h, R8 */
     bool tie = l->witness && l->serving >= 2 && l->serving % 2 == 0;
     if (l->replica_count && l->serving + tie < c->settings.replicas) {
@@ -643,6 +650,7 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
     }
     for (int i = 0; i < g->config.count; i++)
         g->target[g->target_count++] = i == at ? n.id : g->config.member[i].node;
+    if (!zones_check_target(c, g, "choose a node in another zone")) return;
     map_put_group(c, g);
     map_change_end(c);
     reply_ok(c->out);
@@ -697,9 +705,12 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     int64_t value;
-    if (!map_change_begin(&c, v, out) || map_set_layout(&c, a) || !arg_i64(&c, a, 3, &value))
+    if (!map_change_begin(&c, v, out) || map_set_layout(&c, a) || map_set_zones(&c, a) ||
+        !arg_i64(&c, a, 3, &value))
         return;
-    if (arg_is(a, 2, "replicas") && value >= 1 && value <= 5) c.settings.replicas = (uint32_t)value;
+    bool replicas = arg_is(a, 2, "replicas") && value >= 1 && value <= 5;
+    if (replicas && !zones_check_replicas(&c, (uint32_t)value)) return;
+    if (replicas) c.settings.replicas = (uint32_t)value;
     /* `synod set` of release 0.10 sends the name grace-ms. */
     else if ((arg_is(a, 2, "dead-node-timeout-ms") || arg_is(a, 2, "grace-ms")) && value >= 1000 &&
              value <= 86400000)
@@ -717,14 +728,11 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
             out, "ERR unknown setting or value out of range; the settings are replicas "
                  "1-5, dead-node-timeout-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), "
                  "groups 1-16384 or auto, layout-period-ms 100-86400000, split-bytes 1024 or more, "
-                 "split-busy-percent 1-100, and "
+                 "split-busy-percent 1-100, survive node or zone, leader-zones auto or a list, and "
                  "split-keys, split-ops and merge-keys (0 disables each)");
         return;
     }
-    c.settings.epoch++;
-    c.changed = true;
-    map_change_end(&c);
-    reply_ok(out);
+    map_settings_changed(&c);
 }
 
 #define SYSTEM(name, arity, flags, fn, summary, syntax)                                            \
@@ -773,7 +781,8 @@ const struct command ring_commands[] = {
      .kind = CMD_IS_READ_INDEX, .cluster_version = 7},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
            "<replicas | dead-node-timeout-ms | moves-max | split-keys | split-ops | "
-           "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent> value"),
+           "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent | survive | "
+           "leader-zones> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",
      "Starts watching keys of one group, and returns their versions", "key [key ...]"},

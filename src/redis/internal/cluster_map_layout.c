@@ -3,14 +3,6 @@
 #include "redis/internal/cluster_map_rows.h"
 #include "ring/layout.h"
 
-static void settings_changed(struct map_change *c)
-{
-    c->settings.epoch++;
-    c->changed = true;
-    map_change_end(c);
-    reply_ok(c->out);
-}
-
 /* MAP GOAL epoch groups: the placement driver starts a change to this number of groups, or ends one
  * with 0. It decided on the map of `epoch`, and must not overwrite an operator's newer setting. */
 void map_goal(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -25,7 +17,7 @@ void map_goal(struct view *v, const struct cmd_args *a, struct reply *out)
     struct ring_layout *l = &c.settings.layout;
     l->goal = (uint32_t)goal;
     if (goal) l->merged = goal == 1, l->changed_ms = v->now_ms;
-    settings_changed(&c);
+    map_settings_changed(&c);
 }
 
 bool map_set_layout(struct map_change *c, const struct cmd_args *a)
@@ -45,6 +37,6 @@ bool map_set_layout(struct map_change *c, const struct cmd_args *a)
         l->busy_percent = (uint8_t)value;
     else
         return false;
-    settings_changed(c);
+    map_settings_changed(c);
     return true;
 }

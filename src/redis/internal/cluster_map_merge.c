@@ -82,6 +82,8 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
     right.found.merging = true;
     right.found.sealed = 0;
     if (!ring_same_nodes(&g.config, &right.found.config)) target_put(&right.found, &g.config);
+    if (!zones_check_target(&c, &right.found, "retry when the replicas are spread over the zones"))
+        return;
     map_put_group(&c, &g);
     map_put_group(&c, &right.found);
     map_change_end(&c);

@@ -68,6 +68,14 @@ void map_change_end(struct map_change *c)
     map_put_row(c, &row);
 }
 
+void map_settings_changed(struct map_change *c)
+{
+    c->settings.epoch++;
+    c->changed = true;
+    map_change_end(c);
+    reply_ok(c->out);
+}
+
 void map_change_end_with_epoch(struct map_change *c)
 {
     map_change_end(c);

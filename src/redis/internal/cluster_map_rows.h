@@ -35,6 +35,8 @@ bool map_change_begin(struct map_change *c, struct view *v, struct reply *out);
 /* Ends a change to the cluster map. If anything was changed, stores the cluster's settings with the
  * map's new version number (epoch). */
 void map_change_end(struct map_change *c);
+/* Ends a change that concerns only c->settings, and replies OK. */
+void map_settings_changed(struct map_change *c);
 /* Ends a change to the cluster map that all nodes must receive before the client gets its reply.
  * Starts a reply array of two elements, and writes the map's version number (epoch), which the
  * nodes must reach, as the first. The caller adds the reply for the client (see
@@ -88,6 +90,20 @@ void map_goal(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Runs SYNOD SET for a setting that concerns the number of groups, and replies. Returns false,
  * without a reply, if the command names another setting or its value is out of range. */
 bool map_set_layout(struct map_change *c, const struct cmd_args *a);
+
+/* The internal command `SYNOD MAP ZONES moves node...`, with which the placement driver makes the
+ * zones of these nodes the leaders' zones. `moves` is 1 if the leaders leave another zone. */
+void map_leader_zones(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Runs SYNOD SET for `survive` and `leader-zones`. Returns false, without a reply, if the command
+ * names another setting. */
+bool map_set_zones(struct map_change *c, const struct cmd_args *a);
+/* These functions check a change against the settings about zones: a new replica count, a node that
+ * is drained or removed, a group's new target nodes, and a group's new leader. They return false
+ * after an error reply, or if data must first be loaded from disk. */
+bool zones_check_replicas(struct map_change *c, uint32_t replicas);
+bool zones_check_leaving(struct map_change *c, uint16_t node, const char *operation);
+bool zones_check_target(struct map_change *c, const struct ring_group *g, const char *remedy);
+bool zones_check_leader(struct map_change *c, const struct ring_group *g, uint16_t node);
 
 /* The internal command `SYNOD MAP CONFIG set removed [first rules]`, which changes the CONFIG
  * parameters in one step. `set` and `removed` are lists (ring/parameters.h). `first` and `rules`

@@ -253,16 +253,19 @@ static void sentinel_check_quorum(struct local_context *l)
 }
 
 /* The reply comes once all reachable nodes name the new master. */
+/* The leadership of an only group moves too, or the master would soon follow it back. */
 static void sentinel_failover(struct local_context *l)
 {
-    char epoch[24], node[8];
+    char epoch[24], node[8], group[16];
     if (!check_name(l)) return;
     uint16_t successor = sentinel_successor(l->n);
     if (!successor) return reply_error(l->out, "NOGOODSLAVE No suitable replica to promote");
     snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)l->n->ring.sentinel.epoch);
     snprintf(node, sizeof node, "%u", successor);
-    cluster_config_change(l, (struct bytes[]){BYTES("master"), bytes_str(epoch), bytes_str(node)},
-                          3);
+    const struct group *only = sentinel_only_group(l->n);
+    snprintf(group, sizeof group, "%u", only ? only->id : 0);
+    struct bytes arg[] = {BYTES("master"), bytes_str(epoch), bytes_str(node), bytes_str(group)};
+    cluster_config_change(l, arg, only ? 4 : 3);
 }
 
 static void sentinel_myid(struct local_context *l)

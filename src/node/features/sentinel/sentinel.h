@@ -37,6 +37,8 @@ struct sentinel {
     /* The leader of group 0 uses these fields to choose the master. */
     uint64_t choose_at;
     uint64_t suspected_at; /* when the master became unreachable, or 0 */
+    uint16_t closer;       /* a node that is closer to the leaders than the master is, or 0 */
+    uint64_t closer_since;
     bool change_pending;
 };
 
@@ -50,7 +52,11 @@ static inline struct sentinel *sentinel_of(const struct node *n)
 uint16_t sentinel_master(const struct node *n);
 /* Returns the healthy node that would best take the master's place, or 0 if there is none. */
 uint16_t sentinel_successor(struct node *n);
-/* On the leader of group 0, names another master if a node is fitter than the present one. */
+/* Returns the group that has all slots, or NULL. Slot 0 does not count, because group 0 keeps it
+ * when all other groups are merged. */
+const struct group *sentinel_only_group(struct node *n);
+/* On the leader of group 0, names another master if a node is fitter than the present one, or
+ * closer to the leaders. */
 void sentinel_master_tick(struct node *n);
 
 /* ---- sentinel.c ---- */

@@ -3,13 +3,15 @@
  * Every node serves every command, so the choice affects no guarantee. It only tells Sentinel
  * clients where to connect. The choice is stored in the cluster map, so all nodes give the same
  * answer, also after a restart. The leader of group 0 changes it only if another node is fitter
- * than the named one. A leader election or the return of a former master therefore changes nothing.
- */
+ * than the named one, or if the leaders have settled elsewhere: in a better zone, or on another
+ * node if there is only one group. A brief change of leader therefore changes nothing. */
 #include "node/features/sentinel/sentinel.h"
+#include "ring/zones.h"
 
 #include <stdio.h>
 
 #define CHOOSE_EVERY (100 * MS)
+#define FOLLOW_AFTER (10000 * MS) /* how long the leaders must have been elsewhere */
 
 enum fitness {
     UNFIT,       /* unreachable, shutting down, or a witness */
@@ -36,9 +38,14 @@ static enum fitness fitness_of(struct node *n, uint16_t id)
     return row->state == RING_NODE_SERVING && !report.partitioned ? FIT : LAST_RESORT;
 }
 
+static uint8_t preference_of(const struct node *n, uint16_t id)
+{
+    return zone_preference(&n->ring.zones, node_row(n, id));
+}
+
 /* Returns the best node other than the master whose fitness exceeds `above`, or 0. Among equally
- * fit nodes, prefers the one that reaches the most nodes, and then the one that leads the most
- * groups, because it forwards the fewest commands. */
+ * fit nodes, prefers the one that reaches the most nodes, then one in the best zone for leaders,
+ * and then the one that leads the most groups, because it forwards the fewest commands. */
 static uint16_t best_node(struct node *n, enum fitness above)
 {
     uint16_t best = 0;
@@ -47,7 +54,8 @@ static uint16_t best_node(struct node *n, enum fitness above)
         enum fitness fitness = fitness_of(n, id);
         if (fitness <= above || id == sentinel_master(n)) continue;
         struct wire_report report = report_of(n, id);
-        uint64_t rank = (uint64_t)fitness << 48 | report.reachable_nodes << 32 | report.leads;
+        uint64_t rank = (uint64_t)fitness << 48 | report.reachable_nodes << 40 |
+                        (uint64_t)preference_of(n, id) << 32 | report.leads;
         if (rank > best_rank) best = id, best_rank = rank;
     }
     return best;
@@ -90,6 +98,37 @@ static uint16_t replacement(struct node *n, uint64_t *suspected_at)
     return is_returning(n, master) ? 0 : best_node(n, fitness_of(n, master));
 }
 
+const struct group *sentinel_only_group(struct node *n)
+{
+    const struct group *g = group_at_slot(n, 1);
+    return g == group_at_slot(n, SLOT_COUNT - 1) ? g : NULL;
+}
+
+/* Returns a fit node that would forward fewer commands than the master, or over a shorter distance,
+ * or 0. */
+static uint16_t closer_node(struct node *n)
+{
+    const struct group *only = sentinel_only_group(n);
+    uint16_t master = sentinel_master(n), best = 0;
+    if (only) {
+        best = availability_serving_node(only);
+        return best && best != master && fitness_of(n, best) == FIT ? best : 0;
+    }
+    NODE_FOR_EACH (n, id)
+        if (preference_of(n, id) > preference_of(n, best ? best : master) &&
+            fitness_of(n, id) == FIT && report_of(n, id).leads)
+            best = id;
+    return best;
+}
+
+/* Returns the node to which the master should follow the leaders now, or 0. */
+static uint16_t follow_leaders(struct node *n, struct sentinel *s)
+{
+    uint16_t closer = closer_node(n);
+    if (closer != s->closer) s->closer = closer, s->closer_since = n->now;
+    return n->now - s->closer_since >= FOLLOW_AFTER ? closer : 0;
+}
+
 /* After a failure, the next tick chooses again. */
 static void on_change_reply(void *ctx, struct parsed_reply reply)
 {
@@ -104,11 +143,14 @@ void sentinel_master_tick(struct node *n)
     char epoch[24], node[8];
     if (!node_every(n, &s->choose_at, CHOOSE_EVERY) || !n->group_count) return;
     if (!n->group[0]->leading || !n->ring.epoch) {
-        s->suspected_at = 0;
+        s->suspected_at = s->closer = 0;
         return;
     }
-    uint16_t next = s->change_pending ? 0 : replacement(n, &s->suspected_at);
+    if (s->change_pending) return;
+    uint16_t next = replacement(n, &s->suspected_at);
+    if (!next) next = follow_leaders(n, s);
     if (!next) return;
+    s->closer = 0;
     node_log(n, LOG_LEVEL_INFO, "naming node %u as the master for Sentinel clients (was node %u)",
              next, sentinel_master(n));
     snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)n->ring.sentinel.epoch);

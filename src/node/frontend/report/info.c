@@ -1,5 +1,6 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
+#include "node/cluster/zones.h"
 #include "node/core/feature.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/frontend/frontend.h"
@@ -8,6 +9,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/frontend/report/info_fields.h"
+#include "node/frontend/report/zone_status.h"
 #include "node/frontend/server_commands.h"
 #include "redis/command/contain.h"
 #include "shard/key_layout.h"
@@ -53,6 +55,7 @@ static void info_server(struct node *n, struct buf *out)
                "cluster_id:%016llx\r\n",
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
+    buf_printf(out, "availability_zone:%s\r\n", node_availability_zone(n, n->identity.node));
     buf_printf(out, "cluster_version:%u\r\ncluster_version_max:%u\r\n", node_cluster_version(n),
                node_cluster_version_max(n));
     if (n->frontend.host_info.certificate_expiry_s)
@@ -446,6 +449,7 @@ static const struct section {
     {"Errorstats", info_errorstats},
     {"Eventloop", info_event_loop},
     {"Cluster", info_cluster},
+    {"Zones", zone_status_put_info},
     {"Snapshots", info_snapshots},
     {"Limits", info_limits},
     {"Keyspace", info_keyspace},

@@ -51,6 +51,8 @@ const struct info_field info_fields[] = {
     {"hz", INFO_TEXT, INFO_NO_UNIT, "Always 100; present for Redis tools."},
     {"node_id", INFO_TEXT, INFO_NO_UNIT, "Id of this node in its cluster."},
     {"cluster_id", INFO_TEXT, INFO_NO_UNIT, "Id of the cluster, as 16 hexadecimal digits."},
+    {"availability_zone", INFO_TEXT, INFO_NO_UNIT,
+     "Zone of this node (`--zone`), or empty if it was given none."},
     {"cluster_version", INFO_GAUGE, INFO_NO_UNIT,
      "Version of the wire and disk formats that the cluster uses. It rises once every node "
      "supports a newer one.",
@@ -516,6 +518,29 @@ const struct info_field info_fields[] = {
      .metric = "synod_groups_without_leader"},
     {NULL, INFO_GAUGE, INFO_NO_UNIT,
      "1 if the node takes part in its cluster, 0 while it starts or joins.", .metric = "redis_up"},
+
+    {"Zones", INFO_SECTION, INFO_NO_UNIT, "The failure zones as this node sees them."},
+    {"zones", INFO_GAUGE, INFO_NO_UNIT, "Zones that have a member of the cluster.",
+     .metric = "synod_zones"},
+    {"survive", INFO_TEXT, INFO_NO_UNIT, "The setting `survive`: `node` or `zone`."},
+    {"leader_zones", INFO_TEXT, INFO_NO_UNIT,
+     "The setting `leader-zones`: `auto`, or zones separated by commas."},
+    {"leader_zone", INFO_TEXT, INFO_NO_UNIT,
+     "Zone that is preferred for leaders now; empty if they may be in any zone."},
+    {"zone_loss_survived", INFO_GAUGE, INFO_NO_UNIT,
+     "1 if every group would keep a majority of reachable voters after the loss of any one zone, "
+     "otherwise 0.",
+     .metric = "synod_zone_loss_survived"},
+    {"zone_groups_at_risk", INFO_GAUGE, INFO_NO_UNIT,
+     "Groups that would have no majority after the loss of some zone.",
+     .metric = "synod_zone_groups_at_risk"},
+    {"zone<number>", INFO_TEXT, INFO_NO_UNIT,
+     "A zone's `name`, its `nodes` and how many are `up`, the groups that it `leads`, the "
+     "`groups_at_risk` if it is lost, and `rtt_us`, the round-trip time from this node's zone in "
+     "microseconds (-1 if unknown)."},
+    {NULL, INFO_GAUGE, INFO_SECONDS,
+     "Lowest recent round-trip time between this node's zone and another zone, or within it.",
+     .metric = "synod_zone_rtt_seconds", .labels = "from,to"},
 
     {"Snapshots", INFO_SECTION, INFO_NO_UNIT,
      "Consistent snapshots of the whole database, as SNAPSHOT CREATE and jobs take them."},

@@ -3,6 +3,7 @@
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "node/frontend/report/info_fields.h"
+#include "node/frontend/report/zone_status.h"
 #include "shard/key_layout.h"
 
 /* Appends the HELP and TYPE lines of the row's metric. */
@@ -65,5 +66,7 @@ void metrics_put(struct node *n, struct buf *out)
         if (f->name && f->metric) put_field(f, buf_bytes(&info), out);
     buf_deinit(&info);
     put_groups(n, out);
+    metrics_head(out, "synod_zone_rtt_seconds");
+    zone_status_put_rtts(n, out);
     command_stats_put_metrics(n, out);
 }

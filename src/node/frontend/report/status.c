@@ -3,9 +3,11 @@
 #include "base/mem.h"
 #include "node/core/feature.h"
 #include "node/cluster/stop_check.h"
+#include "node/cluster/zones.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/frontend/report/status_summary.h"
+#include "node/frontend/report/zone_status.h"
 
 #include <jansson.h>
 
@@ -91,20 +93,18 @@ static json_t *node_json(struct node *n, uint16_t id)
             follows += n->group[i]->config.member[m].node == id;
     if (follows >= r->leads) follows -= (uint32_t)r->leads;
     uint64_t age = p ? (p->report_at ? (n->now - p->report_at) / MS : 0) : 0;
-    const char *zone = row->zone[0] ? row->zone : p ? p->zone : n->advertised.zone;
     const char *client = p && p->client[0] ? p->client : p ? row->client : n->advertised.client;
     json_t *j = json_pack(
         "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
         "s:I, s:I, s:I, s:I, s:I, s:s}",
-        "id", (int)id, "address", client, "peer", row->peer, "zone", zone[0] ? zone : "default",
-        "status", node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness,
-        "capacity", (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
-        "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
-        (json_int_t)r->disk_bytes, "wal_bytes", (json_int_t)r->wal_bytes, "disk_free_bytes",
-        (json_int_t)r->disk_free_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
-        (json_int_t)r->ops_per_s, "uptime_s", (json_int_t)r->uptime_s, "tasks",
-        (json_int_t)r->tasks, "snapshot_pins", (json_int_t)r->pins, "io",
-        r->uring ? "io_uring" : "epoll");
+        "id", (int)id, "address", client, "peer", row->peer, "zone", node_zone(n, id), "status",
+        node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness, "capacity",
+        (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads, "follows",
+        (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes", (json_int_t)r->disk_bytes,
+        "wal_bytes", (json_int_t)r->wal_bytes, "disk_free_bytes", (json_int_t)r->disk_free_bytes,
+        "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s", (json_int_t)r->ops_per_s,
+        "uptime_s", (json_int_t)r->uptime_s, "tasks", (json_int_t)r->tasks, "snapshot_pins",
+        (json_int_t)r->pins, "io", r->uring ? "io_uring" : "epoll");
     if (r->master_key_id) json_object_set_new(j, "encryption", encryption_json(r));
     return j;
 }
@@ -229,9 +229,10 @@ static bool member_is_healthy(struct group *g, const struct paxos_member *m)
     return node_is_up(g->node, m->node) && !suspect;
 }
 
-static const char *cluster_state(struct node *n)
+static const char *cluster_state(struct node *n, const json_t *zones)
 {
-    const char *state = "ok";
+    bool survives = json_is_true(json_object_get(zones, "survives_zone_loss"));
+    const char *state = n->ring.zones.survive_zone && !survives ? "degraded" : "ok";
     if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
     if (!n->lifecycle.active) return "joining";
     if (cluster_leaderless_groups(n)) return "failing";
@@ -269,7 +270,7 @@ static json_t *safe_to_stop_json(struct node *n)
 void status_json(struct node *n, struct buf *out)
 {
     char id[17];
-    json_t *nodes = json_array(), *groups = json_array();
+    json_t *nodes = json_array(), *groups = json_array(), *zones = zone_status_json(n);
     snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
     NODE_FOR_EACH (n, i)
         if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
@@ -279,15 +280,16 @@ void status_json(struct node *n, struct buf *out)
     mem_free(sorted);
     json_t *whole = json_pack(
         "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster", "id", id,
-        "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state", cluster_state(n),
-        "self", (int)n->identity.node, "replicas", (int)n->ring.replicas, "dead_node_timeout_ms",
-        (json_int_t)n->ring.dead_node_timeout_ms, "moves_max", (int)n->ring.moves_max, "split_keys",
-        (json_int_t)n->ring.split_keys, "snapshot_pins", (json_int_t)n->replicas.pin_count, "nodes",
-        nodes, "groups", groups);
+        "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
+        cluster_state(n, zones), "self", (int)n->identity.node, "replicas", (int)n->ring.replicas,
+        "dead_node_timeout_ms", (json_int_t)n->ring.dead_node_timeout_ms, "moves_max",
+        (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys, "snapshot_pins",
+        (json_int_t)n->replicas.pin_count, "nodes", nodes, "groups", groups);
     if (n->identity.node)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
+    json_object_set_new(json_object_get(whole, "cluster"), "zones", zones);
     if (follow_local_epoch(n) % 2)
         json_object_set_new(json_object_get(whole, "cluster"), "following", json_true());
     FEATURE_FOR_EACH (n, f)

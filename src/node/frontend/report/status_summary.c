@@ -45,6 +45,15 @@ static void put_groups(const json_t *groups, struct buf *out)
                leaderless == 1 ? "has" : "have");
 }
 
+/* A cluster in one zone is not expected to survive its loss. */
+static bool depends_on_a_zone(const json_t *cluster)
+{
+    const json_t *zones = json_object_get(cluster, "zones");
+    return json_is_false(json_object_get(zones, "survives_zone_loss")) &&
+           (json_array_size(json_object_get(zones, "list")) > 1 ||
+            field_is(zones, "survive", "zone"));
+}
+
 json_t *status_summary(const json_t *status)
 {
     const json_t *cluster = json_object_get(status, "cluster");
@@ -61,7 +70,8 @@ json_t *status_summary(const json_t *status)
     if (field_is(cluster, "state", "failing")) {
         put_groups(json_object_get(status, "groups"), &text);
         if (problems.size) buf_printf(&text, ", and ");
-    } else if (problems.size || !field_is(cluster, "state", "ok")) {
+    } else if (problems.size ||
+               (!field_is(cluster, "state", "ok") && !depends_on_a_zone(cluster))) {
         buf_printf(&text, "Every group has a leader, but %s",
                    problems.size ? "" : "some replicas are being rebuilt");
     } else if (json_array_size(nodes) == 1) {
@@ -72,6 +82,8 @@ json_t *status_summary(const json_t *status)
     }
     buf_append_bytes(&text, buf_bytes(&problems));
     put_nodes(nodes, "draining", "draining", &text);
+    if (depends_on_a_zone(cluster) && !field_is(cluster, "state", "failing"))
+        buf_printf(&text, "; the cluster would not survive the loss of a zone");
     buf_u8(&text, '.');
     json_t *sentence = json_stringn((const char *)text.data, text.size);
     buf_deinit(&text), buf_deinit(&problems);

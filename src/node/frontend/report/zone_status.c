@@ -1,0 +1,188 @@
+/* The zones in SYNOD STATUS, INFO and /metrics (zone_status.h). */
+#include "node/frontend/report/zone_status.h"
+#include "base/mem.h"
+#include "node/cluster/cluster.h"
+#include "node/cluster/zones.h"
+
+#include <jansson.h>
+
+struct zone_survey {
+    struct zone_table table;
+    struct layout_input reports; /* without groups */
+    uint64_t reachable;
+    /* By zone: the groups that it leads, and the groups that would stop without it. */
+    uint32_t leads[NODE_POSITIONS], at_risk[NODE_POSITIONS];
+    uint32_t groups, groups_at_risk;
+    /* The groups that would be at risk even if all their voters were reachable. */
+    uint32_t groups_misplaced;
+};
+
+static int count_of(uint64_t nodes)
+{
+    return __builtin_popcountll(nodes);
+}
+
+/* Returns the nodes whose replicas of the group are being rebuilt, as far as this node knows. */
+static uint64_t suspects(const struct group *g)
+{
+    uint64_t nodes = g->rebuild.suspect ? node_bit(g->node->identity.node) : 0;
+    for (int i = 0; g->px && i < GROUP_PEERS; i++)
+        if (g->peer[i].suspect) nodes |= node_bit(g->peer[i].node);
+    return nodes;
+}
+
+/* A group serves if a majority is left, and one of its members has the data to lead. */
+static void survey_group(struct zone_survey *s, const struct group *g)
+{
+    uint64_t voters = zone_voters(&g->config), may_lead = s->table.data & ~suspects(g);
+    const struct zone *leading = zone_of_node(&s->table, availability_leader(g));
+    bool at_risk = false;
+    for (uint32_t z = 0; z < s->table.count; z++) {
+        uint64_t left = voters & s->reachable & ~s->table.zone[z].nodes;
+        bool stops = 2 * count_of(left) <= count_of(voters) || !(left & may_lead);
+        s->at_risk[z] += stops && (voters & s->reachable) != left;
+        at_risk |= stops;
+    }
+    if (leading) s->leads[leading - s->table.zone]++;
+    s->groups++;
+    s->groups_at_risk += at_risk;
+    s->groups_misplaced += zone_margin(&s->table, voters) <= 0;
+}
+
+/* The caller frees the result with mem_free. */
+static struct zone_survey *survey(struct node *n)
+{
+    struct zone_survey *s = mem_zalloc(sizeof *s);
+    node_zones(n, &s->table);
+    load_report_describe_nodes(n, &s->reports);
+    NODE_FOR_EACH (n, i)
+        if (node_is_reachable(n, i)) s->reachable |= node_bit(i);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->row.state == RING_GROUP_SERVING) survey_group(s, n->group[i]);
+    return s;
+}
+
+static bool survives(const struct zone_survey *s)
+{
+    return s->groups && !s->groups_at_risk;
+}
+
+/* Returns -1 if the time is unknown. The reports about a lost zone remain for a few seconds. */
+static int rtt_us(const struct zone_survey *s, const struct zone *a, const struct zone *b)
+{
+    if (!a || !(a->nodes & s->reachable) || !(b->nodes & s->reachable)) return -1;
+    uint32_t us = zone_rtt_us(&s->reports, a, b);
+    return us ? (int)us : -1;
+}
+
+/* Appends a zone's name without the characters that separate INFO fields or end a metric's label.
+ */
+static void put_name(const char *name, struct buf *out)
+{
+    for (const uint8_t *c = (const uint8_t *)name; *c; c++)
+        buf_u8(out, *c < ' ' || strchr("\"\\,=", *c) ? '_' : *c);
+}
+
+static void put_setting(const struct ring_zones *z, struct buf *out)
+{
+    if (z->listed) return zone_put_leaders(z, out);
+    buf_printf(out, "auto");
+}
+
+/* ---- SYNOD STATUS ---- */
+
+static const char *remedy(const struct node *n, const struct zone_survey *s)
+{
+    const struct zone_table *t = &s->table;
+    uint32_t replicas = n->ring.replicas;
+    if (!s->groups_misplaced) return "bring back or replace the nodes that are down";
+    if (zone_room(t, t->serving & s->reachable, 3) < 3)
+        return "a node or a witness must run in each of three zones";
+    if (!n->ring.zones.survive_zone) return "run `synod set survive zone`";
+    if (zone_room(t, t->serving & s->reachable, replicas) < replicas)
+        return "add a node to a zone with fewer than two";
+    return "wait until their replicas have moved";
+}
+
+static void put_reason(const struct node *n, const struct zone_survey *s, struct buf *out)
+{
+    uint32_t worst = 0;
+    for (uint32_t z = 1; z < s->table.count; z++)
+        if (s->at_risk[z] > s->at_risk[worst]) worst = z;
+    if (survives(s)) return;
+    if (!s->groups) return buf_printf(out, "this node is not in a cluster yet");
+    if (s->table.count == 1) return buf_printf(out, "all nodes are in one zone");
+    buf_printf(out, "%u of %u groups would have no majority without zone %s; %s", s->at_risk[worst],
+               s->groups, s->table.zone[worst].name, remedy(n, s));
+}
+
+static json_t *zone_json(const struct zone_survey *s, uint32_t z)
+{
+    const struct zone *zone = &s->table.zone[z];
+    json_t *rtts = json_array();
+    for (uint32_t other = 0; other < s->table.count; other++)
+        json_array_append_new(rtts, json_integer(rtt_us(s, zone, &s->table.zone[other])));
+    return json_pack("{s:s, s:i, s:i, s:i, s:i, s:o}", "name", zone->name, "nodes",
+                     count_of(zone->nodes), "nodes_up", count_of(zone->nodes & s->reachable),
+                     "leads", (int)s->leads[z], "groups_at_risk", (int)s->at_risk[z], "rtt_us",
+                     rtts);
+}
+
+json_t *zone_status_json(struct node *n)
+{
+    const struct ring_zones *z = &n->ring.zones;
+    struct zone_survey *s = survey(n);
+    struct buf setting = {0}, reason = {0};
+    json_t *order = json_array(), *list = json_array();
+    put_setting(z, &setting), buf_u8(&setting, 0);
+    put_reason(n, s, &reason), buf_u8(&reason, 0);
+    for (int i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
+        json_array_append_new(order, json_string(z->leaders[i]));
+    for (uint32_t i = 0; i < s->table.count; i++) json_array_append_new(list, zone_json(s, i));
+    json_t *j =
+        json_pack("{s:s, s:s, s:o, s:b, s:i, s:s, s:o}", "survive",
+                  z->survive_zone ? "zone" : "node", "leader_zones", (const char *)setting.data,
+                  "leader_order", order, "survives_zone_loss", (int)survives(s), "groups_at_risk",
+                  (int)s->groups_at_risk, "reason", (const char *)reason.data, "list", list);
+    buf_deinit(&setting), buf_deinit(&reason);
+    mem_free(s);
+    return j;
+}
+
+/* ---- INFO and metrics ---- */
+
+void zone_status_put_info(struct node *n, struct buf *out)
+{
+    struct zone_survey *s = survey(n);
+    const struct zone *own = zone_of_node(&s->table, n->identity.node);
+    buf_printf(out, "zones:%u\r\nsurvive:%s\r\nleader_zones:", s->table.count,
+               n->ring.zones.survive_zone ? "zone" : "node");
+    put_setting(&n->ring.zones, out);
+    buf_printf(out, "\r\nleader_zone:");
+    put_name(n->ring.zones.leaders[0], out);
+    buf_printf(out, "\r\nzone_loss_survived:%d\r\nzone_groups_at_risk:%u\r\n", survives(s),
+               s->groups_at_risk);
+    for (uint32_t z = 0; z < s->table.count; z++) {
+        const struct zone *zone = &s->table.zone[z];
+        buf_printf(out, "zone%u:name=", z);
+        put_name(zone->name, out);
+        buf_printf(out, ",nodes=%d,up=%d,leads=%u,groups_at_risk=%u,rtt_us=%d\r\n",
+                   count_of(zone->nodes), count_of(zone->nodes & s->reachable), s->leads[z],
+                   s->at_risk[z], rtt_us(s, own, zone));
+    }
+    mem_free(s);
+}
+
+void zone_status_put_rtts(struct node *n, struct buf *out)
+{
+    struct zone_survey *s = survey(n);
+    const struct zone *own = zone_of_node(&s->table, n->identity.node);
+    for (uint32_t z = 0; z < s->table.count; z++) {
+        int us = rtt_us(s, own, &s->table.zone[z]);
+        if (us < 0) continue;
+        buf_printf(out, "synod_zone_rtt_seconds{from=\""), put_name(own->name, out);
+        buf_printf(out, "\",to=\""), put_name(s->table.zone[z].name, out);
+        buf_printf(out, "\"} %de-6\n", us);
+    }
+    mem_free(s);
+}
