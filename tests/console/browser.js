@@ -195,6 +195,24 @@ const steps = {
     await shot("backup");
     await page.unrouteAll({ behavior: "wait" });
   },
+  async "zones are shown with their round-trip times and the risk of losing one"() {
+    await open("Nodes");
+    await see("[aria-label='Zones'] .problem", "All nodes are in one zone");
+    await see("tr[data-key='zone default']", /3 of 3.*\d [µm]s/);
+    const status = JSON.parse(redis("SYNOD", "STATUS"));
+    const zone = (name, rtt_us) => ({ name, nodes: 2, nodes_up: 2, leads: 0, groups_at_risk: 0, rtt_us });
+    Object.assign(status.cluster.zones, { survives_zone_loss: true, leader_order: ["east"],
+      list: [zone("east", [200, 70000]), zone(HOSTILE, [70000, -1])] });
+    const replies = [JSON.stringify(status)];
+    await page.route("**/api/commands", (route) =>
+      route.request().postData().includes('"STATUS"') ? route.fulfill({ json: { replies } }) : route.continue());
+    await see("[aria-label='Zones'] .badge", "Survives the loss of a zone");
+    await see("tr[data-key='zone east']", /preferred for leaders.*200 µs.*70(\.0)? ms/);
+    await see("[aria-label='Zones'] th", `RTT to ${HOSTILE}`);
+    await shot("zones");
+    await page.unrouteAll({ behavior: "wait" });
+    await open("Overview");
+  },
   async "thousands of groups, large node ids, a split and a move are drawn"() {
     const replies = [JSON.stringify(enlarge(JSON.parse(redis("SYNOD", "STATUS"))))];
     await page.route("**/api/commands", (route) =>

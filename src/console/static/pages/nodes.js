@@ -1,6 +1,6 @@
 import { drain, undrain } from "../actions.js";
 import { h } from "../dom.js";
-import { bytes, capitalize, compact, count, duration, plural, visible } from "../format.js";
+import { bytes, capitalize, compact, count, duration, micros, plural, visible } from "../format.js";
 import { status } from "../poll.js";
 import { badge, card, muted, nodeName, show, table } from "../widgets.js";
 
@@ -36,9 +36,33 @@ export function nodeTable(nodes) {
   });
 }
 
+// One row per zone. The last columns form the matrix of round-trip times.
+function zoneTable({ list, leader_order: [leaderZone] }) {
+  const roundTrips = list.map(({ name }, to) => [`>RTT to ${visible(name)}`,
+    (zone) => (zone.rtt_us[to] < 0 ? muted("–") : micros(zone.rtt_us[to]))]);
+  return table("Zones", list, (zone) => `zone ${zone.name}`, {
+    Zone: (zone) => [visible(zone.name), zone.name === leaderZone && muted(" preferred for leaders")],
+    ">Nodes up": (zone) => `${zone.nodes_up} of ${zone.nodes}`,
+    ">Leads": (zone) => count(zone.leads),
+    ">Groups at risk": (zone) => count(zone.groups_at_risk),
+    ...Object.fromEntries(roundTrips),
+  });
+}
+
+function zoneCard(zones) {
+  const verdict = zones.survives_zone_loss ? badge("good", "Survives the loss of a zone")
+    : [badge(zones.list.length > 1 ? "warn" : "plain", "Does not survive the loss of a zone"), " ",
+      visible(capitalize(zones.reason), 300)];
+  return card("Zones", `survive ${zones.survive}, leader-zones ${visible(zones.leader_zones, 200)}`,
+    h("p.problem", null, verdict), zoneTable(zones));
+}
+
 export default {
   title: "Nodes",
   icon: "M3 4h18v6H3zM3 14h18v6H3zM7 7h.01M7 17h.01",
-  render: () => card("Members", status.value && plural(status.value.nodes.length, "node"),
-    show(status, ({ nodes }) => nodeTable(nodes))),
+  render: () => [
+    card("Members", status.value && plural(status.value.nodes.length, "node"),
+      show(status, ({ nodes }) => nodeTable(nodes))),
+    status.value?.cluster.zones && zoneCard(status.value.cluster.zones),
+  ],
 };
