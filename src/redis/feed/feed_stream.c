@@ -1,6 +1,7 @@
 /* A feed's settings are a second entry in map 1 of its stream (redis/encoding/stream_rows.h), under
  * the key "feed": id, databases, max_entries, max_bytes, and the retained bytes and markers as
- * LEB128 numbers, followed by the pattern as a blob. */
+ * LEB128 numbers, followed by the pattern as a blob, and the time of creation as a LEB128 number.
+ * A node of version 0.10 ignores that time, and removes it when it appends. */
 #include "redis/feed/feed_stream.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -37,6 +38,7 @@ static void read_settings(struct stream *s, struct feed_stream *f)
     f->bytes = reader_varint(&r);
     f->markers = reader_varint(&r);
     f->spec.pattern = reader_blob(&r);
+    f->spec.created_ms = reader_remaining(&r) ? reader_varint(&r) : 0;
     ASSERT(!r.bad);
 }
 
@@ -52,6 +54,7 @@ static void write_settings(struct feed_stream *f)
     buf_varint(&value, f->bytes);
     buf_varint(&value, f->markers);
     buf_blob(&value, f->spec.pattern);
+    buf_varint(&value, f->spec.created_ms);
     if (counted_map_find(map, SETTINGS_KEY, &p))
         (void)counted_map_replace(map, &p, buf_bytes(&value));
     else

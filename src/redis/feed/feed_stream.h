@@ -25,6 +25,7 @@ struct feed_stream_spec {
     struct bytes pattern;            /* the keys that the feed reports, as a glob pattern */
     uint64_t databases;              /* the bit set of the databases that it reports */
     uint64_t max_entries, max_bytes; /* the retention; 0 means no limit of that kind */
+    uint64_t created_ms; /* distinguishes the feeds of different clusters; 0 if it is not known */
 };
 
 /* ---- for the commands that create, fill and delete feeds. `key` includes the prefix. ---- */

@@ -232,8 +232,8 @@ static struct bytes name_of(struct bytes stream_key)
 static bool create_stream(struct view *v, struct bytes key, const struct feed *feed)
 {
     struct buf pattern = buf_copy(feed->pattern);
-    struct feed_stream_spec spec = {feed->id, buf_bytes(&pattern), feed->databases,
-                                    feed->max_entries, feed->max_bytes};
+    struct feed_stream_spec spec = {feed->id,          buf_bytes(&pattern), feed->databases,
+                                    feed->max_entries, feed->max_bytes,     (uint64_t)v->now_ms};
     bool created = feed_stream_create(v, key, &spec);
     buf_deinit(&pattern);
     return created;
@@ -281,7 +281,7 @@ static void reply_info(const struct view *v, const struct feed *feed, const stru
     const char *snapshot = !feed->snapshot                           ? "none"
                            : snapshot_is_done(feed->scan, marker_ms) ? "done"
                                                                      : "running";
-    reply_array(out, 2 * 13);
+    reply_array(out, 2 * 14);
     reply_text(out, "name", feed->name);
     reply_text(out, "state", bytes_str(state));
     reply_text(out, "match", feed->pattern);
@@ -293,6 +293,7 @@ static void reply_info(const struct view *v, const struct feed *feed, const stru
     reply_number(out, "backlog", (int64_t)feed->backlog_bytes_max);
     reply_number(out, "length", f->stream.exists ? (int64_t)stream_length(&f->stream) : 0);
     reply_number(out, "bytes", f->stream.exists ? (int64_t)f->bytes : 0);
+    reply_number(out, "created", f->stream.exists ? (int64_t)f->spec.created_ms : 0);
     reply_number(out, "marker-time", marker_ms);
     int64_t lag_ms = feed_time_ms(v) - marker_ms;
     reply_number(out, "lag-ms", !marker_ms ? -1 : lag_ms > 0 ? lag_ms : 0);
