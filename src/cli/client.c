@@ -401,6 +401,7 @@ bool client_flush(struct client *c)
         ssize_t n = send_some(c, c->out.data + sent, c->out.size - sent);
         if (n > 0) {
             sent += (size_t)n;
+            deadline = clock_ms() + c->timeout_ms;
         } else if (errno == EAGAIN) {
             if (wait_for(c->fd, POLLOUT, deadline) != 1)
                 client_failed(c, "cannot send the request: the server accepted no data for %u ms",

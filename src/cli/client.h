@@ -76,8 +76,8 @@ void client_append_raw(struct client *c, struct bytes requests);
 void client_appendf(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* Sends all appended requests, blocking for at most the client's timeout. Returns false on failure;
- * see client_error. */
+/* Sends all appended requests. Returns false on failure, or if the server accepts no data for the
+ * client's timeout; see client_error. */
 bool client_flush(struct client *c);
 
 /* Parses the next reply from the data already received, without blocking. Returns 1 and sets *out

@@ -33,6 +33,7 @@ static const struct command commands[] = {
     {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},
     {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file"},
     {"migrate", cmd_migrate, "Copy a running Redis or Valkey, and follow it until you switch over"},
+    {"link", cmd_link, "Forward a stream or a change feed to another cluster, exactly once"},
     {"bench", cmd_bench, "Generate load and measure throughput and latency"},
     {"explain", cmd_explain, "Run one command and show its path through the cluster"},
     {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},

@@ -26,3 +26,4 @@ cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.
 cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c')
 cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
 subdir('migrate')
+subdir('link')

@@ -135,7 +135,9 @@ def main():
         try:
             good = good and all(check(command, tree, environment) for command in commands)
         finally:
-            subprocess.run([synod, "cluster", "down"], cwd=tree, capture_output=True, check=False)
+            for data in tree.iterdir():
+                if data.is_dir() and not data.is_symlink():
+                    subprocess.run([synod, "cluster", "down", "--dir", data], capture_output=True, check=False)
     return 0 if good else 1
 
 

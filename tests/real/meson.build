@@ -8,6 +8,8 @@ if is_variable('cli_dep')
   test('cli-migrate-stream', executable('test_migrate_stream', 'test_migrate_stream.c',
     '../../src/cli/migrate/stale_keys.c', '../../src/cli/migrate/stream_parser.c', '../../src/cli/migrate/translate.c',
     include_directories: test_inc, dependencies: [node_dep, cmocka]), suite: 'unit')
+  test('cli-link-plan', executable('test_link_plan', 'test_link_plan.c', '../../src/cli/link/plan.c',
+    include_directories: test_inc, dependencies: [cli_dep, cmocka]), suite: 'unit')
   test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
     include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-migrate-spool', executable('test_migrate_spool', 'test_migrate_spool.c',
@@ -74,6 +76,7 @@ if is_variable('synod')
     'jobs_failover': [],
     'jobs_hostile': [],
     'layout': [],
+    'links': ['--io', 'epoll'],
     'memory': [],
     'migrate_faults': ['--io', 'epoll'],
     'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],

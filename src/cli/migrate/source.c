@@ -125,19 +125,20 @@ static bool parse_url(struct source *s, char *url, char error[SOURCE_ERROR_MAX])
     return source_fail(error, "only ?master=NAME may follow the addresses in the URL");
 }
 
-static bool read_password(struct source *s, const char *path, char error[SOURCE_ERROR_MAX])
+bool source_read_password(const char *path, char out[SOURCE_SECRET_MAX],
+                          char error[SOURCE_ERROR_MAX])
 {
     FILE *f = fopen(path, "re");
     if (!f)
         return source_fail(error, "cannot read the password file %s: %s", path, strerror(errno));
-    size_t size = fread(s->password, 1, sizeof s->password, f);
+    size_t size = fread(out, 1, SOURCE_SECRET_MAX, f);
     (void)fclose(f);
-    bool fits = size < sizeof s->password;
-    while (size && (s->password[size - 1] == '\n' || s->password[size - 1] == '\r')) size--;
+    bool fits = size < SOURCE_SECRET_MAX;
+    while (size && (out[size - 1] == '\n' || out[size - 1] == '\r')) size--;
     if (!size || !fits)
         return source_fail(error, "the password file %s must contain 1 to %d bytes", path,
                            SOURCE_SECRET_MAX - 1);
-    s->password[size] = 0;
+    out[size] = 0;
     return true;
 }
 
@@ -157,7 +158,8 @@ bool source_open(struct source *s, char *url, const struct source_options *optio
                                   "rediss:// URL");
     if (options->key && !options->cert)
         return source_fail(error, "--source-key needs --source-cert");
-    if (options->password_file && !read_password(s, options->password_file, error)) return false;
+    if (options->password_file && !source_read_password(options->password_file, s->password, error))
+        return false;
     default_from_variable(s->user, sizeof s->user, "SYNOD_SOURCE_USER");
     default_from_variable(s->password, sizeof s->password, "SYNOD_SOURCE_PASSWORD");
     strcpy(stpcpy(s->name, s->tls ? "rediss://" : "redis://"), s->host[0]);

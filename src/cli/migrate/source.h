@@ -58,6 +58,10 @@ struct source {
 bool source_open(struct source *s, char *url, const struct source_options *options,
                  char error[SOURCE_ERROR_MAX]);
 
+/* Reads a password file, without its final line ends. Returns false with a message in `error`. */
+bool source_read_password(const char *path, char out[SOURCE_SECRET_MAX],
+                          char error[SOURCE_ERROR_MAX]);
+
 /* Returns the credentials for the source's data servers. They point into *s. */
 struct client_login source_login(const struct source *s);
 /* Connects to the data server at `address` and logs in. timeout_ms also limits each later call on

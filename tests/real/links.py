@@ -1,0 +1,422 @@
+#!/usr/bin/env python3
+"""`synod link` between real clusters (guarantee G33)."""
+import itertools
+import random
+import sys
+import threading
+import time
+import types
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from authority import SHIFT, Authority
+from feeds import random_write
+from harness import SANITIZED, Err, ThreadGroup, expect, main, run, scenario, until
+from link_tools import READER, WRITER, Link, Wire, contents, do, entries, login, restore_disk, save_disk, start, wait_equal
+
+
+class Writers(ThreadGroup):
+    """One thread for each (node, function). The function gets a connection and a serial number."""
+
+    def __init__(self, *work, pause=0.005):
+        self.stopping, self.pause, self.done = threading.Event(), pause, 0
+        self.threads = [threading.Thread(target=self._run, args=w, daemon=True) for w in work]
+
+    def _run(self, node, write):
+        serials = itertools.count()
+        while not self.stopping.is_set():
+            try:
+                with node.conn() as c:
+                    while not self.stopping.wait(self.pause):
+                        write(c, next(serials))
+                        self.done += 1
+            except OSError:
+                time.sleep(0.05)
+
+    def wait(self, writes):
+        goal = self.done + writes
+        until(60, f"{writes} more writes are done", lambda: self.done >= goal)
+
+
+def add(node, key, count, value="x"):
+    with node.conn() as c:
+        return c.pipeline([("XADD", key, "*", "n", i, "v", value) for i in range(count)])
+
+
+def ids(node, key):
+    return [e[0] for e in entries(node, key)]
+
+
+def status(env, node, *more):
+    return run([env.synod, "link", "--status", "--to", f"{node.host}:{node.port}", *more])
+
+
+@scenario(limit=60)
+def a_stream_and_a_feed_arrive_despite_lost_replies_and_late_repeats(env):
+    site, centre = start(env, 2)
+    user = login(env, centre, "to", "shop17", "~shop17:*", *WRITER)
+    wire = Wire(env, centre.address, faults=0.4)
+    do(site, "HSET", "shop17:stock:old", "f", "v")
+    do(site, "FEED", "CREATE", "stock", "MATCH", "shop17:stock:*", "DB", 0)
+    links = [Link(env, site, wire, *what, *user).start() for what in (("--stream", "shop17:events"), ("--feed", "stock"))]
+    with Writers((site, lambda c, i: c.pipeline([("XADD", "shop17:events", "*", "n", i), ("INCR", f"shop17:stock:{i % 7}")]))):
+        until(60, "faults have happened", lambda: wire.lost >= 3 and wire.late >= 3)
+        wire.faults = 0
+    until(40, "the stream has arrived", lambda: entries(centre, "shop17:events") == entries(site, "shop17:events"))
+    wait_equal(site, centre, "shop17:*")
+    with centre.conn() as c:
+        for batch in wire.batches[::-1]:
+            c.raw(batch)
+            expect(c.reply() == b"changed", "an old batch was applied again")
+    links[0].kill()
+    do(site, "XDEL", "shop17:events", add(site, "shop17:events", 3)[1])
+    links[0].refuses("trimmed or deleted", "--accept-gap")
+    shown = status(env, centre)
+    expect(shown.returncode == 1 and "stopped" in shown.stdout and "shop17:stock:stock:synod-link" in shown.stdout, shown.stdout)
+
+
+@scenario(limit=120, heavy=True)
+def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env):
+    centre = env.cluster(nodes=3, groups=4).up()
+    sites, acknowledged = start(env, 3), [[], [], []]
+    wires = [[Wire(env, n.address, faults=0.05) for n in centre.nodes] for _ in sites]
+    links = [Link(env, site, wires[i][0], "--to", ",".join(f"{w.host}:{w.port}" for w in wires[i]), "--stream", f"shop{i}:events",
+                  "--timeout", "2s", "--trim-after", "1s", *login(env, centre.nodes[0], "to", f"shop{i}", f"~shop{i}:*", *WRITER)).start()
+             for i, site in enumerate(sites)]
+    second = Link(env, sites[0], centre.nodes[1], "--stream", "shop0:events", "--trim-after", "1s").start()
+
+    def writer(i):
+        def write(c, serial):
+            if isinstance(c.do("XADD", f"shop{i}:events", "*", "n", serial), bytes):
+                acknowledged[i].append(serial)
+        return sites[i], write
+
+    with Writers(*map(writer, range(3)), pause=0.01) as load:
+        for i in list(range(3)) * env.scale(1, 5):
+            for w in wires[i]:
+                w.cut = True
+            load.wait(300)
+            sites[i].kill()
+            links[(i + 1) % 3].kill().start()
+            centre.nodes[i].kill()
+            sites[i].start().cluster.wait_ready()
+            before = len(acknowledged[i])
+            until(30, "the site accepts writes while it is cut off", lambda i=i, before=before: len(acknowledged[i]) > before + 100)
+            centre.nodes[i].start()
+            for w in wires[i]:
+                w.cut = False
+            centre.wait_ready()
+            load.wait(300)
+    for i, site in enumerate(sites):
+        key = f"shop{i}:events"
+        last = do(site, "XADD", key, "*", "n", 1 << 40)
+        until(90, "the centre has caught up", lambda key=key, last=last: ids(centre.any(), key)[-1:] == [last], pause=0.3)
+        got = [int(fields[1]) for _, fields in entries(centre.any(), key)]
+        expect(got == sorted(set(got)) and set(got) >= set(acknowledged[i]), f"site {i}: entries are lost, repeated or reordered")
+        expect(len(got) == do(site, "XINFO", "STREAM", key)[11], "the centre lacks an entry that was not acknowledged")
+        until(40, "the site is trimmed", lambda site=site, key=key: do(site, "XLEN", key) == 1)
+        expect(len(links[i].kill().log().splitlines()) < 60, "the log is flooded:", links[i].log()[-900:])
+        print(f"# site {i}: {len(got)} entries, {sum(w.lost for w in wires[i])} lost replies, {sum(w.late for w in wires[i])} late batches")
+    expect("runs twice" in second.kill().log() + links[0].log())
+
+
+@scenario(limit=120, heavy=True)
+def the_copies_of_a_bank_always_show_the_exact_total(env):
+    centre, sites = start(env, 1, groups=8, small=False)[0], start(env, 2)
+    strings, rng, seen = [f"bank:{i}" for i in range(20)], random.Random(1), [set(), set()]
+    do(centre, "MSET", *(x for k in strings for x in (k, 100)))
+    do(centre, "HSET", "bank:vault", *(x for i in range(1000) for x in (i, 0)))
+    do(centre, "FEED", "CREATE", "bank", "MATCH", "bank:*", "DB", 0)
+    user = login(env, centre, "from", "sites", "%R~bank:*", "%R~__feed__:bank", *READER)
+    links = [Link(env, centre, Wire(env, site.address, faults=0.15), "--feed", "bank", "--replace", *user).start() for site in sites]
+    links.append(Link(env, centre, sites[0], "--feed", "bank", "--replace", *user).start())
+
+    def transfer(c, _):
+        a, b = rng.sample(strings, 2)
+        c.pipeline([("MULTI",), ("DECRBY", a, 3), ("INCRBY", b, 2), ("HINCRBY", "bank:vault", rng.randrange(1000), 1), ("EXEC",)])
+
+    def audit(number):
+        def read(c, _):
+            reply = c.pipeline([("MULTI",), ("HGET", "bank:bank:synod-link", "state"), ("MGET", *strings), ("HVALS", "bank:vault"), ("EXEC",)])[-1]
+            if not isinstance(reply, Err) and (reply[0] == b"following" or seen[number]):
+                seen[number].add((sum(map(int, reply[1] + reply[2])), tuple(reply[1])))
+            time.sleep(0.05)
+        return sites[number], read
+
+    with Writers(*[(centre, transfer)] * 4, audit(0), audit(1), pause=0.001):
+        for turn in range(env.scale(5, 20)):
+            until(60, "the copies change", lambda turn=turn: min(map(len, seen)) > 3 * turn + 3)
+            links[turn % 3].kill().start()
+            if turn == 2:
+                centre.cluster.restart_all()
+    totals = {total for s in seen for total, _ in s}
+    expect(totals == {2000}, "the totals were", totals)
+    for site in sites:
+        wait_equal(centre, site, "bank:*")
+
+
+@scenario(limit=120, heavy=True)
+def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
+    site, centre = start(env, 2)
+    link = Link(env, site, centre, "--stream", "s")
+    sent = add(site, "s", 100)
+    link.once()
+    save_disk(site), save_disk(centre)
+
+    link.start()
+    sent += add(site, "s", 100)
+    until(20, "the entries arrive", lambda: ids(centre, "s") == sent)
+    restore_disk(centre)
+    link.wait_log("the destination has lost its last writes")
+    until(20, "the entries arrive again", lambda: ids(centre, "s") == sent)
+    restore_disk(site)
+    link.wait_log("the destination keeps 100 entries that the source lacks")
+    sent += add(site, "s", 150)
+    until(20, "the new entries follow the lost ones", lambda: ids(centre, "s") == sent)
+    link.kill()
+
+    def stops(text, then_sends):
+        link.refuses(text, "--accept-gap")
+        link.refuses(text)
+        expect(ids(centre, "s") == sent, "the link wrote past the fault:", text)
+        link.once("--accept-gap")
+        link.once()
+        sent.extend(then_sends)
+        expect(ids(centre, "s") == sent, "wrong entries after accepting:", text)
+
+    new = add(site, "s", 10)
+    do(site, "XTRIM", "s", "MAXLEN", 9)
+    stops("trimmed or deleted", new[1:])
+    new = add(site, "s", 500)
+    do(site, "XDEL", "s", new[400])
+    stops("trimmed or deleted", new[:400] + new[401:])
+    restore_disk(site, empty=True)
+    stops("replaced or restored", add(site, "s", 1000))
+    do(centre, "DEL", "s:synod-link")
+    stops("does not end at the checkpoint", add(site, "s", 3))
+    do(centre, "DEL", "s")
+    sent.clear()
+    stops("does not end at the checkpoint", add(site, "s", 3))
+    do(site, "XTRIM", "s", "MAXLEN", 2)
+    restore_disk(centre, empty=True)
+    sent.clear()
+    stops("trimmed or deleted", ids(site, "s"))
+    expect(status(env, centre).returncode == 0)
+
+
+@scenario(limit=120, heavy=True)
+def trimming_counts_from_delivery_and_spares_consumer_groups(env):
+    site, centre = start(env, 2)
+    user = login(env, site, "from", "link", "~s", *"+multi +exec +time +xinfo +xread +xrange +xrevrange +xtrim".split())
+    link = Link(env, site, centre, "--stream", "s", "--trim-after", "1h", *user)
+    for i in range(1, 11):
+        do(site, "XADD", "s", f"{i}-1", "n", i)
+    link.once(), link.once()
+    expect(do(site, "XLEN", "s") == do(centre, "XLEN", "s") == 10, "old entries were trimmed on delivery")
+    do(site, "XGROUP", "CREATE", "s", "local", "4-1")
+    until(20, "the source is trimmed", lambda: link.once("--trim-after", "1s") is None or do(site, "XLEN", "s") < 10, pause=0.5)
+    expect(ids(site, "s")[0] == b"5-1", ids(site, "s"))
+
+
+@scenario(limit=120, heavy=True)
+def a_copy_converges_under_all_kinds_of_writes(env):
+    source, copy = start(env, 1, groups=4, small=False)[0], start(env, 1)[0]
+    rng = random.Random(env.rng.random())
+    do(source, "FEED", "CREATE", "k", "MATCH", "k:*")
+    for db, key in (3, "other"), (0, "k:other"):
+        do(copy, "SET", key, "mine", db=db)
+    link = Link(env, source, Wire(env, copy.address, faults=0.1), "--feed", "k", "--db", 3, "--batch-size", "128kb",
+                *login(env, copy, "to", "k", "~k:*", "db=3", *WRITER)).start()
+
+    def write(c, i):
+        other = rng.choice([("RPUSH", "k:list", i), ("SADD", f"k:s{i % 200}", i), ("ZADD", "k:zset", i, i % 9), ("XADD", "k:log", "*", "n", i),
+                            ("RENAME", "k:list", f"k:h{i % 200}"), ("RENAME", f"k:s{i % 200}", "gone"), ("MOVE", f"k:h{i % 200}", 1),
+                            ("PERSIST", f"k:h{i % 200}"), ("SET", f"k:s{i % 200}", i, "EX", 9999)])
+        c.pipeline([("SELECT", rng.choice((0, 3, 3, 3))), *random_write(rng, i), other])
+
+    for flush in (), ("FLUSHDB",), ("FLUSHALL",):
+        with Writers((source, write), pause=0.002) as load:
+            load.wait(400)
+            if flush:
+                do(source, *flush, db=3)
+            link.kill().start()
+            load.wait(600)
+        wait_equal(source, copy, "k:*", db=3)
+    expect(do(copy, "GET", "other", db=3) == do(copy, "GET", "k:other") == b"mine", "the link touched keys that it does not own")
+
+
+@scenario(limit=120, heavy=True)
+def a_hash_that_expired_or_was_evicted_at_the_site_returns_whole(env):
+    centre, site = start(env, 2)
+    do(centre, "FEED", "CREATE", "p", "MATCH", "p:*", "DB", 0)
+    link = Link(env, centre, site, "--feed", "p")
+    for key in "p:extended", "p:evicted", "p:field":
+        do(centre, "HSET", key, *(x for i in range(2000) for x in (i, "v" * 20)))
+    do(centre, "PEXPIRE", "p:extended", 6000)
+    do(centre, "HPEXPIRE", "p:field", 6000, "FIELDS", 2, 1, 2)
+    link.once()
+    expect(do(centre, "PEXPIRE", "p:extended", 600000) == 1 and do(site, "PTTL", "p:extended") > 0, "the machine is too slow")
+    do(centre, "HPERSIST", "p:field", "FIELDS", 1, 1)
+    do(centre, "HPEXPIRE", "p:field", 600000, "FIELDS", 1, 2)
+    do(centre, "HSET", "p:evicted", 1, "new")
+    do(site, "DEL", "p:evicted")
+    until(20, "the hash and the fields expire at the site", lambda: not do(site, "EXISTS", "p:extended") and not do(site, "HEXISTS", "p:field", 1))
+    link.once()
+    wait_equal(centre, site, "p:*", seconds=0)
+
+
+@scenario(limit=120, heavy=True)
+def a_feed_link_copies_again_when_that_is_safe_and_otherwise_stops(env):
+    source, copy = start(env, 2)
+    create = ("FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0, "MAXLEN", 50)
+    link = Link(env, source, copy, "--feed", "f").start()
+    do(copy, "SET", "k:foreign", 1)
+    link.wait_log("NOFEED")
+    do(source, "MSET", *(x for i in range(3000) for x in (f"k:{i}", i)))
+    do(source, *create)
+    link.wait_log('such as "k:foreign"')
+    link.once("--replace"), link.once()
+    wait_equal(source, copy, "k:*", seconds=0)
+    save_disk(source), save_disk(copy)
+
+    do(source, "DEL", *(f"k:{i}" for i in range(100)))
+    until(20, "the link notices the gap", lambda: "no longer has the events" in link.once())
+    wait_equal(source, copy, "k:*", seconds=0)
+    restore_disk(copy)
+    link.once()
+    wait_equal(source, copy, "k:*", seconds=0)
+
+    def replace_source():
+        restore_disk(source, empty=True)
+        do(source, *create)
+        do(source, "MSET", *(x for i in range(100) for x in (f"k:{i}", "new")))
+        until(20, "the feed is trimmed", lambda: do(source, "XINFO", "STREAM", "__feed__:f")[9] != b"0-0")
+
+    for lose in lambda: restore_disk(source), lambda: (do(source, "FEED", "DROP", "f"), do(source, *create)), replace_source:
+        before = contents(copy, "k:*")
+        lose()
+        link.refuses("replaced or restored", "--replace")
+        expect(contents(copy, "k:*") == before, "the link changed the copy")
+        link.once("--replace"), link.once()
+        wait_equal(source, copy, "k:*", seconds=0)
+
+    do(source, "XADD", "k:events", "*", "n", 1)
+    Link(env, source, copy, "--stream", "k:events").once()
+    link.refuses("a link of its own")
+
+
+@scenario(limit=120, heavy=True)
+def a_full_destination_delays_the_link_and_an_evicting_one_gets_no_partial_hash(env):
+    source, copy = start(env, 2)
+    do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    do(copy, "SET", "ballast", "x" * 400000)
+    do(copy, "CONFIG", "SET", "maxmemory", "200kb")
+    until(20, "the destination is full", lambda: isinstance(copy.do("SET", "probe", 1), Err))
+    sent = add(source, "s", 100)
+    links = [Link(env, source, copy, *what).start() for what in (("--stream", "s"), ("--feed", "f", "--replace"))]
+    for link in links:
+        link.wait_log("OOM")
+    do(copy, "DEL", "ballast")
+    until(40, "the entries arrive", lambda: ids(copy, "s") == sent)
+    links[0].kill()
+    do(copy, "CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+    for i in range(12):
+        do(source, "HSET", f"k:{i}", *(x for f in range(1000) for x in (f, "v" * 30)))
+    for turn in range(3):
+        for i in range(12):
+            do(source, "HSET", f"k:{i}", 0, turn)
+        links[1].kill().once()
+        links[1].start()
+        expect(all(do(copy, "HLEN", f"k:{i}") in (0, 1000) for i in range(12)), "a hash is incomplete")
+    expect(b"evicted_keys:0\r" not in do(copy, "INFO", "stats"), "nothing was evicted")
+
+
+@scenario(limit=180, heavy=True)
+def large_data_passes_in_bounded_memory_and_what_cannot_pass_is_named(env):
+    centre, site = start(env, 1, small=False)[0], start(env, 1)[0]
+    rng = random.Random(1)
+    do(centre, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    stream, feed = Link(env, centre, site, "--stream", "s"), Link(env, centre, site, "--feed", "f")
+    feed.once()
+    add(centre, "s", 5000)
+    for _ in range(20):
+        add(centre, "s", 1, rng.randbytes(2 << 20))
+    do(centre, "MSET", *(x for i in range(20000) for x in (f"k:{i}", "v" * 200)))
+    for i in range(20):
+        do(centre, "SET", f"k:large{i}", rng.randbytes(2 << 20))
+    do(centre, "HSET", "hash", *(x for i in range(50000) for x in (i, i)))
+    do(centre, "RENAME", "hash", "k:hash")
+    stream.start(), feed.start()
+    until(120, "the stream arrives", lambda: do(site, "XLEN", "s") == 5020 or expect(stream.process.poll() is None, stream.log()), pause=0.5)
+    until(120, "the keys arrive", lambda: do(site, "HLEN", "k:hash") == 50000 or expect(feed.process.poll() is None, feed.log()), pause=0.5)
+    wait_equal(centre, site, "k:*")
+    feed.wait_log("part of a transaction")
+    print(f"# peak memory: {stream.peak_mib()} MiB for the stream, {feed.peak_mib()} MiB for the feed")
+    expect(SANITIZED or max(stream.peak_mib(), feed.peak_mib()) < 64)
+    stream.kill(), feed.kill()
+
+    for size in 7 << 20, 20 << 20:
+        do(centre, "SET", "k:huge", rng.randbytes(size))
+        feed.refuses('"k:huge"')
+    do(centre, "DEL", "k:huge")
+    feed.once()
+    for fields in ("v", rng.randbytes(9 << 20)), range(10000):
+        poison, after = do(centre, "XADD", "s", "*", *fields), add(centre, "s", 1)
+        stream.refuses(poison.decode(), "XDEL")
+        do(centre, "XDEL", "s", poison)
+        stream.once("--accept-gap"), stream.once()
+        expect(do(site, "XREVRANGE", "s", "+", "-", "COUNT", 1)[0][0] == after[0])
+
+
+@scenario(limit=120, heavy=True)
+def a_batch_takes_one_distant_round_trip_and_crosses_a_thin_link(env):
+    site, centre = start(env, 2)
+    for name, source, to in ("up", site, centre), ("down", centre, site):
+        do(source, "FEED", "CREATE", name, "MATCH", f"{name}:k:*", "DB", 0)
+        for what, checkpoint in (("--stream", f"{name}:s"), f"{name}:s:synod-link"), (("--feed", name), f"{name}:k:{name}:synod-link"):
+            wire = Wire(env, centre.address, delay=0.075)
+            Link(env, source, to, *what).once()
+            link = Link(env, *((site, wire) if name == "up" else (wire, site)), *what).start()
+
+            def counts(to=to, wire=wire, checkpoint=checkpoint):
+                return wire.round_trips, int(do(to, "HGET", checkpoint, "batches"))
+            link.wait_log("delivering")
+            with Writers((source, lambda c, i, name=name: c.pipeline([("XADD", f"{name}:s", "*", "n", i), ("SET", f"{name}:k:{i}", i)]))):
+                first = counts()
+                until(40, "batches arrive", lambda first=first: counts()[1] >= first[1] + 8)
+                trips, batches = (b - a for a, b in zip(first, counts()))
+            print(f"# {what[0]} {name}: {trips} distant round trips for {batches} batches")
+            expect(trips <= 2 * batches)
+            link.kill()
+    sent = add(site, "thin", 1, "x" * 300000)
+    log = Link(env, site, Wire(env, centre.address, rate=50000), "--stream", "thin", "--timeout", "3s").once()
+    expect(ids(centre, "thin") == sent and "retrying" not in log, log)
+
+
+@scenario(limit=60, heavy=True)
+def a_link_uses_tls_and_explains_wrong_credentials(env):
+    ca, other = Authority(env), Authority(env, "other")
+    files = ca.server_args()
+    site, centre = start(env, 2, extra=lambda n: [*files, "--tls-port", str(n.port + SHIFT)])
+    cert, key = ca.issue("shop17")
+    tls = [x for side in ("from", "to") for x in (f"--{side}-cacert", ca.dir / "ca.crt", f"--{side}-cert", cert, f"--{side}-key", key)]
+    ends = [types.SimpleNamespace(host=n.host, port=n.port + SHIFT) for n in (site, centre)]
+    user = login(env, centre, "to", "shop17", "~shop17:*", *WRITER)
+    for name in "shop17:events", "shop18:events":
+        sent = add(site, name, 3000, "x" * 500)
+    Link(env, *ends, "--stream", "shop17:events", *tls, *user).once()
+    expect(do(centre, "XLEN", "shop17:events") == len(sent))
+    Link(env, *ends, "--stream", "shop18:events", *tls, *user).refuses("NOPERM")
+    quick = ["--stream", "shop17:events", "--timeout", "2s"]
+    Link(env, *ends, *quick, *tls, "--to-cacert", other.dir / "ca.crt").refuses("--to-cacert")
+    Link(env, *ends, *quick).refuses("--to-cacert")
+    link = Link(env, *ends, *quick, *tls, *user)
+    do(centre, "ACL", "SETUSER", "shop17", "resetpass", ">rotated")
+    link.start().wait_log("--to-password-file")
+    with open(user[-1], "w", encoding="ascii") as out:
+        out.write("rotated")
+    link.wait_log("delivering again")
+    expect("secret-" not in link.log())
+
+
+if __name__ == "__main__":
+    sys.exit(main())
