@@ -213,6 +213,7 @@ struct io_conn {
     size_t input_memory;
     char peer[64];         /* "address:port" of the remote end */
     bool tls;              /* the connection uses TLS */
+    bool connected;        /* io_connect has reached the other end; TLS may still delay `opened` */
     const char *cert_user; /* user named by the remote certificate, or NULL */
     bool ended;            /* the remote end has finished sending (io_handler.ended) */
     /* Two flags private to the I/O backend: the connection has output queued for sending in this

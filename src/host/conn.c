@@ -471,6 +471,7 @@ void conn_connected(struct conn *c, int error)
         return;
     }
     conn_set_state(c, CONN_OPEN);
+    c->io.connected = true;
     struct host *h = host_of(c->io.io);
     if (c->dials_psk) host_address_print(&c->address, c->io.peer, sizeof c->io.peer);
     conn_opened(h, c, c->dials_psk ? TLS_CONNECT_PSK : h->connect_role);

@@ -5,6 +5,7 @@
 #include "node/core/feature.h"
 #include "node/replica/log_hooks.h"
 #include "node/replica/background.h"
+#include "node/replica/catch_up.h"
 #include "node/replica/hot_session.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
@@ -380,7 +381,7 @@ void node_free(struct node *n)
         wal_abandon(n->wal);
     else if (n->wal)
         wal_free(n->wal);
-    group_free_learns(n);
+    catch_up_free(n);
     replica_reads_free(n);
     FEATURE_FOR_EACH (n, f)
         if (f->free) f->free(n);

@@ -46,6 +46,17 @@ void leader_stream(struct step_ctx *t, int i)
     }
 }
 
+/* A distant peer has many entries in transit, and acknowledges a repair only after a round trip. */
+static bool is_far_behind(const struct paxos *px, int i)
+{
+    const struct paxos_peer *peer = &px->peer[i];
+    uint64_t lag_max = 2ull * px->opt.inflight_entries_max + 8;
+    if (peer->next - peer->match <= lag_max) return false;
+    uint64_t transit = paxos_transit_entries_max(px, px->opt.config.member[i].replica);
+    uint64_t from = peer->repaired > peer->match ? peer->repaired : peer->match;
+    return !transit || peer->next > from + lag_max + transit;
+}
+
 static void stream_all(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -55,10 +66,7 @@ static void stream_all(struct step_ctx *t)
         leader_stream(t, i);
         /* Pause a peer that falls too far behind until it replies. Catch-up then sends the entries
          * that it missed. */
-        uint64_t lag = peer->next - peer->match, lag_max = 2ull * px->opt.inflight_entries_max + 8;
-        if (lag > lag_max &&
-            lag - lag_max > paxos_transit_entries_max(px, px->opt.config.member[i].replica))
-            peer->paused = true;
+        if (is_far_behind(px, i)) peer->paused = true;
     }
 }
 
@@ -335,11 +343,13 @@ void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m)
     if (peer->next <= peer->match) peer->next = peer->match + 1;
     peer->mark = m->mark;
     peer->marked = peer->live = true;
-    /* Resume a paused peer once it has acknowledged everything that was sent to it. */
+    /* Resume a paused peer once it has acknowledged everything that was sent to it. Entries from
+     * disk must start at its chosen position, because it ignores a LEARN that starts later. */
+    uint64_t has = peer->match < px->floor && m->chosen < peer->match ? m->chosen : peer->match;
     if (peer->match == px->streamed)
         peer->paused = false;
     else if (peer->paused && peer->match + 1 >= peer->next)
-        catchup_on_gap(t, i, peer->match + 1);
+        catchup_on_gap(t, i, has + 1);
     leader_advance(t);
     if (px->role != PAXOS_LEADER) return;
     election_transfer_ready(t);

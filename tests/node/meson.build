@@ -32,6 +32,7 @@ foreach name : [
   'db_snapshot_regions',
   'diagnostics',
   'disk_rollback',
+  'distance',
   'eviction',
   'expiry',
   'feature_table',

@@ -3,7 +3,7 @@
  * clusters, up to 31; that size takes about a minute. */
 #include "cluster.h"
 
-#include "node/core/core.h"
+#include "node/core/rtt.h"
 
 #define ELECTION_MS 300
 #define PHASES      5  /* faults are repeated at this many points between two slow heartbeats */
@@ -111,6 +111,19 @@ TEST(idle_nodes_send_hardly_more_frames_in_a_large_cluster_than_in_one_of_seven)
     cluster_run(&c, 8000); /* replicas move to the new nodes */
     assert_in_range(idle_frames_per_node(&c), 1, small * 3 / 2);
     run_without_suspicion(&c, 1000);
+    cluster_deinit(&c);
+}
+
+TEST(the_round_trip_time_is_measured_between_nodes_with_slow_heartbeats)
+{
+    struct cluster c;
+    start_with_one_group(&c);
+    cluster_set_zones(&c, "a,a,a,a,a,a,a,b");
+    cluster_set_rtt(&c, "a", "b", 80);
+    run_without_suspicion(&c, 5000);
+    struct node *n = c.member[FAR].node;
+    assert_true(node_peer(n, OTHER + 1)->heartbeats.relaxed);
+    assert_int_equal(node_rtt(n, OTHER + 1) / MS, 80);
     cluster_deinit(&c);
 }
 

@@ -10,6 +10,7 @@
  * (group_leader_node). */
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
+#include "node/core/rtt.h"
 
 #include <stdio.h>
 
@@ -18,6 +19,12 @@
 #define CONNECT_WAIT   (2000 * MS) /* delay before a peer that never connected is logged */
 #define STALL          (2000 * MS) /* a participating node ticks at least once a second */
 #define REMIND_EVERY   (30000 * MS)
+
+/* A transfer takes about three round trips until the new leader's report arrives. */
+static uint64_t handover_end(const struct group *g)
+{
+    return g->availability.lost_at + HANDOVER_GRACE + 2 * node_cluster_allowance(g->node);
+}
 
 static unsigned long long ms_since(const struct node *n, uint64_t at)
 {
@@ -66,7 +73,7 @@ uint16_t availability_leader(const struct group *g)
     const struct group_availability *a = &g->availability;
     uint16_t leader = availability_serving_node(g);
     if (leader || !a->leader || !node_is_reachable(g->node, a->leader)) return leader;
-    return !a->lost_at || g->node->now < a->lost_at + HANDOVER_GRACE ? a->leader : 0;
+    return !a->lost_at || g->node->now < handover_end(g) ? a->leader : 0;
 }
 
 /* Returns true if slots are routed to the group, so that its outage affects clients. */
@@ -83,7 +90,7 @@ bool availability_is_outage(const struct group *g)
     if (availability_serving_node(g)) return false;
     if (!a->lost_at) return !first_served_at || !has_slots(g); /* the next scan notices the gap */
     bool split_off = first_served_at && a->lost_at > first_served_at;
-    return !(a->leader || split_off) || g->node->now >= a->lost_at + HANDOVER_GRACE;
+    return !(a->leader || split_off) || g->node->now >= handover_end(g);
 }
 
 /* ---- groups ---- */
@@ -118,7 +125,7 @@ static uint64_t check_outage(struct group *g)
     char missing[sizeof ",65535" * PAXOS_MEMBERS_MAX] = "";
     uint32_t voters = 0, reachable = 0;
     if (a->unavailable) return UINT64_MAX;
-    if (n->now < a->lost_at + HANDOVER_GRACE) return a->lost_at + HANDOVER_GRACE;
+    if (n->now < handover_end(g)) return handover_end(g);
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         size_t at = strlen(missing);
@@ -130,7 +137,8 @@ static uint64_t check_outage(struct group *g)
             snprintf(missing + at, sizeof missing - at, at ? ",%u" : "%u", m->node);
     }
     bool majority = group_has_majority(g);
-    if (majority && n->now < a->lost_at + ELECTION_LONG) return a->lost_at + ELECTION_LONG;
+    uint64_t overdue_at = a->lost_at + ELECTION_LONG + node_txn_allowance(n);
+    if (majority && n->now < overdue_at) return overdue_at;
     a->unavailable = true;
     group_log(n, g->id, GROUP_EVENT_UNAVAILABLE,
               "unavailable, %s: %u of %u voters are reachable (unreachable nodes: %s); slots %u-%u "

@@ -14,6 +14,7 @@
  * Each condition must persist for a while to be raised, and be absent for a while to be cleared, so
  * that leaderships do not flap. */
 #include "node/cluster/cluster.h"
+#include "node/core/rtt.h"
 
 #include <stdlib.h>
 
@@ -101,8 +102,8 @@ static void check_connectivity(struct node *n)
         if (node_peer(n, i)->report.reachable_nodes > most)
             most = node_peer(n, i)->report.reachable_nodes;
     }
-    if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER,
-                          PARTITIONED_CLEARS_AFTER))
+    if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now,
+                          PARTITIONED_AFTER + node_cluster_allowance(n), PARTITIONED_CLEARS_AFTER))
         return;
     node_send_state_now(n); /* send a STATE frame to the peers at once */
     if (h->partitioned.unhealthy)
@@ -185,7 +186,9 @@ void health_rebalance_leaders(struct node *n)
             n->now - p->up_since < REBALANCE_DELAY ||
             n->now - g->leadership.started_at < REBALANCE_DELAY)
             continue;
-        if (paxos_match(g->px, to) + 64 < paxos_chosen(g->px)) continue;
+        if (paxos_match(g->px, to) + 64 + paxos_transit_entries_max(g->px, to) <
+            paxos_chosen(g->px))
+            continue;
         group_hand_over(g, to);
         transferred++;
     }

@@ -9,6 +9,7 @@
  * the request. A long-delayed reply could otherwise predate a merge that another leader has started
  * since. */
 #include "node/cluster/cluster.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 
@@ -72,7 +73,8 @@ static void reconcile_sealed(struct group *g)
         return;
     } else if (g->row.merging && flushed_by_all(g, at, true)) {
         reconcile_send(g, "SEALED", (uint64_t[]){g->id, at}, 2, on_seal_reply);
-    } else if (!g->row.merging || n->now > g->reconcile.sealed_since + SEALED_MAX) {
+    } else if (!g->row.merging ||
+               n->now > g->reconcile.sealed_since + SEALED_MAX + node_txn_allowance(n)) {
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, on_seal_reply);
     }
 }

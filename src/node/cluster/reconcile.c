@@ -12,6 +12,7 @@
 #include "node/cluster/zones.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
+#include "node/core/rtt.h"
 
 #include <stdio.h>
 
@@ -82,7 +83,8 @@ static bool caught_up(const struct group *g, const struct paxos_member *m)
     uint64_t match = paxos_match(g->px, m->replica);
     if (MUTANT(promote_lagging_learner)) return true;
     return group_member_is_reachable(g, m->node) && match >= g->config_id.position &&
-           match + LEARNER_LAG_MAX >= paxos_chosen(g->px);
+           match + LEARNER_LAG_MAX + paxos_transit_entries_max(g->px, m->replica) >=
+               paxos_chosen(g->px);
 }
 
 static int live_voters(const struct group *g, const struct paxos_config *c, int *voters)
@@ -309,7 +311,7 @@ static void drain_tick(struct group *g)
     bool over = g->reconcile.reshape_position && g->shard->applied >= g->reconcile.reshape_position;
     if (over) g->reconcile.reshape_position = 0, g->reconcile.draining = false, txn_drain_end(g);
     if (!g->reconcile.draining || g->reconcile.reshape_position ||
-        !group_due(g, g->reconcile.drain_since + DRAIN_MAX))
+        !group_due(g, g->reconcile.drain_since + DRAIN_MAX + node_txn_allowance(g->node)))
         return;
     buf_clear(
         &g->reconcile.desired_config); /* timed out: let the waiting writes run, and retry later */

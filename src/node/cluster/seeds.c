@@ -277,10 +277,11 @@ static void round_end(struct seeds *s)
     char why[2 * RING_ADDRESS_BYTES + 256];
     for (struct probe *p = s->probe; p < s->probe + s->count; p++)
         if (p->conn) probe_end(p, "does not answer (timeout)");
+    uint64_t round_ns = n->now + ROUND_TIMEOUT - s->round_at; /* a member's handshake is as long */
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
     choose_member(s);
-    if (s->through[0] || n->now < n->lifecycle.started_at + LISTEN_FIRST) return;
+    if (s->through[0] || n->now < n->lifecycle.started_at + LISTEN_FIRST + round_ns) return;
     if (!must_wait(s, why, sizeof why)) {
         create_cluster(s);
     } else if (n->now >= s->log_at) {
@@ -316,6 +317,18 @@ static void check_membership(struct node *n)
         n->lifecycle.confirmed = availability_serving_node(n->group[0]) != 0;
 }
 
+/* A seed that has accepted the connection is alive, but may be far away. Its answer is not needed
+ * if a member has answered. */
+static uint64_t round_deadline(const struct seeds *s)
+{
+    bool waits = false;
+    for (const struct probe *p = s->probe; p < s->probe + s->count; p++) {
+        if (p->member) return s->round_at;
+        waits |= p->conn && p->conn->connected;
+    }
+    return s->round_at + (waits ? PEER_HANDSHAKE_NS : 0);
+}
+
 void seeds_tick(struct node *n)
 {
     struct seeds *s = n->cluster.seeds;
@@ -325,9 +338,9 @@ void seeds_tick(struct node *n)
         seeds_free(n);
         return;
     }
-    if (s->in_round && (!has_open_probe(s) || node_due(n, s->round_at))) round_end(s);
+    if (s->in_round && (!has_open_probe(s) || node_due(n, round_deadline(s)))) round_end(s);
     if (!s->in_round && !n->lifecycle.dead && node_due(n, s->round_at)) round_begin(s);
-    node_schedule_tick(n, s->in_round && !has_open_probe(s) ? n->now : s->round_at);
+    node_schedule_tick(n, s->in_round && !has_open_probe(s) ? n->now : round_deadline(s));
 }
 
 /* The identity file stores the addresses of the initial nodes. */

@@ -17,6 +17,8 @@
  * The shard layer marks, wipes and ingests on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
+#include "node/core/pace.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -25,7 +27,7 @@
 
 #include <errno.h>
 
-#define WINDOW        4           /* unacknowledged chunks per receiver */
+#define WINDOW        4           /* unacknowledged chunks per receiver, within a data centre */
 #define QUEUE_BYTES   (16u << 20) /* above this many queued bytes, the receiver delays its acks */
 #define TRANSFERS_MAX 2           /* concurrent snapshots per node, in each direction */
 #define BEGIN_EVERY   (500 * MS)  /* interval for repeating an unacknowledged SNAP_BEGIN */
@@ -45,6 +47,7 @@ struct sending {
     uint64_t sent, acked; /* counts of chunks */
     uint64_t begin_at, begin_acked_at, progress_at, next_at;
     uint64_t began_at, bytes;
+    size_t chunk_bytes; /* the target size of the latest chunk */
     int percent;
     bool begin_acked, reading;
 };
@@ -109,7 +112,7 @@ static void send_begin(struct sending *s)
 {
     struct node *n = s->group->node;
     struct buf *out = peer_out(n, s->node);
-    s->begin_at = n->now + BEGIN_EVERY;
+    s->begin_at = n->now + BEGIN_EVERY + node_allowance(n, s->node);
     s->begin_acked = false;
     if (!out) return;
     wire_put_snap(out, WIRE_SNAP_BEGIN,
@@ -144,6 +147,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
         (void)rebuild_on_read_error(g);
         return;
     }
+    pace_settle(n, s->node, s->chunk_bytes, chunk.size);
     s->sent++;
     s->bytes += chunk.size;
     s->percent = snapshot_out_percent(s->out);
@@ -161,12 +165,25 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
     pump(s);
 }
 
+/* A distant receiver gets one more chunk for each tick of a round trip. */
+static bool window_is_full(const struct sending *s)
+{
+    const struct node *n = s->group->node;
+    uint64_t chunks = s->sent - s->acked;
+    return chunks >= WINDOW && (chunks >= WINDOW + node_allowance(n, s->node) / 2 / TICK ||
+                                chunks * s->chunk_bytes >= pace_window_bytes(n));
+}
+
 static void pump(struct sending *s)
 {
     struct node *n = s->group->node;
-    if (!s->begin_acked || s->reading || s->sent >= s->acked + WINDOW || n->now < s->next_at)
-        return;
+    if (!s->begin_acked || s->reading || window_is_full(s) || n->now < s->next_at) return;
     if (snapshot_out_ended(s->out)) return;
+    size_t bytes_max = n->config.snapshot_chunk ? n->config.snapshot_chunk : SNAPSHOT_CHUNK;
+    size_t bytes = pace_take(n, s->node, bytes_max);
+    if (!bytes) return; /* sender_tick tries again */
+    s->chunk_bytes = bytes;
+    snapshot_out_set_chunk(s->out, bytes);
     s->reading = true;
     snapshot_out_next(s->out, chunk_read, s);
 }
@@ -213,7 +230,6 @@ static void send_start(struct group *g, struct group_peer *gp)
     if (!out) return; /* a flush is in progress; retry at the next tick */
     const struct witness_start *start = &g->retention.witness_start;
     if (earlier) snapshot_out_set_record(out, g->id, start->position, buf_bytes(&start->record));
-    if (n->config.snapshot_chunk) snapshot_out_set_chunk(out, n->config.snapshot_chunk);
     struct sending *s = mem_zalloc(sizeof *s);
     s->group = g;
     s->node = gp->node;
@@ -590,7 +606,7 @@ static void install_tick(struct group *g)
         i = g->transfer.installing;
         if (i && install_timed_out(i, leader)) install_end(g);
         i = g->transfer.installing;
-        if (i && n->now < i->received_at + REQUEST_AGAIN_AFTER) return;
+        if (i && n->now < i->received_at + REQUEST_AGAIN_AFTER + node_allowance(n, i->from)) return;
     }
     /* Request a snapshot again, because the sender may have lost its leadership or its state. A
      * sender that is still sending ignores the request. */

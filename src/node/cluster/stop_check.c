@@ -2,6 +2,7 @@
 #include "node/cluster/stop_check.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
+#include "node/core/rtt.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -32,7 +33,8 @@ static bool has_recent_report(struct node *n, uint16_t id)
 {
     const struct peer *p = node_peer(n, id);
     return node_is_reachable(n, id) && p->in && p->report_at >= p->up_since &&
-           n->now <= p->state_valid_at + REPORT_AGE_MAX + n->config.timing.heartbeat_ms * MS;
+           n->now <= p->state_valid_at + REPORT_AGE_MAX + node_allowance(n, id) +
+                         n->config.timing.heartbeat_ms * MS;
 }
 
 static uint32_t count_role(const struct paxos_config *c, uint8_t role)

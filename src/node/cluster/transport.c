@@ -5,6 +5,8 @@
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
 #include "node/core/feature.h"
+#include "node/core/pace.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -14,7 +16,6 @@
 #define HELLO_MAX        4096 /* maximum bytes buffered for a connection before its HELLO */
 #define BACKOFF_FIRST    (20 * MS)
 #define BACKOFF_MAX      (500 * MS)
-#define CONNECT_TIMEOUT  (1000 * MS) /* includes the handshake; enforced by peers_tick */
 #define PEER_TIMEOUT     (1600 * MS)
 #define STATE_FULL_EVERY 8
 #define PREFIX_REMOVED   "REMOVED " /* prefix of a permanent rejection */
@@ -380,8 +381,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     switch (type) {
     case WIRE_HEARTBEAT: heartbeat_on_frame(p, payload); return true;
     case WIRE_HEARTBEAT_REPLY:
-        if (n->lifecycle.active && wire_get_heartbeat_reply(payload, &lease_reply))
-            lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
+        if (!n->lifecycle.active || !wire_get_heartbeat_reply(payload, &lease_reply)) return true;
+        lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
+        pace_on_echo(p, lease_reply.t_send);
         return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
     case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
@@ -681,7 +683,7 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
     node_begin_event(p->node);
     p->out = peer_tls_fall_back(p->node, c, error, &p->auth);
     if (p->out) {
-        p->dial_at = p->node->now + CONNECT_TIMEOUT;
+        p->dial_at = p->node->now + PEER_CONNECT_NS;
         return;
     }
     if (error == IO_PSK_REJECTED) peer_warn(p, TEXT_SECRET_MISMATCH, c->peer);
@@ -739,7 +741,7 @@ static void dial(struct peer *p)
         return;
     }
     io_conn_set_user(p->out, p);
-    p->dial_at = n->now + CONNECT_TIMEOUT;
+    p->dial_at = n->now + PEER_CONNECT_NS;
     peer_tls_put_receiver(n, p->out, &p->auth, p->id);
     if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
 }
@@ -840,6 +842,21 @@ static void peer_disconnect(struct peer *p)
     out_down(p);
 }
 
+static uint64_t connect_deadline(const struct peer *p)
+{
+    bool extends = peer_is_in_handshake(p) && !MUTANT(handshake_timeout_short);
+    return p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
+}
+
+/* The peer sends nothing until it has finished a handshake like this node's, and it may have to
+ * start that handshake again. */
+static uint64_t silence_deadline(const struct peer *p)
+{
+    uint64_t at = p->last_received_at + PEER_TIMEOUT + node_allowance(p->node, p->id);
+    uint64_t handshake_ns = p->up_since + PEER_CONNECT_NS - p->dial_at;
+    return p->last_received_at == p->up_since ? at + 2 * handshake_ns : at;
+}
+
 /* A third party may have taken over a plaintext connection before the cluster version rose. */
 static void close_forbidden_conns(struct peer *p)
 {
@@ -877,15 +894,14 @@ void peers_tick(struct node *n)
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
-        if (p->out && !p->out_ready && node_due(n, p->dial_at)) {
+        if (p->out && !p->out_ready && node_due(n, connect_deadline(p))) {
             io_conn_close(p->out, false);
             out_down(p);
         }
         close_forbidden_conns(p);
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
-        if (p->out_ready && (outdated || n->now > p->last_received_at + PEER_TIMEOUT))
-            peer_disconnect(p);
+        if (p->out_ready && (outdated || n->now > silence_deadline(p))) peer_disconnect(p);
         bool may = !p->out && node_due(n, p->dial_at) &&
                    rollback_records_durable(n); /* HELLO must carry only durable information */
         if (p->address[0] && may && !is_address_reused(n, p)) dial(p);

@@ -7,6 +7,7 @@
 #include "node/replica/hot_session.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/coordinator/txn_inspect.h"
+#include "node/core/rtt.h"
 #include "redis/command/scan_txn.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/change.h"
@@ -302,11 +303,18 @@ static bool gather(struct transaction *t)
     return true;
 }
 
+static uint64_t round_deadline(const struct transaction *t)
+{
+    const struct txn_batch *b = t->batching.batch;
+    return b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX + node_cluster_allowance(t->node)
+                                                  : WAIT_MAX + node_txn_allowance(t->node));
+}
+
 static void start_waiting(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     b->waiting_since = t->node->now;
-    transaction_tick_at(t, b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX : WAIT_MAX));
+    transaction_tick_at(t, round_deadline(t));
 }
 
 bool txn_batch_add_read(struct transaction *t, struct transaction *member)
@@ -440,7 +448,8 @@ static bool enforce_limits(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
     const struct transaction *m = b->member[b->next];
-    if (t->node->now > b->formed_at + RUN_TIME_MAX || !has_room_to_write(t, &b->view)) {
+    if (t->node->now > b->formed_at + RUN_TIME_MAX + node_txn_allowance(t->node) ||
+        !has_room_to_write(t, &b->view)) {
         b->closed = true;
         release_from(b, b->next);
     } else if (b->misses > MISSES_MAX || m->r->abandoned) {
@@ -479,8 +488,8 @@ void txn_batch_continue(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     for (;;) {
         if (b->next == b->count) {
-            if (b->closed || t->node->now > b->formed_at + JOIN_TIME_MAX || !gather(t))
-                return commit(t);
+            uint64_t join_until = b->formed_at + JOIN_TIME_MAX + node_cluster_allowance(t->node);
+            if (b->closed || t->node->now > join_until || !gather(t)) return commit(t);
             if (lock_new_members(t)) return;
         } else if (!b->member[b->next] || enforce_limits(t)) {
             advance(t);
@@ -597,7 +606,7 @@ static void member_tick(struct transaction *m)
 static void head_tick(struct transaction *t)
 {
     const struct txn_batch *b = t->batching.batch;
-    uint64_t due = b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX : WAIT_MAX);
+    uint64_t due = round_deadline(t);
     bool evaluating = t->machine.phase == TXN_EVALUATING;
     if (!is_undecided(t) || (evaluating && b->running) || MUTANT(batch_never_dissolves)) return;
     if (t->node->now < due) return transaction_tick_at(t, due);

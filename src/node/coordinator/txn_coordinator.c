@@ -6,6 +6,7 @@
  * same age, so that it eventually wins under wound-wait. */
 #include "node/coordinator/txn_coordinator.h"
 #include "node/coordinator/txn_inspect.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/idempotency.h"
@@ -350,7 +351,7 @@ static void send_part(struct transaction *t, uint32_t i)
     buf_u64(&number, p->token);
     transaction_stall_on_request(t, i);
     if (p->last_effect == TXN_FX_PREPARE && !t->commit_until)
-        t->commit_until = t->node->now + COMMIT_TIME_MIN;
+        t->commit_until = t->node->now + COMMIT_TIME_MIN + node_txn_allowance(t->node);
     switch (p->last_effect) {
     case TXN_FX_LOCK: send_lock(t, i, d); break;
     case TXN_FX_VALIDATE:

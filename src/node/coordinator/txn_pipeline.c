@@ -13,6 +13,7 @@
  * With the setting ordered-pipelines, commands of one group are promoted to such requests too
  * (frontend/pipeline_order.h). */
 #include "node/coordinator/txn_coordinator.h"
+#include "node/core/rtt.h"
 #include "redis/command/script.h"
 
 #define PIPELINED_MAX      (2 * TXN_BATCH_MEMBERS_MAX) /* unfinished requests of one connection */
@@ -37,7 +38,7 @@ void txn_pipeline_enter(struct transaction *t, bool behind)
 bool txn_pipeline_is_overdue(struct transaction *t)
 {
     if (!t->batching.promoted || MUTANT(promoted_keeps_waiting)) return false;
-    uint64_t due = t->began_at + PROMOTED_WAIT_MAX;
+    uint64_t due = t->began_at + PROMOTED_WAIT_MAX + node_txn_allowance(t->node);
     if (t->node->now < due) transaction_tick_at(t, due);
     return t->node->now >= due;
 }

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "node/core/rtt.h"
 
 #define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
@@ -241,7 +242,8 @@ static void record_progress(struct key_queue *q, uint64_t now)
 
 static bool would_miss_deadline(const struct queue_entry *e, const struct key_queue *q)
 {
-    uint64_t needs = RUN_TIME_MIN + RUN_TIME_SERVICE_TIMES * q->service_ns;
+    uint64_t needs =
+        RUN_TIME_MIN + node_cluster_allowance(e->t->node) + RUN_TIME_SERVICE_TIMES * q->service_ns;
     return e->t->node->now + (needs < RUN_TIME_MAX ? needs : RUN_TIME_MAX) > e->t->deadline;
 }
 
@@ -337,7 +339,9 @@ static void suspect_key(struct queue_entry *e, const struct queue_key *k)
     struct key_queue *q = queue_of(e, k);
     if (!q || q->owner != e) return;
     q->blocked = true;
-    if (q->passed_on || e->t->node->now - q->progress_at < PASS_ON_AFTER) return;
+    if (q->passed_on ||
+        e->t->node->now - q->progress_at < PASS_ON_AFTER + node_txn_allowance(e->t->node))
+        return;
     q->passed_on = true;
     release(e, k, false);
 }
@@ -367,7 +371,7 @@ static uint64_t blocked_after_ns(const struct queue_entry *e)
         const struct key_queue *q = queue_of(e, &e->key[i]);
         if (q && q->service_ns > usual) usual = q->service_ns;
     }
-    return BLOCKED_AFTER + OUTLIER_FACTOR * usual;
+    return BLOCKED_AFTER + node_txn_allowance(e->t->node) + OUTLIER_FACTOR * usual;
 }
 
 void txn_queue_check_blocked(struct transaction *t)
@@ -403,7 +407,8 @@ static enum txn_admission refusal_of(const struct queue_entry *e)
 {
     for (uint32_t i = 0; i < e->keys; i++)
         if (lacks_leader(e, &e->key[i])) return TXN_ADMIT_NO_LEADER;
-    bool stalled = e->queue && e->t->node->now - e->queue->progress_at > STALLED_AFTER;
+    bool stalled = e->queue && e->t->node->now - e->queue->progress_at >
+                                   STALLED_AFTER + node_txn_allowance(e->t->node);
     return stalled ? TXN_ADMIT_LOCKED : TXN_ADMIT_OVERLOAD;
 }
 

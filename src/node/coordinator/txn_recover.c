@@ -4,6 +4,7 @@
  * A group that was merged away is not queried. It was sealed first, and a seal requires that no
  * transaction is prepared or decided there. */
 #include "node/coordinator/coordinator.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
@@ -246,11 +247,16 @@ static void recover_decided(struct group *g, struct lock_owner *o)
         send_step(e, g->id, "synod|prepared", on_decision_confirmed);
 }
 
+static uint64_t in_doubt_after(const struct node *n)
+{
+    return IN_DOUBT_AFTER + node_txn_allowance(n);
+}
+
 static void owner_tick(struct group *g, struct lock_owner *o)
 {
     struct node *n = g->node;
     uint64_t age = n->now - o->at;
-    if (!group_due(g, o->at + LOST_AFTER)) return;
+    if (!group_due(g, o->at + LOST_AFTER + 2 * paxos_quorum_rtt(g->px, n->now))) return;
     group_schedule_tick(g, n->now + 5 * TICK);
     bool lost = txn_coordinator_is_lost(n, o->id);
     switch (o->state) {
@@ -260,18 +266,19 @@ static void owner_tick(struct group *g, struct lock_owner *o)
         group_signal(g, WAIT_LOCK);
         break;
     case LOCK_PREPARED:
-        if (lost || age > IN_DOUBT_AFTER) recover_prepared(g, o);
+        if (lost || age > in_doubt_after(n)) recover_prepared(g, o);
         break;
     default:
-        if (lost || age > IN_DOUBT_AFTER || n->now < g->txn_pause.until) recover_decided(g, o);
+        if (lost || age > in_doubt_after(n) || n->now < g->txn_pause.until) recover_decided(g, o);
     }
 }
 
 bool txn_is_in_doubt(struct group *g, const struct lock_owner *o)
 {
     struct node *n = g->node;
-    return o->state == LOCK_PREPARED && (txn_coordinator_is_lost(n, o->id) ||
-                                         txn_age_ms(n, o->start) > (int64_t)(IN_DOUBT_AFTER / MS));
+    return o->state == LOCK_PREPARED &&
+           (txn_coordinator_is_lost(n, o->id) ||
+            txn_age_ms(n, o->start) > (int64_t)(in_doubt_after(n) / MS));
 }
 
 void txn_recover_tick(struct group *g)

@@ -20,6 +20,7 @@
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/router/last_reply.h"
+#include "node/core/rtt.h"
 #include "redis/command/scan_txn.h"
 #include "shard/lookahead.h"
 
@@ -433,7 +434,8 @@ void txn_from_leader(struct request *r)
     request_claim_parent(r);
     struct transaction *t = transaction_new(n, r);
     t->start = r->offload.age;
-    t->deadline = r->deadline - (r->origin.node ? FORWARDED_MARGIN : 0);
+    t->deadline =
+        r->deadline - (r->origin.node ? FORWARDED_MARGIN + node_allowance(n, r->origin.node) : 0);
     t->eval.long_running = true;
     t->eval.at_leader = (struct txn_at_leader){g, g->term};
 }

@@ -10,6 +10,7 @@
  * keys. It is aborted only if a group does not reply to a probe either. */
 #include "base/mutant.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "node/core/rtt.h"
 
 #include <inttypes.h>
 
@@ -28,6 +29,14 @@ static bool may_stall(const struct transaction *t)
     return waits && t->stall.locked_since && !t->over && !MUTANT(lock_stalled_keeps_locks);
 }
 
+/* A live leader may have to finish another transaction first. A dead one gets no extra time. */
+static uint64_t distance_ns(const struct transaction *t, const struct txn_participant *p)
+{
+    uint64_t allowance = node_txn_allowance(t->node);
+    const struct group *g = allowance ? group_find(t->node, p->group) : NULL;
+    return g && group_leader_is_reachable(g) ? allowance : 0;
+}
+
 /* A large transaction also waits for as long as it has worked, because an abort loses that work. */
 static uint64_t part_due(const struct transaction *t, const struct txn_participant *p)
 {
@@ -35,13 +44,20 @@ static uint64_t part_due(const struct transaction *t, const struct txn_participa
     if (t->view)
         return (p->requested_at > s->probed_at ? p->requested_at : s->probed_at) + STALL_TIMEOUT;
     uint64_t worked = p->requested_at > s->locked_since ? p->requested_at - s->locked_since : 0;
-    return p->requested_at + (STALL_TIMEOUT << 2 * s->count) + worked;
+    return p->requested_at + ((STALL_TIMEOUT + distance_ns(t, p)) << 2 * s->count) + worked;
+}
+
+/* The participant may become due earlier, if its leader fails. */
+static void schedule_check(struct transaction *t, const struct txn_participant *p)
+{
+    uint64_t due = part_due(t, p), latest = t->node->now + STALL_TIMEOUT;
+    transaction_tick_at(t, due < latest ? due : latest);
 }
 
 void transaction_stall_on_request(struct transaction *t, uint32_t part)
 {
     t->part[part].requested_at = t->node->now;
-    if (may_stall(t)) transaction_tick_at(t, part_due(t, &t->part[part]));
+    if (may_stall(t)) schedule_check(t, &t->part[part]);
 }
 
 /* Returns the participant that has owed a reply for the longest time. One exists if may_stall is
@@ -60,7 +76,7 @@ void transaction_stall_on_grant(struct transaction *t)
 {
     if (t->stall.locked_since) return;
     t->stall.locked_since = t->node->now;
-    if (t->machine.outstanding > 1) transaction_tick_at(t, part_due(t, &t->part[slowest_part(t)]));
+    if (t->machine.outstanding > 1) schedule_check(t, &t->part[slowest_part(t)]);
 }
 
 /* ---- releasing the locks ---- */
@@ -107,9 +123,10 @@ static void probe(struct transaction *t)
     for (uint32_t i = 0; i < t->parts && may_stall(t); i++) {
         if (!t->state[i].outstanding) continue;
         t->in_flight++, t->stall.probes++;
-        router_send(t->node, t->part[i].group,
-                    &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t,
-                                             .timeout_ns = PROBE_TIMEOUT});
+        router_send(
+            t->node, t->part[i].group,
+            &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t,
+                                     .timeout_ns = PROBE_TIMEOUT + node_txn_allowance(t->node)});
     }
     buf_deinit(&id);
 }
@@ -120,7 +137,7 @@ void transaction_stall_tick(struct transaction *t)
     uint32_t part = slowest_part(t);
     if (t->node->now >= part_due(t, &t->part[part]))
         t->view ? probe(t) : release_and_retry(t, part);
-    if (may_stall(t)) transaction_tick_at(t, part_due(t, &t->part[part]));
+    if (may_stall(t)) schedule_check(t, &t->part[part]);
 }
 
 /* ---- the next attempt ---- */

@@ -4,6 +4,7 @@
  * a group without a leader is the likely cause of a stuck transaction. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "node/core/rtt.h"
 
 #include <stdio.h>
 
@@ -172,13 +173,14 @@ static void query_group(struct status_query *q, uint32_t group)
     *a = (struct group_query){q, group};
     q->in_flight++;
     txn_put_id(&id, q->id);
-    router_send(q->node, group,
-                &(struct router_command){.name = "synod|state",
-                                         .arg = &(struct bytes){id.data, id.size},
-                                         .count = 1,
-                                         .done = on_reply,
-                                         .ctx = a,
-                                         .timeout_ns = QUERY_TIMEOUT});
+    router_send(
+        q->node, group,
+        &(struct router_command){.name = "synod|state",
+                                 .arg = &(struct bytes){id.data, id.size},
+                                 .count = 1,
+                                 .done = on_reply,
+                                 .ctx = a,
+                                 .timeout_ns = QUERY_TIMEOUT + node_cluster_allowance(q->node)});
     buf_deinit(&id);
 }
 

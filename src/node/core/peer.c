@@ -6,6 +6,17 @@
 #define PEER_BACKLOG_MAX (64u << 20)
 #define BATCH_BYTES      (32u << 10) /* a batch of this size becomes a frame at once */
 
+bool peer_is_in_handshake(const struct peer *p)
+{
+    return p->out && !p->out_ready && p->out->connected;
+}
+
+bool peer_may_connect_soon(const struct peer *p)
+{
+    uint64_t uptime = p->node->now - p->node->lifecycle.started_at;
+    return uptime < PEER_CONNECT_NS + (peer_is_in_handshake(p) ? PEER_HANDSHAKE_NS : 0);
+}
+
 struct buf *peer_out(struct node *n, uint16_t to)
 {
     struct peer *p = node_peer(n, to);

@@ -30,6 +30,16 @@ struct peer_heartbeats { /* cluster/heartbeat.c; all zeros means frequent heartb
     uint64_t reachable_until; /* the peer is not silent before this time */
 };
 
+struct peer_pace {        /* core/pace.c */
+    uint64_t bytes_per_s; /* 0: there has been no bulk traffic */
+    uint64_t free_at;     /* when the bytes that were sent so far are paid for */
+    uint64_t changed_at;  /* of the rate */
+    uint64_t busy_since;  /* the rate has been used without a pause since then */
+    uint64_t limited_at;  /* when the rate last delayed a sender */
+    uint64_t echoed_at;   /* send time of the latest heartbeat that the peer has replied to */
+    bool found_limit;     /* the link has been congested, so the rate now changes in small steps */
+};
+
 struct peer {
     struct node *node;
     uint16_t id;
@@ -66,6 +76,7 @@ struct peer {
     uint64_t report_at;
     struct peer_watch watch;
     struct peer_heartbeats heartbeats;
+    struct peer_pace pace;
     struct list forwarded; /* requests sent on `out`, in order */
     size_t credit_bytes;   /* reply credit granted to it for large replies (flow_control.c) */
     struct buf commands;   /* encoded commands for the next COMMAND frame on `out` */
@@ -79,7 +90,17 @@ struct peer {
     int64_t out_clock_ms, in_clock_ms;      /* the last CLOCK frame's time on each connection */
 };
 
+#define PEER_CONNECT_NS (1000 * 1000000ull) /* for a TCP connection */
+/* An established connection gets this much longer for its handshake, which takes up to four round
+ * trips of a length that may be unknown. */
+#define PEER_HANDSHAKE_NS (4000 * 1000000ull)
+
 /* ---- peer.c ---- */
+/* Returns true if the outgoing connection is established, but TLS or HELLO has not finished. */
+bool peer_is_in_handshake(const struct peer *p);
+/* Returns true if this node has just started, so that the peer may be alive although it is not
+ * connected yet. */
+bool peer_may_connect_soon(const struct peer *p);
 /* Copies a complete message frame into the send buffer for node `to`. Drops it if that node is
  * disconnected or too much data is already queued for it. */
 void peer_send(struct node *n, uint16_t to, struct bytes frame);

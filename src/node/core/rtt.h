@@ -28,4 +28,11 @@ static inline uint64_t node_cluster_allowance(const struct node *n)
     return n->transport.allowance_max;
 }
 
+/* Returns the time to add to a wait for a whole cross-group transaction, or for a failover. Each
+ * takes up to six RTTs. */
+static inline uint64_t node_txn_allowance(const struct node *n)
+{
+    return 3 * node_cluster_allowance(n);
+}
+
 #endif

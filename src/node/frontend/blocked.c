@@ -20,6 +20,7 @@
  * connection without a reply, and the commands behind it do not run, as in Redis. A command that
  * has already taken an item still gets its reply, because a half-closed client can read it. */
 #include "node/frontend/frontend.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -94,8 +95,8 @@ static bool may_wait(const struct request *r, uint64_t *ms)
  * may send BLPOP, half-close, and read an item that was already there. */
 static uint64_t abandoned_from(const struct request *r)
 {
-    return r->frontend.blocked && r->frontend.blocked->waited ? r->arrived_at
-                                                              : r->arrived_at + FIRST_TRY_NS;
+    if (r->frontend.blocked && r->frontend.blocked->waited) return r->arrived_at;
+    return r->arrived_at + FIRST_TRY_NS + node_cluster_allowance(r->node);
 }
 
 bool blocked_is_abandoned(const struct request *r)
@@ -245,7 +246,7 @@ static void send_awaits(struct blocked *b)
     b->needs_probe = false;
     b->waited |= !b->probing;
     uint64_t now = b->r->node->now;
-    set_timer(b, b->probing    ? now + PROBE_TIMEOUT_NS
+    set_timer(b, b->probing    ? now + PROBE_TIMEOUT_NS + node_cluster_allowance(b->r->node)
                  : polls(b->r) ? now + CLAIM_INTERVAL_NS
                                : b->deadline);
     for (uint32_t i = 0; i < b->wait_count; i++) send_await(b, &b->waits[i]);
@@ -348,7 +349,8 @@ static void retry_command(struct blocked *b, struct bytes key)
     struct buf copy = {0};
     buf_append_bytes(&copy, key); /* stop_waiting may free `key` */
     b->first_try = false;
-    r->client->expects_to_block = r->node->now - r->arrived_at > IMMEDIATE_NS;
+    r->client->expects_to_block =
+        r->node->now - r->arrived_at > IMMEDIATE_NS + node_cluster_allowance(r->node);
     stop_waiting(b);
     if (one) narrow(b, buf_bytes(&copy));
     buf_deinit(&copy);
@@ -405,7 +407,7 @@ static void end_probe(struct blocked *b)
                now > b->r->arrived_at + REQUEST_DEADLINE) {
         finish(b);
     } else {
-        set_timer(b, now + PROBE_TIMEOUT_NS);
+        set_timer(b, now + PROBE_TIMEOUT_NS + node_cluster_allowance(b->r->node));
         for (uint32_t i = 0; i < b->wait_count; i++)
             if (!b->waits[i].r && !b->waits[i].replied) send_await(b, &b->waits[i]);
     }

@@ -8,10 +8,10 @@
  *
  * An answer returns on the connection that carried its call. Calls are never resent. */
 #include "node/frontend/client_bus.h"
+#include "node/core/rtt.h"
 #include "base/mem.h"
 
 #define CALL_TIMEOUT_NS     (2000 * MS)
-#define STARTUP_CONNECT_NS  (1000 * MS) /* a node has connected to all live peers by then */
 #define CALL_ARGS_BYTES_MAX (1u << 20)
 /* No message is added to a longer backlog, which leaves the rest of the buffer for replication. */
 #define BACKLOG_BYTES_MAX (8u << 20)
@@ -78,13 +78,14 @@ static void leave_out(struct node *n, struct call *call, uint16_t id)
 /* Sends the call to the nodes that lack it. Returns true if some node may still answer. */
 static bool call_advance(struct node *n, struct call *call)
 {
-    bool starting = n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS, waits = false;
+    bool waits = false;
     NODE_FOR_EACH (n, i) {
         uint8_t *progress = &call->progress[node_position(i)];
         if (*progress == NODE_UNSENT &&
             client_bus_notify(n, i, call->type->message, buf_bytes(&call->message), BYTES("")))
             *progress = NODE_SENT;
-        if (!client_bus_reaches(n, i) && !(starting && node_peer(n, i))) leave_out(n, call, i);
+        bool connecting = node_peer(n, i) && peer_may_connect_soon(node_peer(n, i));
+        if (!client_bus_reaches(n, i) && !connecting) leave_out(n, call, i);
         waits |= *progress != NODE_DONE;
     }
     return waits;
@@ -116,7 +117,7 @@ static struct call *call_new(struct node *n, const struct client_call_type *type
 {
     struct call *call = mem_zalloc(sizeof *call);
     call->id = ++n->frontend.client_bus->last_call_id;
-    call->deadline = n->now + CALL_TIMEOUT_NS;
+    call->deadline = n->now + CALL_TIMEOUT_NS + node_cluster_allowance(n);
     call->type = type;
     buf_u64(&call->message, call->id);
     for (uint32_t i = 0; i < a->count; i++) buf_blob(&call->message, a->v[i]);

@@ -10,6 +10,7 @@
  * FEED CREATE and FEED DROP take effect in steps. Group 0 accepts them with the id of the feed,
  * which is kept in `sum`. The request then only polls that feed, and never repeats its change. */
 #include "node/frontend/server_commands.h"
+#include "node/core/rtt.h"
 #include "redis/feed/catalog.h"
 
 #define RETRY_DELAY_NS      (20 * MS)
@@ -56,8 +57,8 @@ static void send_step(struct request *r)
     struct bytes id = bytes_of(text, reply_format_i64(text, r->fanout.sum));
     uint64_t now = r->node->now;
     if (r->client) request_renew_deadline(r, r->client);
-    uint64_t timeout =
-        r->deadline > now + STEP_TIMEOUT_MIN_NS ? r->deadline - now : STEP_TIMEOUT_MIN_NS;
+    uint64_t least = STEP_TIMEOUT_MIN_NS + node_cluster_allowance(r->node);
+    uint64_t timeout = r->deadline > now + least ? r->deadline - now : least;
     struct router_command step = {
         r->frontend.setting_command, r->args.v, r->args.count, on_reply, r, NULL, NULL, timeout};
     if (r->fanout.sum) step.name = "synod|feed-await", step.arg = &id, step.count = 1;

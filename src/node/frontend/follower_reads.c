@@ -8,6 +8,7 @@
 #include "node/replica/read_index.h"
 #include "node/router/last_reply.h"
 #include "node/router/prefetch.h"
+#include "node/core/rtt.h"
 
 #define ROUNDS_MAX       32         /* per group; further reads are forwarded */
 #define ROUND_TIMEOUT_NS (250 * MS) /* for the leader's answer */
@@ -171,7 +172,13 @@ static void round_end(struct round *r, bool usable)
     mem_free(r);
 }
 
-/* R3. Ends an answered round if its position is applied, or if the follower lags too far. */
+static uint64_t leader_allowance(const struct group *g)
+{
+    return node_allowance(g->node, group_leader_node(g));
+}
+
+/* R3. Ends an answered round if its position is applied, or if the follower lags too far. Another
+ * round trip is no longer than forwarding would take. */
 static void round_check(struct round *r)
 {
     struct node *n = r->follower->node;
@@ -180,7 +187,8 @@ static void round_check(struct round *r)
         round_end(r, false);
     else if (g->shard->applied >= r->index.position || MUTANT(read_index_not_applied))
         round_end(r, true);
-    else if (node_due(n, r->answered_at + LAG_NS_MAX) && !MUTANT(read_index_waits_for_ever))
+    else if (node_due(n, r->answered_at + LAG_NS_MAX + leader_allowance(g) / 2) &&
+             !MUTANT(read_index_waits_for_ever))
         round_end(r, false);
 }
 
@@ -200,13 +208,17 @@ static void round_send(struct round *r)
     struct node *n = f->node;
     struct bytes arg[READ_INDEX_ARGS];
     struct buf head = {0};
-    if (!group_find(n, r->group)) return round_end(r, false);
+    const struct group *g = group_find(n, r->group);
+    if (!g) return round_end(r, false);
+    /* A leader without a lease needs up to two round trips to its quorum. */
+    uint64_t timeout =
+        ROUND_TIMEOUT_NS + leader_allowance(g) + (g->px ? 2 * paxos_quorum_rtt(g->px, n->now) : 0);
     r->number = ++state_of(n)->sent;
     n->stats.read_index_rounds++;
     read_index_put_request(&f->usage, &head, arg);
     router_send(n, r->group,
                 &(struct router_command){"synod|read-index", arg, READ_INDEX_ARGS, on_answer, r,
-                                         .timeout_ns = ROUND_TIMEOUT_NS, .unordered = true});
+                                         .timeout_ns = timeout, .unordered = true});
     buf_deinit(&head);
     usage_clear(&f->usage);
 }

@@ -6,6 +6,7 @@
  * then exits. A command that got no reply has therefore not run. */
 #include "node/frontend/server_commands.h"
 #include "node/core/feature.h"
+#include "node/core/rtt.h"
 
 #define MOVE_SECONDS      2 /* time for clients and leaderships to move to other nodes */
 #define FINISH_TIMEOUT_NS (2000 * MS)
@@ -198,7 +199,7 @@ bool node_stop(struct node *n)
     bool leads = transfer_leaderships(n);
     if (n->listeners.client) {
         if ((shutdown_notify_clients(n) || leads || is_delayed_by_feature(n)) &&
-            n->now < v->since + MOVE_SECONDS * 1000 * MS)
+            n->now < v->since + MOVE_SECONDS * 1000 * MS + node_txn_allowance(n))
             return false;
         shutdown_close_listeners(n);
         v->since = v->busy_at = shutdown_close_consumers(n);
@@ -213,7 +214,8 @@ bool node_stop(struct node *n)
         has_commands_awaiting_election(n) || has_lagging_peer(n))
         v->busy_at = n->now;
     v->peer_commands = n->stats.forwarded_in;
-    bool done = n->now > v->busy_at + QUIET_PERIOD_NS || n->now > v->since + FINISH_TIMEOUT_NS;
+    bool done = n->now > v->busy_at + QUIET_PERIOD_NS ||
+                n->now > v->since + FINISH_TIMEOUT_NS + node_txn_allowance(n);
     if (done) group_log_flush(n);
     return done;
 }

@@ -8,11 +8,11 @@
 #include "base/mutant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
+#include "node/replica/catch_up.h"
 
 #include <errno.h>
 #include <stdio.h>
 
-#define LEARN_BYTES (1u << 20)
 #define ENTRIES_MAX 1024
 
 /* A replica may have promised the ballot of a replica that no longer exists, while that replica's
@@ -77,7 +77,7 @@ static void deferred_send(struct group *g)
 
 /* An entry, and even a full window, is far smaller than a frame. Only huge entries left by several
  * failed leaders could exceed the limit. Paxos treats the unsent message as lost. */
-static bool fits_frame(struct group *g, const struct paxos_message *m)
+bool group_fits_frame(struct group *g, const struct paxos_message *m)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < m->entry_count; i++) bytes += m->entries[i].size + 128;
@@ -99,7 +99,7 @@ static bool may_send_lazily(const struct group *g, const struct paxos_message *m
 static void fx_send(struct group *g, const struct paxos_effect *fx)
 {
     uint16_t node = group_node_of(g, fx->message->to);
-    if (!node || node == g->node->identity.node || !fits_frame(g, fx->message)) return;
+    if (!node || node == g->node->identity.node || !group_fits_frame(g, fx->message)) return;
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
     if (fx->after_lsn <= g->wal.lsn_synced || MUTANT(skip_sync_wait)) {
@@ -213,91 +213,6 @@ static void fx_chosen(struct group *g, const struct paxos_effect *fx)
     if (fx->take_value) shared_buf_release(e->value);
 }
 
-/* ---- catching up followers from the WAL ---- */
-
-struct learn {
-    struct list link; /* node->replicas.learns */
-    struct wal_read read;
-    struct group *group;
-    uint16_t to; /* replica */
-    uint16_t node;
-    uint16_t from; /* the local replica's id; it may be replaced during the read */
-};
-
-static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *records,
-                       uint32_t count)
-{
-    struct learn *l = ctx;
-    struct group *g = l->group;
-    (void)r;
-    node_begin_event(g->node);
-    struct group_peer *gp = group_peer(g, l->node);
-    if (gp) gp->reading = false;
-    if (gp && !count && g->px)
-        group_peer_needs_snapshot(g, gp); /* the WAL has a gap: only older entries remain */
-    g->wal.learns--;
-    if (count && g->px && g->replica == l->from) {
-        struct paxos_entry *entries = mem_alloc(count * sizeof *entries);
-        for (uint32_t i = 0; i < count; i++) {
-            entries[i] = records[i].entry;
-            entries[i].value = records[i].value.size ? shared_buf_copy(records[i].value) : NULL;
-        }
-        struct paxos_message m = {.type = PAXOS_LEARN,
-                                  .from = g->replica,
-                                  .to = l->to,
-                                  .chosen = paxos_chosen(g->px),
-                                  .config = g->config_id.position,
-                                  .ballot = paxos_promised(g->px),
-                                  .position = entries[0].position,
-                                  .entry_count = count,
-                                  .entries = entries};
-        if (fits_frame(g, &m)) peer_put_paxos(g->node, l->node, g->id, &m);
-        for (uint32_t i = 0; i < count; i++) shared_buf_release(entries[i].value);
-        mem_free(entries);
-    }
-    list_remove(&l->link);
-    mem_free(l);
-}
-
-void group_free_learns(struct node *n)
-{
-    struct list *link;
-    while ((link = list_pop(&n->replicas.learns))) mem_free(LIST_OF(link, struct learn, link));
-}
-
-static void fx_serve_fetch(struct group *g, const struct paxos_effect *fx)
-{
-    struct node *n = g->node;
-    uint16_t node = group_node_of(g, fx->to);
-    uint64_t first = wal_first(n->wal, g->id);
-    struct group_peer *gp = group_peer(g, node);
-
-    if (!node || node == n->identity.node || (gp && gp->reading) || peer_sending(n, node, g->id))
-        return;
-    if (!first || fx->position < first) {
-        if (gp) group_peer_needs_snapshot(g, gp);
-        return;
-    }
-    /* the receiver rejects longer messages */
-    uint64_t last = fx->position + PAXOS_ENTRIES_MAX - 1;
-    struct learn *l = mem_zalloc(sizeof *l);
-    l->group = g;
-    l->to = fx->to;
-    l->node = node;
-    l->from = g->replica;
-    l->read = (struct wal_read){.group = g->id,
-                                .position = fx->position,
-                                .last = fx->chosen < last ? fx->chosen : last,
-                                .bytes_max = LEARN_BYTES,
-                                .done = learn_done,
-                                .ctx = l};
-    if (gp) gp->reading = true;
-    g->wal.learns++;
-    n->stats.learned++;
-    list_push(&n->replicas.learns, &l->link);
-    wal_read(n->wal, &l->read);
-}
-
 /* ---- Paxos effects ---- */
 
 void group_set_campaigning(struct group *g, bool campaigning)
@@ -343,7 +258,7 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
             g->leadership.read_confirmed = fx->seq;
         node_mark_replies_ready(g->node);
         break;
-    case PAXOS_FX_SERVE_FETCH: fx_serve_fetch(g, fx); break;
+    case PAXOS_FX_SERVE_FETCH: catch_up_serve(g, fx->to, fx->position); break;
     default: ASSERT(!"the effect has one of the types in paxos.h");
     }
 }
@@ -410,14 +325,6 @@ void group_config_changed(struct group *g)
                (unsigned long long)g->config_id.position, g->config.count);
 }
 
-/* Returns true if the entries that the follower requests may still be in the send queue. A reply
- * would send them twice. */
-static bool fetch_is_redundant(struct group *g, const struct paxos_message *m, uint16_t from)
-{
-    bool is_fetch = m->type == PAXOS_FETCH || (m->type == PAXOS_NACK && m->flags & PAXOS_F_GAP);
-    return is_fetch && peer_sending(g->node, from, g->id);
-}
-
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
                    uint16_t from)
 {
@@ -438,7 +345,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         return;
     }
     if (n->wal_status.blocked && m.entry_count) return; /* the WAL could not store the entries */
-    if (fetch_is_redundant(g, &m, from)) return;
+    if (catch_up_absorbs(g, &m, from)) return;
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (entries[i].size == values[i].size &&
             (!values[i].size || hash64(values[i], 0) == entries[i].hash))
@@ -486,6 +393,16 @@ bool group_propose_mark(struct group *g)
     return true;
 }
 
+/* A distant quorum would let small entries fill the window early in a round trip, and later writes
+ * would wait for the rest of it. The window's second half is therefore spread over a round trip. */
+static bool must_space_entries(struct group *g)
+{
+    enum { HALF = PAXOS_INFLIGHT_MAX / 2 };
+    if (paxos_next_position(g->px) - paxos_chosen(g->px) <= HALF) return false;
+    uint64_t interval = paxos_quorum_rtt(g->px, g->node->now) / HALF;
+    return !group_due(g, g->leadership.proposed_at + interval) && !MUTANT(entries_not_spaced);
+}
+
 static void propose(struct group *g)
 {
     struct buf *batch = &g->shard->batch;
@@ -499,7 +416,9 @@ static void propose(struct group *g)
         node_mark_replies_ready(g->node);
     else if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
         return list_push(&g->node->replicas.batching_groups, &g->schedule.batching);
+    if (batch->size <= WIRE_CHUNK_BYTES && must_space_entries(g)) return;
 
+    g->leadership.proposed_at = g->node->now;
     shard_compact_batch(g->shard);
     stamp_batch(g);
     struct shared_buf *v =
@@ -590,6 +509,7 @@ void group_paxos_tick(struct group *g)
 {
     if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TICK});
+    catch_up_continue(g);
     bool was_quiescent = g->schedule.quiescent;
     g->schedule.quiescent = g->shard && paxos_is_quiescent(g->px, g->node->now);
     if (!g->schedule.quiescent)

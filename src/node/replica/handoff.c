@@ -1,5 +1,6 @@
 /* Lets woken clients go before the next command of the client that woke them (handoff.h). */
 #include "node/replica/replica.h"
+#include "node/core/rtt.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -9,6 +10,11 @@
 /* The longest delay. It leaves 5 ms of the 50 ms of guarantee G20 to the event loop. */
 #define HANDOFF_NS   (45 * MS)
 #define HANDOFFS_MAX 1024u /* per group; further wake-ups delay no command */
+
+static uint64_t deadline_from_now(const struct group *g)
+{
+    return g->node->now + HANDOFF_NS + node_cluster_allowance(g->node);
+}
 
 static struct handoffs *handoffs_of(struct group *g)
 {
@@ -166,7 +172,7 @@ void handoff_begin_command(struct group *g, const struct command *cmd, const str
     if (all->count) all->current = serve(g, cmd, a);
     if (all->current.id || cmd->kind == CMD_IS_PASS) return;
     all->current = (struct handoff_chain){++all->last_id, txn_is_group_command(cmd) ? 0 : writer,
-                                          g->node->now + HANDOFF_NS};
+                                          deadline_from_now(g)};
 }
 
 uint64_t handoff_end_command(struct group *g, const struct command *cmd)
@@ -202,6 +208,6 @@ bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd
         if (h->chain.writer == writer && h->chain.until <= s.until_max) s.found = h;
     }
     if (!s.found && !may_serve(cmd, a)) s.found = search_keys(g, cmd, a, s);
-    if (s.found && until && !*until) *until = g->node->now + HANDOFF_NS;
+    if (s.found && until && !*until) *until = deadline_from_now(g);
     return s.found;
 }

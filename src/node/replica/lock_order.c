@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "node/replica/replica.h"
+#include "node/core/rtt.h"
 #include "redis/internal/participant.h"
 
 #define SLOW_HOLDER        (500 * MS)  /* a claim stalls behind an owner that began this long ago */
@@ -30,12 +31,18 @@ void lock_order_granted(struct lock_claim **claim)
 
 /* ---- queue order ---- */
 
-/* The value of lock_request.aborts_readers_before for a request that waits since `since`. */
-static uint64_t reader_cutoff(uint64_t since, uint64_t now)
+static uint64_t slow_holder_ns(const struct group *g)
 {
+    return SLOW_HOLDER + node_txn_allowance(g->node);
+}
+
+/* The value of lock_request.aborts_readers_before for a request that waits since `since`. */
+static uint64_t reader_cutoff(const struct node *n, uint64_t since)
+{
+    uint64_t now = n->now, idle = READER_IDLE + node_cluster_allowance(n);
     if (MUTANT(lock_reader_stays)) return 0;
-    if (now - since >= ACTIVE_READER_WAIT) return UINT64_MAX;
-    return now - since >= IDLE_READER_WAIT && now > READER_IDLE ? now - READER_IDLE : 0;
+    if (now - since >= ACTIVE_READER_WAIT + node_txn_allowance(n)) return UINT64_MAX;
+    return now - since >= IDLE_READER_WAIT && now > idle ? now - idle : 0;
 }
 
 /* Returns true if the request is next in line, and then aborts the conflicting owners. Otherwise
@@ -52,10 +59,10 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
         *stalls_at = ahead->stalls_at;
         return false;
     }
-    *stalls_at = n->now + SLOW_HOLDER; /* it may still have to wait for the disk */
+    *stalls_at = n->now + slow_holder_ns(g); /* it may still have to wait for the disk */
     if (!locks_any_conflict(&g->locks, request)) return true;
     if (locks_blocked(&g->locks, request, &began)) {
-        *stalls_at = began + SLOW_HOLDER;
+        *stalls_at = began + slow_holder_ns(g);
         return false;
     }
     uint32_t owners = g->locks.owners;
@@ -67,7 +74,7 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
 bool lock_order_retry(struct group *g, struct lock_claim *claim)
 {
     uint64_t now = g->node->now;
-    claim->request.aborts_readers_before = reader_cutoff(claim->since, now);
+    claim->request.aborts_readers_before = reader_cutoff(g->node, claim->since);
     if (now >= claim->deferred_until && try_proceed(g, &claim->request, &claim->stalls_at))
         return true;
     group_schedule_tick(g, now + RECHECK_EVERY);
@@ -79,7 +86,7 @@ static struct lock_claim *claim_begin(struct group *g, const struct lock_request
 {
     struct lock_claim *claim = lock_queue_add(&g->lock_queue, request, pops);
     claim->since = g->node->now;
-    claim->stalls_at = claim->since + SLOW_HOLDER;
+    claim->stalls_at = claim->since + slow_holder_ns(g);
     return claim;
 }
 
@@ -153,7 +160,7 @@ static void pop_defer(void *ctx, struct lock_claim *claim)
 {
     struct group *g = ctx;
     if (claim->deferred_until || MUTANT(lock_pop_overtakes)) return;
-    claim->deferred_until = g->node->now + POP_DEFER_MAX;
+    claim->deferred_until = g->node->now + POP_DEFER_MAX + node_cluster_allowance(g->node);
     claim->deferred_by = g->load.total;
     claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE across groups */
 }

@@ -86,7 +86,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
                                     .leases = &n->leases,
                                     .election_timeout_ns = n->config.timing.election_ms * MS,
                                     .round_start = n->config.age.counters,
-                                    .inflight_entries_max = 256,
+                                    .inflight_entries_max = PAXOS_INFLIGHT_MAX,
                                     .inflight_bytes_max = 8u << 20,
                                     .retained_bytes_max = 4u << 20};
     g->px = mem_zalloc(paxos_size());

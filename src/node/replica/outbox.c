@@ -1,5 +1,6 @@
 /* The messages that a group's leader publishes in the order of its log (outbox.h). */
 #include "node/replica/replica.h"
+#include "node/core/rtt.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "redis/command/message.h"
@@ -91,7 +92,8 @@ bool outboxes_have_unsent(const struct node *n, uint64_t added_by)
 void outbox_begin_drain(struct group *g)
 {
     if (g->leadership.successor) return;
-    g->leadership.outbox.drain_until = g->node->now + DRAIN_NS;
+    g->leadership.outbox.drain_until =
+        g->node->now + DRAIN_NS + 2 * node_cluster_allowance(g->node);
     if (g->leadership.outbox.first) group_schedule_tick(g, g->leadership.outbox.drain_until);
 }
 

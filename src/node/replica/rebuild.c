@@ -10,6 +10,7 @@
  * The suspect state is not persisted, because its cause recurs after a restart. Once a snapshot has
  * begun, the engine itself records that one is needed (shard/snapshot.h). */
 #include "node/replica/replica.h"
+#include "node/core/rtt.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
@@ -111,7 +112,7 @@ static bool step_down(struct group *g)
 {
     if (paxos_role(g->px) != PAXOS_LEADER) return true;
     if (g->rebuild.suspect == REPLICA_SUSPECT &&
-        g->node->now < g->rebuild.since + HANDOVER_TIMEOUT) {
+        g->node->now < g->rebuild.since + HANDOVER_TIMEOUT + 2 * node_cluster_allowance(g->node)) {
         if (g->leading) group_hand_over_to_best(g);
         return false;
     }

@@ -107,9 +107,8 @@ void group_window_grow(struct group *g, uint32_t wanted);
 void group_window_fit(struct group *g, const struct paxos_event *ev);
 void group_set_campaigning(struct group *g,
                            bool campaigning); /* maintains node->replicas.campaigning */
-/* Frees the unfinished WAL reads that were fetching old log entries for lagging followers. Call it
- * after the WAL is closed, which abandons its reads. */
-void group_free_learns(struct node *n);
+/* Returns false, and logs an error, if the message is too large to be sent. */
+bool group_fits_frame(struct group *g, const struct paxos_message *m);
 /* Handles a Paxos message from node `from`. If `parent_buf` is not NULL, it contains `payload`, and
  * entry values reference it instead of being copied. */
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/replica/read_index.h"
+#include "node/core/rtt.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 
@@ -67,13 +68,15 @@ static void pause_younger(struct group *g, uint64_t age, bool has)
 {
     if (g->node->now < g->txn_pause.until && g->txn_pause.age < age) return;
     g->txn_pause.age = age;
-    g->txn_pause.until = has ? 0 : g->node->now + TXN_PAUSE_DURATION;
+    g->txn_pause.until =
+        has ? 0 : g->node->now + TXN_PAUSE_DURATION + node_cluster_allowance(g->node);
 }
 
 /* Returns the time by which a transaction that makes progress has moved on. */
-static uint64_t overdue_at(const struct lock_owner *o)
+static uint64_t overdue_at(const struct group *g, const struct lock_owner *o)
 {
-    return (o->committing_at > o->began_at ? o->committing_at : o->began_at) + COMMIT_STUCK_AFTER;
+    return (o->committing_at > o->began_at ? o->committing_at : o->began_at) + COMMIT_STUCK_AFTER +
+           node_txn_allowance(g->node);
 }
 
 static bool is_interactive(const struct lock_owner *o)
@@ -102,9 +105,9 @@ static bool abort_interactive(struct group *g, uint64_t dbs)
  * if an interactive transaction holds them, because its client may be idle. */
 static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at)
 {
-    uint64_t until = arrived_at + SCAN_WAIT_MAX;
+    uint64_t until = arrived_at + SCAN_WAIT_MAX + node_txn_allowance(g->node);
     for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
-        uint64_t due = is_interactive(o) ? 0 : overdue_at(o);
+        uint64_t due = is_interactive(o) ? 0 : overdue_at(g, o);
         if (!txn_equal(o->id, id) && due < until) until = due;
     }
     if (until < arrived_at + SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
@@ -232,7 +235,7 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
 static bool has_stuck_commit(const struct group *g)
 {
     for (const struct lock_owner *o = g->locks.first; o; o = o->next)
-        if (o->state != LOCK_OPEN && g->node->now >= overdue_at(o))
+        if (o->state != LOCK_OPEN && g->node->now >= overdue_at(g, o))
             return !MUTANT(drain_pauses_behind_stuck_commit);
     return false;
 }
@@ -243,7 +246,7 @@ bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
     if (has_stuck_commit(g)) return false;
-    g->txn_pause.until = g->node->now + TXN_PAUSE_DURATION;
+    g->txn_pause.until = g->node->now + TXN_PAUSE_DURATION + node_cluster_allowance(g->node);
     g->txn_pause.age = 0;
     group_mark_active(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {

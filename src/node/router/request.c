@@ -20,6 +20,7 @@
 #include "node/router/last_reply.h"
 #include "node/router/obstacle.h"
 #include "node/router/prefetch.h"
+#include "node/core/rtt.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -1426,8 +1427,9 @@ static void request_expired(struct request *r)
  * that node would know neither the cause nor that nothing was executed. */
 static bool is_refused_early(const struct request *r)
 {
-    if (r->state != REQUEST_WAITING || r->node->now + EARLY_REJECT_MARGIN <= r->deadline)
-        return false;
+    if (r->state != REQUEST_WAITING) return false;
+    uint64_t margin = EARLY_REJECT_MARGIN + node_allowance(r->node, r->origin.node);
+    if (r->node->now + margin <= r->deadline) return false;
     if (r->lock.blocked) return true;
     bool in_progress = r->offload.state || r->staged || r->credit.awaited || r->wait.replicas;
     return r->origin.node && !in_progress && is_for_client(r) &&

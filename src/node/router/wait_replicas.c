@@ -1,5 +1,6 @@
 /* WAIT and WAITAOF: count the replicas that have a connection's writes on disk. */
 #include "node/router/request.h"
+#include "node/core/rtt.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -75,7 +76,8 @@ void wait_expired(struct request *r)
 {
     struct group *g = group_find(r->node, r->group);
     if (r->fanout.children) return; /* the children have the same deadline */
-    if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + WAIT_GRACE) return;
+    uint64_t grace = WAIT_GRACE + node_cluster_allowance(r->node);
+    if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + grace) return;
     if (r->state == REQUEST_WAITING && g && group_serves(g))
         (void)wait_evaluate(r, g, true);
     else if (r->origin.node)

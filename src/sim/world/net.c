@@ -721,7 +721,7 @@ static void connect_completes(void *ctx)
     struct stream *s = ctx;
     s->refs--;
     if (s->end[0] && s->open) {
-        s->end[0]->opened = true;
+        s->end[0]->opened = s->end[0]->base.connected = true;
         conn_ready(s->end[0]);
         if (!s->end[0]->base.dirty) net_dirty(s->end[0]->base.io, &s->end[0]->base);
     } else if (s->end[0]) {

@@ -12,6 +12,7 @@
 #include "node/features/features.h"
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
+#include "node/core/rtt.h"
 
 /* The last poll that this node accepted. */
 struct backup_claim {
@@ -92,10 +93,12 @@ static inline uint64_t backup_interval(const struct node *n)
 {
     return (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
 }
-/* Returns a timeout of some intervals, each of which counts as at least 200 ms. */
+/* Returns a timeout of some intervals, each of which counts as at least 200 ms, plus the time that
+ * messages to distant nodes need. */
 static inline uint64_t backup_patience(const struct node *n, uint64_t intervals)
 {
-    return intervals * (backup_interval(n) > 200 * MS ? backup_interval(n) : 200 * MS);
+    return intervals * (backup_interval(n) > 200 * MS ? backup_interval(n) : 200 * MS) +
+           node_cluster_allowance(n);
 }
 static inline int64_t backup_now_ms(const struct node *n)
 {

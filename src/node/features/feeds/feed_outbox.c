@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "node/replica/background.h"
 #include "node/replica/replica.h"
+#include "node/core/rtt.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
@@ -82,6 +83,11 @@ static void queue_push(struct feed_queue *q, const struct feed_item *item)
     q->overflowed |= item->kind == FEED_EVENT_OVERFLOW;
 }
 
+static uint64_t stalls_at(const struct feed_queue *q)
+{
+    return q->progress_at + STALL_NS + node_cluster_allowance(q->outbox->node);
+}
+
 /* Writers may replace half of what the relay removes. They thus continue while a large backlog
  * shrinks. */
 void feed_queue_pop(struct feed_queue *q, size_t count)
@@ -94,7 +100,7 @@ void feed_queue_pop(struct feed_queue *q, size_t count)
     }
     uint64_t *grown = &q->outbox->full_disk_bytes;
     *grown -= before - q->bytes < *grown ? before - q->bytes : *grown;
-    bool stalled = q->outbox->node->now >= q->progress_at + STALL_NS;
+    bool stalled = q->outbox->node->now >= stalls_at(q);
     if (q->credit_bytes > 0 || stalled || !is_behind(q)) q->credit_bytes = 0;
     q->credit_bytes += (int64_t)(before - q->bytes) / 2;
     size_t at = (q->head + count) * sizeof(struct feed_item);
@@ -158,7 +164,7 @@ static bool delays_changes(struct group *g)
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_behind(q) || (q->credit_bytes > 0 && q->bytes < q->feed->backlog_bytes_max / 2))
             continue;
-        if (!group_due(g, q->progress_at + STALL_NS)) return true;
+        if (!group_due(g, stalls_at(q))) return true;
     }
     return false;
 }
@@ -169,7 +175,7 @@ static bool delays_admitted(struct group *g)
 {
     const struct feed_outbox *o = feed_outbox_of(g);
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)
-        if (q->bytes && is_full(q) && !group_due(g, q->progress_at + STALL_NS))
+        if (q->bytes && is_full(q) && !group_due(g, stalls_at(q)))
             return !MUTANT(feed_commit_never_waits);
     return false;
 }

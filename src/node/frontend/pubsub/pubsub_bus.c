@@ -20,6 +20,7 @@
  * A new connection starts with all subscriber counts. Until a node's counts have arrived, it is
  * sent every message. */
 #include "node/frontend/frontend.h"
+#include "node/core/rtt.h"
 #include "redis/command/notify.h"
 #include "base/mem.h"
 
@@ -34,8 +35,7 @@
  * before its participants start recovery (coordinator/txn_recover.c). */
 #define CONFIRM_TIMEOUT_NS (1000 * MS)
 /* The longest time for which UNSUBSCRIBE waits for a write that has counted its client. */
-#define COUNTED_WAIT_NS    (500 * MS)
-#define STARTUP_CONNECT_NS (1000 * MS) /* a node has connected to all live peers by then */
+#define COUNTED_WAIT_NS (500 * MS)
 
 /* ---- sending to other nodes ---- */
 
@@ -77,7 +77,7 @@ static void send_count(struct peer *p, const struct topic *t)
 static bool owes_messages(struct node *n, uint64_t at)
 {
     return (outboxes_have_unsent(n, at) || txn_has_unsent_messages(n, at)) &&
-           !node_due(n, at + COUNTED_WAIT_NS);
+           !node_due(n, at + COUNTED_WAIT_NS + node_txn_allowance(n));
 }
 
 static void update_echo(struct node *n, struct pubsub_peer *pp)
@@ -230,8 +230,9 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
     for (uint64_t left = sent; left; left &= left - 1)
         send_stamped(n->nodes.peer[__builtin_ctzll(left)], stamps);
     if (sent && !MUTANT(messages_unconfirmed))
-        *receipt = (struct message_receipt){receipt->nodes | sent, ++n->pubsub.round,
-                                            n->now + CONFIRM_TIMEOUT_NS};
+        *receipt =
+            (struct message_receipt){receipt->nodes | sent, ++n->pubsub.round,
+                                     n->now + CONFIRM_TIMEOUT_NS + node_cluster_allowance(n)};
     return count;
 }
 
@@ -249,12 +250,11 @@ bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt)
 
 bool pubsub_is_lagging(const struct node *n)
 {
-    bool just_started = n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
         if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES ||
                                      n->pubsub.bus->peer[node_position(i)].lagging
-                               : just_started))
+                               : peer_may_connect_soon(p)))
             return true;
     }
     return n->pubsub.bus->lagging;
@@ -447,9 +447,9 @@ static bool all_acked(struct node *n, uint64_t round)
 {
     if (MUTANT(subscribed_early)) return true;
     NODE_FOR_EACH (n, i) {
-        bool counts = connected_peer(n, i) ? node_is_reachable(n, i)
-                                           : node_peer(n, i) && n->now < n->lifecycle.started_at +
-                                                                             STARTUP_CONNECT_NS;
+        bool counts = connected_peer(n, i)
+                          ? node_is_reachable(n, i)
+                          : node_peer(n, i) && peer_may_connect_soon(node_peer(n, i));
         if (counts && n->pubsub.bus->peer[node_position(i)].synced_round < round) return false;
     }
     return true;

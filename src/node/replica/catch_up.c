@@ -1,0 +1,202 @@
+#include "node/replica/catch_up.h"
+#include "base/mem.h"
+#include "node/core/pace.h"
+#include "node/core/rtt.h"
+
+#define LEARN_BYTES (1u << 20)
+#define LOST_AFTER  (1000 * MS) /* without an acknowledgement, a stream starts again */
+
+struct learn {
+    struct list link; /* node->replicas.learns */
+    struct wal_read read;
+    struct group *group;
+    uint16_t to; /* replica */
+    uint16_t node;
+    uint16_t from; /* the local replica's id; it may be replaced during the read */
+};
+
+/* ---- one message ---- */
+
+/* Returns the size of the entries' values. */
+static size_t learn_send(const struct learn *l, const struct wal_record *records, uint32_t count)
+{
+    struct group *g = l->group;
+    struct paxos_entry *entries = mem_alloc(count * sizeof *entries);
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        entries[i] = records[i].entry;
+        entries[i].value = records[i].value.size ? shared_buf_copy(records[i].value) : NULL;
+        bytes += records[i].value.size;
+    }
+    struct paxos_message m = {.type = PAXOS_LEARN,
+                              .from = g->replica,
+                              .to = l->to,
+                              .chosen = paxos_chosen(g->px),
+                              .config = g->config_id.position,
+                              .ballot = paxos_promised(g->px),
+                              .position = entries[0].position,
+                              .entry_count = count,
+                              .entries = entries};
+    if (group_fits_frame(g, &m)) peer_put_paxos(g->node, l->node, g->id, &m);
+    for (uint32_t i = 0; i < count; i++) shared_buf_release(entries[i].value);
+    mem_free(entries);
+    return bytes;
+}
+
+/* Anticipates the replica's next FETCH. Paxos either sends the rest from memory, or calls
+ * catch_up_serve, which clears `resumed`. */
+static void stream_advance(struct group *g, struct group_peer *gp, uint32_t count, size_t bytes)
+{
+    struct catch_up *s = &gp->catch_up;
+    if (s->acked == s->next) s->progress_at = g->node->now;
+    s->next += count;
+    s->bytes += (uint32_t)bytes;
+    s->resumed = true;
+    struct paxos_message m = {.type = PAXOS_FETCH,
+                              .from = group_replica_on(g, gp->node),
+                              .to = g->replica,
+                              .position = s->next};
+    group_step(g, &(struct paxos_event){.type = PAXOS_EV_MESSAGE, .message = &m});
+}
+
+static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *records,
+                       uint32_t count)
+{
+    struct learn *l = ctx;
+    struct group *g = l->group;
+    node_begin_event(g->node);
+    struct group_peer *gp = group_peer(g, l->node);
+    if (gp) gp->reading = false;
+    g->wal.learns--;
+    if (gp && !count && g->px) {
+        gp->catch_up = (struct catch_up){0};
+        group_peer_needs_snapshot(g, gp); /* the WAL has a gap: only older entries remain */
+    } else if (count && g->px && g->replica == l->from) {
+        size_t bytes = learn_send(l, records, count) + count * sizeof(struct paxos_entry);
+        pace_settle(g->node, l->node, r->bytes_max, bytes);
+        if (gp && gp->catch_up.next == records[0].entry.position)
+            stream_advance(g, gp, count, bytes);
+    }
+    list_remove(&l->link);
+    mem_free(l);
+}
+
+/* Returns false if the WAL no longer has the position. `gp` is NULL for a former member. */
+static bool learn_start(struct group *g, struct group_peer *gp, uint16_t to, uint64_t position,
+                        size_t bytes_max)
+{
+    struct node *n = g->node;
+    uint64_t first = wal_first(n->wal, g->id), chosen = paxos_chosen(g->px);
+    if (!first || position < first) {
+        if (gp) group_peer_needs_snapshot(g, gp);
+        return false;
+    }
+    uint64_t last = position + PAXOS_ENTRIES_MAX - 1; /* the receiver rejects longer messages */
+    struct learn *l = mem_alloc(sizeof *l);
+    *l = (struct learn){.read = {.group = g->id,
+                                 .position = position,
+                                 .last = chosen < last ? chosen : last,
+                                 .bytes_max = (uint32_t)bytes_max,
+                                 .done = learn_done,
+                                 .ctx = l},
+                        .group = g,
+                        .to = to,
+                        .node = group_node_of(g, to),
+                        .from = g->replica};
+    if (gp) gp->reading = true;
+    g->wal.learns++;
+    n->stats.learned++;
+    list_push(&n->replicas.learns, &l->link);
+    wal_read(n->wal, &l->read);
+    return true;
+}
+
+void catch_up_free(struct node *n)
+{
+    struct list *link;
+    while ((link = list_pop(&n->replicas.learns))) mem_free(LIST_OF(link, struct learn, link));
+}
+
+/* ---- streams ---- */
+
+/* Returns true if messages of the stream may have been lost. The replica repeats its FETCH, which
+ * starts a new stream. */
+static bool stream_is_lost(const struct group *g, const struct group_peer *gp)
+{
+    const struct node *n = g->node;
+    const struct peer *p = node_peer(n, gp->node);
+    const struct catch_up *s = &gp->catch_up;
+    if (!p || !p->out_ready || p->up_since > s->progress_at) return true;
+    return n->now > s->progress_at + LOST_AFTER + node_allowance(n, gp->node) &&
+           !peer_sending(n, gp->node, g->id);
+}
+
+static void stream_pump(struct group *g, struct group_peer *gp)
+{
+    struct node *n = g->node;
+    struct catch_up *s = &gp->catch_up;
+    if (s->resumed || gp->reading || s->bytes >= pace_window_bytes(n)) return;
+    size_t bytes = peer_sending(n, gp->node, g->id) ? 0 : pace_take(n, gp->node, LEARN_BYTES);
+    if (!bytes)
+        group_schedule_tick(g, n->now);
+    else if (!learn_start(g, gp, group_replica_on(g, gp->node), s->next, bytes))
+        *s = (struct catch_up){0};
+}
+
+void catch_up_continue(struct group *g)
+{
+    for (struct group_peer *gp = g->peer; gp < g->peer + GROUP_PEERS; gp++) {
+        if (gp->catch_up.next && stream_is_lost(g, gp)) gp->catch_up = (struct catch_up){0};
+        if (gp->catch_up.next) stream_pump(g, gp);
+    }
+}
+
+void catch_up_serve(struct group *g, uint16_t to, uint64_t position)
+{
+    struct node *n = g->node;
+    uint16_t node = group_node_of(g, to);
+    struct group_peer *gp = group_peer(g, node);
+    if (!node || node == n->identity.node) return;
+    if (gp && (gp->catch_up.next || node_allowance(n, node)) && !MUTANT(catch_up_not_streamed)) {
+        struct catch_up *s = &gp->catch_up;
+        if (position > s->next || position < s->acked)
+            *s = (struct catch_up){.acked = position, .next = position, .progress_at = n->now};
+        s->resumed &= position < s->next;
+        stream_pump(g, gp);
+    } else if (!(gp && gp->reading) && !peer_sending(n, node, g->id)) {
+        (void)learn_start(g, gp, to, position, LEARN_BYTES);
+    }
+}
+
+/* Returns true if the request belongs to the stream. Otherwise ends the stream. A NACK may be out
+ * of date, because it waits for the replica's disk. */
+static bool stream_acknowledge(struct group *g, struct group_peer *gp,
+                               const struct paxos_message *m)
+{
+    struct catch_up *s = &gp->catch_up;
+    uint64_t position = m->position;
+    if (position > s->next || (position < s->acked && m->type == PAXOS_FETCH) ||
+        stream_is_lost(g, gp)) {
+        *s = (struct catch_up){0};
+        return false;
+    }
+    if (position > s->acked) {
+        /* The sizes of single entries are not kept, so they count as equal. */
+        s->bytes = (uint32_t)(s->bytes * (s->next - position) / (s->next - s->acked));
+        s->acked = position;
+        s->progress_at = g->node->now;
+    }
+    if (s->resumed && position == s->next)
+        *s = (struct catch_up){0};
+    else
+        stream_pump(g, gp);
+    return true;
+}
+
+bool catch_up_absorbs(struct group *g, const struct paxos_message *m, uint16_t from)
+{
+    if (m->type != PAXOS_FETCH && !(m->type == PAXOS_NACK && m->flags & PAXOS_F_GAP)) return false;
+    struct group_peer *gp = group_peer(g, from);
+    if (gp && gp->catch_up.next && stream_acknowledge(g, gp, m)) return true;
+    return peer_sending(g->node, from, g->id);
+}
