@@ -14,7 +14,8 @@
 struct plan {
     struct archive archive;
     uint64_t to_ts, full, last_index, signed_since, bytes_estimate;
-    /* Each span has its base, and in shipped_ts the timestamp up to which it has been planned. */
+    /* Each span has its base, and in shipped_ts the timestamp up to which it has been planned.
+     * since_ts is not 0 if a piece has shown a gap after that. */
     struct spans spans;
     struct buf parts;   /* struct data_object, ordered by base and part */
     uint16_t base_slot; /* the slots before this one have had their base */
@@ -144,7 +145,9 @@ static void cut_piece(struct plan *p, const struct piece *piece, uint32_t number
     for (spans_isolate(&p->spans, piece, &i, &end); i < end; i++) {
         struct span *span = &p->spans.at[i];
         uint64_t from_ts = span->state.shipped_ts;
-        if (piece->from_ts > from_ts || to_ts <= from_ts) continue;
+        if (to_ts <= from_ts) continue;
+        span->state.since_ts = piece->kind == PIECE_GAP || piece->from_ts > from_ts;
+        if (span->state.since_ts && !MUTANT(plan_passes_gap)) continue;
         span->state.shipped_ts = to_ts;
         if (piece->records == 0) continue;
         struct plan_cut cut = {number, span->slot_lo, span->slot_hi, from_ts, to_ts};
@@ -171,7 +174,7 @@ static bool cut_object(struct plan *p, struct data_object *o, struct plan_step *
     struct buf cuts = {0};
     uint64_t done_ts = plan_done_ts(p);
     for (uint32_t i = 0; i < o->piece_count; i++)
-        if (o->pieces[i].kind == PIECE_LOG) cut_piece(p, &o->pieces[i], i, &cuts);
+        if (o->pieces[i].kind != PIECE_BASE) cut_piece(p, &o->pieces[i], i, &cuts);
     if (cuts.size == 0) return false;
     *step = (struct plan_step){*o, (struct plan_cut *)cuts.data,
                                (uint32_t)(cuts.size / sizeof(struct plan_cut)), done_ts};
@@ -219,6 +222,41 @@ static enum archive_result find_log(struct plan *p, uint64_t first_index,
     p->index = (struct index){.number = start.index - 1};
     p->queued_index = 0;
     return result;
+}
+
+/* ---- plans without an end ---- */
+
+struct plan *plan_continue(uint64_t from_ts)
+{
+    struct plan *p = mem_zalloc(sizeof *p);
+    p->to_ts = UINT64_MAX;
+    p->base_slot = ARCHIVE_SLOTS;
+    spans_init(&p->spans);
+    p->spans.at[0].state.shipped_ts = from_ts;
+    return p;
+}
+
+bool plan_add_object(struct plan *p, struct data_object *o, struct plan_step *step)
+{
+    bool needed = cut_object(p, o, step);
+    spans_join(&p->spans);
+    return needed;
+}
+
+bool plan_is_at_gap(const struct plan *p)
+{
+    uint64_t done_ts = plan_done_ts(p);
+    for (uint32_t i = 0; i < p->spans.count; i++)
+        if (p->spans.at[i].state.since_ts && p->spans.at[i].state.shipped_ts == done_ts)
+            return true;
+    return false;
+}
+
+uint64_t plan_limit(struct plan *p)
+{
+    uint64_t ts = 0;
+    for (uint32_t i = 0; i < p->spans.count; i++) ts = u64_max(ts, p->spans.at[i].state.shipped_ts);
+    return p->to_ts = archive_ts_of_ms((int64_t)(ts >> 16));
 }
 
 /* ---- choosing the full backup ---- */

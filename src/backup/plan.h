@@ -55,4 +55,16 @@ uint64_t plan_done_ts(const struct plan *p);
 /* Returns an estimate of the sum of the steps' object sizes, for progress bars. */
 uint64_t plan_bytes_estimate(const struct plan *p);
 
+/* ---- plans without an end, whose caller reads the indexes (log_reader.h) ---- */
+
+/* Plans the log after the timestamp `from_ts`. Do not call plan_next on the result. */
+struct plan *plan_continue(uint64_t from_ts);
+/* Adds the archive's next object. Returns true if it must be read, and then moves it to *step. */
+bool plan_add_object(struct plan *p, struct data_object *o, struct plan_step *step);
+/* Returns true if plan_done_ts cannot advance, because the log after it has a gap. */
+bool plan_is_at_gap(const struct plan *p);
+/* Ends the plan with the newest millisecond that it has reached in any slot, and returns the last
+ * timestamp of that millisecond. */
+uint64_t plan_limit(struct plan *p);
+
 #endif

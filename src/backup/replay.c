@@ -5,6 +5,7 @@
 #include "backup/prefetch.h"
 #include "backup/replay_batch.h"
 #include "backup/replay_txns.h"
+#include "backup/standby_batch.h"
 #include "backup/value_check.h"
 #include "base/mutant.h"
 #include "redis/internal/write_set.h"
@@ -24,6 +25,7 @@ struct replay {
     struct replay_txns txns;
     bool is_damaged;    /* The error is that an object is missing, altered or malformed. */
     uint64_t intact_ts; /* The plan_done_ts before that object. */
+    struct standby_state standby; /* That of the cluster that was backed up. */
 
     /* The object that is being read. */
     struct plan_step step;
@@ -127,6 +129,7 @@ static bool check_value(struct replay *r, struct engine *engine, struct bytes ke
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
+    if (standby_row_of(key) == STANDBY_ROW_STATE) (void)standby_state_decode(value, &r->standby);
     if (key.data[2] == KEYS_TXN) {
         if (!replay_txns_put(&r->txns, key, value)) (void)fail_malformed(r, "a transaction record");
         return false;
@@ -416,6 +419,66 @@ static bool resolve_txns(struct replay *r)
     return good;
 }
 
+static bool put_standby_state(struct replay *r, const struct standby_batch *batch)
+{
+    const struct replay_options *o = r->options;
+    const char *endpoint = o->standby_endpoint ? o->standby_endpoint : "";
+    struct standby_state s = {.phase = STANDBY_FOLLOWING,
+                              .archive = catalog_archive(o->catalog)->cluster,
+                              .point_ms = o->to_ms,
+                              .fresh_ms = batch->fresh_ms_max ? batch->fresh_ms_max : o->to_ms,
+                              .stamp = 1,
+                              .reserved_next = batch->reserved_next,
+                              .fresh_ms_max = batch->fresh_ms_max};
+    struct buf key = {0}, value = {0};
+    if (strlen(o->standby_source) >= sizeof s.source || strlen(endpoint) >= sizeof s.endpoint)
+        return fail(r, "the backup target is too long for a standby; use a shorter path");
+    strcpy(s.source, o->standby_source), strcpy(s.endpoint, endpoint);
+    standby_row_key(&key, STANDBY_ROW_STATE);
+    standby_state_encode(&s, &value);
+    replay_batch_put(r->batch, buf_bytes(&key), buf_bytes(&value));
+    buf_deinit(&key), buf_deinit(&value);
+    return true;
+}
+
+/* A standby resolves the transactions as its applier does, and keeps their rows. */
+static bool begin_standby(struct replay *r)
+{
+    struct standby_builder *b = standby_builder_new(
+        (struct standby_limits){0, KEYS_DATABASES},
+        &(struct standby_state){.fresh_ms_max = standby_state_fresh_ms(&r->standby)});
+    struct standby_batch batch;
+    struct replay_decisions decisions;
+    struct effect e;
+    replay_txns_resolve(&r->txns, &decisions);
+    r->result->txns_committed = decisions.committed;
+    buf_deinit(&decisions.write_sets);
+    standby_builder_take_txns(b, &r->txns);
+    if (!standby_builder_end(b, r->options->to_ms, &batch))
+        (void)fail(r, "%s", standby_builder_error(b));
+    r->standby.loading |= !standby_builder_may_end(b);
+    for (struct reader in = reader_of(buf_bytes(&batch.effects)); effects_next(&in, &e) == 1;) {
+        if (standby_row_of(e.key))
+            replay_batch_put(r->batch, e.key, e.value);
+        else if (e.op <= EFFECT_TRASH)
+            write_row(r, &e);
+        else if (e.op == EFFECT_CLEAR)
+            replay_batch_clear(r->batch, e.slot, e.slot_hi, e.dbs);
+    }
+    buf_deinit(&batch.effects);
+    standby_builder_free(b);
+    return !has_failed(r) && put_standby_state(r, &batch);
+}
+
+/* A verification stores nothing for use, and must accept every point. */
+static bool check_not_loading(struct replay *r)
+{
+    return !r->standby.loading || r->options->checks_versions ||
+           MUTANT(restore_of_loading_standby) ||
+           fail(r, "the cluster was a standby in the middle of a large change at that time; choose "
+                   "another time, or restore the backup of its primary");
+}
+
 static bool delete_feed_streams(struct replay *r)
 {
     for (size_t at = 0; r->batch && at < r->feed_streams.size; at += KEYS_SUB_HEAD)
@@ -447,8 +510,9 @@ static bool attempt(const struct replay_options *options, struct replay_result *
     struct replay r = {.options = options, .result = result};
     *result = (struct replay_result){.to_ms = options->to_ms};
     if (options->engine) r.batch = replay_batch_new(options->engine);
-    bool good = replay_plan(&r) && flush(&r) && resolve_txns(&r) && delete_feed_streams(&r) &&
-                check_stored_values(&r);
+    bool good = replay_plan(&r) && flush(&r) &&
+                (options->standby_source && r.batch ? begin_standby(&r) : resolve_txns(&r)) &&
+                check_not_loading(&r) && delete_feed_streams(&r) && check_stored_values(&r);
     buf_deinit(&r.feed_streams);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);

@@ -39,6 +39,9 @@ struct replay_options {
     /* Fail if a value is malformed (value_check.h). The first option checks the whole value of each
      * key in the engine. The second checks every meta row, even if the log overwrites it. */
     bool checks_values, checks_versions;
+    /* If standby_source is not NULL, the rows are those of a standby that follows this backup
+     * target (redis/internal/standby.h). The endpoint is that of struct target_options. */
+    const char *standby_source, *standby_endpoint;
     size_t batch_bytes; /* The memory for sorting the log. 0 means REPLAY_BATCH_BYTES. */
     /* Optional. Rows for which it returns false are not stored. */
     bool (*keep)(void *ctx, struct bytes key);

@@ -6,8 +6,22 @@
 
 #include "base/buf.h"
 #include "base/map.h"
+#include "redis/internal/participant.h"
+#include "shard/key_layout.h"
 
 #define REPLAY_TXNS_BYTES_MAX (4ull << 30)
+#define REPLAY_TXN_KEY_BYTES  (KEYS_TXN_HEAD + 16)
+
+/* One row. The set owns it, and its bytes. */
+struct replay_txn {
+    struct bytes key, value;
+    struct txn_record record;
+    bool commits; /* Set by replay_txns_decide. */
+    /* For standby_batch.c: whether the standby has the row and its write set, and the first id of
+     * the write set's new objects. They are 0 in a new row. */
+    bool stored, applied;
+    uint64_t objid_first;
+};
 
 struct replay_txns {
     struct map rows; /* Lists of rows, by the hash of the key. */
@@ -18,9 +32,15 @@ struct replay_txns {
  * REPLAY_TXNS_BYTES_MAX. */
 bool replay_txns_put(struct replay_txns *t, struct bytes key, struct bytes value);
 void replay_txns_del(struct replay_txns *t, struct bytes key);
+/* Returns NULL if the set lacks the row. */
+struct replay_txn *replay_txns_find(const struct replay_txns *t, struct bytes key);
 /* Deletes the rows of the slots for which `is_wiped` returns true. */
 void replay_txns_wipe(struct replay_txns *t, bool (*is_wiped)(void *ctx, uint16_t slot), void *ctx);
 void replay_txns_deinit(struct replay_txns *t);
+
+/* Decides all transactions, and returns their rows, ordered by transaction and slot. The caller
+ * frees the array. */
+struct replay_txn **replay_txns_decide(const struct replay_txns *t, size_t *count);
 
 struct replay_decisions {
     /* The write sets (redis/internal/write_set.h) of the prepared rows that commit, as an array of
@@ -33,7 +53,7 @@ struct replay_decisions {
 void replay_txns_resolve(const struct replay_txns *t, struct replay_decisions *out);
 
 /* Raises *objid_max to the id of the object that a row belongs to or refers to. The write sets need
- * higher ids. Returns false for a malformed meta row. */
+ * higher ids. Ignores the ids that are reserved for standbys. Returns false for a malformed row. */
 bool replay_note_objid(struct bytes key, struct bytes value, uint64_t *objid_max);
 
 #endif

@@ -13,5 +13,6 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     [FEATURE_FEEDS] = &feeds_feature,
     [FEATURE_JOBS] = &jobs_feature,
     [FEATURE_SENTINEL] = &sentinel_feature,
+    [FEATURE_STANDBY] = &standby_feature,
     /* clang-format on */
 };

@@ -205,6 +205,9 @@ node_sources = files(
   'features/sentinel/sentinel.c',
   'features/sentinel/sentinel_events.c',
   'features/sentinel/sentinel_master.c',
+  'features/standby/applier.c',
+  'features/standby/fetch.c',
+  'features/standby/standby.c',
   'features.c',
   'node.c',
   'loop.c')

@@ -59,6 +59,7 @@ struct node_settings {
 struct batch_event;     /* node/coordinator/txn_inspect.h */
 struct node_evaluation; /* node/core/evaluation.h */
 struct containment;     /* redis/command/contain.h */
+struct object_error;    /* backup/object_store.h */
 struct object_store;    /* backup/object_store.h */
 
 /* The timing settings for leader leases, heartbeats and elections. */
@@ -241,6 +242,17 @@ struct node_config {
     /* The target of continuous backup; borrowed until node_free; NULL: none. Cancel its calls
      * (object_store_cancel) before stopping the I/O backend. */
     struct object_store *backup_store;
+    struct node_standby_config {
+        /* Returns the store of the backup that a standby follows, or NULL with *error set. The
+         * result is borrowed like backup_store. It is called on the event loop, and must not access
+         * the store. `endpoint` may be NULL. */
+        struct object_store *(*open)(void *ctx, const char *source, const char *endpoint,
+                                     struct object_error *error);
+        void *ctx;
+        uint32_t parallel_reads; /* as in struct archive */
+        /* For tests: the size of a step. A millisecond of twice that size takes several steps. */
+        size_t step_bytes;
+    } standby;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
     size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
     /* Initial counter values with which tests make a new cluster look as if it had run for a long

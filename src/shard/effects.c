@@ -85,6 +85,31 @@ void effects_follow(struct buf *out, uint32_t epoch)
     buf_u32(out, epoch);
 }
 
+void effects_mode(struct buf *out, struct group_mode mode)
+{
+    buf_u8(out, EFFECT_MODE);
+    buf_u16(out, mode.slot);
+    buf_u32(out, mode.follow_epoch);
+    buf_u64(out, mode.objid_max);
+    buf_u64(out, (uint64_t)mode.now_ms);
+}
+
+struct group_mode effect_mode(const struct effect *e)
+{
+    struct reader r = reader_of(e->value);
+    struct group_mode mode = {e->slot, e->follow_epoch, reader_u64(&r)};
+    mode.now_ms = (int64_t)reader_u64(&r);
+    return mode;
+}
+
+static bool read_mode(struct reader *r, struct effect *e)
+{
+    e->slot = reader_u16(r);
+    e->follow_epoch = reader_u32(r);
+    e->value = reader_take(r, 16);
+    return !r->bad && e->slot < SLOT_COUNT && effect_mode(e).objid_max <= INT64_MAX;
+}
+
 /* Reads the fields of any effect that changes counts. Returns false if they are out of range. */
 static inline bool read_count(struct reader *r, struct effect *e)
 {
@@ -147,6 +172,7 @@ int effects_next(struct reader *r, struct effect *e)
         e->extra_ms = reader_u16(r);
         break;
     case EFFECT_FOLLOW: e->follow_epoch = reader_u32(r); break;
+    case EFFECT_MODE: return read_mode(r, e) ? 1 : -1;
     default: return -1;
     }
     return r->bad ? -1 : 1;

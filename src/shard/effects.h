@@ -19,6 +19,7 @@
  *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:6, extra_ms:2
  *   NOTE         key blob, value blob     never in a log entry (redis/encoding/change.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
+ *   MODE         slot:2, epoch:4, objid_max:8, now_ms:8       see struct group_mode
  *
  * Release 0.10 also writes three short forms of COUNT_BYTES, which are only decoded:
  *
@@ -53,6 +54,7 @@ enum effect_op {
     EFFECT_RECOUNT,
     EFFECT_FOLLOW,
     EFFECT_CLEAR,
+    EFFECT_MODE = 20,
     EFFECT_NOTE = 32
 };
 #define EFFECT_CLEAR_VERSION 7
@@ -76,6 +78,17 @@ struct effect {
      * prefix. For a group SPLIT, `value` is the new group's membership. */
     struct bytes key, value;
 };
+
+/* The contents of a MODE effect, with which a standby's transaction changes all groups at once
+ * (redis/internal/standby.h). It needs cluster version 7. */
+struct group_mode {
+    uint16_t slot;         /* any slot of the group */
+    uint32_t follow_epoch; /* replaces the group's, even if it is lower */
+    uint64_t objid_max;    /* later entries allocate higher object ids */
+    int64_t now_ms;        /* the group's time is raised to this */
+};
+struct group_mode effect_mode(const struct effect *e);
+void effects_mode(struct buf *out, struct group_mode mode);
 
 /* Each of these functions appends one encoded effect (a replicated change, such as a put or delete)
  * to `out`. */

@@ -7,8 +7,8 @@
  *                                    (redis/internal/participant.h)
  *   0:2 0x03 suffix                  scripts and functions (group 0 only; redis/command/script.h)
  *   0:2 0x04 suffix                  jobs (group 0 only; redis/internal/job.h)
- *   0:2 0x07 suffix                  checkpoints of a migration (group 0 only;
- *                                    redis/command/follow.h)
+ *   0:2 0x07 suffix                  checkpoints of a migration or a standby (group 0 only;
+ *                                    redis/command/follow.h, redis/internal/standby.h)
  *   slot:2 'e'                       the catalog of change feeds, in the group's first slot
  *                                    (redis/feed/catalog.h)
  *   slot:2 'f' feed:8 position:12    an event that awaits relaying (redis/feed/event.h)

@@ -242,6 +242,14 @@ static void raise_epoch(uint32_t *epoch, uint32_t to)
     if (*epoch < to) *epoch = to;
 }
 
+static void apply_mode(struct shard *s, uint64_t position, struct group_mode mode)
+{
+    uint64_t used = MUTANT(standby_keeps_objid_base) ? 0 : mode.objid_max >> 16;
+    s->follow_epoch.applied = mode.follow_epoch;
+    if (s->objid_base + position < used) s->objid_base = used - position;
+    if (s->now_ms < mode.now_ms && !MUTANT(standby_keeps_time)) s->now_ms = mode.now_ms;
+}
+
 static bool structural_effect_valid(const struct shard *s, const struct effect *e)
 {
     switch (e->op) {
@@ -313,6 +321,7 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
     s->commit_ts = entry.commit_ts;
     while (effects_next(&r, &e) == 1) {
         if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.applied, e.follow_epoch);
+        if (e.op == EFFECT_MODE) apply_mode(s, position, effect_mode(&e));
         if (s->witness) continue;
         if (!was_pending) write_effect(s, position, &e);
         count_effect(s, position, &e, was_pending);
@@ -441,6 +450,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
         raise_epoch(&s->follow_epoch.applied, r.follow_epoch);
+        s->follow_epoch.written = 0;
         if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP)
             s->checksum.sum += hash_mix(r.checksum.sum);
         r.state = SHARD_DEAD;
@@ -642,7 +652,9 @@ static void batch_add(struct shard *s, struct view *v)
         write_effect(s, s->next, &e);
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_CLEAR) key_counts_wipe_pending(&s->key_counts, e.dbs);
-        if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.written, e.follow_epoch);
+        if (e.op == EFFECT_MODE ||
+            (e.op == EFFECT_FOLLOW && e.follow_epoch > shard_follow_epoch(s)))
+            s->follow_epoch.written = e.follow_epoch;
         if (e.op == EFFECT_DB_SNAPSHOT) s->batch_pins = true;
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }

@@ -94,8 +94,8 @@ struct shard {
     /* The time of this replica's last evaluation that set view_lifetime.kept_expired, or 0. */
     int64_t kept_expired_ms;
     uint64_t commit_ts; /* The commit timestamp of the last valid DATA entry; 0 if it had none. */
-    /* The follow epoch (redis/command/follow.h) at `applied`, and the highest one that this leader
-     * has written in its term. */
+    /* The follow epoch (redis/command/follow.h) at `applied`, and the last one that this leader has
+     * written in its term, or 0. */
     struct {
         uint32_t applied, written;
     } follow_epoch;
@@ -143,8 +143,7 @@ struct shard {
 /* Returns the follow epoch under which the next command is evaluated. */
 static inline uint32_t shard_follow_epoch(const struct shard *s)
 {
-    uint32_t applied = s->follow_epoch.applied, written = s->follow_epoch.written;
-    return written > applied ? written : applied;
+    return s->follow_epoch.written ? s->follow_epoch.written : s->follow_epoch.applied;
 }
 /* Returns true in follow mode, in which the group may neither expire nor evict anything. */
 static inline bool shard_is_following(const struct shard *s)

@@ -473,6 +473,13 @@ void view_raise_follow_epoch(struct view *v, uint32_t epoch)
     effects_follow(&v->effects, epoch);
 }
 
+void view_set_mode(struct view *v, const struct group_mode *mode)
+{
+    if (v->missed) return;
+    ASSERT(!v->structural);
+    effects_mode(&v->effects, *mode);
+}
+
 void view_count(struct view *v, struct key_count change)
 {
     ASSERT(!v->structural);

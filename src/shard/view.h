@@ -80,10 +80,13 @@ enum view_refusal {
     VIEW_FOLLOW_BEGAN,       /* The mode began after the transaction had locked its keys. */
     VIEW_CHECKPOINT_DIFFERS, /* SYNOD FOLLOW ADVANCE did not find the expected checkpoint. */
     VIEW_TOO_MANY_SOURCES,
+    VIEW_STANDBY, /* Only the applier of a standby may write. */
+    VIEW_LOADING, /* The standby's data is between two restore points. */
 };
 
 struct view;
 struct effect;            /* shard/effects.h */
+struct group_mode;        /* shard/effects.h */
 struct script_runner;     /* redis/command/script.h */
 struct staged_string;     /* redis/encoding/string_value.h */
 struct write_set_staging; /* redis/internal/write_set.h */
@@ -527,6 +530,8 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed);
 void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms, uint16_t extra_ms);
 /* Raises the group's follow epoch to `epoch`, unless it is already higher. */
 void view_raise_follow_epoch(struct view *v, uint32_t epoch);
+/* Sets the mode of the group that has mode->slot. */
+void view_set_mode(struct view *v, const struct group_mode *mode);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
  * change of nothing only marks the database as written. */
 void view_count(struct view *v, struct key_count change);

@@ -239,7 +239,10 @@ int64_t cluster_restore(struct cluster *c, const struct archive *archive,
     point.cluster = archive->cluster;
     for (uint32_t i = 0; i < c->nodes; i++) {
         struct engine *e = engine_mem_open(c->member[i].disk);
-        struct replay_options options = {.catalog = catalog, .to_ms = point.time_ms, .engine = e};
+        struct replay_options options = {.catalog = catalog,
+                                         .to_ms = point.time_ms,
+                                         .engine = e,
+                                         .standby_source = c->standby_source};
         if (!replay_run(&options, &result)) fail_msg("%s", result.error);
         point.now_ms = result.now_ms;
         if (!restored_prepare(e, &point, &summary, result.error, sizeof result.error))

@@ -52,6 +52,7 @@ struct cluster {
     char initial_cluster[CLUSTER_MAX * 32];
     struct client client[CLIENTS_MAX];
     uint32_t clients;
+    const char *standby_source; /* if set, cluster_restore makes a standby of this target */
     char zone[CLUSTER_MAX][32]; /* by node; empty without cluster_set_zones */
 };
 

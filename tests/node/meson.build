@@ -74,6 +74,8 @@ foreach name : [
   'server_commands',
   'settings',
   'shutdown',
+  'standby',
+  'standby_batch',
   'stop_check',
   'trace',
   'tracking',

@@ -2,6 +2,7 @@
  * signals. */
 #include "backup/target.h"
 #include "base/crash.h"
+#include "base/mem.h"
 #include "cli/backup/restore_dir.h"
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
@@ -52,6 +53,15 @@ static void on_signal(int number)
         stop_requested = 1;
 }
 
+/* Pool threads may use a store at any time, so it stays open until the process ends. */
+struct source_store {
+    struct source_store *next;
+    struct object_store *store;
+    struct buf name;
+};
+#define SOURCE_STORES_MAX     64
+#define SOURCE_PARALLEL_READS 8
+
 struct server {
     struct host *host;
     struct engine *engine;
@@ -60,6 +70,7 @@ struct server {
     struct security security;
     struct encryption encryption;
     struct object_store *backup_store; /* NULL if backup is off. */
+    struct source_store *sources;      /* The backup targets that the node has used as a standby. */
     char initial_cluster[SERVER_INITIAL_NODES_MAX *
                          OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
     struct bugs bugs;
@@ -376,6 +387,24 @@ static int open_backup_store(struct server *s, const struct server_options *o)
                            : cli_usage("synod server", "--backup-target: %s", error.text);
 }
 
+static struct object_store *open_source_store(void *ctx, const char *source, const char *endpoint,
+                                              struct object_error *error)
+{
+    struct server *s = ctx;
+    struct source_store opened = {s->sources}, *known = s->sources;
+    unsigned count = 0;
+    buf_printf(&opened.name, "%s\n%s", source, endpoint ? endpoint : "");
+    for (; known && !bytes_equal(buf_bytes(&known->name), buf_bytes(&opened.name)); count++)
+        known = known->next;
+    if (!known && count == SOURCE_STORES_MAX)
+        (void)object_fail(error, "this node has opened too many backup targets; restart it");
+    else if (!known)
+        opened.store = target_open(&(struct target_options){source, endpoint}, error);
+    if (!opened.store) return buf_deinit(&opened.name), known ? known->store : NULL;
+    s->sources = mem_dup(&opened, sizeof opened);
+    return opened.store;
+}
+
 static bool server_open(struct server *s, const struct server_options *o, char *error,
                         size_t error_size)
 {
@@ -416,6 +445,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .startup_settings = o->startup_settings,
                                  .engine = s->engine,
                                  .backup_store = s->backup_store,
+                                 .standby = {open_source_store, s, SOURCE_PARALLEL_READS},
                                  .keyring = s->encryption.keyring,
                                  .containment = &s->bugs.containment,
                                  .jobs.slots = job_slots(memory),
@@ -496,6 +526,7 @@ void server_run(const struct server_options *options)
     notify_systemd();
     host_run(s.host);
     if (s.backup_store) object_store_cancel(s.backup_store);
+    for (struct source_store *at = s.sources; at; at = at->next) object_store_cancel(at->store);
     if (!stop_requested && node_wants_restart(s.node)) {
         reexec();
         log_line(NULL, LOG_LEVEL_ERROR,

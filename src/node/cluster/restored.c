@@ -9,7 +9,9 @@
 #include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
+#include "redis/command/follow.h"
 #include "redis/encoding/object.h"
+#include "redis/internal/standby.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>
@@ -71,6 +73,7 @@ struct survey {
     uint64_t objid_max, fingerprint;
     struct buf map_rows;
     uint8_t cluster_version;
+    bool is_standby;
 };
 
 /* The rows of the old nodes and groups are dropped, and so are the records of database snapshots,
@@ -91,7 +94,7 @@ static void survey_system_row(struct survey *s, struct bytes key, struct bytes v
 
 static void survey_objid(struct survey *s, uint64_t objid)
 {
-    if (objid > s->objid_max) s->objid_max = objid;
+    if (objid > s->objid_max && objid < STANDBY_OBJID_MIN) s->objid_max = objid;
 }
 
 static bool survey_key(struct survey *s, struct bytes key, struct bytes value)
@@ -113,6 +116,7 @@ static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
     uint8_t kind = key.data[2];
     if (keys_is_system(key)) survey_system_row(s, key, value);
     if (kind == KEYS_JOB) return true;
+    s->is_standby |= standby_row_of(key) == STANDBY_ROW_STATE;
     s->fingerprint = hash64(value, hash64(key, s->fingerprint));
     if (keys_is_meta(key)) return survey_key(s, key, value);
     if (kind == KEYS_SUB && key.size >= KEYS_SUB_HEAD) survey_objid(s, be64_get(key.data + 3));
@@ -163,12 +167,14 @@ static int write_origin(struct engine *e, const struct restored_point *point,
     buf_u64(&origin, point->cluster);
     buf_u64(&origin, (uint64_t)point->time_ms);
     buf_append_bytes(&origin, buf_bytes(&s->map_rows));
-    shard_record_encode(&(struct shard_record){.state = SHARD_LIVE,
-                                               .replica = 1,
-                                               .slot_hi = SLOT_COUNT,
-                                               .now_ms = point->now_ms,
-                                               .objid_base = s->objid_max >> 16},
-                        &inventory);
+    shard_record_encode(
+        &(struct shard_record){.state = SHARD_LIVE,
+                               .replica = 1,
+                               .slot_hi = SLOT_COUNT,
+                               .now_ms = point->now_ms,
+                               .follow_epoch = s->is_standby ? FOLLOW_STANDBY | 1 : 0,
+                               .objid_base = s->objid_max >> 16},
+        &inventory);
     key_counts_encode(&s->counts, 0, SLOT_COUNT, &inventory);
     struct record_batch b = {.key = {ORIGIN_KEY, INVENTORY_KEY},
                              .value = {buf_bytes(&origin), buf_bytes(&inventory)},
@@ -195,6 +201,12 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
                  "the backup had cluster version %u at that time, but this release needs version "
                  "%d or later; choose a later time, or restore it with synod 0.10 and then upgrade",
                  s.cluster_version, CLUSTER_VERSION_MIN);
+        good = false;
+    } else if (good && s.is_standby && s.cluster_version < STANDBY_CLUSTER_VERSION) {
+        snprintf(error, error_size,
+                 "the backup had cluster version %u at that time, but a standby needs version %d; "
+                 "upgrade all nodes of the primary, and choose a later time",
+                 s.cluster_version, STANDBY_CLUSTER_VERSION);
         good = false;
     }
     s.fingerprint |= 1;
@@ -360,6 +372,7 @@ static int write_records(struct engine *e, const struct shard_record *all, struc
     for (uint32_t i = 0; i < count; i++) {
         struct shard_record *r = &updates[i].record;
         r->now_ms = all->now_ms;
+        r->follow_epoch = all->follow_epoch;
         r->objid_base =
             all->objid_base; /* The first entry has position 1, so its ids are higher. */
         key_counts_encode(&table, r->slot_lo, r->slot_hi, &encoded[i]);

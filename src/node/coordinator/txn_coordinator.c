@@ -143,9 +143,10 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     p->token = reader_u64(&r);
     transaction_stall_on_grant(t);
     uint64_t time = reader_u64(&r);
-    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_AWAITED));
+    p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_AWAITED | TXN_LOCK_STANDBY));
     p->awaited |= (time & TXN_LOCK_AWAITED) != 0;
-    t->following |= time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked);
+    if (time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked))
+        t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
     uint64_t newest = reader_u64(&r);
     if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;

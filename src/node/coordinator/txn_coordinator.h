@@ -219,8 +219,10 @@ struct transaction {
      * the record that detects a resent IDEMPOTENT request (txn_row_key); empty if there is none. */
     struct buf token;
     struct remote_rows *rows;
-    int64_t now_ms;       /* the latest Unix time that this node or a participant has reported */
-    bool following;       /* a group was in follow mode during this attempt or an earlier one */
+    int64_t now_ms; /* the latest Unix time that this node or a participant has reported */
+    /* An odd follow epoch, with FOLLOW_STANDBY if that applies, if a group was in follow mode
+     * during this attempt or an earlier one; otherwise 0. */
+    uint32_t following;
     uint64_t seed;        /* random seed, the same for every evaluation of this attempt */
     bool undeclared_keys; /* a script or a scan accessed keys that the command did not declare */
     struct txn_evaluation eval;

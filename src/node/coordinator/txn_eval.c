@@ -75,6 +75,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
     case EFFECT_TRASH: effects_trash(out, e->key); break;
     case EFFECT_CLEAR: effects_clear(out, e->slot, e->slot_hi, e->dbs); break;
     case EFFECT_NOTE: effects_note(out, e->key, e->value); break;
+    case EFFECT_MODE: effects_mode(out, effect_mode(e)); break;
     default: effects_count_change(out, effect_count_change(e));
     }
 }
@@ -107,8 +108,7 @@ static bool split_effects(struct transaction *t, const struct view *v)
             continue;
         }
         if (!keeps_all && !view_is_last(v, &e)) continue;
-        uint16_t slot =
-            e.op == EFFECT_COUNT || e.op == EFFECT_CLEAR ? e.slot : be16_get(e.key.data);
+        uint16_t slot = e.op <= EFFECT_TRASH || e.op == EFFECT_NOTE ? be16_get(e.key.data) : e.slot;
         if (at != slot) i = transaction_part_of_slot(t, slot);
         at = slot;
         if (i == t->parts && MUTANT(txn_drops_moved_write)) continue;

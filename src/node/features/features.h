@@ -14,6 +14,7 @@ enum feature_id {
     FEATURE_FEEDS,
     FEATURE_JOBS,
     FEATURE_SENTINEL,
+    FEATURE_STANDBY,
     FEATURE_COUNT,
 };
 
@@ -24,5 +25,6 @@ extern const struct feature export_feature;
 extern const struct feature feeds_feature;
 extern const struct feature jobs_feature;
 extern const struct feature sentinel_feature;
+extern const struct feature standby_feature;
 
 #endif

@@ -295,7 +295,8 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
                       waits);
-    if (wrote && follow_changes_epoch(cmd)) replica_wake_all(g);
+    if (wrote && (n->view.follow.epoch ^ shard_follow_epoch(g->shard)) & ~FOLLOW_LOADING)
+        replica_wake_all(g);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
 }

@@ -203,7 +203,7 @@ struct command_rows {
     const struct command *row;
     const size_t *count;
 };
-#define COMMAND_TABLE_COUNT 28
+#define COMMAND_TABLE_COUNT 29
 extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
 
 /* Looks a command up by name, ignoring case. For a container (a command with subcommands, such as

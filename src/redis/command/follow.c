@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/stream_rows.h"
+#include "redis/internal/standby.h"
 #include "shard/key_layout.h"
 
 #define ERR_BAD                                                                                    \
@@ -27,7 +28,9 @@ bool follow_restricts(const struct command *c)
 
 void follow_refuse(struct view *v)
 {
-    view_refuse(v, v->follow.attached ? VIEW_NOT_FOLLOWING : VIEW_FOLLOWING);
+    view_refuse(v, v->follow.attached                 ? VIEW_NOT_FOLLOWING
+                   : v->follow.epoch & FOLLOW_STANDBY ? VIEW_STANDBY
+                                                      : VIEW_FOLLOWING);
 }
 
 static void check_feed_key(void *ctx, struct bytes key)
@@ -39,6 +42,20 @@ bool follow_exempts(const struct view *v, const struct command *c, const struct 
 {
     bool only_feeds = !v->at_coordinator && c->first && strcmp(c->group, "stream") == 0;
     return only_feeds && command_keys(c, a, check_feed_key, &only_feeds) && only_feeds;
+}
+
+static bool reads_keys(const struct command *c)
+{
+    return !(c->flags & (CMD_INTERNAL | CMD_SYSTEM)) &&
+           (c->first || c->fanout || c->flags & CMD_SCANS_KEYSPACE);
+}
+
+bool follow_admits_reader(struct view *v, const struct command *c, const struct cmd_args *a)
+{
+    if (follow_restricts(c) && !follow_exempts(v, c, a)) return follow_refuse(v), false;
+    if (!follow_is_loading(v) || !reads_keys(c) || MUTANT(standby_reads_while_loading)) return true;
+    view_refuse(v, VIEW_LOADING);
+    return false;
 }
 
 void follow_check_writes(struct view *v, const struct command *c, const struct cmd_args *a)
@@ -68,6 +85,10 @@ const char *follow_error(uint8_t refusal)
     case VIEW_TOO_MANY_SOURCES:
         return "ERR the migration has too many sources; nothing was changed. Delete the "
                "checkpoints of sources that no longer exist";
+    case VIEW_STANDBY:
+        return "READONLY this cluster is a standby; nothing was changed. Write to the primary";
+    case VIEW_LOADING:
+        return "LOADING this standby is applying a large change of the primary; retry shortly";
     default: return NULL;
     }
 }
@@ -243,6 +264,16 @@ static void delete_sources(struct view *v)
     buf_deinit(&l.rows);
 }
 
+/* Returns false if the command must return, because a standby owns the mode. */
+static bool check_not_standby(struct view *v, struct reply *out)
+{
+    struct standby_state state;
+    if (!standby_state_read(v, &state, out)) return false;
+    if (state.phase == STANDBY_NONE || MUTANT(standby_allows_migration)) return true;
+    reply_error(out, "ERR this cluster is a standby, so no migration can use it; promote it first");
+    return false;
+}
+
 /* Checkpoints do not outlive a time without the mode, in which keys may have changed. */
 static void follow_switch(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -250,8 +281,9 @@ static void follow_switch(struct view *v, const struct cmd_args *a, struct reply
     bool on = !abandon && !bytes_equal_nocase(a->v[2], "stop"), was_on = view_is_following(v);
     bool takeover = bytes_equal_nocase(a->v[2], "takeover");
     uint64_t epoch = (uint64_t)v->follow.epoch + (takeover ? 2 : on != was_on);
+    if (!check_not_standby(v, out)) return;
     if (takeover && !was_on) return view_refuse(v, VIEW_NOT_FOLLOWING);
-    if (epoch >= UINT32_MAX)
+    if ((epoch & ~(uint64_t)FOLLOW_FLAGS) + 2 >= FOLLOW_STANDBY)
         return reply_error(out, "ERR this cluster has used all its runs of follow mode; migrate "
                                 "into a new cluster");
     if (abandon || (on && !was_on)) delete_sources(v);
@@ -269,14 +301,19 @@ static void follow_group(struct view *v, const struct cmd_args *a, struct reply 
     reply_i64(out, v->slot_hi);
 }
 
+void follow_put_settled(struct view *v, uint32_t epoch)
+{
+    struct buf value = {0};
+    buf_u32(&value, epoch);
+    row_set(v, ROW_SETTLED, (struct bytes){0}, &value);
+}
+
 static void follow_settle(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint32_t epoch;
-    struct buf value = {0};
     if (!parse_epoch(a->v[3], &epoch, out)) return;
     if (v->follow.epoch != epoch) return reply_error(out, ERR_SUPERSEDED);
-    buf_u32(&value, epoch);
-    row_set(v, ROW_SETTLED, (struct bytes){0}, &value);
+    follow_put_settled(v, epoch);
     reply_ok(out);
 }
 
@@ -297,6 +334,7 @@ static void follow_status(struct view *v, const struct cmd_args *a, struct reply
     static const char *const states[2][2] = {{"stopping", "off"}, {"starting", "on"}};
     struct bytes value;
     (void)a;
+    if (!check_not_standby(v, out)) return;
     if (row_get(v, ROW_SETTLED, (struct bytes){0}, &value) == VIEW_MISS) return;
     struct reader r = reader_of(value);
     bool settled = (value.size ? reader_u32(&r) : 0) == v->follow.epoch;
@@ -309,11 +347,6 @@ static void follow_status(struct view *v, const struct cmd_args *a, struct reply
     reply_bulk_str(out, "sources");
     reply_sources(&l, out);
     buf_deinit(&l.rows);
-}
-
-bool follow_changes_epoch(const struct command *c)
-{
-    return c->fn == follow_switch || c->fn == follow_group;
 }
 
 #define STEP(name, arity, flags, first, last, fn, summary)                                         \

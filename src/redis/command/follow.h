@@ -8,6 +8,9 @@
  * leader therefore knows the mode from its own log. A run of the mode is one odd epoch. A write of
  * an attached connection carries the epoch of its run, and needs a group with exactly that epoch.
  *
+ * A standby (redis/internal/standby.h) uses the same mode. Its epochs have the flags below, and its
+ * transactions replace the epoch of all groups at once.
+ *
  * Group 0 chooses new epochs, and stores these rows under the prefix 0:2 KEYS_FOLLOW:
  *
  *   'e'       epoch:4, the last epoch that all groups were known to have
@@ -31,6 +34,13 @@
 
 #include "redis/command/command.h"
 
+/* Flags of a follow epoch. The steps of a standby have FOLLOW_STANDBY in place of a run's epoch. */
+#define FOLLOW_STANDBY (1u << 30) /* the cluster is a standby, or has paused to become one */
+#define FOLLOW_LOADING                                                                             \
+    (1u << 31) /* the data is between two restore points, and is not readable                      \
+                */
+#define FOLLOW_FLAGS (FOLLOW_STANDBY | FOLLOW_LOADING)
+
 #define FOLLOW_LOCKS       16
 #define FOLLOW_SOURCES_MAX 256
 /* Limits in bytes. */
@@ -45,7 +55,7 @@
 /* Returns the number of the run that is on in this epoch, or that ended last; 0 if none. */
 static inline uint32_t follow_run(uint32_t epoch)
 {
-    return epoch / 2 + epoch % 2;
+    return (epoch & ~FOLLOW_FLAGS) / 2 + epoch % 2;
 }
 
 /* Sets the group's epoch, and the epoch of the requester's run or 0. Call it after the view's data
@@ -59,7 +69,14 @@ static inline void follow_prepare_view(struct view *v, uint32_t epoch, uint32_t 
 static inline bool follow_may_write(const struct view *v)
 {
     if (!v->follow.attached) return !view_is_following(v);
-    return v->follow.attached == v->follow.epoch || MUTANT(follow_stale_writes);
+    return v->follow.attached == v->follow.epoch || v->follow.attached == FOLLOW_STANDBY ||
+           MUTANT(follow_stale_writes);
+}
+
+/* Returns true if the requester must not read keys now. */
+static inline bool follow_is_loading(const struct view *v)
+{
+    return v->follow.epoch & FOLLOW_LOADING && v->follow.attached != FOLLOW_STANDBY;
 }
 
 /* Returns true for a command that clients use to change keys or functions. A script or a
@@ -70,12 +87,12 @@ void follow_refuse(struct view *v);
  * consumer groups, which is not part of the migrating data. */
 bool follow_exempts(const struct view *v, const struct command *c, const struct cmd_args *a);
 
+/* The part of follow_admits for a requester that may not write. */
+bool follow_admits_reader(struct view *v, const struct command *c, const struct cmd_args *a);
 /* Call before a command runs. Returns false, and refuses the view, if the mode forbids it. */
 static inline bool follow_admits(struct view *v, const struct command *c, const struct cmd_args *a)
 {
-    if (follow_may_write(v) || !follow_restricts(c) || follow_exempts(v, c, a)) return true;
-    follow_refuse(v);
-    return false;
+    return follow_may_write(v) || follow_admits_reader(v, c, a);
 }
 
 /* Call after a request has been evaluated. Refuses the view if it has writes that the mode forbids,
@@ -99,7 +116,8 @@ const struct command *follow_step_parse(const struct cmd_args *a, struct follow_
                                         struct reply *out);
 /* The reverse of follow_step_parse, which rewrites `a`. */
 const struct command *follow_step_undo(const struct command *c, struct cmd_args *a);
-bool follow_changes_epoch(const struct command *c);
+/* Records that all groups have the epoch. The view must have slot 0. */
+void follow_put_settled(struct view *v, uint32_t epoch);
 /* Implements SYNOD FOLLOW-ADVANCE. */
 void follow_advance(struct view *v, const struct cmd_args *a, struct reply *out);
 

@@ -117,6 +117,8 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
         buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited),
             buf_u8(&page, v->mixed);
         buf_append_bytes(&page, buf_bytes(&f.keys));
+        if (scan_txn_page_clears(key))
+            buf_u32(&page, v->follow.epoch), buf_u64(&page, v->objids.next);
         remote_rows_encode_one(key, buf_bytes(&page), out);
     }
     buf_deinit(&page), buf_deinit(&f.keys);
@@ -335,6 +337,19 @@ static void flush(struct found *f, bool all, struct reply *out)
         view_clear(v, (uint16_t)(from >> SCAN_HASH_BITS), (uint16_t)(f->next >> SCAN_HASH_BITS),
                    flushed_databases(v, all));
     reply_ok(out);
+}
+
+bool scan_txn_lock_groups(struct view *v, struct buf *groups)
+{
+    struct found f = {v, .clears = SCAN_TXN_PAGE_CLEARS | SCAN_TXN_PAGE_ALL};
+    struct reader rest;
+    for (uint64_t from = 0; open_page(&f, &rest); from = f.next) {
+        struct locked_group g = {(uint16_t)(from >> SCAN_HASH_BITS),
+                                 (uint16_t)(f.next >> SCAN_HASH_BITS), reader_u32(&rest)};
+        g.objid_next = reader_u64(&rest);
+        buf_append(groups, &g, sizeof g);
+    }
+    return !v->missed;
 }
 
 /* A leader gets a flush as a command of its own from a node that sees an older cluster version

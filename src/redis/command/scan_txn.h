@@ -21,7 +21,8 @@
  *
  * A flush reads no keys. It requests each group's count with SCAN_TXN_PAGE_CLEARS in `db`, which
  * locks the group exclusively (LOCK_CLEAR) and returns its slots. It then writes one CLEAR for each
- * group. Below EFFECT_CLEAR_VERSION, it lists and deletes the keys instead. */
+ * group. Below EFFECT_CLEAR_VERSION, it lists and deletes the keys instead. Such a page ends with
+ * the group's follow epoch:4 and its next object id:8. */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_TXN_H
 #define SYNOD_REDIS_COMMAND_SCAN_TXN_H
 
@@ -46,6 +47,15 @@ cmd_fn scan_txn_flushall, scan_txn_flushdb;
  * else, the function stops the request, so that it is restarted as such a transaction. */
 void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
                   struct reply *out);
+/* A group that a transaction has locked exclusively. */
+struct locked_group {
+    uint16_t slot_lo, slot_hi;
+    uint32_t follow_epoch;
+    uint64_t objid_next;
+};
+/* Locks all groups as FLUSHALL does, and appends a struct locked_group for each to `groups`. Needs
+ * a coordinator and EFFECT_CLEAR_VERSION. Returns false after a cache miss. */
+bool scan_txn_lock_groups(struct view *v, struct buf *groups);
 /* Implements SWAPDB. Only meta records move, so the size of a collection does not matter. */
 void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Runs one command inside a script or MULTI. Commands on the whole key space, such as KEYS, take a

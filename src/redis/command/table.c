@@ -18,6 +18,7 @@ const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
     {local_commands, &local_command_count},
     {ring_commands, &ring_command_count},
     {follow_commands, &follow_command_count},
+    {standby_commands, &standby_command_count},
     {txn_commands, &txn_command_count},
     {script_commands, &script_command_count},
     {function_commands, &function_command_count},

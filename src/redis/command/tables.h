@@ -37,6 +37,7 @@ COMMANDS(keys);          /* keys.c and scan.c: keys of any type, and the key spa
 COMMANDS(local);         /* server_table.c: connection, server, cluster; rows only, fn is NULL */
 COMMANDS(ring);          /* cluster_map.c: the cluster map, in group 0 */
 COMMANDS(follow);        /* follow.c: follow mode and the checkpoints of a migration */
+COMMANDS(standby);       /* standby.c: the state and the steps of a standby */
 COMMANDS(db_snapshot);   /* db_snapshot.c: database snapshots */
 COMMANDS(job);           /* job.c: the stored state of jobs, in group 0 */
 COMMANDS(feed);          /* feed/commands.c: change feeds */

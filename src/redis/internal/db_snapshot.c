@@ -6,6 +6,7 @@
 #include "redis/internal/job_rows.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/participant.h"
+#include "redis/command/follow.h"
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
 
@@ -193,6 +194,8 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
         reply_error(out, TEXT_LOST);
         return;
     }
+    if (follow_is_loading(v) && !MUTANT(standby_snapshot_while_loading))
+        return view_refuse(v, VIEW_LOADING);
     if (v->leader.locks && !order_transactions(v->leader.locks, v->now_ms)) {
         reply_error(out, "TRYAGAIN a prepared transaction may extend the life of a key that has "
                          "just expired, so no snapshot can be created; retry shortly");

@@ -251,7 +251,15 @@ static uint64_t lock_flags(const struct view *v, struct bytes items)
     struct waiter_search s = {v->leader.waits, false};
     if (s.waits && s.waits->count && v->cluster_version >= TXN_AWAITED_CLUSTER_VERSION)
         locks_items(items, search_waiter, &s);
-    return (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) | (s.found ? TXN_LOCK_AWAITED : 0);
+    return (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) | (s.found ? TXN_LOCK_AWAITED : 0) |
+           (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0);
+}
+
+static void refuse_key_lock(void *view, enum lock_mode mode, struct bytes key)
+{
+    (void)key;
+    if (mode != LOCK_RECORD && !MUTANT(standby_locks_while_loading))
+        view_refuse(view, VIEW_LOADING);
 }
 
 static bool is_interactive(const struct cmd_args *lock)
@@ -283,6 +291,8 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
+    if (follow_is_loading(v)) locks_items(a->v[9], refuse_key_lock, v);
+    if (v->refused) return;
     note_databases(o, v, a);
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
@@ -340,12 +350,19 @@ static bool writes_only_job_rows(struct bytes effects)
     return true;
 }
 
-/* The coordinator has read the group's slots under its lock, so they cannot have changed. */
-static bool clears_fit(const struct view *v, struct bytes effects)
+/* The coordinator has read the group's slots under its lock, so they cannot have changed. A commit
+ * cannot be refused, so the rows are checked too: those of a standby's step have no locks of their
+ * own that would prove their group. */
+static bool slots_fit(const struct view *v, struct bytes effects)
 {
     struct effect e;
-    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (e.op == EFFECT_CLEAR && (e.slot != v->slot_lo || e.slot_hi != v->slot_hi)) return false;
+        if (v->follow.attached != FOLLOW_STANDBY || e.op > EFFECT_TRASH) continue;
+        if (e.key.size < 2 || be16_get(e.key.data) < v->slot_lo ||
+            be16_get(e.key.data) >= v->slot_hi)
+            return false;
+    }
     return true;
 }
 
@@ -365,7 +382,7 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!write_set_valid(a->v[4]) || !clears_fit(v, a->v[4])) {
+    if (!write_set_valid(a->v[4]) || !slots_fit(v, a->v[4])) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -395,7 +412,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!prepared_record_get(a->v[4], &r) || !clears_fit(v, r.effects)) {
+    if (!prepared_record_get(a->v[4], &r) || !slots_fit(v, r.effects)) {
         reply_error(out, ERR_BAD);
         return;
     }

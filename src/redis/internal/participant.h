@@ -13,7 +13,7 @@
  *       Locks the items, waiting if necessary (txn_admits), and reads rows. Replies with token:8,
  *       now_ms:8, the newest `start` that this leader has seen:8, and the rows
  *       (shard/remote_rows.h). Replies nil if a watched key has changed. now_ms may have the flags
- *       TXN_LOCK_FOLLOWING and TXN_LOCK_AWAITED.
+ *       TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY and TXN_LOCK_AWAITED.
  *   HOLDS txn token
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
  *   RELEASE txn token
@@ -73,6 +73,8 @@
     "change; retry the transaction"
 /* Set in the now_ms of a reply to SYNOD LOCK if the group is in follow mode. */
 #define TXN_LOCK_FOLLOWING (1ull << 63)
+/* Set there too if that mode has the flag FOLLOW_STANDBY. */
+#define TXN_LOCK_STANDBY (1ull << 61)
 /* Set there if a client is blocked on one of the request's keys, from the given cluster version. */
 #define TXN_LOCK_AWAITED            (1ull << 62)
 #define TXN_AWAITED_CLUSTER_VERSION 7

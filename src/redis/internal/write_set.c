@@ -15,7 +15,7 @@ bool write_set_valid(struct bytes effects)
     int more;
     while ((more = effects_next(&r, &e)) == 1)
         if (e.op > EFFECT_TRASH && e.op != EFFECT_COUNT && e.op != EFFECT_NOTE &&
-            e.op != EFFECT_CLEAR)
+            e.op != EFFECT_CLEAR && e.op != EFFECT_MODE)
             return false;
     return more == 0;
 }
@@ -93,6 +93,7 @@ static void note_new_key(struct view *v, struct bytes row)
 static void apply_effect(struct binding *b, const struct effect *e)
 {
     struct bytes key = bind_key(b, e->key);
+    struct group_mode mode;
     switch (e->op) {
     case EFFECT_PUT:
         note_new_key(b->v, key);
@@ -106,6 +107,7 @@ static void apply_effect(struct binding *b, const struct effect *e)
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
             view_count(b->v, effect_count_change(e));
         break;
+    case EFFECT_MODE: mode = effect_mode(e), view_set_mode(b->v, &mode); break;
     default: break; /* excluded by write_set_valid */
     }
 }

@@ -15,7 +15,7 @@
 #define WRITE_SET_TEMP_ID_MIN (1ull << 63)
 
 /* Returns true if the write set (an encoded list of writes) is well formed and contains only puts,
- * deletes, deletions by key prefix, clears and changes to the count of keys. */
+ * deletes, deletions by key prefix, clears, modes and changes to the count of keys. */
 bool write_set_valid(struct bytes effects);
 /* Applies a write set (an encoded list of writes) to the view `v`, the running command's buffer of
  * writes. Skips the records that write_set_stage has written in advance. Returns false if data must

@@ -1,0 +1,593 @@
+#include "node/features/standby/applier.h"
+
+#include "base/mem.h"
+#include "crypto/keyring.h"
+#include "node/coordinator/coordinator.h"
+#include "node/core/settings.h"
+#include "node/features/features.h"
+#include "node/features/standby/fetch.h"
+#include "redis/command/follow.h"
+#include "redis/internal/participant.h"
+#include "shard/effects.h"
+#include "shard/entry.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define STEP_BYTES         (1u << 20)
+#define READER_BYTES       (128u << 20)
+#define POLLS_PER_INTERVAL 5
+#define STUCK_INTERVALS    5 /* between attempts after an error that needs the operator */
+#define RETRY_AFTER        (50 * MS)
+/* A step that locks all groups waits for their prepared transactions. A second one proves that the
+ * first has also taken effect everywhere. */
+#define BARRIERS 2
+/* The feeds of a paused primary can still create their streams. This is 2^24 log positions. */
+#define OBJID_MARGIN (1ull << 40)
+
+/* What a step that is in flight does to the applier's batch. */
+enum step_kind { STEP_OTHER, STEP_BARRIER, STEP_STORES_PART, STEP_TAKES_BATCH };
+
+/* A batch that has yet to be committed. */
+struct pending {
+    bool exists;
+    struct standby_batch batch;
+    struct log_position position;
+    bool in_parts;
+    size_t stored_bytes, storing_bytes; /* of its effects: in parts, and in the step in flight */
+};
+
+struct applier {
+    struct node *node;
+    struct applier_status status;
+    bool leading;
+    paxos_ballot ballot;
+    /* The state must be read again, once group 0 has applied this position. */
+    bool must_load;
+    uint64_t load_position;
+    bool loaded;        /* status.state has been read in this term */
+    bool may_be_behind; /* a step may be prepared that the applied state lacks */
+    /* Loaded with the state, until the fetch or the last batch takes it. NULL while loading. */
+    struct standby_builder *builder;
+
+    struct pending pending;
+    bool must_adopt, sending;
+    uint8_t step_kind, barriers;
+    uint64_t next_stamp, send_at;
+
+    struct standby_fetch fetch;
+    struct io_work work;
+    bool fetching;
+    bool fetch_is_current; /* it continues from the state and the pending batch */
+    uint64_t fetch_at;
+    int64_t rejected_ms; /* as in the last fetch */
+    bool fetch_failed;   /* status.error is about the archive */
+};
+
+static struct applier *applier_of(const struct node *n)
+{
+    return n->feature[FEATURE_STANDBY];
+}
+
+const struct applier_status *applier_status(const struct node *n)
+{
+    const struct applier *a = applier_of(n);
+    return a && a->leading && a->loaded ? &a->status : NULL;
+}
+
+bool applier_open_archive(struct node *n, const char *source, const char *endpoint, uint64_t id,
+                          struct archive *out, struct object_error *error)
+{
+    const struct node_standby_config *c = &n->config.standby;
+    *out = (struct archive){.cluster = id,
+                            .keys = keyring_master_keys(n->config.keyring),
+                            .parallel_reads = c->parallel_reads};
+    if (!c->open) return object_fail(error, "this node cannot open backup targets"), false;
+    out->store = c->open(c->ctx, source, endpoint[0] ? endpoint : NULL, error);
+    return out->store;
+}
+
+static uint64_t interval(const struct node *n)
+{
+    return (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
+}
+
+static size_t step_bytes(const struct node *n)
+{
+    size_t bytes = n->config.standby.step_bytes ? n->config.standby.step_bytes : STEP_BYTES;
+    return bytes < n->replicas.effects_max / 4 ? bytes : n->replicas.effects_max / 4;
+}
+
+/* ---- errors ---- */
+
+static void set_error(struct applier *a, struct bytes text, bool stuck)
+{
+    struct applier_status *s = &a->status;
+    int size = (int)(text.size < sizeof s->error ? text.size : sizeof s->error - 1);
+    if (!s->error[0] || stuck != s->stuck)
+        node_log(a->node, LOG_LEVEL_WARN, "standby: cannot apply the backup: %.*s", size,
+                 (const char *)text.data);
+    (void)snprintf(s->error, sizeof s->error, "%.*s", size, (const char *)text.data);
+    s->stuck = stuck;
+    s->caught_up = false;
+    s->errors++;
+}
+
+static void clear_error(struct applier *a)
+{
+    if (a->status.error[0]) node_log(a->node, LOG_LEVEL_INFO, "standby: the error has ended");
+    a->status.error[0] = 0;
+    a->status.stuck = a->fetch_failed = false;
+}
+
+static void set_fetch_error(struct applier *a, const char *text, bool stuck)
+{
+    set_error(a, bytes_str(text), stuck);
+    a->fetch_failed = true;
+    a->fetch_at = a->node->now + interval(a->node) * (stuck ? STUCK_INTERVALS : 1);
+}
+
+/* ---- the state ---- */
+
+static void drop_pending(struct applier *a)
+{
+    buf_deinit(&a->pending.batch.effects);
+    a->pending = (struct pending){0};
+}
+
+/* Discards everything that was derived from the state. */
+static void forget(struct applier *a)
+{
+    drop_pending(a);
+    standby_builder_free(a->builder);
+    a->builder = NULL;
+    a->fetch_is_current = a->must_adopt = a->status.caught_up = false;
+    a->barriers = 0;
+    a->next_stamp = 0;
+    a->must_load = true;
+}
+
+struct loading {
+    struct applier *applier;
+    bool malformed;
+};
+
+/* The state's row precedes those of the transactions. */
+static bool load_row(void *ctx, struct bytes key, struct bytes value)
+{
+    struct loading *l = ctx;
+    struct applier *a = l->applier;
+    const struct standby_state *s = &a->status.state;
+    struct standby_limits limits = {node_cluster_version(a->node), node_databases(a->node)};
+    if (standby_row_of(key) == STANDBY_ROW_MAP) {
+        a->must_adopt = true;
+    } else if (standby_row_of(key) == STANDBY_ROW_STATE) {
+        l->malformed = !standby_state_decode(value, &a->status.state);
+        if (!s->loading && (s->phase == STANDBY_FOLLOWING || s->phase == STANDBY_ENDING))
+            a->builder = standby_builder_new(limits, s);
+    } else if (standby_row_of(key) == STANDBY_ROW_TXN && a->builder) {
+        l->malformed = !standby_builder_load(a->builder, key, value);
+    }
+    return !l->malformed;
+}
+
+/* If the result is outdated, the next step fails and causes another load. */
+static void load(struct applier *a, struct group *g)
+{
+    struct loading l = {a};
+    struct buf lo = {0}, hi = {0};
+    forget(a);
+    a->status.state = (struct standby_state){0};
+    standby_row_key(&lo, STANDBY_ROW_MAP), standby_row_key(&hi, STANDBY_ROW_TXN + 1);
+    enum engine_result result =
+        layers_range_applied(g->shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, load_row, &l);
+    buf_deinit(&lo), buf_deinit(&hi);
+    if (a->builder && !l.malformed)
+        l.malformed = !standby_builder_load(a->builder, (struct bytes){0}, (struct bytes){0});
+    a->must_load = l.malformed || result != ENGINE_ABSENT;
+    if (a->must_load) a->send_at = a->node->now + interval(a->node);
+    if (l.malformed)
+        set_error(a, BYTES("its stored state is damaged; make a new standby"), true);
+    else if (result != ENGINE_ABSENT)
+        (void)rebuild_on_read_error(g);
+    a->loaded = !a->must_load;
+    a->must_load |= a->may_be_behind && a->status.state.phase != STANDBY_NONE;
+}
+
+void applier_note_command(struct group *g, const struct command *cmd, const struct cmd_args *args)
+{
+    struct applier *a = applier_of(g->node);
+    struct buf key = {0};
+    (void)args;
+    if (!a || g->id || txn_is_group_command(cmd) || !view_wrote(&g->node->view)) return;
+    standby_row_key(&key, STANDBY_ROW_STATE);
+    if (view_has_written(&g->node->view, buf_bytes(&key))) {
+        a->must_load = true;
+        a->load_position = g->shard->written_high;
+        a->fetch_at = 0;
+    }
+    buf_deinit(&key);
+}
+
+/* ---- sending steps ---- */
+
+static void log_phase(const struct applier *a)
+{
+    const struct standby_state *s = &a->status.state;
+    if (s->phase == STANDBY_NONE)
+        node_log(a->node, LOG_LEVEL_INFO, "standby: this cluster accepts writes from now on");
+    if (s->phase == STANDBY_PAUSED)
+        node_log(a->node, LOG_LEVEL_INFO,
+                 "standby: this cluster rejects writes; the last one precedes Unix time %" PRId64
+                 " ms",
+                 s->own_ms + 1);
+}
+
+static void on_committed(struct applier *a, struct bytes reply)
+{
+    struct standby_state *s = &a->status.state;
+    uint8_t phase = s->phase;
+    bool was_loading = s->loading;
+    a->must_load |= !standby_state_decode(reply, s);
+    a->status.steps++;
+    a->next_stamp = 0;
+    if (a->step_kind == STEP_BARRIER) a->barriers++;
+    if (a->step_kind == STEP_STORES_PART) a->pending.stored_bytes += a->pending.storing_bytes;
+    if (a->step_kind == STEP_TAKES_BATCH) {
+        a->must_adopt |= a->pending.batch.changes_map;
+        drop_pending(a);
+    }
+    a->must_load |= (s->phase != phase && s->phase == STANDBY_ENDING) ||
+                    (was_loading && !s->loading && !a->fetch_is_current);
+    if (!a->fetch_failed || s->phase != STANDBY_FOLLOWING) clear_error(a);
+    if (s->phase != phase) log_phase(a);
+}
+
+/* A step that has failed is sent again with the same stamp, which reveals whether it had committed.
+ * A leader with less memory than this node may have rejected it for its size. */
+static void on_failed(struct applier *a, struct parsed_reply reply)
+{
+    struct bytes word = BYTES(STANDBY_STALE);
+    bool too_large = a->step_kind == STEP_TAKES_BATCH && !a->pending.in_parts &&
+                     a->pending.batch.effects.size > step_bytes(a->node) && reply.bytes.size > 4 &&
+                     memcmp(reply.bytes.data, "ERR ", 4) == 0;
+    a->send_at = a->node->now + RETRY_AFTER;
+    if (reply.bytes.size >= word.size && memcmp(reply.bytes.data, word.data, word.size) == 0) {
+        a->must_load = true;
+    } else if (too_large) {
+        a->pending.in_parts = true;
+        a->next_stamp = 0; /* the next step is another one */
+    } else {
+        set_error(a, reply.bytes, false);
+        a->fetch_failed = false;
+        a->send_at = a->node->now + interval(a->node) / POLLS_PER_INTERVAL;
+    }
+}
+
+static void on_step(void *ctx, struct parsed_reply reply)
+{
+    struct applier *a = ctx;
+    a->sending = false;
+    reply.status == REPLY_STATUS_OK ? on_committed(a, reply.bytes) : on_failed(a, reply);
+    node_schedule_tick(a->node, 0);
+}
+
+/* now_ms is negative for a step that writes only the applier's own rows. */
+static void send_step(struct applier *a, enum step_kind kind, struct standby_state next,
+                      struct bytes effects, int64_t now_ms)
+{
+    char stamp[REPLY_I64_MAX], now[REPLY_I64_MAX];
+    struct buf state = {0};
+    if (!a->next_stamp || kind != a->step_kind) a->next_stamp = io_random(a->node->io) >> 1 | 1;
+    next.stamp = a->next_stamp;
+    standby_state_encode(&next, &state);
+    struct bytes arg[] = {
+        follow_lock(0), bytes_of(stamp, reply_format_i64(stamp, (int64_t)a->status.state.stamp)),
+        buf_bytes(&state), effects, bytes_of(now, now_ms < 0 ? 0 : reply_format_i64(now, now_ms))};
+    a->sending = a->may_be_behind = true;
+    a->step_kind = (uint8_t)kind;
+    /* A full disk stops new data, but neither a change of the role nor the end of LOADING. */
+    bool adds_data = effects.size && next.phase == STANDBY_FOLLOWING && kind != STEP_OTHER;
+    const char *name = adds_data ? "synod|standby-step" : "synod|standby-step-free";
+    txn_run(a->node,
+            &(struct router_command){name, arg, 5, on_step, a, .follow_epoch = FOLLOW_STANDBY});
+    buf_deinit(&state);
+}
+
+static void on_adopted(void *ctx, struct parsed_reply reply)
+{
+    struct applier *a = ctx;
+    a->sending = false;
+    node_schedule_tick(a->node, 0);
+    if (reply.status != REPLY_STATUS_OK) {
+        a->send_at = a->node->now + RETRY_AFTER;
+        return;
+    }
+    const struct shard *s = a->node->group[0]->shard;
+    a->must_adopt = a->may_be_behind = false;
+    a->load_position = s ? s->written_high : 0;
+}
+
+/* The command waits for the lock of a prepared step, so it also precedes a load. */
+static void send_adopt(struct applier *a)
+{
+    struct bytes lock = follow_lock(0);
+    a->sending = true;
+    (void)router_send_to_slot(
+        a->node, 0, &(struct router_command){"synod|standby-adopt", &lock, 1, on_adopted, a});
+}
+
+/* ---- batches ---- */
+
+/* An oversized batch is first stored in parts, so that its application needs neither this node nor
+ * the archive. */
+static void store_part(struct applier *a)
+{
+    struct pending *p = &a->pending;
+    struct standby_state next = a->status.state;
+    struct buf key = {0}, effects = {0};
+    struct effect e;
+    const uint8_t *from = p->batch.effects.data + p->stored_bytes;
+    struct reader r = reader_of(bytes_of(from, p->batch.effects.size - p->stored_bytes));
+    while ((size_t)(r.at - from) < step_bytes(a->node) && effects_next(&r, &e) == 1) continue;
+    p->storing_bytes = (size_t)(r.at - from);
+    standby_part_key(&key, next.part_end++);
+    effects_put(&effects, buf_bytes(&key), bytes_of(from, p->storing_bytes));
+    send_step(a, STEP_STORES_PART, next, buf_bytes(&effects), -1);
+    buf_deinit(&key), buf_deinit(&effects);
+}
+
+/* The flag changes in steps without data, so that no reader or snapshot sees a part without it. */
+static void apply_part(struct applier *a)
+{
+    struct standby_state next = a->status.state;
+    if (next.next_part < next.part_end)
+        next.next_part++;
+    else
+        next.loading = false, next.next_part = next.part_end = 0;
+    send_step(a, STEP_OTHER, next, (struct bytes){0}, 0);
+}
+
+/* Deletes a part that a former applier has stored but not begun to apply. */
+static void delete_part(struct applier *a)
+{
+    struct standby_state next = a->status.state;
+    struct buf key = {0}, effects = {0};
+    standby_part_key(&key, --next.part_end);
+    effects_del(&effects, buf_bytes(&key));
+    send_step(a, STEP_OTHER, next, buf_bytes(&effects), -1);
+    buf_deinit(&key), buf_deinit(&effects);
+}
+
+static void send_batch(struct applier *a)
+{
+    const struct pending *p = &a->pending;
+    struct standby_state next = a->status.state;
+    if (p->in_parts && p->stored_bytes < p->batch.effects.size) return store_part(a);
+    if (next.point_ms != p->position.point_ms) {
+        next.point_ms = p->position.point_ms;
+        next.fresh_ms = next.point_ms < a->node->wall_ms ? next.point_ms : a->node->wall_ms;
+        next.fresh_ms_max = p->batch.fresh_ms_max;
+        if (next.fresh_ms_max && next.fresh_ms_max < next.fresh_ms)
+            next.fresh_ms = next.fresh_ms_max;
+    }
+    next.index = p->position.index;
+    next.reserved_next = p->batch.reserved_next;
+    if (next.objid_max < p->batch.objid_max) next.objid_max = p->batch.objid_max;
+    next.loading = p->in_parts;
+    send_step(a, STEP_TAKES_BATCH, next, p->in_parts ? BYTES("") : buf_bytes(&p->batch.effects),
+              p->batch.effects.size ? p->batch.now_ms : -1);
+}
+
+/* Takes the batch's effects. */
+static void set_pending(struct applier *a, struct standby_batch *batch, struct log_position to)
+{
+    const struct node *n = a->node;
+    size_t max = n->config.standby.step_bytes ? 2 * step_bytes(n) : n->replicas.effects_max / 2;
+    a->pending = (struct pending){true, *batch, to, .in_parts = batch->effects.size > max};
+    batch->effects = (struct buf){0};
+}
+
+/* ---- fetching ---- */
+
+static void run_fetch(void *ctx) /* on a pool thread */
+{
+    standby_fetch_run(&((struct applier *)ctx)->fetch);
+}
+
+static void on_fetched(void *ctx)
+{
+    struct applier *a = ctx;
+    const struct standby_fetch *f = &a->fetch;
+    struct node *n = a->node;
+    node_begin_event(n);
+    node_schedule_tick(n, 0);
+    a->fetching = false;
+    a->status.fetched_bytes += f->fetched_bytes;
+    if (!a->fetch_is_current) return;
+    a->rejected_ms = f->rejected_ms;
+    if (f->result != ARCHIVE_OK && f->result != ARCHIVE_END) {
+        /* A new batch can still reach the millisecond before a rejected entry. */
+        bool can_advance =
+            f->rejected_ms - 1 > f->position.point_ms && f->start.until_ms == INT64_MAX;
+        if (!can_advance) set_fetch_error(a, f->error.text, f->result != ARCHIVE_FAILED);
+        return;
+    }
+    a->status.polled_at = n->now;
+    if (f->result == ARCHIVE_END) a->fetch_at = n->now + interval(n) / POLLS_PER_INTERVAL;
+    /* After a restart, the reader needs some runs to meet the same error again. */
+    if (a->fetch_failed && (f->has_batch || f->result == ARCHIVE_END)) clear_error(a);
+}
+
+static void start_fetch(struct applier *a)
+{
+    a->fetching = true;
+    a->work = (struct io_work){.run = run_fetch, .done = on_fetched, .ctx = a, .remote = true};
+    io_work(a->node->io, &a->work);
+}
+
+static void restart_fetch(struct applier *a)
+{
+    struct node *n = a->node;
+    const struct standby_state *s = &a->status.state;
+    struct object_error error;
+    struct fetch_start start = {.builder = a->builder,
+                                .position = {s->point_ms, s->index},
+                                .batch_bytes = step_bytes(n),
+                                .reader_bytes = node_size_limit(n, READER_BYTES),
+                                .until_ms = a->rejected_ms - 1 > s->point_ms ? a->rejected_ms - 1
+                                                                             : INT64_MAX};
+    if (!applier_open_archive(n, s->source, s->endpoint, s->archive, &start.archive, &error))
+        return set_fetch_error(a, error.text, true);
+    a->fetch.start = start;
+    a->builder = NULL;
+    a->fetch.restarts = a->fetch_is_current = true;
+    start_fetch(a);
+}
+
+static bool follows(const struct applier *a)
+{
+    const struct standby_state *s = &a->status.state;
+    bool has_arrived = s->point_ms >= s->end_ms || MUTANT(standby_ends_early);
+    return a->leading && s->phase == STANDBY_FOLLOWING && !(s->end_requested && has_arrived);
+}
+
+/* The next batch is built while the last one commits. A reader is also freed on the pool thread,
+ * because that may wait for the store. */
+static void fetch_tick(struct applier *a)
+{
+    struct standby_fetch *f = &a->fetch;
+    if (a->fetching) return;
+    if (f->has_batch && (!a->fetch_is_current || !a->pending.exists)) {
+        a->fetch_is_current ? set_pending(a, &f->batch, f->position)
+                            : buf_deinit(&f->batch.effects);
+        f->has_batch = false;
+    }
+    if (!follows(a) && !a->fetch_is_current && f->reader) return f->restarts = true, start_fetch(a);
+    if (!follows(a) || a->must_load || f->has_batch) return;
+    bool is_idle = !a->pending.exists && !a->status.state.loading;
+    a->status.caught_up = a->fetch_is_current && f->result == ARCHIVE_END && is_idle;
+    if (!node_due(a->node, a->fetch_at)) return;
+    if (a->builder)
+        restart_fetch(a);
+    else if (a->fetch_is_current && f->result <= ARCHIVE_FAILED)
+        start_fetch(a);
+    else if (a->fetch_is_current && is_idle)
+        a->must_load = true, node_schedule_tick(a->node, 0);
+}
+
+/* ---- changes of the role ---- */
+
+static void settle(struct applier *a)
+{
+    const struct standby_state *s = &a->status.state;
+    struct standby_batch batch;
+    if (standby_builder_settle(a->builder, s->objid_max, &batch)) {
+        if (batch.effects.size)
+            set_pending(a, &batch, (struct log_position){s->point_ms, s->index});
+    } else {
+        set_error(a, bytes_str(standby_builder_error(a->builder)), true);
+        a->must_load = true;
+        a->send_at = a->node->now + interval(a->node);
+    }
+    buf_deinit(&batch.effects);
+    standby_builder_free(a->builder);
+    a->builder = NULL;
+    node_schedule_tick(a->node, 0);
+}
+
+/* Every entry so far has a timestamp up to own_ms, because the barriers' replies have brought the
+ * groups' clocks. This step brings a later clock to every group before it accepts writes. */
+static void finish_change(struct applier *a)
+{
+    struct node *n = a->node;
+    struct standby_state next = a->status.state;
+    next.own_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now);
+    if (!MUTANT(standby_writes_in_own_point))
+        commit_clock_observe(&n->commit_clock, commit_ts_first(next.own_ms + 1), n->now);
+    next.end_requested = false;
+    next.phase = next.phase == STANDBY_PAUSING ? STANDBY_PAUSED : STANDBY_NONE;
+    if (next.phase == STANDBY_PAUSED) next.objid_max += OBJID_MARGIN;
+    send_step(a, STEP_OTHER, next, (struct bytes){0}, next.phase == STANDBY_NONE ? 0 : -1);
+}
+
+static void change_role(struct applier *a)
+{
+    struct standby_state next = a->status.state;
+    if (next.phase == STANDBY_FOLLOWING) {
+        next.phase = STANDBY_ENDING;
+        send_step(a, STEP_OTHER, next, (struct bytes){0}, 0);
+    } else if (a->builder) {
+        settle(a);
+    } else if (a->barriers < BARRIERS && !MUTANT(standby_skips_barriers)) {
+        send_step(a, STEP_BARRIER, next, (struct bytes){0}, 0);
+    } else {
+        finish_change(a);
+    }
+}
+
+/* ---- the loop ---- */
+
+static void send_next(struct applier *a)
+{
+    const struct standby_state *s = &a->status.state;
+    if (s->loading)
+        apply_part(a);
+    else if (s->part_end && !a->pending.stored_bytes)
+        delete_part(a);
+    else if (a->must_adopt)
+        send_adopt(a);
+    else if (a->pending.exists)
+        send_batch(a);
+    else if (s->phase != STANDBY_NONE && s->phase != STANDBY_PAUSED && !follows(a))
+        change_role(a);
+}
+
+static struct applier *follow_leadership(struct node *n, const struct group *g)
+{
+    struct applier *a = applier_of(n);
+    bool leading = n->lifecycle.active && g && g->leading && g->shard && !g->broken &&
+                   node_cluster_version(n) >= STANDBY_CLUSTER_VERSION;
+    if (!a && !leading) return NULL;
+    if (!a) a = n->feature[FEATURE_STANDBY] = mem_zalloc(sizeof *a), a->node = n;
+    if (leading != a->leading || (leading && g->leadership.ballot != a->ballot)) {
+        forget(a);
+        a->leading = leading;
+        a->loaded = false, a->may_be_behind = true;
+        a->ballot = leading ? g->leadership.ballot : 0;
+        a->load_position = leading ? g->shard->written_high : 0;
+        a->send_at = a->fetch_at = a->status.polled_at = 0;
+        a->status.error[0] = 0;
+        a->status.stuck = a->fetch_failed = false;
+    }
+    return a;
+}
+
+/* An ordinary cluster sends no command for its state. */
+static bool must_wait_for_step(const struct applier *a)
+{
+    return a->loaded && a->may_be_behind && a->status.state.phase != STANDBY_NONE;
+}
+
+void applier_tick(struct node *n)
+{
+    struct group *g = n->group_count ? n->group[0] : NULL;
+    struct applier *a = follow_leadership(n, g);
+    if (!a) return;
+    bool may_send = a->leading && !a->sending && node_due(n, a->send_at);
+    if (may_send && a->must_load && !must_wait_for_step(a) && g->shard->applied >= a->load_position)
+        load(a, g);
+    fetch_tick(a);
+    if (may_send && !a->must_load) send_next(a);
+    if (may_send && a->must_load && !a->sending && must_wait_for_step(a)) send_adopt(a);
+}
+
+void applier_free(struct node *n)
+{
+    struct applier *a = applier_of(n);
+    if (!a) return;
+    forget(a);
+    standby_fetch_deinit(&a->fetch);
+    mem_free(a);
+    n->feature[FEATURE_STANDBY] = NULL;
+}

@@ -1,0 +1,346 @@
+/* The rows and the internal commands of a standby; see standby.h. */
+#include "redis/internal/standby.h"
+#include "redis/command/follow.h"
+#include "redis/command/scan_txn.h"
+#include "redis/internal/cluster_map_rows.h"
+#include "redis/internal/write_set.h"
+#include "shard/effects.h"
+
+#define STATE_VERSION 1
+#define ERR_BAD       "ERR malformed internal request of a standby; this is a bug in synod"
+
+/* ---- rows ---- */
+
+void standby_row_key(struct buf *out, enum standby_row row)
+{
+    keys_kind(out, 0, KEYS_FOLLOW);
+    buf_u8(out, (uint8_t)row);
+}
+
+void standby_part_key(struct buf *out, uint32_t part)
+{
+    standby_row_key(out, STANDBY_ROW_PART);
+    for (int shift = 24; shift >= 0; shift -= 8) buf_u8(out, (uint8_t)(part >> shift));
+}
+
+uint8_t standby_row_of(struct bytes key)
+{
+    return key.size >= STANDBY_ROW_HEAD && key.data[2] == KEYS_FOLLOW ? key.data[3] : 0;
+}
+
+const char *standby_phase_name(uint8_t phase)
+{
+    static const char *const names[] = {"none", "following", "ending", "pausing", "paused"};
+    return names[phase];
+}
+
+int64_t standby_state_fresh_ms(const struct standby_state *s)
+{
+    return s->phase == STANDBY_FOLLOWING ? s->fresh_ms : s->phase == STANDBY_PAUSED ? s->own_ms : 0;
+}
+
+void standby_state_encode(const struct standby_state *s, struct buf *out)
+{
+    const uint64_t numbers[] = {s->stamp,
+                                s->archive,
+                                (uint64_t)s->point_ms,
+                                (uint64_t)s->fresh_ms,
+                                (uint64_t)s->end_ms,
+                                (uint64_t)s->own_ms,
+                                s->objid_max,
+                                s->index,
+                                s->reserved_next,
+                                (uint64_t)s->fresh_ms_max};
+    buf_u8(out, STATE_VERSION);
+    buf_u8(out, s->phase), buf_u8(out, s->loading), buf_u8(out, s->end_requested);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) buf_u64(out, numbers[i]);
+    buf_u32(out, s->next_part), buf_u32(out, s->part_end);
+    buf_blob(out, bytes_str(s->source)), buf_blob(out, bytes_str(s->endpoint));
+}
+
+static bool copy_text(char *to, size_t size, struct bytes text)
+{
+    if (text.size >= size || (text.size && memchr(text.data, 0, text.size))) return false;
+    if (text.size) memcpy(to, text.data, text.size);
+    to[text.size] = 0;
+    return true;
+}
+
+bool standby_state_decode(struct bytes in, struct standby_state *s)
+{
+    struct reader r = reader_of(in);
+    *s = (struct standby_state){0};
+    if (!in.size) return true;
+    if (reader_u8(&r) != STATE_VERSION) return false;
+    s->phase = (uint8_t)reader_bounded(&r, STANDBY_PAUSED);
+    s->loading = reader_bounded(&r, 1), s->end_requested = reader_bounded(&r, 1);
+    s->stamp = reader_u64(&r), s->archive = reader_u64(&r);
+    s->point_ms = (int64_t)reader_u64(&r), s->fresh_ms = (int64_t)reader_u64(&r);
+    s->end_ms = (int64_t)reader_u64(&r), s->own_ms = (int64_t)reader_u64(&r);
+    s->objid_max = reader_u64(&r), s->index = reader_u64(&r), s->reserved_next = reader_u64(&r);
+    s->fresh_ms_max = (int64_t)reader_u64(&r);
+    s->next_part = reader_u32(&r), s->part_end = reader_u32(&r);
+    return copy_text(s->source, sizeof s->source, reader_blob(&r)) &&
+           copy_text(s->endpoint, sizeof s->endpoint, reader_blob(&r)) && !r.bad &&
+           !reader_remaining(&r);
+}
+
+bool standby_state_read(struct view *v, struct standby_state *s, struct reply *out)
+{
+    struct buf key = {0};
+    struct bytes value;
+    standby_row_key(&key, STANDBY_ROW_STATE);
+    enum view_result found = view_get(v, buf_bytes(&key), &value);
+    buf_deinit(&key);
+    if (found == VIEW_MISS) return false;
+    if (standby_state_decode(found == VIEW_FOUND ? value : BYTES(""), s)) return true;
+    reply_error(out, "ERR the stored state of the standby is damaged; make a new standby");
+    return false;
+}
+
+static void state_write(struct view *v, const struct standby_state *s)
+{
+    struct buf key = {0}, value = {0};
+    standby_row_key(&key, STANDBY_ROW_STATE);
+    standby_state_encode(s, &value);
+    view_put(v, buf_bytes(&key), buf_bytes(&value));
+    buf_deinit(&key), buf_deinit(&value);
+}
+
+static void reply_state(struct reply *out, const struct standby_state *s)
+{
+    struct buf value = {0};
+    if (s->stamp) standby_state_encode(s, &value);
+    reply_bulk(out, buf_bytes(&value));
+    buf_deinit(&value);
+}
+
+static void standby_state(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct standby_state s;
+    (void)a;
+    if (standby_state_read(v, &s, out)) reply_state(out, &s);
+}
+
+/* ---- requests; each function returns an error, or NULL ---- */
+
+static const char *request_pause(const struct view *v, struct standby_state *s)
+{
+    if (s->phase == STANDBY_PAUSING || s->phase == STANDBY_PAUSED) return NULL;
+    if (s->phase != STANDBY_NONE) return "ERR this cluster is a standby, not a primary";
+    if (view_is_following(v))
+        return "ERR a migration is filling this cluster; end it with `synod migrate --promote` or "
+               "`synod migrate --abandon` first";
+    s->phase = STANDBY_PAUSING;
+    return NULL;
+}
+
+/* A feed would allocate object ids, and would report the rows of steps as changes. */
+static const char *request_follow(const struct standby_request *r, bool has_feeds,
+                                  struct standby_state *s)
+{
+    if (s->phase == STANDBY_FOLLOWING && s->archive == r->archive) return NULL;
+    if (s->phase != STANDBY_PAUSED) return "ERR only a paused primary can begin to follow a backup";
+    if (has_feeds && !MUTANT(standby_follows_with_feeds))
+        return "ERR a standby cannot have change feeds; drop them with FEED DROP, and try again";
+    *s = (struct standby_state){.phase = STANDBY_FOLLOWING,
+                                .archive = r->archive,
+                                .point_ms = r->ms,
+                                .fresh_ms = r->ms < s->own_ms ? r->ms : s->own_ms,
+                                .objid_max = s->objid_max,
+                                .stamp = s->stamp,
+                                .reserved_next = s->reserved_next};
+    if (r->source.size && copy_text(s->source, sizeof s->source, r->source) &&
+        copy_text(s->endpoint, sizeof s->endpoint, r->endpoint))
+        return NULL;
+    return "ERR the backup target to follow is empty or too long";
+}
+
+static const char *request_end(const struct standby_request *r, struct standby_state *s)
+{
+    if (r->objid_max >= STANDBY_OBJID_MIN) return ERR_BAD;
+    if (s->phase == STANDBY_NONE || s->phase == STANDBY_ENDING) return NULL;
+    if (s->objid_max < r->objid_max && !MUTANT(standby_ignores_primary_objids))
+        s->objid_max = r->objid_max;
+    if (s->phase == STANDBY_FOLLOWING)
+        s->end_requested = true, s->end_ms = r->ms;
+    else
+        s->phase = STANDBY_ENDING;
+    return NULL;
+}
+
+static const char *request_cancel(struct standby_state *s)
+{
+    if (s->phase != STANDBY_FOLLOWING) return "ERR this cluster no longer follows a backup";
+    s->end_requested = false, s->end_ms = 0;
+    return NULL;
+}
+
+/* The new stamp makes a step fail that was computed before the request. */
+bool standby_request_apply(struct view *v, const struct standby_request *r, struct reply *out)
+{
+    struct standby_state s;
+    struct map_change map;
+    struct buf before = {0}, after = {0};
+    if (!map_change_begin(&map, v, out) || !standby_state_read(v, &s, out)) return false;
+    standby_state_encode(&s, &before);
+    const char *error = map.settings.cluster_version < STANDBY_CLUSTER_VERSION
+                            ? "ERR a standby needs cluster version 7; upgrade all nodes first"
+                        : r->action == STANDBY_PAUSE ? request_pause(v, &s)
+                        : r->action == STANDBY_FOLLOW
+                            ? request_follow(r, map.settings.has_feeds, &s)
+                        : r->action == STANDBY_END ? request_end(r, &s)
+                                                   : request_cancel(&s);
+    standby_state_encode(&s, &after);
+    s.stamp++;
+    if (error)
+        reply_error(out, error);
+    else if (!bytes_equal(buf_bytes(&before), buf_bytes(&after)))
+        state_write(v, &s);
+    buf_deinit(&before), buf_deinit(&after);
+    return !error;
+}
+
+static bool parse_request(const struct cmd_args *a, struct standby_request *r)
+{
+    int64_t first, second;
+    bool numbers = a->count >= 6 && bytes_to_i64(a->v[4], &first) && bytes_to_i64(a->v[5], &second);
+    if (a->count == 4 && arg_is(a, 3, "pause"))
+        *r = (struct standby_request){STANDBY_PAUSE};
+    else if (a->count == 4 && arg_is(a, 3, "cancel"))
+        *r = (struct standby_request){STANDBY_CANCEL};
+    else if (a->count == 6 && numbers && arg_is(a, 3, "end"))
+        *r = (struct standby_request){STANDBY_END, first, .objid_max = (uint64_t)second};
+    else if (a->count == 8 && numbers && second > 0 && arg_is(a, 3, "follow"))
+        *r = (struct standby_request){STANDBY_FOLLOW, second, (uint64_t)first, 0, a->v[6], a->v[7]};
+    else
+        return false;
+    return true;
+}
+
+static void standby_request(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct standby_request r;
+    if (!parse_request(a, &r)) return reply_error(out, ERR_BAD);
+    if (standby_request_apply(v, &r, out)) standby_state(v, a, out);
+}
+
+/* ---- steps ---- */
+
+struct groups {
+    const struct locked_group *at;
+    size_t count;
+};
+
+/* A CLEAR of a batch covers all slots, whereas a group accepts only one for exactly its own. */
+static void apply_batch(struct view *v, struct bytes effects, struct groups groups)
+{
+    struct effect e;
+    for (struct reader r = reader_of(effects); !v->missed && effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_PUT) view_put(v, e.key, e.value);
+        if (e.op == EFFECT_DEL) view_del(v, e.key);
+        if (e.op == EFFECT_TRASH) view_trash(v, e.key);
+        if (e.op == EFFECT_COUNT) view_count(v, effect_count_change(&e));
+        for (size_t i = 0; e.op == EFFECT_CLEAR && i < groups.count; i++)
+            view_clear(v, groups.at[i].slot_lo, groups.at[i].slot_hi, e.dbs);
+    }
+}
+
+static void apply_part(struct view *v, uint32_t part, struct groups groups)
+{
+    struct buf key = {0};
+    struct bytes value;
+    standby_part_key(&key, part);
+    if (view_get(v, buf_bytes(&key), &value) == VIEW_FOUND) {
+        struct buf effects = buf_copy(value);
+        view_del(v, buf_bytes(&key));
+        apply_batch(v, buf_bytes(&effects), groups);
+        buf_deinit(&effects);
+    }
+    buf_deinit(&key);
+}
+
+/* Gives all groups the follow epoch that the new state calls for, and raises s->objid_max. */
+static void set_modes(struct view *v, struct standby_state *s, int64_t now_ms, struct groups groups)
+{
+    uint32_t epoch = 0;
+    bool on = s->phase != STANDBY_NONE;
+    for (const struct locked_group *g = groups.at; g < groups.at + groups.count; g++) {
+        if (epoch < (g->follow_epoch & ~FOLLOW_FLAGS)) epoch = g->follow_epoch & ~FOLLOW_FLAGS;
+        if (s->objid_max < g->objid_next) s->objid_max = g->objid_next;
+    }
+    epoch += epoch % 2 != on;
+    epoch |= (on ? FOLLOW_STANDBY : 0) | (s->loading ? FOLLOW_LOADING : 0);
+    for (const struct locked_group *g = groups.at; g < groups.at + groups.count; g++)
+        view_set_mode(v, &(struct group_mode){g->slot_lo, epoch, s->objid_max, now_ms});
+    if (!on) follow_put_settled(v, epoch);
+}
+
+static void standby_step(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct standby_state old, s;
+    struct buf locked = {0};
+    int64_t stamp, now_ms = 0;
+    bool locks_groups = a->v[6].size > 0;
+    if (!view_require_coordinator(v) || !standby_state_read(v, &old, out)) return;
+    if (!bytes_to_i64(a->v[3], &stamp) || !standby_state_decode(a->v[4], &s) ||
+        (locks_groups && !bytes_to_i64(a->v[6], &now_ms)))
+        return reply_error(out, ERR_BAD);
+    /* An earlier attempt of this step has committed, but its reply was lost. */
+    if (old.stamp == s.stamp && !MUTANT(standby_step_unchecked)) return reply_state(out, &old);
+    if (old.stamp != (uint64_t)stamp && !MUTANT(standby_step_unchecked))
+        return reply_error(out, STANDBY_STALE " the state of the standby has changed meanwhile");
+    if (!locks_groups || scan_txn_lock_groups(v, &locked)) {
+        struct groups groups = {(const struct locked_group *)(void *)locked.data,
+                                locked.size / sizeof *groups.at};
+        if (s.next_part > old.next_part) apply_part(v, old.next_part, groups);
+        apply_batch(v, a->v[5], groups);
+        if (locks_groups) set_modes(v, &s, now_ms, groups);
+        state_write(v, &s);
+        reply_state(out, &s);
+    }
+    buf_deinit(&locked);
+}
+
+/* ---- users and parameters ---- */
+
+/* A step cannot write the cluster map itself, because the map's commands ignore locks. */
+static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    static const uint8_t types[] = {RING_ROW_USERS, RING_ROW_PARAMETERS};
+    struct map_change map;
+    struct buf key = {0};
+    (void)a;
+    if (!map_change_begin(&map, v, out)) return;
+    for (size_t i = 0; i < sizeof types; i++) {
+        struct ring_row row;
+        struct bytes value;
+        standby_row_key(&key, STANDBY_ROW_MAP);
+        buf_u8(&key, types[i]);
+        if (view_get(v, buf_bytes(&key), &value) != VIEW_FOUND) continue;
+        if (ring_row_decode(value, &row) && row.type == types[i]) map_put_row(&map, &row);
+        view_del(v, buf_bytes(&key));
+    }
+    map_change_end(&map);
+    reply_ok(out);
+    buf_deinit(&key);
+}
+
+#define STANDBY(name, arity, flags, fn, summary)                                                   \
+    {                                                                                              \
+        name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), 2, 2, 1, CMD_FANOUT_NONE, fn, \
+            "cluster", "synod 0.11", "O(N) for N bytes", summary, "", .kind = CMD_IS_FOLLOW_STEP   \
+    }
+
+const struct command standby_commands[] = {
+    STANDBY("standby-adopt", 3, CMD_WRITE, standby_adopt,
+            "Moves the primary's users and parameters into the cluster map"),
+    STANDBY("standby-request", -4, CMD_WRITE, standby_request,
+            "Requests that the cluster pauses, follows a backup or ends following"),
+    STANDBY("standby-state", 3, CMD_READONLY, standby_state, "Returns the state of a standby"),
+    STANDBY("standby-step", 7, CMD_WRITE | CMD_DENYOOM, standby_step,
+            "Applies a batch of the primary's log, and replaces the state"),
+    STANDBY("standby-step-free", 7, CMD_WRITE, standby_step,
+            "Like STANDBY-STEP, but allowed on a full disk"),
+};
+const size_t standby_command_count = sizeof standby_commands / sizeof *standby_commands;
