@@ -318,9 +318,10 @@ def a_full_destination_delays_the_link_and_an_evicting_one_gets_no_partial_hash(
     do(copy, "DEL", "ballast")
     until(40, "the entries arrive", lambda: ids(copy, "s") == sent)
     links[0].kill()
-    do(copy, "CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+    do(copy, "CONFIG", "SET", "maxmemory-policy", "volatile-random")
     for i in range(12):
         do(source, "HSET", f"k:{i}", *(x for f in range(1000) for x in (f, "v" * 30)))
+        do(source, "EXPIRE", f"k:{i}", 9999)
     for turn in range(3):
         for i in range(12):
             do(source, "HSET", f"k:{i}", 0, turn)
@@ -328,6 +329,10 @@ def a_full_destination_delays_the_link_and_an_evicting_one_gets_no_partial_hash(
         links[1].start()
         expect(all(do(copy, "HLEN", f"k:{i}") in (0, 1000) for i in range(12)), "a hash is incomplete")
     expect(b"evicted_keys:0\r" not in do(copy, "INFO", "stats"), "nothing was evicted")
+    do(copy, "CONFIG", "SET", "maxmemory", "20kb", "maxmemory-policy", "allkeys-random")
+    with Writers((source, lambda c, i: c.do("HSET", f"k:{i % 12}", 0, i))):
+        until(120, "the link stops copying again and again", lambda: links[1].process.poll() == 1)
+    links[1].wait_log("keeps losing the checkpoint")
 
 
 @scenario(limit=180, heavy=True)

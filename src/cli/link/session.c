@@ -13,6 +13,8 @@
 
 #define LOG_LINE_COST_MS   60000
 #define LOG_BURST_LINES    20
+#define LOSSES_MAX         3
+#define LOSSES_CALM_MS     3600000
 #define POLL_MS            1000
 #define SHRINK_FOR_MS      60000
 #define SHRINK_BYTES_MIN   4096 /* No limit of a server rejects a batch of this size. */
@@ -199,7 +201,14 @@ bool link_load(struct link *l)
     l->checkpoint = c;
     l->loaded = true;
     l->committed_ms = 0;
-    return true;
+    if (c.version || !known.version) return true;
+    /* Each loss causes a new copy, which can cause the next eviction. */
+    l->losses = clock_ms() - l->lost_ms < LOSSES_CALM_MS ? l->losses + 1 : 1;
+    l->lost_ms = clock_ms();
+    return l->losses < LOSSES_MAX ||
+           link_fail(l, LINK_STOP,
+                     "the destination keeps losing the checkpoint; if it evicts keys, raise its "
+                     "maxmemory or choose a volatile-* policy");
 }
 
 static bool commit_failed(struct link *l, const struct client_reply *r, size_t size, size_t items)
