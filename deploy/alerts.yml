@@ -140,6 +140,16 @@ groups:
           description: >-
             The cluster takes a new full backup by itself, but earlier restore points may be lost.
             Find out what changes the target, and run `synod backup verify`.
+      - alert: SynodStandbyBehind
+        expr: min(synod_standby_lag_seconds and synod_standby_read_only == 1) > 60 or max(synod_standby_failing) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A cluster that is not the primary has old data, or cannot follow the primary's backup.
+          description: >-
+            A forced promotion would lose the later writes. `synod standby status` shows the error.
+            Check the primary's backup, and that the standby can reach it.
       - alert: SynodFeedBehind
         expr: max(synod_feed_lag_seconds) > 10
         for: 1m

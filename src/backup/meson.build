@@ -9,6 +9,7 @@ backup_dependencies += [crypto_dep]
 backup_sources += files('clock_shift.c')
 backup_sources += files('scrub.c', 'dispute.c')
 backup_sources += files('log_reader.c', 'standby_batch.c')
+backup_sources += files('promotion.c', 'retirement.c')
 backup_lib = static_library('synod_backup', backup_sources, include_directories: inc,
   dependencies: backup_dependencies)
 backup_dep = declare_dependency(link_with: backup_lib, dependencies: backup_dependencies)

@@ -1,5 +1,19 @@
 #include "backup/target.h"
 
+#include <limits.h>
+#include <unistd.h>
+
+char *target_absolute(const char *target)
+{
+    char directory[PATH_MAX];
+    struct buf text = {0};
+    if (*target != '/' && !bytes_starts_with(bytes_str(target), "s3://") &&
+        getcwd(directory, sizeof directory))
+        buf_printf(&text, "%s/", directory);
+    buf_append(&text, target, strlen(target) + 1);
+    return (char *)text.data;
+}
+
 struct object_store *target_open(const struct target_options *options, struct object_error *error)
 {
     struct bytes target = bytes_str(options->target);

@@ -26,6 +26,10 @@ struct target_options {
  * strings are copied. Reads the environment, so call it before other threads may change that. */
 struct object_store *target_open(const struct target_options *options, struct object_error *error);
 
+/* Returns the target in a form that does not depend on the working directory. The caller frees it
+ * with mem_free. */
+char *target_absolute(const char *target);
+
 /* The two implementations, which target_open chooses between. */
 struct object_store *object_directory_open(const struct target_options *, struct object_error *);
 struct object_store *object_s3_open(const struct target_options *, struct object_error *);

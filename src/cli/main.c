@@ -30,6 +30,7 @@ static const struct command commands[] = {
     {"backup", cmd_backup, "Create, list, verify and prune backups"},
     {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster"},
     {"restore", cmd_restore, "Restore a backup to a point in time"},
+    {"standby", cmd_standby, "Show the lag of a standby cluster, or promote it"},
     {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},
     {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file"},
     {"migrate", cmd_migrate, "Copy a running Redis or Valkey, and follow it until you switch over"},

@@ -208,6 +208,8 @@ node_sources = files(
   'features/standby/applier.c',
   'features/standby/fetch.c',
   'features/standby/standby.c',
+  'features/standby/promotion.c',
+  'features/standby/promotion_report.c',
   'features.c',
   'node.c',
   'loop.c')

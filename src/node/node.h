@@ -242,6 +242,8 @@ struct node_config {
     /* The target of continuous backup; borrowed until node_free; NULL: none. Cancel its calls
      * (object_store_cancel) before stopping the I/O backend. */
     struct object_store *backup_store;
+    /* The target and the S3 endpoint by which another cluster opens that store; NULL means "". */
+    const char *backup_target, *backup_endpoint;
     struct node_standby_config {
         /* Returns the store of the backup that a standby follows, or NULL with *error set. The
          * result is borrowed like backup_store. It is called on the event loop, and must not access

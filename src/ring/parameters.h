@@ -9,6 +9,8 @@
 #include "base/buf.h"
 
 #define PARAMETERS_BYTES_MAX (64 << 10) /* of the list in the cluster map */
+/* The start of the names that nodes set for themselves (node/features/backup/retention.h). */
+#define PARAMETER_RETENTION_PREFIX "backup-retention-of-node-"
 
 struct parameter {
     struct bytes name, value; /* both point into the list */

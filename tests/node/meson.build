@@ -39,6 +39,7 @@ foreach name : [
   'feed',
   'flush',
   'follow',
+  'promotion',
   'health',
   'idempotency',
   'job_rows',

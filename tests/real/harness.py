@@ -173,7 +173,7 @@ def encode(args):
     return b"".join(out)
 
 
-NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "OOM", "MOVED", "ERR", "WRONGTYPE")
+NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "OOM", "MOVED", "ERR", "WRONGTYPE", "READONLY")
 
 
 def outcome(reply):

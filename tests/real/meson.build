@@ -93,6 +93,7 @@ if is_variable('synod')
     'restore': [],
     'scripts': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
+    'standby': [],
     'disk_rollback': [],
     'small': [],
     'snapshot_transfer': [],

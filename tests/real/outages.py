@@ -274,6 +274,17 @@ def the_alert_about_damage_fires_when_the_backup_loses_its_data(env):
 
 
 @long_scenario
+def the_alert_about_a_standby_fires_when_it_loses_the_backup_of_its_primary(env):
+    primary, target = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0], pathlib.Path(env.dir, "backup")
+    primary.start("--backup-target", str(target)).cluster.wait_ready()
+    until(60, "a restore point exists", lambda: primary.status()["cluster"]["backup"]["last_point_ms"])
+    n = with_http(env.cluster(nodes=1, groups=2, log_mib=8)).nodes[0]
+    run([env.synod, "restore", "--from", str(target), "--dir", n.dir, "--standby"], check=True)
+    n.cluster.up()
+    Prometheus(env, [n]).expect_fires("SynodStandbyBehind", lambda: (target.rename(f"{target}.lost"), target.touch()))
+
+
+@long_scenario
 def the_alerts_about_a_feed_fire_when_its_stream_is_unavailable(env):
     c = with_http(env.cluster(nodes=2, replicas=1, groups=4, log_mib=8)).up()
 

@@ -400,7 +400,9 @@ void status_print(FILE *out, const struct cluster_status *o)
     status_print_transactions(out, o);
     print_encryption(out, o);
     print_backup(out, &o->backup);
-    if (o->following)
+    if (o->standby[0])
+        fprintf(out, "standby: %s\n", o->standby);
+    else if (o->following)
         fprintf(out, "follow mode: on; only the migration writes, and nothing expires, until "
                      "`synod migrate --promote`\n");
     if (o->zones.count)

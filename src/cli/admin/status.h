@@ -51,6 +51,10 @@
  *                  the Unix time and the age of the newest restore point; both 0 if there is none
  *     full_percent the progress of the running full backup; -1 if there is none
  *     error        the last error; empty while the backup is healthy
+ *   standby        an object, absent on an ordinary primary (docs/how-to/standby.md), with:
+ *     role, point_ms, lag_ms, failing
+ *                  as in INFO standby; `failing` is a boolean
+ *     summary      a few sentences for the operator, with the last error
  *   following      true, and otherwise absent, if the replying node's replicas are in follow mode
  *   snapshot_pins  replica states that the replying node retains for database snapshots
  *   safe_to_stop   an object with the result of /safe-to-stop (optional): `safe`, a boolean, and

@@ -85,6 +85,8 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     o->layout = read_layout(json_object_get(j, "layout"));
     read_zones(&o->zones, json_object_get(j, "zones"));
     o->following = json_is_true(json_object_get(j, "following"));
+    text_copy(o->standby, sizeof o->standby,
+              json_string_value(json_object_get(json_object_get(j, "standby"), "summary")));
     o->backup = read_backup(json_object_get(j, "backup"));
     return true;
 }

@@ -93,7 +93,8 @@ struct cluster_status {
         bool faster_in_one_group;
     } layout;
     struct status_zones zones;
-    bool following; /* Only a live migration may write. */
+    bool following;    /* Only a live migration may write. */
+    char standby[800]; /* The summary of the "standby" object. Empty on an ordinary primary. */
     /* The "backup" object of the reply. All zeros if backup is off. */
     struct status_backup {
         bool enabled;

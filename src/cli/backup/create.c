@@ -4,6 +4,7 @@
 #include "cli/progress.h"
 #include "cli/request.h"
 #include "cli/retry_client.h"
+#include "redis/protocol/info_text.h"
 
 #define POLL_MS 100
 
@@ -20,27 +21,6 @@ struct creation {
     bool node_lost;       /* only the node that received the request remembers it */
     struct cluster_backup status;
 };
-
-/* Returns the value of the line "name:value", which is empty if there is no such line. */
-static struct bytes field_of(struct bytes text, const char *name)
-{
-    size_t size = strlen(name);
-    while (text.size) {
-        const uint8_t *end = memchr(text.data, '\n', text.size);
-        struct bytes line = bytes_of(text.data, end ? (size_t)(end - text.data) + 1 : text.size);
-        text = bytes_of(text.data + line.size, text.size - line.size);
-        while (line.size && line.data[line.size - 1] < ' ') line.size--;
-        if (line.size > size && bytes_starts_with(line, name) && line.data[size] == ':')
-            return bytes_of(line.data + size + 1, line.size - size - 1);
-    }
-    return BYTES("");
-}
-
-static int64_t number_of(struct bytes text, const char *name)
-{
-    int64_t number;
-    return bytes_to_i64(field_of(text, name), &number) ? number : 0;
-}
 
 /* Sends SYNOD BACKUP `verb`. Returns NULL after printing an error. */
 static const struct client_reply *call(struct creation *c, const char *verb, enum client_type type)
@@ -69,15 +49,14 @@ static bool fetch_status(struct creation *c)
     const struct client_reply *r = call(c, "STATUS", CLIENT_BULK);
     if (!r) return false;
     struct cluster_backup *s = &c->status;
-    *s = (struct cluster_backup){.last_full_ms = number_of(r->text, "backup_last_full_ms"),
-                                 .last_point_ms = number_of(r->text, "backup_last_point_ms"),
-                                 .in_progress = number_of(r->text, "backup_full_in_progress"),
-                                 .percent = number_of(r->text, "backup_full_percent"),
-                                 .bytes = number_of(r->text, "backup_full_bytes")};
-    struct bytes id = field_of(r->text, "backup_cluster_id");
-    struct bytes error = field_of(r->text, "backup_last_error");
-    snprintf(s->cluster_id, sizeof s->cluster_id, "%.*s", (int)id.size, (const char *)id.data);
-    snprintf(s->error, sizeof s->error, "%.*s", (int)error.size, (const char *)error.data);
+    *s =
+        (struct cluster_backup){.last_full_ms = info_text_number(r->text, "backup_last_full_ms"),
+                                .last_point_ms = info_text_number(r->text, "backup_last_point_ms"),
+                                .in_progress = info_text_number(r->text, "backup_full_in_progress"),
+                                .percent = info_text_number(r->text, "backup_full_percent"),
+                                .bytes = info_text_number(r->text, "backup_full_bytes")};
+    info_text_copy(r->text, "backup_cluster_id", s->cluster_id, sizeof s->cluster_id);
+    info_text_copy(r->text, "backup_last_error", s->error, sizeof s->error);
     return true;
 }
 

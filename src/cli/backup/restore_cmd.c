@@ -4,6 +4,8 @@
 #include "backup/clock_shift.h"
 #include "backup/dispute.h"
 #include "backup/replay.h"
+#include "backup/target.h"
+#include "base/mem.h"
 #include "cli/backup/backup_args.h"
 #include "cli/backup/partial.h"
 #include "cli/backup/restore_dir.h"
@@ -28,13 +30,14 @@ static const char usage[] =
     "With --dir, writes the database as it was at TIME into an empty data directory. Run it\n"
     "with the same TIME for each initial node of a new cluster, and then start the nodes as for\n"
     "any new cluster. The cluster may have any number of nodes and groups. If master keys are\n"
-    "given, the first one encrypts the directory.\n\n"
+    "given, the first one encrypts the directory. With --standby, the new cluster is read-only\n"
+    "and keeps following the backup, until `synod standby promote`.\n\n"
     "With --at, copies keys as they were at TIME into a running cluster, and deletes no other\n"
     "keys. This needs scratch space in TMPDIR or /var/tmp, up to the size of the database.\n";
 
 struct restore_args {
     struct backup_args backup;
-    bool if_empty, force;
+    bool if_empty, force, standby;
     const char *to, *dir;
     uint64_t memory_mib;
     struct partial_options partial;
@@ -115,9 +118,13 @@ static bool write_rows(struct restore *r)
     replay.engine = r->engine;
     replay.progress = show_replay;
     replay.ctx = r;
+    char *source = r->args->standby ? target_absolute(r->args->backup.from) : NULL;
+    replay.standby_source = source;
+    replay.standby_endpoint = r->args->backup.s3_endpoint;
     progress_begin(&r->bar, stderr, "restoring");
     bool good = replay_run(&replay, &result);
     progress_end(&r->bar, true);
+    mem_free(source);
     if (!good) {
         memcpy(r->error, result.error, sizeof r->error);
         return false;
@@ -154,6 +161,8 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
            r.summary.keys, (double)r.summary.live_bytes / 1e6, source->archive.cluster,
            backup_time_format(r.to_ms, time), (double)(clock_ms() - began_ms) / 1000,
            r.summary.fingerprint);
+    if (args->standby)
+        puts("the new cluster is a standby; all its nodes need access to this backup target");
     if (r.summary.databases > DATABASE_COUNT)
         printf("database %u has keys, so start all nodes with --databases %u or more\n",
                r.summary.databases - 1u, r.summary.databases);
@@ -166,6 +175,7 @@ static int check_arguments(const char *command, const struct restore_args *a)
 {
     const struct partial_options *p = &a->partial;
     if (a->dir && *p->address) return cli_usage(command, "give either --dir or --at, not both");
+    if (a->standby && *p->address) return cli_usage(command, "--standby needs --dir, not --at");
     if (*p->address)
         return a->to ? EXIT_DONE
                      : cli_usage(command, "--at needs --to, a time at which the keys were intact");
@@ -210,6 +220,9 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
         {"dir", OPTION_TEXT, &a->dir, .value = "DIR",
          .help = "The data directory to create. It must be missing or empty, or be left by a "
                  "restore that did not finish. Default: none."},
+        {"standby", OPTION_FLAG, &a->standby,
+         .help = "With --dir, create a standby: a read-only cluster that continues the restore as "
+                 "the backup grows."},
         {"at", OPTION_ADDRESS, a->partial.address, .value = "HOST:PORT",
          .help = "The client address of any node of the running cluster that receives the keys. "
                  "Default: none."},

@@ -70,6 +70,7 @@ struct server {
     struct security security;
     struct encryption encryption;
     struct object_store *backup_store; /* NULL if backup is off. */
+    char *backup_target;               /* As another cluster must name it. */
     struct source_store *sources;      /* The backup targets that the node has used as a standby. */
     char initial_cluster[SERVER_INITIAL_NODES_MAX *
                          OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
@@ -379,6 +380,7 @@ static int open_backup_store(struct server *s, const struct server_options *o)
         return cli_usage("synod server", "--backup-s3-endpoint has no effect without "
                                          "--backup-target s3://BUCKET/PREFIX");
     if (!o->backup_target) return EXIT_DONE;
+    s->backup_target = target_absolute(o->backup_target);
     s->backup_store = target_open(&(struct target_options){.target = o->backup_target,
                                                            .s3_endpoint = o->backup_s3_endpoint,
                                                            .create_directory = true},
@@ -445,6 +447,8 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .startup_settings = o->startup_settings,
                                  .engine = s->engine,
                                  .backup_store = s->backup_store,
+                                 .backup_target = s->backup_target,
+                                 .backup_endpoint = o->backup_s3_endpoint,
                                  .standby = {open_source_store, s, SOURCE_PARALLEL_READS},
                                  .keyring = s->encryption.keyring,
                                  .containment = &s->bugs.containment,

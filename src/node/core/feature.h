@@ -89,6 +89,9 @@ struct feature {
     void (*fill_report)(struct node *n, struct wire_report *r);
     /* Returns true, and sets *out, if HELLO, INFO and ROLE must show this node as a replica. */
     bool (*reports_replica)(struct node *n, struct reported_master *out);
+    /* Returns true if the data is a read-only copy of another cluster's. Sets *age_ms to the time
+     * by which it may be out of date, or to UINT32_MAX if that is unknown. It must be cheap. */
+    bool (*is_copy)(struct node *n, uint32_t *age_ms);
     /* Returns true if a graceful shutdown should keep the client port open for now. The shutdown
      * waits for a few seconds at most. */
     bool (*delays_shutdown)(struct node *n);
@@ -97,5 +100,14 @@ struct feature {
 /* Iterates `f` over the tables of all features. The index in n->hooks.features is the id. */
 #define FEATURE_FOR_EACH(n, f)                                                                     \
     for (const struct feature *const *f##_at = (n)->hooks.features, *f; (f = *f##_at); f##_at++)
+
+/* Calls the hook `is_copy`. Sets *age_ms to 0 if it returns false. */
+static inline bool node_is_copy(struct node *n, uint32_t *age_ms)
+{
+    FEATURE_FOR_EACH (n, f)
+        if (f->is_copy && f->is_copy(n, age_ms)) return true;
+    *age_ms = 0;
+    return false;
+}
 
 #endif

@@ -74,6 +74,23 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
     return admitted && admits_debug(c, cmd, a, out);
 }
 
+/* Applies READONLY MAXLAG to a standby. The error's code is that of a stale Redis replica. */
+static __attribute__((noinline)) bool is_fresh(struct client *c, const struct command *cmd,
+                                               struct reply *out)
+{
+    uint32_t age_ms;
+    if (!c->follower_reads.has_maxlag || cmd->flags & (CMD_LOCAL | CMD_PUBLISH) ||
+        !node_is_copy(c->node, &age_ms) || age_ms <= c->follower_reads.lag_max_ms ||
+        MUTANT(standby_ignores_maxlag))
+        return true;
+    reply_errorf(
+        out,
+        "MASTERDOWN this cluster is not the primary, and its data may be more than the "
+        "MAXLAG of %u ms out of date; read from the primary, or see `synod standby status`",
+        c->follower_reads.lag_max_ms);
+    return false;
+}
+
 static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
                         struct reply *out)
 {
@@ -81,6 +98,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
+    if (c->readonly && !is_fresh(c, cmd, out)) return false;
     if (!budget_applies_to(cmd) || budget_available(n)) return true;
     n->stats.refused_memory++;
     reply_error(out, ERR_MEMORY_BUDGET);

@@ -134,7 +134,10 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     size_t before = c->replies.buf.size;
     bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
                group_has_slot(g, slot);
-    if (!may || group_staleness(g) > c->follower_reads.lag_max_ms * MS) return false;
+    uint32_t lag_max_ms = c->follower_reads.lag_max_ms, age_ms;
+    if (may && c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
+        lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;
+    if (!may || group_staleness(g) > lag_max_ms * MS) return false;
     if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
     /* During a snapshot freeze, the leader may be withholding writes that this replica already
      * has. */

@@ -94,17 +94,23 @@ static const char *run_check(struct node *n, bool (*check)(struct node *, struct
     return passed ? "200 OK" : "503 Service Unavailable";
 }
 
-/* Handles a request and returns the HTTP status. A node is ready if at least one group is served,
- * because one unavailable group must not remove all nodes from a load balancer. */
+/* A node is ready if at least one group is served, because one unavailable group must not remove
+ * all nodes from a load balancer. */
+static bool is_ready(struct node *n)
+{
+    return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n);
+}
+
+/* Handles a request and returns the HTTP status. */
 static const char *handle_request(struct node *n, const struct io_conn *conn,
                                   const struct http_request *r, struct buf *body)
 {
     if (!bytes_equal(r->method, BYTES("GET"))) return "405 Method Not Allowed\r\nAllow: GET";
     if (http_path_is(r, "/healthz")) return "200 OK";
-    if (http_path_is(r, "/readyz"))
-        return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n)
-                   ? "200 OK"
-                   : "503 Service Unavailable";
+    if (http_path_is(r, "/readyz")) return is_ready(n) ? "200 OK" : "503 Service Unavailable";
+    if (http_path_is(r, "/primary"))
+        return is_ready(n) && !node_is_copy(n, &(uint32_t){0}) ? "200 OK"
+                                                               : "503 Service Unavailable";
     if (http_path_is(r, "/caught-up")) return run_check(n, stop_check_caught_up, body);
     if (http_path_is(r, "/safe-to-stop")) return run_check(n, stop_check_cluster, body);
     if (!http_path_is(r, "/metrics")) return "404 Not Found";

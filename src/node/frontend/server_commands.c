@@ -219,6 +219,7 @@ static void local_readonly(struct local_context *l)
     } else {
         client_set_readonly(l->c);
         l->c->follower_reads.lag_max_ms = (uint32_t)ms;
+        l->c->follower_reads.has_maxlag = has_maxlag;
         reply_ok(l->out);
     }
 }

@@ -123,6 +123,7 @@ struct client_follower_reads {
     struct read_floor *floors; /* by group id; NULL: it never sent READONLY */
     uint32_t floor_count;
     uint32_t lag_max_ms; /* READONLY: staleness limit for follower reads */
+    bool has_maxlag;     /* the client chose that limit, so it also applies to a standby's lag */
 };
 
 /* A client's linearizable reads at followers (frontend/follower_reads.h). */

@@ -163,6 +163,7 @@ uint64_t wire_frame_order(struct bytes frame)
     case WIRE_PUBSUB: return 1ull << 34;
     case WIRE_CLIENTS: return 1ull << 35;
     case WIRE_BACKUP: return 1ull << 36;
+    case WIRE_ROLE: return 1ull << 37;
     case WIRE_SNAP_BEGIN:
     case WIRE_SNAP_CHUNK: return 1ull << 33 | reader_u32(&r);
     default: return 0;

@@ -53,6 +53,7 @@ enum wire_type {
     WIRE_SEED,   /* reply to PROBE */
     WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c) */
     WIRE_BACKUP, /* a message of node/features/backup/message.h */
+    WIRE_ROLE,   /* a report of node/features/standby/promotion.h; since cluster version 7 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

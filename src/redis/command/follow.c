@@ -86,7 +86,8 @@ const char *follow_error(uint8_t refusal)
         return "ERR the migration has too many sources; nothing was changed. Delete the "
                "checkpoints of sources that no longer exist";
     case VIEW_STANDBY:
-        return "READONLY this cluster is a standby; nothing was changed. Write to the primary";
+        return "READONLY this cluster is a standby, or is no longer the primary; nothing was "
+               "changed. Write to the primary, or see `synod standby status`";
     case VIEW_LOADING:
         return "LOADING this standby is applying a large change of the primary; retry shortly";
     default: return NULL;

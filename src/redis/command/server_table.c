@@ -596,6 +596,12 @@ const struct command local_commands[] = {
         "Returns the moves that would balance the cluster, as text", ""),
     SUB("rebuild", "synod", 3, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.1", "O(1)",
         "Rebuilds this node's replica of a group from another replica", "group"),
+    SUB("standby", "synod", -3, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
+        "cluster", "synod 0.11", "O(1)",
+        "Returns the cluster's role and lag, or performs one step of `synod standby promote`",
+        "<STATUS | YIELD revision id target endpoint | RESUME revision | RELEASE revision | "
+        "PROMOTE revision last-ms objid | FOLLOW revision first-ms | FORCE revision>",
+        .cluster_version = 7),
     SUB("status", "synod", -2, CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of groups",
         "Returns the nodes, groups, leaders, replication lag and disk use as JSON", "[group]"),

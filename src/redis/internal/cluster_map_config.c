@@ -2,6 +2,7 @@
  * client's node has validated the names and values (node/frontend/config.c). */
 #include "redis/acl/users.h"
 #include "redis/internal/cluster_map_rows.h"
+#include "redis/internal/role.h"
 #include "ring/parameters.h"
 
 /* Changes the password of the default user, if the command has the arguments for that. Returns
@@ -14,6 +15,15 @@ static bool change_password(struct map_change *c, const struct cmd_args *a)
     return map_change_users(c, &(struct cmd_args){words, 7}, &(uint32_t){0});
 }
 
+/* A node's record of its own option is no client's change, so a standby accepts it. */
+static bool is_node_record(const struct cmd_args *a)
+{
+    struct parameter first;
+    struct reader list = reader_of(a->v[3].size ? a->v[3] : a->v[4]);
+    return parameters_next(&list, &first) &&
+           bytes_starts_with(first.name, PARAMETER_RETENTION_PREFIX);
+}
+
 void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -21,6 +31,7 @@ void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!map_change_begin(&c, v, out)) return;
     if ((a->count != 5 && a->count != 7) || a->v[3].size + a->v[4].size > PARAMETERS_BYTES_MAX)
         return reply_error(out, ERR_SYNTAX);
+    if (!is_node_record(a) && !role_admits_map_change(v, out)) return;
     enum row_found found = map_get_row(v, RING_ROW_PARAMETERS, 0, &row);
     if (found == ROW_MISS) return;
     struct buf list = buf_copy(found == ROW_FOUND ? row.parameters.list : BYTES(""));

@@ -3,6 +3,7 @@
 #include "redis/command/follow.h"
 #include "redis/command/scan_txn.h"
 #include "redis/internal/cluster_map_rows.h"
+#include "redis/internal/role.h"
 #include "redis/internal/write_set.h"
 #include "shard/effects.h"
 
@@ -333,6 +334,8 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
     }
 
 const struct command standby_commands[] = {
+    STANDBY("role-get", 3, CMD_READONLY, role_get, "Returns the cluster's role in a promotion"),
+    STANDBY("role-set", -5, CMD_WRITE, role_set, "Performs one step of a promotion"),
     STANDBY("standby-adopt", 3, CMD_WRITE, standby_adopt,
             "Moves the primary's users and parameters into the cluster map"),
     STANDBY("standby-request", -4, CMD_WRITE, standby_request,

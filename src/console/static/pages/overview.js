@@ -17,6 +17,10 @@ function restorePoint(backup) {
   return [age, backup.state === "failing" && muted(", failing")];
 }
 
+function standbyLag({ role, lag_ms, failing }) {
+  return role === "standby" ? [duration(lag_ms), muted(failing ? " behind, failing" : " behind")] : role;
+}
+
 function stats({ cluster, nodes, groups }) {
   const stat = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, value));
   const share = (rows, test) => [count(rows.filter(test).length), muted(` of ${count(rows.length)}`)];
@@ -31,7 +35,8 @@ function stats({ cluster, nodes, groups }) {
     stat("Keys", compact(sum(groups, (group) => group.keys))),
     stat("Commands/s", measured("rate", compact)),
     stat("p99 latency", measured("p99", micros)),
-    stat("Last restore point", restorePoint(cluster.backup)));
+    stat("Last restore point", restorePoint(cluster.backup)),
+    cluster.standby && stat("Standby", standbyLag(cluster.standby)));
 }
 
 // Nodes with a problem come first if not all nodes fit.

@@ -6,14 +6,13 @@
 
 #include <stdio.h>
 
-#define RECORD_PREFIX "backup-retention-of-node-"
-#define RETRY_NS      (1000 * MS)
+#define RETRY_NS (1000 * MS)
 
 /* Returns true if the parameter is a node's record. */
 static bool parse_record(struct parameter p, int64_t *node, int64_t *seconds)
 {
-    size_t prefix = strlen(RECORD_PREFIX);
-    return bytes_starts_with(p.name, RECORD_PREFIX) &&
+    size_t prefix = strlen(PARAMETER_RETENTION_PREFIX);
+    return bytes_starts_with(p.name, PARAMETER_RETENTION_PREFIX) &&
            bytes_to_i64(bytes_of(p.name.data + prefix, p.name.size - prefix), node) &&
            setting_parse(&setting_table[SETTING_BACKUP_RETENTION_S], p.value, seconds, NULL);
 }
@@ -49,7 +48,7 @@ static void list_changes(const struct node *n, bool removes_former, struct buf *
     }
     if (!wanted || recorded) return;
     char name[SETTING_NAME_SIZE];
-    (void)snprintf(name, sizeof name, RECORD_PREFIX "%u", n->identity.node);
+    (void)snprintf(name, sizeof name, PARAMETER_RETENTION_PREFIX "%u", n->identity.node);
     parameters_append(set, bytes_str(name), v->own_text);
 }
 

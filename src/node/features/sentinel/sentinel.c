@@ -111,6 +111,12 @@ bool sentinel_is_cut_off(struct node *n)
     return s.up < s.quorum && !reaches_map(n);
 }
 
+/* A standby names no master, so that clients continue with the sentinels of the primary. */
+static bool hides_master(struct node *n)
+{
+    return sentinel_is_cut_off(n) || node_is_copy(n, &(uint32_t){0});
+}
+
 static uint32_t count_listed(const struct node *n, enum sentinel_role role)
 {
     uint32_t count = 0;
@@ -135,7 +141,8 @@ static void reply_node(struct local_context *l, struct bytes name, uint16_t id,
                        enum sentinel_role role, size_t more)
 {
     struct sentinel_endpoint at = endpoint_of_node(l->c, id);
-    bool down = sentinel_is_down(l->n, id) || (role != SENTINEL_PEER && sentinel_is_cut_off(l->n));
+    bool down = sentinel_is_down(l->n, id) || (role == SENTINEL_MASTER && hides_master(l->n)) ||
+                (role == SENTINEL_REPLICA && sentinel_is_cut_off(l->n));
     char flags[40];
     snprintf(flags, sizeof flags, down ? "s_down,%s,disconnected" : "%s", sentinel_role_name(role));
     reply_map(l->out, 6 + more);
@@ -202,8 +209,7 @@ static bool check_name(struct local_context *l)
 
 static void sentinel_address(struct local_context *l)
 {
-    if (!is_master_name(l->n, l->a->v[2]) || sentinel_is_cut_off(l->n))
-        return reply_nil_array(l->out);
+    if (!is_master_name(l->n, l->a->v[2]) || hides_master(l->n)) return reply_nil_array(l->out);
     struct sentinel_endpoint at = endpoint_of_node(l->c, sentinel_master(l->n));
     reply_array(l->out, 2);
     reply_bulk_str(l->out, at.host);
@@ -216,6 +222,8 @@ static void sentinel_one_master(struct local_context *l)
     if (sentinel_is_cut_off(l->n))
         return reply_error(l->out, "NOQUORUM this node is cut off from the majority, which may "
                                    "have named another master; query another node");
+    if (hides_master(l->n))
+        return reply_error(l->out, "ERR this cluster is a standby; query a node of the primary");
     reply_master(l, l->a->v[2]);
 }
 

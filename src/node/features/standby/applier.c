@@ -582,7 +582,7 @@ void applier_tick(struct node *n)
     if (may_send && a->must_load && !a->sending && must_wait_for_step(a)) send_adopt(a);
 }
 
-void applier_free(struct node *n)
+void applier_deinit(struct node *n)
 {
     struct applier *a = applier_of(n);
     if (!a) return;

@@ -35,7 +35,7 @@ bool applier_open_archive(struct node *n, const char *source, const char *endpoi
 /* ---- the hooks of struct feature (standby.c) ---- */
 
 void applier_tick(struct node *n);
-void applier_free(struct node *n);
+void applier_deinit(struct node *n);
 void applier_note_command(struct group *g, const struct command *cmd, const struct cmd_args *a);
 
 #endif

@@ -3,7 +3,7 @@
 #include "node/features/standby/applier.h"
 
 const struct feature standby_feature = {
-    .free = applier_free,
+    .free = applier_deinit,
     .tick = applier_tick,
     .internal_command_ran = applier_note_command,
 };

@@ -6,6 +6,10 @@
     "ERR The client ID you want redirect to does not exist, or belongs to another user"
 #define REFUSE(...) (reply_errorf(l->out, __VA_ARGS__), false)
 
+#define ERR_STANDBY                                                                                \
+    "ERR this cluster is not the primary, so it sends no invalidations; connect to the primary, "  \
+    "or turn client-side caching off"
+
 static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes prefix)
 {
     if (t->prefixes.size + prefix.size > PREFIXES_MAX)
@@ -48,6 +52,7 @@ static bool has_all_databases(const struct user *u)
 static bool parse(struct local_context *l, struct tracker *t)
 {
     const struct tracker *previous = l->c->tracker;
+    if (node_is_copy(l->n, &(uint32_t){0})) return reply_error(l->out, ERR_STANDBY), false;
     if (previous) t->prefixes = buf_copy(buf_bytes(&previous->prefixes));
     for (uint32_t i = 3; i < l->a->count; i++) {
         bool more = i + 1 < l->a->count, good = true;

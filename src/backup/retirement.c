@@ -1,0 +1,107 @@
+/* A mark and its dismissal are envelopes (index.h) with fixed names, so that a reader needs no
+ * listing. Their body is successor:8, serial:8. */
+#include "backup/retirement.h"
+
+#include "backup/index.h"
+#include "base/mutant.h"
+
+#include <inttypes.h>
+
+#define FOLDER_RETIRED   "retired"
+#define NUMBER_MARK      1
+#define NUMBER_DISMISSAL 2
+
+/* The caller frees *x, whatever the result. */
+static enum archive_result read_newest_index(const struct archive *a, struct index *x,
+                                             struct object_error *error)
+{
+    struct catalog *catalog;
+    *x = (struct index){0};
+    enum archive_result result = catalog_load(a, &catalog, error);
+    if (result != ARCHIVE_OK) return result;
+    uint64_t last = catalog_status(catalog).last_index;
+    catalog_free(catalog);
+    if (last) return index_read(a, last, x, error);
+    return archive_error(error, ARCHIVE_REFUSED, "%s has no backup %016" PRIx64,
+                         object_store_location(a->store), a->cluster);
+}
+
+static enum archive_result write_record(const struct archive *a, uint64_t number,
+                                        struct retirement mark, struct object_error *error)
+{
+    char name[OBJECT_NAME_MAX];
+    struct buf raw = {0};
+    struct index x;
+    enum archive_result result = read_newest_index(a, &x, error);
+    envelope_begin(&raw, FOLDER_RETIRED, a->cluster, number);
+    buf_u64(&raw, mark.successor);
+    buf_u64(&raw, mark.serial);
+    envelope_end(&raw);
+    if (result == ARCHIVE_OK && x.signature.since)
+        result = envelope_sign(a, x.signature, &raw, error);
+    archive_name(a->cluster, FOLDER_RETIRED, number, name);
+    if (result == ARCHIVE_OK &&
+        object_store_put(a->store, name, buf_bytes(&raw), error) != OBJECT_DONE)
+        result = ARCHIVE_FAILED;
+    index_deinit(&x);
+    buf_deinit(&raw);
+    return result;
+}
+
+enum archive_result retirement_mark(const struct archive *a, struct retirement mark,
+                                    struct object_error *error)
+{
+    return write_record(a, NUMBER_MARK, mark, error);
+}
+
+enum archive_result retirement_dismiss(const struct archive *a, struct retirement mark,
+                                       struct object_error *error)
+{
+    return write_record(a, NUMBER_DISMISSAL, mark, error);
+}
+
+static enum archive_result read_record(const struct archive *a, uint64_t number,
+                                       struct retirement *mark, struct object_error *error)
+{
+    struct buf raw = {0};
+    struct reader body;
+    struct signature signature;
+    enum archive_result result =
+        envelope_read(a, FOLDER_RETIRED, number, &raw, &body, &signature, error);
+    *mark = (struct retirement){0};
+    if (result == ARCHIVE_OK && reader_remaining(&body) == 16 &&
+        (!a->keys || signature.checked || MUTANT(retirement_trusts_unsigned))) {
+        mark->successor = reader_u64(&body);
+        mark->serial = reader_u64(&body);
+    }
+    buf_deinit(&raw);
+    return result == ARCHIVE_FAILED ? result : ARCHIVE_OK;
+}
+
+enum archive_result retirement_find(const struct archive *a, struct retirement *mark,
+                                    struct object_error *error)
+{
+    struct retirement dismissed;
+    enum archive_result result = read_record(a, NUMBER_MARK, mark, error);
+    if (!mark->successor) return result;
+    result = read_record(a, NUMBER_DISMISSAL, &dismissed, error);
+    if (result != ARCHIVE_OK || memcmp(mark, &dismissed, sizeof *mark) == 0)
+        *mark = (struct retirement){0};
+    return result;
+}
+
+enum archive_result retirement_check_successor(const struct archive *a, struct object_error *error)
+{
+    struct index x;
+    enum archive_result result = read_newest_index(a, &x, error);
+    struct signature signature = x.signature;
+    index_deinit(&x);
+    if (result != ARCHIVE_OK || signature.checked) return result;
+    if (signature.since)
+        return archive_error(error, ARCHIVE_NO_KEY,
+                             "it needs master key %016" PRIx64 ", which this cluster lacks",
+                             signature.key);
+    return a->keys ? archive_error(error, ARCHIVE_REFUSED,
+                                   "it is not encrypted, although this cluster has a master key")
+                   : ARCHIVE_OK;
+}

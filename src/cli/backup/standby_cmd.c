@@ -1,0 +1,169 @@
+/* `synod standby` (docs/how-to/standby.md). The logic of a promotion is in backup/promotion.h. */
+#include "backup/promotion.h"
+#include "cli/backup/backup_args.h"
+#include "cli/clock.h"
+#include "cli/commands.h"
+#include "cli/request.h"
+#include "cli/retry_client.h"
+#include "redis/protocol/info_text.h"
+
+#define QUIET_MS 1000 /* a shorter wait is not reported */
+
+static const char usage[] =
+    "usage: synod standby status [--at HOST:PORT]\n"
+    "       synod standby promote --primary HOST:PORT [--at HOST:PORT]\n"
+    "       synod standby promote --force [--at HOST:PORT]\n"
+    "       synod standby abandon [--at HOST:PORT]\n"
+    "\n"
+    "A standby is a read-only cluster that follows the backup of another one, its primary.\n"
+    "`synod restore --standby` creates it. `status` shows a cluster's role and lag.\n"
+    "\n"
+    "`promote` makes the standby at --at the primary. With --primary, it stops that cluster's\n"
+    "writes for a few seconds, loses none of them, and makes it a standby of the new primary.\n"
+    "If it is interrupted, run it again. With --force, it needs no primary, and loses the\n"
+    "writes that the standby cannot read from the backup.\n"
+    "\n"
+    "`abandon` resumes the writes of the primary at --at after an interrupted promotion. It\n"
+    "fails if the standby may accept writes already.\n";
+
+struct standby_args {
+    char at[OPTION_ADDRESS_MAX], primary[OPTION_ADDRESS_MAX];
+    bool force, ignore_successor;
+    uint64_t timeout_s;
+};
+
+static int show_status(const struct standby_args *a)
+{
+    char time[BACKUP_TIME_SIZE], summary[PROMOTION_TEXT_MAX];
+    struct promotion_status s;
+    struct client *c = admin_connect(a->at);
+    const struct client_reply *r = c ? admin_call(c, "SYNOD STANDBY STATUS") : NULL;
+    int status = !r ? EXIT_FAILED : r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
+    if (status == EXIT_DONE) {
+        promotion_parse_status(r->text, &s);
+        info_text_copy(r->text, "standby_summary", summary, sizeof summary);
+        printf("role: %s\n%s\n", s.role, summary);
+        if (s.point_ms && strcmp(s.role, "standby") == 0)
+            printf("It has the primary's writes up to %s.\n", backup_time_format(s.point_ms, time));
+    }
+    client_free(c);
+    return status;
+}
+
+/* Makes one attempt, because the promotion retries by itself. */
+static void send_step(struct promotion *p, struct retry_client *rc, const struct promotion_step *s)
+{
+    char error[300];
+    const struct client_reply *r = NULL;
+    if (s->delay_ms) sleep_ms(s->delay_ms);
+    if (!rc->client) retry_client_try_connect(rc, error, sizeof error);
+    if (rc->client) {
+        client_append(rc->client, s->argc, s->argv);
+        r = retry_client_wait(rc, 3 * RETRY_CLIENT_TIMEOUT_MS, error, sizeof error);
+    }
+    promotion_reply(p, !r || r->type == CLIENT_ERROR, r ? r->text : BYTES(""));
+    /* The node may be cut off from the rest of its cluster. */
+    if (client_reply_failed(r, "CLUSTERDOWN")) retry_client_close(rc);
+}
+
+static int run(struct promotion *p, struct retry_client side[2], uint64_t timeout_s)
+{
+    const char *verb = p->kind == PROMOTION_ABANDON ? "abandon the promotion" : "promote";
+    char shown[sizeof p->message] = "";
+    uint64_t began_ms = clock_ms();
+    for (;;) {
+        struct promotion_step step = promotion_next(p);
+        if (step.action == PROMOTION_DONE) return EXIT_DONE;
+        if (step.action == PROMOTION_FAILED) return cli_fail("cannot %s: %s", verb, p->message);
+        if (clock_ms() - began_ms > timeout_s * 1000)
+            return cli_fail("timed out: %s; see `synod standby status`, and run the command again",
+                            p->message);
+        if (clock_ms() - began_ms > QUIET_MS && strcmp(shown, p->message) != 0)
+            fprintf(stderr, "waiting: %s\n", strcpy(shown, p->message));
+        send_step(p, &side[step.side], &step);
+    }
+}
+
+static void report_forced(const struct promotion *p)
+{
+    const struct promotion_status *s = &p->status[PROMOTION_STANDBY];
+    char time[BACKUP_TIME_SIZE];
+    printf("This cluster is the primary now.");
+    if (p->point_ms)
+        printf(" It has the writes up to %s, and none of the\nother cluster's later ones.",
+               backup_time_format(p->point_ms, time));
+    putchar('\n');
+    fflush(stdout);
+    if (s->owes_mark)
+        fprintf(stderr,
+                "warning: the other cluster's backup is not yet marked as retired, and this "
+                "cluster keeps trying%s%s\n",
+                *s->error ? ": " : "", s->error);
+    fputs("warning: if the other cluster still runs, both accept writes until it reads in its "
+          "backup that it is retired; stop it, or keep clients away from it\n",
+          stderr);
+}
+
+static int promote(const struct standby_args *a, enum promotion_kind kind)
+{
+    struct promotion p = {.kind = kind, .ignores_successor = a->ignore_successor};
+    struct retry_client side[2] = {0};
+    enum promotion_side own = kind == PROMOTION_ABANDON ? PROMOTION_PRIMARY : PROMOTION_STANDBY;
+    uint64_t began_ms = clock_ms();
+    bool open = retry_client_open(&side[own], a->at) &&
+                (!*a->primary || retry_client_open(&side[PROMOTION_PRIMARY], a->primary));
+    int status = open ? run(&p, side, a->timeout_s) : EXIT_FAILED;
+    retry_client_close(&side[0]), retry_client_close(&side[1]);
+    if (status != EXIT_DONE) return status;
+    if (kind == PROMOTION_FORCED) report_forced(&p);
+    if (kind == PROMOTION_ABANDON) puts("This cluster is the primary, and accepts writes.");
+    if (kind == PROMOTION_PLANNED)
+        printf("This cluster is the primary now, and the cluster at %s is its standby.\n"
+               "No write was lost. The command took %.1f s.\n",
+               a->primary, (double)(clock_ms() - began_ms) / 1000);
+    return EXIT_DONE;
+}
+
+static int run_verb(const char *command, const char *verb, const struct standby_args *a)
+{
+    struct suggestion nearest = {.typed = bytes_str(verb)};
+    if (strcmp(verb, "promote") == 0) {
+        if (a->force == (*a->primary != 0))
+            return cli_usage(command, "promote needs either --primary, a node of the primary, or "
+                                      "--force if the primary is lost");
+        if (a->ignore_successor && !a->force)
+            return cli_usage(command, "--ignore-successor needs --force");
+        return promote(a, a->force ? PROMOTION_FORCED : PROMOTION_PLANNED);
+    }
+    bool abandons = strcmp(verb, "abandon") == 0;
+    if (!abandons && strcmp(verb, "status") != 0) {
+        suggest_offer(&nearest, "status"), suggest_offer(&nearest, "promote");
+        suggest_offer(&nearest, "abandon");
+        return cli_unknown(command, "subcommand", &nearest);
+    }
+    if (*a->primary || a->force || a->ignore_successor)
+        return cli_usage(command, "%s accepts only --at and --timeout", verb);
+    return abandons ? promote(a, PROMOTION_ABANDON) : show_status(a);
+}
+
+int cmd_standby(int argc, char **argv)
+{
+    struct standby_args a = {.timeout_s = 120};
+    const struct option table[] = {
+        ADMIN_OPTION_AT(a.at),
+        {"primary", OPTION_ADDRESS, a.primary, .value = "HOST:PORT",
+         .help = "For promote: the client address of any node of the primary. Default: none."},
+        {"force", OPTION_FLAG, &a.force,
+         .help = "For promote: do it without the primary, which then needs a new copy."},
+        {"ignore-successor", OPTION_FLAG, &a.ignore_successor,
+         .help = "With --force: promote this cluster although another one has taken over."},
+        {"timeout", OPTION_NUMBER, &a.timeout_s, 1, UINT32_MAX, .value = "DURATION",
+         .unit = QUANTITY_SECONDS, .help = "Fail after this long. Default: 2m."},
+        {0}};
+    int arg_count;
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
+    if (status != EXIT_DONE) return status;
+    if (arg_count == 0) return cli_usage(argv[0], "missing subcommand: status, promote or abandon");
+    if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
+    return run_verb(argv[0], argv[1], &a);
+}

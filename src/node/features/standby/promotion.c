@@ -1,0 +1,332 @@
+/* The work of the leader of group 0 (promotion.h). Each decision is made from a linearizable read,
+ * and names its revision, so a deposed leader changes nothing. */
+#include "node/features/standby/promotion.h"
+
+#include "crypto/keyring.h"
+#include "node/core/peer.h"
+#include "node/core/settings.h"
+#include "node/features/standby/applier.h"
+#include "node/frontend/server_commands.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+/* The times between two reads of the role. */
+#define READ_CHANGING_NS (25 * MS)
+#define READ_STANDBY_NS  (100 * MS)
+#define READ_SETTLED_NS  (1000 * MS)
+#define STORE_POLL_NS    (1000 * MS)
+/* A primary resumes its writes if it is not released within this time and three intervals. */
+#define YIELD_TIMEOUT_NS (30000 * MS)
+/* A forced promotion ends the applying after this long without progress. */
+#define FORCE_SILENT_NS  (5000 * MS)
+#define FORCE_FAILING_NS (1000 * MS)
+
+static struct role_leader *leader_of(const struct node *n)
+{
+    return &promotion_of(n)->leader;
+}
+
+static const struct role_rows *rows_of(const struct node *n)
+{
+    return &promotion_of(n)->report.rows;
+}
+
+/* ---- object stores ---- */
+
+static void run_job(void *ctx) /* on a pool thread */
+{
+    struct store_job *j = ctx;
+    const struct archive *a = &j->archive;
+    switch (j->task) {
+    case STORE_FIND: j->result = retirement_find(a, &j->mark, &j->error); break;
+    case STORE_MARK: j->result = retirement_mark(a, j->mark, &j->error); break;
+    case STORE_DISMISS: j->result = retirement_dismiss(a, j->mark, &j->error); break;
+    case STORE_CHECK: j->result = retirement_check_successor(a, &j->error); break;
+    }
+}
+
+static void on_job_done(void *ctx)
+{
+    struct store_job *j = ctx;
+    node_begin_event(j->node);
+    node_schedule_tick(j->node, 0);
+    j->running = false;
+    j->done(j);
+}
+
+void promotion_start_job(struct node *n, struct store_job *j, enum store_task task,
+                         const struct role_backup *b, void (*done)(struct store_job *j))
+{
+    *j = (struct store_job){.work = {.run = run_job, .done = on_job_done, .ctx = j, .remote = true},
+                            .node = n,
+                            .task = task,
+                            .due_at = n->now + STORE_POLL_NS,
+                            .archive = {n->config.backup_store, n->ring.backup_id,
+                                        keyring_master_keys(n->config.keyring)},
+                            .mark = j->mark,
+                            .result = ARCHIVE_FAILED,
+                            .done = done};
+    j->running =
+        !b || applier_open_archive(n, b->target, b->endpoint, b->id, &j->archive, &j->error);
+    j->running ? io_work(n->io, &j->work) : done(j);
+}
+
+static bool job_is_due(struct node *n, const struct store_job *j)
+{
+    return !j->running && node_due(n, j->due_at);
+}
+
+/* ---- changes ---- */
+
+static void on_changed(void *ctx, struct parsed_reply got)
+{
+    struct node *n = ctx;
+    (void)got;
+    leader_of(n)->changing = false;
+    leader_of(n)->read_at = n->now + READ_CHANGING_NS;
+    node_schedule_tick(n, leader_of(n)->read_at);
+}
+
+/* `mark` is NULL unless the verb is RETIRE. A change that fails is decided again. */
+static void change(struct node *n, const char *verb, const struct retirement *mark)
+{
+    char revision[24], id[24], serial[24];
+    struct role_leader *l = leader_of(n);
+    snprintf(revision, sizeof revision, "%" PRIu64, rows_of(n)->row.revision);
+    snprintf(id, sizeof id, "%016" PRIx64, mark ? mark->successor : 0);
+    snprintf(serial, sizeof serial, "%016" PRIx64, mark ? mark->serial : 0);
+    struct bytes arg[] = {follow_lock(0), bytes_str(verb), bytes_str(revision), bytes_str(id),
+                          bytes_str(serial)};
+    l->changing = true;
+    l->is_current = false;
+    (void)router_send_to_slot(
+        n, 0, &(struct router_command){"synod|role-set", arg, mark ? 5 : 3, on_changed, n});
+}
+
+/* A dead command must not keep the primary from writing. */
+static bool yield_has_expired(struct node *n)
+{
+    uint64_t interval = (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
+    if (n->now < leader_of(n)->revision_at + YIELD_TIMEOUT_NS + 3 * interval) return false;
+    node_log(n, LOG_LEVEL_WARN,
+             "standby: resuming writes, because the promotion of the standby has not continued");
+    return true;
+}
+
+/* Returns true once a forced promotion has applied all that it can read. */
+static bool force_may_end(struct node *n)
+{
+    struct role_leader *l = leader_of(n);
+    const struct applier_status *s = applier_status(n);
+    if (!s) return false;
+    if (s->steps + s->fetched_bytes != l->progress)
+        l->progress = s->steps + s->fetched_bytes, l->progress_at = n->now;
+    return s->stuck || (s->caught_up && s->polled_at > l->revision_at) ||
+           n->now >= l->progress_at + (*s->error ? FORCE_FAILING_NS : FORCE_SILENT_NS) ||
+           MUTANT(promotion_forced_early);
+}
+
+/* ---- marks ---- */
+
+static void on_own_mark(struct store_job *j)
+{
+    bool found = j->task == STORE_FIND && j->archive.cluster == j->node->ring.backup_id;
+    leader_of(j->node)->found = found ? j->mark : (struct retirement){0};
+}
+
+static void on_source_mark(struct store_job *j)
+{
+    if (j->result == ARCHIVE_OK && j->archive.cluster == rows_of(j->node)->state.archive)
+        leader_of(j->node)->successor = j->mark.successor;
+}
+
+static void on_marked(struct store_job *j)
+{
+    struct role_leader *l = leader_of(j->node);
+    snprintf(l->owed_error, sizeof l->owed_error, "%s",
+             j->result == ARCHIVE_OK ? "" : j->error.text);
+}
+
+static bool knows_mark(const struct role_row *row, struct retirement mark)
+{
+    return row->mark_successor == mark.successor && row->mark_serial == mark.serial;
+}
+
+static bool has_written_owed_mark(const struct node *n)
+{
+    const struct store_job *j = &leader_of(n)->owed;
+    return j->done && !j->running && j->result == ARCHIVE_OK &&
+           j->mark.serial == rows_of(n)->row.owed_serial;
+}
+
+/* A mark that the row knows is void unless the cluster is retired. Other standbys learn that from
+ * its dismissal. */
+static void start_jobs(struct node *n)
+{
+    struct role_leader *l = leader_of(n);
+    const struct role_rows *r = rows_of(n);
+    if (n->config.backup_store && n->ring.backup_id && job_is_due(n, &l->own)) {
+        bool is_void =
+            l->found.successor && knows_mark(&r->row, l->found) && role_of(r) != ROLE_RETIRED;
+        l->own.mark = l->found;
+        promotion_start_job(n, &l->own, is_void ? STORE_DISMISS : STORE_FIND, NULL, on_own_mark);
+    }
+    if (role_of(r) == ROLE_STANDBY && job_is_due(n, &l->source)) {
+        struct role_backup source = role_peer(r);
+        promotion_start_job(n, &l->source, STORE_FIND, &source, on_source_mark);
+    }
+    /* A cluster without a backup names itself by its cluster id. */
+    if (r->row.owed.id && !has_written_owed_mark(n) && job_is_due(n, &l->owed)) {
+        uint64_t id = n->ring.backup_id ? n->ring.backup_id : n->identity.cluster;
+        l->owed.mark = (struct retirement){id, r->row.owed_serial};
+        promotion_start_job(n, &l->owed, STORE_MARK, &r->row.owed, on_marked);
+    }
+}
+
+static void decide(struct node *n)
+{
+    struct role_leader *l = leader_of(n);
+    const struct role_rows *r = rows_of(n);
+    enum role role = role_of(r);
+    start_jobs(n);
+    if (l->found.successor && !knows_mark(&r->row, l->found) && role != ROLE_PROMOTING &&
+        role_is_settled(r) && !MUTANT(promotion_ignores_mark))
+        change(n, "retire", &l->found);
+    else if (role == ROLE_YIELDING && r->row.hold == ROLE_YIELDING && yield_has_expired(n))
+        change(n, "resume", NULL);
+    else if (role == ROLE_PROMOTING && r->row.forced && !r->state.end_requested &&
+             r->state.phase == STANDBY_FOLLOWING && force_may_end(n))
+        change(n, "end", NULL);
+    else if (r->row.owed.id && role != ROLE_PROMOTING && has_written_owed_mark(n))
+        change(n, "marked", NULL);
+}
+
+/* ---- reports ---- */
+
+void promotion_update_copy(struct node *n)
+{
+    struct promotion_node *p = promotion_of(n);
+    bool was_copy = p->is_copy;
+    p->has_ticked = true;
+    p->is_copy = role_of(&p->report.rows) != ROLE_PRIMARY || follow_local_epoch(n) & FOLLOW_STANDBY;
+    if (!p->is_copy || was_copy || MUTANT(standby_keeps_trackers)) return;
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
+        struct client *c = LIST_OF(l, struct client, link);
+        if (c->tracker)
+            client_close_async(c, "it uses tracking, and the cluster is not the primary");
+    }
+}
+
+static bool take_report(struct node *n, struct bytes payload)
+{
+    struct role_report next = {0}, *report = &promotion_of(n)->report;
+    struct reader in = reader_of(payload);
+    bool valid = role_decode(reader_blob(&in), &next.rows);
+    next.fresh_ms = (int64_t)reader_u64(&in);
+    next.successor = reader_u64(&in);
+    struct bytes error = reader_blob(&in);
+    if (!valid || in.bad || error.size >= sizeof next.error) return false;
+    /* An error may quote a path or a server's reply, and appears in INFO and in JSON. */
+    for (size_t i = 0; i < error.size; i++)
+        next.error[i] = error.data[i] < ' ' || error.data[i] > '~' ? '?' : (char)error.data[i];
+    enum role role = role_of(&next.rows);
+    if (role != role_of(&report->rows))
+        node_log(n, role == ROLE_RETIRED ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+                 "standby: this cluster's role is now %s", role_name(role));
+    *report = next;
+    promotion_update_copy(n);
+    return true;
+}
+
+bool promotion_on_frame(struct peer *p, struct bytes payload)
+{
+    return take_report(p->node, payload);
+}
+
+int64_t promotion_fresh_ms(const struct node *n, const struct role_rows *r)
+{
+    switch (role_of(r)) {
+    case ROLE_PRIMARY:
+    case ROLE_YIELDING: return n->wall_ms;
+    case ROLE_RELEASED: return r->state.own_ms;
+    case ROLE_RETIRED: return 0;
+    default: return r->state.fresh_ms;
+    }
+}
+
+static void publish(struct node *n, struct bytes encoded, const struct role_rows *r)
+{
+    const struct role_leader *l = leader_of(n);
+    const struct applier_status *s = applier_status(n);
+    struct buf payload = {0};
+    buf_blob(&payload, encoded);
+    buf_u64(&payload, (uint64_t)promotion_fresh_ms(n, r));
+    buf_u64(&payload, l->successor);
+    bool owes = r->row.owed.id && role_of(r) == ROLE_PRIMARY;
+    buf_blob(&payload, bytes_str(owes ? l->owed_error : s && r->state.phase ? s->error : ""));
+    (void)take_report(n, buf_bytes(&payload));
+    NODE_FOR_EACH (n, id) {
+        bool sends = id != n->identity.node && r->state.stamp;
+        struct buf *out = sends ? peer_out_large(n, id) : NULL;
+        if (!out) continue;
+        size_t begun = wire_begin(out, WIRE_ROLE);
+        buf_append_bytes(out, buf_bytes(&payload));
+        wire_end(out, begun);
+    }
+    buf_deinit(&payload);
+}
+
+static uint64_t read_delay(const struct role_rows *r)
+{
+    enum role role = role_of(r);
+    if (role == ROLE_STANDBY || role == ROLE_RELEASED) return READ_STANDBY_NS;
+    if (role == ROLE_YIELDING || role == ROLE_PROMOTING || !role_is_settled(r))
+        return READ_CHANGING_NS;
+    return READ_SETTLED_NS;
+}
+
+static void on_read(void *ctx, struct parsed_reply got)
+{
+    struct node *n = ctx;
+    struct role_leader *l = leader_of(n);
+    struct role_rows r;
+    bool is_repeated = l->read_at == 0; /* a change has arrived meanwhile */
+    l->reading = false;
+    l->read_at = n->now + READ_STANDBY_NS;
+    node_schedule_tick(n, 0);
+    if (got.type != REPLY_TYPE_STRING || !role_decode(got.bytes, &r) || !n->group[0]->leading)
+        return;
+    if (r.row.revision != l->revision) {
+        l->revision = r.row.revision;
+        l->revision_at = l->progress_at = n->now;
+        l->successor = 0;
+    }
+    l->is_current = true;
+    l->read_at = is_repeated ? 0 : r.state.stamp ? n->now + read_delay(&r) : UINT64_MAX;
+    publish(n, got.bytes, &r);
+}
+
+void promotion_tick(struct node *n)
+{
+    struct role_leader *l = leader_of(n);
+    promotion_update_copy(n);
+    if (!n->lifecycle.active || !n->group_count || !n->group[0]->leading ||
+        node_cluster_version(n) < STANDBY_CLUSTER_VERSION ||
+        !(n->ring.backup_id || follow_local_epoch(n)))
+        return;
+    if (l->term != n->group[0]->term) {
+        l->term = n->group[0]->term;
+        l->is_current = false;
+        l->read_at = 0;
+        l->revision_at = l->progress_at = n->now;
+    }
+    if (l->reading || l->changing) return;
+    if (l->is_current) decide(n);
+    if (l->changing || l->read_at == UINT64_MAX || !node_due(n, l->read_at)) return;
+    struct bytes lock = follow_lock(0);
+    l->reading = true;
+    l->read_at = UINT64_MAX;
+    (void)router_send_to_slot(n, 0,
+                              &(struct router_command){"synod|role-get", &lock, 1, on_read, n});
+}

@@ -1,0 +1,80 @@
+/* The node's side of a promotion (docs/internals/standby.md#promotion). The leader of group 0 reads
+ * the role (redis/internal/role.h), carries out what it still requires, and reports it to all nodes
+ * (promotion.c). Every node answers commands and probes from that report (promotion_report.c).
+ *
+ * A cluster without a backup that has never been a standby sends nothing. The frame WIRE_ROLE is:
+ * the reply of ROLE-GET (blob), fresh_ms:8, successor:8, error (blob).
+ *
+ * Threading: event loop only. A pool thread has the fields of a job while the job runs. */
+#ifndef SYNOD_NODE_STANDBY_PROMOTION_H
+#define SYNOD_NODE_STANDBY_PROMOTION_H
+
+#include "backup/retirement.h"
+#include "node/features/features.h"
+#include "redis/internal/role.h"
+
+#define PROMOTION_ERROR_BYTES sizeof(struct object_error)
+
+struct role_report {
+    struct role_rows rows;
+    int64_t fresh_ms;   /* the data has every write up to this Unix time; 0: unknown */
+    uint64_t successor; /* the backup of a cluster that has taken over from the primary, or 0 */
+    char error[PROMOTION_ERROR_BYTES];
+};
+
+/* A call to an object store. */
+struct store_job {
+    struct io_work work;
+    struct node *node;
+    enum store_task { STORE_FIND, STORE_MARK, STORE_DISMISS, STORE_CHECK } task;
+    bool running;
+    uint64_t due_at;
+    struct archive archive;
+    struct retirement mark;
+    enum archive_result result;
+    struct object_error error;
+    void (*done)(struct store_job *j);
+};
+
+/* The state of the leader of group 0. Its times start again with each term and revision. */
+struct role_leader {
+    uint32_t term;
+    bool is_current; /* the report was read in this term */
+    bool reading, changing;
+    uint64_t read_at;
+    uint64_t revision, revision_at;
+    uint64_t progress, progress_at; /* of the applier */
+    struct store_job own, source, owed;
+    struct retirement found; /* in this cluster's backup, by the last job */
+    uint64_t successor;      /* as in struct role_report */
+    char owed_error[PROMOTION_ERROR_BYTES];
+};
+
+struct promotion_node {
+    struct role_report report;
+    bool is_copy; /* as of the last tick or report */
+    bool has_ticked;
+    struct role_leader leader;
+    struct store_job check;  /* of SYNOD STANDBY YIELD */
+    struct request *checked; /* the request that waits for it */
+};
+
+static inline struct promotion_node *promotion_of(const struct node *n)
+{
+    return n->feature[FEATURE_PROMOTION];
+}
+
+/* ---- promotion.c ---- */
+
+void promotion_tick(struct node *n);
+bool promotion_on_frame(struct peer *p, struct bytes payload);
+/* Returns role_report.fresh_ms for rows that have just been read. */
+int64_t promotion_fresh_ms(const struct node *n, const struct role_rows *r);
+/* Sets `is_copy`, and disconnects the clients that would miss invalidations. */
+void promotion_update_copy(struct node *n);
+/* Starts a job on another cluster's backup, or on this one's if `b` is NULL. `done` is called
+ * later, or at once if the store cannot be opened. */
+void promotion_start_job(struct node *n, struct store_job *j, enum store_task task,
+                         const struct role_backup *b, void (*done)(struct store_job *j));
+
+#endif

@@ -1,0 +1,229 @@
+#!/usr/bin/env python3
+"""Creates standby clusters with `synod restore --standby`, and promotes them with `synod standby`.
+
+Usage: standby.py SYNOD
+"""
+import datetime
+import os
+import pathlib
+import random
+import re
+import signal
+import subprocess
+import sys
+import textwrap
+import threading
+import time
+import urllib.error
+import urllib.request
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Err, ThreadGroup, expect, free_ports, main, refused, run, scenario, until
+from ledger import ACCOUNTS, OPENING_BALANCE, Ledger, now_ms
+from restore import backed_up_cluster, restore_command, wait_point
+
+GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/standby.md"
+
+
+def address(c):
+    return f"127.0.0.1:{c.any().port}"
+
+
+def standby(c, *words):
+    return [c.synod, "standby", *words, "--at", address(c)]
+
+
+def info(node):
+    return dict(line.split(":", 1) for line in node.do("INFO", "standby").decode().splitlines() if ":" in line)
+
+
+def wait_role(c, role):
+    until(60, f"all nodes report the role {role}", lambda: all(info(n)["standby_role"] == role for n in c.nodes))
+
+
+def catch_up(c):
+    ms = now_ms()
+    until(60, "the standby catches up", lambda: int(info(c.any())["standby_point_ms"]) >= ms)
+    return ms
+
+
+def fails_with(reply, code):
+    return isinstance(reply, Err) and reply.startswith(code)
+
+
+def create_standby(env, primary, source, target, *options, **layout):
+    c, to_ms = backed_up_cluster(env, [target], *options, **layout), wait_point(primary)
+    for n in c.nodes:
+        run([*restore_command(n, [source], to_ms), "--standby", *options], check=True)
+    return c.up(seconds=60)
+
+
+class Auditors(ThreadGroup):
+    """Reads all accounts through random nodes of both clusters, whatever their roles are."""
+
+    def __init__(self, *clusters):
+        self.stopping, self.wrong, self.reads = threading.Event(), [], dict.fromkeys(clusters, 0)
+        self.threads = [threading.Thread(target=self.audit, args=(c,), daemon=True) for c in clusters]
+
+    def audit(self, c):
+        while not self.stopping.wait(0.005) and not self.wrong:
+            try:
+                reply = random.choice(c.nodes).do("MGET", *ACCOUNTS)
+            except OSError:
+                continue
+            if isinstance(reply, Err):
+                self.wrong += [] if reply.startswith(("TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "LOADING")) else [reply]
+            elif None in reply or sum(map(int, reply)) != OPENING_BALANCE * len(ACCOUNTS):
+                self.wrong.append(reply)
+            else:
+                self.reads[c] += 1
+
+    def wait_progress(self, c):
+        before = self.reads[c]
+        until(60, "the auditors read the total", lambda: self.wrong or self.reads[c] >= before + 10)
+        expect(not self.wrong, "an auditor received", self.wrong)
+
+
+class BothClusters:
+    """Lets the tellers choose among the nodes of both clusters, so a second writer would be used."""
+
+    def __init__(self, primary, *others):
+        self.execute, self.nodes = primary.execute, [n for c in (primary, *others) for n in c.nodes]
+
+
+def switch_over(to, old, ledger, auditors):
+    until(120, "the backups run", lambda: all(c.any().status()["cluster"]["backup"]["state"] == "running" for c in (to, old)))
+    print("#", run(standby(to, "promote", "--primary", address(old)), timeout=150, check=True).stdout.splitlines()[-1])
+    expect(fails_with(old.execute("SET", "k", "v"), "READONLY"))
+    ledger.wait_progress()
+    catch_up(old)
+    auditors.wait_progress(old)
+
+
+def cut_off(target):
+    os.rename(target, f"{target}.away")
+
+
+def reconnect(target):
+    os.rename(f"{target}.away", target)
+
+
+def transfer_and_promote(env, east_nodes, west_nodes):
+    east_target, west_target, link = (f"{env.dir}/{name}" for name in ("east", "west", "link"))
+    east = backed_up_cluster(env, [east_target], nodes=east_nodes, groups=4).up(seconds=60)
+    both = BothClusters(east)
+    ledger = Ledger(both, tellers=3, pause=0.01)
+    os.symlink(east_target, link)  # the standby's own way to the backup, which can fail alone
+    with ledger:
+        west = create_standby(env, east, link, west_target, nodes=west_nodes, groups=3)
+        both.nodes += west.nodes
+        with Auditors(east, west) as auditors:
+            ledger.wait_progress()
+            cut_off(link)
+            until(60, "the standby reports the outage", lambda: info(west.any())["standby_failing"] == "1")
+            auditors.wait_progress(west)
+            west.restart_all()
+            auditors.wait_progress(west)
+            reconnect(link)
+            until(60, "the error ends", lambda: info(west.any())["standby_failing"] == "0")
+
+            switch_over(west, east, ledger, auditors)
+            switch_over(east, west, ledger, auditors)
+            caught_up_ms = catch_up(west)
+            east.kill_all()
+            cut_off(east_target)
+            expect(ledger.ended(), "a teller is still waiting")
+            began = time.monotonic()
+            forced = run(standby(west, "promote", "--force"), check=True)
+            print(f"# {ledger.done} transfers; the forced promotion took {time.monotonic() - began:.1f} s")
+            auditors.wait_progress(west)
+    expect("both accept writes" in forced.stderr and "not yet marked" in forced.stderr, forced.stderr)
+    point_ms = round(1000 * datetime.datetime.fromisoformat(re.search(r"up to (\S+)Z", forced.stdout)[1] + "+00:00").timestamp())
+    expect(point_ms >= caught_up_ms, forced.stdout)
+    ledger.check(west.any(), point_ms)  # It has exactly the transfers of that time, from all three periods.
+    expect(west.execute("SET", "k", "v") == b"OK")
+
+    west.restart_all()  # It still owes the mark.
+    reconnect(east_target)
+    east.up(seconds=60)
+    wait_role(east, "retired")
+    until(60, "the old primary rejects writes", lambda: fails_with(east.execute("SET", "k", "v"), "READONLY"))
+    west.expect_equal_digests()
+
+
+@scenario(limit=180, backends=("epoll",))
+def a_standby_is_promoted_and_back_and_by_force_under_transfers(env):
+    transfer_and_promote(env, 1, 3)
+
+
+@scenario(limit=300, backends=("epoll",), heavy=True)
+def a_smaller_standby_of_a_sharded_cluster_is_promoted_under_transfers(env):
+    transfer_and_promote(env, 4, 1)
+
+
+def probe(port, path):
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=15) as reply:
+            return reply.status
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
+@scenario(limit=180, backends=("epoll",), heavy=True)
+def an_encrypted_standby_grows_explains_mistakes_and_survives_killed_commands(env):
+    key = ["--encryption-key-file", f"{env.dir}/key"]
+    run([env.synod, "key", "generate", key[1]], check=True)
+    east = backed_up_cluster(env, [f"{env.dir}/east"], *key, nodes=1, groups=2).up()
+    ledger = Ledger(both := BothClusters(east), tellers=2, pause=0.01)
+    west = create_standby(env, east, f"{env.dir}/east", f"{env.dir}/west", *key, nodes=1, groups=2, spares=1)
+    new, http = west.newcomer(), free_ports(1)
+    new.extra = [*west.nodes[0].extra, "--http", f"127.0.0.1:{http}"]
+    west.joined(new.start())
+    wait_role(west, "standby")
+    both.nodes += west.nodes
+    expect((probe(http, "/readyz"), probe(http, "/primary")) == (200, 503))
+    expect("read-only standby" in run([env.synod, "status", "--at", address(west)], check=True).stdout)
+
+    refused(standby(west, "promote"), "either --primary", status=2)
+    refused(standby(west, "promote", "--primary", address(west)), "same cluster")
+    refused(standby(east, "promote", "--primary", address(env.cluster(nodes=1, groups=1, log_mib=8).up())), "primary already")
+    refused(standby(east, "promote", "--force"), "primary already")
+    refused(standby(west, "abandon"), "not a primary")
+
+    old, to = east, west
+    with ledger:
+        for _ in range(env.scale(3, 11)):
+            with subprocess.Popen(standby(to, "promote", "--primary", address(old)), stdout=subprocess.DEVNULL) as command:
+                time.sleep(env.rng.uniform(0, 0.6))
+                command.kill()
+            env.rng.choice([old, to]).restart_all()
+            until(120, "the promotion completes", lambda: not run(standby(to, "promote", "--primary", address(old)), timeout=150).returncode, 0.5)
+            ledger.wait_progress()
+            old, to = to, old
+    ledger.check(west.any(), now_ms())
+    ledger.check(east.any(), catch_up(east))
+    until(60, "the probe follows", lambda: probe(http, "/primary") == 200)
+
+
+@scenario(limit=120, backends=("epoll",), heavy=True)
+def the_commands_of_the_guide_work_as_written(env):
+    script, shown, first = [], [], free_ports(2)
+    text = GUIDE.read_text().replace("7001", str(first)).replace("7002", str(first + 1))
+    for language, block in re.findall(r"```(sh|console)\n(.*?)```", text, re.S):
+        for line in textwrap.dedent(block).splitlines():
+            (script if language == "sh" or line.startswith("$ ") else shown).append(line.removeprefix("$ "))
+    path = f"{os.path.dirname(os.path.abspath(env.synod))}:{os.environ['PATH']}"
+    script.append(f"sleep 3; redis-cli -p {first} GET greeting; kill $(jobs -p)")
+    with open(f"{env.dir}/output", "w", encoding="utf-8") as out:
+        shell = subprocess.Popen(["bash", "-e", "-c", "\n".join(script)], cwd=env.dir, env={**os.environ, "PATH": path},
+                                 stdout=out, stderr=out, start_new_session=True)
+    env.cleanup(lambda: run(["kill", f"-{signal.SIGKILL:d}", "--", f"-{shell.pid}"]))
+    status, output = shell.wait(100), pathlib.Path(env.dir, "output").read_text()
+    expect(status == 0 and output.endswith("hola\n"), output)
+    for line in shown:
+        pattern = re.sub(r"[0-9a-f]{16}|\d+", "[0-9a-f]+", re.escape(line.strip('"')))
+        expect(line == "..." or re.search(pattern, output), f"the guide shows {line!r}, but the output is", output)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
