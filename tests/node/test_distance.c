@@ -172,6 +172,21 @@ TEST(the_loss_of_two_of_five_nodes_takes_one_election)
     }
 }
 
+TEST(commands_that_were_forwarded_to_a_lost_leader_end_with_the_failover)
+{
+    start("a,b,c", 1, 3, 30);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    client_check(k, "SET k 1", "+OK\r\n");
+    cluster_isolate(&c, leader, true);
+    uint64_t began = world_now(c.w);
+    client_sendf(k, "SET k 2\r\nGET k");
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-UNKNOWN"));
+    client_expect(k, "$1\r\n1\r\n");
+    assert_in_range(ms_since(began), 350, 500 + 6 * 30);
+    stop();
+}
+
 TEST(a_distant_member_does_not_delay_a_failover_among_near_ones)
 {
     start("far,near,near,near,near", 16, 5, 600);

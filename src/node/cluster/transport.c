@@ -857,6 +857,17 @@ static uint64_t silence_deadline(const struct peer *p)
     return p->last_received_at == p->up_since ? at + 2 * handshake_ns : at;
 }
 
+/* Returns true if forwarded commands wait for a silent node whose group has a new leader. The loss
+ * of a region closes no connection, and its clients would wait much longer than the failover. */
+static bool is_replaced_leader(const struct peer *p)
+{
+    const struct node *n = p->node;
+    if (list_empty(&p->forwarded) || !node_cluster_allowance(n) || !node_is_silent(n, p->id))
+        return false;
+    const struct group *g = group_find(n, LIST_OF(p->forwarded.next, struct request, link)->group);
+    return g && group_leader_is_reachable(g) && !MUTANT(replaced_leader_awaited);
+}
+
 /* A third party may have taken over a plaintext connection before the cluster version rose. */
 static void close_forbidden_conns(struct peer *p)
 {
@@ -901,7 +912,8 @@ void peers_tick(struct node *n)
         close_forbidden_conns(p);
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
-        if (p->out_ready && (outdated || n->now > silence_deadline(p))) peer_disconnect(p);
+        if (p->out_ready && (outdated || n->now > silence_deadline(p) || is_replaced_leader(p)))
+            peer_disconnect(p);
         bool may = !p->out && node_due(n, p->dial_at) &&
                    rollback_records_durable(n); /* HELLO must carry only durable information */
         if (p->address[0] && may && !is_address_reused(n, p)) dial(p);
