@@ -3,7 +3,9 @@
 
 Usage: dumps.py SYNOD
 """
+import contextlib
 import os
+import re
 import select
 import signal
 import socket
@@ -223,6 +225,29 @@ def values_move_by_dump_and_restore(env):
             expect(output == b"OK" or output == "ERR Bad data format", "unexpected reply to a corrupt payload:", output)
         synod.do("DEL", "x")
         expect(synod.do("DBSIZE") == len(expected), "the corrupt payloads changed the number of keys")
+
+
+@scenario(limit=60, backends=("epoll",))
+def an_export_needs_few_connections_and_requests(env):
+    c = env.cluster(groups=4).up()
+    c.execute("MSET", *range(2000))
+    with contextlib.ExitStack() as stack:
+        conns = [stack.enter_context(n.conn()) for n in c.nodes]
+
+        def total(field):
+            return sum(int(re.search(field + rb":(\d+)", k.do("INFO", "stats"))[1]) for k in conns)
+        connections, commands = total(b"total_connections_received"), total(b"total_commands_processed")
+        synod(c, "export", f"{env.dir}/synod.rdb")
+        connections, commands = total(b"total_connections_received") - connections, total(b"total_commands_processed") - commands
+    expect(connections <= 17 and commands <= 100, connections, "connections and", commands, "commands")
+
+
+@scenario(limit=120, backends=("epoll",), heavy=True)
+def an_export_without_a_majority_reports_why_it_has_no_snapshot(env):
+    c = env.cluster(groups=4).up()
+    c.nodes[1].kill(), c.nodes[2].kill()
+    done = subprocess.run(command_line(c, "export", f"{env.dir}/synod.rdb", node=c.nodes[0]), capture_output=True, text=True)
+    expect(done.returncode == 1 and "snapshot" in done.stderr and "has no leader" in done.stderr, done.stderr)
 
 
 def kill_export_when(env, c, condition, *options, splits_delay_s=0):
