@@ -21,9 +21,9 @@ static void await_stable_leaders(struct cluster *c)
 }
 
 /* The round trips are 30, 100 and 150 ms, or all `rtt_ms` if that is not 0. */
-static void regions_init(struct cluster *c, uint32_t rtt_ms)
+static void regions_init(struct cluster *c, uint32_t replicas, uint32_t rtt_ms)
 {
-    cluster_prepare(c, 5, GROUPS, 3);
+    cluster_prepare(c, 5, GROUPS, replicas);
     cluster_set_zones(c, "east,east,central,central,west");
     for (uint32_t i = 0; i < 5; i++) cluster_start(c, i);
     cluster_settle(c);
@@ -140,7 +140,7 @@ static void use_snapshots_under_load(uint32_t rtt_ms, uint32_t first_node)
 {
     struct cluster c;
     struct load l;
-    regions_init(&c, rtt_ms);
+    regions_init(&c, 3, rtt_ms);
     load_init(&l, &c);
     for (uint32_t node = first_node; node < 5; node += 2) {
         struct client *k = client_open(&c, node);
@@ -168,10 +168,39 @@ TEST(simultaneous_snapshots_from_all_nodes_succeed)
     struct client *k[5];
     struct snapshot s;
     char why[200];
-    regions_init(&c, 0);
+    regions_init(&c, 3, 0);
     for (uint32_t i = 0; i < 5; i++) client_sendf(k[i] = client_open(&c, i), "SNAPSHOT CREATE");
     for (uint32_t i = 0; i < 5; i++)
         if (!create_as(k[i], "PING", &s, why)) fail_msg("%s", why);
+    cluster_deinit(&c);
+}
+
+/* The coordinator, or another leader, crashes at each step of an attempt. */
+TEST(a_snapshot_between_zones_survives_the_crash_of_a_leader)
+{
+    struct cluster c;
+    struct snapshot s;
+    char why[200];
+    cluster_init(&c, 3, 4, 3);
+    client_check(client_open(&c, 0), "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    for (uint32_t i = 0; i < 3; i++) move_away(&c, i, 100);
+    for (uint32_t round = 0; round < 16; round++) {
+        cluster_run(&c, 5000);
+        uint32_t coordinator = cluster_leader(&c, 0), node = (coordinator + 1) % 3,
+                 victim = round % 2 ? coordinator : (coordinator + 2) % 3;
+        struct client *k = client_open(&c, node), *t = client_open(&c, node);
+        send_transfer(t, 0, 1), send_transfer(t, 2, 3);
+        client_sendf(k, "SNAPSHOT CREATE TTL 20");
+        cluster_run(&c, 25 + round / 2 * 50);
+        cluster_kill(&c, victim);
+        bool created = create_as(k, "PING", &s, why);
+        cluster_settle(&c);
+        cluster_run(&c, 500);
+        if (created) expect_sum(&c, &s, 400);
+        if (!created && strncmp(why, "-UNKNOWN", 8) != 0) fail_msg("round %u: %s", round, why);
+        client_close(k), client_close(t);
+        cluster_start(&c, victim);
+    }
     cluster_deinit(&c);
 }
 
@@ -218,6 +247,18 @@ TEST(a_snapshot_delays_replies_by_one_round_trip_if_the_leaders_are_spread)
     for (uint32_t i = 0; i < 5; i++) move_away(&c, i, 100);
     await_stable_leaders(&c);
     assert_in_range(longest_read_ms(&c, UINT32_MAX), 100, 110);
+    cluster_deinit(&c);
+}
+
+/* Node 0 reads some groups as their follower, and the snapshot is requested 150 ms away. */
+TEST(a_snapshot_delays_replies_for_milliseconds_if_the_leaders_are_in_one_zone)
+{
+    struct cluster c;
+    regions_init(&c, 5, 0);
+    client_check(client_open(&c, 0), "SYNOD SET leader-zones east", "+OK\r\n");
+    await_stable_leaders(&c);
+    for (uint32_t g = 0; g < GROUPS; g++) assert_in_range(cluster_leader(&c, g), 0, 1);
+    assert_in_range(longest_read_ms(&c, 0), 1, 5);
     cluster_deinit(&c);
 }
 
