@@ -21,13 +21,14 @@
 #define RECENT_PERIODS       60
 #define COMMANDS_MIN         60 /* per minute; fewer do not show where the clients are */
 
+#define JITTER_US      1000 /* a smaller difference does not decide the order of two zones */
 #define UNKNOWN_RTT_US 1000000
 #define COST_NO_LEADER UINT32_MAX /* of a zone that has no node that could lead */
 
 struct zone_facts {
-    uint64_t commands; /* per minute */
-    uint32_t cost_us;
-    bool has_data, may_lead, busy;
+    uint64_t commands;         /* per minute */
+    uint32_t cost_us, leaders; /* `leaders` counts the nodes that could lead */
+    bool has_data, busy;
 };
 
 struct chooser {
@@ -46,7 +47,7 @@ static void survey_load(struct chooser *c, uint32_t z)
         const struct layout_node *n = &c->in->node[__builtin_ctzll(rest)];
         if (!n->reported) continue;
         f->commands += n->report.keyed_per_minute;
-        f->may_lead |= n->state == RING_NODE_SERVING && !n->witness;
+        f->leaders += n->state == RING_NODE_SERVING && !n->witness;
         f->busy |= n->report.busy_percent >= BUSY_PERCENT_MIN;
     }
     c->commands += f->commands;
@@ -60,7 +61,7 @@ static void survey_distance(struct chooser *c, uint32_t a, uint32_t b, uint32_t 
     c->close &= rtt_us && rtt_us <= APART_US;
 }
 
-/* Without commands, every zone counts as having as many clients as the others. */
+/* Without commands, every data node counts as having as many clients as the others. */
 static void survey_cost(struct chooser *c, uint32_t z)
 {
     struct zone_facts *f = &c->zone[z];
@@ -69,7 +70,7 @@ static void survey_cost(struct chooser *c, uint32_t z)
     uint32_t nearest_us = UNKNOWN_RTT_US;
     for (uint32_t other = 0; other < c->t->count; other++) {
         uint64_t weight =
-            idle ? c->zone[other].may_lead : c->zone[other].commands * 1000 / c->commands;
+            idle ? c->zone[other].leaders : c->zone[other].commands * 1000 / c->commands;
         weights += weight;
         if (other == z) continue;
         uint32_t rtt_us = zone_rtt_us(c->in, &c->t->zone[z], &c->t->zone[other]);
@@ -78,7 +79,7 @@ static void survey_cost(struct chooser *c, uint32_t z)
         if (rtt_us < nearest_us) nearest_us = rtt_us;
         sum_us += weight * rtt_us;
     }
-    if (!f->may_lead)
+    if (!f->leaders)
         f->cost_us = COST_NO_LEADER;
     else if (idle || 3 * f->commands < 2 * c->commands)
         f->cost_us = (uint32_t)(sum_us / weights) + nearest_us;
@@ -129,7 +130,7 @@ static void order_zones(const struct chooser *c, struct zone_choice *out)
         int best = -1;
         for (uint32_t z = 0; z < c->t->count; z++)
             if (c->zone[z].has_data && !(taken & c->t->zone[z].nodes) &&
-                (best < 0 || c->zone[z].cost_us < c->zone[best].cost_us))
+                (best < 0 || c->zone[z].cost_us + (uint64_t)JITTER_US < c->zone[best].cost_us))
                 best = (int)z;
         if (best < 0) return;
         out->zone[out->count++] = &c->t->zone[best];

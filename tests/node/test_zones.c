@@ -160,6 +160,9 @@ TEST(a_dead_zone_is_not_replaced_by_another_and_changes_that_need_it_are_refused
     run_surviving(&c, 3000);
     expect_members(&c, 0, "245");
     expect(&c, 1, "SYNOD NODE REMOVE 3", "+OK\r\n");
+    kill_zone(&c, 'a'), kill_zone(&c, 'd');
+    cluster_run(&c, 1000);
+    expect(&c, 1, "SYNOD STATUS", "*1 of 1 groups have no majority already*");
     cluster_deinit(&c);
 }
 

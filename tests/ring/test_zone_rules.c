@@ -347,6 +347,14 @@ TEST(leaders_have_a_zone_only_while_the_zones_are_apart)
     assert_int_equal(run(&r, 6 * PERIOD_S, 0, 0, 0), 0);
 }
 
+TEST(jitter_does_not_choose_among_equal_zones)
+{
+    struct regions r;
+    regions_init(&r, 70, 70, 70);
+    r.in.node[2].report.rtt_us[3] -= 300;
+    assert_int_equal(run(&r, PERIOD_S, 0, 0, 0), 'a');
+}
+
 TEST(neither_a_busy_node_nor_a_distant_witness_gives_the_leaders_a_zone)
 {
     struct regions r;

@@ -179,11 +179,11 @@ static void measure_load(struct load_reports *l)
     own->hottest = hottest_group(n);
 }
 
-static void measure_rtts(struct node *n, struct layout_report *own)
+static void measure_rtts(struct node *n, struct layout_report *own, bool wanted)
 {
     memset(own->rtt_us, 0, sizeof own->rtt_us);
     NODE_FOR_EACH (n, i)
-        if (node_is_reachable(n, i))
+        if (wanted && node_is_reachable(n, i))
             own->rtt_us[node_position(i)] = (uint32_t)((node_rtt(n, i) + 999) / 1000);
 }
 
@@ -222,7 +222,7 @@ void load_report_tick(struct node *n)
     bool needs_sizes = n->ring.layout.automatic;
     if (needs_sizes && !l->running && n->now >= l->size_at) sizes_start(l);
     measure_load(l);
-    if (reports_zones(n)) measure_rtts(n, &l->report[node_position(n->identity.node)]);
+    measure_rtts(n, &l->report[node_position(n->identity.node)], reports_zones(n));
     if (needs_sizes && !l->has_sizes) return;
     l->report_at[node_position(n->identity.node)] = n->now;
     l->report_from[node_position(n->identity.node)] = n->identity.node;
@@ -289,7 +289,7 @@ void load_report_describe_nodes(struct node *n, struct layout_input *in)
                                  .report = l->report[i]};
         if (!node->reported) memset(node->report.rtt_us, 0, sizeof node->report.rtt_us);
     }
-    measure_rtts(n, &in->node[node_position(n->identity.node)].report);
+    measure_rtts(n, &in->node[node_position(n->identity.node)].report, true);
 }
 
 void load_report_describe(struct node *n, struct layout_input *in)

@@ -12,7 +12,7 @@ struct zone_survey {
     uint64_t reachable;
     /* By zone: the groups that it leads, and the groups that would stop without it. */
     uint32_t leads[NODE_POSITIONS], at_risk[NODE_POSITIONS];
-    uint32_t groups, groups_at_risk;
+    uint32_t groups, groups_at_risk, groups_stopped;
     /* The groups that would be at risk even if all their voters were reachable. */
     uint32_t groups_misplaced;
 };
@@ -46,6 +46,7 @@ static void survey_group(struct zone_survey *s, const struct group *g)
     if (leading) s->leads[leading - s->table.zone]++;
     s->groups++;
     s->groups_at_risk += at_risk;
+    s->groups_stopped += 2 * count_of(voters & s->reachable) <= count_of(voters);
     s->groups_misplaced += zone_margin(&s->table, voters) <= 0;
 }
 
@@ -112,6 +113,9 @@ static void put_reason(const struct node *n, const struct zone_survey *s, struct
     if (survives(s)) return;
     if (!s->groups) return buf_printf(out, "this node is not in a cluster yet");
     if (s->table.count == 1) return buf_printf(out, "all nodes are in one zone");
+    if (s->groups_stopped)
+        return buf_printf(out, "%u of %u groups have no majority already; bring their nodes back",
+                          s->groups_stopped, s->groups);
     buf_printf(out, "%u of %u groups would have no majority without zone %s; %s", s->at_risk[worst],
                s->groups, s->table.zone[worst].name, remedy(n, s));
 }
