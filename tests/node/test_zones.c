@@ -2,11 +2,13 @@
  * tests/ring/test_zone_rules.c tests the rules themselves. */
 #include "cluster.h"
 
+#include "base/prng.h"
 #include "ring/ring.h"
 
 #include <stdio.h>
 
 #define PERIOD_MS 600
+#define SETTLED   "*\"state\":\"ok\"*\"goal\":0,*\"safe\":true*"
 
 static const char *const zone_names[] = {"a", "b", "c", "d"};
 
@@ -240,6 +242,50 @@ TEST(a_spare_node_in_a_full_zone_does_not_block_a_rolling_restart)
     cluster_run(&c, 3000);
     expect(&c, 3, "SYNOD STATUS", "*\"safe\":true*");
     cluster_deinit(&c);
+}
+
+static void any_change(struct cluster *c, struct prng *r)
+{
+    uint32_t node = 1 + (uint32_t)prng_below(r, 5), other = 1 + (uint32_t)prng_below(r, 6);
+    struct node *first = c->member[0].node; /* never fails, so that it can take the commands */
+    uint32_t group = node_group_id(first, (uint32_t)prng_below(r, node_group_count(first)));
+    char line[64];
+    switch (prng_below(r, 10)) {
+    case 0: snprintf(line, sizeof line, "SYNOD NODE DRAIN %u", other); break;
+    case 1: snprintf(line, sizeof line, "SYNOD NODE UNDRAIN %u", other); break;
+    case 2: snprintf(line, sizeof line, "SYNOD SET replicas %u", other % 2 ? 3 : 5); break;
+    case 3: snprintf(line, sizeof line, "SYNOD SET groups %u", other); break;
+    case 4: snprintf(line, sizeof line, "SYNOD SET leader-zones %c", zone_of(c, node)); break;
+    case 5:
+    case 6: snprintf(line, sizeof line, "SYNOD GROUP MOVE %u %u %u", group, other, node + 1); break;
+    default:
+        for (uint32_t i = 1; i < c->nodes; i++)
+            if (!c->member[i].node && (i == node || prng_below(r, 2))) return cluster_start(c, i);
+        return cluster_kill(c, node);
+    }
+    (void)replies(c, 0, line, "*", false);
+}
+
+/* ZONES_RUNS sets the number of schedules. */
+TEST(random_changes_and_failures_never_make_a_group_depend_on_a_zone_and_leave_no_move_stuck)
+{
+    const char *runs = getenv("ZONES_RUNS");
+    for (int seed = 1; seed <= (runs ? atoi(runs) : 2); seed++) {
+        struct cluster c;
+        struct prng r;
+        prng_init(&r, (uint64_t)seed);
+        start(&c, seed % 2 ? "abc" : "aba", 3, 3);
+        for (const char *more = seed % 2 ? "abd" : "bCb"; *more; more++) join(&c, *more);
+        expect(&c, 0, "SYNOD SET survive zone", "+OK\r\n");
+        cluster_run(&c, 8000);
+        for (int i = 0; i < 30; i++)
+            any_change(&c, &r), run_surviving(&c, 20u << prng_below(&r, 9));
+        for (uint32_t i = 1; i < c.nodes; i++)
+            if (!c.member[i].node) cluster_start(&c, i);
+        for (int seconds = 0; !replies(&c, 0, "SYNOD STATUS", SETTLED, seconds == 60); seconds++)
+            run_surviving(&c, 1000);
+        cluster_deinit(&c);
+    }
 }
 
 /* ---- leader-zones ---- */
