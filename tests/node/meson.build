@@ -95,6 +95,14 @@ test('node_many_nodes', executable('test_many_nodes', 'test_many_nodes.c', 'clus
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 300)
 test('node_zones', executable('test_zones', 'test_zones.c', 'cluster.c', c_args: '-DCLUSTER_MAX=6',
   include_directories: test_inc, dependencies: cluster_dependencies), suite: 'unit', timeout: 180)
+region_targets = executable('test_region_targets', 'test_region_targets.c', dependencies: cluster_dep)
+test('node_region_targets', region_targets, suite: 'explorer-full', timeout: 600)
+foreach name, test_case : {
+  'failover': 'the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly',
+  'jobs': 'a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips',
+}
+  test('node_region_' + name, region_targets, args: test_case, suite: 'unit', timeout: 180)
+endforeach
 test('node_script', executable('test_node_script', 'test_script.c', dependencies: cluster_dep),
   suite: 'unit', timeout: 180)
 test('node_job', executable('test_job_node', 'test_job.c', dependencies: cluster_dep),

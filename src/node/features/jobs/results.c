@@ -1,8 +1,10 @@
 /* Sends job-related requests to the meta group (group 0), and uses them to collect the output that
  * the winning reduce attempts staged there. */
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "node/features/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
+#include "node/core/rtt.h"
 
 /* ---- requests to the meta group ---- */
 
@@ -86,13 +88,27 @@ void jobs_meta_calls_free(struct node *n)
 
 /* ---- collecting results ---- */
 
+/* The output of each reduce task takes at least two round trips to read, so a cluster with distant
+ * nodes reads this many at once. */
+#define GATHER_LANES_MAX 16
+
+/* Reads the output of one reduce task, piece by piece. */
+struct gather_lane {
+    struct gather *gather;
+    uint32_t index; /* into gather.winner */
+    uint64_t piece;
+    bool complete;
+    struct buf pairs; /* waits for the output of the earlier tasks */
+};
+
 struct gather {
     struct node *node;
     uint64_t job;
     struct gather_winner *winner;
-    uint32_t count, at;
-    uint64_t piece;
-    size_t bytes_max;
+    uint32_t count, at; /* `pairs` has the whole output of the tasks before `at` */
+    uint32_t lanes;     /* task i uses lane i % lanes */
+    struct gather_lane lane[GATHER_LANES_MAX];
+    size_t bytes, bytes_max;
     struct buf pairs;
     gather_done *done;
     void *ctx;
@@ -100,7 +116,10 @@ struct gather {
 
 void gather_cancel(struct gather *g)
 {
-    jobs_cancel_calls(g->node, g);
+    for (struct gather_lane *l = g->lane; l < g->lane + g->lanes; l++) {
+        jobs_cancel_calls(g->node, l);
+        buf_deinit(&l->pairs);
+    }
     buf_deinit(&g->pairs);
     mem_free(g->winner);
     mem_free(g);
@@ -119,38 +138,54 @@ static void gather_end(struct gather *g, const char *error)
 
 static void on_piece(void *ctx, struct parsed_reply got);
 
-static void gather_request_piece(struct gather *g)
+static void gather_request_piece(struct gather_lane *l)
 {
-    const struct gather_winner *w = &g->winner[g->at];
+    const struct gather *g = l->gather;
+    const struct gather_winner *w = &g->winner[l->index];
     jobs_call_numbers(g->node, "synod|job-read", "STAGED",
-                      (uint64_t[]){g->job, w->task, w->attempt.epoch, w->attempt.number, g->piece},
-                      5, (struct bytes){0}, on_piece, g);
+                      (uint64_t[]){g->job, w->task, w->attempt.epoch, w->attempt.number, l->piece},
+                      5, (struct bytes){0}, on_piece, l);
+}
+
+static void gather_start_task(struct gather *g, uint32_t index)
+{
+    struct gather_lane *l = &g->lane[index % g->lanes];
+    *l = (struct gather_lane){.gather = g, .index = index};
+    if (index < g->count) gather_request_piece(l);
+}
+
+/* Appends the received output in the order of the tasks, and reuses the lanes that are complete. */
+static void gather_advance(struct gather *g)
+{
+    for (; g->at < g->count; g->at++) {
+        struct gather_lane *l = &g->lane[g->at % g->lanes];
+        buf_append_bytes(&g->pairs, buf_bytes(&l->pairs));
+        buf_deinit(&l->pairs);
+        if (!l->complete) return;
+        gather_start_task(g, g->at + g->lanes);
+    }
+    gather_end(g, NULL);
 }
 
 static void on_piece(void *ctx, struct parsed_reply got)
 {
-    struct gather *g = ctx;
-    if (got.type == REPLY_TYPE_STRING && !budget_available(g->node))
-        return gather_end(g, ERR_MEMORY_BUDGET);
-    if (got.type == REPLY_TYPE_STRING) {
-        buf_append_bytes(&g->pairs, got.bytes);
-        g->piece++;
-    } else if (got.type == REPLY_TYPE_NIL) {
-        g->at++;
-        g->piece = 0;
-    } else {
-        gather_end(
+    struct gather_lane *l = ctx;
+    struct gather *g = l->gather;
+    l->complete = got.type == REPLY_TYPE_NIL;
+    if (l->complete) return gather_advance(g);
+    if (got.type != REPLY_TYPE_STRING)
+        return gather_end(
             g,
             "TRYAGAIN cannot read the job's result from group 0 at the moment; retry the command");
-        return;
-    }
-    if (g->pairs.size > g->bytes_max)
-        gather_end(g,
-                   "ERR the job's result exceeds the limit of 64 MiB; change the job to emit less");
-    else if (g->at == g->count)
-        gather_end(g, NULL);
-    else
-        gather_request_piece(g);
+    if (!budget_available(g->node)) return gather_end(g, ERR_MEMORY_BUDGET);
+    g->bytes += got.bytes.size;
+    if (g->bytes > g->bytes_max)
+        return gather_end(
+            g, "ERR the job's result exceeds the limit of 64 MiB; change the job to emit less");
+    buf_append_bytes(&l->pairs, got.bytes);
+    l->piece++;
+    gather_request_piece(l);
+    gather_advance(g);
 }
 
 struct gather *gather_begin(struct node *n, uint64_t job, const struct gather_winner *winner,
@@ -161,10 +196,13 @@ struct gather *gather_begin(struct node *n, uint64_t job, const struct gather_wi
                          .job = job,
                          .winner = mem_dup(winner, count * sizeof *winner),
                          .count = count,
+                         .lanes = node_cluster_allowance(n) && !MUTANT(job_result_read_in_turn)
+                                      ? GATHER_LANES_MAX
+                                      : 1,
                          .bytes_max = bytes_max,
                          .done = done,
                          .ctx = ctx};
-    gather_request_piece(g);
+    for (uint32_t i = 0; i < g->lanes; i++) gather_start_task(g, i);
     return g;
 }
 
