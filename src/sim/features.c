@@ -3,6 +3,7 @@
 #include "node/core/core.h"
 #include "node/core/setting_table.h"
 #include "sim/members.h"
+#include "sim/regions.h"
 
 #define UPGRADE_STEP_INTERVAL (400 * MILLISECOND)
 #define SMALL_BUDGET_BYTES    (128u << 20) /* as with --profile small */
@@ -36,7 +37,7 @@ static const struct {
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
     [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM),
-                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(LARGE))},
+                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(LARGE) | MODE(REGIONS))},
     [SIM_WITH_ORDER] = {"ordered-pipelines", 5, 0, FOCUSED},
 };
 
@@ -64,8 +65,17 @@ void features_draw(struct sim *s)
 bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
 {
     uint64_t started_ms = 2000 + 2 * (s->knobs.timing.lease_ms + s->knobs.timing.election_ms);
+    if (s->regions) started_ms += 10 * s->regions->rtt_max_ns / MILLISECOND;
     return s->fault_free && !sim_has(s, SIM_WITH_UPGRADE) && host < s->initial_nodes &&
            time >= started_ms * MILLISECOND;
+}
+
+/* A link's jitter is as large as its latency, whereas the limit of a freeze follows only the lowest
+ * round-trip time. Routes between zones have no jitter, but the previous release cannot cross them
+ * within a freeze. */
+bool sim_expects_snapshots(const struct sim *s)
+{
+    return (sim_has(s, SIM_WITH_UPGRADE) ? s->latency_ns : s->link_ns) <= 10 * MILLISECOND;
 }
 
 void sim_add_setting(struct sim *s, const char *name, const char *value)

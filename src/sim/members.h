@@ -208,8 +208,10 @@ struct sim {
     struct node_config knobs;
     struct buf settings; /* every node's startup settings (sim_add_setting) */
     int32_t drift_ppm;
-    /* network latency and disk write time in the absence of faults */
-    uint64_t latency_ns, write_ns;
+    /* The latency of a link between nodes and the time of a disk write, in the absence of faults.
+     * Timeouts are based on latency_ns, which also covers the routes between zones. */
+    uint64_t link_ns, latency_ns, write_ns;
+    struct regions *regions; /* NULL except in SIM_REGIONS */
     struct member member[SIM_NODES_MAX];
     struct agreement agreement;
     struct commit_log *commit_log;
@@ -259,6 +261,8 @@ static inline bool sim_has(const struct sim *s, enum sim_feature feature)
 void features_draw(struct sim *s);
 /* Returns true if the run has no faults, and the node must be fully available at `time`. */
 bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time);
+/* Returns true if the network is fast enough for snapshots to succeed when there is no fault. */
+bool sim_expects_snapshots(const struct sim *s);
 /* Draws a node's sizes and inline limits into `c`. Never reduces c->wal_segment_bytes. */
 void features_draw_sizes(struct prng *random, struct node_config *c);
 /* Adds a setting to the configuration of every node. Call it before any node starts. */
@@ -316,6 +320,8 @@ void member_limit_corruption(struct member *m);
 /* Returns true if the simulator may destroy this node's data permanently, because each of the
  * node's replication groups would still be able to recover. */
 bool members_may_lose(struct sim *s, const struct member *m);
+/* Like members_may_lose, for all hosts in a bit mask at once. */
+bool members_may_lose_all(struct sim *s, uint32_t hosts);
 /* Returns true if every replica is on the node to which the cluster map assigns it and has applied
  * its group's whole log. Otherwise writes the first discrepancy to `why`. */
 bool members_converged(struct sim *s, char *why, size_t size);

@@ -4,6 +4,7 @@
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
 #include "sim/members.h"
+#include "sim/regions.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
 
@@ -39,6 +40,8 @@
 #define FOLLOW_BOUND (4 * LIVENESS_BOUND)
 /* An upload to a node that has become unreachable must time out first. */
 #define BACKUP_BOUND (6 * LIVENESS_BOUND)
+/* Leaders that have moved recently follow the load only after 20 layout periods. */
+#define LEADERS_BOUND (3 * LIVENESS_BOUND)
 /* The scans for the feeds' initial data take round trips to each group, one after the other. */
 #define FEEDS_BOUND       (9 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
@@ -49,8 +52,8 @@
 #define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[] = {
-    "swarm",   "calm",    "crashes", "network", "disks", "clocks",  "elastic", "batches",
-    "reshape", "replace", "backup",  "follow",  "feed",  "general", "large",   NULL};
+    "swarm",   "calm",   "crashes", "network", "disks",   "clocks", "elastic", "batches", "reshape",
+    "replace", "backup", "follow",  "feed",    "general", "large",  "regions", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -178,7 +181,10 @@ static void draw_knobs(struct sim *s)
         s->knobs.replicas = roll < 85 ? 3 : 5;
     }
     s->nodes = s->initial_nodes;
-    if (sim_has(s, SIM_WITH_ELASTIC)) draw_elastic(s);
+    if (s->options.mode == SIM_REGIONS)
+        regions_draw_nodes(s);
+    else if (sim_has(s, SIM_WITH_ELASTIC))
+        draw_elastic(s);
     if (sim_has(s, SIM_WITH_LAYOUT)) draw_layout(s);
     draw_counter_start(s);
     draw_colocation(s);
@@ -203,13 +209,14 @@ static void draw_knobs(struct sim *s)
     c->txn_queue_ms = overload_queue_ms(s);
     if (s->groups == 2) c->secret = BYTES("what the nodes of this run share");
     s->drift_ppm = s->options.drift_ppm ? s->options.drift_ppm : (int32_t)c->timing.drift_ppm;
-    s->latency_ns =
+    s->link_ns = s->latency_ns =
         draw(s, 0, 2) ? 50 * MICROSECOND
                       : draw(s, 1, c->timing.election_ms < 640 ? c->timing.election_ms / 16 : 40) *
                             MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
     /* Without batches, the overload workload fills the queue of transactions much sooner. */
     c->no_txn_batching = c->txn_queue_ms && s->options.mode != SIM_BATCHES && draw(s, 0, 1);
+    regions_draw_knobs(s);
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->initial_nodes == 1;
     s->result->cover.five_nodes += s->initial_nodes == 5;
@@ -222,7 +229,8 @@ static void draw_knobs(struct sim *s)
 static uint64_t fault_phase_ms(const struct sim *s)
 {
     if (s->options.ticks) return s->options.ticks;
-    if (s->options.mode != SIM_SWARM && s->options.mode != SIM_LARGE) return TICKS_DEFAULT;
+    enum sim_mode mode = s->options.mode;
+    if (mode != SIM_SWARM && mode != SIM_LARGE && mode != SIM_REGIONS) return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
     if (s->fault_free) ms /= 2;
     return (uint64_t)(ms > TICKS_DEFAULT / 4 ? ms : TICKS_DEFAULT / 4);
@@ -365,6 +373,7 @@ static void await(struct sim *s, uint64_t began, uint64_t bound,
                   bool (*done)(struct sim *s, char *missing, size_t size))
 {
     char missing[200];
+    bound = regions_stretch(s, bound);
     while (!s->stop && !done(s, missing, sizeof missing)) {
         if (world_now(s->w) >= began + bound)
             sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
@@ -379,7 +388,8 @@ static void await_overload(struct sim *s, uint64_t began)
 {
     char missing[200];
     while (!s->stop && !overload_made_progress(s->overload, missing, sizeof missing)) {
-        uint64_t service_ns = overload_service_ns(s->overload), bound = CLIENTS_BOUND;
+        uint64_t service_ns = overload_service_ns(s->overload);
+        uint64_t bound = regions_stretch(s, CLIENTS_BOUND);
         if (service_ns > BACKLOG_ALLOWANCE) bound += service_ns - BACKLOG_ALLOWANCE;
         if (world_now(s->w) >= began + bound)
             sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
@@ -405,13 +415,14 @@ static uint32_t count_groups(const struct sim *s)
 static void await_convergence(struct sim *s)
 {
     char missing[200];
-    uint64_t began = world_now(s->w), bound = CONVERGENCE_BOUND;
+    uint64_t began = world_now(s->w), bound = regions_stretch(s, CONVERGENCE_BOUND);
     uint32_t fewest = count_groups(s);
-    while (!s->stop && !members_converged(s, missing, sizeof missing)) {
+    while (!s->stop && !(members_converged(s, missing, sizeof missing) &&
+                         zones_converged(s, missing, sizeof missing))) {
         uint32_t groups = count_groups(s);
         if (groups && groups < fewest) {
             fewest = groups;
-            bound += MERGE_BOUND;
+            bound += regions_stretch(s, MERGE_BOUND);
         }
         if (world_now(s->w) >= began + bound)
             sim_fail(s, SIM_LIVENESS, "the cluster has not converged after %u s: %s",
@@ -447,6 +458,7 @@ static void phase_liveness(struct sim *s)
     await_overload(s, began);
     await(s, began, JOBS_BOUND, jobs_done);
     await(s, began, BACKUP_BOUND, backup_done);
+    await(s, began, LEADERS_BOUND, zones_leaders_follow_load);
     run_for(s, SECOND);
     registers_stop_requests(s->registers);
     bank_stop_requests(s->bank);
@@ -479,6 +491,7 @@ static void phase_liveness(struct sim *s)
     backup_workload_require_progress(s->backup);
     await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     await_convergence(s);
+    await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);
 }
 
 static void check_history(struct sim *s)
@@ -605,6 +618,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->operator= operator_new(s);
     features_start(s, fault_phase_ns);
     workloads_new(s, fault_phase_ns);
+    regions_start(s);
     s->progress = progress_new(s);
     schedule_starts(s);
     world_after(s->w, CHECK_INTERVAL, check_invariants, s);
@@ -619,6 +633,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     workloads_free(s);
     operator_free(s->operator);
     progress_free(s->progress);
+    regions_free(s);
     result->hash = world_hash(s->w);
     world_free(s->w);
     nemesis_free(s->nemesis);

@@ -65,7 +65,8 @@ enum sim_mode {
     /* like SIM_SWARM, but the general workload has only those of the run's features beside it, and
      * more runs have splits and merges, or no faults */
     SIM_GENERAL,
-    SIM_LARGE, /* like SIM_SWARM, with enough nodes for slow heartbeats between some of them */
+    SIM_LARGE,   /* like SIM_SWARM, with enough nodes for slow heartbeats between some of them */
+    SIM_REGIONS, /* like SIM_SWARM, with nodes in distant zones (regions.h) */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -148,6 +149,11 @@ struct sim_options {
     X(admin_unknown) X(drains) X(undrains) X(removes) X(moves) X(split_requests) X(merge_requests) \
     X(leadership_yields) X(transactions) X(watched) X(watch_aborts) X(leader_requests) X(settings) \
     X(capacity_requests)                                                                           \
+    /* counters of the mode regions: its faults, and the checks that applied */                    \
+    X(zone_isolated) X(zone_one_way) X(zone_power_loss) X(zone_destroyed) X(zone_dead_node)        \
+    X(zone_rtt_jumps) X(zone_thin_routes) X(zone_load_moves) X(zone_snapshot_faults)               \
+    X(zone_configs) X(zone_leaders_listed) X(zone_leaders_auto) X(zone_status_safe)                \
+    X(zone_status_at_risk) X(zone_snapshots)                                                       \
     /* counters of changes of the number of groups */                                              \
     X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
     X(layout_merges_reversed) X(layout_drivers_changed)                                            \

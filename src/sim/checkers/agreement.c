@@ -7,6 +7,7 @@
 #include "node/wire/shared_buf.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/members.h"
+#include "sim/regions.h"
 
 #include <inttypes.h>
 
@@ -76,6 +77,7 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
     if (config && valid) {
         c->config = id;
         SIM_COUNT(s, configs);
+        zones_check_config(s, group, shared_buf_bytes(e->value));
     }
     s->result->cover.noops += e->kind == PAXOS_NOOP;
     s->result->cover.invalid += e->kind == PAXOS_DATA && !valid;

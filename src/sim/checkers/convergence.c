@@ -2,6 +2,7 @@
  * allows a node to lose its data, and verifies at the end of a run that all replicas are where the
  * map places them. */
 #include "ring/ring.h"
+#include "ring/zones.h"
 #include "sim/members.h"
 
 #include <inttypes.h>
@@ -177,6 +178,35 @@ bool members_may_lose(struct sim *s, const struct member *m)
     return true;
 }
 
+static bool keeps_majority_without(const struct sim *s, const struct paxos_config *c,
+                                   uint32_t hosts)
+{
+    uint32_t voters = 0, lost = 0;
+    for (const struct paxos_member *p = c->member; p < c->member + c->count; p++) {
+        if (p->role == PAXOS_LEARNER) continue;
+        voters++;
+        for (uint32_t i = 0; i < s->nodes; i++)
+            lost += hosts >> i & 1 && s->member[i].id == p->node;
+    }
+    return 2 * lost < voters;
+}
+
+bool members_may_lose_all(struct sim *s, uint32_t hosts)
+{
+    struct paxos_config at;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (hosts >> i & 1 && !members_may_lose(s, &s->member[i])) return false;
+    for (uint32_t g = 0; g < s->groups; g++) {
+        const struct paxos_config *c = members_newest_config(s, g, NULL);
+        if (c && !keeps_majority_without(s, c, hosts)) return false;
+        for (uint32_t i = 0; c && i < s->nodes; i++)
+            if (effective_config(&s->member[i], g, c, &at) &&
+                !keeps_majority_without(s, &at, hosts))
+                return false;
+    }
+    return true;
+}
+
 /* ---- convergence at the end of a run ---- */
 
 static struct member *member_of_id(struct sim *s, uint16_t id)
@@ -192,8 +222,9 @@ struct convergence {
     struct ring_settings settings;
     uint32_t serving; /* number of nodes that accept data replicas */
     bool enough; /* those nodes, plus a tie-breaking witness, suffice for the replication factor */
-    bool degraded;  /* a replica is on a node that is not serving, so merges must wait */
-    uint32_t slots; /* number of slots that belong to a group */
+    bool needs_no_witness; /* the data nodes suffice */
+    bool degraded;         /* a replica is on a node that is not serving, so merges must wait */
+    uint32_t slots;        /* number of slots that belong to a group */
     char *why;
     size_t size;
 };
@@ -223,6 +254,20 @@ static void count_serving(struct convergence *t)
     }
     bool tie = witness && t->serving >= 2 && t->serving % 2 == 0;
     t->enough = t->serving + tie >= t->settings.replicas;
+    t->needs_no_witness = t->serving >= t->settings.replicas;
+}
+
+/* Under `survive zone`, a node counts only if its zone has room for another voter. */
+static void count_room_in_zones(struct convergence *t)
+{
+    struct zone_table zones = {0};
+    struct ring_row row;
+    uint32_t replicas = t->settings.replicas;
+    for (uint16_t position = 1; position <= NODE_POSITIONS; position++)
+        if (node_ring_row(t->map, RING_ROW_NODE, node_ring_id_at(t->map, position), &row))
+            zone_table_add(&zones, &row.node, row.node.zone);
+    t->enough = zone_room(&zones, zones.serving, replicas) == replicas;
+    t->needs_no_witness = zone_room(&zones, zones.serving & zones.data, replicas) == replicas;
 }
 
 /* Returns true if the node may still have replicas in a converged cluster. A dead or draining node
@@ -248,7 +293,7 @@ static bool replica_converged(struct convergence *t, const struct ring_group *ro
     if (p->role != (is_witness(t, p->node) ? PAXOS_WITNESS : PAXOS_VOTER))
         return NOT_CONVERGED(t, "group %u: the member on node id %u has role %u", row->id, p->node,
                              p->role);
-    if (p->role == PAXOS_WITNESS && t->serving >= t->settings.replicas)
+    if (p->role == PAXOS_WITNESS && t->needs_no_witness)
         return NOT_CONVERGED(t, "group %u still has a witness although there are enough data nodes",
                              row->id);
     t->degraded |= !m || m->damaged || state_of(t, p->node) != RING_NODE_SERVING;
@@ -394,6 +439,7 @@ bool members_converged(struct sim *s, char *why, size_t size)
     (void)node_ring_row(t.map, RING_ROW_SETTINGS, 0, &row);
     t.settings = row.settings;
     count_serving(&t);
+    if (t.settings.zones.survive_zone) count_room_in_zones(&t);
     for (uint32_t g = 0; g < s->groups; g++)
         if (!group_converged(&t, g)) return false;
     for (uint32_t i = 0; i < s->nodes; i++)

@@ -1,14 +1,16 @@
 #include "sim/checkers/majority.h"
 
 #include "ring/ring.h"
+#include "sim/regions.h"
 
 /* ---- nodes and links ---- */
 
 static bool link_is_degraded(struct sim *s, uint32_t from, uint32_t to)
 {
     const struct world_link *l = world_link(s->w, from, to);
-    uint64_t normal_ns = from < s->nodes && to < s->nodes ? s->latency_ns : 50 * MICROSECOND;
-    return l->latency_ns != normal_ns || l->jitter_ns != normal_ns || l->drop_ppm || l->delay_ppm;
+    uint64_t normal_ns = from < s->nodes && to < s->nodes ? s->link_ns : 50 * MICROSECOND;
+    return l->latency_ns != normal_ns || l->jitter_ns != normal_ns || l->drop_ppm || l->delay_ppm ||
+           regions_route_is_degraded(s, from, to);
 }
 
 static bool link_is_healthy(struct sim *s, uint32_t from, uint32_t to)

@@ -8,13 +8,15 @@
 #include "sim/faults/nemesis.h"
 
 #include "ring/slot.h"
+#include "sim/regions.h"
 
 enum fault_family {
     FAMILY_CRASH = 1,
     FAMILY_NET = 2,
     FAMILY_DISK = 4,
     FAMILY_CLOCK = 8,
-    FAMILY_MEMBERSHIP = 16
+    FAMILY_MEMBERSHIP = 16,
+    FAMILY_ZONES = 32
 };
 
 struct fault_kind {
@@ -323,12 +325,11 @@ void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint6
 uint64_t nemesis_election_time(struct nemesis *n)
 {
     uint64_t both = n->s->knobs.timing.lease_ms + n->s->knobs.timing.election_ms;
+    if (n->s->regions) both += 2 * n->s->regions->rtt_max_ns / MILLISECOND;
     return draw_ms(n, both / 2, 3 * both);
 }
 
-/* Partitions the hosts in the bit mask `first` from the other nodes. `one_way` is 0 to block both
- * directions, 1 to block traffic from `first`, and 2 to block traffic to it. */
-static void partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time)
+void nemesis_partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time)
 {
     world_log(n->s->w, n->s->clients_host, "partitioning hosts with mask %x, %s, for %u ms", first,
               one_way == 0   ? "both ways"
@@ -345,7 +346,8 @@ static void partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, u
 
 static void partition(struct nemesis *n, uint32_t first, uint32_t one_way)
 {
-    partition_for(n, first, one_way, draw(n, 0, 1) ? duration(n) : nemesis_election_time(n));
+    nemesis_partition_for(n, first, one_way,
+                          draw(n, 0, 1) ? duration(n) : nemesis_election_time(n));
 }
 
 static void inject_partition(struct nemesis *n)
@@ -383,7 +385,7 @@ static void inject_isolate_leader(struct nemesis *n)
     struct member *m = nemesis_leader(n);
     if (!m || nemesis_has_partition(n)) return;
     SIM_COUNT(n->s, isolate_leader);
-    partition_for(n, 1u << m->host, (uint32_t)draw(n, 0, 2), nemesis_election_time(n));
+    nemesis_partition_for(n, 1u << m->host, (uint32_t)draw(n, 0, 2), nemesis_election_time(n));
 }
 
 /* Blocks a random set of links and restores them one by one in random order. */
@@ -407,7 +409,7 @@ static void inject_pause_long(struct nemesis *n)
     uint64_t time = nemesis_election_time(n);
     world_pause(n->s->w, m->host, time);
     if (n->s->nodes > 1 && !nemesis_has_partition(n) && draw(n, 0, 1))
-        partition_for(n, 1u << m->host, 0, time + draw_ms(n, 1, 500));
+        nemesis_partition_for(n, 1u << m->host, 0, time + draw_ms(n, 1, 500));
 }
 
 static void inject_client_partition(struct nemesis *n)
@@ -424,7 +426,7 @@ static void link_reset(struct sim *s, uint32_t from, uint32_t to)
 {
     struct world_link *l = world_link(s->w, from, to);
     bool far = from < s->nodes && to < s->nodes;
-    l->latency_ns = far ? s->latency_ns : 50 * MICROSECOND;
+    l->latency_ns = far ? s->link_ns : 50 * MICROSECOND;
     l->jitter_ns = l->latency_ns;
     l->ns_per_kib = 1000;
 }
@@ -773,6 +775,11 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_STORE_CORRUPTION] = {"store-corruption", FAMILY_DISK, 300000, 4000, 3,
                                 inject_store_corruption},
     [FAULT_BATCH] = {"batch", FAMILY_CRASH | FAMILY_NET, 400000, 800, 1, inject_batch_fault},
+    [FAULT_ZONE_CUT] = {"zone-cut", FAMILY_ZONES, 700000, 3000, 3, inject_zone_cut},
+    [FAULT_ZONE_LOSS] = {"zone-loss", FAMILY_ZONES, 400000, 5000, 3, inject_zone_loss},
+    [FAULT_RTT_JUMP] = {"rtt-jump", FAMILY_ZONES, 600000, 2000, 3, inject_rtt_jump},
+    [FAULT_THIN_ROUTE] = {"thin-route", FAMILY_ZONES, 400000, 4000, 3, inject_thin_route},
+    [FAULT_FREEZE] = {"freeze", FAMILY_ZONES, 600000, 1500, 3, inject_freeze_fault},
 };
 
 static void schedule_fire(void *ctx)
@@ -818,6 +825,11 @@ struct nemesis *nemesis_new(struct sim *s)
             has = replaces || (has && draw(n, 0, 1));
             if (replaces) mean /= 6;
         }
+        /* Recovery takes longer over distance, so the faults of single nodes are rarer. */
+        if (kinds[f].family == FAMILY_ZONES)
+            has &= s->regions != NULL;
+        else if (s->regions && f != FAULT_JOIN)
+            has &= draw(n, 0, 1), mean = regions_stretch(s, mean);
         /* A join is no fault, and replicas can move only if there are further nodes. */
         if (f != FAULT_JOIN && !run_allows(s, kinds[f].family)) has = false;
         if (s->nodes < kinds[f].nodes_min) has = false;
@@ -922,6 +934,7 @@ void nemesis_heal(struct nemesis *n, uint32_t keep_down)
         if (at == last) break;
     }
     links_heal(s, keep_down);
+    regions_heal(s);
     nemesis_after(n, 10 * MILLISECOND, retry_stuck_joins, 0, 0, 0);
 }
 

@@ -47,6 +47,11 @@ enum fault {
     FAULT_STORE_ERROR,
     FAULT_STORE_CORRUPTION,
     FAULT_BATCH,
+    FAULT_ZONE_CUT,
+    FAULT_ZONE_LOSS,
+    FAULT_RTT_JUMP,
+    FAULT_THIN_ROUTE,
+    FAULT_FREEZE,
     FAULTS,
 };
 
@@ -101,6 +106,7 @@ struct nemesis {
     bool restart[SIM_NODES_MAX]; /* a restart is already scheduled for this host */
     struct stale_log_scenario stale;
     struct batch_aim aim;
+    bool aims_at_freeze; /* a fault hits the next leader that freezes for a snapshot (aimed.c) */
     struct lasting_outage outage;
 };
 
@@ -136,6 +142,9 @@ void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint6
 /* Sets the latency of a link in one direction, and restores all its properties after `time`. */
 void nemesis_slow_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t latency,
                            uint64_t time);
+/* Partitions the hosts in the bit mask `first` from the other nodes. `one_way` is 0 to block both
+ * directions, 1 to block traffic from `first`, and 2 to block traffic to it. */
+void nemesis_partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time);
 /* Returns true if an injected fault currently blocks any network link between nodes. */
 bool nemesis_has_partition(const struct nemesis *n);
 /* Returns a random fault duration on the order of the lease duration plus the election timeout. */
@@ -147,8 +156,15 @@ void inject_format(struct nemesis *n);
 void inject_stale_log(struct nemesis *n);
 void inject_last_copy(struct nemesis *n);
 
-/* ---- A fault that is aimed at a batch of transactions (aimed.c) ---- */
+/* ---- Faults that are aimed at a batch of transactions or at a snapshot (aimed.c) ---- */
 void inject_batch_fault(struct nemesis *n);
+void inject_freeze_fault(struct nemesis *n);
+
+/* ---- Faults of zones and of the routes between them (zone_faults.c) ---- */
+void inject_zone_cut(struct nemesis *n);
+void inject_zone_loss(struct nemesis *n);
+void inject_rtt_jump(struct nemesis *n);
+void inject_thin_route(struct nemesis *n);
 
 /* ---- An outage that outlasts the bound of the progress check (outage.c) ---- */
 /* Schedules the outage in some of the seeds. Call it when the fault phase begins. */

@@ -4,6 +4,7 @@
  * command may be rejected, but only with one of the expected errors. */
 #include "ring/ring.h"
 #include "sim/members.h"
+#include "sim/regions.h"
 #include "sim/workloads/reply.h"
 
 #include <inttypes.h>
@@ -222,7 +223,10 @@ static void send_setting(struct operator* o)
         send_command(o, "SYNOD SET dead-node-timeout-ms %u",
                      (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
         break;
-    default: /* With fewer than three replicas, the fault budget would allow no data loss. */
+    default:
+        /* A smaller group may lack a majority if a zone with two of its replicas was just lost. */
+        if (o->s->regions) return send_command(o, "SYNOD SET replicas %u", o->s->knobs.replicas);
+        /* With fewer than three replicas, the fault budget would allow no data loss. */
         send_command(o, "SYNOD SET replicas %u", o->s->initial_nodes == 5 && draw(o, 0, 1) ? 5 : 3);
         break;
     }
@@ -385,7 +389,8 @@ uint64_t operator_poll(struct operator* o, uint64_t now)
         send_next_command(o);
     }
     if (o->open && !o->awaits_reply) return o->next_at;
-    if (now < o->sent_at + REQUEST_TIMEOUT) return o->sent_at + REQUEST_TIMEOUT;
+    uint64_t due = o->sent_at + regions_stretch(o->s, REQUEST_TIMEOUT);
+    if (now < due) return due;
     io_conn_close(o->conn, false);
     disconnected(o, draw(o, 0, 30) * MILLISECOND);
     return o->next_at;

@@ -1,6 +1,7 @@
 #include "sim/workloads/client.h"
 
 #include "ring/slot.h"
+#include "sim/regions.h"
 #include "sim/workloads/reply.h"
 
 /* The server's deadline for a request is 10 s, and a commit that has begun may take 2 s longer. */
@@ -37,6 +38,7 @@ void sim_client_put_arg(struct sim_client *c, const char *arg)
                                            "FLUSHDB", "FLUSHALL", "DELMATCH", NULL};
     struct sim_request *r = &c->request[c->requests - 1];
     r->has_script |= bytes_starts_with(bytes_str(arg), "EVAL");
+    r->takes_snapshot |= strcmp(arg, "SNAPSHOT") == 0;
     r->may_block |= is_one_of(arg, blocking);
     r->has_steps |= is_one_of(arg, stepwise);
     buf_printf(&c->text, "$%zu\r\n%s\r\n", strlen(arg), arg);
@@ -333,10 +335,19 @@ static void on_closed(void *ctx, struct io_conn *conn, int error)
 
 static const struct io_handler sim_client_handler = {on_opened, on_data, NULL, on_closed};
 
-static bool host_is_usable(const struct sim *s, uint32_t host)
+/* A client that looks for a part of a snapshot must try all zones. */
+static bool shuns_host(const struct sim_client *c, uint32_t host)
 {
+    return regions_shuns_host(c->pool->s, host) && !c->pool->ops->choose_node &&
+           !bytes_starts_with(bytes_str(c->last_error), "NOSNAPSHOT");
+}
+
+static bool host_is_usable(const struct sim_client *c, uint32_t host)
+{
+    const struct sim *s = c->pool->s;
     const struct member *m = &s->member[host];
-    return m->state != MEMBER_IDLE && !(s->faults_ended && (m->damaged || m->isolated));
+    return m->state != MEMBER_IDLE && !(s->faults_ended && (m->damaged || m->isolated)) &&
+           !shuns_host(c, host);
 }
 
 static void sim_client_connect(struct sim_client *c)
@@ -346,7 +357,7 @@ static void sim_client_connect(struct sim_client *c)
     uint32_t nodes = pool->s->nodes, to = (uint32_t)client_pool_draw(pool, 0, nodes - 1);
     const struct sim_client *neighbour = &pool->client[(c->id + 1) % pool->count];
     if (pool->shares_nodes && neighbour->conn && client_pool_draw(pool, 0, 4)) to = neighbour->node;
-    for (uint32_t i = 0; i < nodes && !host_is_usable(pool->s, to); i++) to = (to + 1) % nodes;
+    for (uint32_t i = 0; i < nodes && !host_is_usable(c, to); i++) to = (to + 1) % nodes;
     c->node = pool->ops->choose_node ? pool->ops->choose_node(pool->ctx, c) : to;
     c->connection_count++;
     snprintf(address, sizeof address, "10.0.0.%u:7000", c->node + 1);
@@ -380,6 +391,9 @@ static void sim_client_check_deadline(struct sim_client *c, uint64_t now)
     uint64_t steps = c->request[c->current].has_steps ? 1 + s->groups : 1;
     /* the node's clock may run slow */
     uint64_t deadline = steps * REPLY_DEADLINE / (uint64_t)(1000000 - s->drift_ppm) * 1000000;
+    /* a snapshot retries for 24 round trips more, and its last attempt takes up to 16 */
+    if (s->regions && c->request[c->current].takes_snapshot)
+        deadline += 40 * s->regions->rtt_max_ns;
     if (now <= c->sent_at + excused + deadline + REPLY_MARGIN) return;
     sim_fail(s, SIM_LIVENESS,
              "%s %u has had no reply from node %u for %u ms (%u ms of them excused by faults) to "
@@ -441,7 +455,7 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
         sim_client_connect(c);
     }
     bool idle = c->open && !c->request_name;
-    if (idle && c->switch_node) {
+    if (idle && (c->switch_node || shuns_host(c, c->node))) {
         sim_client_close(c, client_pool_draw(pool, 1, 60) * MILLISECOND, false);
         return c->next_at;
     }
@@ -495,7 +509,7 @@ void client_pool_start(struct client_pool *pool, struct sim *s)
     if (pool->ops->any_database)
         pool->db = (uint32_t)(hash_mix(s->options.seed + pool->ops->hash_tag) % 3);
     pool->io = world_io(s->w, s->clients_host);
-    pool->think_ns = client_pool_draw(pool, 2, 60) * MILLISECOND;
+    pool->think_ns = client_pool_draw(pool, 2, 60) * MILLISECOND + regions_think_ns(s);
     pool->timeout_ns = timeouts_ms[client_pool_draw(pool, 0, 3)] * MILLISECOND +
                        10 * s->latency_ns + 5 * s->write_ns;
     pool->step_ppm =
@@ -527,6 +541,6 @@ void client_pool_deinit(struct client_pool *pool)
 
 void client_pool_extend_timeout(struct client_pool *pool)
 {
-    pool->timeout_ns = 10 * SECOND;
+    pool->timeout_ns = regions_stretch(pool->s, 10 * SECOND);
     io_wake(pool->io);
 }

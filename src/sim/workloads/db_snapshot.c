@@ -8,9 +8,6 @@
 #include <stdlib.h>
 
 #define CHAINS 2
-/* The highest latency of a link at which snapshots must succeed. Each link's jitter is as large as
- * its latency, whereas the limit of a freeze follows only the lowest round-trip time. */
-#define LATENCY_MAX (10 * MILLISECOND)
 
 #define READS_MAX 40 /* attempts to read one split of a snapshot */
 
@@ -341,7 +338,7 @@ void snapshot_workload_free(struct snapshot_workload *k)
 void snapshot_workload_require_progress(struct snapshot_workload *k)
 {
     if (!k) return;
-    k->progress_required = k->pool.s->latency_ns <= LATENCY_MAX;
+    k->progress_required = sim_expects_snapshots(k->pool.s);
     client_pool_extend_timeout(&k->pool);
 }
 

@@ -86,7 +86,7 @@ static void draw_last(struct job_workload *k, struct tracked_job *e)
 {
     const struct sim *s = k->pool.s;
     e->after_faults = true;
-    e->plan.kind = s->latency_ns > LATENCY_MAX ? JOBS_TASKS : JOBS_BANK;
+    e->plan.kind = sim_expects_snapshots(s) ? JOBS_BANK : JOBS_TASKS;
     e->plan.tasks = 5;
 }
 

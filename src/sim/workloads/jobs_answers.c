@@ -200,7 +200,7 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     const struct sim *s = k->pool.s;
     char why[300];
     uint32_t world = 0;
-    if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE) || s->latency_ns > LATENCY_MAX)
+    if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE) || !sim_expects_snapshots(s))
         world |= JOBS_FAULTS;
     if (e->into && sim_has(s, SIM_WITH_FOLLOW)) world |= JOBS_FOLLOWING;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;

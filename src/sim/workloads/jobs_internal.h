@@ -10,10 +10,7 @@
 #include "sim/checkers/jobs_check.h"
 #include "sim/workloads/reply.h"
 
-#define JOB_CLIENTS 2
-#define LATENCY_MAX                                                                                \
-    (10 * MILLISECOND) /* Above this network latency, creating a snapshot may time out             \
-                          (sim/workloads/db_snapshot.c). */
+#define JOB_CLIENTS    2
 #define ROUND_JOBS_MAX 3
 
 enum job_request_kind {

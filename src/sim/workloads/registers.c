@@ -8,6 +8,7 @@
  * many of them is therefore retired: clients still read it, but write to a new one instead. */
 #include "ring/ring.h"
 #include "sim/members.h"
+#include "sim/regions.h"
 #include "sim/workloads/reply.h"
 
 #include <inttypes.h>
@@ -680,7 +681,8 @@ static const struct io_handler client_handler = {on_opened, on_data, NULL, on_cl
 static bool host_is_usable(const struct registers *l, uint32_t host)
 {
     const struct member *m = &l->s->member[host];
-    return !l->avoid[host] && m->state != MEMBER_IDLE && !(l->s->faults_ended && m->damaged);
+    return !l->avoid[host] && m->state != MEMBER_IDLE && !(l->s->faults_ended && m->damaged) &&
+           !regions_shuns_host(l->s, host);
 }
 
 static void client_connect(struct client *c)
@@ -748,7 +750,7 @@ static uint64_t client_poll(struct client *c, uint64_t now)
         if (now < c->next_at) return c->next_at;
         client_connect(c);
     }
-    if (c->switch_node && c->count == 0) {
+    if (c->count == 0 && (c->switch_node || (c->open && regions_shuns_host(l->s, c->node)))) {
         io_conn_close(c->conn, false);
         client_disconnected(c, draw(l, 1, 60) * MILLISECOND);
         return c->next_at;
@@ -805,7 +807,7 @@ struct registers *registers_new(struct sim *s)
     prng_init(&l->random, hash_mix(s->options.seed ^ 0x776f726b));
     objects_draw(l);
     l->clients = (uint32_t)draw(l, 2, 9);
-    l->think_ns = draw(l, 2, 40) * MILLISECOND;
+    l->think_ns = draw(l, 2, 40) * MILLISECOND + regions_think_ns(s);
     /* Short timeouts let clients reach a new leader while the old one still believes that it
      * leads. */
     static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};
@@ -859,7 +861,8 @@ void registers_require_writes(struct registers *l)
 {
     struct node *map = members_newest_map(l->s);
     struct ring_row row;
-    l->timeout_ns = 3 * SECOND; /* after the fault phase, clients wait longer for replies */
+    /* after the fault phase, clients wait longer for replies */
+    l->timeout_ns = regions_stretch(l->s, 3 * SECOND);
     for (uint32_t i = 0; i < RANGES; i++)
         require_write(l, i * SLOT_COUNT / RANGES, (i + 1) * SLOT_COUNT / RANGES);
     for (uint32_t g = 0; map && g < l->s->groups; g++)
