@@ -504,8 +504,9 @@ void election_on_prepare(struct step_ctx *t, const struct paxos_message *m)
     else {
         /* Members that promised this replica's ballot reject the new candidate until they learn of
          * its release. Waiting for the next campaign would cost several round trips. */
+        bool announce = px->role == PAXOS_CANDIDATE && distance_farthest_rtt(px, t->now);
         uint64_t rtt = distance_rtt(px, m->from) + paxos_quorum_rtt(px, t->now);
-        if (px->role != PAXOS_FOLLOWER) election_step_down(t, rtt && px->role == PAXOS_CANDIDATE);
+        if (px->role != PAXOS_FOLLOWER) election_step_down(t, announce);
         election_promise(t, m->ballot);
         election_leaderless(t, px->opt.election_timeout_ns + rtt +
                                    paxos_random(t, px->opt.election_timeout_ns));
