@@ -116,6 +116,14 @@ static void log_new_leader(struct group *g, uint16_t leader)
     n->group_log.led_by[node_position(leader)] += !listed;
 }
 
+/* Returns true if this node has just started and is still connecting to a distant node. */
+static bool is_connecting(const struct node *n)
+{
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && peer_may_connect_soon(node_peer(n, i))) return true;
+    return false;
+}
+
 /* Logs the outage of a group without a leader: early if too few voters are reachable to elect one,
  * otherwise only when the election takes unusually long. Returns when to check again. */
 static uint64_t check_outage(struct group *g)
@@ -126,6 +134,7 @@ static uint64_t check_outage(struct group *g)
     uint32_t voters = 0, reachable = 0;
     if (a->unavailable) return UINT64_MAX;
     if (n->now < handover_end(g)) return handover_end(g);
+    if (is_connecting(n)) return n->now + 10 * TICK;
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         size_t at = strlen(missing);
@@ -234,7 +243,7 @@ static void log_missing_peers(struct node *n)
     bool bootstrapping = n->identity.node_count && !n->ring.epoch;
     struct availability *a = &n->cluster.availability;
     if (a->remind_at == UINT64_MAX || !node_due(n, n->lifecycle.started_at + CONNECT_WAIT) ||
-        !node_due(n, a->remind_at))
+        !node_due(n, a->remind_at) || is_connecting(n))
         return;
     a->remind_at = bootstrapping ? n->now + REMIND_EVERY : UINT64_MAX;
     NODE_FOR_EACH (n, i) {

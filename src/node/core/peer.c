@@ -14,7 +14,8 @@ bool peer_is_in_handshake(const struct peer *p)
 bool peer_may_connect_soon(const struct peer *p)
 {
     uint64_t uptime = p->node->now - p->node->lifecycle.started_at;
-    return uptime < PEER_CONNECT_NS + (peer_is_in_handshake(p) ? PEER_HANDSHAKE_NS : 0);
+    bool answers = p->out && p->out->connected && !p->heartbeat_sent_at;
+    return uptime < PEER_CONNECT_NS + (answers ? PEER_HANDSHAKE_NS : 0);
 }
 
 struct buf *peer_out(struct node *n, uint16_t to)
