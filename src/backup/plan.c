@@ -146,8 +146,9 @@ static void cut_piece(struct plan *p, const struct piece *piece, uint32_t number
         struct span *span = &p->spans.at[i];
         uint64_t from_ts = span->state.shipped_ts;
         if (to_ts <= from_ts) continue;
-        span->state.since_ts = piece->kind == PIECE_GAP || piece->from_ts > from_ts;
-        if (span->state.since_ts && !MUTANT(plan_passes_gap)) continue;
+        span->state.since_ts =
+            (piece->kind == PIECE_GAP || piece->from_ts > from_ts) && !MUTANT(plan_passes_gap);
+        if (span->state.since_ts) continue;
         span->state.shipped_ts = to_ts;
         if (piece->records == 0) continue;
         struct plan_cut cut = {number, span->slot_lo, span->slot_hi, from_ts, to_ts};

@@ -303,7 +303,7 @@ TEST(a_long_idle_period_needs_fewer_indexes_and_a_write_ends_it)
         assert_string_equal(status(&t)->error, "");
         assert_true(backup_point_age_ms(node_of(&t)) < 1500);
     }
-    assert_in_range(object_bucket_stats(t.bucket).puts - puts, 3, 5);
+    assert_in_range(object_bucket_stats(t.bucket).puts - puts, 4, 6);
     for (int i = 0; i < 3; i++) {
         write_keys(&t, 1);
         cluster_run(&t.c, 500);

@@ -230,6 +230,31 @@ TEST(readers_see_only_restore_points_while_both_clusters_split_merge_and_fail_ov
     stop(&t);
 }
 
+TEST(jobs_see_only_restore_points)
+{
+    struct pair t;
+    struct buf storage = {0};
+    start_primary(&t, 3, 4);
+    site_command(&t.a, "MSET a0 0 a1 0 a2 0 a3 0 a4 0 a5 0 a6 0 a7 0");
+    (void)site_await_point(&t.a);
+    start_standby(&t, 3, 3, 1000);
+    set_reachable(t.b.source, false);
+    workload_run(&t.a, 60, 1);
+    int64_t ms = site_await_point(&t.a);
+    set_reachable(t.b.source, true);
+    int jobs = 0;
+    for (uint64_t steps = status(&t.b)->steps; status(&t.b)->state.point_ms < ms;) {
+        client_sendf(t.b.client, "JOB RUN SUM MATCH a?");
+        struct bytes reply = client_reply(t.b.client, &storage);
+        if (!memmem(reply.data, reply.size, "sum\r\n$1\r\n0\r\n", 12))
+            fail_msg("%.*s", (int)reply.size, reply.data);
+        jobs += status(&t.b)->steps > steps;
+    }
+    assert_true(jobs >= 3);
+    buf_deinit(&storage);
+    stop(&t);
+}
+
 TEST(users_parameters_functions_and_tokens_are_copied_and_nothing_is_evicted)
 {
     struct pair t;
@@ -255,6 +280,26 @@ TEST(users_parameters_functions_and_tokens_are_copied_and_nothing_is_evicted)
     request(&t.b, NULL, "END 0 0");
     await_phase(&t.b, STANDBY_NONE);
     client_check(t.b.client, "IDEMPOTENT token INCR n", ":1\r\n");
+    stop(&t);
+}
+
+/* Each list is checked, because the nodes would soon record their options again. */
+TEST(the_standby_keeps_its_own_nodes_records_of_the_retention)
+{
+    struct pair t;
+    struct bytes value;
+    start_primary(&t, 1, 1);
+    start_standby(&t, 3, 1, 0);
+    struct node *n = t.b.c.member[cluster_leader(&t.b.c, 0)].node;
+    const struct buf *list = &n->cluster.settings->cluster;
+    struct bytes record = BYTES(PARAMETER_RETENTION_PREFIX "3");
+    AWAIT(&t.b, parameters_find(buf_bytes(list), record, &value));
+    site_command(&t.a, "CONFIG SET timeout 77");
+    for (int i = 0; !parameters_find(buf_bytes(list), BYTES("timeout"), &value); i++) {
+        assert_true(i < 100000);
+        world_run(t.b.c.w, world_now(t.b.c.w) + 20000, NULL);
+    }
+    assert_true(parameters_find(buf_bytes(list), record, &value));
     stop(&t);
 }
 
@@ -285,12 +330,14 @@ TEST(expiry_follows_a_primary_whose_clock_was_ahead_and_the_lag_still_grows)
     struct pair t;
     start_primary(&t, 1, 2);
     start_standby(&t, 1, 2, 0);
+    cluster_kill(&t.a.c, 0);
     world_wall_jump(t.a.c.w, 0, 3600000);
-    cluster_run(&t.a.c, 500);
+    site_boot(&t.a);
     site_command(&t.a, "SET k v PX 2000");
     await_current(&t.b, &t.a);
     set_reachable(t.b.source, false);
     client_check(t.b.client, "EXISTS k", ":1\r\n");
+    assert_true(status(&t.b)->state.point_ms > site_now_ms(&t.b));
     assert_true(status(&t.b)->state.fresh_ms <= site_now_ms(&t.b));
     cluster_run(&t.b.c, 2500);
     client_check(t.b.client, "EXISTS k", ":0\r\n");
@@ -378,6 +425,24 @@ TEST(a_snapshot_waits_for_the_end_of_an_oversized_millisecond)
     AWAIT(&t.b, status(&t.b)->state.next_part > 2);
     site_command(&t.b, "SNAPSHOT CREATE");
     assert_false(status(&t.b)->state.loading);
+    stop(&t);
+}
+
+TEST(a_batch_that_is_too_large_for_a_smaller_leader_is_applied_in_parts)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    prepare_standby(&t.b, &t, &t.a, 3, 6, 0);
+    site_boot(&t.b);
+    cluster_run(&t.b.c, 1000);
+    uint32_t applier = cluster_leader(&t.b.c, 0), last = group_at_slot(site_node(&t.b), 16383)->id;
+    uint32_t small = cluster_leader(&t.b.c, last);
+    assert_int_not_equal(small, applier);
+    t.b.c.member[applier].node->replicas.effects_max = 400u << 10;
+    group_of(t.b.c.member[small].node, last)->shard->effects_max = 150u << 10;
+    site_command(&t.a, "EVAL \"for i=1,900 do redis.call('set','{x}'..i,('v'):rep(160)) end\" 0");
+    AWAIT(&t.b, status(&t.b)->state.loading);
+    expect_current(&t.b, &t.a);
     stop(&t);
 }
 
@@ -472,6 +537,33 @@ TEST(a_standby_stops_before_pruned_log_and_can_still_be_promoted)
     await_phase(&t.b, STANDBY_NONE);
     client_check(t.b.client, "KEYS *", "*1\r\n$6\r\nbefore\r\n");
     assert_string_equal(status(&t.b)->error, "");
+    stop(&t);
+}
+
+TEST(a_standby_stops_at_a_gap)
+{
+    struct pair t;
+    site_prepare(&t.a, t.bucket = object_bucket_new(1), NULL, 1, 2);
+    parameters_append(&t.a.settings, BYTES("backup-log-limit"), BYTES("300kb"));
+    t.a.c.member[0].config.startup_settings = buf_bytes(&t.a.settings);
+    t.a.c.member[0].config.wal_segment_bytes = 128u << 10;
+    t.a.c.member[0].config.wal_quota_bytes = 256u << 10;
+    site_boot(&t.a);
+    site_await_backup(&t.a);
+    start_standby(&t, 1, 2, 0);
+    site_command(&t.a, "SET before 1");
+    await_current(&t.b, &t.a);
+    set_reachable(t.a.target, false);
+    for (int i = 0; i < 500; i++) {
+        site_command(&t.a, i % 2 ? "SETRANGE lost 3999 x" : "SETRANGE lost{06S} 3999 y");
+        if (i % 50 == 0) cluster_run(&t.a.c, 200);
+    }
+    set_reachable(t.a.target, true);
+    AWAIT(&t.a, backup_status(site_node(&t.a))->gaps);
+    site_command(&t.a, "SET after 1");
+    (void)site_await_point(&t.a);
+    await_stuck(&t.b, "it has a gap or was pruned");
+    client_check(t.b.client, "KEYS *", "*1\r\n$6\r\nbefore\r\n");
     stop(&t);
 }
 
@@ -686,6 +778,21 @@ TEST(a_promotion_with_transactions_in_doubt_leaves_ordinary_object_ids)
     assert_true(next_objid_min(&t.b) > rows.objid_max);
     assert_true(expect_total(t.b.client));
     workload_run(&t.b, 5, WORKLOAD_ALL);
+    stop(&t);
+}
+
+TEST(a_full_disk_stops_new_data_but_not_a_promotion)
+{
+    struct pair t;
+    start_primary(&t, 1, 2);
+    start_standby(&t, 1, 2, 0);
+    world_disk(t.b.c.w, 0)->taken = (uint64_t)io_disk_free_bytes(world_io(t.b.c.w, 0));
+    AWAIT(&t.b, site_node(&t.b)->wal_status.full);
+    site_command(&t.a, "SET k v");
+    AWAIT(&t.b, strstr(status(&t.b)->error, "disk"));
+    request(&t.b, NULL, "END 0 0");
+    await_phase(&t.b, STANDBY_NONE);
+    client_check(t.b.client, "DEL k", ":0\r\n");
     stop(&t);
 }
 

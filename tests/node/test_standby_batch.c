@@ -129,7 +129,9 @@ static void model_apply(struct model *m, struct standby_batch *batch)
 static void model_step(struct model *m)
 {
     struct standby_fetch *f = &m->fetch;
-    for (f->has_batch = false; !f->has_batch;) {
+    f->has_batch = false;
+    for (int runs = 0; !f->has_batch; runs++) {
+        assert_true(runs < 1000);
         standby_fetch_run(f);
         if (f->result > ARCHIVE_END) fail_msg("%s", f->error.text);
         assert_true(f->has_batch || f->result == ARCHIVE_OK);

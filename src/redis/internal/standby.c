@@ -4,7 +4,7 @@
 #include "redis/command/scan_txn.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/role.h"
-#include "redis/internal/write_set.h"
+#include "ring/parameters.h"
 #include "shard/effects.h"
 
 #define STATE_VERSION 1
@@ -142,6 +142,8 @@ static const char *request_follow(const struct standby_request *r, bool has_feed
 {
     if (s->phase == STANDBY_FOLLOWING && s->archive == r->archive) return NULL;
     if (s->phase != STANDBY_PAUSED) return "ERR only a paused primary can begin to follow a backup";
+    if (s->archive == r->archive && r->ms < s->point_ms)
+        return "ERR this cluster has already applied that backup beyond the given time";
     if (has_feeds && !MUTANT(standby_follows_with_feeds))
         return "ERR a standby cannot have change feeds; drop them with FEED DROP, and try again";
     *s = (struct standby_state){.phase = STANDBY_FOLLOWING,
@@ -305,6 +307,29 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
 
 /* ---- users and parameters ---- */
 
+static void copy_parameters(struct buf *out, struct bytes list, bool of_nodes)
+{
+    struct parameter p;
+    for (struct reader r = reader_of(list); parameters_next(&r, &p);)
+        if (bytes_starts_with(p.name, PARAMETER_RETENTION_PREFIX) == of_nodes)
+            parameters_append(out, p.name, p.value);
+}
+
+/* The entries that nodes have set for themselves stay those of this cluster's nodes. */
+static void adopt_parameters(struct map_change *map, struct bytes primary)
+{
+    struct buf list = {0};
+    struct ring_row row;
+    copy_parameters(&list, primary, false);
+    if (map_get_row(map->v, RING_ROW_PARAMETERS, 0, &row) == ROW_FOUND)
+        copy_parameters(&list, row.parameters.list, true);
+    row = (struct ring_row){RING_ROW_PARAMETERS, .parameters.list = buf_bytes(&list)};
+    if (list.size > PARAMETERS_BYTES_MAX || MUTANT(standby_adopts_node_records))
+        row.parameters.list = primary;
+    map_put_row(map, &row);
+    buf_deinit(&list);
+}
+
 /* A step cannot write the cluster map itself, because the map's commands ignore locks. */
 static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -319,7 +344,9 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
         standby_row_key(&key, STANDBY_ROW_MAP);
         buf_u8(&key, types[i]);
         if (view_get(v, buf_bytes(&key), &value) != VIEW_FOUND) continue;
-        if (ring_row_decode(value, &row) && row.type == types[i]) map_put_row(&map, &row);
+        bool valid = ring_row_decode(value, &row);
+        if (valid && row.type == RING_ROW_USERS) map_put_row(&map, &row);
+        if (valid && row.type == RING_ROW_PARAMETERS) adopt_parameters(&map, row.parameters.list);
         view_del(v, buf_bytes(&key));
     }
     map_change_end(&map);

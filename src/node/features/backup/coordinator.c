@@ -23,7 +23,7 @@
 #define SWEEP_OBJECTS_MAX   1000 /* per job */
 /* After this many rounds without a write, only every IDLE_ROUNDS_PER_INDEX-th round appends. */
 #define IDLE_ROUNDS_MIN       60
-#define IDLE_ROUNDS_PER_INDEX 5 /* well below SLOW_INTERVALS */
+#define IDLE_ROUNDS_PER_INDEX 4 /* the lag of a standby stays below 5 intervals */
 
 static void free_objects(struct buf *objects)
 {

@@ -35,10 +35,10 @@ static void reject(struct standby_fetch *f)
 static bool is_full(const struct standby_fetch *f, int64_t added_ms)
 {
     bool is_large = standby_builder_bytes(f->builder) >= f->start.batch_bytes;
-    if (is_large && MUTANT(standby_splits_millisecond)) return true;
     if (!standby_builder_may_end(f->builder) || (!is_large && f->start.until_ms == INT64_MAX))
         return false;
     int64_t point_ms = log_reader_position(f->reader).point_ms;
+    if (MUTANT(standby_splits_millisecond) && point_ms > f->position.point_ms) added_ms = 0;
     return point_ms >= added_ms && (is_large || point_ms >= f->start.until_ms);
 }
 
