@@ -316,6 +316,22 @@ TEST(leaders_and_sentinels_master_use_the_first_listed_zone_that_works)
     cluster_deinit(&c);
 }
 
+TEST(a_draining_leader_hands_over_within_its_zone)
+{
+    struct cluster c;
+    start(&c, "abc", 1, 3);
+    join(&c, 'c');
+    expect(&c, 0, "SYNOD SET leader-zones c", "+OK\r\n");
+    cluster_run(&c, 2000);
+    expect(&c, 0, "SYNOD NODE DRAIN 3", "+OK\r\n");
+    for (int i = 0; i < 100; i++) {
+        cluster_run(&c, 20);
+        assert_true(cluster_leader(&c, 0) >= 2);
+    }
+    expect_members(&c, 0, "124");
+    cluster_deinit(&c);
+}
+
 static void send_commands(struct cluster *c, uint32_t node, uint32_t ms)
 {
     struct client *k = client_open(c, node);

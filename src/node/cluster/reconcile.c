@@ -203,17 +203,20 @@ static bool keep_zones(const struct group *g, struct paxos_config *next)
 }
 
 /* The leader is to be removed. It transfers its leadership to a target voter that has caught up,
- * and the new leader then removes it. */
+ * in the best zone for leaders, and the new leader then removes it. */
 static void hand_over_to_target(struct group *g)
 {
+    uint16_t best = 0;
+    int best_zone = -1;
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         if (m->replica == g->replica || m->role != PAXOS_VOTER || !is_target(g, m->node) ||
             !caught_up(g, m))
             continue;
-        group_hand_over(g, m->replica);
-        return;
+        int zone = zone_preference(&g->node->ring.zones, node_row(g->node, m->node));
+        if (zone > best_zone) best = m->replica, best_zone = zone;
     }
+    if (best) group_hand_over(g, best);
 }
 
 static bool may_change(const struct group *g)

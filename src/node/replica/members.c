@@ -84,6 +84,10 @@ uint16_t group_preferred_leader(const struct group *g)
         if (merit > best) best = merit, count = 0;
         if (merit == best) voter[count++] = m->node;
     }
+    /* A leaving leader waits for its replacement rather than hand over to a worse zone. */
+    if (best >= 0 && zone_preference(&g->node->ring.zones, node_row(g->node, self)) > best &&
+        g->leading)
+        return self;
     uint16_t preferred = count ? voter[g->id % count] : 0;
     for (uint32_t i = 0; i < count; i++) {
         if (voter[i] == g->row.leader) return voter[i];
