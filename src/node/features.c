@@ -12,7 +12,6 @@ const struct feature *const features[FEATURE_COUNT + 1] = {
     [FEATURE_EXPORT] = &export_feature,
     [FEATURE_FEEDS] = &feeds_feature,
     [FEATURE_JOBS] = &jobs_feature,
-    [FEATURE_PROMOTION] = &promotion_feature,
     [FEATURE_SENTINEL] = &sentinel_feature,
     [FEATURE_STANDBY] = &standby_feature,
     /* clang-format on */

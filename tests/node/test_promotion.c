@@ -399,6 +399,36 @@ TEST(a_forced_promotion_without_the_store_marks_it_later_and_can_be_undone)
     tear_down(&t);
 }
 
+struct hanging_ops {
+    struct object_store_ops ops;
+    struct world *world;
+    uint32_t host;
+};
+
+static enum object_status get_hangs(struct object_store *store, const char *name, size_t size_max,
+                                    struct buf *out, struct object_error *error)
+{
+    const struct hanging_ops *h = (const struct hanging_ops *)store->ops;
+    (void)name, (void)size_max, (void)out;
+    world_delay_work(h->world, h->host, 60000 * MILLISECOND);
+    return object_fail(error, "timed out");
+}
+
+TEST(a_forced_promotion_does_not_wait_for_a_store_that_hangs)
+{
+    struct fixture t;
+    set_up(&t);
+    struct hanging_ops hanging = {*t.b.other->ops, t.b.c.w, cluster_leader(&t.b.c, 0)};
+    hanging.ops.get = get_hangs;
+    t.b.other->ops = &hanging.ops;
+    cluster_run(&t.a.c, 1000);
+    uint64_t began = world_now(t.a.c.w);
+    expect_done(&t, command(PROMOTION_FORCED, &t.b, NULL));
+    assert_in_range(world_now(t.a.c.w) - began, 5000 * MILLISECOND, 7000 * MILLISECOND);
+    expect(&t.b, "SET k v", "+OK");
+    tear_down(&t);
+}
+
 TEST(a_released_primary_that_is_forced_keeps_its_standby)
 {
     struct fixture t;

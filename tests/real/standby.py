@@ -18,9 +18,11 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, ThreadGroup, expect, free_ports, main, refused, run, scenario, until
+from harness import SCENARIOS, Err, ThreadGroup, expect, free_ports, main, refused, run, scenario, until
 from ledger import ACCOUNTS, OPENING_BALANCE, Ledger, now_ms
 from restore import backed_up_cluster, restore_command, wait_point
+
+SCENARIOS.clear()  # restore.py has registered its own
 
 GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/standby.md"
 
@@ -203,6 +205,34 @@ def an_encrypted_standby_grows_explains_mistakes_and_survives_killed_commands(en
     ledger.check(west.any(), now_ms())
     ledger.check(east.any(), catch_up(east))
     until(60, "the probe follows", lambda: probe(http, "/primary") == 200)
+
+
+@scenario(limit=240, backends=("epoll",), heavy=True)
+def a_second_standby_follows_a_planned_promotion_and_reports_a_forced_one(env):
+    east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=2).up()
+    ledger = Ledger(both := BothClusters(east), tellers=2, pause=0.01)
+    west, north = (create_standby(env, east, f"{env.dir}/east", f"{env.dir}/{name}", nodes=1, groups=groups)
+                   for name, groups in (("west", 3), ("north", 1)))
+    both.nodes += west.nodes + north.nodes
+    with ledger, Auditors(east, west, north) as auditors:
+        switch_over(west, east, ledger, auditors)
+        auditors.wait_progress(north)
+        refused(standby(north, "promote", "--primary", address(west)), "follows the backup")
+        refused(standby(north, "promote", "--primary", address(east)), "not a primary")
+        switch_over(east, west, ledger, auditors)
+        auditors.wait_progress(north)
+    ledger.check(north.any(), catch_up(north))
+
+    run(standby(west, "promote", "--force"), check=True)  # The primary still runs.
+    wait_role(east, "retired")
+    until(60, "the other standby learns of it", lambda: info(north.any())["standby_successor_id"])
+    refused(standby(north, "promote", "--force"), "has taken over", "--ignore-successor")
+    east.kill_all(), west.kill_all()
+    cut_off(f"{env.dir}/east")
+    expect("not yet marked" in run(standby(north, "promote", "--force", "--ignore-successor"), check=True).stderr)
+    expect("yet to mark" in run(standby(north, "status"), check=True).stdout)
+    run(standby(north, "forget"), check=True)
+    expect("yet to mark" not in run(standby(north, "status"), check=True).stdout)
 
 
 @scenario(limit=120, backends=("epoll",), heavy=True)

@@ -7,13 +7,14 @@
 #include "cli/retry_client.h"
 #include "redis/protocol/info_text.h"
 
-#define QUIET_MS 1000 /* a shorter wait is not reported */
+#define QUIET_MS 1500 /* a shorter wait is not reported */
 
 static const char usage[] =
     "usage: synod standby status [--at HOST:PORT]\n"
     "       synod standby promote --primary HOST:PORT [--at HOST:PORT]\n"
     "       synod standby promote --force [--at HOST:PORT]\n"
     "       synod standby abandon [--at HOST:PORT]\n"
+    "       synod standby forget [--at HOST:PORT]\n"
     "\n"
     "A standby is a read-only cluster that follows the backup of another one, its primary.\n"
     "`synod restore --standby` creates it. `status` shows a cluster's role and lag.\n"
@@ -24,7 +25,10 @@ static const char usage[] =
     "writes that the standby cannot read from the backup.\n"
     "\n"
     "`abandon` resumes the writes of the primary at --at after an interrupted promotion. It\n"
-    "fails if the standby may accept writes already.\n";
+    "fails if the standby may accept writes already.\n"
+    "\n"
+    "`forget` stops the attempts to retire the old primary after a forced promotion. Use it\n"
+    "only if that cluster and its backup target are gone for good.\n";
 
 struct standby_args {
     char at[OPTION_ADDRESS_MAX], primary[OPTION_ADDRESS_MAX];
@@ -50,6 +54,19 @@ static int show_status(const struct standby_args *a)
     return status;
 }
 
+static int forget(const struct standby_args *a)
+{
+    struct client *c = admin_connect(a->at);
+    const struct client_reply *r = c ? admin_call(c, "SYNOD STANDBY STATUS") : NULL;
+    int status = !r ? EXIT_FAILED : r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
+    if (status == EXIT_DONE && info_text_number(r->text, "standby_owes_mark"))
+        status = admin_call_ok(c, "SYNOD STANDBY MARKED %lld",
+                               (long long)info_text_number(r->text, "standby_revision"));
+    if (status == EXIT_DONE) puts("This cluster has no backup left to mark as retired.");
+    client_free(c);
+    return status;
+}
+
 /* Makes one attempt, because the promotion retries by itself. */
 static void send_step(struct promotion *p, struct retry_client *rc, const struct promotion_step *s)
 {
@@ -69,8 +86,8 @@ static void send_step(struct promotion *p, struct retry_client *rc, const struct
 static int run(struct promotion *p, struct retry_client side[2], uint64_t timeout_s)
 {
     const char *verb = p->kind == PROMOTION_ABANDON ? "abandon the promotion" : "promote";
-    char shown[sizeof p->message] = "";
-    uint64_t began_ms = clock_ms();
+    char reason[sizeof p->message] = "";
+    uint64_t began_ms = clock_ms(), show_at = UINT64_MAX;
     for (;;) {
         struct promotion_step step = promotion_next(p);
         if (step.action == PROMOTION_DONE) return EXIT_DONE;
@@ -78,8 +95,9 @@ static int run(struct promotion *p, struct retry_client side[2], uint64_t timeou
         if (clock_ms() - began_ms > timeout_s * 1000)
             return cli_fail("timed out: %s; see `synod standby status`, and run the command again",
                             p->message);
-        if (clock_ms() - began_ms > QUIET_MS && strcmp(shown, p->message) != 0)
-            fprintf(stderr, "waiting: %s\n", strcpy(shown, p->message));
+        if (strcmp(reason, p->message) != 0)
+            strcpy(reason, p->message), show_at = clock_ms() + QUIET_MS;
+        if (clock_ms() >= show_at) fprintf(stderr, "waiting: %s\n", reason), show_at = UINT64_MAX;
         send_step(p, &side[step.side], &step);
     }
 }
@@ -136,14 +154,15 @@ static int run_verb(const char *command, const char *verb, const struct standby_
         return promote(a, a->force ? PROMOTION_FORCED : PROMOTION_PLANNED);
     }
     bool abandons = strcmp(verb, "abandon") == 0;
-    if (!abandons && strcmp(verb, "status") != 0) {
+    bool forgets = strcmp(verb, "forget") == 0;
+    if (!abandons && !forgets && strcmp(verb, "status") != 0) {
         suggest_offer(&nearest, "status"), suggest_offer(&nearest, "promote");
-        suggest_offer(&nearest, "abandon");
+        suggest_offer(&nearest, "abandon"), suggest_offer(&nearest, "forget");
         return cli_unknown(command, "subcommand", &nearest);
     }
     if (*a->primary || a->force || a->ignore_successor)
         return cli_usage(command, "%s accepts only --at and --timeout", verb);
-    return abandons ? promote(a, PROMOTION_ABANDON) : show_status(a);
+    return abandons ? promote(a, PROMOTION_ABANDON) : forgets ? forget(a) : show_status(a);
 }
 
 int cmd_standby(int argc, char **argv)
@@ -163,7 +182,8 @@ int cmd_standby(int argc, char **argv)
     int arg_count;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
-    if (arg_count == 0) return cli_usage(argv[0], "missing subcommand: status, promote or abandon");
+    if (arg_count == 0)
+        return cli_usage(argv[0], "missing subcommand: status, promote, abandon or forget");
     if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
     return run_verb(argv[0], argv[1], &a);
 }

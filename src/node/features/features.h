@@ -13,7 +13,6 @@ enum feature_id {
     FEATURE_EXPORT,
     FEATURE_FEEDS,
     FEATURE_JOBS,
-    FEATURE_PROMOTION,
     FEATURE_SENTINEL,
     FEATURE_STANDBY,
     FEATURE_COUNT,
@@ -25,7 +24,6 @@ extern const struct feature eviction_feature;
 extern const struct feature export_feature;
 extern const struct feature feeds_feature;
 extern const struct feature jobs_feature;
-extern const struct feature promotion_feature;
 extern const struct feature sentinel_feature;
 extern const struct feature standby_feature;
 

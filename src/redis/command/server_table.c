@@ -600,7 +600,8 @@ const struct command local_commands[] = {
         "cluster", "synod 0.11", "O(1)",
         "Returns the cluster's role and lag, or performs one step of `synod standby promote`",
         "<STATUS | YIELD revision id target endpoint | RESUME revision | RELEASE revision | "
-        "PROMOTE revision last-ms objid | FOLLOW revision first-ms | FORCE revision>",
+        "PROMOTE revision last-ms objid | FOLLOW revision first-ms | FORCE revision | MARKED "
+        "revision>",
         .cluster_version = 7),
     SUB("status", "synod", -2, CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of groups",

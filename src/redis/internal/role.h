@@ -16,9 +16,9 @@
  *   PROMOTE last_ms objid_max  standby  -> promoting  and then primary
  *   FOLLOW first_ms            released -> standby
  *   FORCE                      standby  -> promoting; released or retired -> primary
+ *   MARKED                     the owed mark is written, or is no longer wanted
  *
  *   END                        ends the applying of a forced promotion
- *   MARKED                     records that the owed mark is written
  *   RETIRE id serial           primary, yielding or released -> retired; a standby ignores the mark
  *
  * The functions have no state, so any thread may call them. */

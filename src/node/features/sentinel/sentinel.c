@@ -330,7 +330,7 @@ static const struct local_handler commands[] = {
 static bool reports_replica(struct node *n, struct reported_master *out)
 {
     bool is_replica = setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
-                      sentinel_master(n) != n->identity.node &&
+                      !node_is_copy(n, &(uint32_t){0}) && sentinel_master(n) != n->identity.node &&
                       sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
     if (!is_replica) return false;
     struct sentinel_endpoint master = parse_endpoint(node_client_address(n, sentinel_master(n)));

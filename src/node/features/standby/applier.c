@@ -4,8 +4,8 @@
 #include "crypto/keyring.h"
 #include "node/coordinator/coordinator.h"
 #include "node/core/settings.h"
-#include "node/features/features.h"
 #include "node/features/standby/fetch.h"
+#include "node/features/standby/promotion.h"
 #include "redis/command/follow.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
@@ -66,7 +66,7 @@ struct applier {
 
 static struct applier *applier_of(const struct node *n)
 {
-    return n->feature[FEATURE_STANDBY];
+    return standby_of(n)->applier;
 }
 
 const struct applier_status *applier_status(const struct node *n)
@@ -549,7 +549,7 @@ static struct applier *follow_leadership(struct node *n, const struct group *g)
     bool leading = n->lifecycle.active && g && g->leading && g->shard && !g->broken &&
                    node_cluster_version(n) >= STANDBY_CLUSTER_VERSION;
     if (!a && !leading) return NULL;
-    if (!a) a = n->feature[FEATURE_STANDBY] = mem_zalloc(sizeof *a), a->node = n;
+    if (!a) a = standby_of(n)->applier = mem_zalloc(sizeof *a), a->node = n;
     if (leading != a->leading || (leading && g->leadership.ballot != a->ballot)) {
         forget(a);
         a->leading = leading;
@@ -589,5 +589,5 @@ void applier_deinit(struct node *n)
     forget(a);
     standby_fetch_deinit(&a->fetch);
     mem_free(a);
-    n->feature[FEATURE_STANDBY] = NULL;
+    standby_of(n)->applier = NULL;
 }

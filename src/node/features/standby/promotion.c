@@ -6,7 +6,6 @@
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "node/features/standby/applier.h"
-#include "node/frontend/server_commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -305,6 +304,13 @@ static void on_read(void *ctx, struct parsed_reply got)
     l->is_current = true;
     l->read_at = is_repeated ? 0 : r.state.stamp ? n->now + read_delay(&r) : UINT64_MAX;
     publish(n, got.bytes, &r);
+}
+
+void promotion_note_command(struct node *n, const struct command *cmd)
+{
+    if (cmd->fn != role_set && strcmp(cmd->name, "standby-request") != 0) return;
+    leader_of(n)->read_at = 0;
+    node_schedule_tick(n, 0);
 }
 
 void promotion_tick(struct node *n)

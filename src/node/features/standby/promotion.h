@@ -11,6 +11,7 @@
 
 #include "backup/retirement.h"
 #include "node/features/features.h"
+#include "node/frontend/server_commands.h"
 #include "redis/internal/role.h"
 
 #define PROMOTION_ERROR_BYTES sizeof(struct object_error)
@@ -59,14 +60,26 @@ struct promotion_node {
     struct request *checked; /* the request that waits for it */
 };
 
+/* The state of the whole feature. */
+struct standby_node {
+    struct applier *applier; /* NULL until this node has led group 0 */
+    struct promotion_node promotion;
+};
+
+static inline struct standby_node *standby_of(const struct node *n)
+{
+    return n->feature[FEATURE_STANDBY];
+}
+
 static inline struct promotion_node *promotion_of(const struct node *n)
 {
-    return n->feature[FEATURE_PROMOTION];
+    return &standby_of(n)->promotion;
 }
 
 /* ---- promotion.c ---- */
 
 void promotion_tick(struct node *n);
+void promotion_note_command(struct node *n, const struct command *cmd);
 bool promotion_on_frame(struct peer *p, struct bytes payload);
 /* Returns role_report.fresh_ms for rows that have just been read. */
 int64_t promotion_fresh_ms(const struct node *n, const struct role_rows *r);
@@ -76,5 +89,13 @@ void promotion_update_copy(struct node *n);
  * later, or at once if the store cannot be opened. */
 void promotion_start_job(struct node *n, struct store_job *j, enum store_task task,
                          const struct role_backup *b, void (*done)(struct store_job *j));
+
+/* ---- promotion_report.c: hooks of struct feature ---- */
+
+extern const struct local_handler promotion_commands[];
+extern const struct feature_info promotion_info[];
+void promotion_put_status(struct node *n, struct json_t *cluster);
+bool promotion_reports_replica(struct node *n, struct reported_master *out);
+bool promotion_is_copy(struct node *n, uint32_t *age_ms);
 
 #endif

@@ -1,9 +1,5 @@
-/* The table of the promotion feature (promotion.h): SYNOD STANDBY, and the role in INFO, in the
- * status and in the frontend. */
+/* SYNOD STANDBY, and the role in INFO, in the status and in the frontend (promotion.h). */
 #include "node/features/standby/promotion.h"
-
-#include "base/mem.h"
-#include "node/frontend/server_commands.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -33,7 +29,7 @@ static uint64_t successor_of(const struct role_report *r)
     return role == ROLE_STANDBY ? r->successor : 0;
 }
 
-static bool is_copy(struct node *n, uint32_t *age_ms)
+bool promotion_is_copy(struct node *n, uint32_t *age_ms)
 {
     const struct promotion_node *p = promotion_of(n);
     if (!p->has_ticked) promotion_update_copy(n);
@@ -43,10 +39,10 @@ static bool is_copy(struct node *n, uint32_t *age_ms)
 }
 
 /* A standby does not know the address of its primary. */
-static bool reports_replica(struct node *n, struct reported_master *out)
+bool promotion_reports_replica(struct node *n, struct reported_master *out)
 {
     const struct role_report *r = &promotion_of(n)->report;
-    if (!is_copy(n, &(uint32_t){0})) return false;
+    if (!promotion_is_copy(n, &(uint32_t){0})) return false;
     *out = (struct reported_master){"?", 0, r->fresh_ms && !*r->error && !successor_of(r)};
     return true;
 }
@@ -112,7 +108,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
     put_report(n, &promotion_of(n)->report, out);
 }
 
-static void put_status(struct node *n, json_t *cluster)
+void promotion_put_status(struct node *n, json_t *cluster)
 {
     const struct role_report *r = &promotion_of(n)->report;
     struct buf summary = {0};
@@ -230,7 +226,7 @@ static void local_standby(struct local_context *l)
 {
     struct bytes lock = follow_lock(0);
     bool changes = arg_is(l, 2, "resume") || arg_is(l, 2, "release") || arg_is(l, 2, "promote") ||
-                   arg_is(l, 2, "follow") || arg_is(l, 2, "force");
+                   arg_is(l, 2, "follow") || arg_is(l, 2, "force") || arg_is(l, 2, "marked");
     if (!l->n->group_count) return reply_error(l->out, TEXT_NOT_JOINED);
     if (arg_is(l, 2, "yield")) return yield(l);
     if (changes && l->a->count >= 4 && l->a->count <= 4 + ROLE_ARGS_MAX)
@@ -242,40 +238,5 @@ static void local_standby(struct local_context *l)
         l->n, 0, &(struct router_command){"synod|role-get", &lock, 1, on_status, begin(l)});
 }
 
-/* ---- the table ---- */
-
-static void promotion_init(struct node *n)
-{
-    n->feature[FEATURE_PROMOTION] = mem_zalloc(sizeof(struct promotion_node));
-}
-
-static void promotion_free(struct node *n)
-{
-    mem_free(promotion_of(n));
-}
-
-static void on_internal_command(struct group *g, const struct command *cmd,
-                                const struct cmd_args *a)
-{
-    (void)a;
-    if (cmd->fn != role_set && strcmp(cmd->name, "standby-request") != 0) return;
-    promotion_of(g->node)->leader.read_at = 0;
-    node_schedule_tick(g->node, 0);
-}
-
-static const struct local_handler commands[] = {{"synod|standby", local_standby}, {0}};
-static const struct feature_info info[] = {{"Standby", put_info}, {0}};
-
-const struct feature promotion_feature = {
-    .init = promotion_init,
-    .free = promotion_free,
-    .tick = promotion_tick,
-    .frame = WIRE_ROLE,
-    .on_frame = promotion_on_frame,
-    .commands = commands,
-    .info = info,
-    .put_status = put_status,
-    .internal_command_ran = on_internal_command,
-    .reports_replica = reports_replica,
-    .is_copy = is_copy,
-};
+const struct local_handler promotion_commands[] = {{"synod|standby", local_standby}, {0}};
+const struct feature_info promotion_info[] = {{"Standby", put_info}, {0}};
