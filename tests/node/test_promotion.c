@@ -512,6 +512,7 @@ TEST(a_standby_rejects_changes_and_names_no_master)
         expect(&t.b, changes[i], "-READONLY this cluster is");
     expect(&t.b, "CLIENT TRACKING ON", "-ERR this cluster is not the primary");
     expect(&t.b, "ROLE", "slave");
+    expect(&t.b, "REPLICAOF NO ONE", "`synod standby promote`");
     expect(&t.b, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*-1");
     expect(&t.b, "SENTINEL MASTERS", "s_down");
     expect(&t.b, "SYNOD STATUS", "read-only standby");

@@ -294,6 +294,9 @@ static void local_role(struct local_context *l)
 
 static void local_replicaof(struct local_context *l)
 {
+    if (node_is_copy(l->n, &(uint32_t){0}))
+        return reply_error(l->out, "ERR this cluster is not the primary, and this command does not "
+                                   "change that; run `synod standby promote`");
     if (arg_is(l, 1, "no") && arg_is(l, 2, "one")) return reply_ok(l->out);
     reply_error(l->out,
                 "ERR synod does not become a replica by this command; to copy another server's "
