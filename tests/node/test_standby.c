@@ -230,6 +230,42 @@ TEST(readers_see_only_restore_points_while_both_clusters_split_merge_and_fail_ov
     stop(&t);
 }
 
+TEST(neither_readers_nor_a_backlog_starve_the_other)
+{
+    struct pair t;
+    struct client *reader[6];
+    struct buf storage = {0};
+    start_primary(&t, 1, 4);
+    start_standby(&t, 3, 3, 1000);
+    set_reachable(t.b.source, false);
+    for (int i = 0; i < 50; i++) {
+        site_command(&t.a, "EVAL \"for i=1,20 do redis.call('set','k'..i,'0123456789') end\" 0");
+        cluster_run(&t.a.c, 2);
+    }
+    int64_t ms = site_await_point(&t.a);
+    for (uint32_t i = 0; i < 6; i++) reader[i] = client_open(&t.b.c, i % 3);
+    set_reachable(t.b.source, true);
+    uint64_t steps = status(&t.b)->steps;
+    AWAIT(&t.b, status(&t.b)->steps > steps);
+    int64_t began_ms = site_now_ms(&t.b);
+    int reads = 0;
+    for (uint32_t i = 0; i < 6; i++) client_sendf(reader[i], "MGET a0 a1 a2 a3 a4 a5 a6 a7");
+    while (status(&t.b)->state.point_ms < ms) {
+        world_run(t.b.c.w, world_now(t.b.c.w) + MILLISECOND / 10, NULL);
+        for (uint32_t i = 0; i < 6; i++) {
+            if (!reader[i]->got.size) continue;
+            assert_int_equal(client_reply(reader[i], &storage).data[0], '*');
+            client_sendf(reader[i], "MGET a0 a1 a2 a3 a4 a5 a6 a7");
+            reads++;
+        }
+    }
+    steps = status(&t.b)->steps - steps;
+    assert_true(steps >= 20 && reads >= (int)steps);
+    assert_true(site_now_ms(&t.b) - began_ms < 30 * (int64_t)steps);
+    buf_deinit(&storage);
+    stop(&t);
+}
+
 TEST(jobs_see_only_restore_points)
 {
     struct pair t;

@@ -94,6 +94,7 @@ if is_variable('synod')
     'scripts': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'standby': [],
+    'standby_load': [],
     'disk_rollback': [],
     'small': [],
     'snapshot_transfer': [],

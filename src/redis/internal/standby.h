@@ -17,7 +17,7 @@
  *   STANDBY-STATE lock
  *   STANDBY-REQUEST lock PAUSE | FOLLOW archive point_ms source endpoint | END min_ms objid_max |
  *                        CANCEL
- *   STANDBY-STEP lock stamp state effects now_ms
+ *   STANDBY-STEP[-FREE] lock stamp state effects now_ms
  *       Must run at a coordinator, with the follow epoch FOLLOW_STANDBY. Unless now_ms is empty,
  *       it locks all groups and sets their mode. If the new state has a higher next_part, it also
  *       applies and deletes the old state's next part.

@@ -258,7 +258,10 @@ static void on_failed(struct applier *a, struct parsed_reply reply)
         a->pending.in_parts = true;
         a->next_stamp = 0; /* the next step is another one */
     } else {
-        set_error(a, reply.bytes, false);
+        struct buf text = buf_copy(BYTES("a step has failed in this cluster, and is retried: "));
+        buf_append_bytes(&text, reply.bytes);
+        set_error(a, buf_bytes(&text), false);
+        buf_deinit(&text);
         a->fetch_failed = false;
         a->send_at = a->node->now + interval(a->node) / POLLS_PER_INTERVAL;
     }
