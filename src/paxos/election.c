@@ -133,10 +133,11 @@ static uint64_t retry_delay(struct step_ctx *t)
 
 /* Returns the time at which the current pre-vote or phase 1 fails. It is computed at each check,
  * because the first campaign may start before any round trip has been measured. A first attempt
- * waits for the nearest majority. Later ones wait for all, because a near member may not vote. */
+ * waits for the nearest majority. Later ones wait for all, because a near member may not vote. So
+ * does a transfer, which has no pre-vote and is not counted as an attempt. */
 static uint64_t campaign_end(const struct paxos *px, uint64_t now)
 {
-    uint64_t rtt = px->attempts > 1 ? distance_farthest_rtt(px, now) : paxos_quorum_rtt(px, now);
+    uint64_t rtt = px->attempts != 1 ? distance_farthest_rtt(px, now) : paxos_quorum_rtt(px, now);
     return px->candidate_until + 2 * rtt;
 }
 

@@ -201,6 +201,20 @@ TEST(a_distant_member_does_not_delay_a_failover_among_near_ones)
     stop();
 }
 
+/* Node 0 still receives the heartbeats of node 1, so its nearest majority seems to be local. */
+TEST(a_transfer_waits_for_the_distant_leader_if_a_near_voter_does_not_reply)
+{
+    start("near,near,far", 1, 3, 400);
+    client_check(client_open(&c, 2), "SYNOD SET leader-zones far", "+OK\r\n");
+    cluster_run(&c, 8000);
+    assert_int_equal(cluster_leader(&c, 0), 2);
+    world_block(c.w, 0, 1, true);
+    cluster_resign(&c, 2);
+    cluster_run(&c, 1300);
+    assert_int_equal(cluster_leader(&c, 0), 0);
+    stop();
+}
+
 /* ---- windows ---- */
 
 /* Sends one SET per `interval_us` for `ms`. Returns the longest latency in ms. */
