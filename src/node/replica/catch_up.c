@@ -135,7 +135,9 @@ static void stream_pump(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     struct catch_up *s = &gp->catch_up;
-    if (s->resumed || gp->reading || s->bytes >= pace_window_bytes(n)) return;
+    /* If another replica leads, it probably streams the same entries. */
+    bool follows = paxos_leader(g->px) && paxos_leader(g->px) != g->replica;
+    if (s->resumed || gp->reading || s->bytes >= (follows ? 1 : pace_window_bytes(n))) return;
     size_t bytes = peer_sending(n, gp->node, g->id) ? 0 : pace_take(n, gp->node, LEARN_BYTES);
     if (!bytes)
         group_schedule_tick(g, n->now);
