@@ -72,10 +72,17 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
     return (struct lease_heartbeat){.incarnation = t->incarnation, .seq = p->seq, .t_send = now};
 }
 
+static uint32_t rtt_of(const struct lease_peer *p)
+{
+    return p->rtt_previous && p->rtt_previous < p->rtt_current ? p->rtt_previous : p->rtt_current;
+}
+
 /* A period ends only with a sample, so the first delayed replies after an outage do not replace the
  * last good value. */
 static void record_rtt(struct lease_peer *p, uint64_t rtt, uint64_t now)
 {
+    uint64_t known = rtt_of(p);
+    if (known && rtt > known) rtt = rtt > known + p->load_delay ? rtt - p->load_delay : known;
     uint32_t sample = rtt > LEASE_RTT_MAX_NS ? LEASE_RTT_MAX_NS : rtt ? (uint32_t)rtt : 1;
     if (!p->rtt_current || now - p->rtt_since >= RTT_PERIOD_NS) {
         p->rtt_previous = p->rtt_current;
@@ -88,8 +95,13 @@ static void record_rtt(struct lease_peer *p, uint64_t rtt, uint64_t now)
 
 uint64_t lease_rtt(const struct lease_table *t, uint16_t peer)
 {
-    const struct lease_peer *p = lease_peer_of(t, peer);
-    return p->rtt_previous && p->rtt_previous < p->rtt_current ? p->rtt_previous : p->rtt_current;
+    return rtt_of(lease_peer_of(t, peer));
+}
+
+void lease_set_load_delay(struct lease_table *t, uint16_t peer, uint64_t delay_ns)
+{
+    t->peer[node_position(peer)].load_delay =
+        delay_ns < UINT32_MAX ? (uint32_t)delay_ns : UINT32_MAX;
 }
 
 uint64_t lease_distant_rtt(const struct lease_table *t, uint16_t peer)

@@ -58,6 +58,7 @@ struct lease_peer {
      * there was no sample. */
     uint64_t rtt_since;
     uint32_t rtt_current, rtt_previous;
+    uint32_t load_delay; /* see lease_set_load_delay */
 };
 
 struct lease_table {
@@ -109,6 +110,9 @@ uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint6
  * LEASE_RTT_MAX_NS. Queues and busy processors delay only some replies, so they hardly affect the
  * minimum. A silent peer keeps its last value. Returns 0 if no reply has ever arrived. */
 uint64_t lease_rtt(const struct lease_table *t, uint16_t peer);
+/* States that load may delay the replies from `peer` by up to `delay_ns`. A reply then raises
+ * lease_rtt only by the part of its delay that exceeds this. */
+void lease_set_load_delay(struct lease_table *t, uint16_t peer, uint64_t delay_ns);
 /* Returns lease_rtt if it is at least LEASE_DISTANT_NS, and otherwise 0. */
 uint64_t lease_distant_rtt(const struct lease_table *t, uint16_t peer);
 

@@ -149,6 +149,19 @@ TEST(jumps_between_1_and_600_ms_cause_no_election)
     stop();
 }
 
+/* Node 1 runs only once in 40 ms, so it delays nearly every reply by several milliseconds. */
+TEST(a_saturated_node_does_not_seem_distant)
+{
+    start("a,a,a", 1, 3, 1);
+    for (int i = 0; i < 100; i++) {
+        world_pause(c.w, 1, 40 * MILLISECOND);
+        world_run(c.w, world_now(c.w) + 40 * MILLISECOND + 20000, NULL);
+        assert_int_equal(node_allowance(c.member[1].node, 1), 0);
+        assert_int_equal(node_allowance(c.member[0].node, 2), 0);
+    }
+    stop();
+}
+
 TEST(nodes_reconnect_over_a_route_that_became_slow_during_an_outage)
 {
     start("a,b,c", 1, 3, 1);

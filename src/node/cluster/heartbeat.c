@@ -16,6 +16,8 @@
 #define SMALL_PEERS_MAX         6 /* a node with at most this many peers never relaxes */
 #define NEED_LASTS_TIMEOUTS     4 /* a need ends after this many election timeouts without renewal */
 #define RELAXED_REPLY_EVERY     4 /* one in this many relaxed heartbeats gets a reply, for the RTT */
+#define LATENESS_MIN            (2 * MS) /* the timers of two idle nodes may add up to this */
+#define LATENESS_FACTOR         12       /* a loaded round trip waits for several loop iterations */
 
 /* The targets of a move count, so that the rate rises before the new replica exists. */
 static uint64_t nodes_of(const struct group *g)
@@ -81,6 +83,28 @@ static void choose_rates(struct node *n)
     }
 }
 
+/* A saturated event loop delays every heartbeat, which would look like distance. It also runs its
+ * timers late, which distance does not cause. Outliers are capped, because one stall is no load. */
+static void note_lateness(struct peer *p, uint64_t *average, uint64_t late_ns)
+{
+    uint64_t most = 4 * *average + 2 * MS;
+    *average = (3 * *average + (late_ns < most ? late_ns : most)) / 4;
+    uint64_t both = p->heartbeats.own_lateness + p->heartbeats.peer_lateness;
+    bool loaded = both >= LATENESS_MIN && !MUTANT(load_inflates_rtt);
+    lease_set_load_delay(&p->node->leases, p->id, loaded ? LATENESS_FACTOR * both : 0);
+}
+
+/* The peer's lateness shows in the send times of two consecutive heartbeats at the full rate. */
+static void note_peer_lateness(struct peer *p, const struct wire_heartbeat *hb)
+{
+    struct peer_heartbeats *h = &p->heartbeats;
+    uint64_t due = p->heartbeat_sent_at + p->node->config.timing.heartbeat_ms * MS;
+    bool follows = h->seq && (uint32_t)hb->lease.seq == h->seq + 1;
+    bool late = follows && !hb->relaxed && !h->peer_relaxed && hb->lease.t_send > due;
+    note_lateness(p, &h->peer_lateness, late ? hb->lease.t_send - due : 0);
+    h->seq = (uint32_t)hb->lease.seq;
+}
+
 static void update_allowance(struct node *n)
 {
     uint64_t most = 0;
@@ -98,6 +122,11 @@ static bool may_send(const struct node *n)
 void heartbeats_tick(struct node *n, bool with_state)
 {
     if (n->now >= n->transport.heartbeat_at) {
+        uint64_t late_ns = n->transport.heartbeat_at ? n->now - n->transport.heartbeat_at : 0;
+        NODE_FOR_EACH (n, i) {
+            struct peer *p = node_peer(n, i);
+            if (p) note_lateness(p, &p->heartbeats.own_lateness, late_ns);
+        }
         n->transport.heartbeat_at = n->now + n->config.timing.heartbeat_ms * MS;
         choose_rates(n);
         update_allowance(n);
@@ -125,6 +154,7 @@ void heartbeat_on_frame(struct peer *p, struct bytes payload)
     struct wire_heartbeat hb;
     if (!wire_get_heartbeat(payload, &hb) || !n->lifecycle.active) return;
     if (hb.wal_synced > p->wal_synced) p->wal_synced = hb.wal_synced;
+    note_peer_lateness(p, &hb);
     p->heartbeat_sent_at = hb.lease.t_send;
     if (p->report.stopping) node_send_state_now(n); /* the peer exits after the echo */
     struct lease_reply reply = lease_on_heartbeat(&n->leases, p->id, &hb.lease, io_now(n->io));
