@@ -267,6 +267,22 @@ TEST(a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips)
     stop();
 }
 
+/* Distant reduces fetch from 64 maps, and 16 groups install a feed one after another. */
+TEST(a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms)
+{
+    start(THREE_REPLICAS, 600);
+    struct client *k = client_open(&c, EAST);
+    client_sendf(k, "JOB SUBMIT j MAP COUNT PARTITIONS 5\r\nJOB WAIT j");
+    double job_ms = await_replies(k, 2);
+    printf("a query takes %.0f ms\n", job_ms);
+    assert_true(job_ms < 32 * 600);
+    client_sendf(k, "FEED CREATE f MATCH f:*");
+    printf("FEED CREATE takes %.0f ms\n", await_replies(k, 1));
+    client_sendf(k, "FEED DROP f");
+    (void)await_replies(k, 1);
+    stop();
+}
+
 /* ---- stability ---- */
 
 /* Half of the groups stay idle, and the others get a write and a read now and then. */

@@ -42,6 +42,8 @@ static void on_reply(void *ctx, struct parsed_reply got)
     if (done) {
         buf_append_bytes(&r->reply, got.bytes);
     } else if (got.type == REPLY_TYPE_INTEGER) {
+        /* The groups install a feed one after another. */
+        if (!r->fanout.sum) r->deadline += r->node->group_count * node_cluster_allowance(r->node);
         r->fanout.sum = got.number;
     } else if (!reply_is_retryable(got) || r->node->now > r->deadline) {
         reply_error_bytes(&(struct reply){&r->reply, 2}, got.bytes);

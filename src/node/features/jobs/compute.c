@@ -250,7 +250,7 @@ static bool feed_from(struct task_attempt *a, struct fetch *f)
 static void feed_fetches(struct task_attempt *a)
 {
     bool more = false;
-    for (int i = 0; i < TASK_FETCHES && !a->step.failed; i++) {
+    for (uint32_t i = 0; i < a->fetch_count && !a->step.failed; i++) {
         struct fetch *f = &a->fetch[i];
         if (!f->open || f->fed || !(f->local || f->taken.size > f->partial_bytes || f->complete))
             continue;

@@ -3,7 +3,9 @@
  * after a timeout. */
 #include "node/features/jobs/task.h"
 #include "base/assert.h"
+#include "base/mem.h"
 #include "base/mutant.h"
+#include "node/core/rtt.h"
 
 static uint32_t partition_of(const struct task_attempt *a)
 {
@@ -61,7 +63,9 @@ static void close_one(struct fetch *f)
 
 void fetch_free(struct task_attempt *a)
 {
-    for (int i = 0; i < TASK_FETCHES; i++) close_one(&a->fetch[i]);
+    for (uint32_t i = 0; i < a->fetch_count; i++) close_one(&a->fetch[i]);
+    mem_free(a->fetch);
+    a->fetch = NULL, a->fetch_count = 0;
 }
 
 /* Hands the received piece to the next step, and requests the following piece. */
@@ -80,10 +84,16 @@ void fetch_advance(struct task_attempt *a)
 {
     ASSERT(!a->working);
     bool open = false;
-    for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNNING; i++) {
+    if (!a->fetch) {
+        bool wide = node_cluster_allowance(a->node) && !node_is_small(a->node);
+        a->fetch_count = wide ? TASK_FETCHES_DISTANT : TASK_FETCHES;
+        a->fetch = mem_zalloc(a->fetch_count * sizeof *a->fetch);
+    }
+    for (uint32_t i = 0; i < a->fetch_count && !a->ending && a->state == TASK_RUNNING; i++) {
         struct fetch *f = &a->fetch[i];
         if (f->fed) close_one(f);
-        if (!f->open && a->next_map < a->maps) open_next(a, f);
+        bool may_open = i < TASK_FETCHES || a->inputs_are_small;
+        if (may_open && !f->open && a->next_map < a->maps) open_next(a, f);
         if (f->open) take(a, f);
         a->step.more |= f->open && (f->local || f->complete || f->taken.size > f->partial_bytes);
         open |= f->open;
@@ -93,7 +103,7 @@ void fetch_advance(struct task_attempt *a)
 
 void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg *m)
 {
-    for (int i = 0; i < TASK_FETCHES; i++) {
+    for (uint32_t i = 0; i < a->fetch_count; i++) {
         struct fetch *f = &a->fetch[i];
         const struct job_attempt *winner = &f->input.attempt;
         bool same = f->open && f->in_flight && f->input.node == from && f->map == m->task &&
@@ -110,6 +120,7 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
         f->last_message_at = a->node->now;
         f->has_arrived = true;
         f->last = m->status == JOB_PIECE_END || gone;
+        a->inputs_are_small = f->last && !f->offset;
         buf_append_bytes(&f->arrived, m->piece);
         attempt_next(a);
         return;
@@ -119,7 +130,7 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
 void fetch_tick(struct task_attempt *a)
 {
     uint64_t now = a->node->now;
-    for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNNING; i++) {
+    for (uint32_t i = 0; i < a->fetch_count && !a->ending && a->state == TASK_RUNNING; i++) {
         struct fetch *f = &a->fetch[i];
         if (!f->open || !f->in_flight || now - f->sent_at < TASK_FETCH_RETRY) continue;
         /* The map's node is unreachable, so the owner must run the map again elsewhere. */

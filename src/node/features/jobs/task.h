@@ -41,6 +41,8 @@
 #define TASK_RETRY_DELAY   (500 * MS)
 /* The number of map tasks whose output one reduce task fetches concurrently. */
 #define TASK_FETCHES 3
+/* The same between distant nodes, while the outputs are small. */
+#define TASK_FETCHES_DISTANT 16
 /* Maximum number of requests for this node's stored map output that may be waiting for a disk read
  * at once. */
 #define TASK_SENDS_MAX 64
@@ -145,8 +147,10 @@ struct task_attempt {
     struct io_work work;
     void (*run)(struct task_attempt *a);
 
-    uint32_t next_map; /* For a reduce: the number of map outputs that it has started to fetch. */
-    struct fetch fetch[TASK_FETCHES];
+    uint32_t next_map;   /* For a reduce: the number of map outputs that it has started to fetch. */
+    struct fetch *fetch; /* NULL until a reduce starts to fetch. */
+    uint32_t fetch_count;
+    bool inputs_are_small; /* The latest piece held a map's whole output for this reduce. */
 
     uint32_t piece; /* The index of the next piece of reduce output to store in the meta group. */
     /* True while a piece of this reduce task's output has been sent to replicated storage (group 0)
