@@ -144,7 +144,8 @@ static inline void scan_all(struct cluster *c, const struct snapshot *s, uint32_
     uint32_t slots = 0;
     for (uint32_t n = 0; n < c->nodes; n++)
         if (c->member[n].node) k[n] = client_open(c, n);
-    struct client *planner = k[first] ? k[first] : k[(first + 1) % c->nodes];
+    struct client *planner = NULL;
+    for (uint32_t n = first; !planner; n++) planner = k[n % c->nodes];
     client_sendf(planner, "SNAPSHOT SPLITS %s %d", s->id, splits);
     struct items i = {client_reply(planner, &reply)};
     struct bytes item;

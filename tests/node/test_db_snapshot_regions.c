@@ -67,6 +67,7 @@ static void load_step(struct load *l)
 {
     struct buf reply = {0};
     for (int i = 0; i < 5; i++) {
+        if (!l->c->member[i].node) continue;
         for (; has_reply(l->transfers[i]); l->awaited[i]--)
             (void)client_reply(l->transfers[i], &reply);
         if (!l->awaited[i]) {
@@ -160,6 +161,33 @@ TEST(snapshots_jobs_and_dumps_succeed_in_every_zone_under_load)
 TEST(snapshots_jobs_and_dumps_succeed_with_round_trips_of_600_ms)
 {
     use_snapshots_under_load(600, 4);
+}
+
+/* The witness completes the majority of every SNAP entry, but pins nothing. */
+TEST(snapshots_jobs_and_dumps_succeed_through_a_witness_while_a_zone_is_down)
+{
+    struct cluster c;
+    struct load l;
+    cluster_prepare(&c, 4, 4, 3);
+    cluster_set_zones(&c, "east,east,central,central,west");
+    for (uint32_t i = 0; i < 4; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    cluster_join_witness(&c, 4, 0);
+    cluster_run(&c, 2000);
+    client_check(client_open(&c, 0), "SYNOD SET survive zone", "+OK\r\n");
+    cluster_run(&c, 10000);
+    cluster_set_rtt(&c, "west", NULL, 150);
+    cluster_set_rtt(&c, "east", "central", 30);
+    cluster_run(&c, 5000);
+    load_init(&l, &c);
+    struct client *k = client_open(&c, 4);
+    expect_snapshot(&l, k);
+    cluster_kill(&c, 0), cluster_kill(&c, 1);
+    for (int i = 0; i < 5000; i++) load_step(&l);
+    expect_snapshot(&l, k);
+    expect_job(&l, k);
+    expect_dump(&l, k);
+    cluster_deinit(&c);
 }
 
 TEST(simultaneous_snapshots_from_all_nodes_succeed)
