@@ -17,6 +17,7 @@
 #include "job/fork_server.h"
 #include "ring/slot.h"
 
+#include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -271,7 +272,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     return n;
 }
 
-/* Returns false, with a message, if the cluster map has no room for an advertised name. */
+/* Returns false, with a message, if the cluster map cannot hold an advertised name. */
 static bool advertised_names_fit(const struct node_config *c, char *error, size_t error_size)
 {
     const char *addresses[] = {c->listen, c->peer, c->http ? c->http : ""};
@@ -281,8 +282,13 @@ static bool advertised_names_fit(const struct node_config *c, char *error, size_
                  RING_ADDRESS_BYTES - 1);
         return false;
     }
-    if (!c->zone || strlen(c->zone) < RING_ZONE_BYTES) return true;
-    snprintf(error, error_size, "--zone exceeds %d bytes; use a shorter name", RING_ZONE_BYTES - 1);
+    if (!c->zone) return true;
+    json_t *text = json_string(c->zone); /* NULL unless it is UTF-8, which SYNOD STATUS needs */
+    bool valid = text && strlen(c->zone) < RING_ZONE_BYTES && !strpbrk(c->zone, "\r\n");
+    json_decref(text);
+    if (valid) return true;
+    snprintf(error, error_size, "--zone exceeds %d bytes or is not one line of UTF-8; rename it",
+             RING_ZONE_BYTES - 1);
     return false;
 }
 

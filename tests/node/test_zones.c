@@ -168,6 +168,31 @@ TEST(a_dead_zone_is_not_replaced_by_another_and_changes_that_need_it_are_refused
     cluster_deinit(&c);
 }
 
+TEST(a_node_that_restarts_without_its_zone_does_not_count_as_a_further_zone)
+{
+    struct cluster c;
+    start(&c, "abc", 1, 3);
+    expect(&c, 0, "SYNOD SET survive zone", "+OK\r\n");
+    join(&c, 'a');
+    cluster_kill(&c, 3);
+    c.member[3].config.zone = "a\r";
+    cluster_expect_refusal(&c, 3, "is not one line of UTF-8");
+    c.member[3].config.zone = "z\xfcrich"; /* the status would omit the node */
+    cluster_expect_refusal(&c, 3, "is not one line of UTF-8");
+    c.member[3].config.zone = "default";
+    cluster_start(&c, 3);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 9000);
+    expect_members(&c, 0, "123");
+    expect(&c, 3, "INFO", "*\navailability_zone:a\r\n*\nzones:3\r\n*");
+    cluster_kill(&c, 3);
+    set_zone(&c, 3, 'd');
+    cluster_start(&c, 3);
+    cluster_run(&c, 4000);
+    expect_members(&c, 0, "124");
+    cluster_deinit(&c);
+}
+
 TEST(a_leader_that_leaves_never_shares_the_vote_with_its_replacement)
 {
     struct cluster c;

@@ -6,6 +6,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/zones.h"
 #include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -506,9 +507,23 @@ static bool own_row_is_current(const struct node *n, const struct ring_node *row
            strcmp(row->http, n->advertised.http) == 0 && strcmp(row->zone, n->advertised.zone) == 0;
 }
 
+/* A forgotten --zone would count as a further zone, so one real zone could get a majority. */
+static void check_zone(struct node *n, const char *before)
+{
+    if (!before[0] || strcmp(before, n->advertised.zone) == 0) return;
+    if (n->ring.zones.survive_zone && !node_availability_zone(n, n->identity.node)[0]) {
+        node_log(n, LOG_LEVEL_WARN, "--zone is missing; this node stays in zone %s", before);
+        memcpy(n->advertised.zone, before, sizeof n->advertised.zone);
+    } else {
+        node_log(n, LOG_LEVEL_WARN, "this node changes from zone %s to zone %s; check --zone",
+                 before, n->advertised.zone);
+    }
+}
+
 /* Updates this node's row with the addresses, zone and capacity that it was started with. */
 static void register_self(struct node *n)
 {
+    check_zone(n, node_row(n, n->identity.node)->zone);
     struct wire_join w = ring_describe_self(n);
     ring_send_join(n, &w, on_command_reply, n);
 }
