@@ -1,5 +1,6 @@
 /* Groups nodes by zone, and checks whether sets of voters survive the loss of a zone (zones.h). */
 #include "ring/zones.h"
+#include "base/mutant.h"
 
 #include <string.h>
 
@@ -83,6 +84,7 @@ uint32_t zone_room(const struct zone_table *t, uint64_t usable, uint32_t replica
 
 uint8_t zone_preference(const struct ring_zones *z, const struct ring_node *n)
 {
+    if (MUTANT(leader_zones_ignored)) return 0;
     for (uint8_t i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
         if (strcmp(z->leaders[i], name_or_default(n->zone)) == 0) return RING_LEADER_ZONES_MAX - i;
     return 0;

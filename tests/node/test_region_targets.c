@@ -211,7 +211,7 @@ static long long count_lost_writes(const struct writer *w, struct client *reader
 }
 
 /* Each group has three writers. The first is in the east, and the second in the centre. The second
- * one's request to the lost leader must time out. The third is in the centre too, but starts when
+ * one has a request in flight to the lost leader. The third is in the centre too, but starts when
  * the group has a new leader. */
 TEST(the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly)
 {
@@ -239,6 +239,7 @@ TEST(the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly)
                resumed_ms(waiting, lost_at));
         assert_true(written > 300 && lost == 0);
         assert_in_range(resumed_ms(fresh, lost_at), CENTRAL_WEST_MS, 1000 + 8 * CENTRAL_WEST_MS);
+        assert_in_range(resumed_ms(waiting, lost_at), CENTRAL_WEST_MS, 1000 + 8 * CENTRAL_WEST_MS);
         stop();
     }
 }

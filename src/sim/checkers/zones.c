@@ -80,6 +80,14 @@ static bool survives_any_zone(const struct sim *s)
     return true;
 }
 
+/* Such a node may vote as usual, because nothing has read the damaged block. */
+static bool damaged_node_runs(const struct sim *s)
+{
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++)
+        if (m->state == MEMBER_UP && m->damaged && node_is_active(m->node)) return true;
+    return false;
+}
+
 /* ---- configurations and leaders ---- */
 
 static void observe_survive_zone(const struct sim *s)
@@ -106,7 +114,7 @@ void zones_check_config(struct sim *s, uint32_t group, struct bytes encoded)
     if (concentrated)
         sim_fail(
             s, SIM_AGREEMENT,
-            "a change of the members of group %u gave one zone a majority despite `survive zone`",
+            "a change of the members of group %u made it depend on one zone despite `survive zone`",
             s->group_id[group]);
 }
 
@@ -229,7 +237,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         return;
     }
     bool safe = survives_any_zone(s);
-    if (!reply_find(raw, safe ? "zone_loss_survived:1" : "zone_loss_survived:0").data) return;
+    bool agrees = reply_find(raw, safe ? "zone_loss_survived:1" : "zone_loss_survived:0").data;
+    if (!agrees && (safe || !damaged_node_runs(s))) return;
     safe ? SIM_COUNT(s, zone_status_safe) : SIM_COUNT(s, zone_status_at_risk);
     k->step = TAKE_SNAPSHOT;
 }

@@ -776,7 +776,7 @@ static const struct fault_kind kinds[FAULTS] = {
                                 inject_store_corruption},
     [FAULT_BATCH] = {"batch", FAMILY_CRASH | FAMILY_NET, 400000, 800, 1, inject_batch_fault},
     [FAULT_ZONE_CUT] = {"zone-cut", FAMILY_ZONES, 700000, 3000, 3, inject_zone_cut},
-    [FAULT_ZONE_LOSS] = {"zone-loss", FAMILY_ZONES, 400000, 5000, 3, inject_zone_loss},
+    [FAULT_ZONE_LOSS] = {"zone-loss", FAMILY_ZONES, 600000, 2000, 3, inject_zone_loss},
     [FAULT_RTT_JUMP] = {"rtt-jump", FAMILY_ZONES, 600000, 2000, 3, inject_rtt_jump},
     [FAULT_THIN_ROUTE] = {"thin-route", FAMILY_ZONES, 400000, 4000, 3, inject_thin_route},
     [FAULT_FREEZE] = {"freeze", FAMILY_ZONES, 600000, 1500, 3, inject_freeze_fault},

@@ -1,6 +1,7 @@
 /* The zones in SYNOD STATUS, INFO and /metrics (zone_status.h). */
 #include "node/frontend/report/zone_status.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
 
@@ -57,7 +58,8 @@ static struct zone_survey *survey(struct node *n)
     node_zones(n, &s->table);
     load_report_describe_nodes(n, &s->reports);
     NODE_FOR_EACH (n, i)
-        if (node_is_reachable(n, i)) s->reachable |= node_bit(i);
+        if (node_is_reachable(n, i) || MUTANT(zone_status_counts_lost_nodes))
+            s->reachable |= node_bit(i);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->row.state == RING_GROUP_SERVING) survey_group(s, n->group[i]);
     return s;
