@@ -12,7 +12,7 @@ from harness import Err, die_with_parent, expect, free_ports, run, until
 
 # The rules of docs/how-to/edge-sites.md.
 WRITER = "+eval +select +type +hget +hgetall +hset +xadd +xinfo +xrange +xrevrange +scan +set +del +hdel +pexpireat +persist +restore".split()
-READER = "+select +time +feed|info +xread +xinfo +scan +exists +dump +pexpiretime".split()
+READER = "+select +role +time +feed|info +xread +xinfo +scan +exists +dump +pexpiretime".split()
 
 
 def start(env, count, groups=1, small=True, extra=lambda n: []):
@@ -59,7 +59,8 @@ def contents(node, pattern, db=0):
     read = {b"string": ("GET",), b"hash": ("HGETALL",), b"list": ("LRANGE", 0, -1), b"set": ("SMEMBERS",),
             b"zset": ("ZRANGE", 0, -1, "WITHSCORES"), b"stream": ("XRANGE", "-", "+"), b"none": ("GET",)}
     with node.conn() as c:
-        keys = [k for k in c.pipeline([("SELECT", db), ("KEYS", pattern)])[1] if not k.endswith(b":synod-link")]
+        keys = [k for k in do(node, "KEYS", pattern, db=db) if not k.endswith(b":synod-link")]
+        c.do("SELECT", db)
         types = c.pipeline([("TYPE", k) for k in keys])
         values = c.pipeline([(read[t][0], k, *read[t][1:]) for k, t in zip(keys, types)])
         times = c.pipeline([("PEXPIRETIME", k) for k in keys])

@@ -10,8 +10,12 @@ import types
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
 from feeds import random_write
-from harness import SANITIZED, Err, ThreadGroup, expect, main, run, scenario, until
+from harness import SANITIZED, SCENARIOS, Err, ThreadGroup, expect, main, run, scenario, until
 from link_tools import READER, WRITER, Link, Wire, contents, do, entries, login, restore_disk, save_disk, start, wait_equal
+from restore import backed_up_cluster, restore, wait_point
+from standby import catch_up, create_standby, standby, wait_role
+
+SCENARIOS.clear()  # those of restore.py and standby.py
 
 
 class Writers(ThreadGroup):
@@ -72,6 +76,132 @@ def a_stream_and_a_feed_arrive_despite_lost_replies_and_late_repeats(env):
     links[0].refuses("trimmed or deleted", "--accept-gap")
     shown = status(env, centre)
     expect(shown.returncode == 1 and "stopped" in shown.stdout and "shop17:stock:stock:synod-link" in shown.stdout, shown.stdout)
+
+
+@scenario(limit=60)
+def a_link_that_would_undo_writes_or_share_keys_stops_before_it_writes(env):
+    a, b = start(env, 2)
+    do(a, "FEED", "CREATE", "down", "MATCH", "k:*", "DB", 0)
+    do(a, "FEED", "CREATE", "narrow", "MATCH", "k:n:*", "DB", 0)
+    do(a, "FEED", "CREATE", "own", "MATCH", "own:*", "DB", 0)
+    do(b, "FEED", "CREATE", "up", "MATCH", "k:*", "DB", 0)
+    Link(env, a, b, "--feed", "down").once()
+    do(a, "SET", "k:new", 1)
+    Link(env, b, a, "--feed", "up", "--replace").refuses("would undo writes", "k:down:synod-link")
+    Link(env, a, b, "--feed", "narrow", "--replace").refuses("another link writes", "k:down:synod-link")
+    Link(env, a, Wire(env, a.address), "--feed", "own").refuses("would undo writes")
+    expect(do(a, "GET", "k:new") == b"1")
+
+
+@scenario(limit=120, heavy=True)
+def a_chain_and_a_neighbouring_stream_are_allowed_but_a_second_source_is_not(env):
+    a, b, c = start(env, 3)
+    for node in a, b:
+        do(node, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    do(a, "SET", "k:1", 1), add(a, "k", 1)
+    Link(env, a, b, "--stream", "k").once()
+    Link(env, a, b, "--feed", "f").once()
+    first = Link(env, b, c, "--feed", "f", "--replace").start()
+    wait_equal(a, c, "k:*")
+    Link(env, a, c, "--feed", "f", "--replace").start()
+    first.wait_log("another source has taken over")
+
+
+@scenario(limit=120, heavy=True)
+def a_flush_and_a_burst_above_the_batch_size_arrive_as_whole_transactions(env):
+    source, copy = start(env, 1, groups=4, small=False)[0], start(env, 1)[0]
+    do(source, "FEED", "CREATE", "f", "MATCH", "k:*", "DB", 0)
+    do(copy, "SET", "other", 1)
+    link = Link(env, source, copy, "--feed", "f", "--batch-size", "16kb")
+    while do(copy, "HGET", "k:f:synod-link", "state") != b"following":
+        link.once()
+    for turn, flush in enumerate([("PING",), ("FLUSHDB",), ("FLUSHALL",)]):
+        with source.conn() as c:
+            c.do("SET", f"k:old{turn}", 1)
+            c.pipeline([("MULTI",), flush, ("MSET", *(x for i in range(300) for x in (f"k:{turn}:{i:030}", "v" * 50))), ("EXEC",)])
+        log = link.once()
+        expect("part of a transaction" not in log and "copying" not in log, log)
+        wait_equal(source, copy, "k:*", seconds=0)
+    do(source, "FLUSHDB")
+    expect("the source was flushed" in link.once("--batch-size", "4kb"), "the keys are too many for one transaction")
+    wait_equal(source, copy, "k:*", seconds=0)
+    expect(do(copy, "GET", "other") == b"1")
+
+
+@scenario(limit=120, heavy=True)
+def a_batch_that_exhausts_the_destinations_memory_is_divided(env):
+    class ShortOfMemory(Wire):
+        """A real node gives this error only at a size that depends on its other work."""
+
+        def _requests(self, client, server, state):
+            size = 0
+            while data := client.recv(1 << 16):
+                size = len(data) + (0 if b"\r\nEVAL\r\n" in data[:32] else size)
+                if size < 1500000:
+                    server.sendall(data)
+                elif size - len(data) < 1500000:
+                    client.sendall(b"-OOM this node has used up its memory budget (node-memory)\r\n")
+
+    source, copy = start(env, 2)
+    sent = add(source, "s", 40, "x" * 50000)
+    log = Link(env, source, ShortOfMemory(env, copy.address), "--stream", "s", "--batch-size", "4mb", "--timeout", "2s").once()
+    expect("smaller batches" in log and ids(copy, "s") == sent, log)
+
+
+@scenario(limit=240, heavy=True)
+def links_continue_with_a_promoted_standby_and_a_restored_source(env):
+    targets, site = [f"{env.dir}/{name}" for name in ("east", "west")], start(env, 1)[0]
+    east = backed_up_cluster(env, targets[:1], nodes=1, groups=2).up(seconds=60)
+    west = create_standby(env, east, targets[0], targets[1], nodes=1, groups=3)
+    old, new = east.any(), west.any()
+    both = f"{old.host}:{old.port},{new.host}:{new.port}"
+    do(site, "FEED", "CREATE", "stock", "MATCH", "stock:*", "DB", 0)
+    do(old, "FEED", "CREATE", "price", "MATCH", "price:*", "DB", 0)
+    links = [Link(env, site, old, "--to", both, "--stream", "sales"), Link(env, site, old, "--to", both, "--feed", "stock"),
+             Link(env, old, site, "--from", both, "--feed", "price", "--replace"), Link(env, old, site, "--from", both, "--stream", "news")]
+    sales, news = [], []
+
+    def exchange(centre, turn):
+        sales.extend(add(site, "sales", 10)), news.extend(add(centre, "news", 10))
+        do(site, "SET", f"stock:{turn}", 1), do(centre, "SET", f"price:{turn}", 1)
+        for link in links:
+            link.once()
+        expect(ids(centre, "sales") == sales and ids(site, "news") == news, "entries are lost or repeated in turn", turn)
+        wait_equal(site, centre, "stock:*", seconds=0), wait_equal(centre, site, "price:*", seconds=0)
+
+    exchange(old, 0)
+    saved_ms = wait_point(east)
+    catch_up(west)
+    run(standby(west, "promote", "--force"), check=True)
+    wait_role(east, "retired")
+    do(new, "FEED", "CREATE", "price", "MATCH", "price:*", "DB", 0)
+    exchange(new, 1)
+    do(site, "XTRIM", "sales", "MAXLEN", 1)  # The retired cluster's checkpoint now looks like a gap.
+    exchange(new, 2)
+
+    restored = restore(env.cluster(nodes=1, groups=1), targets[:1], saved_ms).any()
+    news.extend(add(restored, "news", 5))
+    expect("keeps 20 entries" in Link(env, restored, site, "--stream", "news").once() and ids(site, "news") == news)
+    do(restored, "FEED", "CREATE", "price", "MATCH", "price:*", "DB", 0)
+    Link(env, restored, site, "--feed", "price").refuses("replaced or restored")
+    Link(env, site, restored, "--stream", "sales").refuses("trimmed or deleted")
+
+
+@scenario(limit=120, heavy=True)
+def a_feed_without_markers_is_reported_and_the_status_shows_the_lag(env):
+    source, copy = env.cluster(nodes=2, groups=4, replicas=1).up(), start(env, 1)[0]
+    home = source.leader_of("k:0")
+    names = (f"f{i}" for i in itertools.count())
+    name = next(n for n in names if source.leader_of("__feed__:" + n) is home)
+    source.execute("FEED", "CREATE", name, "MATCH", "k:*", "DB", 0)
+    link = Link(env, home, copy, "--feed", name, "--timeout", "2s").start()
+    until(30, "the link follows", lambda: do(copy, "HGET", f"k:{name}:synod-link", "state") == b"following")
+    source.others(home)[0].kill()
+    link.wait_log("no new marker")
+    silent = Wire(env, copy.address)
+    silent.cut = True
+    shown = status(env, copy, "--max-lag", "1s", "--timeout", "2s", "--to", f"{silent.host}:{silent.port},{copy.host}:{copy.port}")
+    expect(shown.returncode == 1 and "lagging" in shown.stdout, shown.stdout, shown.stderr)
 
 
 @scenario(limit=120, heavy=True)
@@ -206,7 +336,7 @@ def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
 @scenario(limit=120, heavy=True)
 def trimming_counts_from_delivery_and_spares_consumer_groups(env):
     site, centre = start(env, 2)
-    user = login(env, site, "from", "link", "~s", *"+multi +exec +time +xinfo +xread +xrange +xrevrange +xtrim".split())
+    user = login(env, site, "from", "link", "~s", *"+role +multi +exec +time +xinfo +xread +xrange +xrevrange +xtrim".split())
     link = Link(env, site, centre, "--stream", "s", "--trim-after", "1h", *user)
     for i in range(1, 11):
         do(site, "XADD", "s", f"{i}-1", "n", i)

@@ -178,6 +178,36 @@ TEST(a_flush_of_the_links_database_needs_a_copy_once_it_is_due)
     assert_true(cut.flushed);
 }
 
+#define LOW_HALF  "op flushall first-slot 0 last-slot 8191 time 5"
+#define HIGH_HALF "op flushall first-slot 8192 last-slot 16383 time 5"
+
+TEST(a_flush_needs_no_copy_if_the_cut_has_all_its_entries_and_all_later_values)
+{
+    const struct link_checkpoint following = {.state = LINK_FOLLOWING};
+    PLAN("key a slot 8191 type string time 5 value old", LOW_HALF,
+         "key b slot 0 type string time 5 value new", "key c slot 8192 type list time 5", HIGH_HALF,
+         "key d slot 9000 type string time 6 value new", MARKER);
+    assert_true(cut.needs_copy);
+    link_window_plan(&window, &following, &cut);
+    assert_true(cut.flushed && !cut.needs_copy);
+    assert_string_equal(words(&cut.batch.commands), "3 SET b new 3 SET d new ");
+    PLAN(HIGH_HALF, MARKER);
+    link_window_plan(&window, &following, &cut);
+    assert_true(cut.needs_copy);
+    PLAN(LOW_HALF, HIGH_HALF, "key l slot 1 type list time 6", MARKER);
+    link_window_plan(&window, &following, &cut);
+    assert_true(cut.needs_copy);
+}
+
+TEST(patterns_overlap_only_if_that_is_certain)
+{
+#define OVERLAP(a, b) link_patterns_overlap(BYTES(a), BYTES(b))
+    assert_true(OVERLAP("k:*", "k:a*") && OVERLAP("k:?x", "k:*") && OVERLAP("*", "k"));
+    assert_true(OVERLAP("k*:a", "k*:a"));
+    assert_false(OVERLAP("k:a*", "k:b*") || OVERLAP("k:[a-m]*", "k:[n-z]*"));
+    assert_false(OVERLAP("k*:a", "k*:b") || OVERLAP("shop1:*", "shop17:*") || OVERLAP("", "k*"));
+}
+
 TEST(a_cut_that_is_not_consistent_says_so)
 {
     plan((const char *[]){"key a type none time 4", "key b type none time 4", NULL}, 1);

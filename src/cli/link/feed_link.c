@@ -1,7 +1,9 @@
 /* A link that keeps the destination's keys that match a feed's pattern equal to the source's. */
+#include "base/mutant.h"
 #include "cli/clock.h"
 #include "cli/link/session.h"
 #include "cli/migrate/key_copy.h"
+#include "cli/retry_client.h"
 #include "rdb/read.h"
 
 #include <inttypes.h>
@@ -108,6 +110,61 @@ static bool fetch(struct feed_link *f, struct bytes keys, struct link_batch *b, 
     return true;
 }
 
+/* ---- other links ---- */
+
+/* Returns true if the checkpoint belongs to a link that writes some of this link's keys. */
+static bool overlaps(const struct feed_link *f, struct bytes name, const struct client_reply *c)
+{
+    const struct client_reply *match = link_field(c, "match");
+    struct bytes stream = bytes_of(name.data, name.size - strlen(LINK_SUFFIX));
+    return match->type == CLIENT_NIL ? bytes_glob(buf_bytes(&f->pattern), stream, false)
+                                     : link_patterns_overlap(buf_bytes(&f->pattern), match->text);
+}
+
+static bool check_at_destination(void *ctx, struct bytes name, const struct client_reply *c)
+{
+    struct feed_link *f = ctx;
+    char text[KEY_COPY_NAME_MAX];
+    return bytes_equal(name, buf_bytes(&f->link->name)) || !overlaps(f, name, c) ||
+           link_fail(f->link, LINK_STOP,
+                     "another link writes keys that match %.*s; use a narrower pattern, or stop "
+                     "that link and delete its checkpoint %s",
+                     PATTERN_ARGS(f), key_copy_name(name, text));
+}
+
+/* The source may get the keys from a third cluster, but not from a feed of the destination. */
+static bool check_at_source(void *ctx, struct bytes name, const struct client_reply *c)
+{
+    struct feed_link *f = ctx;
+    struct link *l = f->link;
+    char text[KEY_COPY_NAME_MAX];
+    size_t prefix = link_pattern_prefix(link_field(c, "match")->text).size,
+           end = name.size - strlen(LINK_SUFFIX);
+    uint64_t created_ms = link_field_number(c, "created");
+    if (!created_ms || prefix > end || !overlaps(f, name, c)) return true;
+    LINK_SEND(&l->to, BYTES("FEED"), BYTES("INFO"), bytes_of(name.data + prefix, end - prefix));
+    const struct client_reply *r = link_receive(l, &l->to, "look for a loop");
+    if (!r || retry_client_is_transient(r))
+        return r && link_reject(l, &l->to, r, "look for a loop");
+    return (uint64_t)link_field(r, "created")->integer != created_ms ||
+           link_fail(
+               l, LINK_STOP,
+               "the source gets keys that match %.*s from the destination, so this link would "
+               "undo writes; check --from and --to, or stop the other link and delete its "
+               "checkpoint %s at the source",
+               PATTERN_ARGS(f), key_copy_name(name, text));
+}
+
+/* A new link checks after its first checkpoint, so that of two that start together, at least one
+ * sees the other. */
+static bool check_other_links(struct feed_link *f)
+{
+    struct link *l = f->link;
+    return l->checkpoint.batches > 1 || MUTANT(link_ignores_other_links) ||
+           (link_each_checkpoint(l, &l->to, check_at_destination, f) &&
+            link_each_checkpoint(l, &l->from, check_at_source, f));
+}
+
 /* ---- the first copy ---- */
 
 /* Reads the next matching keys of one side into f->page, and advances *cursor. */
@@ -176,7 +233,9 @@ static bool copy_all(struct feed_link *f)
 static bool read_options(struct feed_link *f)
 {
     struct link *l = f->link;
+    LINK_SEND(&l->from, BYTES("ROLE"));
     LINK_SEND(&l->from, BYTES("FEED"), BYTES("INFO"), bytes_str(l->feed));
+    if (!link_receive_role(l)) return false;
     const struct client_reply *r = link_reply(l, &l->from, "read the feed's options");
     if (!r) return false;
     struct bytes pattern = link_field(r, "match")->text, state = link_field(r, "state")->text;
@@ -195,8 +254,7 @@ static bool read_options(struct feed_link *f)
     buf_append_bytes(&f->pattern, pattern);
     /* The checkpoint begins like the feed's keys, so that one ACL rule covers both. */
     buf_clear(&l->name);
-    for (size_t i = 0; i < pattern.size && !strchr("*?[\\", pattern.data[i]); i++)
-        buf_u8(&l->name, pattern.data[i]);
+    buf_append_bytes(&l->name, link_pattern_prefix(pattern));
     buf_printf(&l->name, "%s" LINK_SUFFIX, l->feed);
     f->created_ms = (uint64_t)link_field(r, "created")->integer;
     return true;
@@ -240,6 +298,9 @@ static bool start_copy(struct feed_link *f, const char *reason)
         if (!link_reply(l, &l->from, "read the feed")) return false;
     }
     link_cut_clear(&f->cut);
+    link_batch_command(&f->cut.batch, 4,
+                       (struct bytes[]){BYTES("HSET"), buf_bytes(&l->name), BYTES("match"),
+                                        buf_bytes(&f->pattern)});
     l->goal_ms = 0;
     if (!commit(f, &f->cut.batch, (struct link_checkpoint){.position = v.last}, NULL)) return false;
     link_log(l, LOG_LEVEL_INFO, "copying all keys that match %.*s, because %s", PATTERN_ARGS(f),
@@ -268,9 +329,16 @@ static bool resume(struct feed_link *f)
     struct link *l = f->link;
     struct link_feed_view v;
     if (!read_options(f) || !link_load(l)) return false;
-    if (!l->checkpoint.version)
-        return (l->replace || check_unused(f)) && start_copy(f, "there is no checkpoint");
-    if (!read_view(f, &v)) return false;
+    if (l->commits && l->written.created_ms == f->created_ms &&
+        l->checkpoint.created_ms != f->created_ms && l->checkpoint.batches > l->written.batches)
+        return link_fail(l, LINK_STOP,
+                         "a link from another source has taken over the keys that match %.*s; give "
+                         "each source its own prefix",
+                         PATTERN_ARGS(f));
+    if (!l->checkpoint.version &&
+        !((l->replace || check_unused(f)) && start_copy(f, "there is no checkpoint")))
+        return false;
+    if (!check_other_links(f) || !read_view(f, &v)) return false;
     enum link_verdict verdict = link_feed_check(&l->checkpoint, &v);
     if (verdict == LINK_CONTINUES) return true;
     if (verdict == LINK_GAP || l->replace)
@@ -287,19 +355,42 @@ static bool resume(struct feed_link *f)
 static bool read_events(struct feed_link *f, bool *more)
 {
     struct link *l = f->link;
+    LINK_SEND(&l->from, BYTES("ROLE"));
     send_read(f, f->window.last, l->read_count);
+    if (!link_receive_role(l)) return false;
     const struct client_reply *r = link_receive_entries(l, "read the feed");
     if (!r) return false;
     if (client_reply_failed(r, "FEEDGAP")) return link_fail(l, LINK_RESTART, "the feed has a gap");
     if (r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
     const struct client_reply *entries = link_item(link_item(r, 0), 1);
-    for (size_t i = 0; i < entries->count && !f->window.full; i++)
-        if (!link_window_add(&f->window, &entries->items[i], l->batch_bytes))
+    for (size_t i = 0; i < entries->count && !f->window.full; i++) {
+        bool has_cut = f->window.marker_ms > l->checkpoint.complete_ms;
+        if (!link_window_add(&f->window, &entries->items[i],
+                             (has_cut ? 1 : LINK_CUT_BATCHES) * l->batch_bytes))
             return link_fail(l, LINK_WAIT,
                              "the feed has ended, or has an entry of an unknown form");
+    }
     *more = entries->count == l->read_count;
     l->read_count = link_read_count(l->read_count, entries->count, l->reply_bytes, l->batch_bytes);
     return true;
+}
+
+/* Begins the cut's batch with the deletion of all keys, so that a flush is atomic at the
+ * destination too. Sets needs_copy instead if they are too many for one transaction. */
+static bool prepend_flush(struct feed_link *f)
+{
+    struct link_batch b = {0};
+    uint64_t cursor = 0;
+    bool good;
+    do {
+        if (!(good = scan(f, &f->link->to, &cursor))) break;
+        for (struct reader r = reader_of(buf_bytes(&f->page)); reader_remaining(&r);)
+            link_batch_command(&b, 2, (struct bytes[]){BYTES("DEL"), reader_blob(&r)});
+        f->cut.needs_copy = link_batch_bytes(&b) > LINK_CUT_BATCHES * f->link->batch_bytes;
+    } while (cursor && !f->cut.needs_copy);
+    link_batch_move(&b, &f->cut.batch);
+    f->cut.batch = b;
+    return good;
 }
 
 static bool apply_cut(struct feed_link *f)
@@ -310,12 +401,13 @@ static bool apply_cut(struct feed_link *f)
     do {
         struct link_batch fetched = {0};
         link_window_plan(&f->window, &l->checkpoint, cut);
-        if (cut->flushed) return start_copy(f, "the source was flushed");
+        if (cut->flushed && !cut->needs_copy && !prepend_flush(f)) return false;
+        if (cut->needs_copy) return start_copy(f, "the source was flushed");
         if (cut->divided && l->checkpoint.state == LINK_FOLLOWING)
             link_log(l, LOG_LEVEL_WARN,
                      "the changes between two markers exceed %" PRIu64 " bytes, so readers may see "
                      "part of a transaction; raise --batch-size to prevent that",
-                     l->batch_bytes);
+                     LINK_CUT_BATCHES * l->batch_bytes);
         bool good = !(cut->fetch.size || cut->ahead) ||
                     fetch(f, buf_bytes(&cut->fetch), &fetched, &cut->next.ahead_ms);
         if (good && fetched.items && cut->batch.items &&
@@ -340,6 +432,7 @@ static bool follow(struct feed_link *f)
         if (!fetch(f, BYTES(""), NULL, &l->goal_ms)) return false;
         l->goal_ms++;
     }
+    uint64_t moved_ms = clock_ms();
     for (bool more = false; !l->done && l->checkpoint.state >= LINK_CONVERGING;) {
         uint64_t began_ms = clock_ms();
         if (!read_events(f, &more)) return false;
@@ -347,6 +440,11 @@ static bool follow(struct feed_link *f)
         bool has_news = has_events || l->checkpoint.state != LINK_FOLLOWING;
         /* A backlog goes in large batches, which need fewer round trips. */
         more |= w->full;
+        if (more || has_cut) moved_ms = clock_ms();
+        if (clock_ms() - moved_ms > MARKER_MS + l->timeout_ms)
+            return link_fail(l, LINK_WAIT,
+                             "the feed has no new marker, so a group of the source is probably "
+                             "unavailable; check `synod status` there");
         if (more && w->events.size < l->batch_bytes / 2 && !w->full &&
             clock_ms() - l->committed_ms < LINK_HEARTBEAT_MS)
             continue;

@@ -1,4 +1,5 @@
 /* synod link: the command line, the loop that reconnects, and --status. */
+#include "base/mutant.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/link/session.h"
@@ -73,7 +74,8 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
                  "progress."},
         {"batch-size", OPTION_NUMBER, &l->batch_bytes_max, 4 << 10, 8 << 20, .value = "SIZE",
          .unit = QUANTITY_BYTES,
-         .help = "The data in one transaction at the destination. Default: 1 MiB."},
+         .help = "The data in one transaction at the destination. A feed's link uses up to four "
+                 "times as much to keep the source's transactions whole. Default: 1 MiB."},
         {"timeout", OPTION_NUMBER, &l->timeout_ms, 2000, 3600000, .value = "TIME",
          .unit = QUANTITY_MILLISECONDS,
          .help = "Connect again if no data moves for this long. Default: 30 s."},
@@ -125,67 +127,67 @@ static int check(struct link *l, const struct link_options *o, const char *comma
     return check_side(command, &l->from, o->from);
 }
 
-/* ---- --status ---- */
-
-/* Prints one row, and clears *healthy unless the link is current. */
-static bool print_link(struct link *l, struct bytes name, uint64_t lag_max_ms, bool *healthy)
-{
-    struct link_checkpoint c;
-    char line[2 * SOURCE_ERROR_MAX], lag[32] = "-";
-    LINK_SEND(&l->to, BYTES("HGETALL"), name);
-    const struct client_reply *r = link_reply(l, &l->to, "read a checkpoint");
-    if (!r || !link_checkpoint_parse(r, &c) || !c.version) return r != NULL;
-    struct bytes error = link_field(r, "error")->text;
-    uint64_t now = (uint64_t)clock_wall_ms(),
-             lag_ms = now > c.complete_ms ? now - c.complete_ms : 0;
-    if (c.complete_ms) (void)snprintf(lag, sizeof lag, "%" PRIu64 " s", lag_ms / 1000);
-    *healthy &= !error.size && lag_ms <= lag_max_ms;
-    (void)snprintf(line, sizeof line, "%-36.*s %-10s %10s %10" PRIu64 "%s%.*s", (int)name.size,
-                   (const char *)name.data, error.size ? "stopped" : link_state_name(c.state), lag,
-                   c.pending, error.size ? "  " : "", (int)error.size, (const char *)error.data);
-    terminal_clean_line(line);
-    puts(line);
-    return true;
-}
-
-static int print_status(struct link *l, uint64_t lag_max_ms)
-{
-    struct buf names = {0};
-    uint64_t cursor = 0, links = 0;
-    bool healthy = true, good = link_connect(l, &l->to);
-    for (unsigned i = 1; !good && i < l->to.addresses && !l->to.client; i++)
-        good = link_connect(l, &l->to);
-    for (bool more = good; more; more = good && cursor) {
-        client_appendf(l->to.client, "SCAN %" PRIu64 " MATCH *" LINK_SUFFIX " COUNT 10000", cursor);
-        const struct client_reply *r = link_reply(l, &l->to, "list the checkpoints");
-        if (!(good = r != NULL)) break;
-        (void)link_number_parse(link_item(r, 0)->text, &cursor);
-        buf_clear(&names);
-        for (size_t i = 0; i < link_item(r, 1)->count; i++)
-            buf_blob(&names, r->items[1].items[i].text);
-        for (struct reader n = reader_of(buf_bytes(&names)); good && reader_remaining(&n);) {
-            if (!links++)
-                printf("%-36s %-10s %10s %10s\n", "CHECKPOINT", "STATE", "LAG", "PENDING");
-            good = print_link(l, reader_blob(&n), lag_max_ms, &healthy);
-        }
-    }
-    buf_deinit(&names);
-    if (!good) return cli_fail("%s", l->error);
-    if (!links)
-        return cli_fail("no link has written to database %d; check --to and --db", (int)l->db);
-    return healthy ? EXIT_DONE : EXIT_FAILED;
-}
-
-/* ---- running ---- */
-
 static void disconnect(struct link *l)
 {
     client_free(l->from.client), client_free(l->to.client);
     l->from.client = l->to.client = NULL;
 }
 
+/* ---- --status ---- */
+
+struct report {
+    uint64_t lag_max_ms;
+    struct buf rows;
+    bool unhealthy;
+};
+
+static bool add_row(void *ctx, struct bytes name, const struct client_reply *fields)
+{
+    struct report *report = ctx;
+    struct link_checkpoint c;
+    char line[2 * SOURCE_ERROR_MAX], lag[32] = "-";
+    if (!link_checkpoint_parse(fields, &c)) return true;
+    struct bytes error = link_field(fields, "error")->text;
+    uint64_t now = (uint64_t)clock_wall_ms(),
+             lag_ms = now > c.complete_ms ? now - c.complete_ms : 0;
+    bool lags = lag_ms > report->lag_max_ms;
+    const char *state = lags && c.state == LINK_FOLLOWING ? "lagging" : link_state_name(c.state);
+    if (c.complete_ms) (void)snprintf(lag, sizeof lag, "%" PRIu64 " s", lag_ms / 1000);
+    report->unhealthy |= error.size || lags;
+    (void)snprintf(line, sizeof line, "%-36.*s %-10s %10s %10" PRIu64 "%s%.*s", (int)name.size,
+                   (const char *)name.data, error.size ? "stopped" : state, lag, c.pending,
+                   error.size ? "  " : "", (int)error.size, (const char *)error.data);
+    terminal_clean_line(line);
+    buf_printf(&report->rows, "%s\n", line);
+    return true;
+}
+
+static int print_status(struct link *l, uint64_t lag_max_ms)
+{
+    struct report report = {lag_max_ms};
+    bool good = false;
+    for (unsigned i = 0; !good && i < l->to.addresses; i++) {
+        report = (struct report){lag_max_ms, report.rows};
+        buf_clear(&report.rows);
+        good = link_connect(l, &l->to) && link_each_checkpoint(l, &l->to, add_row, &report);
+        disconnect(l);
+    }
+    bool found = good && report.rows.size;
+    if (found)
+        printf("%-36s %-10s %10s %10s\n%.*s", "CHECKPOINT", "STATE", "LAG", "PENDING",
+               (int)report.rows.size, (const char *)report.rows.data);
+    buf_deinit(&report.rows);
+    if (!good) return cli_fail("%s", l->error);
+    if (!found)
+        return cli_fail("no link has written to database %d; check --to and --db", (int)l->db);
+    return report.unhealthy ? EXIT_FAILED : EXIT_DONE;
+}
+
+/* ---- running ---- */
+
 /* Stores the error in the checkpoint, for the destination's operator. Returns false if the
- * checkpoint has changed, because the error may then be the result of an old one. */
+ * checkpoint has changed or belongs to a read-only cluster, such as a standby, because the error
+ * may then be the result of an old one. */
 static bool confirm_stop(struct link *l)
 {
     static const char script[] =
@@ -202,9 +204,12 @@ static bool confirm_stop(struct link *l)
         r = link_receive(l, &l->to, "store the error");
     }
     bool changed = client_reply_is(r, CLIENT_BULK, "changed");
+    if (client_reply_failed(r, "READONLY") && !MUTANT(link_stops_at_retired_checkpoint))
+        (void)link_reject(l, &l->to, r, "write the checkpoint");
+    else
+        (void)link_fail(l, changed ? LINK_RIVAL : LINK_STOP, "%s", error);
     disconnect(l);
-    (void)link_fail(l, changed ? LINK_RIVAL : LINK_STOP, "%s", error);
-    return !changed;
+    return l->failure == LINK_STOP;
 }
 
 static void report_outage(struct link *l, uint64_t now)

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "ring/slot.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,6 +15,25 @@ bool link_key_is_checkpoint(struct bytes key)
 {
     size_t size = sizeof LINK_SUFFIX - 1;
     return key.size >= size && memcmp(key.data + key.size - size, LINK_SUFFIX, size) == 0;
+}
+
+struct bytes link_pattern_prefix(struct bytes pattern)
+{
+    size_t size = 0;
+    while (size < pattern.size && !strchr("*?[\\", pattern.data[size])) size++;
+    return bytes_of(pattern.data, size);
+}
+
+static bool covers(struct bytes a, struct bytes b)
+{
+    size_t size = link_pattern_prefix(a).size;
+    return size + 1 == a.size && a.data[size] == '*' &&
+           bytes_glob(a, link_pattern_prefix(b), false);
+}
+
+bool link_patterns_overlap(struct bytes a, struct bytes b)
+{
+    return bytes_equal(a, b) || covers(a, b) || covers(b, a);
 }
 
 const char *link_id_text(struct stream_id id, char out[LINK_ID_MAX])
@@ -51,6 +71,12 @@ const struct client_reply *link_field(const struct client_reply *pairs, const ch
     size_t i = 0;
     while (i < pairs->count && !bytes_equal(pairs->items[i].text, bytes_str(name))) i += 2;
     return link_item(pairs, i + 1);
+}
+
+uint64_t link_field_number(const struct client_reply *pairs, const char *name)
+{
+    uint64_t n;
+    return link_number_parse(link_field(pairs, name)->text, &n) ? n : 0;
 }
 
 static bool field_is(const struct client_reply *pairs, const char *name, const char *value)
@@ -305,6 +331,7 @@ struct event {
     struct stream_id previous; /* The feed's entry before this one. */
     uint64_t time_ms, expire_ms;
     uint32_t key_size, data_size;
+    uint16_t slot, last_slot; /* Only a flush has `last_slot`. */
     uint8_t kind;
     bool ahead;
 };
@@ -359,13 +386,14 @@ static void add_event(struct link_window *w, const struct client_reply *f, uint6
                       size_t bytes_max)
 {
     struct bytes key = link_field(f, "key")->text;
-    struct event e = {w->last, time_ms, .key_size = (uint32_t)key.size};
+    struct event e = {w->last, time_ms, link_field_number(f, "expire"), (uint32_t)key.size};
     size_t start = w->events.size;
-    (void)link_number_parse(link_field(f, "expire")->text, &e.expire_ms);
     buf_append(&w->events, &e, sizeof e);
     buf_append_bytes(&w->events, key);
     e.kind = put_data(&w->events, f);
     e.data_size = (uint32_t)(w->events.size - start - sizeof e - key.size);
+    e.slot = (uint16_t)link_field_number(f, e.kind == EVENT_FLUSH ? "first-slot" : "slot");
+    if (e.kind == EVENT_FLUSH) e.last_slot = (uint16_t)link_field_number(f, "last-slot");
     /* The later parts of a large hash have the time of its first part. */
     e.ahead = e.kind == EVENT_MERGE && field_is(f, "op", "snapshot");
     *event_at(w, start) = e;
@@ -458,11 +486,23 @@ static void plan_key(struct link_cut *cut, struct event **first, struct event **
     }
 }
 
+/* Removes the events that a flush has undone from `due`, an array of pointers. */
+static void drop_flushed(struct buf *due, const struct event *flush)
+{
+    struct event **events = (void *)due->data;
+    size_t kept = 0;
+    for (size_t i = 0; i < due->size / sizeof *events; i++)
+        if (events[i]->slot < flush->slot || events[i]->slot > flush->last_slot)
+            events[kept++] = events[i];
+    buf_truncate(due, kept * sizeof *events);
+}
+
 void link_window_plan(const struct link_window *w, const struct link_checkpoint *c,
                       struct link_cut *cut)
 {
     struct buf due = {0};
     bool holds = false;
+    unsigned flushed_slots = 0;
     link_cut_clear(cut);
     cut->next = *c;
     cut->next.position = w->last;
@@ -480,7 +520,10 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
         if (cut->divided && cut->next.ahead_ms < e->time_ms) cut->next.ahead_ms = e->time_ms;
         cut->flushed |= e->kind == EVENT_FLUSH && !MUTANT(link_ignores_flush);
         cut->ahead |= e->ahead;
-        if (e->kind != EVENT_FLUSH) buf_append(&due, &e, sizeof e);
+        if (e->kind == EVENT_FLUSH)
+            drop_flushed(&due, e), flushed_slots += e->last_slot + 1u - e->slot;
+        else
+            buf_append(&due, &e, sizeof e);
     }
     struct event **events = (void *)due.data;
     size_t count = due.size / sizeof *events;
@@ -490,6 +533,10 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
         plan_key(cut, events + i, events + next);
     }
     buf_deinit(&due);
+    /* The cut must have every group's entry of the flush, and all later values. */
+    cut->needs_copy = cut->flushed && !MUTANT(link_trusts_part_of_flush) &&
+                      (c->state != LINK_FOLLOWING || cut->divided || cut->fetch.size ||
+                       flushed_slots % SLOT_COUNT);
 }
 
 static int reply_compare(const void *key, const void *reply)

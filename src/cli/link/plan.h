@@ -15,6 +15,10 @@
 #define LINK_ID_MAX 42 /* A stream id as text, with its NUL. */
 
 bool link_key_is_checkpoint(struct bytes key);
+/* Returns the part of a glob pattern before its first special character. */
+struct bytes link_pattern_prefix(struct bytes pattern);
+/* Returns true if the patterns are equal, or if one is "prefix*" and covers the other. */
+bool link_patterns_overlap(struct bytes a, struct bytes b);
 const char *link_id_text(struct stream_id id, char out[LINK_ID_MAX]);
 bool link_id_parse(struct bytes text, struct stream_id *id);
 bool link_number_parse(struct bytes text, uint64_t *n);
@@ -22,6 +26,7 @@ bool link_number_parse(struct bytes text, uint64_t *n);
  * is none, they return a nil reply. */
 const struct client_reply *link_item(const struct client_reply *array, size_t index);
 const struct client_reply *link_field(const struct client_reply *pairs, const char *name);
+uint64_t link_field_number(const struct client_reply *pairs, const char *name); /* Or 0. */
 
 /* ---- the checkpoint, which is a hash at the destination ---- */
 
@@ -150,7 +155,8 @@ bool link_window_add(struct link_window *w, const struct client_reply *entry, si
 struct link_cut {
     struct link_batch batch;
     struct buf fetch; /* As blobs, the keys whose values the events do not have. */
-    bool flushed;     /* A flush is due, so all keys must be copied instead. */
+    bool flushed;     /* A flush is due, so all keys must be deleted before the batch. */
+    bool needs_copy;  /* The events cannot rebuild the keys after that flush. */
     bool divided;     /* The window is full and has no new marker, so this is no consistent cut. */
     bool ahead;       /* Some values are newer than their events. */
     struct link_checkpoint next;

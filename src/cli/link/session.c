@@ -19,6 +19,7 @@
 #define SHRINK_FOR_MS      60000
 #define SHRINK_BYTES_MIN   4096 /* No limit of a server rejects a batch of this size. */
 #define REPLY_BATCHES      4 /* A reply with several entries may be as large as this many batches. */
+#define MEMORY_SAFE_BYTES  (1u << 20) /* An idle node has the memory for a batch of this size. */
 #define REQUEST_SAFE_BYTES (8u << 20) /* Every node accepts a request of this size. */
 
 void link_log(struct link *l, enum log_level level, const char *format, ...)
@@ -169,6 +170,19 @@ const struct client_reply *link_receive_entries(struct link *l, const char *acti
     return link_fail(l, LINK_RESTART, "the reply is too large"), NULL;
 }
 
+bool link_receive_role(struct link *l)
+{
+    struct link_side *s = &l->from;
+    const struct client_reply *r = link_reply(l, s, "read the role");
+    /* With Sentinel, nodes of the primary are replicas too, but they know their master's host. */
+    if (!r || !client_reply_is(link_item(r, 1), CLIENT_BULK, "?")) return r != NULL;
+    const char *address = s->address[s->current];
+    s->current = (s->current + 1) % s->addresses;
+    return link_fail(l, LINK_WAIT,
+                     "source %s: this cluster is a standby or retired; add the primary to --from",
+                     address);
+}
+
 uint64_t link_time_of(const struct client_reply *r)
 {
     uint64_t seconds, micros;
@@ -178,6 +192,30 @@ uint64_t link_time_of(const struct client_reply *r)
 }
 
 /* ---- the checkpoint ---- */
+
+bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *each, void *ctx)
+{
+    struct buf names = {0};
+    const struct client_reply *r;
+    uint64_t cursor = 0;
+    do {
+        client_appendf(s->client, "SCAN %" PRIu64 " MATCH *" LINK_SUFFIX " COUNT 10000", cursor);
+        if (!(r = link_reply(l, s, "list the checkpoints"))) break;
+        (void)link_number_parse(link_item(r, 0)->text, &cursor);
+        for (size_t i = 0; i < link_item(r, 1)->count; i++)
+            buf_blob(&names, r->items[1].items[i].text);
+    } while (cursor);
+    bool good = r != NULL;
+    for (struct reader n = reader_of(buf_bytes(&names)); good && reader_remaining(&n);) {
+        struct bytes name = reader_blob(&n);
+        LINK_SEND(s, BYTES("HGETALL"), name);
+        r = link_receive(l, s, "read a checkpoint");
+        good = r && (may_pass(r) ? link_reject(l, s, r, "read a checkpoint")
+                                 : !r->count || each(ctx, name, r));
+    }
+    buf_deinit(&names);
+    return good;
+}
 
 bool link_load(struct link *l)
 {
@@ -219,9 +257,14 @@ static bool commit_failed(struct link *l, const struct client_reply *r, size_t s
     if (!r && size > REQUEST_SAFE_BYTES)
         (void)link_fail(l, l->failure, "%s; a request of %zu bytes may exceed its limit", l->error,
                         size);
-    if (l->failure != LINK_STOP || !client_reply_failed(r, "ERR") || size < SHRINK_BYTES_MIN)
-        return false;
-    if (items < 2) return link_fail(l, LINK_STOP, "%s; %s", l->error, l->subject);
+    bool refused =
+        l->failure == LINK_STOP && client_reply_failed(r, "ERR") && size >= SHRINK_BYTES_MIN;
+    if (refused && items < 2) return link_fail(l, LINK_STOP, "%s; %s", l->error, l->subject);
+    /* Waiting does not help if the batch itself exhausts the node's memory or its request limit. */
+    bool exhausts = r ? size > MEMORY_SAFE_BYTES && strstr(l->error, "(node-memory)")
+                      : size > REQUEST_SAFE_BYTES;
+    if (items < 2 || !(refused || exhausts)) return false;
+    if (l->feed) size /= LINK_CUT_BATCHES;
     l->batch_bytes = (size < l->batch_bytes ? size : l->batch_bytes) / 2;
     l->shrunk_ms = clock_ms();
     link_log(l, LOG_LEVEL_WARN, "%s; trying smaller batches", l->error);
@@ -245,7 +288,7 @@ bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint ne
     l->advances += stream_id_compare(next.position, l->checkpoint.position) ||
                    next.cursor != l->checkpoint.cursor ||
                    next.complete_ms != l->checkpoint.complete_ms;
-    l->checkpoint = next;
+    l->checkpoint = l->written = next;
     l->committed_ms = clock_ms();
     if (l->committed_ms - l->shrunk_ms > SHRINK_FOR_MS) l->batch_bytes = l->batch_bytes_max;
     if (l->outage_ms)

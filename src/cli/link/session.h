@@ -12,6 +12,8 @@
 
 /* An idle link writes its checkpoint this often, to show its lag and to notice lost writes. */
 #define LINK_HEARTBEAT_MS 5000
+/* The events between two markers may be as large as this many batches before they are divided. */
+#define LINK_CUT_BATCHES 4
 
 struct link_side {
     const char *role, *option; /* For messages, such as "source" and "from". */
@@ -37,7 +39,8 @@ struct link {
 
     struct buf name;                   /* The checkpoint's key. */
     struct link_checkpoint checkpoint; /* As last read or written. */
-    bool loaded;                       /* It was read on this connection. */
+    struct link_checkpoint written;    /* As last written by this process. */
+    bool loaded;                       /* `checkpoint` was read on this connection. */
     uint64_t losses, lost_ms; /* How often it has vanished recently, and when it last did. */
     uint64_t first_version, versions; /* The range of versions that this process has used. */
     uint64_t commits, committed_ms;   /* Of this process; the time is a value of clock_ms(). */
@@ -79,9 +82,16 @@ const struct client_reply *link_reply(struct link *l, struct link_side *s, const
 /* Like link_receive, for the reply to a read of `read_count` entries from the source. Restarts with
  * a lower count if the reply is too large for the link or for the source. */
 const struct client_reply *link_receive_entries(struct link *l, const char *action);
+/* Receives the source's reply to ROLE, and fails unless that cluster is the primary. The link would
+ * otherwise report a retired cluster's last state as current. */
+bool link_receive_role(struct link *l);
 /* Returns a reply of TIME in ms. */
 uint64_t link_time_of(const struct client_reply *r);
 
+/* Calls `each` with the name and the fields of every checkpoint that the side's user may read,
+ * until it returns false. */
+typedef bool link_each_fn(void *ctx, struct bytes name, const struct client_reply *fields);
+bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *each, void *ctx);
 /* Reads the checkpoint `name` from the destination. */
 bool link_load(struct link *l);
 /* Applies the batch and stores `next`, in one transaction, and empties the batch. If a guard

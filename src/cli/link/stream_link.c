@@ -57,6 +57,7 @@ static const struct client_reply *read_source(struct stream_link *s, struct stre
     struct bytes id = bytes_str(link_id_text(position, id_text));
     (void)snprintf(count, sizeof count, "%" PRIu64, l->read_count + 1);
     (void)snprintf(block, sizeof block, "%d", BLOCK_MS);
+    LINK_SEND(&l->from, BYTES("ROLE"));
     if (s->idle)
         LINK_SEND(&l->from, BYTES("XREAD"), BYTES("COUNT"), BYTES("1"), BYTES("BLOCK"),
                   bytes_str(block), BYTES("STREAMS"), s->key, id);
@@ -65,6 +66,7 @@ static const struct client_reply *read_source(struct stream_link *s, struct stre
     send_info(&l->from, s->key);
     LINK_SEND(&l->from, BYTES("XRANGE"), s->key, id, BYTES("+"), BYTES("COUNT"), bytes_str(count));
     LINK_SEND(&l->from, BYTES("EXEC"));
+    if (!link_receive_role(l)) return NULL;
     for (int i = 0; i < 4 + s->idle; i++)
         if (!link_reply(l, &l->from, "read the stream")) return NULL;
     const struct client_reply *r = link_receive_entries(l, "read the stream");
