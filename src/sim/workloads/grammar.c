@@ -101,7 +101,7 @@ static const struct kind {
      INTEGERS},
     {"producer", NULL, "m#2", STRINGS},
     {"replicas dead-node-timeout-ms moves-max split-keys split-ops merge-keys groups "
-     "layout-period-ms split-bytes split-busy-percent",
+     "layout-period-ms split-bytes split-busy-percent survive leader-zones",
      NULL, "m#2", STRINGS},
 };
 
