@@ -90,6 +90,7 @@ if is_variable('synod')
     'python_package': ['--io', 'epoll'],
     'queues': [],
     'redis_conf': [],
+    'regions': [],
     'restore': [],
     'scripts': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
