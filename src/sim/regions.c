@@ -148,7 +148,10 @@ void regions_start(struct sim *s)
     for (uint32_t a = 0; a < r->zones; a++)
         for (uint32_t b = 0; b < r->zones; b++) {
             if (a != b) world_route(s->w, a + 1, b + 1)->bytes_per_s = r->bytes_per_s;
-            if (a < b) regions_set_rtt(s, a, b, r->rtt_max_ns / draw(r, 1, 3));
+            if (a >= b) continue;
+            /* In one run of three, even the nearest majority is at the largest distance. */
+            uint64_t divisor = draw(r, 1, 3);
+            regions_set_rtt(s, a, b, r->rtt_max_ns / (s->options.seed % 3 == 1 ? 1 : divisor));
         }
     if (!r->leader_zones[0] || draw(r, 0, 1)) move_load(s);
     r->checks = zone_checks_new(s);
