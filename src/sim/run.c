@@ -492,6 +492,7 @@ static void phase_liveness(struct sim *s)
     await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     await_convergence(s);
     await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);
+    if (s->regions) await_convergence(s); /* a repair may have begun meanwhile */
 }
 
 static void check_history(struct sim *s)

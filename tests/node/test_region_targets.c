@@ -374,7 +374,7 @@ TEST(pipelined_writes_and_catch_up_keep_most_of_their_speed_at_100_ms)
     printf("relative speed at 100 ms: SETs %.2f, catch-up %.2f\n", sets_per_s[1] / sets_per_s[0],
            mb_per_s[1] / mb_per_s[0]);
     assert_true(sets_per_s[1] >= 0.7 * sets_per_s[0]);
-    assert_true(mb_per_s[1] >= 0.6 * mb_per_s[0]); /* it reaches 0.69; the aim is 0.7 */
+    assert_true(mb_per_s[1] >= 0.6 * mb_per_s[0]); /* it reaches 0.67; the aim is 0.7 */
 }
 
 TEST_MAIN
