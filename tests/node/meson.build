@@ -100,6 +100,7 @@ test('node_region_targets', region_targets, suite: 'explorer-full', timeout: 600
 foreach name, test_case : {
   'failover': 'the_loss_of_the_leaders_zone_loses_no_write_and_delays_writes_briefly',
   'jobs': 'a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips',
+  'distant_query': 'a_query_and_the_changes_of_a_feed_succeed_at_a_round_trip_time_of_600_ms',
 }
   test('node_region_' + name, region_targets, args: test_case, suite: 'unit', timeout: 180)
 endforeach
