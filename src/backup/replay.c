@@ -492,6 +492,8 @@ static bool check_stored_values(struct replay *r)
     struct engine_iter *it;
     struct bytes key, value;
     if (!engine || !r->options->checks_values) return true;
+    /* Between the parts of a standby's batch, an object may lack its elements. */
+    if (r->standby.loading && !MUTANT(verify_checks_loading_standby)) return true;
     enum engine_result result = engine_scan_new(engine, NULL, BYTES("\0\0"), BYTES("\xff"), &it);
     if (result != ENGINE_FOUND) return check_ingest(r, -EIO);
     while ((result = engine_iter_next(engine, it, &key, &value)) == ENGINE_FOUND)

@@ -452,6 +452,34 @@ TEST(an_oversized_millisecond_is_not_readable_in_part_and_needs_no_archive_once_
     stop(&t);
 }
 
+TEST(the_backup_of_a_standby_verifies_while_an_object_is_replaced_in_parts)
+{
+    static const char replace[] = "EVAL \"local r=redis.call r('set','a',1) r('set','b',1) "
+                                  "r('del','h') r('hset','h','f',string.rep('x',2000))\" 0";
+    struct pair t;
+    struct replay_result result;
+    start_primary(&t, 1, 2);
+    site_command(&t.a, replace);
+    (void)site_await_point(&t.a);
+    start_standby(&t, 1, 1, 300);
+    site_await_backup(&t.b);
+    site_command(&t.a, replace);
+    AWAIT(&t.b, status(&t.b)->state.loading);
+    int64_t ms = site_now_ms(&t.b) - 2;
+    (void)site_await_point(&t.b);
+    struct catalog *catalog = site_catalog(&t.b);
+    for (int64_t end_ms = ms + 15; ms < end_ms; ms++) {
+        struct engine_mem_disk *disk = engine_mem_disk_new();
+        struct replay_options options = {catalog, ms, .engine = engine_mem_open(disk),
+                                         .checks_values = true, .checks_versions = true};
+        if (!replay_run(&options, &result)) fail_msg("%s", result.error);
+        engine_close(options.engine);
+        engine_mem_disk_free(disk);
+    }
+    catalog_free(catalog);
+    stop(&t);
+}
+
 TEST(a_snapshot_waits_for_the_end_of_an_oversized_millisecond)
 {
     struct pair t;

@@ -25,6 +25,17 @@ struct model {
     struct standby_fetch fetch;
 };
 
+/* Reading a pending event again changes an element of the stream, but not its size. */
+static void consume_feed(struct site *p)
+{
+    for (int i = 0; i < 100; i++) site_command(p, "INCR counter");
+    site_command(p, "XGROUP CREATE __feed__:f g 0");
+    cluster_run(&p->c, 300);
+    site_command(p, "XREADGROUP GROUP g c STREAMS __feed__:f >");
+    cluster_run(&p->c, 5);
+    site_command(p, "XREADGROUP GROUP g c STREAMS __feed__:f 0");
+}
+
 /* Slow disks keep the transactions in doubt for several milliseconds. */
 static void history_make(struct history *h, int rounds, size_t scripts, bool has_feed)
 {
@@ -43,6 +54,7 @@ static void history_make(struct history *h, int rounds, size_t scripts, bool has
     workload_run(p, rounds / 2, scripts);
     AWAIT(p, group_of(site_node(p), 1)->row.slot_hi == SLOT_COUNT);
     workload_run(p, 2, scripts);
+    if (has_feed) consume_feed(p);
     h->to_ms = site_await_point(p);
     h->catalog = site_catalog(p);
 }

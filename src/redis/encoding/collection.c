@@ -86,8 +86,10 @@ static void write_heads(struct collection *c)
         counted_map_encode(&c->map[i], &heads);
     c->o.string = buf_bytes(&heads);
     c->o.element_bytes = element_bytes_of(c);
+    /* A standby recognizes the elements of a hidden object by its meta row in the same entry. */
     if (!bytes_equal(c->o.string, buf_bytes(&c->heads)) ||
-        c->o.element_bytes != c->original.element_bytes)
+        c->o.element_bytes != c->original.element_bytes ||
+        (c->o.hidden && !MUTANT(hidden_elements_alone)))
         object_put_collection(c->rows.view, &c->original, &c->o);
     else
         object_note_elements(c->rows.view, &c->original, &c->o);
