@@ -77,6 +77,7 @@ foreach name : [
   'shutdown',
   'standby',
   'standby_batch',
+  'standby_targets',
   'stop_check',
   'trace',
   'tracking',
