@@ -1,6 +1,6 @@
 #include "crypto/keyring.h"
 #include "node/frontend/report/encryption_status.h"
-#include "sim/members.h"
+#include "sim/standby.h"
 #include "store/wal.h"
 
 enum plan { PLAN_ALWAYS, PLAN_AT_RESTART, PLANS_AND_OFF = 4 };
@@ -8,6 +8,7 @@ enum plan { PLAN_ALWAYS, PLAN_AT_RESTART, PLANS_AND_OFF = 4 };
 /* The choices do not use the shared generator, so that they do not change the other runs. */
 static enum plan plan_of(const struct sim *s)
 {
+    if (s->standby) return s->standby->encrypted ? PLAN_ALWAYS : PLANS_AND_OFF;
     return (enum plan)(hash_mix(s->options.seed ^ 0x6372797074) % PLANS_AND_OFF);
 }
 
@@ -26,7 +27,7 @@ void member_encryption_init(struct member *m)
 static void maybe_add_master_key(struct member *m)
 {
     struct member_encryption *e = &m->encryption;
-    if (plan_of(m->s) > PLAN_AT_RESTART || m->start_count == 1) return;
+    if (plan_of(m->s) > PLAN_AT_RESTART || m->start_count == 1 || m->s->standby) return;
     if (m->s->backup && m->s->faults_ended) return; /* see member_encryption_catch_up */
     if (e->master_key_count == SIM_MASTER_KEYS_MAX || prng_below(&e->random, 2)) return;
     if (e->master_key_count++)

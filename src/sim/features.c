@@ -4,6 +4,7 @@
 #include "node/core/setting_table.h"
 #include "sim/members.h"
 #include "sim/regions.h"
+#include "sim/standby.h"
 
 #define UPGRADE_STEP_INTERVAL (400 * MILLISECOND)
 #define SMALL_BUDGET_BYTES    (128u << 20) /* as with --profile small */
@@ -24,7 +25,7 @@ static const struct {
     uint32_t one_in;        /* the feature occurs in one of this many runs */
     uint32_t always, never; /* sets of modes that override the draw; `always` has priority */
 } features[SIM_FEATURES] = {
-    [SIM_WITH_BACKUP] = {"backup", 4, MODE(BACKUPS), FOCUSED},
+    [SIM_WITH_BACKUP] = {"backup", 4, MODE(BACKUPS) | MODE(STANDBY), FOCUSED},
     [SIM_WITH_FEEDS] = {"feeds", 6, MODE(FEEDS), FOCUSED},
     [SIM_WITH_EVICTION] = {"eviction", 4, 0, FOCUSED},
     [SIM_WITH_FOLLOW] = {"follow", 6, MODE(FOLLOW), FOCUSED},
@@ -46,6 +47,19 @@ const char *sim_feature_name(enum sim_feature feature)
     return features[feature].name;
 }
 
+/* A standby takes its data from the primary. The workloads of some features cannot handle a primary
+ * that stops writing for good, or that another cluster changes. */
+static uint32_t features_of_site(const struct sim *s)
+{
+    uint32_t all = 1u << SIM_WITH_LAYOUT | 1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_ELASTIC |
+                   1u << SIM_WITH_PROFILES | 1u << SIM_WITH_ORDER;
+    if (s->site) return all;
+    all |= 1u << SIM_WITH_BACKUP | 1u << SIM_WITH_SNAPSHOTS;
+    if (s->standby->plan == PLAN_PLANNED) return all;
+    all |= 1u << SIM_WITH_FEEDS | 1u << SIM_WITH_EVICTION;
+    return s->standby->plan == PLAN_FORCED ? all : UINT32_MAX;
+}
+
 void features_draw(struct sim *s)
 {
     struct prng random;
@@ -58,6 +72,7 @@ void features_draw(struct sim *s)
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
             s->result->features |= 1u << f;
     }
+    if (s->standby) s->result->features &= features_of_site(s);
     s->fault_free = sim_has(s, SIM_WITH_NO_FAULTS);
 }
 

@@ -5,6 +5,7 @@
 #include "ring/ring.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/members.h"
+#include "sim/standby.h"
 #include "sim/workloads/backup.h"
 #include "sim/workloads/cache.h"
 
@@ -39,7 +40,8 @@ static void on_evaluation(void *ctx, const struct node_evaluation *e)
     if (m->damaged && !node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
     if (world_dead(m->s->w, m->host)) return;
     if (e->site == EVALUATION_AT_FOLLOWER) client_pools_count_index_read(m->s, e->conn);
-    changed_keys_check(m->s, &m->s->changed_keys, e);
+    /* That checker must have seen each key's creation. */
+    if (!sim_may_be_standby(m->s)) changed_keys_check(m->s, &m->s->changed_keys, e);
     serial_history_on_evaluation(m->s->serial, &copy);
 }
 

@@ -184,8 +184,10 @@ struct sim {
     struct sim_result *result;
     struct world *w;
     struct prng random;
-    bool stop;         /* a check has failed, so the run ends */
-    bool faults_ended; /* the fault phase is over */
+    struct standby_run *standby; /* NULL except in SIM_STANDBY */
+    uint32_t site;               /* 1 for the cluster that begins as the standby; otherwise 0 */
+    bool stop;                   /* a check has failed, so the run ends */
+    bool faults_ended;           /* the fault phase is over */
     /* The run injects no fault, and no node is drained or removed. Nodes may still join, groups may
      * split, merge and move, and SIM_WITH_UPGRADE restarts each node gracefully, one at a time. */
     bool fault_free;

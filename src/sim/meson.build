@@ -21,6 +21,7 @@ sim_lib = static_library('synod_sim',
   files('workloads/general.c', 'checkers/sequential.c', 'checkers/serial_history.c', 'checkers/serial_replay.c'),
   files('regions.c', 'faults/zone_faults.c', 'checkers/zones.c'),
   files('checkers/changed_keys.c'),
+  files('standby.c', 'workloads/ledger.c', 'checkers/standby_rows.c', 'faults/promoter.c'),
   files('workloads/feed.c', 'checkers/feed_copy.c', 'features.c'),
   files('checkers/progress.c', 'checkers/majority.c', 'faults/outage.c'),
   link_with: grammar_lib, include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_reply_dep, node_dep, layers_dep])

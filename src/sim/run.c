@@ -1,10 +1,13 @@
 /* Drives one simulated run: derives the configuration from the seed, runs the fault phase and the
  * liveness phase, and then checks the recorded histories. */
+#include "sim/run.h"
+
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
 #include "sim/members.h"
 #include "sim/regions.h"
+#include "sim/standby.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
 
@@ -49,11 +52,12 @@
 #define MERGE_BOUND       (10 * SECOND)
 #define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE */
 #define TICKS_DEFAULT     20000
+#define TICKS_STANDBY     7500
 #define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[] = {
     "swarm",   "calm",   "crashes", "network", "disks",   "clocks", "elastic", "batches", "reshape",
-    "replace", "backup", "follow",  "feed",    "general", "large",  "regions", NULL};
+    "replace", "backup", "follow",  "feed",    "general", "large",  "regions", "standby", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -67,6 +71,7 @@ const char *sim_class_name(enum sim_class class)
         [SIM_DIVERGED] = "diverged",
         [SIM_BACKUP] = "backup",
         [SIM_FEED] = "feed",
+        [SIM_STANDBY_STATE] = "standby",
         [SIM_LIVENESS] = "liveness",
         [SIM_UNEXPECTED_EXIT] = "unexpected-exit",
         [SIM_PROTOCOL] = "protocol",
@@ -87,6 +92,10 @@ void sim_fail(struct sim *s, enum sim_class class, const char *format, ...)
     va_end(args);
     if (class == SIM_LIVENESS && s->options.verbose) members_print(s);
     world_log(s->w, s->clients_host, "FAILURE %s: %s", sim_class_name(class), s->result->why);
+    struct sim *other = s->standby ? s->standby->site[!s->site] : NULL;
+    if (other)
+        sim_fail(other, class, "in the %s cluster: %s", s->site ? "second" : "first",
+                 s->result->why);
 }
 
 /* ---- configuration drawn from the seed ---- */
@@ -187,7 +196,7 @@ static void draw_knobs(struct sim *s)
         draw_elastic(s);
     if (sim_has(s, SIM_WITH_LAYOUT)) draw_layout(s);
     draw_counter_start(s);
-    draw_colocation(s);
+    if (!s->site) draw_colocation(s); /* a standby has the rules of its primary */
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
@@ -229,6 +238,7 @@ static void draw_knobs(struct sim *s)
 static uint64_t fault_phase_ms(const struct sim *s)
 {
     if (s->options.ticks) return s->options.ticks;
+    if (s->standby) return TICKS_STANDBY;
     enum sim_mode mode = s->options.mode;
     if (mode != SIM_SWARM && mode != SIM_LARGE && mode != SIM_REGIONS) return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
@@ -240,9 +250,9 @@ static void on_line(void *ctx, uint32_t host, const char *text)
 {
     struct sim *s = ctx;
     uint64_t now = world_now(s->w);
-    printf("%4u.%06u %s%u %s\n", (unsigned)(now / SECOND), (unsigned)(now % SECOND / 1000),
-           host == s->clients_host ? "clients " : "node ", host == s->clients_host ? 0 : host + 1,
-           text);
+    printf("%4u.%06u %s%s%u %s\n", (unsigned)(now / SECOND), (unsigned)(now % SECOND / 1000),
+           s->site ? "second " : "", host == s->clients_host ? "clients " : "node ",
+           host == s->clients_host ? 0 : host + 1, text);
 }
 
 static void check_invariants(void *ctx)
@@ -369,8 +379,7 @@ static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
     return job_workload_is_clean(s->jobs, missing, size);
 }
 
-static void await(struct sim *s, uint64_t began, uint64_t bound,
-                  bool (*done)(struct sim *s, char *missing, size_t size))
+void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done)
 {
     char missing[200];
     bound = regions_stretch(s, bound);
@@ -431,35 +440,15 @@ static void await_convergence(struct sim *s)
     }
 }
 
-/* Ends all faults and requires every workload to make progress within a time bound. Then waits for
- * the cluster to converge and performs the final reads. */
-static void phase_liveness(struct sim *s)
+void sim_end_faults(struct sim *s, bool may_isolate)
 {
-    uint32_t isolated = draw_isolated_host(s);
+    uint32_t isolated = may_isolate ? draw_isolated_host(s) : UINT32_MAX;
     nemesis_heal(s->nemesis, isolated);
     if (isolated != UINT32_MAX) registers_avoid_host(s->registers, isolated);
-    if (s->follow) { /* other clients cannot write until the migration has ended */
-        follow_workload_finish(s->follow);
-        await(s, world_now(s->w), FOLLOW_BOUND, follow_done);
-    }
-    registers_require_writes(s->registers);
-    bank_require_progress(s->bank);
-    append_require_progress(s->append);
-    queues_require_progress(s->queues);
-    readers_require_progress(s->readers);
-    pubsub_workload_require_progress(s->pubsub);
-    overload_require_progress(s->overload);
-    snapshot_workload_require_progress(s->snapshots);
-    job_workload_require_progress(s->jobs);
-    backup_workload_require_progress(s->backup);
-    uint64_t began = world_now(s->w);
-    await(s, began, LIVENESS_BOUND, registers_done);
-    await(s, began, CLIENTS_BOUND, clients_done);
-    await_overload(s, began);
-    await(s, began, JOBS_BOUND, jobs_done);
-    await(s, began, BACKUP_BOUND, backup_done);
-    await(s, began, LEADERS_BOUND, zones_leaders_follow_load);
-    run_for(s, SECOND);
+}
+
+void sim_stop_requests(struct sim *s)
+{
     registers_stop_requests(s->registers);
     bank_stop_requests(s->bank);
     append_stop_requests(s->append);
@@ -473,9 +462,38 @@ static void phase_liveness(struct sim *s)
     visibility_stop_requests(s->visibility);
     snapshot_workload_stop_requests(s->snapshots);
     backup_workload_stop_requests(s->backup);
+}
+
+/* Requires every workload to make progress within a time bound. Then waits for the cluster to
+ * converge and performs the final reads. */
+static void phase_liveness(struct sim *s)
+{
+    if (s->follow) { /* other clients cannot write until the migration has ended */
+        follow_workload_finish(s->follow);
+        sim_await(s, world_now(s->w), FOLLOW_BOUND, follow_done);
+    }
+    registers_require_writes(s->registers);
+    bank_require_progress(s->bank);
+    append_require_progress(s->append);
+    queues_require_progress(s->queues);
+    readers_require_progress(s->readers);
+    pubsub_workload_require_progress(s->pubsub);
+    overload_require_progress(s->overload);
+    snapshot_workload_require_progress(s->snapshots);
+    job_workload_require_progress(s->jobs);
+    backup_workload_require_progress(s->backup);
+    uint64_t began = world_now(s->w);
+    sim_await(s, began, LIVENESS_BOUND, registers_done);
+    sim_await(s, began, CLIENTS_BOUND, clients_done);
+    await_overload(s, began);
+    sim_await(s, began, JOBS_BOUND, jobs_done);
+    sim_await(s, began, BACKUP_BOUND, backup_done);
+    sim_await(s, began, LEADERS_BOUND, zones_leaders_follow_load);
+    run_for(s, SECOND);
+    sim_stop_requests(s);
     progress_await_replies(s);
     registers_require_reads(s->registers);
-    await(s, world_now(s->w), LIVENESS_BOUND, registers_done);
+    sim_await(s, world_now(s->w), LIVENESS_BOUND, registers_done);
     for (uint32_t i = 0; i < s->nodes; i++) /* Reconnects the isolated host. */
         for (uint32_t j = 0; j <= s->clients_host; j++) {
             world_block(s->w, i, j, false);
@@ -484,14 +502,14 @@ static void phase_liveness(struct sim *s)
     await_convergence(s);
     append_require_final_reads(s->append);
     general_require_final_reads(s->general);
-    await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
-    await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
+    sim_await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
+    sim_await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
     job_workload_start_cleanup(s->jobs);
-    await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
+    sim_await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
     backup_workload_require_progress(s->backup);
-    await(s, world_now(s->w), BACKUP_BOUND, backup_done);
+    sim_await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     await_convergence(s);
-    await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);
+    sim_await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);
     if (s->regions) await_convergence(s); /* a repair may have begun meanwhile */
 }
 
@@ -533,9 +551,9 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_EVICTION)) s->caches = caches_new(s);
     if (sim_has(s, SIM_WITH_JOBS)) s->jobs = job_workload_new(s);
     if (sim_has(s, SIM_WITH_BACKUP)) s->backup = backup_workload_new(s);
-    if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS) return;
+    if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS || s->site) return;
     if (s->options.mode != SIM_BATCHES) s->general = general_new(s);
-    if (s->options.mode == SIM_GENERAL) return;
+    if (s->options.mode == SIM_GENERAL || s->standby) return;
     s->append = append_new(s);
     if (s->options.mode == SIM_BATCHES) return;
     s->bank = bank_new(s);
@@ -601,15 +619,17 @@ static void check_results(struct sim *s)
     if (!s->stop && s->serial) serial_history_check(s->serial);
 }
 
-void sim_run(const struct sim_options *options, struct sim_result *result)
+struct sim *sim_new(const struct sim_options *options, struct sim_result *result,
+                    struct standby_run *standby, uint32_t site)
 {
     struct sim *s = mem_zalloc(sizeof *s);
     memset(result, 0, sizeof *result);
     s->options = *options;
     s->result = result;
+    s->standby = standby;
+    s->site = site;
     prng_init(&s->random, hash_mix(options->seed ^ 0x73796e6f64));
     features_draw(s);
-    uint64_t fault_phase_ns = fault_phase_ms(s) * MILLISECOND;
     draw_knobs(s);
     s->w = world_make(s);
     members_init(s);
@@ -617,6 +637,12 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->commit_log = commit_log_new(s);
     s->nemesis = nemesis_new(s);
     s->operator= operator_new(s);
+    return s;
+}
+
+uint64_t sim_start(struct sim *s)
+{
+    uint64_t fault_phase_ns = fault_phase_ms(s) * MILLISECOND;
     features_start(s, fault_phase_ns);
     workloads_new(s, fault_phase_ns);
     regions_start(s);
@@ -625,17 +651,32 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     world_after(s->w, CHECK_INTERVAL, check_invariants, s);
     log_configuration(s);
     nemesis_start(s->nemesis, fault_phase_ns);
-    run_for(s, fault_phase_ns);
+    return fault_phase_ns;
+}
 
+void sim_finish(struct sim *s)
+{
     if (!s->stop) phase_liveness(s);
     check_results(s);
+}
+
+void sim_finish_read_only(struct sim *s)
+{
+    await_convergence(s);
+    if (!s->stop) members_check_digests(s);
+    if (!s->stop) check_history(s);
+    if (!s->stop) backup_workload_check_archive(s->backup);
+}
+
+void sim_free(struct sim *s)
+{
     cover_world(s);
     members_deinit(s);
     workloads_free(s);
     operator_free(s->operator);
     progress_free(s->progress);
     regions_free(s);
-    result->hash = world_hash(s->w);
+    s->result->hash = world_hash(s->w);
     world_free(s->w);
     nemesis_free(s->nemesis);
     history_deinit(&s->history);
@@ -644,4 +685,14 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     commit_log_free(s->commit_log);
     buf_deinit(&s->settings);
     mem_free(s);
+}
+
+void sim_run(const struct sim_options *options, struct sim_result *result)
+{
+    if (options->mode == SIM_STANDBY) return standby_run(options, result);
+    struct sim *s = sim_new(options, result, NULL, 0);
+    run_for(s, sim_start(s));
+    if (!s->stop) sim_end_faults(s, true);
+    sim_finish(s);
+    sim_free(s);
 }

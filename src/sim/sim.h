@@ -25,12 +25,14 @@ enum sim_class {
     /* Failure verdict: a transaction was applied or observed partially or twice, or an acknowledged
      * one was lost. */
     SIM_ATOMICITY,
-    SIM_ISOLATION,       /* no serial order explains the results of the list transactions */
-    SIM_MODEL,           /* the general workload differs from the sequential model */
-    SIM_DIVERGED,        /* replicas at the same position hold different data */
-    SIM_BACKUP,          /* a restore point is inconsistent, incomplete or cannot be restored */
-    SIM_FEED,            /* a change feed lost, reordered or invented an event */
-    SIM_LIVENESS,        /* no progress although a majority is healthy */
+    SIM_ISOLATION,     /* no serial order explains the results of the list transactions */
+    SIM_MODEL,         /* the general workload differs from the sequential model */
+    SIM_DIVERGED,      /* replicas at the same position hold different data */
+    SIM_BACKUP,        /* a restore point is inconsistent, incomplete or cannot be restored */
+    SIM_FEED,          /* a change feed lost, reordered or invented an event */
+    SIM_STANDBY_STATE, /* a standby or a promoted cluster has the wrong data, or two clusters write
+                        */
+    SIM_LIVENESS,      /* no progress although a majority is healthy */
     SIM_UNEXPECTED_EXIT, /* a node exited or failed to start, and no injected fault explains it */
     SIM_PROTOCOL,        /* a client received a malformed or unexpected reply */
     SIM_NONDETERMINISM,  /* two runs of the same seed differed */
@@ -67,6 +69,7 @@ enum sim_mode {
     SIM_GENERAL,
     SIM_LARGE,   /* like SIM_SWARM, with enough nodes for slow heartbeats between some of them */
     SIM_REGIONS, /* like SIM_SWARM, with nodes in distant zones (regions.h) */
+    SIM_STANDBY, /* a primary and a standby cluster (standby.h) */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -176,6 +179,10 @@ struct sim_options {
     X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
     X(store_damage) X(store_intruder) X(backup_repairs) X(backup_forks) \
     X(restored_commits) X(restored_aborts)                                                         \
+    /* counters of the mode standby */                                                             \
+    X(standby_runs) X(standby_reads) X(standby_comparisons) X(standby_flushes) X(standby_loading)  \
+    X(standby_stranded) X(standby_planned) X(standby_failbacks) X(standby_abandoned)               \
+    X(standby_forced) X(standby_promotion_crashes)                                                 \
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \

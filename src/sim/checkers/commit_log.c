@@ -3,7 +3,7 @@
 #include "node/core/core.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
-#include "sim/members.h"
+#include "sim/standby.h"
 
 #include <inttypes.h>
 
@@ -58,7 +58,8 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     if (shift_ms > CLOCK_SKEW_MAX_MS && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
     if (n->commit_clock.latest == l->clock_seen[host]) return; /* it issued no timestamp */
     l->clock_seen[host] = n->commit_clock.latest;
-    if (ahead_ms > l->ahead_ms) l->ahead_ms = ahead_ms;
+    int64_t skipped_ms = sim_may_be_standby(s); /* a change of the role begins a new millisecond */
+    if (ahead_ms + skipped_ms > l->ahead_ms) l->ahead_ms = ahead_ms + skipped_ms;
     if (-ahead_ms > l->behind_ms) l->behind_ms = -ahead_ms;
 }
 
@@ -161,6 +162,22 @@ static void keep(struct commit_log *l, const struct entry_value *v)
     }
     l->entry[l->count++] =
         (struct logged_entry){v->commit_ts, step_of(v->effects), buf_copy(v->effects)};
+}
+
+void commit_log_keep_restored(struct commit_log *l, struct engine_mem_disk *disk)
+{
+    struct engine *e = engine_mem_open(disk);
+    struct engine_iter *it;
+    struct bytes key, value;
+    struct buf rows = {0};
+    enum engine_result result = engine_scan_new(e, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
+    ASSERT(result == ENGINE_FOUND);
+    while (engine_iter_next(e, it, &key, &value) == ENGINE_FOUND) effects_put(&rows, key, value);
+    engine_iter_free(e, it);
+    engine_close(e);
+    l->keeps_entries = true;
+    keep(l, &(struct entry_value){.effects = buf_bytes(&rows)});
+    buf_deinit(&rows);
 }
 
 void commit_log_add(struct sim *s, uint32_t group, struct bytes value)

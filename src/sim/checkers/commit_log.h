@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "sim/world/world.h"
 
+struct engine_mem_disk;
 struct sim;
 
 enum logged_step { LOGGED_WRITE, LOGGED_TXN, LOGGED_RESHAPE };
@@ -54,6 +55,8 @@ struct commit_log {
 /* Call it once the number of initial groups is known. */
 struct commit_log *commit_log_new(const struct sim *s);
 void commit_log_free(struct commit_log *l);
+/* Keeps the entries of a cluster that starts with the rows on `disk`, which count as the first. */
+void commit_log_keep_restored(struct commit_log *l, struct engine_mem_disk *disk);
 /* Call it when the first replica of the group with id `group` applies a valid data entry. */
 void commit_log_add(struct sim *s, uint32_t group, struct bytes value);
 /* Measures the clock of the node on `host`. Call it after each of its event loop iterations. */

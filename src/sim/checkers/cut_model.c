@@ -19,8 +19,9 @@ struct row {
 struct model {
     struct row *row; /* sorted by key */
     size_t count, capacity;
-    struct buf copies; /* an array of struct buf */
-    struct engine *restored;
+    struct buf copies;       /* an array of struct buf */
+    struct engine *restored; /* NULL if there is nothing to compare with */
+    bool only_data;
     char *why;
     size_t why_size;
 };
@@ -178,7 +179,7 @@ static bool adopt_object_id(struct model *m, struct row row)
 static bool commit(struct model *m, struct bytes write_set)
 {
     apply(m, write_set);
-    for (size_t i = 0; i < m->count; i++)
+    for (size_t i = 0; i < m->count && m->restored; i++)
         if (!adopt_object_id(m, m->row[i])) return false;
     return true;
 }
@@ -204,13 +205,19 @@ static bool resolve_txns(struct model *m, const struct commit_log *log, uint64_t
 
 /* ---- the comparison ---- */
 
+bool cut_model_is_data(struct bytes key)
+{
+    return key.data[2] == KEYS_SCRIPT || (key.data[2] >= KEYS_META && !keys_is_hidden_meta(key));
+}
+
 /* A restore leaves out the change feeds, their streams, and the checkpoints of a migration. */
 static void drop_unrestored_rows(struct model *m)
 {
     for (size_t at = 0; at < m->count;) {
         uint8_t kind = m->row[at].key.data[2];
         bool dropped = keys_is_hidden_meta(m->row[at].key) || kind == KEYS_FOLLOW ||
-                       (kind >= KEYS_FEED_CATALOG && kind <= KEYS_FEED_PROGRESS);
+                       (kind >= KEYS_FEED_CATALOG && kind <= KEYS_FEED_PROGRESS) ||
+                       (m->only_data && !cut_model_is_data(m->row[at].key));
         at = dropped ? erase_with_elements(m, at) : at + 1;
     }
 }
@@ -237,19 +244,61 @@ static bool compare(struct model *m)
     return same && (at == m->count || differs(m, "is missing", m->row[at].key));
 }
 
+static bool build(struct model *m, const struct commit_log *log, int64_t point_ms)
+{
+    uint64_t cut_ts = commit_ts_last(point_ms);
+    for (const struct logged_entry *e = log->entry; e < log->entry + log->count; e++)
+        if (e->commit_ts <= cut_ts) apply(m, buf_bytes(&e->effects));
+    bool resolved = resolve_txns(m, log, cut_ts);
+    drop_unrestored_rows(m);
+    return resolved;
+}
+
+static void model_deinit(struct model *m)
+{
+    struct buf *copy = (struct buf *)(void *)m->copies.data;
+    for (size_t i = 0; i < m->copies.size / sizeof *copy; i++) buf_deinit(&copy[i]);
+    buf_deinit(&m->copies);
+    mem_free(m->row);
+}
+
 bool cut_model_matches(const struct commit_log *log, int64_t point_ms, struct engine *restored,
                        char *why, size_t why_size)
 {
     struct model m = {.restored = restored, .why = why, .why_size = why_size};
-    uint64_t cut_ts = commit_ts_last(point_ms);
-    for (const struct logged_entry *e = log->entry; e < log->entry + log->count; e++)
-        if (e->commit_ts <= cut_ts) apply(&m, buf_bytes(&e->effects));
-    bool same = resolve_txns(&m, log, cut_ts);
-    drop_unrestored_rows(&m);
-    same = same && compare(&m);
-    struct buf *copy = (struct buf *)(void *)m.copies.data;
-    for (size_t i = 0; i < m.copies.size / sizeof *copy; i++) buf_deinit(&copy[i]);
-    buf_deinit(&m.copies);
-    mem_free(m.row);
+    bool same = build(&m, log, point_ms) && compare(&m);
+    model_deinit(&m);
     return same;
+}
+
+static bool next_put(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct effect e;
+    if (effects_next(ctx, &e) != 1) return false;
+    *key = e.key, *value = e.value, *deleted = false;
+    return true;
+}
+
+bool cut_model_matches_data(const struct commit_log *log, int64_t point_ms, struct bytes rows,
+                            char *why, size_t why_size)
+{
+    struct engine_mem_disk *disk = engine_mem_disk_new();
+    struct reader r = reader_of(rows);
+    struct model m = {
+        .restored = engine_mem_open(disk), .only_data = true, .why = why, .why_size = why_size};
+    int error = engine_ingest(m.restored, &(struct engine_source){next_put, &r});
+    ASSERT(!error);
+    bool same = build(&m, log, point_ms) && compare(&m);
+    engine_close(m.restored);
+    engine_mem_disk_free(disk);
+    model_deinit(&m);
+    return same;
+}
+
+void cut_model_put_data(const struct commit_log *log, int64_t point_ms, struct buf *rows)
+{
+    struct model m = {.only_data = true};
+    (void)build(&m, log, point_ms);
+    for (size_t i = 0; i < m.count; i++) effects_put(rows, m.row[i].key, m.row[i].value);
+    model_deinit(&m);
 }

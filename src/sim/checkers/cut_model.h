@@ -14,4 +14,14 @@
 bool cut_model_matches(const struct commit_log *log, int64_t point_ms, struct engine *restored,
                        char *why, size_t why_size);
 
+/* Returns true for a row that a standby shares with its primary, unless it is an element of a
+ * hidden object. */
+bool cut_model_is_data(struct bytes key);
+/* Like cut_model_matches, for those rows only. `rows` has them as PUT effects, in ascending order.
+ */
+bool cut_model_matches_data(const struct commit_log *log, int64_t point_ms, struct bytes rows,
+                            char *why, size_t why_size);
+/* Appends those rows of a cut in that form. Objects of transactions in doubt keep temporary ids. */
+void cut_model_put_data(const struct commit_log *log, int64_t point_ms, struct buf *rows);
+
 #endif

@@ -3,6 +3,7 @@
 #include "node/frontend/frontend.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
+#include "sim/standby.h"
 #include "sim/workloads/client.h"
 
 #define SAMPLE_INTERVAL (5 * MILLISECOND)
@@ -210,7 +211,7 @@ struct progress *progress_new(struct sim *s)
     struct progress *p = mem_zalloc(sizeof *p);
     p->s = s;
     world_after(s->w, SAMPLE_INTERVAL, sample, p);
-    if (s->follow) return p; /* a cluster in follow mode rejects the writes of other clients */
+    if (s->follow || sim_may_be_standby(s)) return p; /* such a cluster rejects the probes */
     p->pool = (struct client_pool){.ops = &ops_table, .ctx = p, .count = PROBE_KINDS};
     prng_init(&p->pool.random, hash_mix(s->options.seed ^ 0x70726f6265));
     client_pool_start(&p->pool, s);

@@ -4,6 +4,7 @@
 #include "backup/plan.h"
 #include "backup/replay.h"
 #include "backup/verify.h"
+#include "node/core/core.h"
 #include "shard/entry.h"
 #include "sim/checkers/cut_model.h"
 #include "sim/members.h"
@@ -39,7 +40,10 @@ static bool on_folder(void *ctx, const struct object_entry *entry)
 {
     struct restore_points *p = ctx;
     uint64_t cluster = strtoull(entry->name, NULL, 16);
+    const struct node *n = members_newest_map(p->s);
     if (cluster == p->former_cluster) return true;
+    /* The store also has the archive of the other cluster. */
+    if (p->s->standby && (!n || n->ring.backup_id != cluster)) return true;
     if (p->archive.cluster && p->archive.cluster != cluster && p->may_fork) return true;
     if (p->archive.cluster && p->archive.cluster != cluster)
         sim_fail(p->s, SIM_BACKUP, "the cluster writes to the folders %016" PRIx64 " and %s",

@@ -20,7 +20,7 @@ struct faulty_store {
     struct object_store *reliable;
     struct connection connection[SIM_NODES_MAX];
     uint64_t delay_max_ns; /* of one call, without faults */
-    bool healed;
+    bool owns_bucket, healed;
 };
 
 static uint64_t draw(struct faulty_store *f, uint64_t min, uint64_t max)
@@ -188,13 +188,14 @@ uint64_t faulty_store_intrude(struct faulty_store *f, const struct archive *arch
 
 /* ---- setup ---- */
 
-struct faulty_store *faulty_store_new(struct sim *s, uint64_t seed)
+struct faulty_store *faulty_store_new(struct sim *s, struct faulty_store *other, uint64_t seed)
 {
     static const struct object_store_ops ops = {slow_put, slow_get, slow_list, slow_remove};
     struct faulty_store *f = mem_zalloc(sizeof *f);
     f->s = s;
     prng_init(&f->random, seed);
-    f->bucket = object_bucket_new(hash_mix(seed));
+    f->owns_bucket = !other;
+    f->bucket = other ? other->bucket : object_bucket_new(hash_mix(seed));
     f->reliable = object_memory_open(f->bucket);
     f->delay_max_ns = draw(f, 0, 1) * draw(f, 1, 30) * MILLISECOND;
     for (uint32_t i = 0; i < s->nodes; i++) {
@@ -214,9 +215,10 @@ struct faulty_store *faulty_store_new(struct sim *s, uint64_t seed)
 
 void faulty_store_free(struct faulty_store *f)
 {
-    for (uint32_t i = 0; i < f->s->nodes; i++) object_store_close(f->connection[i].inner);
+    if (!f) return;
+    for (uint32_t i = 0; i < SIM_NODES_MAX; i++) object_store_close(f->connection[i].inner);
     object_store_close(f->reliable);
-    object_bucket_free(f->bucket);
+    if (f->owns_bucket) object_bucket_free(f->bucket);
     mem_free(f);
 }
 

@@ -11,9 +11,10 @@
 struct sim;
 struct faulty_store;
 
-/* Sets node_config.backup_store of every member. Call it after members_init. */
-struct faulty_store *faulty_store_new(struct sim *s, uint64_t seed);
-/* Call it after members_deinit. */
+/* Sets node_config.backup_store of every member. Call it after members_init. If `other` is not
+ * NULL, uses its bucket, and must be freed before it. */
+struct faulty_store *faulty_store_new(struct sim *s, struct faulty_store *other, uint64_t seed);
+/* Call it after members_deinit. `f` may be NULL. */
 void faulty_store_free(struct faulty_store *f);
 /* Returns a connection without faults, for the checker. It is borrowed. */
 struct object_store *faulty_store_reliable(struct faulty_store *f);

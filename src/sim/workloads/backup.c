@@ -49,6 +49,7 @@ struct backup_workload {
     uint32_t damages_left;
     bool only_needed_fulls; /* no other full backup can hide that the cluster missed damage */
     bool wants_intruder;
+    bool keeps_log;            /* no setting or damage takes away the log that a standby needs */
     bool is_repaired;          /* the reported restore point was readable at the last look */
     uint64_t intruder_index;   /* its claim, until the cluster has forked */
     uint64_t unreadable_since; /* of the reported restore point; 0 if it is readable */
@@ -353,6 +354,8 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     static const uint64_t full_interval_s[] = {2, 5, 10, 86400}, retention_s[] = {1, 3, 8, 86400};
     b->points.retention_ms = (int64_t)retention_s[draw(b, 0, 3)] * 1000;
     b->small_log_limit = draw(b, 0, 3) == 0;
+    if (b->keeps_log)
+        b->points.retention_ms = (int64_t)retention_s[3] * 1000, b->small_log_limit = false;
     b->point_interval_ms = point_interval_ms[draw(b, 0, 3)];
     add_setting(b, "backup-point-interval-ms", b->point_interval_ms);
     add_setting(b, "backup-full-interval-seconds",
@@ -374,7 +377,7 @@ struct backup_workload *backup_workload_new(struct sim *s)
     b->pool.think_ns = draw(b, 50, 300) * MILLISECOND; /* the other workloads provide the load */
     for (uint32_t i = 0; i < 2 * CLIENTS; i++)
         sim_key_in_range(b->pair[i % CLIENTS].key[i / CLIENTS], "backed", i, 2 * CLIENTS);
-    b->store = faulty_store_new(s, draw(b, 0, UINT32_MAX));
+    b->store = faulty_store_new(s, NULL, draw(b, 0, UINT32_MAX));
     b->points = (struct restore_points){.s = s,
                                         .archive.store = faulty_store_reliable(b->store),
                                         .on_restored = on_restored,
@@ -382,10 +385,11 @@ struct backup_workload *backup_workload_new(struct sim *s)
     prng_init(&b->points.random, draw(b, 0, UINT32_MAX));
     b->points.archive.trusted_until_ms = INT64_MAX; /* encryption may be turned on during the run */
     b->points.archive.keys = sim_master_keys(SIM_MASTER_KEYS_MAX, &b->points.random);
-    uint64_t lasting_fault = s->fault_free ? UINT64_MAX : draw(b, 0, 5);
+    b->keeps_log = s->standby && draw(b, 0, 3);
+    uint64_t lasting_fault = s->fault_free || b->keeps_log ? UINT64_MAX : draw(b, 0, 5);
     b->damages_left = lasting_fault < 2 ? (uint32_t)lasting_fault + 1 : 0;
     b->only_needed_fulls = b->damages_left && draw(b, 0, 2);
-    b->wants_intruder = lasting_fault == 2;
+    b->wants_intruder = lasting_fault == 2 && !s->standby;
     configure_members(b, s);
     s->commit_log->keeps_entries = true;
     world_after(s->w, POLL_INTERVAL, poll_archive, b);
@@ -402,6 +406,11 @@ void backup_workload_free(struct backup_workload *b)
     master_keys_free(b->points.archive.keys);
     faulty_store_free(b->store);
     mem_free(b);
+}
+
+struct faulty_store *backup_workload_store(struct backup_workload *b)
+{
+    return b->store;
 }
 
 void backup_workload_require_progress(struct backup_workload *b)

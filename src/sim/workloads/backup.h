@@ -26,6 +26,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+struct faulty_store;
 struct node;
 struct sim;
 struct backup_workload;
@@ -35,6 +36,8 @@ struct backup_workload;
 struct backup_workload *backup_workload_new(struct sim *s);
 /* Call it after members_deinit and registers_free. */
 void backup_workload_free(struct backup_workload *b);
+/* Returns the store, which is borrowed. `b` must not be NULL. */
+struct faulty_store *backup_workload_store(struct backup_workload *b);
 /* Call it before a node is freed. `n` may be NULL. */
 void backup_workload_on_exit(struct backup_workload *b, const struct node *n);
 /* Ends the store's faults, and requires a restore point after all entries so far (W4). */

@@ -481,6 +481,7 @@ struct general *general_new(struct sim *s)
     client_pool_start(&w->pool, s);
     for (uint32_t i = 0; s->options.mode == SIM_GENERAL && i < w->pool.count; i++)
         w->pool.client[i].patient |= chance(w, 50);
+    if (s->standby) w->pool.think_ns += 40 * MILLISECOND; /* as in registers_new */
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
     w->copies = general_copies_new(w->history);
     return w;

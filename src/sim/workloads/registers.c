@@ -94,7 +94,7 @@ static void object_add(struct registers *l, bool counter, const char *field, con
     ASSERT(l->objects < OBJECTS_MAX);
     struct object o = {.counter = counter};
     snprintf(o.field, sizeof o.field, "%s", field);
-    snprintf(o.key, sizeof o.key, format, i);
+    snprintf(o.key, sizeof o.key, format, i + l->s->site * 1000); /* clusters share no object */
     snprintf(l->s->history.name[l->objects], sizeof *l->s->history.name, "%s%s%s", o.key,
              o.field[0] ? "." : "", o.field);
     l->object[l->objects++] = o;
@@ -808,6 +808,7 @@ struct registers *registers_new(struct sim *s)
     objects_draw(l);
     l->clients = (uint32_t)draw(l, 2, 9);
     l->think_ns = draw(l, 2, 40) * MILLISECOND + regions_think_ns(s);
+    if (s->standby) l->think_ns += 50 * MILLISECOND; /* two clusters share the CPU time of a seed */
     /* Short timeouts let clients reach a new leader while the old one still believes that it
      * leads. */
     static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};

@@ -1,0 +1,320 @@
+/* Drives a run of the mode standby (standby.h). */
+#include "sim/standby.h"
+
+#include "backup/catalog.h"
+#include "backup/replay.h"
+#include "crypto/master_keys.h"
+#include "node/cluster/restored.h"
+#include "node/features/backup/internal.h"
+#include "node/features/standby/applier.h"
+#include "shard/effects.h"
+#include "shard/entry.h"
+#include "sim/checkers/commit_log.h"
+#include "sim/faults/faulty_store.h"
+#include "sim/run.h"
+#include "sim/workloads/backup.h"
+#include "sim/workloads/ledger.h"
+
+#include <inttypes.h>
+
+#define POLL_INTERVAL  (50 * MILLISECOND)
+#define RETRY_INTERVAL (3 * MILLISECOND) /* of a comparison that has met a step */
+#define SETTLE_BOUND   (60 * SECOND)
+/* A primary may first have to resume by itself, which takes 30 s. */
+#define PROMOTION_BOUND (30 * SECOND + SETTLE_BOUND)
+
+struct run {
+    struct standby_run shared; /* must be the first field */
+    struct sim_result second_result;
+    struct faulty_store *store; /* the second cluster's connections */
+    struct master_keys *keys;
+    int64_t point_ms; /* the standby's point at the last comparison */
+    uint64_t healed_at;
+};
+
+static struct run *run_of(const struct sim *s)
+{
+    return (struct run *)s->standby;
+}
+
+static uint64_t draw(struct run *r, uint64_t min, uint64_t max)
+{
+    return min + prng_below(&r->shared.random, max - min + 1);
+}
+
+/* Returns NULL if the cluster has no readable archive. */
+static struct catalog *load_catalog(struct run *r, const struct sim *s)
+{
+    const struct node *n = members_newest_map(s);
+    struct archive archive = {
+        faulty_store_reliable(backup_workload_store(r->shared.site[0]->backup)),
+        n ? backup_status(n)->cluster : 0, r->keys};
+    struct catalog *catalog = NULL;
+    struct object_error error;
+    if (archive.cluster) (void)catalog_load(&archive, &catalog, &error);
+    return catalog;
+}
+
+/* ---- creating the standby ---- */
+
+/* Does what `synod restore --standby` does. Returns NULL if that fails. */
+static struct engine_mem_disk *restore(struct run *r, const struct catalog *catalog)
+{
+    struct engine_mem_disk *disk = engine_mem_disk_new();
+    struct restored_summary summary;
+    struct replay_result result;
+    uint32_t count;
+    struct catalog_range *range = catalog_ranges(catalog, &count), last = range[count - 1];
+    struct replay_options options = {
+        .catalog = catalog,
+        .to_ms = (int64_t)draw(r, (uint64_t)last.from_ms, (uint64_t)last.to_ms),
+        .engine = engine_mem_open(disk),
+        .standby_source = "memory"};
+    bool good = replay_run(&options, &result);
+    struct restored_point point = {catalog_archive(catalog)->cluster, options.to_ms, result.now_ms};
+    good = good &&
+           restored_prepare(options.engine, &point, &summary, result.error, sizeof result.error);
+    engine_close(options.engine);
+    mem_free(range);
+    struct sim *s = r->shared.site[0];
+    world_log(s->w, s->clients_host, "restoring a standby at %" PRId64 ": %s", options.to_ms,
+              good ? "done" : result.error);
+    if (good) return disk;
+    engine_mem_disk_free(disk);
+    return NULL;
+}
+
+static struct object_store *open_source(void *ctx, const char *source, const char *endpoint,
+                                        struct object_error *error)
+{
+    (void)source, (void)endpoint, (void)error;
+    return ((struct member *)ctx)->config.backup_store;
+}
+
+/* Small steps divide the log often, and send large transactions through the state LOADING. They
+ * may be slower than the primary, so they end with the faults. */
+static void configure_appliers(struct run *r, struct sim *s)
+{
+    static const size_t step_bytes[] = {0, 0, 32 << 10, 4 << 10};
+    size_t bytes = step_bytes[draw(r, 0, 3)];
+    for (struct member *m = s->member; m < s->member + s->nodes; m++) {
+        m->config.backup_target = "memory";
+        m->config.standby.open = open_source;
+        m->config.standby.ctx = m;
+        m->config.standby.step_bytes = bytes;
+    }
+}
+
+static const struct applier_status *find_applier(const struct sim *s)
+{
+    struct node_group_view v;
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++)
+        if (m->state == MEMBER_UP && !m->isolated && member_group(m, 0, &v) && v.serving)
+            return applier_status(m->node);
+    return NULL;
+}
+
+/* Compares the standby with its source about once per second. */
+static void compare_rows(void *ctx)
+{
+    struct run *r = ctx;
+    struct standby_run *t = &r->shared;
+    struct sim *standby = t->site[!t->primary];
+    uint64_t delay = draw(r, 200, r->healed_at ? 8000 : 2000) * MILLISECOND;
+    const struct applier_status *a = find_applier(standby);
+    if (a)
+        world_log(standby->w, standby->clients_host,
+                  "applier: restore point %" PRId64 ", %" PRIu64 " steps%s %s", a->state.point_ms,
+                  a->steps, a->state.loading ? ", loading" : "", a->error);
+    if (standby_follows(t, standby->site)) {
+        int64_t point_ms = standby_rows_check(standby, t->site[t->primary]);
+        ledger_note_point(t->ledger, point_ms);
+        if (!point_ms && draw(r, 0, 7)) delay = draw(r, 1, 10) * RETRY_INTERVAL;
+    }
+    world_after(standby->w, delay, compare_rows, r);
+}
+
+static void start_standby(struct run *r, struct engine_mem_disk *disk)
+{
+    struct standby_run *t = &r->shared;
+    struct sim_options options = t->site[0]->options;
+    char interval_ms[24];
+    options.seed = hash_mix(options.seed ^ 0x7374616e646279);
+    struct sim *s = t->site[1] = sim_new(&options, &r->second_result, t, 1);
+    world_couple(t->site[0]->w, s->w);
+    for (uint32_t i = 0; i < s->initial_nodes; i++) {
+        engine_mem_disk_free(s->member[i].disk);
+        s->member[i].disk = engine_mem_disk_copy(disk);
+    }
+    commit_log_keep_restored(s->commit_log, disk);
+    r->store =
+        faulty_store_new(s, backup_workload_store(t->site[0]->backup), draw(r, 0, UINT32_MAX));
+    /* With a shorter interval the followers are always an entry behind. */
+    snprintf(interval_ms, sizeof interval_ms, "%u", 200 + 3 * s->knobs.timing.heartbeat_ms);
+    sim_add_setting(s, "backup-point-interval-ms", interval_ms);
+    configure_appliers(r, s);
+    (void)sim_start(s);
+    ledger_start(t->ledger, s);
+    t->promoter = promoter_new(t);
+    world_after(s->w, POLL_INTERVAL, compare_rows, r);
+    SIM_COUNT(s, standby_runs);
+}
+
+static bool has_standby(struct sim *s, char *missing, size_t size)
+{
+    struct run *r = run_of(s);
+    snprintf(missing, size, "no standby could be restored");
+    if (r->shared.site[1]) return true;
+    struct catalog *catalog = load_catalog(r, s);
+    bool has_point = catalog && catalog_status(catalog).restorable_ms;
+    struct engine_mem_disk *disk = has_point ? restore(r, catalog) : NULL;
+    catalog_free(catalog);
+    if (disk) start_standby(r, disk);
+    engine_mem_disk_free(disk);
+    return disk != NULL;
+}
+
+/* ---- conditions after the faults ---- */
+
+bool standby_is_stranded(struct standby_run *t)
+{
+    const struct applier_status *status = find_applier(t->site[!t->primary]);
+    if (!status || !status->stuck || !status->error[0]) return false;
+    struct catalog *catalog = load_catalog((struct run *)t, t->site[t->primary]);
+    uint32_t count = 0;
+    struct catalog_range *range = catalog ? catalog_ranges(catalog, &count) : NULL;
+    bool stranded = t->site[0]->result->cover.store_damage ||
+                    (count && (range[count - 1].from_ms > status->state.point_ms ||
+                               catalog_status(catalog).needs_full));
+    mem_free(range);
+    catalog_free(catalog);
+    return stranded;
+}
+
+static bool promotions_done(struct sim *s, char *missing, size_t size)
+{
+    return promoter_is_finished(s->standby->promoter, missing, size);
+}
+
+static bool writes(struct sim *s, char *missing, size_t size)
+{
+    snprintf(missing, size, "the primary acknowledges no transfer");
+    return ledger_has_written(s->standby->ledger, s, run_of(s)->healed_at);
+}
+
+static bool rejects_writes(struct sim *s, char *missing, size_t size)
+{
+    snprintf(missing, size, "the old primary does not reject writes after a forced promotion");
+    return ledger_is_rejected(s->standby->ledger, s);
+}
+
+static bool has_caught_up(struct sim *s, char *missing, size_t size)
+{
+    struct run *r = run_of(s);
+    const struct applier_status *status = find_applier(s);
+    snprintf(missing, size, "the standby is at %" PRId64 ", not %" PRId64 ": %.140s",
+             status ? status->state.point_ms : 0, r->point_ms,
+             status ? status->error : "no applier");
+    if (standby_is_stranded(&r->shared)) return SIM_COUNT(s, standby_stranded), true;
+    if (!status || status->state.point_ms < r->point_ms) return false;
+    snprintf(missing, size, "the standby has caught up, but serves no reads or is never at rest");
+    return ledger_has_read(r->shared.ledger, s, r->healed_at) &&
+           standby_rows_check(s, r->shared.site[!s->site]) >= r->point_ms;
+}
+
+/* ---- the phases ---- */
+
+/* The faults go on for a while after the standby was restored, and longer during a promotion. */
+static void run_faults(struct run *r, uint64_t fault_phase_ns)
+{
+    struct sim *s = r->shared.site[0];
+    char missing[200];
+    uint64_t ends_at = fault_phase_ns;
+    while (!s->stop && world_now(s->w) < ends_at && !has_standby(s, missing, sizeof missing))
+        world_run(s->w, world_now(s->w) + 4 * POLL_INTERVAL, &s->stop);
+    if (!r->shared.site[1]) return;
+    ends_at = world_now(s->w) + fault_phase_ns * 2 / 3;
+    world_run(s->w, ends_at, &s->stop);
+    while (!s->stop && world_now(s->w) < ends_at + fault_phase_ns / 2 &&
+           !promotions_done(s, missing, sizeof missing))
+        world_run(s->w, world_now(s->w) + POLL_INTERVAL, &s->stop);
+}
+
+static void enlarge_steps(struct sim *s)
+{
+    for (struct member *m = s->member; m < s->member + s->nodes; m++) {
+        m->config.standby.step_bytes = 0;
+        if (m->node) m->node->config.standby.step_bytes = 0;
+    }
+}
+
+static void end_faults(struct run *r)
+{
+    struct standby_run *t = &r->shared;
+    struct sim *first = t->site[0];
+    sim_end_faults(first, t->plan == PLAN_NO_PROMOTION);
+    faulty_store_heal(backup_workload_store(first->backup));
+    sim_await(first, world_now(first->w), SETTLE_BOUND, has_standby);
+    if (first->stop) return;
+    sim_end_faults(t->site[1], false);
+    faulty_store_heal(r->store);
+    enlarge_steps(first), enlarge_steps(t->site[1]);
+    r->healed_at = world_now(first->w);
+    sim_await(first, r->healed_at, PROMOTION_BOUND, promotions_done);
+}
+
+static void finish(struct run *r)
+{
+    struct standby_run *t = &r->shared;
+    struct sim *primary = t->site[t->primary], *other = t->site[!t->primary];
+    r->healed_at = world_now(primary->w);
+    if (!primary->follow) sim_await(primary, r->healed_at, SETTLE_BOUND, writes);
+    if (t->forced) sim_await(other, r->healed_at, SETTLE_BOUND, rejects_writes);
+    ledger_stop_writes(t->ledger);
+    sim_stop_requests(other);
+    sim_finish(primary);
+    r->point_ms = commit_ts_ms(primary->commit_log->newest_ts);
+    if (!t->forced) sim_await(other, world_now(other->w), SETTLE_BOUND, has_caught_up);
+    if (!other->stop) sim_finish_read_only(other);
+}
+
+static void add_second_result(struct sim_result *to, const struct sim_result *second)
+{
+#define ADD(name) to->cover.name += second->cover.name;
+    SIM_COVER(ADD)
+#undef ADD
+    to->hash = hash_mix(to->hash) ^ second->hash;
+    to->events += second->events;
+    to->iterations += second->iterations;
+}
+
+void standby_run(const struct sim_options *options, struct sim_result *result)
+{
+    static const enum standby_plan plans[] = {PLAN_NO_PROMOTION, PLAN_NO_PROMOTION, PLAN_PLANNED,
+                                              PLAN_PLANNED, PLAN_FORCED};
+    struct run *r = mem_zalloc(sizeof *r);
+    struct standby_run *t = &r->shared;
+    prng_init(&t->random, hash_mix(options->seed ^ 0x7477696e));
+    t->plan = plans[options->seed % 5];
+    t->encrypted = draw(r, 0, 1);
+    r->keys = t->encrypted ? sim_master_keys(1, &t->random) : NULL;
+    t->ledger = ledger_new(t);
+    struct sim *first = t->site[0] = sim_new(options, result, t, 0);
+    configure_appliers(r, first);
+    uint64_t fault_phase_ns = sim_start(first);
+    ledger_start(t->ledger, first);
+
+    run_faults(r, fault_phase_ns);
+    if (!first->stop) end_faults(r);
+    if (!first->stop) finish(r);
+
+    if (t->site[1]) sim_free(t->site[1]);
+    t->site[1] = NULL;
+    faulty_store_free(r->store);
+    sim_free(first);
+    add_second_result(result, &r->second_result);
+    promoter_free(t->promoter);
+    ledger_free(t->ledger);
+    master_keys_free(r->keys);
+    mem_free(r);
+}
