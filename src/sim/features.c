@@ -159,7 +159,7 @@ static void continue_upgrade(void *ctx)
     const struct node *newest = members_newest_map(s);
     if (newest && node_cluster_version(newest) == CLUSTER_VERSION)
         return (void)SIM_COUNT(s, upgrades);
-    if (s->faults_ended) return;
+    if (s->faults_ended && !s->standby) return; /* a standby needs the new version */
     world_after(s->w, UPGRADE_STEP_INTERVAL, continue_upgrade, s);
     for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.cluster_version_max = 0;
     if (s->fault_free && !all_nodes_are_active(s)) return;

@@ -252,7 +252,8 @@ static void end_faults(struct run *r)
 {
     struct standby_run *t = &r->shared;
     struct sim *first = t->site[0];
-    sim_end_faults(first, t->plan == PLAN_NO_PROMOTION);
+    /* An isolated node would delay the upgrade for which a standby may be waiting. */
+    sim_end_faults(first, t->plan == PLAN_NO_PROMOTION && t->site[1]);
     faulty_store_heal(backup_workload_store(first->backup));
     sim_await(first, world_now(first->w), SETTLE_BOUND, has_standby);
     if (first->stop) return;
