@@ -123,7 +123,7 @@ static void add_number(struct promotion *p, int64_t number)
 /* Ends the round with a change, to which the caller may add arguments. */
 static void change(struct promotion *p, enum promotion_side side, const char *verb)
 {
-    p->changing = true;
+    p->changing = p->was_needed = true;
     p->step = (struct promotion_step){
         PROMOTION_SEND, side, 0, 3, {BYTES("SYNOD"), BYTES("STANDBY"), bytes_str(verb)}};
     add_number(p, p->status[side].revision);
@@ -244,6 +244,7 @@ static void decide_planned(struct promotion *p, const struct promotion_status *s
 static void decide_forced(struct promotion *p, const struct promotion_status *s)
 {
     bool is_primary = has_role(s, "primary");
+    p->lost_steps |= !s->point_ms && (has_role(s, "standby") || has_role(s, "promoting"));
     if (is_primary && !s->forced)
         return end_round(p, FAIL, "this cluster is a primary already; check --at");
     if (has_role(s, "yielding"))

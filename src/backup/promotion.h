@@ -59,6 +59,8 @@ struct promotion {
     /* The reason for a failure, or else what the promotion is waiting for. It may be empty. */
     char message[PROMOTION_TEXT_MAX];
     int64_t point_ms; /* once done: the promoted cluster has the other's writes up to this time */
+    bool lost_steps;  /* once done: its data was damaged, and matches no such time */
+    bool was_needed;  /* once done: it had not been completed before this run */
     struct promotion_status status[2]; /* by side, as last read */
 
     /* private */

@@ -207,7 +207,7 @@ static void take_row(struct standby_builder *b, const struct effect *e, const st
     if (kind == KEYS_SYSTEM && puts) take_map_row(b, e);
     if (puts && standby_row_of(e->key) == STANDBY_ROW_STATE &&
         standby_state_decode(e->value, &state)) {
-        b->primary_is_loading = state.loading;
+        b->primary_is_loading = state.loading || standby_has_lost_steps(&state);
         b->batch.fresh_ms_max = standby_state_fresh_ms(&state);
     }
     if (kind < KEYS_FEED_CATALOG && kind != KEYS_SCRIPT) return;

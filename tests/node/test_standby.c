@@ -2,6 +2,7 @@
 #include "standby_fixture.h"
 
 #include "backup/data_object.h"
+#include "backup/dispute.h"
 #include "backup/index.h"
 #include "crypto/keyring.h"
 #include "internal_requests.h"
@@ -275,7 +276,7 @@ TEST(jobs_see_only_restore_points)
     (void)site_await_point(&t.a);
     start_standby(&t, 3, 3, 1000);
     set_reachable(t.b.source, false);
-    workload_run(&t.a, 60, 1);
+    workload_run(&t.a, 150, 1);
     int64_t ms = site_await_point(&t.a);
     set_reachable(t.b.source, true);
     int jobs = 0;
@@ -406,6 +407,29 @@ TEST(a_former_appliers_late_step_changes_nothing)
     buf_deinit(&state);
     expect_current(&t.b, &t.a);
     stop(&t);
+}
+
+/* Returns the bytes that a standby downloads for a backlog of 200 kB. */
+static uint64_t fetched_with_budget(uint64_t budget_bytes)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    prepare_standby(&t.b, &t, &t.a, 1, 1, 0);
+    set_reachable(t.a.target, false);
+    for (int i = 0; i < 50; i++) site_command(&t.a, "SETRANGE k 3999 x"), cluster_run(&t.a.c, 2);
+    set_reachable(t.a.target, true);
+    cluster_start(&t.b.c, 0);
+    site_node(&t.b)->config.budget_bytes = budget_bytes;
+    cluster_settle(&t.b.c);
+    expect_current(&t.b, &t.a);
+    uint64_t fetched = status(&t.b)->fetched_bytes;
+    stop(&t);
+    return fetched;
+}
+
+TEST(log_that_exceeds_its_share_of_the_memory_budget_is_downloaded_again)
+{
+    assert_true(fetched_with_budget(256u << 10) > 2 * fetched_with_budget(0));
 }
 
 /* ---- oversized milliseconds ---- */
@@ -744,6 +768,101 @@ TEST(a_standby_with_a_master_key_rejects_an_unsigned_index)
 TEST(a_standby_with_a_master_key_rejects_an_unencrypted_object)
 {
     expect_forgery_rejected(true, false, "is not encrypted");
+}
+
+static bool summary_has(struct site *s, const char *text)
+{
+    struct buf storage = {0};
+    client_sendf(s->client, "SYNOD STANDBY STATUS");
+    struct bytes reply = client_reply(s->client, &storage);
+    bool found = memmem(reply.data, reply.size, text, strlen(text));
+    buf_deinit(&storage);
+    return found;
+}
+
+TEST(the_status_explains_a_backup_that_has_stopped_growing_or_is_disputed)
+{
+    struct pair t;
+    struct object_error error;
+    start_primary(&t, 1, 1);
+    start_standby(&t, 1, 1, 0);
+    cluster_run(&t.b.c, 1500);
+    assert_false(summary_has(&t.b, "fork"));
+    set_reachable(t.a.target, false);
+    cluster_run(&t.b.c, 1500);
+    assert_true(summary_has(&t.b, "has stopped growing"));
+    set_reachable(t.a.target, true);
+    AWAIT(&t.b, !summary_has(&t.b, "fork"));
+    struct archive archive = site_archive(&t.a);
+    assert_int_equal(dispute_open(&archive, &error), ARCHIVE_OK);
+    AWAIT(&t.b, summary_has(&t.b, "is disputed"));
+    stop(&t);
+}
+
+/* ---- groups that lose steps ---- */
+
+static void recover_unsafely(struct cluster *c, uint32_t node, uint32_t group)
+{
+    struct node_surviving_replica *list;
+    uint32_t count;
+    char error[200];
+    struct engine *e = engine_mem_open(c->member[node].disk);
+    world_boot(c->w, node);
+    world_enter(c->w, node);
+    struct io *io = world_io(c->w, node);
+    assert_true(node_surviving_replicas(io, NULL, e, &list, &count, error, sizeof error));
+    assert_int_equal(node_unsafe_recover(io, e, &list[group], 1), 0);
+    mem_free(list);
+    world_leave(c->w, node);
+    world_die(c->w, node);
+    world_reap(c->w, node, WORLD_EXIT);
+    engine_close(e);
+}
+
+/* The group continues from the replica of node 2, which may have missed the last writes. */
+static void recover_group(struct pair *t, uint32_t group, bool misses_writes)
+{
+    start_primary(t, 1, 1);
+    start_standby(t, 3, 2, 0);
+    await_current(&t->b, &t->a);
+    if (misses_writes) cluster_kill(&t->b.c, 2);
+    workload_run(&t->a, 3, WORKLOAD_PLAIN);
+    expect_current(&t->b, &t->a);
+    set_reachable(t->b.source, false);
+    cluster_run(&t->b.c, 300);
+    if (!misses_writes) cluster_kill(&t->b.c, 2);
+    recover_unsafely(&t->b.c, 2, group);
+    cluster_start(&t->b.c, 2);
+}
+
+TEST(a_standby_whose_group_has_lost_steps_rejects_reads_until_it_is_promoted)
+{
+    for (uint32_t group = 0; group < 2; group++) {
+        struct pair t;
+        recover_group(&t, group, true);
+        await_stuck(&t.b, "have lost changes");
+        set_reachable(t.b.source, true);
+        site_command(&t.a, "SET later 1");
+        cluster_run(&t.b.c, 1500);
+        await_stuck(&t.b, "have lost changes");
+        expect_error(t.b.client, "MGET a0 a1 a2 a3 a4 a5 a6 a7", LOADING);
+        assert_true(summary_has(&t.b, "damaged data"));
+        request(&t.b, NULL, "END 0 0");
+        await_phase(&t.b, STANDBY_NONE);
+        client_check(t.b.client, "INCR later", ":1\r\n");
+        stop(&t);
+    }
+}
+
+TEST(a_standby_continues_after_an_unsafe_recovery_that_lost_nothing)
+{
+    struct pair t;
+    recover_group(&t, 1, false);
+    cluster_run(&t.b.c, 3000);
+    set_reachable(t.b.source, true);
+    workload_run(&t.a, 3, WORKLOAD_PLAIN);
+    expect_current(&t.b, &t.a);
+    stop(&t);
 }
 
 /* ---- changes of the role ---- */

@@ -190,6 +190,7 @@ def an_encrypted_standby_grows_explains_mistakes_and_survives_killed_commands(en
     refused(standby(west, "promote", "--primary", address(west)), "same cluster")
     refused(standby(east, "promote", "--primary", address(env.cluster(nodes=1, groups=1, log_mib=8).up())), "primary already")
     refused(standby(east, "promote", "--force"), "primary already")
+    expect("Nothing was changed" in run(standby(east, "promote", "--primary", address(west)), check=True).stdout)
     refused(standby(west, "abandon"), "not a primary")
 
     old, to = east, west

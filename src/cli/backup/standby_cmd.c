@@ -112,6 +112,10 @@ static void report_forced(const struct promotion *p)
                backup_time_format(p->point_ms, time));
     putchar('\n');
     fflush(stdout);
+    if (p->lost_steps)
+        fputs("warning: some groups of this cluster had lost changes, so its data matches no state "
+              "of the old primary; prefer a restore of that cluster's backup\n",
+              stderr);
     if (s->owes_mark)
         fprintf(stderr,
                 "warning: the other cluster's backup is not yet marked as retired, and this "
@@ -135,7 +139,11 @@ static int promote(const struct standby_args *a, enum promotion_kind kind)
     if (status != EXIT_DONE) return status;
     if (kind == PROMOTION_FORCED) report_forced(&p);
     if (kind == PROMOTION_ABANDON) puts("This cluster is the primary, and accepts writes.");
-    if (kind == PROMOTION_PLANNED)
+    if (kind == PROMOTION_PLANNED && !p.was_needed)
+        printf("Nothing was changed: this cluster is the primary already, and the cluster at %s\n"
+               "is its standby. To switch over, exchange --at and --primary.\n",
+               a->primary);
+    else if (kind == PROMOTION_PLANNED)
         printf("This cluster is the primary now, and the cluster at %s is its standby.\n"
                "No write was lost. The command took %.1f s.\n",
                a->primary, (double)(clock_ms() - began_ms) / 1000);

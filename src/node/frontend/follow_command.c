@@ -8,6 +8,7 @@
  * The progress of a command is kept in its request: fanout.sum is the epoch, fanout.cursor is the
  * next slot, and fanout.items counts the failed attempts of the current step. */
 #include "node/frontend/server_commands.h"
+#include "redis/internal/standby.h"
 
 #define ATTEMPTS_MAX 3
 #define UNCHOSEN     (-1) /* the epoch before the first step */
@@ -19,7 +20,7 @@ uint32_t follow_local_epoch(const struct node *n)
         const struct shard *s = n->group[i]->shard;
         if (s && s->follow_epoch.applied > epoch) epoch = s->follow_epoch.applied;
     }
-    return epoch;
+    return standby_plain_epoch(epoch);
 }
 
 static void finish(struct request *r)

@@ -14,6 +14,7 @@
 #include "redis/internal/participant.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/read_index.h"
+#include "redis/internal/standby.h"
 #include "shard/lookahead.h"
 
 /* limit for an offloaded command; equal to the request deadline */
@@ -295,7 +296,8 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
                       waits);
-    if (wrote && (n->view.follow.epoch ^ shard_follow_epoch(g->shard)) & ~FOLLOW_LOADING)
+    if (wrote && (n->view.follow.epoch ^ shard_follow_epoch(g->shard)) &
+                     ~(FOLLOW_LOADING | STANDBY_STEP_BITS))
         replica_wake_all(g);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);

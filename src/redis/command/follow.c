@@ -89,7 +89,8 @@ const char *follow_error(uint8_t refusal)
         return "READONLY this cluster is a standby, or is no longer the primary; nothing was "
                "changed. Write to the primary, or see `synod standby status`";
     case VIEW_LOADING:
-        return "LOADING this standby is applying a large change of the primary; retry shortly";
+        return "LOADING this standby is applying a large change of the primary; retry shortly, "
+               "and see `synod standby status` if this persists";
     default: return NULL;
     }
 }
@@ -344,7 +345,7 @@ static void follow_status(struct view *v, const struct cmd_args *a, struct reply
     reply_bulk_str(out, "state");
     reply_bulk_str(out, states[view_is_following(v)][settled]);
     reply_bulk_str(out, "run");
-    reply_i64(out, follow_run(v->follow.epoch));
+    reply_i64(out, follow_run(standby_plain_epoch(v->follow.epoch)));
     reply_bulk_str(out, "sources");
     reply_sources(&l, out);
     buf_deinit(&l.rows);

@@ -35,6 +35,11 @@ const char *standby_phase_name(uint8_t phase)
     return names[phase];
 }
 
+uint32_t standby_plain_epoch(uint32_t epoch)
+{
+    return epoch & FOLLOW_STANDBY ? epoch & ~STANDBY_STEP_BITS : epoch;
+}
+
 int64_t standby_state_fresh_ms(const struct standby_state *s)
 {
     return s->phase == STANDBY_FOLLOWING ? s->fresh_ms : s->phase == STANDBY_PAUSED ? s->own_ms : 0;
@@ -269,14 +274,25 @@ static void set_modes(struct view *v, struct standby_state *s, int64_t now_ms, s
     uint32_t epoch = 0;
     bool on = s->phase != STANDBY_NONE;
     for (const struct locked_group *g = groups.at; g < groups.at + groups.count; g++) {
-        if (epoch < (g->follow_epoch & ~FOLLOW_FLAGS)) epoch = g->follow_epoch & ~FOLLOW_FLAGS;
+        uint32_t own = standby_plain_epoch(g->follow_epoch) & ~FOLLOW_FLAGS;
+        if (epoch < own) epoch = own;
         if (s->objid_max < g->objid_next) s->objid_max = g->objid_next;
     }
     epoch += epoch % 2 != on;
-    epoch |= (on ? FOLLOW_STANDBY : 0) | (s->loading ? FOLLOW_LOADING : 0);
+    uint32_t steps = (groups.at->follow_epoch | ~STANDBY_STEP_BITS) + 1;
+    if (on) epoch = (epoch & ~STANDBY_STEP_BITS) | (steps & STANDBY_STEP_BITS) | FOLLOW_STANDBY;
+    if (s->loading || standby_has_lost_steps(s)) epoch |= FOLLOW_LOADING;
     for (const struct locked_group *g = groups.at; g < groups.at + groups.count; g++)
         view_set_mode(v, &(struct group_mode){g->slot_lo, epoch, s->objid_max, now_ms});
     if (!on) follow_put_settled(v, epoch);
+}
+
+/* Only an unsafe recovery, or disks that were set back, can make the counts of steps differ. */
+static bool have_same_steps(struct groups groups)
+{
+    for (size_t i = 1; i < groups.count; i++)
+        if (groups.at[i].follow_epoch != groups.at->follow_epoch) return false;
+    return true;
 }
 
 static void standby_step(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -296,8 +312,14 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
     if (!locks_groups || scan_txn_lock_groups(v, &locked)) {
         struct groups groups = {(const struct locked_group *)(void *)locked.data,
                                 locked.size / sizeof *groups.at};
-        if (s.next_part > old.next_part) apply_part(v, old.next_part, groups);
-        apply_batch(v, a->v[5], groups);
+        if (old.phase == STANDBY_FOLLOWING && !have_same_steps(groups) &&
+            !MUTANT(standby_ignores_lost_steps)) {
+            old.stamp = s.stamp, old.point_ms = old.fresh_ms = 0;
+            s = old;
+        } else {
+            if (s.next_part > old.next_part) apply_part(v, old.next_part, groups);
+            apply_batch(v, a->v[5], groups);
+        }
         if (locks_groups) set_modes(v, &s, now_ms, groups);
         state_write(v, &s);
         reply_state(out, &s);

@@ -38,6 +38,9 @@
  * ids to the new objects of transactions in doubt. */
 #define STANDBY_OBJID_MIN ((1ull << 63) - (1ull << 55))
 
+/* These bits of a follow epoch with FOLLOW_STANDBY count the steps that have locked the group. */
+#define STANDBY_STEP_BITS 0x3fff0000u
+
 /* The first word of the error of a step that found another stamp. */
 #define STANDBY_STALE "STALESTEP"
 
@@ -84,6 +87,16 @@ struct standby_state {
     int64_t fresh_ms_max;         /* standby_state_fresh_ms of the primary */
     uint32_t next_part, part_end; /* the 'B' rows that exist */
 };
+
+/* Returns true if some groups have lost steps that others have. The data then matches no restore
+ * point, and is not readable. */
+static inline bool standby_has_lost_steps(const struct standby_state *s)
+{
+    return s->phase == STANDBY_FOLLOWING && !s->point_ms;
+}
+
+/* Returns the follow epoch without the count of steps. */
+uint32_t standby_plain_epoch(uint32_t epoch);
 
 void standby_state_encode(const struct standby_state *s, struct buf *out);
 /* Empty bytes decode as {0}. Returns false if the input is malformed. */

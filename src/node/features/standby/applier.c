@@ -16,6 +16,8 @@
 
 #define STEP_BYTES         (1u << 20)
 #define READER_BYTES       (128u << 20)
+#define BUDGET_DIVISOR     8 /* the reader needs twice its bytes, which is the budget's reserve */
+#define STALLED_INTERVALS  10
 #define POLLS_PER_INTERVAL 5
 #define STUCK_INTERVALS    5 /* between attempts after an error that needs the operator */
 #define RETRY_AFTER        (50 * MS)
@@ -54,12 +56,15 @@ struct applier {
     bool must_adopt, sending;
     uint8_t step_kind, barriers;
     uint64_t next_stamp, send_at;
+    /* The map's epoch at this term's last step that has locked all groups, and at the one in
+     * flight. */
+    uint64_t checked_epoch, checking_epoch;
 
     struct standby_fetch fetch;
     struct io_work work;
     bool fetching;
     bool fetch_is_current; /* it continues from the state and the pending batch */
-    uint64_t fetch_at;
+    uint64_t fetch_at, grown_at;
     int64_t rejected_ms; /* as in the last fetch */
     bool fetch_failed;   /* status.error is about the archive */
 };
@@ -96,6 +101,13 @@ static size_t step_bytes(const struct node *n)
 {
     size_t bytes = n->config.standby.step_bytes ? n->config.standby.step_bytes : STEP_BYTES;
     return bytes < n->replicas.effects_max / 4 ? bytes : n->replicas.effects_max / 4;
+}
+
+static size_t reader_bytes(const struct node *n)
+{
+    uint64_t share = n->config.budget_bytes / BUDGET_DIVISOR;
+    return share && share < READER_BYTES && !MUTANT(standby_ignores_budget) ? (size_t)share
+                                                                            : READER_BYTES;
 }
 
 /* ---- errors ---- */
@@ -141,7 +153,8 @@ static void forget(struct applier *a)
     drop_pending(a);
     standby_builder_free(a->builder);
     a->builder = NULL;
-    a->fetch_is_current = a->must_adopt = a->status.caught_up = false;
+    a->fetch_is_current = a->must_adopt = a->status.caught_up = a->status.stalled = false;
+    a->grown_at = a->node->now;
     a->barriers = 0;
     a->next_stamp = 0;
     a->must_load = true;
@@ -232,6 +245,7 @@ static void on_committed(struct applier *a, struct bytes reply)
     a->status.steps++;
     a->next_stamp = 0;
     if (a->step_kind == STEP_BARRIER) a->barriers++;
+    if (a->checking_epoch) a->checked_epoch = a->checking_epoch;
     if (a->step_kind == STEP_STORES_PART) a->pending.stored_bytes += a->pending.storing_bytes;
     if (a->step_kind == STEP_TAKES_BATCH) {
         a->must_adopt |= a->pending.batch.changes_map;
@@ -241,6 +255,7 @@ static void on_committed(struct applier *a, struct bytes reply)
                     (was_loading && !s->loading && !a->fetch_is_current);
     if (!a->fetch_failed || s->phase != STANDBY_FOLLOWING) clear_error(a);
     if (s->phase != phase) log_phase(a);
+    if (standby_has_lost_steps(s)) forget(a);
 }
 
 /* A step that has failed is sent again with the same stamp, which reveals whether it had committed.
@@ -281,7 +296,11 @@ static void send_step(struct applier *a, enum step_kind kind, struct standby_sta
 {
     char stamp[REPLY_I64_MAX], now[REPLY_I64_MAX];
     struct buf state = {0};
-    if (!a->next_stamp || kind != a->step_kind) a->next_stamp = io_random(a->node->io) >> 1 | 1;
+    if (!a->next_stamp || kind != a->step_kind) {
+        a->next_stamp = io_random(a->node->io) >> 1 | 1;
+        a->checking_epoch = a->node->ring.epoch; /* a repetition may find the step committed */
+    }
+    if (now_ms < 0) a->checking_epoch = 0;
     next.stamp = a->next_stamp;
     standby_state_encode(&next, &state);
     struct bytes arg[] = {
@@ -409,6 +428,7 @@ static void on_fetched(void *ctx)
     a->status.fetched_bytes += f->fetched_bytes;
     if (!a->fetch_is_current) return;
     a->rejected_ms = f->rejected_ms;
+    if (f->has_batch) a->grown_at = n->now, a->status.stalled = false;
     if (f->result != ARCHIVE_OK && f->result != ARCHIVE_END) {
         /* A new batch can still reach the millisecond before a rejected entry. */
         bool can_advance =
@@ -417,6 +437,8 @@ static void on_fetched(void *ctx)
         return;
     }
     a->status.polled_at = n->now;
+    if (f->result == ARCHIVE_END && n->now > a->grown_at + STALLED_INTERVALS * interval(n))
+        a->status.stalled = true;
     if (f->result == ARCHIVE_END) a->fetch_at = n->now + interval(n) / POLLS_PER_INTERVAL;
     /* After a restart, the reader needs some runs to meet the same error again. */
     if (a->fetch_failed && (f->has_batch || f->result == ARCHIVE_END)) clear_error(a);
@@ -437,7 +459,7 @@ static void restart_fetch(struct applier *a)
     struct fetch_start start = {.builder = a->builder,
                                 .position = {s->point_ms, s->index},
                                 .batch_bytes = step_bytes(n),
-                                .reader_bytes = node_size_limit(n, READER_BYTES),
+                                .reader_bytes = reader_bytes(n),
                                 .until_ms = a->rejected_ms - 1 > s->point_ms ? a->rejected_ms - 1
                                                                              : INT64_MAX};
     if (!applier_open_archive(n, s->source, s->endpoint, s->archive, &start.archive, &error))
@@ -471,7 +493,13 @@ static void fetch_tick(struct applier *a)
     bool is_idle = !a->pending.exists && !a->status.state.loading;
     a->status.caught_up = a->fetch_is_current && f->result == ARCHIVE_END && is_idle;
     if (!node_due(a->node, a->fetch_at)) return;
-    if (a->builder)
+    if (standby_has_lost_steps(&a->status.state))
+        set_fetch_error(a,
+                        "some groups of this cluster have lost changes, in an unsafe recovery or "
+                        "because disks were set back, so it rejects reads; make a new standby with "
+                        "`synod restore --standby`",
+                        true);
+    else if (a->builder)
         restart_fetch(a);
     else if (a->fetch_is_current && f->result <= ARCHIVE_FAILED)
         start_fetch(a);
@@ -531,6 +559,14 @@ static void change_role(struct applier *a)
 
 /* ---- the loop ---- */
 
+/* Unless a batch is about to do so, an empty step compares the groups' counts of steps. An unsafe
+ * recovery changes the cluster map, and setting all disks back starts a new term. */
+static bool must_check(const struct applier *a)
+{
+    return follows(a) && a->checked_epoch != a->node->ring.epoch &&
+           (!a->pending.batch.effects.size || a->status.error[0]) && !MUTANT(standby_never_checks);
+}
+
 static void send_next(struct applier *a)
 {
     const struct standby_state *s = &a->status.state;
@@ -540,6 +576,8 @@ static void send_next(struct applier *a)
         delete_part(a);
     else if (a->must_adopt)
         send_adopt(a);
+    else if (must_check(a))
+        send_step(a, STEP_OTHER, *s, (struct bytes){0}, 0);
     else if (a->pending.exists)
         send_batch(a);
     else if (s->phase != STANDBY_NONE && s->phase != STANDBY_PAUSED && !follows(a))
@@ -559,7 +597,7 @@ static struct applier *follow_leadership(struct node *n, const struct group *g)
         a->loaded = false, a->may_be_behind = true;
         a->ballot = leading ? g->leadership.ballot : 0;
         a->load_position = leading ? g->shard->written_high : 0;
-        a->send_at = a->fetch_at = a->status.polled_at = 0;
+        a->send_at = a->fetch_at = a->status.polled_at = a->checked_epoch = a->checking_epoch = 0;
         a->status.error[0] = 0;
         a->status.stuck = a->fetch_failed = false;
     }

@@ -17,6 +17,7 @@
 struct applier_status {
     struct standby_state state;
     bool caught_up;     /* the last poll found nothing newer than state.point_ms */
+    bool stalled;       /* the polls of the last ten intervals have found no new restore point */
     uint64_t polled_at; /* node time of the last successful read of the archive, or 0 */
     /* The error is not a failure of the store or of a group, so it probably needs the operator. The
      * applier retries every error nevertheless. */

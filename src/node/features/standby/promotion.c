@@ -2,6 +2,7 @@
  * and names its revision, so a deposed leader changes nothing. */
 #include "node/features/standby/promotion.h"
 
+#include "backup/dispute.h"
 #include "crypto/keyring.h"
 #include "node/core/peer.h"
 #include "node/core/settings.h"
@@ -15,6 +16,7 @@
 #define READ_STANDBY_NS  (100 * MS)
 #define READ_SETTLED_NS  (1000 * MS)
 #define STORE_POLL_NS    (1000 * MS)
+#define DISPUTE_POLL_NS  (10000 * MS) /* a listing costs more than a read */
 /* A primary resumes its writes if it is not released within this time and three intervals. */
 #define YIELD_TIMEOUT_NS (30000 * MS)
 /* A forced promotion ends the applying after this long without progress. */
@@ -38,6 +40,10 @@ static void run_job(void *ctx) /* on a pool thread */
     struct store_job *j = ctx;
     const struct archive *a = &j->archive;
     switch (j->task) {
+    case STORE_WATCH:
+        j->result = retirement_find(a, &j->mark, &j->error);
+        j->disputed = j->result == ARCHIVE_OK && dispute_check(a, &j->error) == ARCHIVE_REFUSED;
+        break;
     case STORE_FIND: j->result = retirement_find(a, &j->mark, &j->error); break;
     case STORE_MARK: j->result = retirement_mark(a, j->mark, &j->error); break;
     case STORE_DISMISS: j->result = retirement_dismiss(a, j->mark, &j->error); break;
@@ -136,8 +142,9 @@ static void on_own_mark(struct store_job *j)
 
 static void on_source_mark(struct store_job *j)
 {
-    if (j->result == ARCHIVE_OK && j->archive.cluster == rows_of(j->node)->state.archive)
-        leader_of(j->node)->successor = j->mark.successor;
+    if (j->result != ARCHIVE_OK || j->archive.cluster != rows_of(j->node)->state.archive) return;
+    leader_of(j->node)->successor = j->mark.successor;
+    if (j->task == STORE_WATCH) leader_of(j->node)->disputed = j->disputed;
 }
 
 static void on_marked(struct store_job *j)
@@ -173,7 +180,10 @@ static void start_jobs(struct node *n)
     }
     if (role_of(r) == ROLE_STANDBY && job_is_due(n, &l->source)) {
         struct role_backup source = role_peer(r);
-        promotion_start_job(n, &l->source, STORE_FIND, &source, on_source_mark);
+        bool watches = n->now >= l->watch_at;
+        if (watches) l->watch_at = n->now + DISPUTE_POLL_NS;
+        promotion_start_job(n, &l->source, watches ? STORE_WATCH : STORE_FIND, &source,
+                            on_source_mark);
     }
     /* A cluster without a backup names itself by its cluster id. */
     if (r->row.owed.id && !has_written_owed_mark(n) && job_is_due(n, &l->owed)) {
@@ -224,6 +234,7 @@ static bool take_report(struct node *n, struct bytes payload)
     bool valid = role_decode(reader_blob(&in), &next.rows);
     next.fresh_ms = (int64_t)reader_u64(&in);
     next.successor = reader_u64(&in);
+    next.stalled = reader_u8(&in), next.disputed = reader_u8(&in);
     struct bytes error = reader_blob(&in);
     if (!valid || in.bad || error.size >= sizeof next.error) return false;
     /* An error may quote a path or a server's reply, and appears in INFO and in JSON. */
@@ -262,6 +273,7 @@ static void publish(struct node *n, struct bytes encoded, const struct role_rows
     buf_blob(&payload, encoded);
     buf_u64(&payload, (uint64_t)promotion_fresh_ms(n, r));
     buf_u64(&payload, l->successor);
+    buf_u8(&payload, s && s->stalled), buf_u8(&payload, l->disputed);
     bool owes = r->row.owed.id && role_of(r) == ROLE_PRIMARY;
     buf_blob(&payload, bytes_str(owes ? l->owed_error : s && r->state.phase ? s->error : ""));
     (void)take_report(n, buf_bytes(&payload));
@@ -299,7 +311,7 @@ static void on_read(void *ctx, struct parsed_reply got)
     if (r.row.revision != l->revision) {
         l->revision = r.row.revision;
         l->revision_at = l->progress_at = n->now;
-        l->successor = 0;
+        l->successor = 0, l->disputed = false;
     }
     l->is_current = true;
     l->read_at = is_repeated ? 0 : r.state.stamp ? n->now + read_delay(&r) : UINT64_MAX;

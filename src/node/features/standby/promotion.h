@@ -3,7 +3,7 @@
  * (promotion.c). Every node answers commands and probes from that report (promotion_report.c).
  *
  * A cluster without a backup that has never been a standby sends nothing. The frame WIRE_ROLE is:
- * the reply of ROLE-GET (blob), fresh_ms:8, successor:8, error (blob).
+ * the reply of ROLE-GET (blob), fresh_ms:8, successor:8, stalled:1, disputed:1, error (blob).
  *
  * Threading: event loop only. A pool thread has the fields of a job while the job runs. */
 #ifndef SYNOD_NODE_STANDBY_PROMOTION_H
@@ -20,6 +20,8 @@ struct role_report {
     struct role_rows rows;
     int64_t fresh_ms;   /* the data has every write up to this Unix time; 0: unknown */
     uint64_t successor; /* the backup of a cluster that has taken over from the primary, or 0 */
+    bool stalled;       /* as in struct applier_status */
+    bool disputed;      /* the primary's backup is (backup/dispute.h) */
     char error[PROMOTION_ERROR_BYTES];
 };
 
@@ -27,11 +29,12 @@ struct role_report {
 struct store_job {
     struct io_work work;
     struct node *node;
-    enum store_task { STORE_FIND, STORE_MARK, STORE_DISMISS, STORE_CHECK } task;
+    enum store_task { STORE_FIND, STORE_WATCH, STORE_MARK, STORE_DISMISS, STORE_CHECK } task;
     bool running;
     uint64_t due_at;
     struct archive archive;
     struct retirement mark;
+    bool disputed; /* set by STORE_WATCH, which is STORE_FIND for the primary's backup */
     enum archive_result result;
     struct object_error error;
     void (*done)(struct store_job *j);
@@ -46,8 +49,10 @@ struct role_leader {
     uint64_t revision, revision_at;
     uint64_t progress, progress_at; /* of the applier */
     struct store_job own, source, owed;
+    uint64_t watch_at;       /* the earliest time of the next STORE_WATCH */
     struct retirement found; /* in this cluster's backup, by the last job */
     uint64_t successor;      /* as in struct role_report */
+    bool disputed;           /* likewise */
     char owed_error[PROMOTION_ERROR_BYTES];
 };
 

@@ -52,12 +52,19 @@ bool promotion_reports_replica(struct node *n, struct reported_master *out)
 static void summarize_standby(const struct node *n, const struct role_report *r, struct buf *out)
 {
     buf_printf(out, "This cluster is a read-only standby");
+    if (standby_has_lost_steps(&r->rows.state)) return buf_printf(out, " with damaged data.");
     if (!r->fresh_ms) return buf_printf(out, "; this node does not know its lag yet.");
     buf_printf(out, " of the backup %016" PRIx64 ", and is %.1f s behind.", r->rows.state.archive,
                (double)lag_ms_of(n, r) / 1000);
     if (r->successor)
         buf_printf(out, " Its primary is retired; create it again from the backup %016" PRIx64 ".",
                    r->successor);
+    else if (r->disputed)
+        buf_printf(out, " That backup is disputed, so it may be written by a copy of the primary's "
+                        "disks. If the primary has forked its backup, create the standby again.");
+    else if (r->stalled && !*r->error)
+        buf_printf(out, " That backup has stopped growing, because the primary is down, cannot "
+                        "write it, or has forked it. After a fork, create the standby again.");
 }
 
 static void summarize(const struct node *n, const struct role_report *r, struct buf *out)
