@@ -298,6 +298,24 @@ static bool write_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     return true;
 }
 
+/* Extends a tombstone's wipe to the slots of the record that it replaces. That record has more
+ * slots than the caller knows of if a split was never flushed, or if a snapshot was abandoned. */
+static int wipe_replaced_slots(struct engine *e, struct write_item *item)
+{
+    struct buf value = {0};
+    struct shard_record old;
+    struct reader counts;
+    enum engine_result result = engine_get(e, buf_bytes(&item->key), true, &value);
+    if (result == ENGINE_FOUND &&
+        shard_record_decode(item->record.group, buf_bytes(&value), &old, &counts) &&
+        old.state != SHARD_DEAD && old.slot_hi > item->record.slot_hi) {
+        buf_clear(&item->hi);
+        keys_slot(&item->hi, old.slot_hi);
+    }
+    buf_deinit(&value);
+    return result == ENGINE_E_IO ? -EIO : 0;
+}
+
 static void write_run(void *ctx)
 {
     struct shard_write *w = ctx;
@@ -305,13 +323,15 @@ static void write_run(void *ctx)
     struct engine_range *wipe = mem_alloc((w->count + 1) * sizeof *wipe);
     struct engine_source source = {.next = write_next, .ctx = w, .wipe = wipe};
     for (uint32_t i = 0; i < w->count; i++) {
-        const struct write_item *item = &w->item[i];
+        struct write_item *item = &w->item[i];
         records[i] = item->record;
+        if (item->hi.size && item->record.state == SHARD_DEAD && !w->error)
+            w->error = wipe_replaced_slots(w->engine, item);
         if (item->hi.size)
             wipe[source.wipe_count++] =
                 (struct engine_range){buf_bytes(&item->lo), buf_bytes(&item->hi)};
     }
-    w->error = shard_records_check(w->engine, records, w->count);
+    if (!w->error) w->error = shard_records_check(w->engine, records, w->count);
     if (!w->error)
         w->error = w->repairs ? w->engine->ops->repair(w->engine, &source)
                               : engine_ingest(w->engine, &source);

@@ -2,8 +2,11 @@
  * discards data that no other replica has. */
 #include "cluster.h"
 #include "node/core/core.h"
+#include "node/groups/groups.h"
 #include "shard/key_layout.h"
 #include "store/cache.h"
+
+#include <errno.h>
 
 #define KEYS 50
 
@@ -291,6 +294,185 @@ TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know)
     assert_true(cluster_leader(&c, 0) >= 3 && !c.member[0].installs);
     for (int i = 0; i < 100; i++) fill(k, "more-than-the-small-log-can-keep-for-who-is-behind-");
     await_rebuilt(&c, 0, 1);
+    cluster_deinit(&c);
+}
+
+/* ---- corruption while slots move between replicas ---- */
+
+#define VICTIM 2
+
+/* The victim's engine. Like RocksDB after a failed compaction, it can reject all writes until it is
+ * repaired. RocksDB deletes whole files, so a repair that spares a damaged slot loses data. */
+static struct {
+    struct engine_ops ops;
+    const struct engine_ops *inner;
+    bool stopped;
+    const struct group *stops_after_merge_of;
+    uint8_t lo[2], hi[2]; /* the damaged slots */
+    uint32_t repairs;
+    bool spared_damage;
+} victim;
+
+static int victim_ingest(struct engine *e, struct engine_source *source)
+{
+    const struct group *right = victim.stops_after_merge_of;
+    victim.stopped |= right && right->lifecycle.merged_into;
+    return victim.stopped ? -EROFS : victim.inner->ingest(e, source);
+}
+
+static int victim_repair(struct engine *e, struct engine_source *source)
+{
+    bool covered = false;
+    for (size_t i = 0; i < source->wipe_count; i++)
+        covered |= bytes_compare(source->wipe[i].lo, bytes_of(victim.lo, 2)) <= 0 &&
+                   bytes_compare(source->wipe[i].hi, bytes_of(victim.hi, 2)) >= 0;
+    victim.spared_damage |= !covered;
+    victim.stopped = false;
+    victim.stops_after_merge_of = NULL;
+    victim.repairs++;
+    return victim.inner->repair(e, source);
+}
+
+/* Starts three nodes and writes the keys. The victim has those of the last group on its disk. */
+static struct client *start_with_victim(struct cluster *c, uint32_t groups)
+{
+    cluster_init(c, 3, groups, 3);
+    struct client *k = client_open(c, 0), *local = client_open(c, VICTIM);
+    fill(k, "x");
+    client_sendf(local, "SYNOD REBUILD %u", groups - 1);
+    client_expect(local, "+OK\r\n");
+    await_rebuilt(c, VICTIM, 1);
+    struct engine *e = c->member[VICTIM].node->config.engine;
+    victim = (typeof(victim)){.ops = *e->ops, .inner = e->ops};
+    victim.ops.ingest = victim_ingest;
+    victim.ops.repair = victim_repair;
+    e->ops = &victim.ops;
+    return k;
+}
+
+static void corrupt_last_slots(struct cluster *c)
+{
+    be16_put(victim.lo, SLOT_COUNT / 4 * 3);
+    be16_put(victim.hi, SLOT_COUNT);
+    assert_true(
+        engine_mem_corrupt(c->member[VICTIM].disk, bytes_of(victim.lo, 2), bytes_of(victim.hi, 2)));
+}
+
+static void scrub_victim(struct cluster *c)
+{
+    world_enter(c->w, VICTIM);
+    node_scrub(c->member[VICTIM].node);
+    world_leave(c->w, VICTIM);
+    cluster_run(c, 200);
+}
+
+static void await_repair(struct cluster *c)
+{
+    for (int i = 0; i < 200 && !victim.repairs; i++) cluster_run(c, 50);
+    assert_int_equal(victim.repairs, 1);
+    assert_false(victim.spared_damage);
+    assert_false(engine_mem_is_corrupt(c->member[VICTIM].disk));
+}
+
+static bool victim_agrees(struct cluster *c, uint32_t group)
+{
+    uint64_t position[2], digest[2], keys;
+    for (uint32_t i = 0; i < 2; i++) {
+        uint32_t node = i ? VICTIM : 0;
+        world_enter(c->w, node);
+        bool has = node_digest(c->member[node].node, group, &position[i], &digest[i], &keys);
+        world_leave(c->w, node);
+        if (!has) return false;
+    }
+    return position[0] == position[1] && digest[0] == digest[1];
+}
+
+static void await_agreement(struct cluster *c, uint32_t groups)
+{
+    for (uint32_t g = 0; g < groups; g++) {
+        for (int i = 0; i < 300 && !victim_agrees(c, g); i++) cluster_run(c, 50);
+        assert_true(victim_agrees(c, g));
+    }
+}
+
+static void split_group_0(struct cluster *c, struct client *k)
+{
+    struct buf reply = {0};
+    client_sendf(k, "SYNOD GROUP SPLIT 0 %u", SLOT_COUNT / 2);
+    assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+    buf_deinit(&reply);
+    cluster_run(c, 500);
+    assert_int_equal(group_of(c->member[VICTIM].node, 0)->slot_hi, SLOT_COUNT / 2);
+}
+
+/* The flush that would create the child must read the rows that FLUSHDB deleted. Nothing else reads
+ * them, and they are in slots that the parent has given up. */
+TEST(corruption_that_blocks_the_flush_of_a_split_is_repaired)
+{
+    struct cluster c;
+    struct client *k = start_with_victim(&c, 1), *other = client_open(&c, 0);
+    client_check(other, "SELECT 1", "+OK\r\n");
+    fill(other, "kept");
+    scrub_victim(&c);      /* postpones the next periodic scan */
+    victim.stopped = true; /* keeps the split unflushed until the rows are corrupt */
+    client_check(k, "FLUSHDB", "+OK\r\n");
+    split_group_0(&c, k);
+    corrupt_last_slots(&c);
+    await_repair(&c);
+    await_agreement(&c, 2);
+    expect_all(other, "kept");
+    cluster_deinit(&c);
+}
+
+TEST(a_repair_includes_a_split_child_that_was_created_after_the_scan)
+{
+    struct cluster c;
+    struct client *k = start_with_victim(&c, 1);
+    victim.stopped = true;
+    split_group_0(&c, k);
+    corrupt_last_slots(&c);
+    scrub_victim(&c);
+    victim.stopped = false;
+    await_repair(&c);
+    await_agreement(&c, 2);
+    expect_all(k, "x");
+    cluster_deinit(&c);
+}
+
+TEST(a_repair_does_not_wait_for_a_merge_that_cannot_be_flushed)
+{
+    struct cluster c;
+    struct client *k = start_with_victim(&c, 3);
+    victim.stops_after_merge_of = group_of(c.member[VICTIM].node, 2);
+    client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n");
+    for (int i = 0; i < 200 && !victim.stopped; i++) cluster_run(&c, 50);
+    assert_true(victim.stopped);
+    corrupt_last_slots(&c);
+    scrub_victim(&c);
+    await_repair(&c);
+    await_agreement(&c, 2);
+    expect_all(k, "x");
+    cluster_deinit(&c);
+}
+
+/* Otherwise a restart would find a live record whose data is partly gone. */
+TEST(a_repair_includes_a_moved_replica_whose_tombstone_cannot_be_written)
+{
+    struct cluster c;
+    struct client *k = start_with_victim(&c, 1);
+    const struct group *g = group_of(c.member[VICTIM].node, 0);
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&c, 3, 0);
+    cluster_run(&c, 5000);
+    victim.stopped = true;
+    client_check(k, "SYNOD GROUP MOVE 0 3 4", "+OK\r\n");
+    for (int i = 0; i < 200 && !g->lifecycle.dropping; i++) cluster_run(&c, 50);
+    assert_true(g->lifecycle.dropping);
+    corrupt_last_slots(&c);
+    scrub_victim(&c);
+    await_repair(&c);
+    cluster_run(&c, 2000);
+    assert_true(g->lifecycle.tombstone && !g->lifecycle.dropping);
     cluster_deinit(&c);
 }
 

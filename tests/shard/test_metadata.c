@@ -315,6 +315,31 @@ TEST(a_dropped_replica_leaves_its_tombstone_and_nothing_else_not_even_in_the_cac
     rig_deinit(&r);
 }
 
+/* The caller has applied a split at slot 4, but has not flushed it. */
+TEST(a_tombstone_wipes_all_slots_of_the_record_that_it_replaces)
+{
+    struct rig r;
+    rig_init(&r);
+    struct shard_record_update b = live_record(1, 1, 0, 8);
+    struct bytes value, key = BYTES("\0\6mkey");
+    assert_int_equal(write_records(&r, &b, 1), 0);
+    struct shard *s = open_shard(&r, 1, NULL);
+    assert_true(apply_put(s, key, BYTES("v")) && shard_flush(s));
+    pool_finish(&r.pool);
+    shard_free(s);
+
+    b.record.state = SHARD_DEAD;
+    b.record.slot_hi = 4;
+    b.wipe_data = true;
+    assert_int_equal(write_records(&r, &b, 1), 0);
+    b = live_record(2, 1, 4, 8);
+    assert_int_equal(write_records(&r, &b, 1), 0);
+    s = open_shard(&r, 2, NULL);
+    assert_int_equal(layers_get(s->layers, key, true, &value), ENGINE_ABSENT);
+    shard_free(s);
+    rig_deinit(&r);
+}
+
 /* ---- configurations ---- */
 
 TEST(a_configuration_entry_is_persisted_and_does_not_change_the_last_valid_entry)

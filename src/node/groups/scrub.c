@@ -5,9 +5,17 @@
  * A corrupt file is deleted as a whole, and every local replica with keys in it is rebuilt from a
  * peer (rebuild.c). These replicas first give up their leaderships. Once all of them can do without
  * their data, the engine deletes the file and their data in one step (shard_repair). If one of the
- * groups has no other replica, the file is kept and its readable parts are served. */
+ * groups has no other replica, the file is kept and its readable parts are served.
+ *
+ * INV-SCRUB-1: after a repair, no live replica record covers a slot of a deleted file. Splits,
+ * merges and snapshots move slots between replicas while a repair waits, so the scrub remembers the
+ * damaged slots, and finds their replicas again just before the repair.
+ *
+ * A repair never waits for a flush or a tombstone to succeed, because the corruption can be the
+ * reason why they fail. */
 #include "node/groups/groups.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 
 #define PASS_DURATION (86400ull * 1000 * MS) /* target duration of a scan of all files */
 #define PAUSE_MAX     (600ull * 1000 * MS)
@@ -20,7 +28,8 @@ struct scrub {
     struct node *node;
     struct io_work work;
     bool busy, urgent;
-    bool needs_repair; /* corruption was found and is not yet repaired */
+    bool needs_repair;                     /* corruption was found and is not yet repaired */
+    uint8_t damaged_slots[SLOT_COUNT / 8]; /* a bit for each slot of the corrupt files */
     uint64_t at, repair_at;
     /* arguments and results of the running pool work */
     uint64_t cursor, size, rate;
@@ -64,20 +73,55 @@ static void scan_run(void *ctx) /* on a pool thread */
     s->size = e->ops->scrub(e, &s->cursor, s->rate, &s->damage);
 }
 
-/* Starts a rebuild of every local replica that may have keys in the corrupt file. */
+/* A replica that is being dropped keeps its record until its tombstone is written. */
+static bool has_record(const struct group *g)
+{
+    return g->px || g->lifecycle.dropping;
+}
+
+/* Returns a bound on the slots that the replica has in the engine. These exceed g->slot_hi until a
+ * split is flushed, and may do so while a snapshot is installed. A group's first slot never
+ * changes, and records never overlap, so the next replica is a bound in both cases. */
+static uint16_t stored_slot_hi(const struct group *g)
+{
+    if ((g->shard && !shard_has_unflushed_child(g->shard)) || MUTANT(scrub_misses_split_child))
+        return g->slot_hi;
+    uint16_t hi = SLOT_COUNT;
+    for (uint32_t i = 0; i < g->node->group_count; i++) {
+        const struct group *next = g->node->group[i];
+        if (next->px && next->slot_lo >= g->slot_hi && next->slot_lo < hi) hi = next->slot_lo;
+    }
+    return hi;
+}
+
+static bool has_damaged_slot(const struct scrub *s, const struct group *g)
+{
+    for (uint32_t slot = g->slot_lo, hi = stored_slot_hi(g); slot < hi; slot++)
+        if (s->damaged_slots[slot / 8] >> slot % 8 & 1) return true;
+    return false;
+}
+
+/* Starts a rebuild of every local replica that may have keys in a corrupt file. */
 static void mark_damaged(struct scrub *s)
 {
-    struct node *n = s->node;
-    uint16_t lo = be16_get(s->damage.lo.data), hi = be16_get(s->damage.hi.data);
-    if (!s->needs_repair) s->repair_at = n->now + REPAIR_DELAY;
-    s->needs_repair = true;
-    node_log(n, LOG_LEVEL_ERROR, "%s", s->damage.description);
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        struct group *g = n->group[i];
-        if (!g->px || g->lifecycle.dropping || g->slot_lo > hi || g->slot_hi <= lo) continue;
+    for (uint32_t i = 0; i < s->node->group_count; i++) {
+        struct group *g = s->node->group[i];
+        if (!has_record(g) || !(g->damaged || has_damaged_slot(s, g))) continue;
         g->damaged = true;
         group_rebuild(g, s->damage.description);
     }
+}
+
+static void note_damage(struct scrub *s)
+{
+    struct node *n = s->node;
+    uint16_t last = be16_get(s->damage.hi.data);
+    for (uint32_t slot = be16_get(s->damage.lo.data); slot <= last && slot < SLOT_COUNT; slot++)
+        s->damaged_slots[slot / 8] |= (uint8_t)(1u << slot % 8);
+    if (!s->needs_repair) s->repair_at = n->now + REPAIR_DELAY;
+    s->needs_repair = true;
+    node_log(n, LOG_LEVEL_ERROR, "%s", s->damage.description);
+    mark_damaged(s);
 }
 
 static void scan_done(void *ctx)
@@ -86,7 +130,7 @@ static void scan_done(void *ctx)
     struct node *n = s->node;
     node_begin_event(n);
     s->busy = false;
-    if (s->damage.hi.size >= 2 && s->damage.lo.size >= 2) mark_damaged(s);
+    if (s->damage.hi.size >= 2 && s->damage.lo.size >= 2) note_damage(s);
     if (!s->cursor) s->urgent = false;
     uint64_t total_bytes = n->config.engine->ops->disk_bytes(n->config.engine), pause = PAUSE_MAX;
     if (s->cursor && total_bytes > s->size)
@@ -97,12 +141,28 @@ static void scan_done(void *ctx)
 /* ---- repair ---- */
 
 /* Returns true if nothing on this node uses the replica's data and another replica has a copy. */
-static bool may_discard(struct group *g)
+static bool may_discard(const struct group *g)
 {
-    if (!paxos_installing(g->px) || (g->rebuild.suspect && g->rebuild.no_successor)) return false;
-    if (g->transfer.installing || g->lifecycle.pending || group_has_unflushed_merge(g))
+    if (g->px && (!paxos_installing(g->px) || (g->rebuild.suspect && g->rebuild.no_successor)))
         return false;
+    if (g->transfer.installing || g->lifecycle.pending) return false;
     return !g->shard || !layers_flushing(g->shard->layers);
+}
+
+/* Returns true if a merge has written the replica's tombstone. Its next tick removes it. */
+static bool is_absorbed(const struct group *g)
+{
+    const struct group *left = g->lifecycle.merged_into;
+    return left && left->shard && left->shard->flushed >= g->lifecycle.merged_at;
+}
+
+static bool may_repair(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (is_absorbed(g) || (g->damaged && has_record(g) && !may_discard(g))) return false;
+    }
+    return true;
 }
 
 static void repair_run(void *ctx)
@@ -117,6 +177,8 @@ static void repair_done(void *ctx)
     struct node *n = s->node;
     node_begin_event(n);
     s->busy = false;
+    for (uint32_t i = 0; i < s->loss_count; i++)
+        group_of(n, s->loss[i].group)->lifecycle.pending = false;
     if (s->result < 0) {
         node_log(n, LOG_LEVEL_ERROR,
                  "cannot delete corrupt data from this node's storage engine: %s; retrying in 10 "
@@ -125,6 +187,7 @@ static void repair_done(void *ctx)
         return;
     }
     s->needs_repair = false;
+    memset(s->damaged_slots, 0, sizeof s->damaged_slots);
     if (s->result > 0) {
         node_log(n, LOG_LEVEL_WARN,
                  "this node is restarting to reopen its storage engine without the corrupt files; "
@@ -135,25 +198,28 @@ static void repair_done(void *ctx)
     for (uint32_t i = 0; i < n->group_count; i++) n->group[i]->damaged = false;
 }
 
+static void close_damaged(struct scrub *s, struct group *g)
+{
+    shard_free(g->shard);
+    g->shard = NULL;
+    g->lifecycle.pending = true; /* the repair must not overwrite a concurrent tombstone */
+    s->loss[s->loss_count++] = (struct shard_loss){g->id, g->px ? paxos_chosen(g->px) : 0};
+}
+
 static void repair(struct scrub *s)
 {
     struct node *n = s->node;
     s->repair_at = n->now + REPAIR_RETRY / 20;
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        struct group *g = n->group[i];
-        if (!g->damaged || !g->px || may_discard(g)) continue;
-        /* a snapshot may have been installed meanwhile, while the corrupt file remains */
-        group_rebuild(g, s->damage.description);
-        return;
-    }
+    if (!MUTANT(scrub_marks_once)) mark_damaged(s);
+    if (!may_repair(n)) return;
     s->loss = mem_realloc(s->loss, (n->group_count + 1) * sizeof *s->loss);
     s->loss_count = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (!g->damaged || !g->px) continue;
-        shard_free(g->shard);
-        g->shard = NULL;
-        s->loss[s->loss_count++] = (struct shard_loss){g->id, paxos_chosen(g->px)};
+        /* The merge will never be flushed, so this replica needs a tombstone of its own. */
+        if (g->lifecycle.merged_into && g->lifecycle.merged_into->damaged)
+            g->lifecycle.merged_into = NULL;
+        if (g->damaged && has_record(g)) close_damaged(s, g);
     }
     s->repair_at = n->now + REPAIR_RETRY;
     s->busy = true;

@@ -221,6 +221,8 @@ void group_flush_done(void *ctx, struct shard *s, int error)
                  g->id, strerror(-error));
         g->retention.flush_retry_at = n->now + 1000 * MS;
         if (error == -ENOSPC) wal_release_spare(n->wal);
+        /* The flush of a clear reads rows that no client will read again. */
+        if (error == -EIO && !MUTANT(failed_flush_starts_no_scrub)) n->hooks.replica->unreadable(n);
         return;
     }
     g->retention.flush_retry_at = 0;
