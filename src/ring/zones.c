@@ -90,12 +90,6 @@ uint8_t zone_preference(const struct ring_zones *z, const struct ring_node *n)
     return 0;
 }
 
-void zone_put_leaders(const struct ring_zones *z, struct buf *out)
-{
-    for (int i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
-        buf_printf(out, i ? ",%s" : "%s", z->leaders[i]);
-}
-
 static uint32_t lowest_rtt_us(const struct layout_input *in, uint64_t from, uint64_t to,
                               uint32_t lowest)
 {

@@ -60,8 +60,6 @@ uint32_t zone_room(const struct zone_table *t, uint64_t usable, uint32_t replica
 /* Returns how much the node's zone is preferred for leaders: RING_LEADER_ZONES_MAX for the first
  * zone of z->leaders, one less for the next, and 0 for a zone that is not listed. */
 uint8_t zone_preference(const struct ring_zones *z, const struct ring_node *n);
-/* Appends the names in z->leaders, separated by commas. */
-void zone_put_leaders(const struct ring_zones *z, struct buf *out);
 
 /* Returns the lowest round-trip time in microseconds that a node of either zone has reported for a
  * node of the other, or 0 if there is no report. */

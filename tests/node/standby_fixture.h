@@ -61,7 +61,7 @@ static inline void site_prepare(struct site *s, struct object_bucket *bucket, st
     for (uint32_t i = 0; i < nodes; i++) {
         struct node_config *config = &s->c.member[i].config;
         config->backup_store = s->target;
-        config->standby = (struct node_standby_config){open_source, s};
+        config->standby = (struct node_standby_config){.open = open_source, .ctx = s};
         config->startup_settings = buf_bytes(&s->settings);
     }
 }
@@ -95,7 +95,8 @@ static inline void site_deinit(struct site *s)
 
 static inline struct archive site_archive(struct site *s)
 {
-    return (struct archive){s->reader, site_node(s)->ring.backup_id, s->keys};
+    return (struct archive){
+        .store = s->reader, .cluster = site_node(s)->ring.backup_id, .keys = s->keys};
 }
 
 static inline int64_t site_now_ms(struct site *s)

@@ -88,8 +88,9 @@ static void put_name(const char *name, struct buf *out)
 
 static void put_setting(const struct ring_zones *z, struct buf *out)
 {
-    if (z->listed) return zone_put_leaders(z, out);
-    buf_printf(out, "auto");
+    if (!z->listed) return buf_printf(out, "auto");
+    for (int i = 0; i < RING_LEADER_ZONES_MAX && z->leaders[i][0]; i++)
+        buf_printf(out, i ? ",%s" : "%s", z->leaders[i]);
 }
 
 /* ---- SYNOD STATUS ---- */
