@@ -3,7 +3,6 @@
  * after a timeout. */
 #include "node/features/jobs/task.h"
 #include "base/assert.h"
-#include "base/mem.h"
 #include "base/mutant.h"
 #include "node/core/rtt.h"
 
@@ -64,8 +63,6 @@ static void close_one(struct fetch *f)
 void fetch_free(struct task_attempt *a)
 {
     for (uint32_t i = 0; i < a->fetch_count; i++) close_one(&a->fetch[i]);
-    mem_free(a->fetch);
-    a->fetch = NULL, a->fetch_count = 0;
 }
 
 /* Hands the received piece to the next step, and requests the following piece. */
@@ -84,10 +81,9 @@ void fetch_advance(struct task_attempt *a)
 {
     ASSERT(!a->working);
     bool open = false;
-    if (!a->fetch) {
+    if (!a->fetch_count) {
         bool wide = node_cluster_allowance(a->node) && !node_is_small(a->node);
         a->fetch_count = wide ? TASK_FETCHES_DISTANT : TASK_FETCHES;
-        a->fetch = mem_zalloc(a->fetch_count * sizeof *a->fetch);
     }
     for (uint32_t i = 0; i < a->fetch_count && !a->ending && a->state == TASK_RUNNING; i++) {
         struct fetch *f = &a->fetch[i];

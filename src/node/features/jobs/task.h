@@ -147,9 +147,9 @@ struct task_attempt {
     struct io_work work;
     void (*run)(struct task_attempt *a);
 
-    uint32_t next_map;   /* For a reduce: the number of map outputs that it has started to fetch. */
-    struct fetch *fetch; /* NULL until a reduce starts to fetch. */
-    uint32_t fetch_count;
+    uint32_t next_map; /* For a reduce: the number of map outputs that it has started to fetch. */
+    struct fetch fetch[TASK_FETCHES_DISTANT];
+    uint32_t fetch_count;  /* The number of those in use; 0 until a reduce starts to fetch. */
     bool inputs_are_small; /* The latest piece held a map's whole output for this reduce. */
 
     uint32_t piece; /* The index of the next piece of reduce output to store in the meta group. */
