@@ -175,6 +175,39 @@ TEST(the_lag_stays_below_two_backup_intervals)
     stop(&t);
 }
 
+/* The leader of group 1 is paused until the step gives up its first attempt. */
+TEST(a_step_that_stalls_once_is_retried_without_a_long_back_off)
+{
+    struct pair t;
+    start(&t, 100);
+    struct cluster *c = &t.b.c;
+    for (uint32_t i = 0; i < 3; i++) { /* the pause must not look like a failure */
+        cluster_kill(c, i);
+        c->member[i].config.timing.lease_ms = c->member[i].config.timing.election_ms = 2000;
+        c->member[i].config.timing.heartbeat_ms = 250;
+    }
+    site_boot(&t.b);
+    cluster_run(c, 5000);
+    await_current(&t);
+    uint32_t applier = cluster_leader(c, 0), slow = cluster_leader(c, 1);
+    const uint64_t *stalls = &c->member[applier].node->stats.txn_stalled;
+    assert_int_not_equal(applier, slow);
+    for (int round = 0; round < 4; round++) {
+        uint64_t stalls_before = *stalls;
+        write_keys(&t, 10);
+        uint64_t got_bytes = t.meter.got_bytes;
+        AWAIT(&t.b, t.meter.got_bytes > got_bytes);
+        world_pause(c->w, slow, SECOND);
+        AWAIT(&t.b, *stalls > stalls_before);
+        world_resume(c->w, slow);
+        int64_t before_ms = point_ms(&t);
+        cluster_run(c, 100);
+        assert_true(point_ms(&t) > before_ms);
+        await_current(&t);
+    }
+    stop(&t);
+}
+
 TEST(after_an_outage_the_standby_fetches_little_more_than_the_missed_log)
 {
     struct pair t;

@@ -429,11 +429,14 @@ static bool lacks_leader(const struct transaction *t)
 }
 
 /* Returns true if the attempt has blocked all writers of some groups, and the next one would
- * probably fail too. That is not so if a split, a merge or a new leader has ended it. */
+ * probably fail too. That is not so if a split, a merge or a new leader has ended it. A standby's
+ * step often stalls once behind readers, and would fall behind if it backed off each time. */
 static bool scan_is_obstructed(const struct transaction *t)
 {
     if (!t->parts || !t->part[0].scans) return false;
-    return t->tried_epoch == t->node->leader_epoch || lacks_leader(t);
+    bool is_first_of_step =
+        t->r->follow_epoch == FOLLOW_STANDBY && !t->tries && !MUTANT(standby_step_backs_off);
+    return (t->tried_epoch == t->node->leader_epoch && !is_first_of_step) || lacks_leader(t);
 }
 
 /* Starts another attempt with the same age, after a random back-off. */
