@@ -13,6 +13,7 @@
 #include "sim/faults/faulty_store.h"
 #include "sim/run.h"
 #include "sim/workloads/backup.h"
+#include "sim/workloads/general.h"
 #include "sim/workloads/ledger.h"
 
 #include <inttypes.h>
@@ -21,6 +22,7 @@
 #define RETRY_INTERVAL (3 * MILLISECOND) /* of a comparison that has met a step */
 #define SETTLE_BOUND   (60 * SECOND)
 /* A primary may first have to resume by itself, which takes 30 s. */
+#define FULL_LOAD_FOR   (25 * SECOND) /* after the faults, while a promotion waits */
 #define PROMOTION_BOUND (30 * SECOND + SETTLE_BOUND)
 
 struct run {
@@ -248,6 +250,21 @@ static void enlarge_steps(struct sim *s)
     }
 }
 
+/* With slow links and short WAL segments, large values can arrive faster than a standby applies
+ * them. A planned promotion then rightly waits until the load falls. */
+static void reduce_load_if_behind(struct run *r)
+{
+    struct sim *s = r->shared.site[0];
+    char missing[200];
+    while (!s->stop && !promotions_done(s, missing, sizeof missing)) {
+        if (world_now(s->w) >= r->healed_at + FULL_LOAD_FOR) {
+            general_slow_down(s->general), general_slow_down(r->shared.site[1]->general);
+            return;
+        }
+        world_run(s->w, world_now(s->w) + POLL_INTERVAL, &s->stop);
+    }
+}
+
 static void end_faults(struct run *r)
 {
     struct standby_run *t = &r->shared;
@@ -261,6 +278,7 @@ static void end_faults(struct run *r)
     faulty_store_heal(r->store);
     enlarge_steps(first), enlarge_steps(t->site[1]);
     r->healed_at = world_now(first->w);
+    reduce_load_if_behind(r);
     sim_await(first, r->healed_at, PROMOTION_BOUND, promotions_done);
 }
 

@@ -232,6 +232,18 @@ static struct serial_txn *txn_get(struct serial_history *h, struct txn_id id)
     return t;
 }
 
+/* A standby's step repeats deletions that the primary made by its own clock, which may be far
+ * ahead. The step's last argument is that time, and the step advances all groups to it. */
+static struct circumstances circumstances_of_deletion(const struct node_evaluation *e)
+{
+    struct circumstances at = circumstances_of(e);
+    int64_t primary_ms;
+    if (e->command && strstr(e->command->name, "standby-step") &&
+        bytes_to_i64(e->args->v[e->args->count - 1], &primary_ms) && primary_ms > at.now_ms)
+        at.now_ms = primary_ms;
+    return at;
+}
+
 /* Records the keys that an evaluation has deleted or shortened, although no request explains it. */
 static void on_deletions(struct serial_history *h, const struct node_evaluation *e)
 {
@@ -242,7 +254,7 @@ static void on_deletions(struct serial_history *h, const struct node_evaluation 
         uint8_t db = clears ? SERIAL_DB : keys_meta_db(effect.key);
         if (db < SERIAL_DB || db >= SERIAL_DB + SERIAL_DATABASES) continue;
         struct serial_event *event = event_new(h, EVENT_DELETION);
-        event->at = circumstances_of(e);
+        event->at = circumstances_of_deletion(e);
         event->proposal = proposal_of(e);
         event->wrote = true;
         if (!clears) event->key = buf_copy(keys_suffix(effect.key, KEYS_META_HEAD));

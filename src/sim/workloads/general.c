@@ -487,6 +487,11 @@ struct general *general_new(struct sim *s)
     return w;
 }
 
+void general_slow_down(struct general *w)
+{
+    if (w) w->pool.think_ns *= 4;
+}
+
 void general_free(struct general *w)
 {
     if (!w) return;
