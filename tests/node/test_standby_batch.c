@@ -314,8 +314,9 @@ TEST(no_batch_ends_while_the_primary_is_a_standby_that_is_loading)
     standby_row_key(&key, STANDBY_ROW_STATE);
     for (int loading = 1; loading >= 0; loading--) {
         buf_clear(&value);
-        standby_state_encode(&(struct standby_state){STANDBY_FOLLOWING, loading, .fresh_ms = 5},
-                             &value);
+        standby_state_encode(
+            &(struct standby_state){STANDBY_FOLLOWING, loading, .point_ms = 5, .fresh_ms = 5},
+            &value);
         effects_put(&effects, buf_bytes(&key), buf_bytes(&value));
         assert_string_equal(add_entry(b, &effects), "");
         assert_int_equal(standby_builder_may_end(b), !loading);
