@@ -439,6 +439,26 @@ static void write_oversized(struct site *s)
     site_command(s, "EVAL \"for i=1,2000 do redis.call('incr','c'..i) end\" 0");
 }
 
+/* A log entry has at most 768 KiB. The batch may have the two groups' rows in either order. */
+TEST(a_row_that_nearly_fills_a_log_entry_is_applied_beside_many_small_ones)
+{
+    struct pair t;
+    char line[256];
+    start_primary(&t, 1, 2);
+    start_standby(&t, 1, 1, 0);
+    for (int i = 0; i < 2; i++) {
+        snprintf(line, sizeof line,
+                 "EVAL \"for i=1,150 do redis.call('hset',KEYS[1],i,('x'):rep(1000)) end "
+                 "redis.call('hset',KEYS[2],'f',('x'):rep(650000))\" 2 %s",
+                 i ? "{a}1 {b}1" : "{b}2 {a}2");
+        site_command(&t.a, line);
+        int64_t point_ms = site_await_point(&t.a);
+        AWAIT(&t.b, status(&t.b)->state.point_ms >= point_ms && !status(&t.b)->state.loading);
+    }
+    expect_restore_of(&t.b, &t.a, status(&t.b)->state.point_ms);
+    stop(&t);
+}
+
 TEST(an_oversized_millisecond_is_not_readable_in_part_and_needs_no_archive_once_begun)
 {
     struct pair t;

@@ -351,8 +351,13 @@ static void store_part(struct applier *a)
     struct effect e;
     const uint8_t *from = p->batch.effects.data + p->stored_bytes;
     struct reader r = reader_of(bytes_of(from, p->batch.effects.size - p->stored_bytes));
-    while ((size_t)(r.at - from) < step_bytes(a->node) && effects_next(&r, &e) == 1) continue;
-    p->storing_bytes = (size_t)(r.at - from);
+    /* A large row gets a part of its own, because it may need nearly a whole log entry. */
+    for (p->storing_bytes = 0;
+         p->storing_bytes < step_bytes(a->node) && effects_next(&r, &e) == 1;) {
+        bool is_large = (size_t)(r.at - from) - p->storing_bytes > step_bytes(a->node);
+        if (is_large && p->storing_bytes && !MUTANT(standby_part_too_large)) break;
+        p->storing_bytes = (size_t)(r.at - from);
+    }
     standby_part_key(&key, next.part_end++);
     effects_put(&effects, buf_bytes(&key), bytes_of(from, p->storing_bytes));
     send_step(a, STEP_STORES_PART, next, buf_bytes(&effects), -1);
