@@ -51,7 +51,7 @@ struct link_checkpoint {
 
     /* Streams: */
     uint64_t entries;         /* The source's entries-added after it had added `position`. */
-    uint64_t digest;          /* Of the entry at `position`, or 0 if that entry is not known. */
+    uint64_t digest;          /* The hash of the entry at `position`; 0 if it is unknown. */
     uint64_t pending;         /* The source's entries that follow `position`. */
     struct stream_id deleted; /* The operator has accepted deletions up to this id. */
     struct stream_id trim;    /* The entries before this id were delivered by `trim_ms`. */
@@ -59,7 +59,7 @@ struct link_checkpoint {
 
     /* Feeds: */
     uint64_t created_ms; /* Identifies the feed; 0 if it is not known. */
-    uint64_t cursor;     /* Of the SCAN in the states DELETING and COPYING. */
+    uint64_t cursor;     /* The SCAN cursor in the states DELETING and COPYING. */
     uint64_t ahead_ms;   /* No key at the destination is newer than this time or the cut. */
 };
 
@@ -68,7 +68,8 @@ bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoi
 
 /* ---- a batch, which one script applies at the destination. {0} is empty. ---- */
 
-#define LINK_ARGS_MAX 7900 /* Of one command. Lua can pass about 8,000 arguments. */
+/* The most arguments of one command, because Lua can pass only about 8,000. */
+#define LINK_ARGS_MAX 7900
 
 struct link_args {
     struct buf resp;
@@ -101,7 +102,7 @@ void link_batch_send(struct link_batch *b, struct bytes name, uint64_t expected,
 
 /* ---- streams ---- */
 
-/* What one transaction has read from the source's stream. {0} stands for a missing key. */
+/* The state of the source's stream, read in one transaction. {0} stands for a missing key. */
 struct link_stream_view {
     uint64_t added, length;
     struct stream_id first, last, deleted; /* `last` may have been removed. */
@@ -172,7 +173,7 @@ bool link_window_refetch(struct link_window *w, const struct client_reply *keys)
 void link_window_advance(struct link_window *w, const struct link_cut *cut);
 void link_cut_clear(struct link_cut *cut); /* Also frees its memory. */
 
-/* What a feed link finds when it connects. */
+/* The state that a feed link finds when it connects. */
 struct link_feed_view {
     uint64_t created_ms;
     struct stream_id last, trimmed; /* The feed's newest entry, and the newest that was removed. */

@@ -43,7 +43,7 @@ struct link {
     bool loaded;                       /* `checkpoint` was read on this connection. */
     uint64_t losses, lost_ms; /* How often it has vanished recently, and when it last did. */
     uint64_t first_version, versions; /* The range of versions that this process has used. */
-    uint64_t commits, committed_ms;   /* Of this process; the time is a value of clock_ms(). */
+    uint64_t commits, committed_ms;   /* This process's commits, and the last one's clock_ms(). */
     uint64_t advances;                /* The commits that did not leave the link where it was. */
     uint64_t batch_bytes, shrunk_ms;  /* The limit falls if the destination rejects a batch. */
     uint64_t read_count;

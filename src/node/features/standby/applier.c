@@ -27,7 +27,7 @@
 /* The feeds of a paused primary can still create their streams. This is 2^24 log positions. */
 #define OBJID_MARGIN (1ull << 40)
 
-/* What a step that is in flight does to the applier's batch. */
+/* The effect of the step in flight on the applier's batch. */
 enum step_kind { STEP_OTHER, STEP_BARRIER, STEP_STORES_PART, STEP_TAKES_BATCH };
 
 /* A batch that has yet to be committed. */
