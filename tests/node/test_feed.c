@@ -771,6 +771,45 @@ TEST(the_initial_value_of_a_key_is_not_later_than_a_prepared_transaction_that_ch
     tear_down(&f);
 }
 
+/* Makes a large hash appear, and runs `command` in the next second, while its first part still
+ * awaits delivery. Returns the number of markers between those two times. */
+static size_t markers_before_a_write_to_an_incomplete_hash(const char *command)
+{
+    struct fixture f;
+    struct timed_entry e[200];
+    size_t markers = 0;
+    set_up(&f, 1, GROUPS, "FEED CREATE f MATCH {a}?");
+    fill_hash(&f, "{a}", 1500);
+    struct group *g = group_of_key(&f, 0, "{a}");
+    struct feed_relay *relay = &feed_outbox_of(g)->queue[0].relay;
+    cluster_run(&f.c, (uint32_t)(1500 - g->node->wall_ms % 1000));
+    relay->retry_at = g->node->now + 1200 * MS;
+    run(&f, "RENAME {a} {a}h");
+    cluster_run(&f.c, 800);
+    run(&f, command);
+    run(&f, "SET {a}z 1");
+    cluster_run(&f.c, 2000);
+    int64_t written_ms = last_time(&f, "{a}z"), appeared_ms = 0;
+    size_t count = read_times(&f, "f", e);
+    for (size_t i = 0; i < count; i++) {
+        if (bytes_equal(e[i].op, BYTES("rename"))) appeared_ms = e[i].time_ms;
+        markers += bytes_equal(e[i].op, BYTES("marker")) && appeared_ms &&
+                   appeared_ms < e[i].time_ms && e[i].time_ms <= written_ms;
+    }
+    assert_true(appeared_ms && bytes_equal(e[count - 1].op, BYTES("marker")));
+    assert_in_range(e[count - 1].time_ms, written_ms + 1, INT64_MAX);
+    tear_down(&f);
+    return markers;
+}
+
+TEST(no_marker_shows_a_hash_whose_parts_were_overtaken_by_a_write)
+{
+    assert_int_equal(markers_before_a_write_to_an_incomplete_hash("HSET {a}h f7 x"), 0);
+    assert_int_equal(markers_before_a_write_to_an_incomplete_hash("DEL {a}h"), 0);
+    assert_int_equal(markers_before_a_write_to_an_incomplete_hash("FLUSHALL"), 0);
+    assert_int_equal(markers_before_a_write_to_an_incomplete_hash("SET {a}x 1"), 1);
+}
+
 TEST(definitions_are_checked_and_limited)
 {
     struct fixture f;

@@ -213,8 +213,6 @@ TEST(a_cut_that_is_not_consistent_says_so)
     plan((const char *[]){"key a type none time 4", "key b type none time 4", NULL}, 1);
     assert_true(cut.divided && cut.next.ahead_ms == 4 && cut.next.position.ms == 1);
     assert_string_equal(words(&cut.batch.commands), "2 DEL a ");
-    PLAN("op snapshot key a type hash time 1 fields changed +f 1", MARKER);
-    assert_true(cut.ahead);
     PLAN("op marker time 10 snapshot running");
     assert_int_equal(cut.next.ahead_ms, 10);
 }

@@ -408,7 +408,7 @@ static bool apply_cut(struct feed_link *f)
                      "the changes between two markers exceed %" PRIu64 " bytes, so readers may see "
                      "part of a transaction; raise --batch-size to prevent that",
                      LINK_CUT_BATCHES * l->batch_bytes);
-        bool good = !(cut->fetch.size || cut->ahead) ||
+        bool good = !(cut->fetch.size || l->checkpoint.ahead_ms == LINK_AHEAD_UNKNOWN) ||
                     fetch(f, buf_bytes(&cut->fetch), &fetched, &cut->next.ahead_ms);
         if (good && fetched.items && cut->batch.items &&
             link_batch_bytes(&fetched) + link_batch_bytes(&cut->batch) > l->batch_bytes)

@@ -333,7 +333,6 @@ struct event {
     uint32_t key_size, data_size;
     uint16_t slot, last_slot; /* Only a flush has `last_slot`. */
     uint8_t kind;
-    bool ahead;
 };
 
 static struct bytes event_key(const struct event *e)
@@ -394,8 +393,6 @@ static void add_event(struct link_window *w, const struct client_reply *f, uint6
     e.data_size = (uint32_t)(w->events.size - start - sizeof e - key.size);
     e.slot = (uint16_t)link_field_number(f, e.kind == EVENT_FLUSH ? "first-slot" : "slot");
     if (e.kind == EVENT_FLUSH) e.last_slot = (uint16_t)link_field_number(f, "last-slot");
-    /* The later parts of a large hash have the time of its first part. */
-    e.ahead = e.kind == EVENT_MERGE && field_is(f, "op", "snapshot");
     *event_at(w, start) = e;
     while (w->events.size % 8) buf_u8(&w->events, 0);
     w->full = start && w->events.size > bytes_max;
@@ -507,7 +504,6 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
     cut->next = *c;
     cut->next.position = w->last;
     cut->next.complete_ms = w->marker_ms;
-    cut->ahead = c->ahead_ms == LINK_AHEAD_UNKNOWN;
     cut->divided = w->full && w->marker_ms == c->complete_ms;
     if (cut->next.ahead_ms < w->ahead_ms) cut->next.ahead_ms = w->ahead_ms;
     for (size_t at = 0; at < w->events.size; at += event_size(event_at(w, at))) {
@@ -519,7 +515,6 @@ void link_window_plan(const struct link_window *w, const struct link_checkpoint 
         }
         if (cut->divided && cut->next.ahead_ms < e->time_ms) cut->next.ahead_ms = e->time_ms;
         cut->flushed |= e->kind == EVENT_FLUSH && !MUTANT(link_ignores_flush);
-        cut->ahead |= e->ahead;
         if (e->kind == EVENT_FLUSH)
             drop_flushed(&due, e), flushed_slots += e->last_slot + 1u - e->slot;
         else

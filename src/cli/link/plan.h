@@ -159,7 +159,6 @@ struct link_cut {
     bool flushed;     /* A flush is due, so all keys must be deleted before the batch. */
     bool needs_copy;  /* The events cannot rebuild the keys after that flush. */
     bool divided;     /* The window is full and has no new marker, so this is no consistent cut. */
-    bool ahead;       /* Some values are newer than their events. */
     struct link_checkpoint next;
 };
 

@@ -33,7 +33,7 @@ bool feed_event_key_decode(struct bytes key, struct feed_event_key *k)
 bool feed_event_decode(struct bytes value, struct feed_event *e)
 {
     struct reader r = reader_of(value);
-    *e = (struct feed_event){.kind = (uint8_t)reader_bounded(&r, FEED_EVENT_FLUSH)};
+    *e = (struct feed_event){.kind = (uint8_t)reader_bounded(&r, FEED_EVENT_NO_CUT)};
     e->time_ms = (int64_t)reader_u64(&r);
     if (e->kind == FEED_EVENT_PARTIAL) {
         e->row = reader_blob(&r);
@@ -41,8 +41,16 @@ bool feed_event_decode(struct bytes value, struct feed_event *e)
         e->rest.position = reader_varint(&r);
         e->rest.time_ms = e->time_ms;
     }
+    if (e->kind == FEED_EVENT_NO_CUT) e->rest.written_ms = (int64_t)reader_varint(&r);
     e->fields = reader_take(&r, reader_remaining(&r));
     return !r.bad;
+}
+
+struct bytes feed_event_key_name(const struct feed_event *e)
+{
+    struct reader r = reader_of(e->fields);
+    for (int i = 0; i < 5; i++) (void)reader_blob(&r); /* see event_begin */
+    return reader_blob(&r);
 }
 
 static void add_row(struct feed_builder *b, uint64_t feed, uint16_t slot,
@@ -59,6 +67,7 @@ static void add_row(struct feed_builder *b, uint64_t feed, uint16_t slot,
         buf_varint(&b->value, e->rest.objid);
         buf_varint(&b->value, e->rest.position);
     }
+    if (e->kind == FEED_EVENT_NO_CUT) buf_varint(&b->value, (uint64_t)e->rest.written_ms);
     buf_append_bytes(&b->value, e->fields);
     buf_blob(&b->rows, bytes_of(key, sizeof key));
     buf_blob(&b->rows, buf_bytes(&b->value));
@@ -232,6 +241,9 @@ static void report(struct change *c)
 /* A hash that was deleted or replaced since has an event of its own. */
 static void report_rest(struct change *c, struct feed_hash_rest rest)
 {
+    if (rest.written_ms)
+        add_row(c->builder, c->feed->id, c->object.slot,
+                &(struct feed_event){FEED_EVENT_NO_CUT, c->time_ms, .rest = rest});
     if (c->object.type != OBJECT_HASH || c->object.objid != rest.objid) return;
     event_begin(c);
     put_fields_from(c, rest.position, "changed");
@@ -255,6 +267,7 @@ void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct 
     buf_varint(&detail, rest.objid);
     buf_varint(&detail, rest.position);
     buf_varint(&detail, (uint64_t)rest.time_ms);
+    buf_varint(&detail, (uint64_t)rest.written_ms);
     change_note_row(v, row, CHANGE_REQUESTED, "snapshot", buf_bytes(&detail));
     buf_deinit(&detail);
 }
@@ -271,6 +284,7 @@ static bool feed_note_decode(const struct effect *e, struct feed_note *n)
         n->rest.objid = reader_varint(&r);
         n->rest.position = reader_varint(&r);
         n->rest.time_ms = (int64_t)reader_varint(&r);
+        n->rest.written_ms = (int64_t)reader_varint(&r);
     }
     n->fields = reader_take(&r, reader_remaining(&r));
     return !r.bad;

@@ -4,6 +4,7 @@
  *
  *   kind:1, time_ms:8
  *   for FEED_EVENT_PARTIAL: the key's meta row (blob), and varints: object id, scan position
+ *   for FEED_EVENT_NO_CUT: varint written_ms
  *   the names and values of the stream entry, as blobs
  *
  * The functions are pure functions of their arguments. */
@@ -31,6 +32,9 @@ struct feed_hash_rest {
     uint64_t objid;    /* 0 stands for the whole value of any key */
     uint64_t position; /* a scan position (redis/encoding/fields.h) */
     int64_t time_ms;   /* of the event; later parts have that of the first */
+    /* The time of the hash's last change since the previous part, if a marker could lie between the
+     * two times. Otherwise 0. */
+    int64_t written_ms;
 };
 
 /* Requests an event with the current value of the key whose meta row is `row`, for one feed. The
@@ -45,13 +49,17 @@ enum feed_event_kind {
     /* The event concerns all slots of the group. The group must not split while it has the row,
      * because the event could then overtake the new group's events, or fall behind them. */
     FEED_EVENT_FLUSH,
+    /* A hash has changed before all its parts were recorded, so the feed lacks its value between
+     * the row's time and rest.written_ms. The row is no entry, but suppresses those markers. */
+    FEED_EVENT_NO_CUT,
 };
+#define FEED_NO_CUT_CLUSTER_VERSION 7
 
 struct feed_event {
     uint8_t kind;
     int64_t time_ms;
     struct bytes row;           /* FEED_EVENT_PARTIAL: the hash's meta row */
-    struct feed_hash_rest rest; /* FEED_EVENT_PARTIAL */
+    struct feed_hash_rest rest; /* FEED_EVENT_PARTIAL and FEED_EVENT_NO_CUT */
     struct bytes fields;
 };
 
@@ -66,6 +74,8 @@ void feed_event_key_encode(const struct feed_event_key *k, uint8_t out[FEED_EVEN
 /* These functions return false if the input is malformed. */
 bool feed_event_key_decode(struct bytes key, struct feed_event_key *k);
 bool feed_event_decode(struct bytes value, struct feed_event *e);
+/* Returns the name of the key that a FEED_EVENT_WHOLE or FEED_EVENT_PARTIAL concerns. */
+struct bytes feed_event_key_name(const struct feed_event *e);
 
 /* Returns the current time of the clock that events and markers use. Only for a leader's view. */
 static inline int64_t feed_time_ms(const struct view *v)

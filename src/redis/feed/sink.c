@@ -1,5 +1,6 @@
 /* The value of a progress row is the time of the last marker (8 bytes), and then for each range:
- * its end slot:2, entry:8, index:4 and complete_ms:8. */
+ * its end slot:2, entry:8, index:4 and complete_ms:8. From cluster version 7, no_cut_ms:8
+ * may follow. */
 #include "redis/feed/sink.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -17,6 +18,7 @@ struct range {
 struct progress {
     struct buf key;
     int64_t marker_ms;
+    int64_t no_cut_ms; /* markers must be later than this time (FEED_EVENT_NO_CUT) */
     struct buf ranges; /* an array of struct range, in slot order, that covers all slots */
 };
 
@@ -57,6 +59,7 @@ static void progress_get(struct view *v, struct bytes stream_key, uint64_t feed,
         ASSERT(!r.bad); /* the storage engine verifies checksums */
         buf_append(&p->ranges, &range, sizeof range);
     } while (range.end < SLOT_COUNT);
+    if (reader_remaining(&r)) p->no_cut_ms = (int64_t)reader_u64(&r);
 }
 
 /* Joins equal neighbours, so that the row does not grow with the history of splits. */
@@ -73,6 +76,7 @@ static void progress_put(struct view *v, const struct progress *p)
         buf_u32(&value, r->appended.index);
         buf_u64(&value, (uint64_t)r->complete_ms);
     }
+    if (p->no_cut_ms > p->marker_ms) buf_u64(&value, (uint64_t)p->no_cut_ms);
     view_put(v, buf_bytes(&p->key), buf_bytes(&value));
     buf_deinit(&value);
 }
@@ -153,7 +157,7 @@ static bool batch_decode(const struct cmd_args *a, struct feed_batch_header *h)
 }
 
 /* Returns the position of the last row. */
-static struct feed_position append_events(struct feed_stream *f, const struct progress *p,
+static struct feed_position append_events(struct feed_stream *f, struct progress *p,
                                           struct bytes rows)
 {
     struct feed_event_key k = {0};
@@ -161,7 +165,12 @@ static struct feed_position append_events(struct feed_stream *f, const struct pr
     for (struct reader r = reader_of(rows); reader_remaining(&r) && next_event(&r, &k, &e);) {
         bool is_new = feed_position_compare(k.position, range_of(p, k.slot)->appended) > 0;
         if (!is_new && !MUTANT(feed_keeps_duplicates)) continue;
-        e.kind == FEED_EVENT_OVERFLOW ? feed_stream_fail(f) : feed_stream_append(f, e.fields);
+        if (e.kind == FEED_EVENT_OVERFLOW)
+            feed_stream_fail(f);
+        else if (e.kind != FEED_EVENT_NO_CUT)
+            feed_stream_append(f, e.fields);
+        else if (p->no_cut_ms < e.rest.written_ms)
+            p->no_cut_ms = e.rest.written_ms;
     }
     return k.position;
 }
@@ -179,7 +188,7 @@ static void append_marker(struct feed_stream *f, struct progress *p, struct feed
     for (const struct range *r = ranges_begin(p); r < ranges_end(p); r++)
         if (r->complete_ms < ms) ms = r->complete_ms;
     if (MUTANT(feed_marker_of_one_group)) ms = ranges_begin(p)->complete_ms;
-    if (ms <= p->marker_ms) return;
+    if (ms <= p->marker_ms || (ms <= p->no_cut_ms && !MUTANT(feed_marker_inside_hash))) return;
     p->marker_ms = ms;
     const struct bytes words[] = {
         BYTES("op"),       BYTES("marker"),

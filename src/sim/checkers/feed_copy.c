@@ -30,8 +30,11 @@ __attribute__((format(printf, 2, 3))) static bool fail(struct feed_copy *c, cons
 static void clear_key(struct feed_key *k)
 {
     mem_free(k->fields);
-    *k = (struct feed_key){
-        .slot = k->slot, .time_ms = k->time_ms, .position = {k->position[0], k->position[1]}};
+    *k = (struct feed_key){.slot = k->slot,
+                           .time_ms = k->time_ms,
+                           .part_ms = k->part_ms,
+                           .part_shows_ms = k->part_shows_ms,
+                           .position = {k->position[0], k->position[1]}};
 }
 
 void feed_copy_deinit(struct feed_copy *c)
@@ -104,7 +107,11 @@ static struct event event_of(struct bytes fields)
 static bool check_cut(struct feed_copy *c, struct feed_key *k, const struct event *e)
 {
     bool snapshot = is(e->op, "snapshot");
-    if (!c->has_cuts || (snapshot && is(e->fields, "changed"))) return true;
+    if (!c->has_cuts) return true;
+    if (snapshot && is(e->fields, "changed")) {
+        k->part_ms = e->time_ms, k->part_shows_ms = k->time_ms;
+        return true;
+    }
     if (e->time_ms < k->time_ms)
         return fail(c, "F6: the key's previous event had the time %lld", (long long)k->time_ms);
     k->time_ms = e->time_ms;
@@ -224,6 +231,17 @@ static bool apply_event(struct feed_copy *c, const struct event *e)
     return e->value.kind ? store(c, e, &k->string, e->value) : fail(c, "the value is missing");
 }
 
+/* Checks F7. */
+static bool check_parts(struct feed_copy *c, int64_t marker_ms)
+{
+    for (int db = 0; db < FEED_SIM_DBS; db++)
+        for (const struct feed_key *k = c->key[db]; k < c->key[db] + FEED_SIM_KEYS; k++)
+            if (k->part_ms < marker_ms && marker_ms <= k->part_shows_ms)
+                return fail(c, "F7: a part of fed:%d shows a write with the time %lld",
+                            (int)(k - c->key[db]), (long long)k->part_shows_ms);
+    return true;
+}
+
 bool feed_copy_apply(struct feed_copy *c, struct bytes fields)
 {
     struct event e = event_of(fields);
@@ -234,7 +252,7 @@ bool feed_copy_apply(struct feed_copy *c, struct bytes fields)
         if (e.time_ms < c->marker_ms) return fail(c, "F2: the previous marker had a later time");
         c->marker_ms = e.time_ms;
         c->complete |= is(e.snapshot, "done");
-        return true;
+        return check_parts(c, e.time_ms);
     }
     c->events++;
     c->snapshots += is(e.op, "snapshot");

@@ -9,7 +9,9 @@
  * F5. Once the writes have ended, the copy equals the database, and has seen every acknowledged
  *     write and all or nothing of every other transaction.
  * F6. The events of one transaction have one time, and the times of a key's events never decrease,
- *     so each marker is a consistent cut. The later parts of a large hash are exempt.
+ *     so each marker is a consistent cut. The later parts of a large hash have the time of its
+ *     first part instead.
+ * F7. No marker lies between the time of such a part and that of an earlier event of its key.
  *
  * The keys are "fed:N" in two databases, and the hash fields are "fN". F4 and F5 concern *traced*
  * writes: the write with the serial number n stores the unique value n * FEED_SERIAL_STEP.
@@ -45,6 +47,7 @@ struct feed_text {
 struct feed_key {
     enum { FEED_KEY_NONE, FEED_KEY_STRING, FEED_KEY_HASH } type;
     int64_t expire_ms, slot, time_ms;
+    int64_t part_ms, part_shows_ms; /* the last part's time, and the key's time_ms at that part */
     uint64_t position[2];
     struct feed_text string, *fields; /* FEED_SIM_FIELDS fields, or NULL unless it is a hash */
 };
@@ -54,7 +57,7 @@ struct feed_copy {
     /* The writes from this serial number on were sent after FEED CREATE had returned. */
     uint32_t first_serial;
     bool complete;   /* the initial data has ended, or the feed began before the first write */
-    bool has_cuts;   /* F6 applies, because the cluster version has not been below 7 */
+    bool has_cuts;   /* F6 and F7 apply, because the cluster version has not been below 7 */
     bool overflowed; /* the feed has reported that it stopped */
     int64_t marker_ms, newest_event_ms;
     struct feed_key key[FEED_SIM_DBS][FEED_SIM_KEYS];

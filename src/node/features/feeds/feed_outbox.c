@@ -1,5 +1,6 @@
 #include "node/features/feeds/feed_outbox.h"
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "node/replica/background.h"
 #include "node/replica/replica.h"
@@ -68,8 +69,10 @@ static struct feed_item item_of(const struct feed_event_key *k, struct bytes val
     bool valid = feed_event_decode(value, &e);
     ASSERT(valid);
     uint32_t bytes = value.size > ITEM_BYTES_MIN ? (uint32_t)value.size : ITEM_BYTES_MIN;
+    bool has_key = e.kind == FEED_EVENT_WHOLE || e.kind == FEED_EVENT_PARTIAL;
+    uint32_t key_hash = has_key ? (uint32_t)hash64(feed_event_key_name(&e), 0) | 1 : 0;
     return (struct feed_item){k->position.entry, e.time_ms, k->position.index, bytes,
-                              k->slot,           e.kind};
+                              k->slot,           e.kind,    key_hash};
 }
 
 static void queue_push(struct feed_queue *q, const struct feed_item *item)

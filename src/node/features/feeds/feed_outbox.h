@@ -28,7 +28,8 @@ struct feed_item { /* one outbox row */
     int64_t time_ms;
     uint32_t index, bytes;
     uint16_t slot;
-    uint8_t kind; /* enum feed_event_kind */
+    uint8_t kind;      /* enum feed_event_kind */
+    uint32_t key_hash; /* of the key's name; 0 if the event has no key */
 };
 
 /* A log entry after which all events have a time of at least `ms`. */

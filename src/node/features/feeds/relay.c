@@ -70,6 +70,21 @@ static bool reaches_mark(const struct feed_queue *q, size_t count)
 
 /* ---- deleting ---- */
 
+/* Returns feed_hash_rest.written_ms for the part that follows item `i`. Rows are deleted in order,
+ * so the queue has every later change. A collision of key hashes only suppresses a marker. */
+static int64_t written_since(const struct feed_queue *q, size_t i)
+{
+    const struct feed_item *part = feed_queue_at(q, i);
+    int64_t ms = 0;
+    while (++i < feed_queue_count(q)) {
+        const struct feed_item *item = feed_queue_at(q, i);
+        bool changes = item->key_hash == part->key_hash ||
+                       (item->kind == FEED_EVENT_FLUSH && !MUTANT(feed_part_ignores_flush));
+        if (changes && item->time_ms > ms) ms = item->time_ms;
+    }
+    return ms / MARK_INTERVAL_MS > part->time_ms / MARK_INTERVAL_MS ? ms : 0;
+}
+
 static void delete_rows(void *ctx, struct view *v)
 {
     const struct feed_queue *q = ctx;
@@ -79,8 +94,11 @@ static void delete_rows(void *ctx, struct view *v)
     for (size_t i = 0; i < q->relay.delivered && !v->missed; i++) {
         struct bytes key = row_key(q, i, space);
         if (feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL &&
-            view_get(v, key, &value) == VIEW_FOUND && feed_event_decode(value, &e))
+            view_get(v, key, &value) == VIEW_FOUND && feed_event_decode(value, &e)) {
+            if (node_cluster_version(q->outbox->node) >= FEED_NO_CUT_CLUSTER_VERSION)
+                e.rest.written_ms = written_since(q, i);
             feed_note_snapshot(v, e.row, q->id, e.rest);
+        }
         view_del(v, key);
     }
 }
