@@ -322,6 +322,21 @@ TEST(xread_with_a_plus_returns_the_last_entry)
     world_deinit(&w);
 }
 
+TEST(xinfo_counts_the_entries_after_an_id)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xack s g 3", "1");
+    EXPECT_RUN(&w, "xtrim s minid 4 acked", "1");
+    expect_field(&w, "xinfo stream s after 0", "'entries-after', 5]");
+    expect_field(&w, "xinfo stream s after 2-0", "'entries-after', 3]");
+    expect_field(&w, "xinfo stream s after 18446744073709551615-18446744073709551615",
+                 "'entries-after', 0]");
+    EXPECT_RUN(&w, "xinfo stream s after x",
+               "ERR Invalid stream ID specified as stream command argument");
+    world_deinit(&w);
+}
+
 TEST(xinfo_counts_idempotent_ids_and_those_of_absent_producers_are_deleted)
 {
     WORLD(w);

@@ -696,8 +696,9 @@ const struct command stream_groups_commands[] = {
      .complexity = "O(1)", .summary = "Lists the subcommands of XINFO", .syntax = ""},
     {"stream", "xinfo", -3, CMD_READONLY, KEY_OF, .fn = stream_info_stream, .since = "5.0.0",
      .complexity = "O(log N); with FULL, O(M) where M is the size of the reply",
-     .summary = "Describes a stream. FULL adds its entries, groups and consumers",
-     .syntax = "key [FULL [COUNT count]]"},
+     .summary = "Describes a stream. FULL adds its entries, groups and consumers. AFTER counts the "
+                "entries that follow an id",
+     .syntax = "key [FULL [COUNT count] | AFTER id]"},
     {"xnack", NULL, -7, CMD_WRITE | CMD_FAST, KEY, .fn = stream_nack, .since = "8.8.0",
      .complexity = "O(log N) for each id",
      .summary =

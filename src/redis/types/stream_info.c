@@ -206,7 +206,19 @@ static void put_full(struct stream *s, uint64_t max, struct reply *out)
         put_group(s, &g, max, out);
 }
 
-/* XINFO STREAM key [FULL [COUNT count]] */
+/* Writes the AFTER reply. Its count lets a reader prove that no entry after `text` was removed,
+ * because trimming with ACKED leaves no other trace. */
+static void put_after(struct stream *s, struct bytes text, struct reply *out)
+{
+    struct stream_id id;
+    if (!stream_id_parse(text, 0, &id, out)) return;
+    uint64_t count = stream_id_increment(&id) ? stream_between(s, id, STREAM_ID_MAX).count : 0;
+    reply_map(out, 14);
+    put_stream(s, out);
+    put_i64("entries-after", (int64_t)count, out);
+}
+
+/* XINFO STREAM key [FULL [COUNT count] | AFTER id] */
 void stream_info_stream(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
@@ -214,7 +226,9 @@ void stream_info_stream(struct view *v, const struct cmd_args *a, struct reply *
     bool full = a->count > 3 && bytes_equal_nocase(a->v[3], "full");
     bool counted = full && a->count == 6 && bytes_equal_nocase(a->v[4], "count");
     if (!info_open(v, a, &s, out)) return;
-    if (a->count > 3 && !(full && a->count == 4) && !counted) {
+    if (a->count == 5 && bytes_equal_nocase(a->v[3], "after")) {
+        put_after(&s, a->v[4], out);
+    } else if (a->count > 3 && !(full && a->count == 4) && !counted) {
         reply_errorf(out,
                      "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO "
                      "HELP.",
