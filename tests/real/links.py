@@ -50,6 +50,10 @@ def ids(node, key):
     return [e[0] for e in entries(node, key)]
 
 
+def stream_id(text):
+    return tuple(map(int, text.split(b"-")))
+
+
 def status(env, node, *more):
     return run([env.synod, "link", "--status", "--to", f"{node.host}:{node.port}", *more])
 
@@ -319,6 +323,17 @@ def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
     new = add(site, "s", 500)
     do(site, "XDEL", "s", new[400])
     stops("trimmed or deleted", new[:400] + new[401:])
+    do(site, "XGROUP", "CREATE", "s", "local", 0)
+    new = add(site, "s", 9000)  # More than one read returns.
+    do(site, "XREADGROUP", "GROUP", "local", "c", "STREAMS", "s", ">")
+    do(site, "XACK", "s", "local", new[5])
+    expect(do(site, "XTRIM", "s", "MINID", new[6], "ACKED") == 1)
+    stops("trimmed or deleted", new[:5] + new[6:])
+    delivered = do(site, "XINFO", "STREAM", "s")[11]
+    do(site, "DEL", "s")
+    new = add(site, "s", delivered + 3)
+    do(site, "XTRIM", "s", "MAXLEN", 3)
+    stops("may have been replaced", new[-3:])
     restore_disk(site, empty=True)
     stops("replaced or restored", add(site, "s", 1000))
     do(centre, "DEL", "s:synod-link")
@@ -408,11 +423,28 @@ def a_feed_link_copies_again_when_that_is_safe_and_otherwise_stops(env):
     wait_equal(source, copy, "k:*", seconds=0)
     save_disk(source), save_disk(copy)
 
-    do(source, "DEL", *(f"k:{i}" for i in range(100)))
-    until(20, "the link notices the gap", lambda: "no longer has the events" in link.once())
-    wait_equal(source, copy, "k:*", seconds=0)
+    def overrun_feed(*command):
+        last = do(source, "XINFO", "STREAM", "__feed__:f")[7]
+        do(source, *command)
+        until(20, "the feed is trimmed", lambda: stream_id(do(source, "XINFO", "STREAM", "__feed__:f")[9]) > stream_id(last))
+
+    link.start()
+    do(source, "SET", "k:connected", 1)
+    until(20, "the link follows", lambda: do(copy, "GET", "k:connected"))
+    overrun_feed("DEL", *(f"k:{i}" for i in range(100)))
+    link.wait_log("no longer has the events")
+    wait_equal(source, copy, "k:*")
+    link.kill().once()
+
+    before = contents(copy, "k:*")
+    restore_disk(source)
+    overrun_feed("MSET", *(x for i in range(100) for x in (f"k:{i}", "other")))
+    link.refuses("rolled back", "--replace")
+    expect(contents(copy, "k:*") == before, "the link changed the copy")
+    link.once("--replace"), link.once()
     restore_disk(copy)
-    link.once()
+    link.refuses("rolled back", "--replace")
+    link.once("--replace"), link.once()
     wait_equal(source, copy, "k:*", seconds=0)
 
     def replace_source():

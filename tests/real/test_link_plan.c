@@ -17,39 +17,43 @@ static enum link_verdict check(struct link_stream_view v)
 
 #define CHECK(...) check((struct link_stream_view){__VA_ARGS__})
 
-TEST(a_stream_continues_if_only_delivered_entries_were_removed)
+TEST(a_stream_continues_if_only_entries_before_the_last_delivered_one_were_removed)
 {
-    assert_int_equal(CHECK(15, 15, {1}, {15}, {0}, 7, 5, true), LINK_CONTINUES);
-    assert_int_equal(CHECK(15, 15, {1}, {15}, {0}, 7, 2, false), LINK_CONTINUES);
-    assert_int_equal(CHECK(15, 5, {11}, {15}, {0}, 0, 2, false), LINK_CONTINUES);
-    assert_int_equal(CHECK(15, 14, {1}, {15}, {10}, 0, 5, true), LINK_CONTINUES);
-    assert_int_equal(CHECK(10, 0, {0}, {10}, {0}, 0, 0, true), LINK_CONTINUES);
+    assert_int_equal(CHECK(15, 15, {15}, {0}, 7, 5), LINK_CONTINUES);
+    assert_int_equal(CHECK(15, 6, {15}, {0}, 7, 5), LINK_CONTINUES);
+    assert_int_equal(CHECK(15, 14, {15}, {9}, 7, 5), LINK_CONTINUES);
     assert_int_equal(link_stream_check(&(struct link_checkpoint){0}, &(struct link_stream_view){0}),
                      LINK_CONTINUES);
 }
 
 TEST(a_removed_entry_that_was_not_delivered_is_a_gap)
 {
-    assert_int_equal(CHECK(15, 4, {12}, {15}, {0}, 0, 2, false), LINK_GAP);
-    assert_int_equal(CHECK(15, 0, {0}, {15}, {0}, 0, 0, true), LINK_GAP);
-    assert_int_equal(CHECK(15, 14, {1}, {15}, {14}, 7, 2, false), LINK_GAP);
+    assert_int_equal(CHECK(15, 4, {15}, {0}, 0, 4), LINK_GAP);
+    assert_int_equal(CHECK(15, 0, {15}, {0}, 0, 0), LINK_GAP);
+    assert_int_equal(CHECK(15, 14, {15}, {14}, 7, 4), LINK_GAP);
     /* Trimming with ACKED can leave a hole without raising the deleted id. */
-    assert_int_equal(CHECK(15, 14, {1}, {15}, {0}, 7, 4, true), LINK_GAP);
-    struct link_checkpoint accepted = {
-        .position = {10}, .entries = 11, .digest = 7, .deleted = {14}};
+    assert_int_equal(CHECK(15, 14, {15}, {0}, 7, 4), LINK_GAP);
+    struct link_checkpoint accepted = {.position = {10}, .entries = 11, .digest = 7};
     assert_int_equal(
-        link_stream_check(&accepted, &(struct link_stream_view){15, 14, {1}, {15}, {14}, 7, 2}),
+        link_stream_check(&accepted, &(struct link_stream_view){15, 14, {15}, {14}, 7, 4}),
         LINK_CONTINUES);
 }
 
 TEST(a_source_with_another_history_does_not_continue)
 {
-    assert_int_equal(CHECK(8, 8, {1}, {8}, {0}, 0, 0, true), LINK_REWOUND);
-    assert_int_equal(CHECK(30, 30, {1}, {40}, {0}, 0, 5, false), LINK_REWOUND);
-    assert_int_equal(CHECK(0, 0, {0}, {0}, {0}, 0, 0, true), LINK_REWOUND);
-    assert_int_equal(CHECK(15, 15, {1}, {15}, {0}, 9, 5, true), LINK_REPLACED);
-    assert_int_equal(CHECK(3, 3, {20}, {22}, {0}, 0, 3, true), LINK_REPLACED);
-    assert_int_equal(CHECK(30, 30, {20}, {49}, {0}, 0, 5, false), LINK_REPLACED);
+    assert_int_equal(CHECK(8, 8, {8}, {0}, 0, 0), LINK_REWOUND);
+    assert_int_equal(CHECK(30, 30, {40}, {0}, 0, 22), LINK_REWOUND);
+    assert_int_equal(CHECK(0, 0, {0}, {0}, 0, 0), LINK_REWOUND);
+    assert_int_equal(CHECK(15, 15, {15}, {0}, 9, 5), LINK_REPLACED);
+    assert_int_equal(CHECK(3, 3, {22}, {0}, 0, 3), LINK_REPLACED);
+    assert_int_equal(CHECK(30, 30, {49}, {0}, 0, 30), LINK_REPLACED);
+}
+
+TEST(matching_counters_do_not_replace_the_last_delivered_entry)
+{
+    assert_int_equal(CHECK(15, 5, {15}, {0}, 0, 5), LINK_UNPROVEN);
+    assert_int_equal(CHECK(15, 14, {15}, {10}, 0, 5), LINK_UNPROVEN);
+    assert_int_equal(CHECK(10, 0, {10}, {0}, 0, 0), LINK_UNPROVEN);
 }
 
 TEST(only_entries_that_were_delivered_long_enough_ago_are_trimmed)
@@ -274,9 +278,10 @@ TEST(only_the_same_feed_may_be_copied_again_without_the_operator)
 #define FEED(...) link_feed_check(&c, &(struct link_feed_view){__VA_ARGS__})
     assert_int_equal(FEED(5, {20}, {10}, true), LINK_CONTINUES);
     assert_int_equal(FEED(0, {20}, {0}, true), LINK_CONTINUES);
-    assert_int_equal(FEED(5, {20}, {11}, false), LINK_GAP);
-    assert_int_equal(FEED(6, {20}, {11}, false), LINK_REPLACED);
-    assert_int_equal(FEED(0, {20}, {11}, false), LINK_REPLACED);
+    assert_int_equal(FEED(5, {20}, {11}, false, true), LINK_GAP);
+    assert_int_equal(FEED(5, {20}, {11}, false, false), LINK_UNPROVEN);
+    assert_int_equal(FEED(6, {20}, {11}, false, true), LINK_REPLACED);
+    assert_int_equal(FEED(0, {20}, {11}, false, true), LINK_UNPROVEN);
     assert_int_equal(FEED(5, {20}, {0}, false), LINK_REPLACED);
     assert_int_equal(FEED(5, {9}, {0}, true), LINK_REPLACED);
 }

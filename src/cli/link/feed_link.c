@@ -21,6 +21,7 @@ struct feed_link {
     struct link *link;
     struct buf key, pattern; /* The feed's stream, and its MATCH option. */
     uint64_t created_ms;
+    bool witnessed; /* See struct link_feed_view. */
     struct link_window window;
     struct link_cut cut;
     struct buf page; /* As blobs, the keys of one reply of SCAN. */
@@ -251,6 +252,7 @@ static bool read_options(struct feed_link *f)
         link_log(l, LOG_LEVEL_WARN,
                  "the feed reports all databases, but this link copies only database %d",
                  (int)l->db);
+    buf_clear(&f->pattern);
     buf_append_bytes(&f->pattern, pattern);
     /* The checkpoint begins like the feed's keys, so that one ACL rule covers both. */
     buf_clear(&l->name);
@@ -277,7 +279,8 @@ static bool read_view(struct feed_link *f, struct link_feed_view *v)
     LINK_SEND(&l->from, BYTES("XINFO"), BYTES("STREAM"), buf_bytes(&f->key));
     const struct client_reply *r = link_receive(l, &l->from, "read the feed");
     if (!r) return false;
-    *v = (struct link_feed_view){f->created_ms, .readable = !client_reply_failed(r, "FEEDGAP")};
+    *v = (struct link_feed_view){f->created_ms, .readable = !client_reply_failed(r, "FEEDGAP"),
+                                 .witnessed = f->witnessed};
     if (v->readable && r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
     if (!(r = link_reply(l, &l->from, "read the feed"))) return false;
     return (link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
@@ -303,6 +306,7 @@ static bool start_copy(struct feed_link *f, const char *reason)
                                         buf_bytes(&f->pattern)});
     l->goal_ms = 0;
     if (!commit(f, &f->cut.batch, (struct link_checkpoint){.position = v.last}, NULL)) return false;
+    f->witnessed = true;
     link_log(l, LOG_LEVEL_INFO, "copying all keys that match %.*s, because %s", PATTERN_ARGS(f),
              reason);
     return true;
@@ -340,19 +344,24 @@ static bool resume(struct feed_link *f)
         return false;
     if (!check_other_links(f) || !read_view(f, &v)) return false;
     enum link_verdict verdict = link_feed_check(&l->checkpoint, &v);
-    if (verdict == LINK_CONTINUES) return true;
+    if (verdict == LINK_CONTINUES) return f->witnessed = true;
     if (verdict == LINK_GAP || l->replace)
         return start_copy(f, "the feed no longer has the events that follow the checkpoint");
-    return link_fail(l, LINK_STOP,
-                     "the feed was created again, or the source was replaced or restored, so the "
-                     "destination's keys that match %.*s may be newer than the source's; " REPLACE,
-                     PATTERN_ARGS(f));
+    return link_fail(
+        l, LINK_STOP,
+        "%s, so the destination's keys that match %.*s may be newer than the source's; " REPLACE,
+        verdict == LINK_UNPROVEN
+            ? "the feed no longer retains the checkpoint's position and cannot show that the "
+              "source was not rolled back"
+            : "the feed was created again, or the source was replaced or restored",
+        PATTERN_ARGS(f));
 }
 
 /* ---- following ---- */
 
-/* Reads once into the window. Sets *more if the feed probably has further entries. */
-static bool read_events(struct feed_link *f, bool *more)
+/* Reads once into the window. Sets *more if the feed probably has further entries, and *gap after
+ * FEEDGAP. */
+static bool read_events(struct feed_link *f, bool *more, bool *gap)
 {
     struct link *l = f->link;
     LINK_SEND(&l->from, BYTES("ROLE"));
@@ -360,7 +369,7 @@ static bool read_events(struct feed_link *f, bool *more)
     if (!link_receive_role(l)) return false;
     const struct client_reply *r = link_receive_entries(l, "read the feed");
     if (!r) return false;
-    if (client_reply_failed(r, "FEEDGAP")) return link_fail(l, LINK_RESTART, "the feed has a gap");
+    if (client_reply_failed(r, "FEEDGAP")) return *gap = true;
     if (r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
     const struct client_reply *entries = link_item(link_item(r, 0), 1);
     for (size_t i = 0; i < entries->count && !f->window.full; i++) {
@@ -422,7 +431,7 @@ static bool apply_cut(struct feed_link *f)
     return true;
 }
 
-/* Returns true when the link is done, or must copy all keys. */
+/* Returns true when the link is done, must copy all keys, or has passed a gap. */
 static bool follow(struct feed_link *f)
 {
     struct link *l = f->link;
@@ -433,9 +442,10 @@ static bool follow(struct feed_link *f)
         l->goal_ms++;
     }
     uint64_t moved_ms = clock_ms();
-    for (bool more = false; !l->done && l->checkpoint.state >= LINK_CONVERGING;) {
+    for (bool more = false, gap = false; !l->done && l->checkpoint.state >= LINK_CONVERGING;) {
         uint64_t began_ms = clock_ms();
-        if (!read_events(f, &more)) return false;
+        if (!read_events(f, &more, &gap)) return false;
+        if (gap) return resume(f); /* on this connection, which has witnessed the position */
         bool has_cut = w->marker_ms > l->checkpoint.complete_ms, has_events = w->events.size > 0;
         bool has_news = has_events || l->checkpoint.state != LINK_FOLLOWING;
         /* A backlog goes in large batches, which need fewer round trips. */

@@ -68,7 +68,7 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
                  "missing, and exit."},
         {"replace", OPTION_FLAG, &l->replace,
          .help = "Let a feed's link overwrite and delete matching keys that it has not written, or "
-                 "that came from a source that was since replaced or restored."},
+                 "that came from a source that may since have been replaced or restored."},
         {"once", OPTION_FLAG, &l->once,
          .help = "Exit when the destination has caught up, or fail after --timeout without "
                  "progress."},

@@ -192,11 +192,10 @@ static const struct {
     size_t offset;
     bool is_id;
 } stored[] = {
-    NUMBER("version", version),         NUMBER("batches", batches),    ID("position", position),
-    NUMBER("complete-ms", complete_ms), NUMBER("entries", entries),    NUMBER("digest", digest),
-    NUMBER("pending", pending),         ID("deleted", deleted),        ID("trim", trim),
-    NUMBER("trim-ms", trim_ms),         NUMBER("created", created_ms), NUMBER("cursor", cursor),
-    NUMBER("ahead-ms", ahead_ms)};
+    NUMBER("version", version),         NUMBER("batches", batches), ID("position", position),
+    NUMBER("complete-ms", complete_ms), NUMBER("entries", entries), NUMBER("digest", digest),
+    NUMBER("pending", pending),         ID("trim", trim),           NUMBER("trim-ms", trim_ms),
+    NUMBER("created", created_ms),      NUMBER("cursor", cursor),   NUMBER("ahead-ms", ahead_ms)};
 #define STORED (sizeof stored / sizeof *stored)
 
 const char *link_state_name(enum link_state state)
@@ -266,18 +265,13 @@ enum link_verdict link_stream_check(const struct link_checkpoint *c,
 {
     if (c->digest && v->anchor && v->anchor != c->digest && !MUTANT(link_ignores_digest))
         return LINK_REPLACED;
-    bool all_unsent = !v->length || is_before(c->position, v->first);
-    if (c->digest && !v->anchor && !MUTANT(link_ignores_rewind) &&
-        (is_before(v->last, c->position) || (!all_unsent && is_before(v->deleted, c->position))))
+    bool unproven = c->digest && !v->anchor, has_older = v->after < v->length;
+    if (unproven && !MUTANT(link_ignores_rewind) &&
+        (is_before(v->last, c->position) || (has_older && is_before(v->deleted, c->position))))
         return LINK_REWOUND;
-    if (v->added < c->entries) return LINK_REPLACED;
-    uint64_t expected = v->added - c->entries;
-    uint64_t at_least = all_unsent ? v->length : v->read;
-    uint64_t at_most = v->at_end ? v->read : v->length;
-    if (expected < at_least) return LINK_REPLACED;
-    if (expected > at_most && !MUTANT(link_skips_trimmed)) return LINK_GAP;
-    bool deleted = is_before(c->position, v->deleted) && is_before(c->deleted, v->deleted);
-    return deleted && !MUTANT(link_skips_deleted) ? LINK_GAP : LINK_CONTINUES;
+    if (v->added < c->entries || v->added - c->entries < v->after) return LINK_REPLACED;
+    if (v->added - c->entries > v->after && !MUTANT(link_skips_trimmed)) return LINK_GAP;
+    return unproven && !MUTANT(link_trusts_counters) ? LINK_UNPROVEN : LINK_CONTINUES;
 }
 
 uint64_t link_entry_digest(const struct client_reply *entry)
@@ -578,6 +572,8 @@ enum link_verdict link_feed_check(const struct link_checkpoint *c, const struct 
     bool known = c->created_ms && v->created_ms;
     if (known && c->created_ms != v->created_ms && !MUTANT(link_trusts_any_feed))
         return LINK_REPLACED;
-    if (is_before(c->position, v->trimmed)) return known ? LINK_GAP : LINK_REPLACED;
+    if (is_before(c->position, v->trimmed))
+        return known && (v->witnessed || MUTANT(link_trusts_trimmed_feed)) ? LINK_GAP
+                                                                           : LINK_UNPROVEN;
     return v->readable && !is_before(v->last, c->position) ? LINK_CONTINUES : LINK_REPLACED;
 }

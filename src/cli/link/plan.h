@@ -50,11 +50,10 @@ struct link_checkpoint {
     uint64_t complete_ms;      /* The destination has all changes before this time. */
 
     /* Streams: */
-    uint64_t entries;         /* The source's entries-added after it had added `position`. */
-    uint64_t digest;          /* The hash of the entry at `position`; 0 if it is unknown. */
-    uint64_t pending;         /* The source's entries that follow `position`. */
-    struct stream_id deleted; /* The operator has accepted deletions up to this id. */
-    struct stream_id trim;    /* The entries before this id were delivered by `trim_ms`. */
+    uint64_t entries;      /* The source's entries-added after it had added `position`. */
+    uint64_t digest;       /* The hash of the entry at `position`; 0 if it is unknown. */
+    uint64_t pending;      /* The source's entries that follow `position`. */
+    struct stream_id trim; /* The entries before this id were delivered by `trim_ms`. */
     uint64_t trim_ms;
 
     /* Feeds: */
@@ -105,16 +104,17 @@ void link_batch_send(struct link_batch *b, struct bytes name, uint64_t expected,
 /* The state of the source's stream, read in one transaction. {0} stands for a missing key. */
 struct link_stream_view {
     uint64_t added, length;
-    struct stream_id first, last, deleted; /* `last` may have been removed. */
+    struct stream_id last, deleted; /* `last` may have been removed. */
     uint64_t anchor; /* The digest of the entry at the checkpoint's position, or 0 if it is gone. */
-    uint64_t read;   /* The number of entries that were read after that position. */
-    bool at_end;     /* The stream has no further entry. */
+    uint64_t after;  /* The number of entries after that position. */
 };
 
 enum link_verdict {
     LINK_CONTINUES,
     LINK_GAP,     /* The source has removed entries that the destination lacks. */
     LINK_REWOUND, /* The source lacks the last delivered entry, although it was not trimmed. */
+    /* The source has removed the last delivered entry, which alone identifies its history. */
+    LINK_UNPROVEN,
     LINK_REPLACED /* The source has another history. */
 };
 enum link_verdict link_stream_check(const struct link_checkpoint *c,
@@ -177,8 +177,11 @@ struct link_feed_view {
     uint64_t created_ms;
     struct stream_id last, trimmed; /* The feed's newest entry, and the newest that was removed. */
     bool readable;                  /* A read after the checkpoint's position gets no FEEDGAP. */
+    /* This connection has seen the feed contain that position. The source's disks cannot have been
+     * rolled back since, because that stops every node. */
+    bool witnessed;
 };
-/* LINK_GAP means that the same feed has dropped old events, so a new copy loses nothing. */
+/* LINK_GAP means that the feed has only dropped old events, so a new copy loses nothing. */
 enum link_verdict link_feed_check(const struct link_checkpoint *c, const struct link_feed_view *v);
 
 #endif

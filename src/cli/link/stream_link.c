@@ -32,18 +32,17 @@ static bool parse_info(struct link *l, struct link_side *s, const struct client_
                        struct link_stream_view *v)
 {
     *v = (struct link_stream_view){.added = (uint64_t)link_field(r, "entries-added")->integer,
-                                   .length = (uint64_t)link_field(r, "length")->integer};
+                                   .length = (uint64_t)link_field(r, "length")->integer,
+                                   .after = (uint64_t)link_field(r, "entries-after")->integer};
     return client_reply_failed(r, "ERR no such key") ||
-           (link_id_parse(link_field(r, "recorded-first-entry-id")->text, &v->first) &&
-            link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
+           (link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
             link_id_parse(link_field(r, "max-deleted-entry-id")->text, &v->deleted)) ||
            link_reject(l, s, r, "read the stream");
 }
 
-static void send_info(struct link_side *s, struct bytes key)
+static void send_info(struct link_side *s, struct bytes key, struct bytes after)
 {
-    /* Without FULL, the reply would have two entries instead of one. */
-    LINK_SEND(s, BYTES("XINFO"), BYTES("STREAM"), key, BYTES("FULL"), BYTES("COUNT"), BYTES("1"));
+    LINK_SEND(s, BYTES("XINFO"), BYTES("STREAM"), key, BYTES("AFTER"), after);
 }
 
 /* Reads the stream's counters and its entries from `position` on, at one instant and in one round
@@ -63,7 +62,7 @@ static const struct client_reply *read_source(struct stream_link *s, struct stre
                   bytes_str(block), BYTES("STREAMS"), s->key, id);
     LINK_SEND(&l->from, BYTES("MULTI"));
     LINK_SEND(&l->from, BYTES("TIME"));
-    send_info(&l->from, s->key);
+    send_info(&l->from, s->key, id);
     LINK_SEND(&l->from, BYTES("XRANGE"), s->key, id, BYTES("+"), BYTES("COUNT"), bytes_str(count));
     LINK_SEND(&l->from, BYTES("EXEC"));
     if (!link_receive_role(l)) return NULL;
@@ -78,8 +77,6 @@ static const struct client_reply *read_source(struct stream_link *s, struct stre
     step->now_ms = link_time_of(&r->items[0]);
     if (bytes_equal(link_item(link_item(entries, 0), 0)->text, id))
         v->anchor = link_entry_digest(&entries->items[0]);
-    v->read = entries->count - (v->anchor != 0);
-    v->at_end = entries->count <= l->read_count;
     l->read_count =
         link_read_count(l->read_count, entries->count, l->reply_bytes, l->batch_bytes / 2);
     return entries;
@@ -91,7 +88,7 @@ static bool fill_batch(struct stream_link *s, const struct client_reply *entries
     struct link *l = s->link;
     const struct client_reply *last = NULL;
     char id[LINK_ID_MAX];
-    for (size_t i = entries->count - step->view.read; i < entries->count; i++) {
+    for (size_t i = step->view.anchor != 0; i < entries->count; i++) {
         const struct client_reply *entry = &entries->items[i], *fields = link_item(entry, 1);
         size_t size = link_batch_bytes(&s->batch);
         for (size_t f = 0; f < fields->count; f++) size += fields->items[f].text.size;
@@ -169,6 +166,11 @@ static bool check_source(struct stream_link *s, struct step *step)
         return link_fail(l, LINK_STOP,
                          "the source has trimmed or deleted entries after %s, which the "
                          "destination lacks; to continue without them, " ACCEPT,
+                         link_id_text(c.position, id));
+    if (verdict == LINK_UNPROVEN)
+        return link_fail(l, LINK_STOP,
+                         "the source no longer has the last delivered entry %s, so its stream may "
+                         "have been replaced; if it was only trimmed, " ACCEPT,
                          link_id_text(c.position, id));
     if (verdict != LINK_CONTINUES)
         return link_fail(l, LINK_STOP,
@@ -259,37 +261,23 @@ bool link_run_stream(struct link *l)
 
 /* ---- --accept-gap ---- */
 
-/* Counts the source's entries after c->position, and sets the counters of *c to match. */
-static bool recount(struct stream_link *s, struct link_checkpoint *c)
-{
-    struct step step = {0};
-    c->pending = 0;
-    for (struct stream_id at = c->position; !step.view.at_end;) {
-        const struct client_reply *entries = read_source(s, at, &step);
-        if (!entries) return false;
-        if (!c->pending) c->digest = step.view.anchor;
-        c->pending += step.view.read;
-        if (entries->count && !link_entry_id(&entries->items[entries->count - 1], &at))
-            return link_reject(s->link, &s->link->from, entries, "read the stream");
-    }
-    c->entries = step.view.added - c->pending;
-    c->deleted = step.view.deleted;
-    c->trim = (struct stream_id){0};
-    return true;
-}
-
 bool link_accept_gap(struct link *l)
 {
     struct stream_link s;
     struct link_stream_view there;
+    struct step step = {0};
     char id[LINK_ID_MAX];
     if (!begin(l, &s)) return false;
     struct link_checkpoint next = l->checkpoint;
-    send_info(&l->to, s.key);
+    send_info(&l->to, s.key, BYTES("0"));
     const struct client_reply *r = link_receive(l, &l->to, "read the stream");
     if (!r || !parse_info(l, &l->to, r, &there)) return false;
     if (!stream_id_is_zero(there.last)) next.position = there.last;
-    if (!recount(&s, &next)) return false;
+    if (!read_source(&s, next.position, &step)) return false;
+    next.digest = step.view.anchor;
+    next.pending = step.view.after;
+    next.entries = step.view.added - next.pending;
+    next.trim = (struct stream_id){0};
     (void)link_id_text(next.position, id);
     if (stream_id_compare(there.last, next.position)) /* Creates an empty stream with this id. */
         link_batch_command(&s.batch, 7,
