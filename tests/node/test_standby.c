@@ -410,7 +410,7 @@ TEST(a_former_appliers_late_step_changes_nothing)
 }
 
 /* Returns the bytes that a standby downloads for a backlog of 200 kB. */
-static uint64_t fetched_with_budget(uint64_t budget_bytes)
+static uint64_t fetched_with_budget(uint64_t budget_bytes, const char *spill_dir)
 {
     struct pair t;
     start_primary(&t, 1, 1);
@@ -420,6 +420,7 @@ static uint64_t fetched_with_budget(uint64_t budget_bytes)
     set_reachable(t.a.target, true);
     cluster_start(&t.b.c, 0);
     site_node(&t.b)->config.budget_bytes = budget_bytes;
+    site_node(&t.b)->config.standby.spill_dir = spill_dir;
     cluster_settle(&t.b.c);
     expect_current(&t.b, &t.a);
     uint64_t fetched = status(&t.b)->fetched_bytes;
@@ -429,7 +430,13 @@ static uint64_t fetched_with_budget(uint64_t budget_bytes)
 
 TEST(log_that_exceeds_its_share_of_the_memory_budget_is_downloaded_again)
 {
-    assert_true(fetched_with_budget(256u << 10) > 2 * fetched_with_budget(0));
+    assert_true(fetched_with_budget(256u << 10, "/nonexistent") > 2 * fetched_with_budget(0, NULL));
+}
+
+/* The object compresses so well that it is kept only at its second download. */
+TEST(an_object_that_is_read_several_times_is_kept_in_a_file)
+{
+    assert_true(fetched_with_budget(256u << 10, "/tmp") <= 2 * fetched_with_budget(0, NULL));
 }
 
 /* ---- oversized milliseconds ---- */

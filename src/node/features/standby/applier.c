@@ -465,6 +465,7 @@ static void restart_fetch(struct applier *a)
                                 .position = {s->point_ms, s->index},
                                 .batch_bytes = step_bytes(n),
                                 .reader_bytes = reader_bytes(n),
+                                .spill_dir = n->config.standby.spill_dir,
                                 .until_ms = a->rejected_ms - 1 > s->point_ms ? a->rejected_ms - 1
                                                                              : INT64_MAX};
     if (!applier_open_archive(n, s->source, s->endpoint, s->archive, &start.archive, &error))
