@@ -466,6 +466,22 @@ TEST(a_row_that_nearly_fills_a_log_entry_is_applied_beside_many_small_ones)
     stop(&t);
 }
 
+TEST(a_row_that_exceeds_the_standbys_log_entries_arrives_once_they_are_larger)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    prepare_standby(&t.b, &t, &t.a, 1, 2, 0);
+    t.b.c.member[0].config.wal_segment_bytes = 1u << 19;
+    site_boot(&t.b);
+    site_command(&t.a, "EVAL \"redis.call('hset',KEYS[1],'f',('x'):rep(500000))\" 1 h");
+    AWAIT(&t.b, strstr(status(&t.b)->error, "the primary's --memory and --wal-segment-size"));
+    cluster_kill(&t.b.c, 0);
+    t.b.c.member[0].config.wal_segment_bytes = t.a.c.member[0].config.wal_segment_bytes;
+    cluster_start(&t.b.c, 0);
+    expect_current(&t.b, &t.a);
+    stop(&t);
+}
+
 TEST(an_oversized_millisecond_is_not_readable_in_part_and_needs_no_archive_once_begun)
 {
     struct pair t;

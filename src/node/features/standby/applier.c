@@ -258,6 +258,26 @@ static void on_committed(struct applier *a, struct bytes reply)
     if (standby_has_lost_steps(s)) forget(a);
 }
 
+/* A part with one large row cannot be divided, so its steps may exceed a limit of a node. */
+static void report_failure(struct applier *a, struct bytes error)
+{
+    bool may_be_large = a->status.state.loading || (a->step_kind == STEP_STORES_PART &&
+                                                    a->pending.storing_bytes > step_bytes(a->node));
+    bool hit_limit =
+        may_be_large && (bytes_starts_with(error, "ERR ") || bytes_starts_with(error, "OOM "));
+    struct buf text = {0};
+    buf_printf(&text, "%s",
+               hit_limit ? "a large value of the primary does not fit; restart each node of this "
+                           "cluster with at least the primary's --memory and --wal-segment-size, "
+                           "or make a new standby. The step's error was: "
+                         : "a step has failed in this cluster, and is retried: ");
+    buf_append_bytes(&text, error);
+    set_error(a, buf_bytes(&text), false);
+    buf_deinit(&text);
+    a->fetch_failed = false;
+    a->send_at = a->node->now + interval(a->node) / (hit_limit ? 1 : POLLS_PER_INTERVAL);
+}
+
 /* A step that has failed is sent again with the same stamp, which reveals whether it had committed.
  * A leader with less memory than this node may have rejected it for its size. */
 static void on_failed(struct applier *a, struct parsed_reply reply)
@@ -273,12 +293,7 @@ static void on_failed(struct applier *a, struct parsed_reply reply)
         a->pending.in_parts = true;
         a->next_stamp = 0; /* the next step is another one */
     } else {
-        struct buf text = buf_copy(BYTES("a step has failed in this cluster, and is retried: "));
-        buf_append_bytes(&text, reply.bytes);
-        set_error(a, buf_bytes(&text), false);
-        buf_deinit(&text);
-        a->fetch_failed = false;
-        a->send_at = a->node->now + interval(a->node) / POLLS_PER_INTERVAL;
+        report_failure(a, reply.bytes);
     }
 }
 
