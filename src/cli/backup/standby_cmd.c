@@ -36,19 +36,26 @@ struct standby_args {
     uint64_t timeout_s;
 };
 
+static const char outdated[] =
+    "This is the node's last information, and may be out of date. The current role cannot be read, "
+    "because group 0 is unavailable; see `synod status`.";
+
 static int show_status(const struct standby_args *a)
 {
     char time[BACKUP_TIME_SIZE], summary[PROMOTION_TEXT_MAX];
     struct promotion_status s;
     struct client *c = admin_connect(a->at);
     const struct client_reply *r = c ? admin_call(c, "SYNOD STANDBY STATUS") : NULL;
+    bool is_down = client_reply_failed(r, "CLUSTERDOWN") || client_reply_failed(r, "TRYAGAIN");
+    if (is_down) r = admin_call(c, "INFO standby");
     int status = !r ? EXIT_FAILED : r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
     if (status == EXIT_DONE) {
         promotion_parse_status(r->text, &s);
         info_text_copy(r->text, "standby_summary", summary, sizeof summary);
-        printf("role: %s\n%s\n", s.role, summary);
+        printf("role: %s\n%s\n", s.role, is_down ? outdated : summary);
         if (s.point_ms && strcmp(s.role, "standby") == 0)
             printf("It has the primary's writes up to %s.\n", backup_time_format(s.point_ms, time));
+        if (is_down && *s.error) printf("Last error: %s\n", s.error);
     }
     client_free(c);
     return status;

@@ -92,6 +92,8 @@ struct feature {
     /* Returns true if the data is a read-only copy of another cluster's. Sets *age_ms to the time
      * by which it may be out of date, or to UINT32_MAX if that is unknown. It must be cheap. */
     bool (*is_copy)(struct node *n, uint32_t *age_ms);
+    /* Returns true if all reads fail until an operator acts, so that the node is not ready. */
+    bool (*rejects_reads)(struct node *n);
     /* Returns true if a graceful shutdown should keep the client port open for now. The shutdown
      * waits for a few seconds at most. */
     bool (*delays_shutdown)(struct node *n);

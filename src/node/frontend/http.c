@@ -98,6 +98,8 @@ static const char *run_check(struct node *n, bool (*check)(struct node *, struct
  * all nodes from a load balancer. */
 static bool is_ready(struct node *n)
 {
+    FEATURE_FOR_EACH (n, f)
+        if (f->rejects_reads && f->rejects_reads(n)) return false;
     return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n);
 }
 

@@ -102,5 +102,6 @@ extern const struct feature_info promotion_info[];
 void promotion_put_status(struct node *n, struct json_t *cluster);
 bool promotion_reports_replica(struct node *n, struct reported_master *out);
 bool promotion_is_copy(struct node *n, uint32_t *age_ms);
+bool promotion_rejects_reads(struct node *n);
 
 #endif

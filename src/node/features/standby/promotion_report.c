@@ -38,6 +38,11 @@ bool promotion_is_copy(struct node *n, uint32_t *age_ms)
     return p->is_copy;
 }
 
+bool promotion_rejects_reads(struct node *n)
+{
+    return standby_has_lost_steps(&promotion_of(n)->report.rows.state);
+}
+
 /* A standby does not know the address of its primary. */
 bool promotion_reports_replica(struct node *n, struct reported_master *out)
 {

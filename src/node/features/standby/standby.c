@@ -40,4 +40,5 @@ const struct feature standby_feature = {
     .internal_command_ran = note_command,
     .reports_replica = promotion_reports_replica,
     .is_copy = promotion_is_copy,
+    .rejects_reads = promotion_rejects_reads,
 };
