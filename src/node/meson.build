@@ -208,6 +208,7 @@ node_sources = files(
   'features/standby/applier.c',
   'features/standby/fetch.c',
   'features/standby/standby.c',
+  'features/standby/step_check.c',
   'features/standby/promotion.c',
   'features/standby/promotion_report.c',
   'features.c',

@@ -20,6 +20,7 @@
 #include "base/mutant.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
+#include "shard/follow_epoch.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>
@@ -476,6 +477,7 @@ int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, s
         r.config_id = config_id;
         r.config = config;
         r.recovered_ms = now_ms;
+        r.follow_epoch = follow_with_unchecked(r.follow_epoch, !MUTANT(standby_trusts_recovery));
         shard_record_encode(&r, &one.value);
         buf_append(&one.value, counts.at, reader_remaining(&counts));
         error = engine_ingest(e, &source);

@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 #include "shard/effects.h"
 #include "shard/effects_compact.h"
+#include "shard/follow_epoch.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -76,6 +77,20 @@ static void record_encode(const struct shard *s, struct buf *out)
     key_counts_encode(&s->key_counts, s->slot_lo, s->slot_hi, out);
 }
 
+void shard_set_step_check(struct shard *s, enum shard_step_check check)
+{
+    s->follow_epoch.check = check;
+    s->follow_epoch.applied = follow_with_unchecked(s->follow_epoch.applied, check);
+    s->follow_epoch.written = follow_with_unchecked(s->follow_epoch.written, check);
+}
+
+/* The log after the record may make the group a standby. */
+static bool may_have_lost_steps(const struct shard_record *r)
+{
+    if (r->follow_epoch & FOLLOW_STANDBY) return follow_is_unchecked(r->follow_epoch);
+    return r->recovered_ms && !MUTANT(standby_trusts_recovered_primary);
+}
+
 /* Initializes the shard from its applied record, and allocates the per-slot state. */
 static bool record_decode(struct shard *s, struct bytes in)
 {
@@ -91,6 +106,7 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->now_ms = r.now_ms;
     s->commit_ts = r.commit_ts;
     s->follow_epoch.applied = MUTANT(follow_lost_in_restart) ? 0 : r.follow_epoch;
+    shard_set_step_check(s, may_have_lost_steps(&r) ? SHARD_UNCHECKED : SHARD_CHECKED);
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
     s->installed = r.installed;
@@ -245,7 +261,7 @@ static void raise_epoch(uint32_t *epoch, uint32_t to)
 static void apply_mode(struct shard *s, uint64_t position, struct group_mode mode)
 {
     uint64_t used = MUTANT(standby_keeps_objid_base) ? 0 : mode.objid_max >> 16;
-    s->follow_epoch.applied = mode.follow_epoch;
+    s->follow_epoch.applied = follow_with_unchecked(mode.follow_epoch, s->follow_epoch.check);
     if (s->objid_base + position < used) s->objid_base = used - position;
     if (s->now_ms < mode.now_ms && !MUTANT(standby_keeps_time)) s->now_ms = mode.now_ms;
 }
@@ -435,6 +451,18 @@ static void objids_merge(struct shard *s, const struct shard_record *right)
     if (s->objid_base + position < used) s->objid_base = used - position;
 }
 
+/* The epochs of a standby's groups differ only if one has lost steps. A merge must not hide it. */
+static void epochs_merge(struct shard *s, const struct shard_record *right)
+{
+    uint32_t own = follow_with_unchecked(s->follow_epoch.applied, false);
+    uint32_t other = follow_with_unchecked(right->follow_epoch, false);
+    s->follow_epoch.applied = own > other ? own : other;
+    s->follow_epoch.written = 0;
+    if (own & other & FOLLOW_STANDBY && own != other && !MUTANT(standby_merge_hides_lost_steps))
+        s->follow_epoch.applied |= FOLLOW_LOADING;
+    shard_set_step_check(s, may_have_lost_steps(right) ? SHARD_UNCHECKED : s->follow_epoch.check);
+}
+
 /* All replicas read the same record, because a sealed group's state does not change. New object ids
  * continue above those of both groups. */
 static bool shard_merge(struct shard *s, const struct effect *e)
@@ -449,8 +477,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
         objids_merge(s, &r);
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
-        raise_epoch(&s->follow_epoch.applied, r.follow_epoch);
-        s->follow_epoch.written = 0;
+        epochs_merge(s, &r);
         if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP)
             s->checksum.sum += hash_mix(r.checksum.sum);
         r.state = SHARD_DEAD;
@@ -654,7 +681,7 @@ static void batch_add(struct shard *s, struct view *v)
         if (e.op == EFFECT_CLEAR) key_counts_wipe_pending(&s->key_counts, e.dbs);
         if (e.op == EFFECT_MODE ||
             (e.op == EFFECT_FOLLOW && e.follow_epoch > shard_follow_epoch(s)))
-            s->follow_epoch.written = e.follow_epoch;
+            s->follow_epoch.written = follow_with_unchecked(e.follow_epoch, s->follow_epoch.check);
         if (e.op == EFFECT_DB_SNAPSHOT) s->batch_pins = true;
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }

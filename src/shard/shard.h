@@ -98,6 +98,8 @@ struct shard {
      * written in its term, or 0. */
     struct {
         uint32_t applied, written;
+        /* Unless this is SHARD_CHECKED, the epochs of a standby get FOLLOW_UNCHECKED. */
+        enum shard_step_check { SHARD_CHECKED, SHARD_UNCHECKED, SHARD_CHECKING } check;
     } follow_epoch;
     int64_t keys;                 /* Number of keys at the applied position. */
     struct key_counts key_counts; /* The key counts per database and slot. */
@@ -150,6 +152,8 @@ static inline bool shard_is_following(const struct shard *s)
 {
     return shard_follow_epoch(s) % 2;
 }
+/* Sets follow_epoch.check, and the flag that depends on it. */
+void shard_set_step_check(struct shard *s, enum shard_step_check check);
 
 struct shard_options {
     struct io *io;

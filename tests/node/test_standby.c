@@ -905,6 +905,116 @@ TEST(a_standby_continues_after_an_unsafe_recovery_that_lost_nothing)
     set_reachable(t.b.source, true);
     workload_run(&t.a, 3, WORKLOAD_PLAIN);
     expect_current(&t.b, &t.a);
+    assert_true(expect_total(client_open(&t.b.c, 2)));
+    stop(&t);
+}
+
+/* Of three groups, the keys {c}, {a} are in the last two. Their sum is 0 at every restore point. */
+static void transfer(struct pair *t)
+{
+    site_command(&t->a, "EVAL \"redis.call('incr','{c}') redis.call('decr','{a}')\" 0");
+    await_current(&t->b, &t->a);
+}
+
+/* Group 0 stays unavailable, so no step can compare the groups. */
+TEST(groups_that_were_recovered_at_different_points_are_not_read_together)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    start_standby(&t, 5, 3, 0);
+    transfer(&t);
+    cluster_kill(&t.b.c, 4);
+    transfer(&t);
+    for (uint32_t i = 0; i < 4; i++) cluster_kill(&t.b.c, i);
+    recover_unsafely(&t.b.c, 4, 1), recover_unsafely(&t.b.c, 3, 2);
+    for (int restarts = 0; restarts < 2; restarts++) {
+        cluster_start(&t.b.c, 3), cluster_start(&t.b.c, 4);
+        cluster_run(&t.b.c, 3000);
+        expect_error(client_open(&t.b.c, 3), "MGET {c} {a}", LOADING);
+        cluster_kill(&t.b.c, 3), cluster_kill(&t.b.c, 4);
+    }
+    stop(&t);
+}
+
+TEST(disk_copies_of_different_moments_are_not_read_together)
+{
+    struct pair t;
+    start_primary(&t, 1, 1);
+    prepare_standby(&t.b, &t, &t.a, 3, 3, 0);
+    for (uint32_t i = 0; i < 3; i++) t.b.c.member[i].config.replicas = 1;
+    site_boot(&t.b);
+    transfer(&t);
+    uint32_t first = cluster_leader(&t.b.c, 0), old = cluster_leader(&t.b.c, 1);
+    cluster_kill(&t.b.c, old), cluster_copy_disk(&t.b.c, old), cluster_start(&t.b.c, old);
+    transfer(&t);
+    for (uint32_t i = 0; i < 3; i++) {
+        cluster_kill(&t.b.c, i);
+        t.b.c.member[i].config.restored_from_backup = true;
+    }
+    cluster_restore_disk(&t.b.c, old);
+    cluster_start(&t.b.c, old), cluster_start(&t.b.c, 3 - first - old);
+    cluster_run(&t.b.c, 3000);
+    expect_error(client_open(&t.b.c, old), "MGET {c} {a}", LOADING);
+    cluster_start(&t.b.c, first);
+    await_stuck(&t.b, "have lost changes");
+    stop(&t);
+}
+
+TEST(a_recovery_also_counts_if_only_the_log_makes_the_group_a_standby)
+{
+    struct site s;
+    struct object_bucket *bucket = object_bucket_new(1);
+    site_prepare(&s, bucket, NULL, 3, 2);
+    site_boot(&s);
+    site_await_backup(&s);
+    request(&s, NULL, "PAUSE");
+    await_phase(&s, STANDBY_PAUSED);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&s.c, i);
+    recover_unsafely(&s.c, 2, 1);
+    cluster_start(&s.c, 2);
+    cluster_run(&s.c, 3000);
+    expect_error(client_open(&s.c, 2), "GET {a}", LOADING);
+    site_deinit(&s);
+    object_bucket_free(bucket);
+}
+
+/* Starts a standby with one node and three groups that sends no steps. Returns group 1. */
+static struct shard *start_idle_standby(struct pair *t)
+{
+    start_primary(t, 1, 1);
+    start_standby(t, 1, 3, 0);
+    transfer(t);
+    set_reachable(t->b.source, false);
+    cluster_run(&t->b.c, 500);
+    return group_of(site_node(&t->b), 1)->shard;
+}
+
+#define ONE_STEP (STANDBY_STEP_BITS & -STANDBY_STEP_BITS)
+
+TEST(an_unchecked_replica_is_readable_only_once_the_counts_are_equal)
+{
+    struct pair t;
+    struct shard *s = start_idle_standby(&t);
+    s->follow_epoch.written = s->follow_epoch.applied -= ONE_STEP;
+    shard_set_step_check(s, SHARD_UNCHECKED);
+    cluster_run(&t.b.c, 1000);
+    expect_error(t.b.client, "GET {c}", LOADING);
+    assert_true(summary_has(&t.b, "until it has compared"));
+    s->follow_epoch.written = s->follow_epoch.applied += ONE_STEP;
+    cluster_run(&t.b.c, 1000);
+    client_check(t.b.client, "GET {c}", "$1\r\n1\r\n");
+    stop(&t);
+}
+
+TEST(a_merge_does_not_hide_lost_steps)
+{
+    struct pair t;
+    struct shard *s = start_idle_standby(&t);
+    client_sendf(t.b.client, "SYNOD GROUP MERGE 1");
+    AWAIT(&t.b, group_of(site_node(&t.b), 2)->shard->sealed);
+    s->follow_epoch.written = s->follow_epoch.applied -= ONE_STEP;
+    await_stuck(&t.b, "have lost changes");
+    assert_int_equal(s->slot_hi, SLOT_COUNT);
     stop(&t);
 }
 

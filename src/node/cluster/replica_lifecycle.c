@@ -49,6 +49,8 @@ static void open_record(void *ctx, const struct shard_record *r)
         g->lifecycle.tombstone = r->replica;
     else
         o->failed = !group_open(g, r, o->error, o->error_size);
+    if (g->shard && o->n->config.restored_from_backup && !MUTANT(standby_trusts_disk_copies))
+        shard_set_step_check(g->shard, SHARD_UNCHECKED);
     if (g->px && !o->failed) group_notify_checker(g, NODE_REPLICA_OPENED);
 }
 

@@ -89,8 +89,9 @@ const char *follow_error(uint8_t refusal)
         return "READONLY this cluster is a standby, or is no longer the primary; nothing was "
                "changed. Write to the primary, or see `synod standby status`";
     case VIEW_LOADING:
-        return "LOADING this standby is applying a large change of the primary; retry shortly, "
-               "and see `synod standby status` if this persists";
+        return "LOADING this standby is applying a large change of the primary, or may have lost "
+               "changes in a recovery; retry shortly, and see `synod standby status` if this "
+               "persists";
     default: return NULL;
     }
 }

@@ -8,8 +8,9 @@
  * leader therefore knows the mode from its own log. A run of the mode is one odd epoch. A write of
  * an attached connection carries the epoch of its run, and needs a group with exactly that epoch.
  *
- * A standby (redis/internal/standby.h) uses the same mode. Its epochs have the flags below, and its
- * transactions replace the epoch of all groups at once.
+ * A standby (redis/internal/standby.h) uses the same mode. Its epochs have flags
+ * (shard/follow_epoch.h). Its transactions carry FOLLOW_STANDBY in place of a run's epoch, and
+ * replace the epoch of all groups at once.
  *
  * Group 0 chooses new epochs, and stores these rows under the prefix 0:2 KEYS_FOLLOW:
  *
@@ -33,13 +34,7 @@
 #define SYNOD_REDIS_COMMAND_FOLLOW_H
 
 #include "redis/command/command.h"
-
-/* Flags of a follow epoch. The steps of a standby have FOLLOW_STANDBY in place of a run's epoch. */
-#define FOLLOW_STANDBY (1u << 30) /* the cluster is a standby, or has paused to become one */
-#define FOLLOW_LOADING                                                                             \
-    (1u << 31) /* the data is between two restore points, and is not readable                      \
-                */
-#define FOLLOW_FLAGS (FOLLOW_STANDBY | FOLLOW_LOADING)
+#include "shard/follow_epoch.h"
 
 #define FOLLOW_LOCKS       16
 #define FOLLOW_SOURCES_MAX 256
@@ -76,7 +71,8 @@ static inline bool follow_may_write(const struct view *v)
 /* Returns true if the requester must not read keys now. */
 static inline bool follow_is_loading(const struct view *v)
 {
-    return v->follow.epoch & FOLLOW_LOADING && v->follow.attached != FOLLOW_STANDBY;
+    return (v->follow.epoch & FOLLOW_LOADING || follow_is_unchecked(v->follow.epoch)) &&
+           v->follow.attached != FOLLOW_STANDBY;
 }
 
 /* Returns true for a command that clients use to change keys or functions. A script or a

@@ -37,7 +37,7 @@ const char *standby_phase_name(uint8_t phase)
 
 uint32_t standby_plain_epoch(uint32_t epoch)
 {
-    return epoch & FOLLOW_STANDBY ? epoch & ~STANDBY_STEP_BITS : epoch;
+    return epoch & FOLLOW_STANDBY ? epoch & ~(STANDBY_STEP_BITS | FOLLOW_UNCHECKED) : epoch;
 }
 
 int64_t standby_state_fresh_ms(const struct standby_state *s)
@@ -268,6 +268,11 @@ static void apply_part(struct view *v, uint32_t part, struct groups groups)
     buf_deinit(&key);
 }
 
+static bool is_unreadable(const struct standby_state *s)
+{
+    return s->loading || standby_has_lost_steps(s);
+}
+
 /* Gives all groups the follow epoch that the new state calls for, and raises s->objid_max. */
 static void set_modes(struct view *v, struct standby_state *s, int64_t now_ms, struct groups groups)
 {
@@ -281,7 +286,8 @@ static void set_modes(struct view *v, struct standby_state *s, int64_t now_ms, s
     epoch += epoch % 2 != on;
     uint32_t steps = (groups.at->follow_epoch | ~STANDBY_STEP_BITS) + 1;
     if (on) epoch = (epoch & ~STANDBY_STEP_BITS) | (steps & STANDBY_STEP_BITS) | FOLLOW_STANDBY;
-    if (s->loading || standby_has_lost_steps(s)) epoch |= FOLLOW_LOADING;
+    if (is_unreadable(s)) epoch |= FOLLOW_LOADING;
+    epoch = follow_with_unchecked(epoch, false);
     for (const struct locked_group *g = groups.at; g < groups.at + groups.count; g++)
         view_set_mode(v, &(struct group_mode){g->slot_lo, epoch, s->objid_max, now_ms});
     if (!on) follow_put_settled(v, epoch);
@@ -291,8 +297,31 @@ static void set_modes(struct view *v, struct standby_state *s, int64_t now_ms, s
 static bool have_same_steps(struct groups groups)
 {
     for (size_t i = 1; i < groups.count; i++)
-        if (groups.at[i].follow_epoch != groups.at->follow_epoch) return false;
+        if ((groups.at[i].follow_epoch ^ groups.at->follow_epoch) & ~FOLLOW_UNCHECKED) return false;
     return true;
+}
+
+/* A merge of groups whose counts differ sets FOLLOW_LOADING. */
+static bool finds_lost_steps(const struct standby_state *s, struct groups groups)
+{
+    if (s->phase != STANDBY_FOLLOWING || !groups.count) return false;
+    return !have_same_steps(groups) ||
+           (groups.at->follow_epoch & FOLLOW_LOADING && !is_unreadable(s));
+}
+
+static struct groups groups_of(const struct buf *locked)
+{
+    return (struct groups){(const struct locked_group *)(void *)locked->data,
+                           locked->size / sizeof(struct locked_group)};
+}
+
+static void standby_compare(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct buf locked = {0};
+    (void)a;
+    if (view_require_coordinator(v) && scan_txn_lock_groups(v, &locked))
+        reply_i64(out, have_same_steps(groups_of(&locked)) || MUTANT(standby_compares_nothing));
+    buf_deinit(&locked);
 }
 
 static void standby_step(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -310,10 +339,8 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
     if (old.stamp != (uint64_t)stamp && !MUTANT(standby_step_unchecked))
         return reply_error(out, STANDBY_STALE " the state of the standby has changed meanwhile");
     if (!locks_groups || scan_txn_lock_groups(v, &locked)) {
-        struct groups groups = {(const struct locked_group *)(void *)locked.data,
-                                locked.size / sizeof *groups.at};
-        if (old.phase == STANDBY_FOLLOWING && !have_same_steps(groups) &&
-            !MUTANT(standby_ignores_lost_steps)) {
+        struct groups groups = groups_of(&locked);
+        if (finds_lost_steps(&old, groups) && !MUTANT(standby_ignores_lost_steps)) {
             old.stamp = s.stamp, old.point_ms = old.fresh_ms = 0;
             s = old;
         } else {
@@ -387,6 +414,8 @@ const struct command standby_commands[] = {
     STANDBY("role-set", -5, CMD_WRITE, role_set, "Performs one step of a promotion"),
     STANDBY("standby-adopt", 3, CMD_WRITE, standby_adopt,
             "Moves the primary's users and parameters into the cluster map"),
+    STANDBY("standby-compare", 3, CMD_WRITE, standby_compare,
+            "Returns whether all groups have applied the same steps"),
     STANDBY("standby-request", -4, CMD_WRITE, standby_request,
             "Requests that the cluster pauses, follows a backup or ends following"),
     STANDBY("standby-state", 3, CMD_READONLY, standby_state, "Returns the state of a standby"),

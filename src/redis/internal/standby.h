@@ -12,7 +12,7 @@
  *   'T' key:19 chunk:2    a transaction row of the primary (backup/standby_batch.h)
  *
  * Internal subcommands of SYNOD. `lock` is follow_lock(0), and numbers are decimal. All but
- * STANDBY-ADOPT reply with the encoded state.
+ * the last two reply with the encoded state.
  *
  *   STANDBY-STATE lock
  *   STANDBY-REQUEST lock PAUSE | FOLLOW archive point_ms source endpoint | END min_ms objid_max |
@@ -23,6 +23,8 @@
  *       applies and deletes the old state's next part.
  *   STANDBY-ADOPT lock
  *       Moves the 'M' rows into the cluster map.
+ *   STANDBY-COMPARE lock
+ *       Runs like a step, but writes nothing. Replies 1 if all groups have the same steps, or 0.
  *
  * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_REDIS_INTERNAL_STANDBY_H
@@ -95,7 +97,7 @@ static inline bool standby_has_lost_steps(const struct standby_state *s)
     return s->phase == STANDBY_FOLLOWING && !s->point_ms;
 }
 
-/* Returns the follow epoch without the count of steps. */
+/* Returns the follow epoch without the count of steps and without FOLLOW_UNCHECKED. */
 uint32_t standby_plain_epoch(uint32_t epoch);
 
 void standby_state_encode(const struct standby_state *s, struct buf *out);

@@ -11,6 +11,7 @@
 
 #include "backup/retirement.h"
 #include "node/features/features.h"
+#include "node/features/standby/step_check.h"
 #include "node/frontend/server_commands.h"
 #include "redis/internal/role.h"
 
@@ -69,6 +70,7 @@ struct promotion_node {
 struct standby_node {
     struct applier *applier; /* NULL until this node has led group 0 */
     struct promotion_node promotion;
+    struct step_check step_check;
 };
 
 static inline struct standby_node *standby_of(const struct node *n)

@@ -85,6 +85,9 @@ static void summarize(const struct node *n, const struct role_report *r, struct 
         [ROLE_PROMOTING] = "This cluster is becoming the primary."};
     enum role role = shown_role(n, r);
     role == ROLE_STANDBY ? summarize_standby(n, r, out) : buf_printf(out, "%s", texts[role]);
+    if (step_check_is_needed(n))
+        buf_printf(out, " After a recovery, this node rejects reads until it has compared all "
+                        "groups, which needs a leader in each.");
     if (role == ROLE_PRIMARY && r->rows.row.owed.id)
         buf_printf(out, " It has yet to mark the backup %016" PRIx64 " as retired.",
                    r->rows.row.owed.id);

@@ -20,6 +20,7 @@ static void standby_tick(struct node *n)
 {
     applier_tick(n);
     promotion_tick(n);
+    step_check_tick(n);
 }
 
 static void note_command(struct group *g, const struct command *cmd, const struct cmd_args *a)
