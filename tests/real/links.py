@@ -224,8 +224,9 @@ def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env
                 acknowledged[i].append(serial)
         return sites[i], write
 
+    rounds = env.scale(1, 5)  # Each restarts every link, whose new process may log a burst of lines.
     with Writers(*map(writer, range(3)), pause=0.01) as load:
-        for i in list(range(3)) * env.scale(1, 5):
+        for i in list(range(3)) * rounds:
             for w in wires[i]:
                 w.cut = True
             load.wait(300)
@@ -248,7 +249,7 @@ def three_sites_are_cut_off_and_restarted_and_the_centre_has_each_entry_once(env
         expect(got == sorted(set(got)) and set(got) >= set(acknowledged[i]), f"site {i}: entries are lost, repeated or reordered")
         expect(len(got) == do(site, "XINFO", "STREAM", key)[11], "the centre lacks an entry that was not acknowledged")
         until(40, "the site is trimmed", lambda site=site, key=key: do(site, "XLEN", key) == 1)
-        expect(len(links[i].kill().log().splitlines()) < 60, "the log is flooded:", links[i].log()[-900:])
+        expect(len(links[i].kill().log().splitlines()) < 30 * (1 + rounds), "the log is flooded:", links[i].log()[-900:])
         print(f"# site {i}: {len(got)} entries, {sum(w.lost for w in wires[i])} lost replies, {sum(w.late for w in wires[i])} late batches")
     expect("runs twice" in second.kill().log() + links[0].log())
 
