@@ -163,6 +163,27 @@ TEST(snapshots_jobs_and_dumps_succeed_with_round_trips_of_600_ms)
     use_snapshots_under_load(600, 4);
 }
 
+/* Node 4 is 1 ms from all others, which are 600 ms apart. It has no replicas, so no majority is
+ * near. The nodes have no zones. */
+TEST(snapshots_jobs_and_dumps_succeed_on_a_node_that_is_near_distant_ones)
+{
+    struct cluster c;
+    struct load l;
+    cluster_init(&c, 4, 4, 3);
+    cluster_run(&c, 3000);
+    client_check(client_open(&c, 0), "SYNOD SET moves-max 0", "+OK\r\n");
+    for (uint32_t i = 0; i < 4; i++) move_away(&c, i, 600);
+    cluster_join(&c, 4, 0);
+    move_away(&c, 4, 1);
+    cluster_run(&c, 10000);
+    load_init(&l, &c);
+    struct client *k = client_open(&c, 4);
+    expect_snapshot(&l, k);
+    expect_job(&l, k);
+    expect_dump(&l, k);
+    cluster_deinit(&c);
+}
+
 /* The witness completes the majority of every SNAP entry, but pins nothing. */
 TEST(snapshots_jobs_and_dumps_succeed_through_a_witness_while_a_zone_is_down)
 {

@@ -101,6 +101,9 @@ void load_report_tick(struct node *n);
 uint64_t load_report_interval(const struct node *n); /* in ns */
 /* Returns true if the cluster makes decisions from the measurements, so that nodes send them. */
 bool load_report_is_needed(const struct node *n);
+/* Returns the longest round trip in ns that two reachable nodes have recently reported for the link
+ * between them, or 0 if there is none. */
+uint64_t load_report_rtt_max(struct node *n);
 /* Stores another node's measurements. Returns false if the frame is malformed. */
 bool load_report_on_frame(struct peer *p, struct bytes payload);
 /* Fills in `in` from the cluster map and the nodes' recent measurements. It has no groups if this

@@ -107,7 +107,8 @@ static void note_peer_lateness(struct peer *p, const struct wire_heartbeat *hb)
 
 static void update_allowance(struct node *n)
 {
-    uint64_t most = 0;
+    uint64_t reported = MUTANT(allowance_of_own_links) ? 0 : load_report_rtt_max(n);
+    uint64_t most = reported < LEASE_DISTANT_NS || MUTANT(rtt_ignored) ? 0 : 2 * reported;
     NODE_FOR_EACH (n, i)
         if (node_allowance(n, i) > most && node_is_reachable(n, i)) most = node_allowance(n, i);
     n->transport.allowance_max = most;

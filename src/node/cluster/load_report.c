@@ -1,7 +1,8 @@
 /* Measures this node's load and data size, and exchanges the results with the other nodes in LOAD
  * frames, together with its round-trip times. The placement driver chooses the number of groups
- * (ring/layout.h) and the leaders' zone (ring/zones.h) from them. Nothing is measured or sent while
- * the operator has fixed that number and all nodes are in one zone. */
+ * (ring/layout.h) and the leaders' zone (ring/zones.h) from them, and every node extends its
+ * timeouts by the longest round trip (core/rtt.h). Nothing is measured or sent while the operator
+ * has fixed that number and all nodes are close together in one zone. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
@@ -189,18 +190,20 @@ static void measure_rtts(struct node *n, struct layout_report *own, bool wanted)
 
 /* ---- frames ---- */
 
-static bool reports_zones(const struct node *n)
+static bool reports_rtts(const struct node *n)
 {
     if (n->ring.cluster_version < RING_ZONES_CLUSTER_VERSION) return false;
+    const char *own_zone = node_zone(n, n->identity.node);
     NODE_FOR_EACH (n, i)
-        if (node_is_member(n, i) && strcmp(node_zone(n, i), node_zone(n, n->identity.node)) != 0)
+        if (node_is_member(n, i) &&
+            (node_allowance(n, i) || strcmp(node_zone(n, i), own_zone) != 0))
             return true;
     return false;
 }
 
 bool load_report_is_needed(const struct node *n)
 {
-    return n->ring.layout.automatic || reports_zones(n);
+    return n->ring.layout.automatic || reports_rtts(n);
 }
 
 static void broadcast(struct node *n, const struct layout_report *r)
@@ -222,7 +225,7 @@ void load_report_tick(struct node *n)
     bool needs_sizes = n->ring.layout.automatic;
     if (needs_sizes && !l->running && n->now >= l->size_at) sizes_start(l);
     measure_load(l);
-    measure_rtts(n, &l->report[node_position(n->identity.node)], reports_zones(n));
+    measure_rtts(n, &l->report[node_position(n->identity.node)], reports_rtts(n));
     if (needs_sizes && !l->has_sizes) return;
     l->report_at[node_position(n->identity.node)] = n->now;
     l->report_from[node_position(n->identity.node)] = n->identity.node;
@@ -241,6 +244,30 @@ bool load_report_on_frame(struct peer *p, struct bytes payload)
 }
 
 /* ---- the input for decisions ---- */
+
+static bool has_report(const struct load_reports *l, int position)
+{
+    const struct node *n = l->node;
+    return l->report_from[position] == n->nodes.row[position].id && l->report_at[position] &&
+           n->now - l->report_at[position] <= 3 * load_report_interval(n) + 1000 * MS;
+}
+
+/* The lower value of a link's two ends counts, so one node's wrong measurement has no effect. */
+uint64_t load_report_rtt_max(struct node *n)
+{
+    const struct load_reports *l = n->cluster.load_reports;
+    uint64_t earlier = 0, most_us = 0;
+    for (int a = 1; l && a <= NODE_POSITIONS; a++) {
+        if (!has_report(l, a) || !node_is_reachable(n, l->report_from[a])) continue;
+        for (uint64_t rest = earlier; rest; rest &= rest - 1) {
+            int b = __builtin_ctzll(rest);
+            uint32_t there = l->report[a].rtt_us[b], back = l->report[b].rtt_us[a];
+            if (there > most_us && back > most_us) most_us = there < back ? there : back;
+        }
+        earlier |= 1ull << a;
+    }
+    return most_us * 1000;
+}
 
 static struct layout_group describe_group(struct group *g)
 {
@@ -275,18 +302,15 @@ static int by_slot(const void *a, const void *b)
 void load_report_describe_nodes(struct node *n, struct layout_input *in)
 {
     const struct load_reports *l = reports_of(n);
-    uint64_t age_max = 3 * load_report_interval(n) + 1000 * MS;
     *in = (struct layout_input){
         .settings = &n->ring, .now_ms = n->now / MS + 1, .wall_ms = n->wall_ms};
     for (int i = 1; i <= NODE_POSITIONS; i++) {
         struct layout_node *node = &in->node[i];
-        *node =
-            (struct layout_node){.id = n->nodes.row[i].id,
-                                 .state = n->nodes.row[i].state,
-                                 .witness = n->nodes.row[i].witness,
-                                 .reported = l->report_from[i] == n->nodes.row[i].id &&
-                                             l->report_at[i] && n->now - l->report_at[i] <= age_max,
-                                 .report = l->report[i]};
+        *node = (struct layout_node){.id = n->nodes.row[i].id,
+                                     .state = n->nodes.row[i].state,
+                                     .witness = n->nodes.row[i].witness,
+                                     .reported = has_report(l, i),
+                                     .report = l->report[i]};
         if (!node->reported) memset(node->report.rtt_us, 0, sizeof node->report.rtt_us);
     }
     measure_rtts(n, &in->node[node_position(n->identity.node)].report, true);

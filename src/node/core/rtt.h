@@ -21,8 +21,9 @@ static inline uint64_t node_allowance(const struct node *n, uint16_t id)
     return 2 * lease_distant_rtt(&n->leases, id);
 }
 
-/* Returns node_allowance of the farthest reachable node. It covers a command that is forwarded to
- * any leader and replicated there. Use it only if the nodes involved are unknown. */
+/* Returns two RTTs of the longest link between reachable nodes, which need not be a link of this
+ * node. It covers a command that is forwarded to any leader and replicated there. Use it if the
+ * nodes involved are unknown, or if the work crosses the links of other nodes. */
 static inline uint64_t node_cluster_allowance(const struct node *n)
 {
     return n->transport.allowance_max;

@@ -211,8 +211,7 @@ static void round_send(struct round *r)
     const struct group *g = group_find(n, r->group);
     if (!g) return round_end(r, false);
     /* A leader without a lease needs up to two round trips to its quorum. */
-    uint64_t timeout =
-        ROUND_TIMEOUT_NS + leader_allowance(g) + (g->px ? 2 * paxos_quorum_rtt(g->px, n->now) : 0);
+    uint64_t timeout = ROUND_TIMEOUT_NS + leader_allowance(g) + node_cluster_allowance(n);
     r->number = ++state_of(n)->sent;
     n->stats.read_index_rounds++;
     read_index_put_request(&f->usage, &head, arg);
