@@ -69,6 +69,7 @@ uint32_t zone_rtt_us(const struct layout_input *in, const struct zone *a, const 
  * layout_input.now_ms, and 0 means never. */
 struct zone_choice_state {
     uint64_t apart_since, close_since;
+    bool had_clients; /* enough commands have arrived to show where the clients are */
     /* by the lowest position of a zone's nodes: since when it would be better for the leaders */
     uint64_t better_since[NODE_POSITIONS + 1];
 };

@@ -105,12 +105,21 @@ static uint64_t move_after_ms(const struct chooser *c)
     return (recent ? MOVE_AGAIN_PERIODS : MOVE_PERIODS) * c->period_ms;
 }
 
+/* Returns true if no clients are known to have shaped the choice. It may then rest on a moment at
+ * which a near node was missing, and would otherwise never be corrected. */
+static bool is_provisional(const struct chooser *c, const struct zone_choice_state *state)
+{
+    return !state->had_clients && !c->in->settings->zones.moved_ms &&
+           !MUTANT(idle_leaders_stay_far);
+}
+
 /* Returns the cheapest zone that has been better than the leaders' zone for long enough, or -1. */
 static int better_zone(const struct chooser *c, struct zone_choice_state *state)
 {
     const struct zone *now = zone_find(c->t, bytes_str(c->in->settings->zones.leaders[0]));
     uint64_t now_us = now ? c->zone[now - c->t->zone].cost_us : COST_NO_LEADER;
-    bool may_move = c->commands >= COMMANDS_MIN || now_us == COST_NO_LEADER;
+    bool may_move =
+        c->commands >= COMMANDS_MIN || now_us == COST_NO_LEADER || is_provisional(c, state);
     int best = -1;
     for (uint32_t z = 0; z < c->t->count; z++) {
         uint64_t us = c->zone[z].cost_us;
@@ -162,7 +171,8 @@ bool zone_choose_leaders(const struct layout_input *in, const struct zone_table 
     *out = (struct zone_choice){0};
     for (uint32_t z = 0; z < t->count; z++) survey_load(&c, z);
     for (uint32_t z = 0; z < t->count; z++) survey_cost(&c, z);
+    state->had_clients |= c.commands >= COMMANDS_MIN;
     bool listed = in->settings->zones.listed, changes = !listed && choose(&c, state, out);
-    if (listed || changes) *state = (struct zone_choice_state){0};
+    if (listed || changes) *state = (struct zone_choice_state){.had_clients = state->had_clients};
     return changes;
 }

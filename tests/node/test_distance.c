@@ -203,12 +203,8 @@ TEST(commands_that_were_forwarded_to_a_lost_leader_end_with_the_failover)
 TEST(a_distant_member_does_not_delay_a_failover_among_near_ones)
 {
     start("far,near,near,near,near", 16, 5, 600);
-    client_check(client_open(&c, 1), "SYNOD SET leader-zones near", "+OK\r\n");
-    for (uint32_t g = 0; g < 16; g++)
-        for (int s = 0; cluster_leader(&c, g) == 0 && s < 60; s++) cluster_run(&c, 1000);
-    cluster_run(&c, 5000);
-    cluster_settle(&c);
-    assert_in_range(cluster_leader(&c, 0), 1, 4);
+    cluster_run(&c, 10000); /* `leader-zones auto` observes the distance for 10 s */
+    for (uint32_t g = 0; g < 16; g++) assert_in_range(cluster_leader(&c, g), 1, 4);
     destroy(cluster_leader(&c, 0));
     assert_in_range(await_leaders(16), 350, 520);
     stop();

@@ -397,6 +397,26 @@ TEST(leaders_leave_a_distant_zone_although_no_other_has_two_thirds_for_long)
     assert_int_equal(r.changes, 2);
 }
 
+TEST(without_clients_leaders_leave_a_distant_zone_that_was_chosen_while_a_near_node_was_down)
+{
+    struct regions r;
+    regions_init(&r, 600, 0, 0);
+    r.in.node[3].reported = false;
+    assert_int_equal(run(&r, PERIOD_S, 0, 0, 0), 'a');
+    r.in.node[3].reported = true;
+    set_rtts(&r, 600, 600, 1);
+    assert_int_equal(run(&r, 6 * PERIOD_S, 0, 0, 0), 'b');
+    assert_int_equal(run(&r, 100 * PERIOD_S, 0, 0, 0), 'b');
+}
+
+TEST(leaders_stay_in_a_distant_zone_while_its_clients_pause)
+{
+    struct regions r;
+    regions_init(&r, 600, 600, 1);
+    assert_int_equal(run(&r, PERIOD_S, 900, 0, 0), 'a');
+    assert_int_equal(run(&r, 100 * PERIOD_S, 0, 0, 0), 'a');
+}
+
 TEST(a_lost_zone_is_replaced_but_a_list_is_never_changed)
 {
     struct regions r;
