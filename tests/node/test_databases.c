@@ -379,4 +379,21 @@ TEST(swapdb_refuses_large_databases_and_changes_nothing)
     cluster_deinit(&c);
 }
 
+/* The scan must seek past database 0 in most slots, which is too much work for one page. */
+TEST(swapdb_finds_one_key_among_many_of_another_database)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 30; i++) {
+        for (int j = 0; j < 1000; j++) client_sendf(k, "SET key:%d:%d 1", i, j);
+        for (int j = 0; j < 1000; j++) client_expect(k, OK);
+    }
+    client_check(client_in(&c, 0, 1), "SET a 1", OK);
+    client_check(k, "SWAPDB 1 2", OK);
+    client_check(client_in(&c, 0, 2), "GET a", ONE("1"));
+    client_check(client_in(&c, 0, 1), "DBSIZE", ":0\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

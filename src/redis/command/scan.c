@@ -11,7 +11,7 @@
 #define HASH48_MASK (((uint64_t)1 << 48) - 1)
 #define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that a cursor omits */
 #define HASH_MASK   (((uint64_t)1 << SCAN_HASH_BITS) - 1)
-#define SEEK_NS     5000
+#define SEEK_NS     10000 /* opens an iterator over the memtables and the storage engine */
 #define CURSOR_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
 
 _Static_assert(CURSOR_END == (uint64_t)1 << SCAN_CURSOR_BITS,
@@ -123,7 +123,8 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     return !w->stopped;
 }
 
-bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx)
+bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx,
+                       uint64_t work_ns, uint64_t *rest)
 {
     struct walk w = {.view = v, .each = each, .ctx = ctx};
     struct buf lo = {0}, hi = {0};
@@ -144,10 +145,18 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
         /* there may be thousands of seeks between two keys */
         if (v->mixed) (void)view_work(v, SEEK_NS);
         from = w.jump;
+        if (v->work <= work_ns) continue;
+        *rest = from;
+        break;
     }
     buf_deinit(&lo);
     buf_deinit(&hi);
     return !v->missed;
+}
+
+bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx)
+{
+    return scan_slots_within(v, from, slot_end, each, ctx, UINT64_MAX, &from);
 }
 
 struct row_head {

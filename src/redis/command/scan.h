@@ -74,6 +74,10 @@ typedef bool scan_each(void *ctx, uint64_t cursor, const struct object *o);
  * from disk. The cost is the keys visited, plus one seek for each slot that holds collections,
  * expiry times or keys of other databases. */
 bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx);
+/* Like scan_slots, but also stops between two keys once the view's work exceeds `work_ns`. Only
+ * then does it set *rest, to the cursor at which to continue, which is greater than `from`. */
+bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx,
+                       uint64_t work_ns, uint64_t *rest);
 
 /* Returns a bit set of the numbered databases that have keys in hash slots [slot, slot_end). The
  * result is invalid if data must first be loaded from disk. Costs one or two seeks for each slot

@@ -6,13 +6,15 @@
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
 
-#define PAGE_KEYS  1000 /* matching keys per page; few enough for Lua's unpack */
-#define PAGE_BYTES (1u << 20)
-#define PAGE_NS    2000000
-#define WORK_MAX   100000000  /* nanoseconds for one page, with any pattern */
-#define FOUND_MAX  (8u << 20) /* bytes of pages that one command may read */
-#define FLUSH_MAX  50000      /* keys per flush below EFFECT_CLEAR_VERSION */
-#define SWAP_MAX   20000      /* keys per SWAPDB, during which no group accepts writes */
+#define PAGE_KEYS    1000 /* matching keys per page; few enough for Lua's unpack */
+#define PAGE_RECORDS 5000 /* the same for SWAPDB, because each further page costs a round trip */
+#define PAGE_BYTES   (1u << 20)
+#define PAGE_NS      4000000
+#define PAGE_NS_MAX  8000000    /* a page ends here even if the next key is still far away */
+#define WORK_MAX     100000000  /* nanoseconds for one page, with any pattern */
+#define FOUND_MAX    (8u << 20) /* bytes of pages that one command may read */
+#define FLUSH_MAX    50000      /* keys per flush below EFFECT_CLEAR_VERSION */
+#define SWAP_MAX     20000      /* keys per SWAPDB, during which no group accepts writes */
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
     "changed; send it as a separate command"
@@ -92,7 +94,8 @@ void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot)
 static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct found *f = ctx;
-    bool full = f->count >= PAGE_KEYS || f->keys.size > PAGE_BYTES || f->view->work > PAGE_NS;
+    uint64_t keys_max = f->records ? PAGE_RECORDS : PAGE_KEYS;
+    bool full = f->count >= keys_max || f->keys.size > PAGE_BYTES || f->view->work > PAGE_NS;
     if (full && f->visited && cursor != f->last) return f->next = cursor, false;
     f->last = cursor;
     f->visited++;
@@ -109,11 +112,12 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
     f.options = (struct scan_options){.pattern = reader_blob(&r), .has_pattern = true};
     f.records = reader_remaining(&r) > 0;
     v->work_max = WORK_MAX;
+    uint64_t page_ns = MUTANT(page_ends_only_at_key) ? UINT64_MAX : PAGE_NS_MAX;
     /* A count covers the whole group, so the group must start where the previous page ended. */
     uint64_t first = scan_slot_cursor(v->slot_lo);
     if (counts ? cursor != first : cursor < first || cursor >= f.next)
         return view_refuse(v, VIEW_CROSS_GROUP), false;
-    if (counts || scan_slots(v, cursor, v->slot_hi, fill_page, &f)) {
+    if (counts || scan_slots_within(v, cursor, v->slot_hi, fill_page, &f, page_ns, &f.next)) {
         buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited),
             buf_u8(&page, v->mixed);
         buf_append_bytes(&page, buf_bytes(&f.keys));
