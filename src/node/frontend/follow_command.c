@@ -1,17 +1,19 @@
 /* SYNOD FOLLOW, on the client's node (redis/command/follow.h).
  *
- * START, TAKEOVER, STOP and ABANDON take three steps: group 0 chooses the epoch, each group stores
- * it in the order of the slots, and group 0 records that all have it. Each step may be repeated, so
+ * START, TAKEOVER, STOP and ABANDON take three steps: group 0 chooses the epoch, all groups store
+ * it in parallel, and group 0 records that all have it. Each step may be repeated, so
  * an interrupted command is simply sent again. Splits and merges cannot undo a step, because the
  * groups that they create have the highest epoch of their parents.
  *
  * The progress of a command is kept in its request: fanout.sum is the epoch, fanout.cursor is the
- * next slot, and fanout.items counts the failed attempts of the current step. */
+ * step, fanout.items counts the step's unfinished lanes, and `reply` holds the first error. */
 #include "node/frontend/server_commands.h"
+#include "base/mem.h"
 #include "redis/internal/standby.h"
 
 #define ATTEMPTS_MAX 3
-#define UNCHOSEN     (-1) /* the epoch before the first step */
+
+enum { STEP_CHOOSE, STEP_GROUPS, STEP_SETTLE };
 
 uint32_t follow_local_epoch(const struct node *n)
 {
@@ -36,34 +38,54 @@ static void put_locks(struct bytes *out)
 
 /* ---- START, TAKEOVER, STOP and ABANDON ---- */
 
-static void on_step(void *ctx, struct parsed_reply got);
+/* A sequence of commands of which one is in flight. In the second step, it visits the slots from
+ * `slot` up to `slot_end`. They are those of one group, unless the cluster map is out of date. */
+struct lane {
+    struct request *r;
+    uint32_t slot, slot_end, failures;
+};
 
-static void send_step(struct request *r)
+static void on_reply(void *ctx, struct parsed_reply got);
+
+static void lane_send(struct lane *l)
 {
+    struct request *r = l->r;
     char slot_text[REPLY_I64_MAX], epoch_text[REPLY_I64_MAX];
     struct bytes arg[1 + FOLLOW_LOCKS] = {
-        bytes_of(slot_text, reply_format_i64(slot_text, (int64_t)r->fanout.cursor)),
+        bytes_of(slot_text, reply_format_i64(slot_text, l->slot)),
         bytes_of(epoch_text, reply_format_i64(epoch_text, r->fanout.sum))};
-    struct router_command c = {"synod|follow-group", arg, 2, on_step, r};
-    if (r->fanout.sum == UNCHOSEN) {
+    struct router_command c = {"synod|follow-group", arg, 2, on_reply, l};
+    if (r->fanout.cursor == STEP_CHOOSE) {
         c.name = "synod|follow-switch", c.count = 1 + FOLLOW_LOCKS;
         arg[0] = r->args.v[2];
         put_locks(arg + 1);
-    } else if (r->fanout.cursor == SLOT_COUNT) {
+    } else if (r->fanout.cursor == STEP_SETTLE) {
         c.name = "synod|follow-settle";
         arg[0] = follow_lock(0);
     }
-    (void)router_send_to_slot(r->node, (uint16_t)(r->fanout.cursor % SLOT_COUNT), &c);
+    (void)router_send_to_slot(r->node, (uint16_t)l->slot, &c);
 }
 
-static void on_step_failed(struct request *r, struct parsed_reply got)
+static void lane_start(struct request *r, uint32_t slot, uint32_t slot_end)
 {
-    bool transient = got.status == REPLY_STATUS_UNKNOWN || got.status == REPLY_STATUS_TRYAGAIN;
-    if (transient && r->client && ++r->fanout.items < ATTEMPTS_MAX) return send_step(r);
-    reply_error_bytes(&(struct reply){&r->reply, r->version}, got.bytes);
-    fanout_report_partial(r,
-                          "the mode may have changed in only some groups; send the command again");
-    finish(r);
+    struct lane *l = mem_zalloc(sizeof *l);
+    *l = (struct lane){r, slot, slot_end};
+    r->fanout.items++;
+    lane_send(l);
+}
+
+static void on_lane_done(struct request *r);
+
+static void start_group_lanes(struct request *r)
+{
+    const uint32_t *group = r->node->slot_group;
+    r->fanout.items++; /* a lane may end at once, which must not end the step */
+    for (uint32_t slot = 0, end = 1; end <= SLOT_COUNT; end++) {
+        if (end < SLOT_COUNT && group[end] == group[slot]) continue;
+        if (end < SLOT_COUNT || !slot || !MUTANT(follow_skips_group)) lane_start(r, slot, end);
+        slot = end;
+    }
+    on_lane_done(r);
 }
 
 static void on_settled(struct request *r)
@@ -76,21 +98,41 @@ static void on_settled(struct request *r)
     finish(r);
 }
 
-static void on_step(void *ctx, struct parsed_reply got)
+static void on_failed(struct request *r)
 {
-    struct request *r = ctx;
+    fanout_report_partial(r,
+                          "the mode may have changed in only some groups; send the command again");
+    finish(r);
+}
+
+static void on_lane_done(struct request *r)
+{
+    if (--r->fanout.items) return;
+    if (r->reply.size) return on_failed(r);
+    switch (++r->fanout.cursor) {
+    case STEP_GROUPS: return start_group_lanes(r);
+    case STEP_SETTLE: return lane_start(r, 0, 0);
+    default: on_settled(r);
+    }
+}
+
+static void on_reply(void *ctx, struct parsed_reply got)
+{
+    struct lane *l = ctx;
+    struct request *r = l->r;
     r->fanout.changed |= got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
-    if (got.status != REPLY_STATUS_OK) return on_step_failed(r, got);
-    if (r->fanout.cursor == SLOT_COUNT) return on_settled(r);
-    if (r->fanout.sum == UNCHOSEN)
+    if (got.status != REPLY_STATUS_OK) {
+        bool transient = got.status == REPLY_STATUS_UNKNOWN || got.status == REPLY_STATUS_TRYAGAIN;
+        if (transient && r->client && ++l->failures < ATTEMPTS_MAX) return lane_send(l);
+        if (!r->reply.size) reply_error_bytes(&(struct reply){&r->reply, r->version}, got.bytes);
+    } else if (r->fanout.cursor == STEP_CHOOSE) {
         r->fanout.sum = got.number;
-    else
-        r->fanout.cursor = (uint64_t)got.number;
-    if (MUTANT(follow_skips_group) && r->fanout.cursor &&
-        r->node->slot_group[r->fanout.cursor % SLOT_COUNT] == r->node->slot_group[SLOT_COUNT - 1])
-        r->fanout.cursor = SLOT_COUNT;
-    r->fanout.items = 0;
-    send_step(r);
+    } else if (r->fanout.cursor == STEP_GROUPS && got.number < l->slot_end) {
+        l->slot = (uint32_t)got.number, l->failures = 0;
+        return lane_send(l);
+    }
+    mem_free(l);
+    on_lane_done(r);
 }
 
 static struct request *begin(struct local_context *l)
@@ -102,9 +144,7 @@ static struct request *begin(struct local_context *l)
 
 static void switch_mode(struct local_context *l)
 {
-    struct request *r = begin(l);
-    r->fanout.sum = UNCHOSEN;
-    send_step(r);
+    lane_start(begin(l), 0, 0);
 }
 
 /* ---- STATUS and ATTACH ---- */
