@@ -13,6 +13,7 @@
     15000 /* Longer than the 10 s after which a node replies CLUSTERDOWN.                          \
            */
 #define RETRY_FOR_MS         3000
+#define DISTANT_REPLY_MS_MAX 2000 /* Two round trips at the longest supported distance. */
 #define RECONNECT_MS         10000
 #define POLL_INTERVAL_MS     200
 #define STALLED_MS           30000
@@ -65,8 +66,12 @@ static const struct client_reply *call_with_retries(struct client *c, const char
     const struct client_reply *r;
     uint64_t until = clock_ms() + RETRY_FOR_MS;
     for (;;) {
+        uint64_t sent_ms = clock_ms();
         r = client_call(c, "%s", line);
         if (!r) cli_fail("%s", client_error(c));
+        /* A distant cluster replies slowly, and also needs longer to remove the cause. */
+        uint64_t took_ms = clock_ms() - sent_ms;
+        if (took_ms <= DISTANT_REPLY_MS_MAX) until += took_ms;
         if (!client_reply_failed(r, "TRYAGAIN") || clock_ms() > until) return r;
         sleep_ms(POLL_INTERVAL_MS);
     }

@@ -95,5 +95,14 @@ def cluster_up_delays_the_links_between_zones_and_remembers_them(env):
     expect("zone east" in run([*cluster, "add"], check=True).stdout, "a fourth node must repeat the list")
 
 
+@scenario(limit=120, backends=("epoll",), heavy=True)
+def a_setting_succeeds_right_after_the_start_of_a_very_distant_cluster(env):
+    port = free_ports(3)
+    cluster = [env.synod, "cluster", "--dir", f"{env.dir}/cluster"]
+    env.cleanup(lambda: run([*cluster, "down"], timeout=30))
+    run([*cluster, "up", "--zones", "a,b,c", "--rtt", "600ms", "--port", str(port), "--groups", "8"], check=True, timeout=60)
+    run([env.synod, "set", "survive", "zone", "--at", f"127.0.0.1:{port}"], check=True, timeout=60)
+
+
 if __name__ == "__main__":
     sys.exit(main())
