@@ -111,6 +111,7 @@ struct member {
     /* The total time for which the node was paused or stalled, or its link to the clients was
      * blocked or slow. That time does not count towards the deadline of a reply. */
     uint64_t unresponsive_ns;
+    uint64_t fetch_allowance_ns; /* the highest node_fetch_allowance so far */
     char exit_message[200];
     struct replica_observation observed[SIM_GROUPS_MAX];
     struct batch_notes batch_notes[SIM_BATCHES_MAX]; /* a cache, indexed by the batch's id */

@@ -380,4 +380,51 @@ TEST(a_blocking_pop_prefers_the_first_key_although_its_leader_is_distant)
     stop();
 }
 
+/* ---- commands of many steps ---- */
+
+/* Each key holds the name of the next, so the script needs a round trip for each. */
+TEST(round_trips_for_undeclared_keys_extend_the_deadline_up_to_a_limit)
+{
+    const char *walk = "EVAL \"local k = 'k0' for i = 1, ARGV[1] do k = redis.call('GET', k) end "
+                       "return k\" 0";
+    start("a,b,c", 4, 3, 600);
+    struct client *k = client_open(&c, 2);
+    for (int i = 0; i < 80; i++) client_sendf(k, "SET k%d k%d", i, i + 1);
+    for (int i = 0; i < 80; i++) client_expect(k, "+OK\r\n");
+    uint64_t began = world_now(c.w);
+    client_sendf(k, "%s 12", walk);
+    while (!take_reply(k) && k->conn) cluster_run(&c, 10);
+    EXPECT_BYTES(buf_bytes(&reply), "$3\r\nk12\r\n");
+    assert_true(ms_since(began) > 11000);
+    began = world_now(c.w);
+    client_sendf(k, "%s 80", walk);
+    while (!take_reply(k) && k->conn) cluster_run(&c, 10);
+    assert_in_range(ms_since(began), 10000 + 23 * 600, 10000 + 25 * 600);
+    stop();
+}
+
+TEST(swapdb_of_nearly_the_most_keys_takes_few_round_trips)
+{
+    start("a,b,c", 8, 3, 100);
+    struct client *k = client_open(&c, 2);
+    for (int i = 0; i < 19; i++) {
+        for (int j = 0; j < 1000; j++) client_sendf(k, "SET k%d:%d 1", i, j);
+        for (int j = 0; j < 1000; j++) client_expect(k, "+OK\r\n");
+    }
+    uint64_t began = world_now(c.w);
+    client_check(k, "SWAPDB 0 1", "+OK\r\n");
+    assert_in_range(ms_since(began), 300, 800);
+    stop();
+}
+
+TEST(follow_mode_starts_in_all_groups_at_once)
+{
+    start("a,b,c", 16, 3, 100);
+    struct client *k = client_open(&c, 2);
+    uint64_t began = world_now(c.w);
+    client_check(k, "SYNOD FOLLOW START", ":1\r\n");
+    assert_in_range(ms_since(began), 300, 650);
+    stop();
+}
+
 TEST_MAIN

@@ -4,6 +4,7 @@
  * then starts again, or continues if it can pause (txn_script.c). The resulting writes are split by
  * group. */
 #include "base/assert.h"
+#include "node/core/rtt.h"
 #include "redis/encoding/counted_map.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/command/scan_txn.h"
@@ -305,8 +306,20 @@ static void reject_large_read(struct transaction *t)
     transaction_reject_with(t, error);
 }
 
+/* A transaction that discovers its keys or rows step by step needs a round trip for each step. The
+ * time for these round trips does not count, up to a limit. A forwarded script must keep the
+ * deadline of its client's node, and BEGIN has its own timeout. */
+static void allow_for_fetch(struct transaction *t)
+{
+    if (t->view || t->eval.at_leader.group || MUTANT(fetches_use_up_deadline)) return;
+    uint64_t wanted = t->deadline + node_cluster_allowance(t->node);
+    uint64_t latest = t->began_at + REQUEST_DEADLINE + node_fetch_allowance(t->node);
+    if (t->deadline < latest) t->deadline = wanted < latest ? wanted : latest;
+}
+
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
+    allow_for_fetch(t);
     if (remote_rows_bytes(t->rows) > node_size_limit(t->node, ROWS_MAX))
         reject_large_read(t);
     else if (!t->eval.script && (t->eval.loop_ns > EVAL_TIME_MAX || ++t->fetches > FETCHES_MAX))

@@ -261,7 +261,7 @@ static void owner_tick(struct group *g, struct lock_owner *o)
     bool lost = txn_coordinator_is_lost(n, o->id);
     switch (o->state) {
     case LOCK_OPEN:
-        if (!lost && age < OPEN_TIMEOUT) break;
+        if (!lost && age < OPEN_TIMEOUT + node_fetch_allowance(n)) break;
         locks_drop(&g->locks, o);
         group_signal(g, WAIT_LOCK);
         break;

@@ -36,4 +36,10 @@ static inline uint64_t node_txn_allowance(const struct node *n)
     return 3 * node_cluster_allowance(n);
 }
 
+/* Returns the most time that a transaction gains for fetching keys and rows in steps: 24 RTTs. */
+static inline uint64_t node_fetch_allowance(const struct node *n)
+{
+    return 12 * node_cluster_allowance(n);
+}
+
 #endif

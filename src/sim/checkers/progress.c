@@ -1,5 +1,6 @@
 #include "sim/checkers/progress.h"
 
+#include "node/core/rtt.h"
 #include "node/frontend/frontend.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
@@ -127,8 +128,12 @@ static void sample(void *ctx)
 {
     struct progress *p = ctx;
     struct sim *s = p->s;
-    for (uint32_t i = 0; i < s->nodes; i++)
-        if (!majority_reaches_clients(s, i)) s->member[i].unresponsive_ns += SAMPLE_INTERVAL;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        struct member *m = &s->member[i];
+        if (!majority_reaches_clients(s, i)) m->unresponsive_ns += SAMPLE_INTERVAL;
+        if (m->state == MEMBER_UP && node_fetch_allowance(m->node) > m->fetch_allowance_ns)
+            m->fetch_allowance_ns = node_fetch_allowance(m->node);
+    }
     check_readiness(s);
     if (!majority_sees_fault(s)) p->faultless_at = world_now(s->w);
     for (enum probe_kind kind = 0; kind < p->pool.count; kind++) {

@@ -391,10 +391,12 @@ static void sim_client_check_deadline(struct sim_client *c, uint64_t now)
     uint64_t steps = c->request[c->current].has_steps ? 1 + s->groups : 1;
     /* the node's clock may run slow */
     uint64_t deadline = steps * REPLY_DEADLINE / (uint64_t)(1000000 - s->drift_ppm) * 1000000;
-    /* A commit may take 6 round trips more. A snapshot retries for 24 more, and its last attempt
-     * takes up to 16. */
+    /* A transaction fetches, and a snapshot retries, for up to 24 round trips more. A commit then
+     * takes up to 6, and the last attempt of a snapshot up to 16. */
     if (s->regions)
-        deadline += (c->request[c->current].takes_snapshot ? 40 : 6) * s->regions->rtt_max_ns;
+        deadline += (c->request[c->current].takes_snapshot ? 40 : 30) * s->regions->rtt_max_ns;
+    else
+        deadline += s->member[c->node].fetch_allowance_ns;
     if (now <= c->sent_at + excused + deadline + REPLY_MARGIN) return;
     sim_fail(s, SIM_LIVENESS,
              "%s %u has had no reply from node %u for %u ms (%u ms of them excused by faults) to "
