@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "crypto/keyring.h"
 #include "node/coordinator/coordinator.h"
+#include "node/core/memory_budget.h"
 #include "node/core/settings.h"
 #include "node/features/standby/fetch.h"
 #include "node/features/standby/promotion.h"
@@ -258,18 +259,18 @@ static void on_committed(struct applier *a, struct bytes reply)
     if (standby_has_lost_steps(s)) forget(a);
 }
 
-/* A part with one large row cannot be divided, so its steps may exceed a limit of a node. */
+/* A large row cannot be divided, so its steps may exceed a limit of a node. */
 static void report_failure(struct applier *a, struct bytes error)
 {
-    bool may_be_large = a->status.state.loading || (a->step_kind == STEP_STORES_PART &&
-                                                    a->pending.storing_bytes > step_bytes(a->node));
-    bool hit_limit =
-        may_be_large && (bytes_starts_with(error, "ERR ") || bytes_starts_with(error, "OOM "));
+    bool may_be_large =
+        a->status.state.loading || a->pending.batch.effects.size > 2 * step_bytes(a->node);
+    bool hit_limit = may_be_large && (bytes_starts_with(error, "ERR ") ||
+                                      bytes_equal(error, BYTES(ERR_MEMORY_BUDGET)));
     struct buf text = {0};
     buf_printf(&text, "%s",
-               hit_limit ? "a large value of the primary does not fit; restart each node of this "
-                           "cluster with at least the primary's --memory and --wal-segment-size, "
-                           "or make a new standby. The step's error was: "
+               hit_limit ? "a large change of the primary does not fit; if this persists, restart "
+                           "each node of this cluster with at least the primary's --memory and "
+                           "--wal-segment-size, or make a new standby. The step's error was: "
                          : "a step has failed in this cluster, and is retried: ");
     buf_append_bytes(&text, error);
     set_error(a, buf_bytes(&text), false);
