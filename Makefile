@@ -116,6 +116,7 @@ backup-test: program $(BUILD)/s3-servers ## Test backups against MinIO and Seawe
 	$(BACKUP_TEST) tests/real/encryption.py $(SYNOD) --long --only backups
 	$(BACKUP_TEST) tests/real/backup_cli.py $(SYNOD) --long --io epoll
 	$(BACKUP_TEST) tests/real/partial_restore.py $(SYNOD) --long
+	$(BACKUP_TEST) tests/real/standby.py $(SYNOD) --only minio
 	$(BACKUP_TEST) tests/real/restore_long.py $(SYNOD) --long --io epoll
 
 $(BUILD)/s3-servers: | $(BUILD)/build.ninja

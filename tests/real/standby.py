@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Creates standby clusters with `synod restore --standby`, and promotes them with `synod standby`.
 
-Usage: standby.py SYNOD
+Usage: standby.py SYNOD [--long]
 """
 import datetime
 import os
@@ -16,11 +16,13 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from unittest import mock
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import SCENARIOS, Err, ThreadGroup, expect, free_ports, main, refused, run, scenario, until
 from ledger import ACCOUNTS, OPENING_BALANCE, Ledger, now_ms
 from restore import backed_up_cluster, restore_command, wait_point
+from s3_servers import Minio
 
 SCENARIOS.clear()  # restore.py has registered its own
 
@@ -234,6 +236,82 @@ def a_second_standby_follows_a_planned_promotion_and_reports_a_forced_one(env):
     expect("yet to mark" in run(standby(north, "status"), check=True).stdout)
     run(standby(north, "forget"), check=True)
     expect("yet to mark" not in run(standby(north, "status"), check=True).stdout)
+
+
+@scenario(limit=300, backends=("epoll",), heavy=True)
+def a_standby_follows_through_an_outage_of_minio_and_is_promoted(env):
+    minio = Minio(env)
+    variables = mock.patch.dict(os.environ, minio.variables)
+    variables.start()
+    env.cleanup(variables.stop)
+    east = backed_up_cluster(env, [f"{minio.target}/east"], nodes=1, groups=2).up()
+    ledger = Ledger(both := BothClusters(east), tellers=2, pause=0.01)
+    west = create_standby(env, east, f"{minio.target}/east", f"{minio.target}/west", nodes=1, groups=3)
+    both.nodes += west.nodes
+    with ledger, Auditors(east, west) as auditors:
+        catch_up(west)
+        minio.kill()
+        until(120, "the standby reports the outage", lambda: info(west.any())["standby_failing"] == "1")
+        auditors.wait_progress(west)
+        minio.start()
+        catch_up(west)
+        switch_over(west, east, ledger, auditors)
+    ledger.check(east.any(), catch_up(east))
+    run(standby(east, "promote", "--force"), check=True)
+    wait_role(west, "retired")
+
+
+@scenario(limit=300, backends=("epoll",), heavy=True)
+def a_standby_with_a_witness_survives_the_loss_of_any_node_and_is_promoted(env):
+    east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=2).up()
+    ledger = Ledger(both := BothClusters(east), tellers=2, pause=0.01)
+    west = create_standby(env, east, f"{env.dir}/east", f"{env.dir}/west", nodes=2, groups=2, spares=1)
+    witness = west.newcomer()
+    witness.extra = [*west.nodes[0].extra, "--witness"]
+    both.nodes += west.nodes
+    with ledger:
+        west.joined(witness.start())
+        west.settled({n.id: (2, 2) for n in west.nodes})
+        wait_role(west, "standby")
+        with Auditors(east, west) as auditors:
+            for n in west.nodes:
+                n.kill()
+                catch_up(west)
+                auditors.wait_progress(west)
+                west.wait_ready([n.start()])
+                catch_up(west)
+            switch_over(west, east, ledger, auditors)
+            switch_over(east, west, ledger, auditors)
+    caught_up_ms = catch_up(west)
+    east.kill_all(), west.nodes[0].kill()
+    run(standby(west, "promote", "--force"), check=True)
+    ledger.check(west.nodes[1], caught_up_ms)
+    expect(west.execute("SET", "k", "v") == b"OK")
+
+
+@scenario(limit=180, backends=("epoll",), heavy=True)
+def a_standby_reports_its_last_role_without_a_majority_and_is_not_ready_once_damaged(env):
+    east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=1).up()
+    west, http = create_standby(env, east, f"{env.dir}/east", f"{env.dir}/west", nodes=3, groups=2), free_ports(1)
+    first, second, stale = west.nodes
+    wait_role(west, "standby")
+    stale.kill()
+    expect(east.execute("SET", "k", "v") == b"OK")
+    catch_up(west)
+    until(60, "the first node knows the point", lambda: int(info(first)["standby_point_ms"]))
+    second.kill()
+    until(60, "group 0 has no leader", lambda: not first.status()["groups"][0]["leader"])
+    shown = run([env.synod, "standby", "status", "--at", f"127.0.0.1:{first.port}"], check=True).stdout
+    expect("role: standby" in shown and "may be out of date" in shown and "writes up to" in shown, shown)
+
+    first.kill()
+    run([env.synod, "group", "recover", first.dir, "0", "--yes"], check=True)
+    run([env.synod, "group", "recover", stale.dir, "1", "--yes"], check=True)
+    first.start("--http", f"127.0.0.1:{http}"), stale.start()
+    until(60, "the standby is damaged", lambda: "have lost changes" in info(first)["standby_last_error"])
+    expect((probe(http, "/healthz"), probe(http, "/readyz")) == (200, 503))
+    run(standby(west, "promote", "--force"), check=True)
+    until(60, "the node is ready", lambda: probe(http, "/readyz") == 200)
 
 
 @scenario(limit=120, backends=("epoll",), heavy=True)

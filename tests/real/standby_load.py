@@ -14,7 +14,7 @@ import urllib.parse
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import SCENARIOS, Err, expect, main, run, scenario, until
 from ledger import Ledger
-from restore import backed_up_cluster, restore_command, wait_point
+from restore import SMALL, backed_up_cluster, restore_command, wait_point
 from standby import Auditors, address, catch_up, create_standby, cut_off, fails_with, info, reconnect, standby
 
 SCENARIOS.clear()  # those of the imported files
@@ -76,8 +76,35 @@ def a_write_larger_than_the_standbys_log_entries_survives_the_loss_of_the_applie
     expect_same(east, west, ["DBSIZE"], ["GET", "string"], ["MGET", *keys[::100]])
 
 
-def serve_as_s3(env, directory, hangs):
-    """Serves a directory as a read-only bucket, and returns the URL. No request is answered while `hangs` is set."""
+def use_profile(c, profile, log_mib):
+    c.log_mib = log_mib
+    for n in c.nodes:
+        n.extra = [word for word in n.extra if word not in (*SMALL, "--profile", "small")] + profile
+
+
+@scenario(limit=300, backends=("epoll",), heavy=True)
+def a_row_that_is_too_large_for_a_small_standby_arrives_after_the_remedy_in_the_status(env):
+    east, west, _ = pair(env, 1, 1, primary_log_mib=64)
+    # The first row fits in no log entry. The second strains the node's memory, and may arrive nevertheless.
+    for mib, log_mib in ((7, 8), (20, 64)):
+        use_profile(west, ["--profile", "small"], log_mib)
+        west.restart_all()
+        expect(east.execute("HSET", f"hash{mib}", "field", os.urandom(mib << 20)) == 1)
+        until(60, "the row or the remedy appears", lambda: "--memory and --wal-segment-size" in info(west.any())["standby_last_error"]
+              or west.any().do("EXISTS", f"hash{mib}") == 1)
+        print(f"# {mib} MiB:", info(west.any())["standby_last_error"])
+        use_profile(west, SMALL, 64)
+        west.restart_all()
+        catch_up(west)
+        until(60, "the row is readable", lambda: west.any().do("EXISTS", f"hash{mib}") == 1)
+        expect_same(east, west, ["HGET", f"hash{mib}", "field"])
+
+
+def serve_as_s3(env, directory, hangs, downloads=None):
+    """Serves a directory as a read-only bucket, and returns the URL. No request is answered while `hangs` is set.
+    The list `downloads` receives the path and size of each object that is sent.
+    """
+    os.environ.update(AWS_ACCESS_KEY_ID="id", AWS_SECRET_ACCESS_KEY="secret", no_proxy="127.0.0.1")
     ended = threading.Event()
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -102,6 +129,8 @@ def serve_as_s3(env, directory, hangs):
             elif os.path.isfile(path):
                 with open(path, "rb") as file:
                     status, body = 200, file.read()
+                if downloads is not None:
+                    downloads.append((path, len(body)))
             else:
                 status, body = 404, b"<Error><Code>NoSuchKey</Code></Error>"
             self.send_response(status)
@@ -122,7 +151,6 @@ def serve_as_s3(env, directory, hangs):
 
 @scenario(limit=120, backends=("epoll",), heavy=True)
 def neither_a_stop_nor_a_forced_promotion_waits_for_a_store_that_hangs(env):
-    os.environ.update(AWS_ACCESS_KEY_ID="id", AWS_SECRET_ACCESS_KEY="secret", no_proxy="127.0.0.1")
     hangs = threading.Event()
     east = backed_up_cluster(env, [f"{env.dir}/east"], nodes=1, groups=2).up(seconds=60)
     west = backed_up_cluster(env, [f"{env.dir}/west"], nodes=1, groups=3)
@@ -140,6 +168,49 @@ def neither_a_stop_nor_a_forced_promotion_waits_for_a_store_that_hangs(env):
     run(standby(west, "promote", "--force"), timeout=60, check=True)
     print(f"# the promotion took {time.monotonic() - began:.1f} s")
     expect(west.execute("APPEND", "k", "w") == 2)
+
+
+@scenario(limit=300, backends=("epoll",), heavy=True)
+def a_small_standby_downloads_a_backlog_of_full_objects_once(env):
+    downloads, target = [], f"{env.dir}/east"
+    east = backed_up_cluster(env, [target], nodes=3, groups=6)
+    east.log_mib = 64
+    east.up(seconds=60)
+    west = backed_up_cluster(env, [f"{env.dir}/west"], nodes=1, groups=2)
+    source = ["s3://bucket", "--s3-endpoint", serve_as_s3(env, target, threading.Event(), downloads)]
+    run([*restore_command(west.nodes[0], source, wait_point(east)), "--standby"], check=True)
+    cut_off(target)  # The log accumulates, and then fills whole objects.
+    with east.any().conn(60) as conn:
+        for _ in range(60):
+            replies = conn.pipeline([("SET", f"k{i}", os.urandom(16000)) for i in range(120)])
+            expect(set(replies) == {b"OK"}, replies)
+    reconnect(target)
+    wait_point(east)
+    downloads.clear()
+    use_profile(west, ["--profile", "small"], 8)
+    catch_up(west.up(seconds=60))
+    sizes = dict(downloads).values()
+    ratio = sum(size for _, size in downloads) / sum(sizes)
+    print(f"# {sum(sizes) >> 20} MiB in objects of up to {max(sizes) >> 20} MiB were downloaded {ratio:.2f} times")
+    expect(ratio <= 1.2)
+    expect_same(east, west, ["MGET", *(f"k{i}" for i in range(120))])
+
+
+@scenario(limit=600, backends=("epoll",), heavy=True)
+def a_forced_promotion_with_many_keys_is_quick(env):
+    keys = env.scale(100_000, 500_000)
+    east, west, _ = pair(env, 1, 3)
+    with east.any().conn(60) as conn:
+        for first in range(0, keys, 1000):
+            expect(conn.do("MSET", *(word for i in range(first, first + 1000) for word in (f"k{i}", f"{i:0100}"))) == b"OK")
+    point_ms = wait_point(east)
+    until(300, "the standby catches up", lambda: int(info(west.any())["standby_point_ms"]) >= point_ms)
+    east.kill_all()
+    began = time.monotonic()
+    run(standby(west, "promote", "--force"), check=True)
+    expect(west.execute("SET", "new", "v") == b"OK")
+    print(f"# with {keys} keys, the first write succeeded after {time.monotonic() - began:.1f} s")
+    expect(west.execute("DBSIZE") == keys + 1)
 
 
 if __name__ == "__main__":
