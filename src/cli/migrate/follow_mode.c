@@ -6,6 +6,9 @@
 
 #include <stdio.h>
 
+#define DATABASES_MAX    64 /* of any cluster */
+#define COUNT_TIMEOUT_MS 5000
+
 /* Returns `r` if it is a reply other than an error. */
 static const struct client_reply *expect(const struct client_reply *r, const char *action)
 {
@@ -29,20 +32,61 @@ static const struct client_reply *select_database(struct control *c, unsigned da
     return control_call(c, 2, (struct bytes[]){BYTES("SELECT"), bytes_str(number)});
 }
 
-/* Returns the number of keys in all databases, or -1. */
+/* Returns the number of keys in a database, or -1. */
+static int64_t count_database(struct control *c, unsigned database)
+{
+    for (;;) {
+        uint64_t resends = c->client.resends;
+        if (!expect(select_database(c, database), "count synod's keys")) return -1;
+        const struct client_reply *r = control_call(c, 1, (struct bytes[]){BYTES("DBSIZE")});
+        if (!expect(r, "count synod's keys")) return -1;
+        /* A new connection has database 0 selected. */
+        if (c->client.resends == resends) return r->integer;
+    }
+}
+
+/* Requests the number of keys in a database on a new connection. Returns NULL after a failure. */
+static struct client *send_count(const char *address, unsigned database)
+{
+    char ignored[256];
+    struct client *k = client_connect(address, COUNT_TIMEOUT_MS, ignored, sizeof ignored);
+    if (!k) return NULL;
+    client_appendf(k, "SELECT %u", database), client_appendf(k, "DBSIZE");
+    if (client_flush(k)) return k;
+    client_free(k);
+    return NULL;
+}
+
+/* Returns the reply to send_count, or -1 after a failure. */
+static int64_t receive_count(struct client *k)
+{
+    const struct client_reply *r = k ? client_wait(k) : NULL;
+    r = r && r->type == CLIENT_STATUS ? client_wait(k) : NULL;
+    return r && r->type == CLIENT_INTEGER ? r->integer : -1;
+}
+
+/* Returns the number of keys in all databases, or -1. A node runs the counts of one connection in
+ * turn, and each takes two round trips between the nodes, so every database gets a connection.
+ * After a failure, the main connection counts the rest, with retries. */
 static int64_t count_keys(struct control *c)
 {
-    int64_t keys = 0;
-    for (unsigned database = 0;;) {
-        uint64_t resends = c->client.resends;
-        const struct client_reply *r = select_database(c, database);
-        if (database && client_reply_failed(r, "ERR")) return select_database(c, 0) ? keys : -1;
-        if (!expect(r, "count synod's keys")) return -1;
-        r = expect(control_call(c, 1, (struct bytes[]){BYTES("DBSIZE")}), "count synod's keys");
-        if (!r) return -1;
-        /* A new connection has database 0 selected. */
-        if (c->client.resends == resends) keys += r->integer, database++;
+    struct client *counter[DATABASES_MAX] = {0};
+    const char *address = control_live_address(c);
+    unsigned count = 0;
+    bool parallel = address && *address;
+    for (; count < DATABASES_MAX; count++) {
+        if (count && client_reply_failed(select_database(c, count), "ERR")) break;
+        if (parallel) parallel = (counter[count] = send_count(address, count)) != NULL;
     }
+    int64_t sum = 0;
+    for (unsigned database = 0; database < count && sum >= 0; database++) {
+        int64_t keys = parallel ? receive_count(counter[database]) : -1;
+        parallel = keys >= 0;
+        if (!parallel) keys = count_database(c, database);
+        sum = keys < 0 ? -1 : sum + keys;
+    }
+    while (count) client_free(counter[--count]);
+    return sum >= 0 && select_database(c, 0) ? sum : -1;
 }
 
 /* Sets *keys to the number of keys and function libraries. */
