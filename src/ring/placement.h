@@ -220,6 +220,10 @@ struct placement_move {
 struct placement_limits {
     uint16_t total;    /* maximum number of concurrent moves in the cluster */
     uint16_t per_node; /* maximum number of concurrent moves that one node sends or receives */
+    /* Moves for balance begin at this group id and wrap around. Pass the id after that of the last
+     * move. If one group always came first, two plans could move it back and forth forever, each as
+     * the first part of a different way to a balance. */
+    uint32_t first_group;
 };
 
 /* Selects the replica moves to start now from a placement plan (`targets`), most urgent first.

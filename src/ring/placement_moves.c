@@ -225,8 +225,13 @@ size_t placement_first_moves(const struct placement_input *in,
         if (running[i].add) occupy(&m, running[i].source);
         if (running[i].add) occupy(&m, running[i].add), occupy(&m, running[i].add_too);
     }
+    size_t first = 0;
+    while (first < in->group_count && in->groups[first].id < limits.first_group &&
+           !MUTANT(balance_starts_at_one_group))
+        first++;
     for (unsigned rank = 0; rank < RANKS; rank++)
-        for (size_t g = 0; g < in->group_count; g++) {
+        for (size_t i = 0; i < in->group_count; i++) {
+            size_t g = rank == RANK_REST ? (first + i) % in->group_count : i;
             if (running_count + m.count >= limits.total) return m.count;
             if (!targets[g].changed || rank_of(in, &in->groups[g], &targets[g]) != rank) continue;
             if (!is_running(running, running_count, in->groups[g].id))

@@ -17,6 +17,7 @@ struct world {
     struct placement_target target[GROUPS];
     struct placement_summary sum;
     struct placement_input in;
+    uint32_t next_group;
     struct prng order;
     uint64_t scratch[4096];
 };
@@ -83,8 +84,9 @@ static size_t next_moves(struct world *w, struct placement_move move[static GROU
 {
     plan(w);
     size_t permitted = 0;
-    size_t count = placement_first_moves(
-        &w->in, w->target, NULL, 0, (struct placement_limits){GROUPS, GROUPS}, w->scratch, move);
+    size_t count = placement_first_moves(&w->in, w->target, NULL, 0,
+                                         (struct placement_limits){GROUPS, GROUPS, w->next_group},
+                                         w->scratch, move);
     for (size_t i = 0; i < count; i++)
         if (move[i].add || w->group[move[i].group].count > w->in.options.replicas)
             move[permitted++] = move[i];
@@ -209,6 +211,28 @@ TEST(in_random_layouts_no_move_makes_a_group_depend_on_a_zone_and_repairs_finish
         }
     }
     assert_true(checked > 500);
+}
+
+TEST(in_random_layouts_balancing_ends_although_the_moves_run_one_at_a_time)
+{
+    for (uint64_t seed = 1; seed <= 400; seed++) {
+        struct prng r;
+        struct world w;
+        struct placement_move move[GROUPS];
+        prng_init(&r, seed);
+        any_world(&r, &w);
+        adopt_plan(&w);
+        w.in.options.survive_zone = seed % 2;
+        for (int event = 0; event < 12; event++) {
+            for (int moves = 0; next_moves(&w, move); moves++) {
+                if (moves > 400) fail_msg("seed %d does not converge", (int)seed);
+                make_move(&w, &move[0]);
+                w.next_group = move[0].group + 1;
+            }
+            uint8_t role = (uint8_t)(prng_below(&r, 2) ? PLACEMENT_ACTIVE : prng_below(&r, 4));
+            w.node[prng_below(&r, w.in.node_count)].role = role;
+        }
+    }
 }
 
 TEST(in_random_layouts_every_group_is_led_from_the_first_listed_zone_and_plans_are_stable)

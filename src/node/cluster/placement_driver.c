@@ -36,6 +36,7 @@ struct placement_driver {
     struct group_report *reports;               /* by group position */
     uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
     uint32_t report_count;
+    uint32_t next_group; /* see placement_limits.first_group */
     struct layout_state layout;
     struct zone_choice_state zone_choice;
 };
@@ -523,11 +524,13 @@ static bool next_move(struct placement_driver *d, struct plan *p, bool hold_opti
     if (p->running_count >= d->node->ring.moves_max) return false;
     size_t count = placement_first_moves(
         &p->in, p->target, p->running, p->running_count,
-        (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX}, p->scratch, move);
+        (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX, d->next_group},
+        p->scratch, move);
     for (size_t i = 0; i < count; i++) {
         if (!may_move(d, p, &move[i]) || (hold_optional && is_optional(d->node, p, &move[i])))
             continue;
         *out = move[i];
+        d->next_group = out->group + 1;
         return true;
     }
     return false;
