@@ -4,12 +4,14 @@
 Usage: regions.py SYNOD [--long]
 """
 import shutil
+import subprocess
 import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from bank import Bank, recovery_seconds
-from harness import Conn, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, die_with_parent, expect, free_ports, main, refused, run, scenario, until
+from sources import REDIS_7, Server
 
 ZONES = ["east", "east", "central", "central", "west"]
 
@@ -95,13 +97,20 @@ def cluster_up_delays_the_links_between_zones_and_remembers_them(env):
     expect("zone east" in run([*cluster, "add"], check=True).stdout, "a fourth node must repeat the list")
 
 
-@scenario(limit=120, backends=("epoll",), heavy=True)
-def a_setting_succeeds_right_after_the_start_of_a_very_distant_cluster(env):
+@scenario(limit=180, backends=("epoll",), heavy=True)
+def a_setting_and_a_migration_succeed_right_after_the_start_of_a_very_distant_cluster(env):
+    source = Server(env, REDIS_7)
+    source.do("SET", "a", 1)
     port = free_ports(3)
     cluster = [env.synod, "cluster", "--dir", f"{env.dir}/cluster"]
     env.cleanup(lambda: run([*cluster, "down"], timeout=30))
     run([*cluster, "up", "--zones", "a,b,c", "--rtt", "600ms", "--port", str(port), "--groups", "8"], check=True, timeout=60)
     run([env.synod, "set", "survive", "zone", "--at", f"127.0.0.1:{port}"], check=True, timeout=60)
+    migration = subprocess.Popen([env.synod, "migrate", source.url, "--at", f"127.0.0.1:{port + 2}"], cwd=env.dir,
+                                 stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, preexec_fn=die_with_parent)
+    env.cleanup(lambda: (migration.kill(), migration.wait()))
+    with Conn(("127.0.0.1", port), 30) as conn:
+        until(90, "the key is copied", lambda: conn.do("GET", "a") == b"1")
 
 
 if __name__ == "__main__":

@@ -557,6 +557,7 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
 /* Attaches a new connection to the migration. Frees the client on failure. */
 static void conn_attach(struct importer *i, struct conn *c, char *error, size_t error_size)
 {
+    client_set_timeout(c->client, RETRY_CLIENT_TIMEOUT_MS); /* group 0 may be far from the node */
     retry_client_append_attach(c->client, i->follow_run);
     const struct client_reply *r = client_wait(c->client);
     if (r && r->type == CLIENT_INTEGER) return;
