@@ -78,8 +78,8 @@ static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each 
         struct group *g = group_at_slot(n, lo);
         uint16_t leader = group_master(g);
         for (hi = lo + 1; hi < SLOT_COUNT; hi++) {
-            const struct group *next = group_at_slot(n, hi);
-            if (by_node ? group_master(next) != leader : next != g) break;
+            if (n->slot_group[hi] == n->slot_group[hi - 1]) continue;
+            if (!by_node || group_master(group_at_slot(n, hi)) != leader) break;
         }
         if (by_node && leader != node) continue;
         count++;
