@@ -474,7 +474,8 @@ TEST(a_row_that_exceeds_the_standbys_log_entries_arrives_once_they_are_larger)
     t.b.c.member[0].config.wal_segment_bytes = 1u << 19;
     site_boot(&t.b);
     site_command(&t.a, "EVAL \"redis.call('hset',KEYS[1],'f',('x'):rep(500000))\" 1 h");
-    AWAIT(&t.b, strstr(status(&t.b)->error, "the primary's --memory and --wal-segment-size"));
+    AWAIT(&t.b,
+          strstr(status(&t.b)->error, "the primary's --memory and a larger --wal-segment-size"));
     cluster_kill(&t.b.c, 0);
     t.b.c.member[0].config.wal_segment_bytes = t.a.c.member[0].config.wal_segment_bytes;
     cluster_start(&t.b.c, 0);

@@ -90,7 +90,7 @@ def a_row_that_is_too_large_for_a_small_standby_arrives_after_the_remedy_in_the_
         use_profile(west, ["--profile", "small"], log_mib)
         west.restart_all()
         expect(east.execute("HSET", f"hash{mib}", "field", os.urandom(mib << 20)) == 1)
-        until(60, "the row or the remedy appears", lambda: "--memory and --wal-segment-size" in info(west.any())["standby_last_error"]
+        until(60, "the row or the remedy appears", lambda: "--memory and a larger --wal-segment-size" in info(west.any())["standby_last_error"]
               or west.any().do("EXISTS", f"hash{mib}") == 1)
         print(f"# {mib} MiB:", info(west.any())["standby_last_error"])
         use_profile(west, SMALL, 64)

@@ -268,10 +268,11 @@ static void report_failure(struct applier *a, struct bytes error)
                                       bytes_equal(error, BYTES(ERR_MEMORY_BUDGET)));
     struct buf text = {0};
     buf_printf(&text, "%s",
-               hit_limit ? "a large change of the primary does not fit; if this persists, restart "
-                           "each node of this cluster with at least the primary's --memory and "
-                           "--wal-segment-size, or make a new standby. The step's error was: "
-                         : "a step has failed in this cluster, and is retried: ");
+               hit_limit
+                   ? "a large change of the primary does not fit; if this persists, restart "
+                     "each node of this cluster with at least the primary's --memory and "
+                     "a larger --wal-segment-size, or make a new standby. The step's error was: "
+                   : "a step has failed in this cluster, and is retried: ");
     buf_append_bytes(&text, error);
     set_error(a, buf_bytes(&text), false);
     buf_deinit(&text);
@@ -468,6 +469,7 @@ static void on_fetched(void *ctx)
 static void start_fetch(struct applier *a)
 {
     a->fetching = true;
+    a->fetch.start.batch_bytes = step_bytes(a->node);
     a->work = (struct io_work){.run = run_fetch, .done = on_fetched, .ctx = a, .remote = true};
     io_work(a->node->io, &a->work);
 }
@@ -479,7 +481,6 @@ static void restart_fetch(struct applier *a)
     struct object_error error;
     struct fetch_start start = {.builder = a->builder,
                                 .position = {s->point_ms, s->index},
-                                .batch_bytes = step_bytes(n),
                                 .reader_bytes = reader_bytes(n),
                                 .spill_dir = n->config.standby.spill_dir,
                                 .until_ms = a->rejected_ms - 1 > s->point_ms ? a->rejected_ms - 1
