@@ -40,8 +40,7 @@ static void on_evaluation(void *ctx, const struct node_evaluation *e)
     if (m->damaged && !node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
     if (world_dead(m->s->w, m->host)) return;
     if (e->site == EVALUATION_AT_FOLLOWER) client_pools_count_index_read(m->s, e->conn);
-    /* That checker must have seen each key's creation. */
-    if (!sim_may_be_standby(m->s)) changed_keys_check(m->s, &m->s->changed_keys, e);
+    changed_keys_check(m->s, &m->s->changed_keys, e);
     serial_history_on_evaluation(m->s->serial, &copy);
 }
 

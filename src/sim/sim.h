@@ -182,7 +182,7 @@ struct sim_options {
     /* counters of the mode standby */                                                             \
     X(standby_runs) X(standby_reads) X(standby_comparisons) X(standby_flushes) X(standby_loading)  \
     X(standby_stranded) X(standby_planned) X(standby_failbacks) X(standby_abandoned)               \
-    X(standby_forced) X(standby_promotion_crashes)                                                 \
+    X(standby_forced) X(standby_promotion_crashes) X(standby_backlogs) X(standby_enlarged)         \
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \

@@ -22,8 +22,11 @@
 #define RETRY_INTERVAL (3 * MILLISECOND) /* of a comparison that has met a step */
 #define SETTLE_BOUND   (60 * SECOND)
 /* A primary may first have to resume by itself, which takes 30 s. */
-#define FULL_LOAD_FOR   (25 * SECOND) /* after the faults, while a promotion waits */
 #define PROMOTION_BOUND (30 * SECOND + SETTLE_BOUND)
+#define BACKLOG_MS      2000 /* a standby with more lag counts as behind */
+#define HALVINGS_MAX    5
+#define LOAD_PERIOD     (5 * SECOND)   /* between reductions of the load */
+#define WAIT_MAX        (600 * SECOND) /* for any backlog */
 
 struct run {
     struct standby_run shared; /* must be the first field */
@@ -193,6 +196,21 @@ bool standby_is_stranded(struct standby_run *t)
     return stranded;
 }
 
+/* A standby needs the new cluster version, which waits for a node that never returns. */
+static bool upgrade_is_stuck(const struct sim *s)
+{
+    const struct node *n = members_newest_map(s);
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++)
+        if (m->damaged && m->state != MEMBER_UP)
+            return n && node_cluster_version(n) < CLUSTER_VERSION;
+    return false;
+}
+
+static bool has_standby_if_possible(struct sim *s, char *missing, size_t size)
+{
+    return has_standby(s, missing, size) || upgrade_is_stuck(s);
+}
+
 static bool promotions_done(struct sim *s, char *missing, size_t size)
 {
     return promoter_is_finished(s->standby->promoter, missing, size);
@@ -250,19 +268,71 @@ static void enlarge_steps(struct sim *s)
     }
 }
 
-/* With slow links and short WAL segments, large values can arrive faster than a standby applies
- * them. A planned promotion then rightly waits until the load falls. */
-static void reduce_load_if_behind(struct run *r)
+/* Returns the time that a step may take: it waits for the older transactions of the standby's
+ * readers, and then commits. */
+static uint64_t step_bound_ns(const struct sim *s)
 {
-    struct sim *s = r->shared.site[0];
+    return 100 * MILLISECOND + 60 * (s->latency_ns + s->write_ns);
+}
+
+static bool is_behind(const struct standby_run *t, const struct applier_status *a)
+{
+    int64_t newest_ms = commit_ts_ms(t->site[t->primary]->commit_log->newest_ts);
+    return a && a->state.point_ms + BACKLOG_MS < newest_ms;
+}
+
+/* A step must fit into a log entry, which may have only 48 KiB here. Large values can then arrive
+ * faster than a standby applies them, or than a small backup-log-limit allows. */
+static void reduce_excess_load(void *ctx)
+{
+    struct standby_run *t = ctx;
+    struct sim *primary = t->site[t->primary], *standby = t->site[!t->primary];
+    bool is_excess = !standby || (!t->forced && is_behind(t, find_applier(standby)));
+    t->load_halvings += is_excess && t->load_halvings < HALVINGS_MAX;
+    world_after(primary->w, LOAD_PERIOD, reduce_excess_load, t);
+}
+
+/* Does what the applier's error asks for if a row of the primary does not fit. */
+static void enlarge_segments(struct sim *standby, const struct sim *primary)
+{
+    uint64_t bytes = 0;
+    for (const struct member *m = primary->member; m < primary->member + primary->nodes; m++)
+        if (bytes < 2 * m->config.wal_segment_bytes) bytes = 2 * m->config.wal_segment_bytes;
+    /* Real steps have at most 1 MiB, whereas here the largest node determines their size. */
+    for (const struct member *m = standby->member; m < standby->member + standby->nodes; m++)
+        if (bytes < m->config.wal_segment_bytes) bytes = m->config.wal_segment_bytes;
+    for (struct member *m = standby->member; m < standby->member + standby->nodes; m++) {
+        if (m->config.wal_segment_bytes >= bytes) continue;
+        m->config.wal_quota_bytes *= bytes / m->config.wal_segment_bytes;
+        m->config.wal_segment_bytes = bytes;
+        if (m->state == MEMBER_UP) nemesis_graceful_restart(standby->nemesis, m);
+        SIM_COUNT(standby, standby_enlarged);
+    }
+}
+
+/* A backlog can need any number of steps, so each step that reduces it extends the bound. */
+static void await_standby(struct standby_run *t, struct sim *s, uint64_t bound, sim_condition *done)
+{
+    uint64_t began = world_now(s->w), extension = 0, steps = 0;
+    int64_t point_ms = 0;
     char missing[200];
-    while (!s->stop && !promotions_done(s, missing, sizeof missing)) {
-        if (world_now(s->w) >= r->healed_at + FULL_LOAD_FOR) {
-            general_slow_down(s->general), general_slow_down(r->shared.site[1]->general);
-            return;
+    while (!s->stop && !done(s, missing, sizeof missing)) {
+        struct sim *standby = t->site[!t->primary];
+        const struct applier_status *a = find_applier(standby);
+        if (a && strstr(a->error, "--wal-segment-size"))
+            enlarge_segments(standby, t->site[t->primary]);
+        if (a && a->state.point_ms > point_ms) {
+            if (point_ms && a->steps > steps && is_behind(t, a))
+                extension += (a->steps - steps) * step_bound_ns(standby);
+            point_ms = a->state.point_ms, steps = a->steps;
         }
+        uint64_t waited = world_now(s->w) - began;
+        if (waited >= bound + extension || waited >= WAIT_MAX)
+            sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
+                     (unsigned)(waited / SECOND), missing);
         world_run(s->w, world_now(s->w) + POLL_INTERVAL, &s->stop);
     }
+    if (world_now(s->w) > began + bound) SIM_COUNT(s, standby_backlogs);
 }
 
 static void end_faults(struct run *r)
@@ -272,14 +342,14 @@ static void end_faults(struct run *r)
     /* An isolated node would delay the upgrade for which a standby may be waiting. */
     sim_end_faults(first, t->plan == PLAN_NO_PROMOTION && t->site[1]);
     faulty_store_heal(backup_workload_store(first->backup));
-    sim_await(first, world_now(first->w), SETTLE_BOUND, has_standby);
-    if (first->stop) return;
+    world_after(first->w, LOAD_PERIOD, reduce_excess_load, t);
+    sim_await(first, world_now(first->w), SETTLE_BOUND, has_standby_if_possible);
+    if (first->stop || !t->site[1]) return;
     sim_end_faults(t->site[1], false);
     faulty_store_heal(r->store);
     enlarge_steps(first), enlarge_steps(t->site[1]);
     r->healed_at = world_now(first->w);
-    reduce_load_if_behind(r);
-    sim_await(first, r->healed_at, PROMOTION_BOUND, promotions_done);
+    await_standby(t, first, PROMOTION_BOUND, promotions_done);
 }
 
 static void finish(struct run *r)
@@ -290,10 +360,11 @@ static void finish(struct run *r)
     if (!primary->follow) sim_await(primary, r->healed_at, SETTLE_BOUND, writes);
     if (t->forced) sim_await(other, r->healed_at, SETTLE_BOUND, rejects_writes);
     ledger_stop_writes(t->ledger);
-    sim_stop_requests(other);
+    if (other) sim_stop_requests(other);
     sim_finish(primary);
+    if (!other) return;
     r->point_ms = commit_ts_ms(primary->commit_log->newest_ts);
-    if (!t->forced) sim_await(other, world_now(other->w), SETTLE_BOUND, has_caught_up);
+    if (!t->forced) await_standby(t, other, SETTLE_BOUND, has_caught_up);
     if (!other->stop) sim_finish_read_only(other);
 }
 

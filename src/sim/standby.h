@@ -29,7 +29,8 @@ struct standby_run {
     /* The number of promotions that have begun plus the number that have ended. While it is even,
      * the other site follows the primary, unless `forced` is set. */
     uint32_t changes;
-    bool forced; /* a forced promotion has begun, so the clusters may differ */
+    bool forced;            /* a forced promotion has begun, so the clusters may differ */
+    uint32_t load_halvings; /* of the main workloads of both clusters */
     struct ledger *ledger;
     struct promoter *promoter;
 };
@@ -46,6 +47,13 @@ static inline bool standby_follows(const struct standby_run *r, uint32_t site)
 static inline bool sim_may_be_standby(const struct sim *s)
 {
     return s->standby && (s->site || s->standby->plan != PLAN_NO_PROMOTION);
+}
+
+/* Returns true if a client should omit its next request, because the standby is behind. */
+static inline bool sim_omits_request(const struct sim *s)
+{
+    struct standby_run *r = s->standby;
+    return r && r->load_halvings && prng_below(&r->random, 1u << r->load_halvings);
 }
 
 /* Returns true if the archive no longer leads from the standby's point to the newest one. */

@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "node/core/evaluation.h"
+#include "redis/command/follow.h"
 #include "redis/command/multi.h"
 #include "redis/encoding/change.h"
 #include "redis/protocol/reply_parse.h"
@@ -19,6 +20,12 @@ static uint64_t mix(uint64_t a, uint64_t b)
 static uint64_t term_of(const struct node_evaluation *e)
 {
     return mix(e->group, e->ballot);
+}
+
+/* A step copies rows without naming their keys. A standby has no other writes. */
+static bool is_standby_step(const struct node_evaluation *e)
+{
+    return e->view->follow.epoch & FOLLOW_STANDBY && e->effects.size;
 }
 
 /* ---- K1 ---- */
@@ -96,11 +103,11 @@ static uintptr_t last_change(const struct changed_keys *k, uint64_t id)
     return (uintptr_t)map_get(&k->changed, id);
 }
 
-/* A split or a merge may affect every watcher of the group. */
+/* A split, a merge or a standby's step may affect every watcher of the group. */
 static void note_range(struct changed_keys *k, const struct node_evaluation *e)
 {
     void *end = (void *)(uintptr_t)e->view->slot_hi;
-    if (e->view->structural || map_get(&k->range_end, term_of(e)) != end)
+    if (e->view->structural || is_standby_step(e) || map_get(&k->range_end, term_of(e)) != end)
         map_put(&k->changed, term_of(e), (void *)++k->clock);
     map_put(&k->range_end, term_of(e), end);
 }
@@ -185,7 +192,7 @@ void changed_keys_check(struct sim *s, struct changed_keys *k, const struct node
 {
     if (e->site != EVALUATION_AT_LEADER) return;
     learn_owners(k, e);
-    check_elements(s, k, e);
+    if (!is_standby_step(e)) check_elements(s, k, e);
     note_range(k, e);
     if (e->command) check_failure(s, k, e);
     note_changes(k, e);

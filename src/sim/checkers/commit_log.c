@@ -49,12 +49,21 @@ int64_t commit_log_true_ms(const struct sim *s)
     return WORLD_EPOCH_MS + (int64_t)(world_now(s->w) / MILLISECOND);
 }
 
+/* A standby's groups also take over the time of its primary, and keep it after a promotion. */
+static int64_t groups_ahead_ms(const struct sim *s)
+{
+    const struct sim *other = sim_may_be_standby(s) ? s->standby->site[!s->site] : NULL;
+    int64_t other_ms = other && (s->site || s->standby->changes) ? other->commit_log->ahead_ms : 0;
+    return other_ms > s->commit_log->ahead_ms ? other_ms : s->commit_log->ahead_ms;
+}
+
 void commit_log_observe_clock(struct sim *s, uint32_t host)
 {
     struct commit_log *l = s->commit_log;
     if (host >= s->nodes || !s->member[host].node) return;
     const struct node *n = s->member[host].node;
-    int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s), shift_ms = l->ahead_ms - ahead_ms;
+    int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
+    int64_t shift_ms = groups_ahead_ms(s) - ahead_ms;
     if (shift_ms > CLOCK_SKEW_MAX_MS && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
     if (n->commit_clock.latest == l->clock_seen[host]) return; /* it issued no timestamp */
     l->clock_seen[host] = n->commit_clock.latest;

@@ -2,6 +2,7 @@
 
 #include "node/core/rtt.h"
 #include "node/frontend/frontend.h"
+#include "node/groups/groups.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
 #include "sim/standby.h"
@@ -10,10 +11,10 @@
 #define SAMPLE_INTERVAL (5 * MILLISECOND)
 #define PROBE_INTERVAL  (200 * MILLISECOND) /* from the end of a probe to the client's next one */
 
-enum probe_kind { PROBE_WRITE, PROBE_BEGIN, PROBE_MSET, PROBE_KINDS }; /* one client for each */
+enum probe_kind { PROBE_ONE, PROBE_BEGIN, PROBE_TWO, PROBE_KINDS }; /* one client for each */
 
-static const char *const probe_names[PROBE_KINDS] = {"a write", "a BEGIN transaction",
-                                                     "an MSET of two slots"};
+static const char *const probe_names[PROBE_KINDS] = {"a command", "a BEGIN transaction",
+                                                     "a command on two slots"};
 
 struct probe {
     bool active;
@@ -21,7 +22,7 @@ struct probe {
     uint32_t hosts;  /* the majority, as a bit mask */
     uint32_t host;   /* the node of the majority that receives the requests */
     uint32_t starts; /* sum of the start counts of the majority's nodes */
-    char tag[2][8];  /* the hash tags of the keys; only an MSET uses the second */
+    char tag[2][8];  /* the hash tags of the keys; only PROBE_TWO uses the second */
     uint64_t began_at, next_at;
 };
 
@@ -56,12 +57,37 @@ static uint16_t probe_slot(const struct probe *probe, int key)
     return slot_of(bytes_str(probe->tag[key]));
 }
 
+static bool any_group_is_lost(struct sim *s, uint32_t hosts)
+{
+    uint32_t reachable = 0;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (majority_is_connected(s, hosts | 1u << i)) reachable |= 1u << i;
+    for (uint32_t g = 0; g < s->groups; g++)
+        if (members_newest_config(s, g, NULL) && !majority_holds_group(s, reachable, g))
+            return true;
+    return false;
+}
+
+/* G4: a standby's step has all keys, like a flush. */
+static bool step_is_in_doubt(struct sim *s, const struct probe *probe)
+{
+    for (uint32_t i = 0; sim_may_be_standby(s) && i < s->nodes; i++) {
+        const struct node *n = s->member[i].node;
+        if (!(probe->hosts >> i & 1) || !node_is_active(n)) continue;
+        for (int k = 0; k < 2; k++)
+            if (locks_prepared_owner(&group_at_slot(n, probe_slot(probe, k))->locks, BYTES("")))
+                return any_group_is_lost(s, probe->hosts);
+    }
+    return false;
+}
+
 static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum probe_kind kind)
 {
     return majority_reaches_clients(s, probe->host) && majority_is_connected(s, probe->hosts) &&
            majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 0)) &&
-           (kind != PROBE_MSET ||
-            majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 1)));
+           (kind != PROBE_TWO ||
+            majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 1))) &&
+           !step_is_in_doubt(s, probe);
 }
 
 /* Draws the slots and the receiving node, and looks for a majority that includes that node. It
@@ -108,7 +134,7 @@ static void probe_watch(struct progress *p, enum probe_kind kind)
         sim_fail(s, SIM_LIVENESS,
                  "%s (slots %u, %u) through node %u has not succeeded for %u ms, although the "
                  "nodes with mask %x are a healthy majority: %s",
-                 probe_names[kind], probe_slot(probe, 0), probe_slot(probe, kind == PROBE_MSET),
+                 probe_names[kind], probe_slot(probe, 0), probe_slot(probe, kind == PROBE_TWO),
                  probe->host + 1, (unsigned)(waited_ns / MILLISECOND), probe->hosts,
                  error[0] ? error : "no reply");
 }
@@ -147,6 +173,19 @@ static void sample(void *ctx)
 
 /* ---- requests and replies ---- */
 
+/* A standby rejects writes. */
+static void put_command(struct sim_client *c, char key[2][40], uint32_t keys)
+{
+    bool writes = !sim_may_be_standby(c->pool->s);
+    sim_client_put_head(c, 1 + keys * (writes ? 2 : 1));
+    sim_client_put_arg(c, keys == 1 ? writes ? "SET" : "GET" : writes ? "MSET" : "MGET");
+    for (uint32_t k = 0; k < keys; k++) {
+        sim_client_put_arg(c, key[k]);
+        if (writes) sim_client_put_arg(c, "1");
+    }
+    sim_client_put_end(c);
+}
+
 /* Each attempt has new keys, because an earlier attempt may be prepared and hold its keys. */
 static bool next_request(void *ctx, struct sim_client *c)
 {
@@ -160,14 +199,7 @@ static bool next_request(void *ctx, struct sim_client *c)
                  (unsigned long long)++p->keys_used);
     (c->id == PROBE_BEGIN ? sim_client_begin_interactive : sim_client_begin)(c, probe_names[c->id]);
     if (c->id == PROBE_BEGIN) sim_client_put(c, "BEGIN", NULL, NULL);
-    if (c->id == PROBE_MSET) {
-        sim_client_put_head(c, 5);
-        sim_client_put_arg(c, "MSET");
-        for (int k = 0; k < 2; k++) sim_client_put_arg(c, key[k]), sim_client_put_arg(c, "1");
-        sim_client_put_end(c);
-    } else {
-        sim_client_put(c, "SET", key[0], "1");
-    }
+    put_command(c, key, c->id == PROBE_TWO ? 2 : 1);
     if (c->id == PROBE_BEGIN) sim_client_put(c, "COMMIT", NULL, NULL);
     return probe->sent = true;
 }
@@ -178,23 +210,14 @@ static uint32_t choose_node(void *ctx, const struct sim_client *c)
     return p->probe[c->id].host;
 }
 
-static bool any_group_is_lost(struct sim *s, uint32_t hosts)
-{
-    uint32_t reachable = 0;
-    for (uint32_t i = 0; i < s->nodes; i++)
-        if (majority_is_connected(s, hosts | 1u << i)) reachable |= 1u << i;
-    for (uint32_t g = 0; g < s->groups; g++)
-        if (members_newest_config(s, g, NULL) && !majority_holds_group(s, reachable, g))
-            return true;
-    return false;
-}
-
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct progress *p = ctx;
     struct sim *s = p->s;
     struct probe *probe = &p->probe[c->id];
     (void)raw;
+    if (probe->sent && bytes_starts_with(bytes_str(c->first_error), "LOADING"))
+        probe_end(p, probe); /* the group has replied, but is between two restore points */
     if (!probe->sent || how != OUTCOME_DONE) return;
     uint64_t fault_ns = world_now(s->w) - p->faultless_at;
     SIM_COUNT(s, progress);
@@ -216,7 +239,7 @@ struct progress *progress_new(struct sim *s)
     struct progress *p = mem_zalloc(sizeof *p);
     p->s = s;
     world_after(s->w, SAMPLE_INTERVAL, sample, p);
-    if (s->follow || sim_may_be_standby(s)) return p; /* such a cluster rejects the probes */
+    if (s->follow) return p; /* such a cluster rejects the probes */
     p->pool = (struct client_pool){.ops = &ops_table, .ctx = p, .count = PROBE_KINDS};
     prng_init(&p->pool.random, hash_mix(s->options.seed ^ 0x70726f6265));
     client_pool_start(&p->pool, s);

@@ -2,6 +2,7 @@
 
 #include "redis/command/multi.h"
 #include "redis/command/scan_txn.h"
+#include "sim/standby.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/workloads/general_copies.h"
@@ -328,6 +329,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     w->pipeline[c->id].cut_off = false;
     w->pipeline[c->id].began_at = world_now(w->pool.s->w);
     if (w->quiet) return put_final_read(w, c);
+    if (sim_omits_request(w->pool.s)) return false;
     if (w->policy && c->id == 0)
         put_limit(w, c);
     else
@@ -485,11 +487,6 @@ struct general *general_new(struct sim *s)
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
     w->copies = general_copies_new(w->history);
     return w;
-}
-
-void general_slow_down(struct general *w)
-{
-    if (w) w->pool.think_ns *= 4;
 }
 
 void general_free(struct general *w)

@@ -19,7 +19,6 @@ struct general *general_new(struct sim *s);
 bool general_flushes_all(const struct general *w);
 void general_free(struct general *w);
 void general_stop_requests(struct general *w);
-void general_slow_down(struct general *w); /* to a quarter of its rate; w may be NULL */
 /* Makes the clients read every key. Call it once no other request can change the keys. */
 void general_require_final_reads(struct general *w);
 /* Returns true if no request is open or still required. Otherwise describes one in `missing`. */

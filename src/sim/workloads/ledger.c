@@ -227,6 +227,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     if (c->id >= WRITERS && t->pool.s->site == l->run->primary && l->run->changes % 2 == 0 &&
         client_pool_draw(c->pool, 0, 7))
         return false; /* other workloads cover a primary's reads */
+    if (sim_omits_request(t->pool.s)) return false;
     if (c->id >= WRITERS) return put_read(l, c, q), true;
     if (l->quiet) return false;
     if (!may_flush(l->run) || client_pool_draw(c->pool, 0, 40)) return put_transfer(l, c), true;
@@ -355,5 +356,5 @@ void ledger_stop_writes(struct ledger *l)
 {
     l->quiet = true;
     read_log(&l->site[0]);
-    read_log(&l->site[1]);
+    if (l->run->site[1]) read_log(&l->site[1]);
 }

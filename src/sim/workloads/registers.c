@@ -7,6 +7,7 @@
  * The checker's work is exponential in an object's writes with an unknown outcome. An object with
  * many of them is therefore retired: clients still read it, but write to a new one instead. */
 #include "ring/ring.h"
+#include "sim/standby.h"
 #include "sim/members.h"
 #include "sim/regions.h"
 #include "sim/workloads/reply.h"
@@ -718,6 +719,7 @@ static void client_send_next(struct client *c)
         c->must_read ? send_watched_read(c) : send_watched(c);
         return;
     }
+    if (sim_omits_request(l->s)) return;
     if (!c->reader && prng_chance(&l->random, l->multi_ppm)) {
         /* Prefer counters in hashes, because WATCH does not wait for a pending write that keeps the
          * size of a large hash. */
