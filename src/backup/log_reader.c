@@ -17,8 +17,9 @@
 #define POLLS_PER_LIST   25 /* polls without a result, after which the indexes are listed */
 #define MARKS_MAX        65536
 #define SPILL_FILES_MAX  64
-#define SPILL_FACTOR     8  /* the files have at most this many times bytes_max */
-#define EXPANSION        16 /* few objects expand to more than this many times their size */
+#define SPILL_FACTOR     8          /* the files have at most this many times bytes_max */
+#define EXPANSION        16         /* few objects expand to more than this many times their size */
+#define DISK_RESERVE     (1u << 30) /* the most that a node keeps free for compaction */
 #define REMEDY           "make a new standby with `synod restore --standby`"
 
 /* A data object that the plan needs and that has not been read completely. */
@@ -159,15 +160,17 @@ static void drop_file(struct log_reader *r, struct wanted *w)
 }
 
 /* Reading decrypts the bytes in place, so they are kept before it is known whether they fit. The
- * files leave at least their own limit free on the disk. */
+ * files leave DISK_RESERVE and their own limit free. A node with less might reject the steps that
+ * would release them. */
 static void keep_in_file(struct log_reader *r, struct wanted *w, struct bytes stored)
 {
     struct statvfs disk;
     uint64_t bytes_max = (uint64_t)SPILL_FACTOR * r->bytes_max;
+    uint64_t free_min = bytes_max + (MUTANT(standby_files_use_reserve) ? 0 : DISK_RESERVE);
     bool may_fit = !w->resumed && r->held_bytes + EXPANSION * stored.size <= r->bytes_max;
     if (!r->spill_dir || may_fit || r->spilled_files == SPILL_FILES_MAX ||
         r->spilled_bytes + stored.size > bytes_max || statvfs(r->spill_dir, &disk) != 0 ||
-        (uint64_t)disk.f_bavail * disk.f_frsize < bytes_max + stored.size)
+        (uint64_t)disk.f_bavail * disk.f_frsize < free_min + stored.size)
         return;
     w->file = open(r->spill_dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     if (w->file < 0) return;
