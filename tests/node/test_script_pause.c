@@ -491,7 +491,7 @@ TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
     client_sendf(k, CHAIN_WALK "0");
     cluster_run(&r.c, 9000);
     assert_int_equal(k->got.size, 0);
-    expect_prefix(&r, k, "-ERR the script did not finish within its deadline");
+    expect_prefix(&r, k, "-ERR the script did not finish within its deadline (10 s, or more");
     client_check(k, "DEL n1", ":1\r\n");
     rig_deinit(&r);
 }

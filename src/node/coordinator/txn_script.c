@@ -33,8 +33,9 @@
 #define COMMIT_MARGIN    (250 * MS) /* a run is stopped this long before its deadline */
 
 #define ERR_DEADLINE                                                                               \
-    "ERR the script did not finish within its deadline of 10 s, which includes waiting for keys "  \
-    "and for other scripts; nothing was changed. Declare its keys, or do less work per call"
+    "ERR the script did not finish within its deadline (10 s, or more between distant nodes), "    \
+    "which includes waiting for keys and for other scripts; nothing was changed. Declare its "     \
+    "keys, or do less work per call"
 
 #define ERR_MEMORY                                                                                 \
     "OOM this node has used up its memory budget (node-memory), which includes the memory of all " \
