@@ -399,7 +399,8 @@ TEST(round_trips_for_undeclared_keys_extend_the_deadline_up_to_a_limit)
     began = world_now(c.w);
     client_sendf(k, "%s 80", walk);
     while (!take_reply(k) && k->conn) cluster_run(&c, 10);
-    assert_in_range(ms_since(began), 10000 + 23 * 600, 10000 + 25 * 600);
+    assert_true(bytes_starts_with(buf_bytes(&reply), "-ERR the script did not finish"));
+    assert_in_range(ms_since(began), 10000 + 21 * 600, 10000 + 25 * 600);
     stop();
 }
 

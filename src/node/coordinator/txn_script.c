@@ -394,7 +394,7 @@ void transaction_script_run(struct transaction *t)
         s->state = RUN_READY;
     } else if (!transaction_leader_is_unchanged(t)) {
         transaction_retry(t);
-    } else if (!t->view && n->now + COMMIT_MARGIN > t->deadline) {
+    } else if (!t->view && n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
         timeout_count(n, TIMEOUT_LONG);
         transaction_reject_with(t, ERR_DEADLINE);
     } else if (!budget_available(n)) {
