@@ -298,7 +298,7 @@ static void enlarge_segments(struct sim *standby, const struct sim *primary)
     uint64_t bytes = 0;
     for (const struct member *m = primary->member; m < primary->member + primary->nodes; m++)
         if (bytes < 2 * m->config.wal_segment_bytes) bytes = 2 * m->config.wal_segment_bytes;
-    /* Real steps have at most 1 MiB, whereas here the largest node determines their size. */
+    /* Real segments hold any ordinary step. Here, the applier's node may make too large ones. */
     for (const struct member *m = standby->member; m < standby->member + standby->nodes; m++)
         if (bytes < m->config.wal_segment_bytes) bytes = m->config.wal_segment_bytes;
     for (struct member *m = standby->member; m < standby->member + standby->nodes; m++) {
@@ -319,7 +319,7 @@ static void await_standby(struct standby_run *t, struct sim *s, uint64_t bound, 
     while (!s->stop && !done(s, missing, sizeof missing)) {
         struct sim *standby = t->site[!t->primary];
         const struct applier_status *a = find_applier(standby);
-        if (a && strstr(a->error, "--wal-segment-size"))
+        if (a && (strstr(a->error, "does not fit") || strstr(a->error, "would write")))
             enlarge_segments(standby, t->site[t->primary]);
         if (a && a->state.point_ms > point_ms) {
             if (point_ms && a->steps > steps && is_behind(t, a))
