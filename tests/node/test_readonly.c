@@ -22,16 +22,21 @@ static int64_t read_number(struct client *k, const char *name)
     return v;
 }
 
-static int64_t read_at_replicas(struct client *k)
+static int64_t statistic(struct client *k, const char *field)
 {
     struct buf reply = {0};
     client_sendf(k, "INFO stats");
     struct bytes r = client_reply(k, &reply);
-    const uint8_t *at = memmem(r.data, r.size, "follower_reads:", 15);
+    const uint8_t *at = memmem(r.data, r.size, field, strlen(field));
     assert_non_null(at);
-    int64_t v = strtoll((const char *)at + 15, NULL, 10);
+    int64_t v = strtoll((const char *)at + strlen(field), NULL, 10);
     buf_deinit(&reply);
     return v;
+}
+
+static int64_t read_at_replicas(struct client *k)
+{
+    return statistic(k, "follower_reads:");
 }
 
 /* Starts a cluster and returns a client of node 0. That node may learn that an entry is chosen only
@@ -44,6 +49,21 @@ static struct client *lagging(struct cluster *c, const char *readonly)
     struct client *k = client_open(c, 0);
     client_check(k, readonly, "+OK\r\n");
     return k;
+}
+
+TEST(readonly_reads_count_as_hits_and_misses)
+{
+    struct cluster c;
+    struct client *k = lagging(&c, "READONLY");
+    client_sendf(k, "SET %s 1", key[1]);
+    client_expect(k, "+OK\r\n");
+    cluster_run(&c, 500);
+    client_sendf(k, "GET %s\r\nGET {%s}absent", key[1], key[1]);
+    client_expect(k, "$1\r\n1\r\n$-1\r\n");
+    assert_int_equal(read_at_replicas(k), 2);
+    assert_int_equal(statistic(k, "keyspace_hits:"), 1);
+    assert_int_equal(statistic(k, "keyspace_misses:"), 1);
+    cluster_deinit(&c);
 }
 
 TEST(a_readonly_client_reads_its_own_writes)

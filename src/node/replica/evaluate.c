@@ -464,7 +464,9 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
                            struct eval_options o, struct buf *out)
 {
     struct evaluation run = {cmd, a, {out, o.version}, g, &o};
-    return read_applied(&run, 0, prng_u64(&g->node->random)) == EVAL_DONE;
+    if (read_applied(&run, 0, prng_u64(&g->node->random)) != EVAL_DONE) return false;
+    replica_count_command(g->node, cmd, &g->node->view);
+    return true;
 }
 
 /* R9: a read of one key takes effect directly after the write that it sees. The keys of any other
