@@ -103,6 +103,13 @@ void regions_heal(struct sim *s)
             }
 }
 
+void regions_approach(struct sim *s)
+{
+    for (uint32_t a = 0; s->regions && a < s->regions->zones; a++)
+        for (uint32_t b = 0; b < a; b++)
+            if (regions_rtt(s, a, b) > 30 * MILLISECOND) regions_set_rtt(s, a, b, 30 * MILLISECOND);
+}
+
 bool regions_route_is_degraded(const struct sim *s, uint32_t from, uint32_t to)
 {
     const struct regions *r = s->regions;

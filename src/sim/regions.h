@@ -45,6 +45,8 @@ bool regions_shuns_host(const struct sim *s, uint32_t host);
 bool regions_route_is_degraded(const struct sim *s, uint32_t from, uint32_t to);
 /* Shortens each route that is slower than a detour through a third zone. */
 void regions_heal(struct sim *s);
+/* Shortens each route to a round trip of at most 30 ms. */
+void regions_approach(struct sim *s);
 /* These three functions need sim.regions. `a` and `b` are different zones. */
 uint32_t regions_hosts(const struct sim *s, uint32_t zone);
 uint64_t regions_rtt(const struct sim *s, uint32_t a, uint32_t b);

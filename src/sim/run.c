@@ -433,6 +433,8 @@ static void await_convergence(struct sim *s)
             fewest = groups;
             bound += regions_stretch(s, MERGE_BOUND);
         }
+        /* An idle feed writes all the time, so a distant follower may always be an entry behind. */
+        if (sim_has(s, SIM_WITH_FEEDS) && world_now(s->w) >= began + bound / 2) regions_approach(s);
         if (world_now(s->w) >= began + bound)
             sim_fail(s, SIM_LIVENESS, "the cluster has not converged after %u s: %s",
                      (unsigned)(bound / SECOND), missing);
