@@ -375,6 +375,22 @@ TEST(a_forced_promotion_applies_the_newest_point_and_stops_the_old_primary)
     tear_down(&t);
 }
 
+TEST(a_forced_promotion_ends_although_restore_points_arrive_during_each_step)
+{
+    struct fixture t;
+    set_up(&t);
+    struct command_run r = command(PROMOTION_FORCED, &t.b, NULL);
+    world_link(t.b.c.w, 0, 1)->latency_ns = world_link(t.b.c.w, 1, 0)->latency_ns =
+        120 * MILLISECOND;
+    cluster_run(&t.a.c, 5000);
+    assert_int_equal(write_both(&t), 1);
+    cluster_run(&t.a.c, 400);
+    for (uint64_t began = world_now(t.a.c.w); is_running(&r); step(&r))
+        assert_true(world_now(t.a.c.w) - began < 15000 * MILLISECOND);
+    assert_true(has_role(&t.b, "primary") && has_all_writes(&t, &t.b));
+    tear_down(&t);
+}
+
 TEST(a_forced_promotion_without_the_store_marks_it_later_and_can_be_undone)
 {
     struct fixture t;

@@ -122,7 +122,6 @@ static void set_error(struct applier *a, struct bytes text, bool stuck)
                  (const char *)text.data);
     (void)snprintf(s->error, sizeof s->error, "%.*s", size, (const char *)text.data);
     s->stuck = stuck;
-    s->caught_up = false;
     s->errors++;
 }
 
@@ -154,7 +153,7 @@ static void forget(struct applier *a)
     drop_pending(a);
     standby_builder_free(a->builder);
     a->builder = NULL;
-    a->fetch_is_current = a->must_adopt = a->status.caught_up = a->status.stalled = false;
+    a->fetch_is_current = a->must_adopt = a->status.stalled = false;
     a->grown_at = a->node->now;
     a->barriers = 0;
     a->next_stamp = 0;
@@ -458,7 +457,7 @@ static void on_fetched(void *ctx)
         if (!can_advance) set_fetch_error(a, f->error.text, f->result != ARCHIVE_FAILED);
         return;
     }
-    a->status.polled_at = n->now;
+    if (f->is_drained) a->status.drains++, a->status.drained_ms = f->position.point_ms;
     if (f->result == ARCHIVE_END && n->now > a->grown_at + STALLED_INTERVALS * interval(n))
         a->status.stalled = true;
     if (f->result == ARCHIVE_END) a->fetch_at = n->now + interval(n) / POLLS_PER_INTERVAL;
@@ -514,7 +513,6 @@ static void fetch_tick(struct applier *a)
     if (!follows(a) && !a->fetch_is_current && f->reader) return f->restarts = true, start_fetch(a);
     if (!follows(a) || a->must_load || f->has_batch) return;
     bool is_idle = !a->pending.exists && !a->status.state.loading;
-    a->status.caught_up = a->fetch_is_current && f->result == ARCHIVE_END && is_idle;
     if (!node_due(a->node, a->fetch_at)) return;
     if (standby_has_lost_steps(&a->status.state))
         set_fetch_error(a,
@@ -620,7 +618,7 @@ static struct applier *follow_leadership(struct node *n, const struct group *g)
         a->loaded = false, a->may_be_behind = true;
         a->ballot = leading ? g->leadership.ballot : 0;
         a->load_position = leading ? g->shard->written_high : 0;
-        a->send_at = a->fetch_at = a->status.polled_at = a->checked_epoch = a->checking_epoch = 0;
+        a->send_at = a->fetch_at = a->checked_epoch = a->checking_epoch = 0;
         a->status.error[0] = 0;
         a->status.stuck = a->fetch_failed = false;
     }

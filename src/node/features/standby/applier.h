@@ -16,9 +16,11 @@
 
 struct applier_status {
     struct standby_state state;
-    bool caught_up;     /* the last poll found nothing newer than state.point_ms */
-    bool stalled;       /* the polls of the last ten intervals have found no new restore point */
-    uint64_t polled_at; /* node time of the last successful read of the archive, or 0 */
+    bool stalled; /* the polls of the last ten intervals have found no new restore point */
+    /* The number of fetches that have reached the end of the archive, and the last one's restore
+     * point. The fetch after such a one looks for newer indexes. */
+    uint64_t drains;
+    int64_t drained_ms;
     /* The error is not a failure of the store or of a group, so it probably needs the operator. The
      * applier retries every error nevertheless. */
     bool stuck;

@@ -54,6 +54,7 @@ static bool add_entries(struct standby_fetch *f)
             if (!standby_builder_add(f->builder, &entry)) return f->rejected_ms = added_ms, false;
         } else if ((fills && log_reader_is_drained(f->reader)) || fills++ == FILLS_MAX ||
                    (f->result = log_reader_fill(f->reader, &f->error)) != ARCHIVE_OK) {
+            f->is_drained = f->result == ARCHIVE_END || log_reader_is_drained(f->reader);
             break;
         }
     }
@@ -66,6 +67,7 @@ void standby_fetch_run(struct standby_fetch *f)
     f->result = ARCHIVE_OK;
     f->rejected_ms = 0;
     f->fetched_bytes = 0;
+    f->is_drained = false;
     if (!f->reader) return;
     bool added = add_entries(f);
     f->fetched_bytes = log_reader_take_fetched(f->reader);

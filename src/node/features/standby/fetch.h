@@ -26,6 +26,7 @@ struct standby_fetch {
     enum archive_result result; /* ARCHIVE_END: the archive has nothing newer */
     struct object_error error;
     int64_t rejected_ms; /* the millisecond of an entry that the builder rejected, or 0 */
+    bool is_drained;     /* it has read all the log that its last poll of the archive has found */
     bool has_batch;
     struct standby_batch batch;   /* the caller takes the effects */
     struct log_position position; /* the end of the last batch */

@@ -119,7 +119,8 @@ static bool yield_has_expired(struct node *n)
     return true;
 }
 
-/* Returns true once a forced promotion has applied all that it can read. */
+/* Returns true once a forced promotion has applied all that the archive had when it began, or all
+ * that it can read. The old primary may still be adding restore points, as fast as steps commit. */
 static bool force_may_end(struct node *n)
 {
     struct role_leader *l = leader_of(n);
@@ -127,7 +128,10 @@ static bool force_may_end(struct node *n)
     if (!s) return false;
     if (s->steps + s->fetched_bytes != l->progress)
         l->progress = s->steps + s->fetched_bytes, l->progress_at = n->now;
-    return s->stuck || (s->caught_up && s->polled_at > l->revision_at) ||
+    if (!l->force.drains) l->force.drains = s->drains + 2; /* the next may have polled earlier */
+    if (s->drains >= l->force.drains && (!l->force.point_ms || MUTANT(promotion_chases_primary)))
+        l->force.point_ms = s->drained_ms;
+    return s->stuck || (l->force.point_ms && s->state.point_ms >= l->force.point_ms) ||
            n->now >= l->progress_at + (*s->error ? FORCE_FAILING_NS : FORCE_SILENT_NS) ||
            MUTANT(promotion_forced_early);
 }
@@ -311,6 +315,7 @@ static void on_read(void *ctx, struct parsed_reply got)
     if (r.row.revision != l->revision) {
         l->revision = r.row.revision;
         l->revision_at = l->progress_at = n->now;
+        l->force.drains = 0, l->force.point_ms = 0;
         l->successor = 0, l->disputed = false;
     }
     l->is_current = true;
@@ -338,6 +343,7 @@ void promotion_tick(struct node *n)
         l->is_current = false;
         l->read_at = 0;
         l->revision_at = l->progress_at = n->now;
+        l->force.drains = 0, l->force.point_ms = 0;
     }
     if (l->reading || l->changing) return;
     if (l->is_current) decide(n);

@@ -49,6 +49,12 @@ struct role_leader {
     uint64_t read_at;
     uint64_t revision, revision_at;
     uint64_t progress, progress_at; /* of the applier */
+    /* During a forced promotion: the applier's count of drains from which on they began after the
+     * command, and the restore point of such a drain. 0 means not known yet. */
+    struct {
+        uint64_t drains;
+        int64_t point_ms;
+    } force;
     struct store_job own, source, owed;
     uint64_t watch_at;       /* the earliest time of the next STORE_WATCH */
     struct retirement found; /* in this cluster's backup, by the last job */
