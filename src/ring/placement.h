@@ -224,6 +224,9 @@ struct placement_limits {
      * move. If one group always came first, two plans could move it back and forth forever, each as
      * the first part of a different way to a balance. */
     uint32_t first_group;
+    /* If not NULL, only the moves that it accepts are considered. */
+    bool (*permits)(void *ctx, const struct placement_move *move);
+    void *ctx;
 };
 
 /* Selects the replica moves to start now from a placement plan (`targets`), most urgent first.

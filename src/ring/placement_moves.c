@@ -135,6 +135,7 @@ static int drop_value(const struct placement_input *in, const struct placement_g
 struct search {
     const struct placement_input *in;
     const struct placement_group *g;
+    const struct placement_limits *limits;
     uint16_t add[PLACEMENT_REPLICAS_MAX], drop[PLACEMENT_REPLICAS_MAX]; /* the candidates */
     unsigned add_count, drop_count;
     struct placement_move best;
@@ -150,7 +151,10 @@ static void consider(struct search *s, struct placement_move move)
             return;
         if (after > 0) value += 32; /* more than any two removals */
     }
-    if (value > s->best_value) s->best = move, s->best_value = value;
+    move.group = s->g->id;
+    if (value <= s->best_value) return;
+    if (s->limits->permits && !s->limits->permits(s->limits->ctx, &move)) return;
+    s->best = move, s->best_value = value;
 }
 
 static void consider_growing(struct search *s, unsigned lack)
@@ -184,7 +188,7 @@ static void consider_shrinking(struct search *s)
 static void start_move(struct moves *m, const struct placement_group *g,
                        const struct placement_target *t)
 {
-    struct search s = {.in = m->in, .g = g};
+    struct search s = {.in = m->in, .g = g, .limits = &m->limits};
     unsigned missing = 0;
     for (size_t i = 0; i < t->count; i++) {
         if (has(g->node, g->count, t->node[i])) continue;
@@ -197,7 +201,6 @@ static void start_move(struct moves *m, const struct placement_group *g,
     if (!s.best_value) consider_replacing(&s);
     if (!missing) consider_shrinking(&s);
     if (!s.best_value) return;
-    s.best.group = g->id;
     if (s.best.add) {
         s.best.source = source_of(m->in, g);
         if (!below_limit(m, s.best.source)) return;

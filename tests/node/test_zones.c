@@ -257,6 +257,22 @@ TEST(two_zones_and_a_witness_keep_every_write_when_a_zone_is_lost)
     }
 }
 
+/* The witness would improve the zones most, but cannot replace a data voter beside a dead one. */
+TEST(a_dead_voter_is_replaced_before_a_witness_takes_the_place_of_a_live_one)
+{
+    struct cluster c;
+    start(&c, "bba", 2, 3);
+    expect(&c, 0, "SYNOD SET moves-max 0", "+OK\r\n");
+    join(&c, 'C'), join(&c, 'a');
+    expect(&c, 0, "SYNOD SET survive zone", "+OK\r\n");
+    cluster_kill(&c, 2);
+    cluster_run(&c, 9000);
+    expect(&c, 0, "SYNOD SET moves-max 2", "+OK\r\n");
+    cluster_run(&c, 8000);
+    expect(&c, 0, "SYNOD STATUS", "*\"survives_zone_loss\":true*");
+    cluster_deinit(&c);
+}
+
 TEST(a_spare_node_in_a_full_zone_does_not_block_a_rolling_restart)
 {
     struct cluster c;

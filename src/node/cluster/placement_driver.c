@@ -200,6 +200,7 @@ static bool remove_replaced_node(struct placement_driver *d)
 /* ---- planning ---- */
 
 struct plan {
+    struct node *owner;
     struct placement_node node[NODE_POSITIONS];
     struct placement_group *group;
     struct placement_target *target;
@@ -276,7 +277,7 @@ static void plan_group(struct plan *p, struct node *n, const struct ring_group *
 
 static bool plan_make(struct plan *p, struct node *n)
 {
-    *p = (struct plan){0};
+    *p = (struct plan){.owner = n};
     p->group = mem_zalloc((n->group_count + 1) * sizeof *p->group);
     p->target = mem_zalloc((n->group_count + 1) * sizeof *p->target);
     p->running = mem_zalloc((n->group_count + 1) * sizeof *p->running);
@@ -493,16 +494,17 @@ static bool request_merge(struct placement_driver *d)
 /* A voter is not dropped without a replacement, even if its node is dead, unless the group has too
  * many. The smaller group would need all of its remaining voters, and the dead node may return with
  * its disk. */
-static bool may_move(const struct placement_driver *d, const struct plan *p,
-                     const struct placement_move *m)
+static bool may_move(void *plan, const struct placement_move *m)
 {
+    const struct plan *p = plan;
+    const struct node *n = p->owner;
     const struct placement_group *g = planned_group(p, m->group);
-    const struct paxos_config *now = &group_of(d->node, m->group)->row.config;
+    const struct paxos_config *now = &group_of(n, m->group)->row.config;
     if (p->in.options.survive_zone &&
-        !is_reachable_target(d->node, zone_voters(now), voters_after(p, m).set))
+        !is_reachable_target(n, zone_voters(now), voters_after(p, m).set))
         return false;
     if (m->add) return ring_can_add_replica(now);
-    return !g || g->count > d->node->ring.replicas;
+    return !g || g->count > n->ring.replicas;
 }
 
 /* Returns true if the move only improves the balance, and neither adds redundancy nor empties a
@@ -522,13 +524,13 @@ static bool next_move(struct placement_driver *d, struct plan *p, bool hold_opti
 {
     struct placement_move move[MOVE_CANDIDATES_MAX];
     if (p->running_count >= d->node->ring.moves_max) return false;
-    size_t count = placement_first_moves(
-        &p->in, p->target, p->running, p->running_count,
-        (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX, d->next_group},
-        p->scratch, move);
+    struct placement_limits limits = {MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX, d->next_group,
+                                      MUTANT(refused_move_blocks_others) ? NULL : may_move, p};
+    size_t count = placement_first_moves(&p->in, p->target, p->running, p->running_count, limits,
+                                         p->scratch, move);
     for (size_t i = 0; i < count; i++) {
-        if (!may_move(d, p, &move[i]) || (hold_optional && is_optional(d->node, p, &move[i])))
-            continue;
+        if (hold_optional && is_optional(d->node, p, &move[i])) continue;
+        if (MUTANT(refused_move_blocks_others) && !may_move(p, &move[i])) continue;
         *out = move[i];
         d->next_group = out->group + 1;
         return true;
