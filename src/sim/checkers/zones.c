@@ -218,7 +218,7 @@ static void on_snapshot(struct zone_checks *k, const struct sim_client *c, enum 
         reply_find(raw, "ERR there are").data || reply_find(raw, "would write more than").data;
     if (how == OUTCOME_DONE && !reply_is_error(raw))
         SIM_COUNT(s, zone_snapshots);
-    else if (!at_limit && node_cluster_version(members_newest_map(s)) == CLUSTER_VERSION)
+    else if (!at_limit)
         sim_fail(s, SIM_LIVENESS, "a snapshot through node %u failed in a steady state: %.*s",
                  c->node + 1, (int)raw.size, (const char *)raw.data);
     k->step = ASK_STATUS;
@@ -240,7 +240,10 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     bool agrees = reply_find(raw, safe ? "zone_loss_survived:1" : "zone_loss_survived:0").data;
     if (!agrees && (safe || !damaged_node_runs(s))) return;
     safe ? SIM_COUNT(s, zone_status_safe) : SIM_COUNT(s, zone_status_at_risk);
-    k->step = TAKE_SNAPSHOT;
+    if (node_cluster_version(members_newest_map(s)) == CLUSTER_VERSION)
+        k->step = TAKE_SNAPSHOT;
+    else /* the previous version's freeze fails over distance, after many attempts */
+        k->host++;
 }
 
 /* A setting is refused while the cluster lacks the nodes for it. */
