@@ -1,6 +1,7 @@
 #include "sim/checkers/commit_log.h"
 
 #include "node/core/core.h"
+#include "node/replica/group.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "sim/standby.h"
@@ -49,12 +50,36 @@ int64_t commit_log_true_ms(const struct sim *s)
     return WORLD_EPOCH_MS + (int64_t)(world_now(s->w) / MILLISECOND);
 }
 
+static int64_t later(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
 /* A standby's groups also take over the time of its primary, and keep it after a promotion. */
 static int64_t groups_ahead_ms(const struct sim *s)
 {
     const struct sim *other = sim_may_be_standby(s) ? s->standby->site[!s->site] : NULL;
-    int64_t other_ms = other && (s->site || s->standby->changes) ? other->commit_log->ahead_ms : 0;
-    return other_ms > s->commit_log->ahead_ms ? other_ms : s->commit_log->ahead_ms;
+    int64_t ms = later(s->commit_log->ahead_ms, s->commit_log->drifted_ms);
+    if (!other || (!s->site && !s->standby->changes)) return ms;
+    return later(ms, later(other->commit_log->ahead_ms, other->commit_log->drifted_ms));
+}
+
+/* A group's time advances by at least 15/16 of its leader's monotonic clock, so a clock that is
+ * more than 1/15 too fast takes it ahead of all wall clocks. The upgrade of a feed passes that time
+ * on to the commit clock. */
+static void observe_drift(struct sim *s, const struct node *n)
+{
+    struct commit_log *l = s->commit_log;
+    if (s->drift_ppm <= 1000000 / (VIEW_CATCH_UP_DIVISOR - 1)) return;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (!g->leading || !g->leadership.time_ms) continue;
+        int64_t passed = (int64_t)((n->now - g->leadership.time_at) / MS);
+        int64_t ms = g->leadership.time_ms + passed - passed / VIEW_CATCH_UP_DIVISOR;
+        l->drifted_ms = later(l->drifted_ms, ms - commit_log_true_ms(s));
+    }
+    if (sim_has(s, SIM_WITH_FEEDS) && sim_has(s, SIM_WITH_UPGRADE))
+        l->ahead_ms = later(l->ahead_ms, l->drifted_ms);
 }
 
 void commit_log_observe_clock(struct sim *s, uint32_t host)
@@ -62,6 +87,7 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     struct commit_log *l = s->commit_log;
     if (host >= s->nodes || !s->member[host].node) return;
     const struct node *n = s->member[host].node;
+    observe_drift(s, n);
     int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
     int64_t shift_ms = groups_ahead_ms(s) - ahead_ms;
     if (shift_ms > CLOCK_SKEW_MAX_MS && shift_ms > l->shift_ms) l->shift_ms = shift_ms;

@@ -45,6 +45,7 @@ struct commit_log {
     uint64_t newest_ts;
     /* The largest differences so far between the true time and the time that a node used. */
     int64_t ahead_ms, behind_ms;
+    int64_t drifted_ms; /* the largest lead of a group's time, in runs with extreme drift */
     /* The most by which a group's time can have been ahead of a node's clock, or 0 if that was
      * never more than G15 allows. Nodes subtract up to this from the expiry times that they show.
      */
