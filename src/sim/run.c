@@ -17,6 +17,7 @@
 #include "sim/workloads/backup.h"
 #include "sim/workloads/bank.h"
 #include "sim/workloads/cache.h"
+#include "sim/workloads/client.h"
 #include "sim/workloads/db_snapshot.h"
 #include "sim/workloads/follow.h"
 #include "sim/workloads/feed.h"
@@ -32,6 +33,8 @@
 /* Longer than LIVENESS_BOUND because a node that has not noticed a client's disconnect keeps
  * retrying that client's transaction for up to 10 s. */
 #define CLIENTS_BOUND (2 * LIVENESS_BOUND)
+/* Between regions, each request of the last pipelines can need a round trip of its own. */
+#define PIPELINES_BOUND (POOL_CLIENTS_MAX * SIM_PIPELINE_MAX * 100 * MILLISECOND)
 /* The part of CLIENTS_BOUND that is for serving the overload workload's backlog. */
 #define BACKLOG_ALLOWANCE (2 * SECOND)
 /* A job may spend five failed snapshot attempts of 10 s each, and an unresponsive node times out
@@ -504,7 +507,7 @@ static void phase_liveness(struct sim *s)
     await_convergence(s);
     append_require_final_reads(s->append);
     general_require_final_reads(s->general);
-    sim_await(s, world_now(s->w), CLIENTS_BOUND, clients_done);
+    sim_await(s, world_now(s->w), CLIENTS_BOUND + (s->regions ? PIPELINES_BOUND : 0), clients_done);
     sim_await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
     job_workload_start_cleanup(s->jobs);
     sim_await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
