@@ -448,6 +448,25 @@ TEST(the_late_deletion_of_a_key_that_expired_before_watch_is_not_a_change)
     cluster_deinit(&c);
 }
 
+/* Each of these writes reaches the group as a mere deletion of the expired key. */
+TEST(an_expired_key_that_is_set_and_deleted_after_watch_has_changed)
+{
+    static const char *const writes[] = {"SET a 2;DEL a;COMMIT",
+                                         "ROLLBACK;MULTI;SET a 2;DEL a;EXEC"};
+    for (size_t i = 0; i < 2; i++) {
+        struct cluster c;
+        cluster_init(&c, 1, 1, 1);
+        struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+        run_all(other, "SET a 1 PX 20");
+        cluster_run(&c, 21);
+        run_all(other, "BEGIN;GET a");
+        run_all(k, "WATCH a");
+        run_all(other, writes[i]);
+        assert_false(exec_runs(k, "SET a 3"));
+        cluster_deinit(&c);
+    }
+}
+
 /* Group 1 has the same leader throughout, but does not see the write. */
 TEST(a_write_between_a_split_and_a_merge_aborts_the_transaction)
 {

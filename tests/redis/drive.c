@@ -110,7 +110,7 @@ static struct bytes changed(const struct world *w, struct bytes key)
 {
     struct watch watch = {0};
     uint64_t version = watch_begin(&watch, 0, key, false);
-    if (w->wrote) multi_report_changes(&watch, buf_bytes(&w->effects));
+    if (w->wrote) multi_report_changes(&watch, buf_bytes(&w->effects), false);
     bool same = watch_version(&watch, 0, key) == version;
     watch_clear(&watch);
     return same ? BYTES(":0\r\n") : BYTES(":1\r\n");

@@ -23,12 +23,19 @@ void replica_wake_all(struct group *g)
     if (g->waits.count) waits_written_all(&g->waits, g->node->hooks.replica->wake, NULL);
 }
 
+static bool merges_commands(const struct command *cmd)
+{
+    return cmd && !MUTANT(watch_misses_short_life) &&
+           (cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE ||
+            txn_is_group_command(cmd));
+}
+
 /* A deletion wakes clients too, because XREADGROUP fails when its stream is deleted. */
-static void notify_waiters(struct group *g, const struct view *v)
+static void notify_waiters(struct group *g, const struct command *cmd, const struct view *v)
 {
     struct key_change c;
     if (watch_any(&g->watch) && !v->begins_watch)
-        multi_report_changes(&g->watch, buf_bytes(&v->effects));
+        multi_report_changes(&g->watch, buf_bytes(&v->effects), merges_commands(cmd));
     if (!g->waits.count && !g->lock_queue.pops) return;
     for (struct changes list = changes_of(buf_bytes(&v->effects)); changes_next(&list, &c);)
         c.kind == CHANGE_WIPED ? replica_wake_all(g) : replica_wake_key(g, c.key);
@@ -76,7 +83,7 @@ void replica_wrote(struct group *g, const struct write_origin *o, struct reply_b
     if (leader_hooks_any(g)) leader_hooks_written(g, effects);
     if (!(MUTANT(watch_misses_exec) && cmd && cmd->kind == CMD_IS_BATCH) &&
         !(MUTANT(commit_wakes_nobody) && cmd && txn_is_group_command(cmd)))
-        notify_waiters(g, v);
+        notify_waiters(g, cmd, v);
     if (!v->messages.size && !n->invalidation.enabled) return;
 
     if (cmd) effects = txn_announced_effects(cmd, o->args, effects);

@@ -172,12 +172,13 @@ static bool watches_still_live(struct view *v, struct bytes watches)
 
 /* A flush changes only the keys that existed, so has_lost_nothing detects it instead. A hidden
  * object has the same name in every database. */
-void multi_report_changes(struct watch *watch, struct bytes effects)
+void multi_report_changes(struct watch *watch, struct bytes effects, bool are_merged)
 {
     struct key_change c;
     for (struct changes list = changes_of(effects); watch_any(watch) && changes_next(&list, &c);) {
         if (c.kind == CHANGE_WIPED) continue;
-        if (c.db != KEYS_HIDDEN_DB) watch_written(watch, c.db, c.key, c.kind == CHANGE_DELETED);
+        bool only_deleted = c.kind == CHANGE_DELETED && !are_merged;
+        if (c.db != KEYS_HIDDEN_DB) watch_written(watch, c.db, c.key, only_deleted);
         for (uint8_t db = 0; c.db == KEYS_HIDDEN_DB && db < KEYS_DATABASES; db++)
             watch_written(watch, db, c.key, false);
     }
@@ -204,7 +205,7 @@ void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
     for (uint32_t i = 2; i < a->count; i++)
         if (object_get(v, a->v[i], &o) == OBJECT_MISSED || !fields_drop_expired(v, a->v[i], &o))
             return;
-    if (v->leader.watch) multi_report_changes(v->leader.watch, buf_bytes(&v->effects));
+    if (v->leader.watch) multi_report_changes(v->leader.watch, buf_bytes(&v->effects), false);
     v->begins_watch = true;
     reply_array(out, a->count - 2);
     for (uint32_t i = 2; i < a->count && !v->missed; i++) {

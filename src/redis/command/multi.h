@@ -50,8 +50,9 @@ void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes k
  * its WATCH. Also returns false if the leader has changed since then, or after a cache miss. */
 bool multi_watches_unchanged(struct view *v, struct bytes watches);
 /* Makes the EXEC of every client fail that watches a key which the effects change. The leader calls
- * this after each evaluation, unless view.begins_watch is set. */
-void multi_report_changes(struct watch *watch, struct bytes effects);
+ * this after each evaluation, unless view.begins_watch is set. `are_merged` means that the effects
+ * are the net result of several commands, so that a deletion may hide a new value of the key. */
+void multi_report_changes(struct watch *watch, struct bytes effects, bool are_merged);
 /* Returns true if a group's leader can evaluate the command as part of a transaction: it is a data
  * command with keys, or it publishes a message. */
 bool multi_accepts(const struct command *c);
