@@ -498,6 +498,36 @@ TEST(the_only_replica_keeps_serving_and_reports_the_pending_rebuild)
     cluster_deinit(&c);
 }
 
+/* The other data replica was declared dead, so nobody has kept the log that it needs. */
+TEST(a_replica_that_needs_a_snapshot_is_no_source_for_a_rebuild)
+{
+    struct cluster c;
+    cluster_prepare(&c, 2, 1, 0);
+    cluster_prepare_join(&c, 2, 0, true);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.dead_node_timeout_ms = 1000;
+        c.member[i].config.wal_segment_bytes = 64u << 10;
+        c.member[i].config.memtable_bytes = 16u << 10;
+        c.member[i].config.wal_quota_bytes = 256u << 10;
+        cluster_start(&c, i);
+    }
+    cluster_run(&c, 5000);
+    cluster_kill(&c, 1);
+    cluster_run(&c, 6000);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 200; i++) client_check(k, "SETRANGE large 3000 x", ":3001\r\n");
+    fill(k, "x");
+    cluster_kill(&c, 0), cluster_kill(&c, 2);
+    cluster_start(&c, 0);
+    k = client_open(&c, 0);
+    client_check(k, "SYNOD REBUILD 0", "+OK\r\n");
+    cluster_start(&c, 1), cluster_start(&c, 2);
+    await_rebuilt(&c, 1, 1);
+    await_rebuilt(&c, 0, 1);
+    expect_all(k, "x");
+    cluster_deinit(&c);
+}
+
 /* The only other data replica crashes before it has sent anything. The local data is then the only
  * copy, and is served again with the witness's vote. */
 TEST(a_rebuild_without_a_source_is_cancelled)

@@ -27,6 +27,14 @@ void rebuild_reset(struct group *g)
     group_mark_report_due(g); /* report the change to peers */
 }
 
+/* A replica that was dead may need a snapshot without anybody having noticed yet. */
+static bool can_catch_up(const struct group *g, const struct group_peer *gp)
+{
+    uint64_t first = wal_first(g->node->wal, g->id);
+    if (!first && g->shard) first = g->shard->applied + 1;
+    return gp->applied && (gp->applied + 1 >= first || MUTANT(stale_replica_counts_as_copy));
+}
+
 /* Returns true if another replica has healthy data and could lead. */
 static bool has_successor(struct group *g)
 {
@@ -36,7 +44,7 @@ static bool has_successor(struct group *g)
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         const struct group_peer *gp = group_peer(g, m->node);
-        if (gp && m->role == PAXOS_VOTER && gp->replica == m->replica && gp->applied &&
+        if (gp && m->role == PAXOS_VOTER && gp->replica == m->replica && can_catch_up(g, gp) &&
             !gp->suspect && !gp->needs_snapshot && !gp->sending &&
             node_is_reachable(g->node, m->node))
             return true;
