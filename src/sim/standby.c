@@ -208,7 +208,9 @@ static bool upgrade_is_stuck(const struct sim *s)
 
 static bool has_standby_if_possible(struct sim *s, char *missing, size_t size)
 {
-    return has_standby(s, missing, size) || upgrade_is_stuck(s);
+    bool exceeds_log_limit =
+        backup_workload_has_small_limit(s->backup) && s->standby->load_halvings == HALVINGS_MAX;
+    return has_standby(s, missing, size) || upgrade_is_stuck(s) || exceeds_log_limit;
 }
 
 static bool promotions_done(struct sim *s, char *missing, size_t size)

@@ -413,6 +413,11 @@ struct faulty_store *backup_workload_store(struct backup_workload *b)
     return b->store;
 }
 
+bool backup_workload_has_small_limit(const struct backup_workload *b)
+{
+    return b->small_log_limit;
+}
+
 void backup_workload_require_progress(struct backup_workload *b)
 {
     if (!b) return;

@@ -38,6 +38,8 @@ struct backup_workload *backup_workload_new(struct sim *s);
 void backup_workload_free(struct backup_workload *b);
 /* Returns the store, which is borrowed. `b` must not be NULL. */
 struct faulty_store *backup_workload_store(struct backup_workload *b);
+/* Returns true if the clients may exceed backup-log-limit within each interval. */
+bool backup_workload_has_small_limit(const struct backup_workload *b);
 /* Call it before a node is freed. `n` may be NULL. */
 void backup_workload_on_exit(struct backup_workload *b, const struct node *n);
 /* Ends the store's faults, and requires a restore point after all entries so far (W4). */
