@@ -264,6 +264,31 @@ TEST(a_key_that_is_only_read_expires_after_the_commit)
     cluster_deinit(&c);
 }
 
+/* The isolated leader still has its lease, and has evaluated the first COMMIT. */
+TEST(a_repeated_commit_is_not_acknowledged_if_the_first_one_is_lost)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *first = client_open(&c, leader), *again = client_open(&c, leader);
+    client_check(first, "BEGIN", "+OK\r\n");
+    client_check(first, "INCR a", ":1\r\n");
+    cluster_isolate(&c, leader, true);
+    client_sendf(first, "IDEMPOTENT t COMMIT");
+    cluster_run(&c, 5);
+    client_check(again, "BEGIN", "+OK\r\n");
+    client_check(again, "INCR a", ":2\r\n");
+    client_sendf(again, "IDEMPOTENT t COMMIT");
+    cluster_run(&c, 3000);
+    client_check(client_open(&c, (leader + 1) % 3), "INCR b", ":1\r\n");
+    cluster_isolate(&c, leader, false);
+    assert_true(begins(client_reply(again, &reply), "-"));
+    client_check(again, "GET a", NIL);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 /* A client that does not know the outcome of COMMIT resends the whole transaction, through any
  * node. */
 TEST(a_commit_with_a_token_is_executed_once)

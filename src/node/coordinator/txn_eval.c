@@ -632,15 +632,17 @@ static void commit(struct transaction *t)
     v->db = t->r->db;
     node_prepare_view(t->node, t->r->user_id, v);
     enum view_result done = commit_token(t);
-    /* VIEW_FOUND: the token was committed before, so the new writes are discarded */
-    if (v->refused || done == VIEW_FOUND) {
-        v->refused ? reply_refused(t, v) : txn_report_end(t, (struct bytes){0});
+    if (v->refused || (done == VIEW_FOUND && MUTANT(repeated_commit_trusts_token))) {
+        if (v->refused) reply_refused(t, v);
         transaction_reply(t);
         transaction_event(t, TXN_EV_REJECTED, 0);
     } else if (done == VIEW_MISS) {
         view_rewind(v, before);
         transaction_fetch_missing(t, v);
     } else {
+        /* A repetition discards its writes. It still commits as a read, because the entry that has
+         * stored the token may not be chosen yet (G6). */
+        if (done == VIEW_FOUND) view_rewind(v, (struct view_mark){0});
         transaction_start_commit(t, v);
     }
 }
