@@ -107,12 +107,9 @@ static struct standby_builder *model_load(const struct model *m)
 static void model_restart(struct model *m, struct history *h, size_t batch_bytes, size_t memory)
 {
     m->fetch.restarts = true;
-    m->fetch.start = (struct fetch_start){model_load(m),
-                                          site_archive(&h->primary),
-                                          {m->state.point_ms, m->state.index},
-                                          batch_bytes,
-                                          memory,
-                                          INT64_MAX};
+    m->fetch.start = (struct fetch_start){
+        model_load(m), site_archive(&h->primary), {m->state.point_ms, m->state.index}, batch_bytes,
+        memory,        .until_ms = INT64_MAX};
 }
 
 /* Frees the effects. */
