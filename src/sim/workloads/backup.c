@@ -8,6 +8,7 @@
 #include "sim/checkers/restore_points.h"
 #include "sim/checkers/serial_copies.h"
 #include "sim/faults/faulty_store.h"
+#include "sim/standby.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
@@ -357,6 +358,10 @@ static void configure_members(struct backup_workload *b, struct sim *s)
     if (b->keeps_log)
         b->points.retention_ms = (int64_t)retention_s[3] * 1000, b->small_log_limit = false;
     b->point_interval_ms = point_interval_ms[draw(b, 0, 3)];
+    /* A retired primary rejects the CONFIG SET that lengthens a short interval at the end. */
+    if (s->standby && s->standby->plan == PLAN_FORCED &&
+        b->point_interval_ms <= s->knobs.timing.heartbeat_ms)
+        b->point_interval_ms = point_interval_ms[3];
     add_setting(b, "backup-point-interval-ms", b->point_interval_ms);
     add_setting(b, "backup-full-interval-seconds",
                 full_interval_s[b->only_needed_fulls ? 3 : draw(b, 0, 3)]);
