@@ -294,19 +294,11 @@ static bool open_frame(struct data_reader *r, struct reader *frames, uint64_t nu
     return true;
 }
 
-enum archive_result data_object_download(const struct archive *archive,
-                                         const struct data_object *object, struct buf *stored,
-                                         struct object_error *error)
+static enum archive_result download(struct data_reader *r, const struct archive *a,
+                                    struct object_error *error)
 {
-    char name[OBJECT_NAME_MAX];
-    if (object->size == 0) return ARCHIVE_OK;
-    data_object_name(archive->cluster, object, name);
-    enum archive_result result = archive_get(archive, name, object->size, stored, error);
-    return result == ARCHIVE_END ? ARCHIVE_DAMAGED : result;
-}
-
-static enum archive_result check_stored(const struct data_reader *r, struct object_error *error)
-{
+    enum archive_result result = archive_get(a, r->name, r->object->size, &r->stored, error);
+    if (result != ARCHIVE_OK) return result == ARCHIVE_END ? ARCHIVE_DAMAGED : result;
     if (r->stored.size < r->object->size)
         return archive_error(error, ARCHIVE_DAMAGED,
                              "backup object %s is truncated: it has %zu of %" PRIu64 " bytes",
@@ -366,19 +358,17 @@ static bool check_last_frame(struct data_reader *r)
     return same;
 }
 
-enum archive_result data_reader_open_stored(const struct archive *archive,
-                                            const struct data_object *object, struct buf *stored,
-                                            struct data_reader **out, struct object_error *error)
+enum archive_result data_reader_open(const struct archive *archive,
+                                     const struct data_object *object, struct data_reader **out,
+                                     struct object_error *error)
 {
     struct data_reader *r = *out = mem_zalloc(sizeof *r);
-    r->stored = *stored;
-    *stored = (struct buf){0};
     r->object = object;
     data_object_name(archive->cluster, object, r->name);
     if (object->size == 0) return ARCHIVE_OK;
     r->zstd = ZSTD_createDCtx();
     ASSERT(r->zstd);
-    enum archive_result result = check_stored(r, error);
+    enum archive_result result = download(r, archive, error);
     if (result == ARCHIVE_OK) result = open_header(r, archive, error);
     if (result == ARCHIVE_OK && !check_last_frame(r))
         result = archive_damaged(error, r->name, "does not match its description in the index");
@@ -386,19 +376,6 @@ enum archive_result data_reader_open_stored(const struct archive *archive,
         data_reader_free(r);
         *out = NULL;
     }
-    return result;
-}
-
-enum archive_result data_reader_open(const struct archive *archive,
-                                     const struct data_object *object, struct data_reader **out,
-                                     struct object_error *error)
-{
-    struct buf stored = {0};
-    *out = NULL;
-    enum archive_result result = data_object_download(archive, object, &stored, error);
-    if (result == ARCHIVE_OK)
-        result = data_reader_open_stored(archive, object, &stored, out, error);
-    buf_deinit(&stored);
     return result;
 }
 

@@ -70,14 +70,6 @@ struct data_reader;
 enum archive_result data_reader_open(const struct archive *archive,
                                      const struct data_object *object, struct data_reader **out,
                                      struct object_error *error);
-/* The two halves of data_reader_open, for a caller that keeps the stored bytes. The second one
- * checks them, and takes the buffer. */
-enum archive_result data_object_download(const struct archive *archive,
-                                         const struct data_object *object, struct buf *stored,
-                                         struct object_error *error);
-enum archive_result data_reader_open_stored(const struct archive *archive,
-                                            const struct data_object *object, struct buf *stored,
-                                            struct data_reader **out, struct object_error *error);
 /* Returns the next record, ARCHIVE_END or ARCHIVE_DAMAGED. Checks the order and the bounds of keys,
  * positions and timestamps. Only ARCHIVE_END proves that the object matches its description. */
 enum archive_result data_reader_next(struct data_reader *r, struct data_record *record,

@@ -7,19 +7,12 @@
 #include "base/mutant.h"
 #include "shard/entry.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
 
 #define INDEXES_PER_FILL 32
 #define BAD_INDEXES_MAX  8  /* in a row; a coordinator passes over damaged indexes too */
 #define POLLS_PER_LIST   25 /* polls without a result, after which the indexes are listed */
 #define MARKS_MAX        65536
-#define SPILL_FILES_MAX  64
-#define SPILL_FACTOR     8          /* the files have at most this many times bytes_max */
-#define EXPANSION        16         /* few objects expand to more than this many times their size */
-#define DISK_RESERVE     (1u << 30) /* the most that a node keeps free for compaction */
 #define REMEDY           "make a new standby with `synod restore --standby`"
 
 /* A data object that the plan needs and that has not been read completely. */
@@ -28,7 +21,6 @@ struct wanted {
     uint64_t from_ts; /* the lowest of its cuts */
     bool queued;      /* in the prefetch queue */
     bool resumed;     /* it has been read before */
-    int file;         /* a temporary file with its stored bytes, or -1 */
 };
 
 struct held_entry {
@@ -58,9 +50,6 @@ struct log_reader {
     struct buf wanted; /* struct wanted, ordered by from_ts */
     size_t wanted_bytes;
     uint64_t end_ts; /* if the plan was limited to save memory, its end; otherwise 0 */
-
-    const char *spill_dir;
-    uint64_t spilled_files, spilled_bytes;
 
     struct buf heap; /* pointers to struct held_entry; a binary heap by timestamp */
     size_t held_bytes;
@@ -149,49 +138,6 @@ uint64_t log_reader_take_fetched(struct log_reader *r)
     return bytes;
 }
 
-/* ---- temporary files; after any failure, the object is downloaded again ---- */
-
-static void drop_file(struct log_reader *r, struct wanted *w)
-{
-    if (w->file < 0) return;
-    (void)close(w->file);
-    w->file = -1;
-    r->spilled_files--, r->spilled_bytes -= w->step.object.size;
-}
-
-/* Reading decrypts the bytes in place, so they are kept before it is known whether they fit. The
- * files leave DISK_RESERVE and their own limit free. A node with less might reject the steps that
- * would release them. */
-static void keep_in_file(struct log_reader *r, struct wanted *w, struct bytes stored)
-{
-    struct statvfs disk;
-    uint64_t bytes_max = (uint64_t)SPILL_FACTOR * r->bytes_max;
-    uint64_t free_min = bytes_max + (MUTANT(standby_files_use_reserve) ? 0 : DISK_RESERVE);
-    bool may_fit = !w->resumed && r->held_bytes + EXPANSION * stored.size <= r->bytes_max;
-    if (!r->spill_dir || may_fit || r->spilled_files == SPILL_FILES_MAX ||
-        r->spilled_bytes + stored.size > bytes_max || statvfs(r->spill_dir, &disk) != 0 ||
-        (uint64_t)disk.f_bavail * disk.f_frsize < free_min + stored.size)
-        return;
-    w->file = open(r->spill_dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-    if (w->file < 0) return;
-    r->spilled_files++, r->spilled_bytes += w->step.object.size;
-    if (write(w->file, stored.data, stored.size) != (ssize_t)stored.size) drop_file(r, w);
-}
-
-static enum archive_result load_object(struct log_reader *r, struct wanted *w, struct buf *stored,
-                                       struct object_error *error)
-{
-    size_t size = w->step.object.size;
-    if (w->file >= 0 && pread(w->file, buf_reserve(stored, size), size, 0) == (ssize_t)size)
-        return stored->size = size, ARCHIVE_OK;
-    drop_file(r, w);
-    enum archive_result result = data_object_download(&r->archive, &w->step.object, stored, error);
-    if (result != ARCHIVE_OK) return result;
-    r->fetched_bytes += size;
-    keep_in_file(r, w, buf_bytes(stored));
-    return ARCHIVE_OK;
-}
-
 /* ---- data objects ---- */
 
 static size_t step_bytes(const struct plan_step *step)
@@ -200,13 +146,13 @@ static size_t step_bytes(const struct plan_step *step)
            step->cut_count * sizeof *step->cuts;
 }
 
-/* Takes the step and the file, and keeps them unless the cuts have nothing left to read. */
-static void want(struct log_reader *r, struct plan_step step, bool resumed, int file)
+/* Takes the step, unless its cuts have nothing left to read. */
+static void want(struct log_reader *r, struct plan_step step, bool resumed)
 {
-    struct wanted w = {step, UINT64_MAX, .resumed = resumed, .file = file};
+    struct wanted w = {step, UINT64_MAX, .resumed = resumed};
     for (const struct plan_cut *c = step.cuts; c < step.cuts + step.cut_count; c++)
         if (c->from_ts < c->to_ts) w.from_ts = u64_min(w.from_ts, c->from_ts);
-    if (w.from_ts == UINT64_MAX) return drop_file(r, &w), plan_step_deinit(&step);
+    if (w.from_ts == UINT64_MAX) return plan_step_deinit(&step);
     size_t at = COUNT(struct wanted, r->wanted);
     buf_append(&r->wanted, &w, sizeof w);
     struct wanted *list = ITEMS(struct wanted, r->wanted);
@@ -227,7 +173,6 @@ static void prefetch_objects(struct log_reader *r)
         if (list[i].queued) next = i + 1, bytes += list[i].step.object.size;
     for (; next < count && list[next].from_ts < done_ts && bytes < r->bytes_max / 8; next++) {
         const struct data_object *o = &list[next].step.object;
-        if (list[next].file >= 0) continue;
         data_object_name(r->archive.cluster, o, name);
         if (!(list[next].queued = prefetch_add(r->archive.prefetch, name, o->size))) return;
         bytes += o->size;
@@ -303,8 +248,7 @@ static enum archive_result read_entries(struct log_reader *r, struct wanted *w,
 static enum archive_result read_object(struct log_reader *r, struct object_error *error)
 {
     struct wanted *w = ITEMS(struct wanted, r->wanted);
-    struct data_reader *in = NULL;
-    struct buf stored = {0};
+    struct data_reader *in;
     char name[OBJECT_NAME_MAX];
     data_object_name(r->archive.cluster, &w->step.object, name);
     if (r->archive.keys && !w->step.object.encrypted && !MUTANT(standby_accepts_plain_object))
@@ -313,17 +257,15 @@ static enum archive_result read_object(struct log_reader *r, struct object_error
                              "key; give the primary that key, and then " REMEDY,
                              name);
     if (!w->queued) prefetch_objects(r);
-    enum archive_result result = load_object(r, w, &stored, error);
-    if (result == ARCHIVE_OK)
-        result = data_reader_open_stored(&r->archive, &w->step.object, &stored, &in, error);
+    enum archive_result result = data_reader_open(&r->archive, &w->step.object, &in, error);
     if (result == ARCHIVE_OK) result = read_entries(r, w, in, error);
     data_reader_free(in);
-    buf_deinit(&stored);
     if (result != ARCHIVE_OK) return cancel_prefetch(r), result;
-    struct wanted rest = *w;
-    r->wanted_bytes -= step_bytes(&rest.step);
+    struct plan_step rest = w->step;
+    r->fetched_bytes += rest.object.size;
+    r->wanted_bytes -= step_bytes(&rest);
     buf_drop_front(&r->wanted, sizeof *w);
-    want(r, rest.step, true, rest.file);
+    want(r, rest, true);
     return ARCHIVE_OK;
 }
 
@@ -385,7 +327,7 @@ static void add_index(struct log_reader *r, struct index *x)
         buf_append(&r->marks, &(struct mark){x->number, x->log_ts_before}, sizeof(struct mark));
     for (uint32_t i = 0; i < x->object_count; i++) {
         struct plan_step step;
-        if (plan_add_object(r->plan, &x->objects[i], &step)) want(r, step, false, -1);
+        if (plan_add_object(r->plan, &x->objects[i], &step)) want(r, step, false);
     }
     if (!r->end_ts && r->wanted_bytes > r->bytes_max / 8) r->end_ts = plan_limit(r->plan);
 }
@@ -489,13 +431,12 @@ enum archive_result log_reader_fill(struct log_reader *r, struct object_error *e
 /* ---- lifecycle ---- */
 
 struct log_reader *log_reader_new(const struct archive *archive, struct log_position from,
-                                  size_t bytes_max, const char *spill_dir)
+                                  size_t bytes_max)
 {
     struct log_reader *r = mem_zalloc(sizeof *r);
     r->archive = *archive;
     r->archive.prefetch = prefetch_new(archive);
     r->bytes_max = bytes_max;
-    r->spill_dir = spill_dir;
     restart(r, from);
     return r;
 }
@@ -505,10 +446,8 @@ void log_reader_free(struct log_reader *r)
     if (!r) return;
     prefetch_free(r->archive.prefetch);
     while (r->heap.size) mem_free(heap_pop(r));
-    for (size_t i = 0; i < COUNT(struct wanted, r->wanted); i++) {
-        drop_file(r, &ITEMS(struct wanted, r->wanted)[i]);
+    for (size_t i = 0; i < COUNT(struct wanted, r->wanted); i++)
         plan_step_deinit(&ITEMS(struct wanted, r->wanted)[i].step);
-    }
     buf_deinit(&r->heap), buf_deinit(&r->wanted), buf_deinit(&r->marks);
     plan_free(r->plan);
     mem_free(r->taken);

@@ -6,8 +6,7 @@
  * the restore point, so a group that lags in the archive does not make it hold the others' logs.
  *
  * Memory: about twice bytes_max and one data object, or the largest millisecond if that is more.
- * An object is read several times if its entries do not fit. Temporary files of at most eight times
- * bytes_max keep such objects, and the others are downloaded again.
+ * Objects are downloaded again if their entries do not fit.
  *
  * Threading: a reader belongs to one thread at a time. log_reader_fill and log_reader_free block
  * on the store. */
@@ -31,9 +30,9 @@ struct log_entry {
 struct log_reader;
 
 /* `archive` is copied. If it has master keys, every index must be signed and every data object
- * encrypted. `spill_dir` is the directory for temporary files, or NULL, and is borrowed. */
+ * encrypted. */
 struct log_reader *log_reader_new(const struct archive *archive, struct log_position from,
-                                  size_t bytes_max, const char *spill_dir);
+                                  size_t bytes_max);
 void log_reader_free(struct log_reader *r); /* accepts NULL */
 
 /* Reads one data object or some indexes. Call it when log_reader_take has nothing. Returns

@@ -252,7 +252,6 @@ struct node_config {
                                      struct object_error *error);
         void *ctx;
         uint32_t parallel_reads; /* as in struct archive */
-        const char *spill_dir;   /* as in log_reader_new */
         /* For tests: the size of a step. A millisecond of twice that size takes several steps. */
         size_t step_bytes;
     } standby;

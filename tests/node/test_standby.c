@@ -13,7 +13,6 @@
 #include "shard/entry.h"
 
 #include <inttypes.h>
-#include <sys/statvfs.h>
 
 #define READONLY "-READONLY "
 #define LOADING  "-LOADING "
@@ -410,18 +409,8 @@ TEST(a_former_appliers_late_step_changes_nothing)
     stop(&t);
 }
 
-static uint64_t free_disk_mib;
-
-/* Replaces the C library's function, so that the real disk does not matter. */
-int statvfs(const char *path, struct statvfs *disk)
-{
-    (void)path;
-    *disk = (struct statvfs){.f_frsize = 1u << 20, .f_bavail = free_disk_mib};
-    return 0;
-}
-
 /* Returns the bytes that a standby downloads for a backlog of 200 kB. */
-static uint64_t fetched_with_budget(uint64_t budget_bytes, const char *spill_dir)
+static uint64_t fetched_with_budget(uint64_t budget_bytes)
 {
     struct pair t;
     start_primary(&t, 1, 1);
@@ -431,7 +420,6 @@ static uint64_t fetched_with_budget(uint64_t budget_bytes, const char *spill_dir
     set_reachable(t.a.target, true);
     cluster_start(&t.b.c, 0);
     site_node(&t.b)->config.budget_bytes = budget_bytes;
-    site_node(&t.b)->config.standby.spill_dir = spill_dir;
     cluster_settle(&t.b.c);
     expect_current(&t.b, &t.a);
     uint64_t fetched = status(&t.b)->fetched_bytes;
@@ -441,21 +429,7 @@ static uint64_t fetched_with_budget(uint64_t budget_bytes, const char *spill_dir
 
 TEST(log_that_exceeds_its_share_of_the_memory_budget_is_downloaded_again)
 {
-    free_disk_mib = 2048;
-    assert_true(fetched_with_budget(256u << 10, "/nonexistent") > 2 * fetched_with_budget(0, NULL));
-}
-
-/* The object compresses so well that it is kept only at its second download. */
-TEST(an_object_that_is_read_several_times_is_kept_in_a_file)
-{
-    free_disk_mib = 2048;
-    assert_true(fetched_with_budget(256u << 10, "/tmp") <= 2 * fetched_with_budget(0, NULL));
-}
-
-TEST(temporary_files_leave_the_disk_space_that_a_node_needs_for_writes)
-{
-    free_disk_mib = 1024;
-    assert_true(fetched_with_budget(256u << 10, "/tmp") > 2 * fetched_with_budget(0, NULL));
+    assert_true(fetched_with_budget(256u << 10) > 2 * fetched_with_budget(0));
 }
 
 /* ---- oversized milliseconds ---- */

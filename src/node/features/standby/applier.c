@@ -481,7 +481,6 @@ static void restart_fetch(struct applier *a)
     struct fetch_start start = {.builder = a->builder,
                                 .position = {s->point_ms, s->index},
                                 .reader_bytes = reader_bytes(n),
-                                .spill_dir = n->config.standby.spill_dir,
                                 .until_ms = a->rejected_ms - 1 > s->point_ms ? a->rejected_ms - 1
                                                                              : INT64_MAX};
     if (!applier_open_archive(n, s->source, s->endpoint, s->archive, &start.archive, &error))

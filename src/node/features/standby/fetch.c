@@ -19,8 +19,7 @@ static void restart(struct standby_fetch *f)
     struct fetch_start *s = &f->start;
     log_reader_free(f->reader);
     standby_builder_free(f->builder);
-    f->reader =
-        s->builder ? log_reader_new(&s->archive, s->position, s->reader_bytes, s->spill_dir) : NULL;
+    f->reader = s->builder ? log_reader_new(&s->archive, s->position, s->reader_bytes) : NULL;
     f->builder = s->builder;
     f->position = s->position;
     s->builder = NULL;

@@ -12,7 +12,6 @@ struct fetch_start {
     struct archive archive;
     struct log_position position;
     size_t batch_bytes, reader_bytes;
-    const char *spill_dir;
     int64_t until_ms; /* the first batch ends here at the latest */
 };
 
