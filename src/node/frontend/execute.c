@@ -169,6 +169,11 @@ static void evaluate_at_leader(struct client *c, const struct command *cmd,
     crash_note_pop(&note);
     switch (ran) {
     case EVAL_DONE:
+        /* G6: an earlier request with a token is resent if its entry is lost. A write that has
+         * changed nothing must then fail too, like one that has. */
+        if (cmd->flags & CMD_WRITE && c->requests.count &&
+            barrier.position < g->shard->written_high)
+            barrier.position = g->shard->written_high;
         if (n->view.messages.size)
             reply_with_messages(make_request(c, cmd, a, g, slot), barrier, before);
         else
