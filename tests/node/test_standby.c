@@ -903,7 +903,7 @@ TEST(a_standby_continues_after_an_unsafe_recovery_that_lost_nothing)
     stop(&t);
 }
 
-/* Of three groups, the keys {c}, {a} are in the last two. Their sum is 0 at every restore point. */
+/* The keys {c} and {a} are in the last two of three groups, and sum to 0 at each restore point. */
 static void transfer(struct pair *t)
 {
     site_command(&t->a, "EVAL \"redis.call('incr','{c}') redis.call('decr','{a}')\" 0");
