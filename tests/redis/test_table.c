@@ -8,7 +8,7 @@ typedef void row_each(const struct command *c);
 
 static void each_row(row_each *each)
 {
-    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++)
+    for (size_t t = 0; t < command_table_count; t++)
         for (size_t i = 0; i < *command_table[t].count; i++) each(&command_table[t].row[i]);
 }
 
@@ -20,7 +20,7 @@ static const struct command *find(const char *name, const char *sub, bool *conta
 
 TEST(rows_are_sorted_by_name)
 {
-    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++) {
+    for (size_t t = 0; t < command_table_count; t++) {
         char before[COMMAND_NAME_MAX] = "", name[COMMAND_NAME_MAX];
         for (size_t i = 0; i < *command_table[t].count; i++) {
             command_full_name(&command_table[t].row[i], name);

@@ -21,7 +21,7 @@ static bool visible(const struct command *c, const char *parent)
 static size_t each_below(const char *parent, command_each *each, void *ctx)
 {
     size_t count = 0;
-    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++) {
+    for (size_t t = 0; t < command_table_count; t++) {
         const struct command *row = command_table[t].row, *end = row + *command_table[t].count;
         for (; row < end; row++) {
             if (!visible(row, parent)) continue;

@@ -203,8 +203,8 @@ struct command_rows {
     const struct command *row;
     const size_t *count;
 };
-#define COMMAND_TABLE_COUNT 29
-extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
+extern const struct command_rows command_table[];
+extern const size_t command_table_count;
 
 /* Looks a command up by name, ignoring case. For a container (a command with subcommands, such as
  * CLIENT), returns the subcommand's table entry. If no subcommand is given, returns the container's

@@ -11,7 +11,7 @@
 /* Bounds every full name, including "parent|name"; a test checks this. */
 #define NAME_MAX_BYTES 40
 
-const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
+const struct command_rows command_table[] = {
     {strings_commands, &strings_command_count},
     {hashes_commands, &hashes_command_count},
     {keys_commands, &keys_command_count},
@@ -42,6 +42,7 @@ const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
     {blocking_commands, &blocking_command_count},
     {message_commands, &message_command_count},
 };
+const size_t command_table_count = sizeof command_table / sizeof *command_table;
 
 /* ---- lookup ---- */
 
@@ -74,7 +75,7 @@ __attribute__((constructor)) static void index_rows(void)
 {
     char name[COMMAND_NAME_MAX];
     ASSERT(command_rows() < INDEX_SLOTS / 2);
-    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++)
+    for (size_t t = 0; t < command_table_count; t++)
         for (size_t i = 0; i < *command_table[t].count; i++) {
             command_full_name(&command_table[t].row[i], name);
             ASSERT(!*slot_named(name));
@@ -118,7 +119,7 @@ const struct command *command_find(const struct cmd_args *a, bool *container)
 size_t command_rows(void)
 {
     size_t count = 0;
-    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++) count += *command_table[t].count;
+    for (size_t t = 0; t < command_table_count; t++) count += *command_table[t].count;
     return count;
 }
 
@@ -126,7 +127,7 @@ size_t command_index(const struct command *c)
 {
     size_t before = 0;
     for (const struct command_rows *t = command_table;; before += *t++->count) {
-        ASSERT(t < command_table + COMMAND_TABLE_COUNT);
+        ASSERT(t < command_table + command_table_count);
         if (c >= t->row && c < t->row + *t->count) return before + (size_t)(c - t->row);
     }
 }

@@ -63,7 +63,7 @@ typedef void stats_each(const struct command *c, const struct command_stat *u, v
 static void each_used(struct node *n, stats_each *each, void *ctx)
 {
     const struct command_stat *u = n->command_stats.command;
-    for (size_t t = 0; t < COMMAND_TABLE_COUNT && u; t++) {
+    for (size_t t = 0; t < command_table_count && u; t++) {
         size_t count = *command_table[t].count;
         for (size_t i = 0; i < count; i++, u++)
             if (u->latency.count) each(&command_table[t].row[i], u, ctx);
