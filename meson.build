@@ -45,6 +45,9 @@ lzf = dependency('liblzf')
 zstd = dependency('libzstd')
 crypto = dependency('libcrypto')
 ssl = dependency('libssl', version: '>= 3.0')
+pcre2 = dependency('libpcre2-8')
+utf8proc = dependency('libutf8proc').partial_dependency(link_args: true, links: true)
+stemmer = cc.find_library('stemmer')
 libm = cc.find_library('m')
 
 # Each module is a static library and may use only the modules listed before it

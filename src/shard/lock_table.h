@@ -43,8 +43,10 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
  * LOCK_RECORD exclusively locks an internal record, identified by its storage key. LOCK_GROUP is a
  * read lock on all keys of the group, including absent ones; its key is any of the group's hash
  * slots, as 2 bytes. LOCK_CLEAR is an exclusive lock on the whole group, for a flush; its key is
- * such a slot and the bit set of the flushed databases, as 8 bytes. */
-enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP, LOCK_CLEAR };
+ * such a slot and the bit set of the flushed databases, as 8 bytes. LOCK_PREFIX is a shared
+ * lock on the catalog of search indexes, and on all keys that begin with certain prefixes; its key
+ * is such a slot and the prefixes, as blobs. */
+enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP, LOCK_CLEAR, LOCK_PREFIX };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
 struct lock; /* One owner's lock on one key. */
@@ -72,6 +74,8 @@ struct lock_owner {
     uint8_t state;
     bool scans, writes;   /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
     uint64_t cleared_dbs; /* The databases of its LOCK_CLEAR; 0 if it has none. */
+    bool searches;        /* It holds a LOCK_PREFIX. */
+    struct buf prefixes;  /* The prefixes of all those locks, as blobs. */
     /* The databases that it may have read here; initially all. The caller narrows the set for an
      * interactive transaction, so that a flush of another database does not conflict with it. */
     uint64_t read_dbs;
@@ -199,6 +203,8 @@ void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state s
 /* Marks a transaction as committing: it has run all its commands and needs no more locks. From now
  * on, readers wait for the keys that it writes. */
 void locks_mark_committing(struct lock_owner *o, uint64_t now);
+/* Releases the transaction's prefix locks. It keeps its entry and its token. */
+void locks_release_prefixes(struct lock_table *l, struct lock_owner *o);
 /* Releases all locks of a transaction, removes it from the lock table and frees its entry `o`. */
 void locks_drop(struct lock_table *l, struct lock_owner *o);
 

@@ -101,6 +101,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->changes.txn[0] = v->changes.txn[1] = 0;
     v->changes.txn_ms = 0;
     v->feed = (struct view_feed){0};
+    v->codes = NULL;
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
@@ -114,7 +115,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->scripts = NULL;
     v->staged.value = NULL;
     v->staged.write_set = NULL;
-    v->watches_unchanged = v->begins_watch = false;
+    v->ends_transaction = v->watches_unchanged = v->begins_watch = false;
     v->touch = NULL;
     v->containment = NULL;
     v->audience = NULL;

@@ -74,6 +74,9 @@ enum view_refusal {
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
     VIEW_INTERNAL_ERROR,
+    /* The command needs derived data that is still being built. Retry later, without locks. The
+     * reply is the error for a client whose deadline has passed. */
+    VIEW_NOT_READY,
     /* The remaining refusals belong to follow mode (redis/command/follow.h). */
     VIEW_FOLLOWING,          /* Only the migration may write. */
     VIEW_NOT_FOLLOWING,      /* The migration whose connection sent the write has ended. */
@@ -314,6 +317,9 @@ struct view {
     struct view_eviction eviction;
     struct view_changes changes;
     struct view_feed feed;
+    /* The leader's cache of vector codes, for the state that this view reads
+     * (redis/search/vector.h). NULL after view_begin. */
+    struct code_cache_state *codes;
     struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */
@@ -338,6 +344,7 @@ struct view {
     /* The command runs at the coordinator of a cross-group transaction, on data fetched from the
      * participating groups. */
     bool at_coordinator;
+    bool ends_transaction;  /* At a coordinator: no command follows the running one. */
     bool watches_unchanged; /* The keys that an EXEC watches were found unchanged. */
     bool begins_watch;      /* The command is WATCH, which reports its own changes to the table. */
     bool scripted;          /* A script is calling the command. */

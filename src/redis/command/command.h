@@ -153,7 +153,8 @@ enum cmd_fanout {
     /* For FLUSHDB: runs as one transaction. Below EFFECT_CLEAR_VERSION, the keys are scanned and
      * deleted page by page. */
     CMD_FANOUT_FLUSH,
-    CMD_FANOUT_SWAP, /* SWAPDB: always runs as one transaction (redis/command/scan_txn.h). */
+    CMD_FANOUT_SWAP,    /* SWAPDB: always runs as one transaction (redis/command/scan_txn.h). */
+    CMD_FANOUT_SCATTER, /* FT.*: the command itself queries the groups (redis/search/scatter.h). */
 };
 
 /* Calls `each` for every key in the arguments of a command. Returns false if the arguments are

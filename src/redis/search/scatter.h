@@ -1,0 +1,62 @@
+/* Lets a search command read all groups at one point in the serial order of transactions.
+ *
+ * A command runs first at the leader of group 0, as a read. If that group has all slots, the
+ * functions below compute their results there. Otherwise, and inside MULTI or a script, they
+ * restart the command as a transaction, whose coordinator sends the requests to all groups at once.
+ * Like any read, they return false after a cache miss or a refusal. The command must then return,
+ * and runs again from its start. It must repeat the same requests.
+ *
+ * The functions have no state, so any thread may call them. */
+#ifndef SYNOD_REDIS_SEARCH_SCATTER_H
+#define SYNOD_REDIS_SEARCH_SCATTER_H
+
+#include "redis/command/command.h"
+
+/* Computes one group's answer to a request, on a view of that group's database 0. It may run on a
+ * pool thread, must not write, and returns at once after a cache miss or a refusal. */
+typedef void scatter_answer_fn(struct view *v, struct bytes request, struct buf *answer);
+
+/* The numbers are sent between nodes. */
+enum scatter_kind { SCATTER_SLOTS, SCATTER_INFO, SCATTER_COUNTS, SCATTER_SEARCH, SCATTER_KINDS };
+/* The function of each kind. SCATTER_SLOTS has none, because its answer is empty. */
+extern scatter_answer_fn *const scatter_answers[SCATTER_KINDS];
+
+struct scatter {
+    enum scatter_kind kind;
+    struct bytes request;
+    /* The prefixes, as blobs, of the keys whose writers must wait. If there are none, the groups
+     * answer at different times. */
+    struct bytes prefixes;
+    /* An earlier call of this command has locked the same prefixes, and the command reads nothing
+     * after this call. Unless other commands follow in the transaction, each group then lets the
+     * writers continue while it computes its answer. */
+    bool last;
+};
+
+struct scatter_part {
+    uint16_t slot_lo, slot_hi;
+    struct bytes answer; /* valid until the end of the command's run, or scatter_parts_deinit */
+};
+/* The answers in ascending order of slots, which they cover exactly. Zero is an empty list. */
+struct scatter_parts {
+    struct scatter_part *part;
+    uint32_t count;
+    struct buf local; /* private */
+};
+void scatter_parts_deinit(struct scatter_parts *p);
+
+/* Collects the answers of all groups. They do not reflect the transaction's own writes. */
+bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts *out);
+
+/* Sets *row to the catalog of indexes as the transaction sees it, or to empty bytes if there is
+ * none. Each group has a copy in its first slot, under KEYS_INDEX_CATALOG. */
+bool scatter_get_catalog(struct view *v, struct bytes *row);
+/* Locks the catalog in all groups, and returns their slots with empty answers. The command may then
+ * read and write each group's catalog and its other index rows with view_get and view_put. */
+bool scatter_lock_catalog(struct view *v, struct scatter_parts *out);
+
+/* Makes the command release its locks and run again soon, because the index is not ready. Once its
+ * deadline has passed, the client gets the error `text` instead. The command must return. */
+void scatter_retry(struct view *v, struct reply *out, const char *text);
+
+#endif
