@@ -1,0 +1,68 @@
+/* The catalog of search indexes. Every group has a copy as a row in its first slot, under
+ * KEYS_INDEX_CATALOG. The row is next_id:4, and for each index id:4, dropped_ms (varint), its name
+ * (blob) and its definition (blob). A missing or empty row is the empty catalog.
+ *
+ * The catalog changes only in transactions over all groups, so all copies are equal. A flush of
+ * database 0 is such a transaction: each leader then removes all entries from its copy. Ids are
+ * never reused. A row in a slot that does not begin a group means nothing, and may be out of date.
+ *
+ * A leader builds the rows of every index in its copy that lacks them (rows.h). To give a cluster
+ * without index rows the indexes of another, write that cluster's row of slot 0 to all groups.
+ *
+ * The functions have no state, so any thread may call them. Those that take a view return false
+ * after a cache miss or a refusal. */
+#ifndef SYNOD_REDIS_SEARCH_CATALOG_H
+#define SYNOD_REDIS_SEARCH_CATALOG_H
+
+#include "redis/search/schema.h"
+
+#define CATALOG_INDEXES_MAX    256
+#define CATALOG_BYTES_MAX      (128u << 10)
+#define CATALOG_NAME_BYTES_MAX 1024
+/* A dropped index is maintained for this long, so that FT.CREATE can revive it. */
+#define CATALOG_REVIVAL_MS 60000
+
+struct catalog_entry {
+    uint32_t id;
+    int64_t dropped_ms; /* 0 for an index that clients can see */
+    struct bytes name;
+    struct bytes definition; /* for schema_parse; it begins with the name */
+};
+
+struct catalog {
+    uint32_t next_id;
+    struct bytes entries; /* points into the row; in ascending order of ids */
+};
+
+/* Returns false if the row is malformed. */
+bool catalog_decode(struct bytes row, struct catalog *out);
+/* Reads the next entry, dropped or not, from reader_of(c->entries). Returns false at the end. */
+bool catalog_next(struct reader *entries, struct catalog_entry *out);
+/* Finds the index with this name that has not been dropped. */
+bool catalog_find(const struct catalog *c, struct bytes name, struct catalog_entry *out);
+/* Finds an index by its id, even if it has been dropped. */
+bool catalog_find_id(const struct catalog *c, uint32_t id, struct catalog_entry *out);
+
+/* Build a row: call catalog_put_head, and then catalog_put_entry for each index. */
+void catalog_put_head(struct buf *row, uint32_t next_id);
+void catalog_put_entry(struct buf *row, const struct catalog_entry *e);
+
+/* Reads the copy of the group that the view belongs to, as in a scatter_answer_fn. The result is
+ * borrowed from the view. */
+bool catalog_read_local(struct view *v, struct catalog *out);
+/* Reads the catalog as a command's transaction sees it, including its own changes and flushes.
+ * Outside database 0 there are no indexes. The result is borrowed from the view. */
+bool catalog_read(struct view *v, struct catalog *out);
+
+/* Returns the schema of an entry, which the caller frees with schema_free. Returns NULL after a
+ * refusal of the view. */
+struct schema *catalog_schema(struct view *v, const struct catalog_entry *e);
+/* Combines catalog_read, catalog_find and catalog_schema. If the result is NULL and v->missed is
+ * not set, the index does not exist. */
+struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id);
+
+/* Returns true if v->user may read, or write, every key that begins with one of the index's
+ * prefixes. Otherwise writes a NOPERM error. */
+bool catalog_permits(struct view *v, const struct schema *s, bool writes, struct reply *out);
+
+#endif
