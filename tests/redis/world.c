@@ -574,8 +574,8 @@ void world_check(struct world *w)
             keys_expiry(&key, o.slot, db, (uint64_t)o.expire_ms, o.key);
             assert_true(row_is(w, row_find(w, buf_bytes(&key)), buf_bytes(&key)));
         }
-        if (o.type == OBJECT_STRING && o.objid == 0) continue;
-        if (o.type == OBJECT_STRING) {
+        if (object_type_is_bytes(o.type) && o.objid == 0) continue;
+        if (object_type_is_bytes(o.type)) {
             keys_sub(&key, o.slot, o.objid, (struct bytes){0});
             size_t pieces = rows_below(w, buf_bytes(&key));
             assert_true(o.count > STRING_VALUE_CHUNK &&

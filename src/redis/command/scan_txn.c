@@ -386,8 +386,8 @@ void scan_txn_flushdb(struct view *v, const struct cmd_args *a, struct reply *ou
 static void attach(struct view *v, struct object *o)
 {
     const struct object absent = {.slot = o->slot, .key = o->key, .expire_ms = -1};
-    if (o->type == OBJECT_STRING && !o->objid)
-        return object_put_string(v, &absent, o->string, o->expire_ms);
+    if (object_type_is_bytes(o->type) && !o->objid)
+        return object_put_bytes(v, &absent, o->type, o->string, o->expire_ms);
     object_put_collection(v, &absent, o);
     fields_index_now(v, o);
 }

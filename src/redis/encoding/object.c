@@ -63,7 +63,7 @@ static inline uint64_t live_bytes_of(const struct object *o)
     uint64_t bytes = KEYS_META_HEAD + o->key.size + 2 + OBJECT_ROW_OVERHEAD;
     if (o->expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o->key.size + OBJECT_ROW_OVERHEAD;
     if (!o->objid) return bytes + o->string.size;
-    if (o->type == OBJECT_STRING) return bytes + o->count;
+    if (object_type_is_bytes(o->type)) return bytes + o->count;
     return bytes + (o->element_bytes ? o->element_bytes : o->count * ELEMENT_BYTES_GUESS);
 }
 
@@ -74,7 +74,7 @@ static inline bool decode_fields(struct bytes value, struct object *o)
 
     o->type = value.data[0];
     if (o->type >= OBJECT_TYPES) return false;
-    o->maps = o->type >= OBJECT_LIST || value.data[1] & FLAG_MAPS;
+    o->maps = (o->type >= OBJECT_LIST && o->type <= OBJECT_STREAM) || value.data[1] & FLAG_MAPS;
     o->expire_ms = -1;
     o->string = (struct bytes){0};
     o->objid = o->count = o->element_bytes = 0;
@@ -88,7 +88,7 @@ static inline bool decode_fields(struct bytes value, struct object *o)
         struct reader r = {p, end, false};
         o->count = reader_varint(&r);
         o->string = bytes_of(r.at, reader_remaining(&r));
-        return o->type >= OBJECT_HASH && !r.bad && o->count != 0;
+        return o->type >= OBJECT_HASH && o->type <= OBJECT_STREAM && !r.bad && o->count != 0;
     }
     if (o->maps) {
         struct reader r = {p, end, false};
@@ -96,9 +96,9 @@ static inline bool decode_fields(struct bytes value, struct object *o)
         o->count = reader_varint(&r);
         if (value.data[1] & FLAG_SIZED) o->element_bytes = reader_varint(&r);
         o->string = bytes_of(r.at, reader_remaining(&r));
-        return !r.bad && o->objid != 0 && o->count != 0;
+        return !r.bad && o->objid != 0 && o->count != 0 && !object_type_is_bytes(o->type);
     }
-    if (o->type != OBJECT_STRING) return false;
+    if (!object_type_is_bytes(o->type)) return false;
     if (!(value.data[1] & FLAG_LONG)) {
         o->string = bytes_of(p, (size_t)(end - p));
         return o->string.size <= STRING_VALUE_CHUNK;
@@ -127,7 +127,7 @@ bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object
 
 static void encode_value(struct buf *out, const struct object *o)
 {
-    bool is_string = o->type == OBJECT_STRING, packed = !is_string && o->objid == 0;
+    bool is_string = object_type_is_bytes(o->type), packed = !is_string && o->objid == 0;
     bool sized = !is_string && !packed && o->maps && o->element_bytes;
     buf_u8(out, o->type);
     buf_u8(out, (o->expire_ms >= 0 ? FLAG_EXPIRES : 0) | (packed ? FLAG_PACKED : 0) |
@@ -406,7 +406,7 @@ static void put_meta(struct view *v, const struct object *original, struct objec
     size_t key_size = KEYS_META_HEAD + o->key.size, value_size = 2 + 8 + 28 + o->string.size;
     struct buf *key = scratch_init(&s, key_size), *value = scratch_init(&t, value_size);
 
-    ASSERT((o->type == OBJECT_STRING && !o->objid) ||
+    ASSERT((object_type_is_bytes(o->type) && !o->objid) ||
            (o->count > 0 && (o->objid == 0 || o->maps) == (o->string.size > 0)));
     ASSERT(o->expire_ms >= -1);
     keys_meta(key, o->slot, database_of(v, o), o->key);
@@ -435,20 +435,26 @@ static inline void note_put(struct view *v, const struct object *original, uint8
                original->key);
 }
 
-void object_put_string(struct view *v, const struct object *o, struct bytes value,
-                       int64_t expire_ms)
+void object_put_bytes(struct view *v, const struct object *o, uint8_t type, struct bytes value,
+                      int64_t expire_ms)
 {
     struct object n = *o;
-    n.type = OBJECT_STRING;
+    n.type = type;
     n.string = value;
     n.expire_ms = expire_ms;
     n.objid = n.count = 0;
 
-    note_put(v, o, OBJECT_STRING, expire_ms);
+    note_put(v, o, type, expire_ms);
     put_meta(v, o, &n); /* must come first: a write invalidates a borrowed `value` */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
     change_describe(v, o, CHANGE_REPLACED);
+}
+
+void object_put_string(struct view *v, const struct object *o, struct bytes value,
+                       int64_t expire_ms)
+{
+    object_put_bytes(v, o, OBJECT_STRING, value, expire_ms);
 }
 
 /* A note is cheaper than the meta row, because it stays out of the log. But a write set has either
@@ -466,7 +472,7 @@ void object_note_elements(struct view *v, const struct object *original, struct 
 
 void object_put_collection(struct view *v, const struct object *original, struct object *o)
 {
-    ASSERT(o->type != OBJECT_NONE && (o->type != OBJECT_STRING || o->objid) &&
+    ASSERT(o->type != OBJECT_NONE && (!object_type_is_bytes(o->type) || o->objid) &&
            o->slot == original->slot);
     note_put(v, original, o->type, o->expire_ms);
     if (o->count == 0) {

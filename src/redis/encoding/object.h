@@ -13,6 +13,7 @@
  * The rest depends on the type:
  * - Short string: its bytes.
  * - Long string (redis/encoding/string_value.h): objid:8 and count:8, little-endian.
+ * - JSON document: its binary form (json/json.h), stored like a short or long string.
  * - Packed hash: the count (LEB128) and the fields (redis/encoding/fields.h).
  * - Any other collection: objid:8 (omitted if packed), the count (LEB128), element_bytes (LEB128;
  *   only if bit 4 is set), and the map headers (redis/encoding/collection.h).
@@ -36,12 +37,19 @@ enum object_type {
     OBJECT_NONE = 0,
     OBJECT_STRING = 1,
     OBJECT_HASH = 2,
-    OBJECT_LIST = 3, /* this and later types are always collections (collection.h) */
+    OBJECT_LIST = 3, /* the types from here to streams are always collections (collection.h) */
     OBJECT_SET = 4,
     OBJECT_ZSET = 5,
     OBJECT_STREAM = 6,
+    OBJECT_JSON = 7,
     OBJECT_TYPES
 };
+
+/* Returns true if a value of this type is one byte string, which string_value.h stores. */
+static inline bool object_type_is_bytes(uint8_t type)
+{
+    return type == OBJECT_STRING || type == OBJECT_JSON;
+}
 
 struct object {
     /* True if the key's elements are stored in B+ trees (redis/encoding/collection.h). */
@@ -117,6 +125,9 @@ enum object_result object_get_typed(struct view *v, struct bytes key, uint8_t ty
  * no expiry. Use string_value_put for strings that may be long. */
 void object_put_string(struct view *v, const struct object *o, struct bytes value,
                        int64_t expire_ms);
+/* Like object_put_string, for any type for which object_type_is_bytes is true. */
+void object_put_bytes(struct view *v, const struct object *o, uint8_t type, struct bytes value,
+                      int64_t expire_ms);
 /* Stores the metadata `o` of a collection or long string under its key: type, object id, element
  * count, inline data and expiry. `original` is the key's state before the command changed it. If
  * the count is 0, deletes only the key itself; the caller must already have deleted the

@@ -137,10 +137,10 @@ void string_value_reply(struct view *v, const struct object *o, size_t from, siz
 
 /* ---- writing ---- */
 
-static struct object long_string_as(const struct object *original, uint64_t objid, size_t size,
-                                    int64_t expire_ms)
+static struct object long_string_as(const struct object *original, uint8_t type, uint64_t objid,
+                                    size_t size, int64_t expire_ms)
 {
-    return (struct object){.type = OBJECT_STRING,
+    return (struct object){.type = type,
                            .slot = original->slot,
                            .key = original->key,
                            .expire_ms = expire_ms,
@@ -148,31 +148,28 @@ static struct object long_string_as(const struct object *original, uint64_t obji
                            .count = size};
 }
 
-/* Returns the object for a long string. If the old value was a long string too, its objid is reused
- * and its chunks are overwritten. */
-static struct object long_string(struct view *v, const struct object *original, size_t size,
-                                 int64_t expire_ms)
+/* Returns the object for a long string. If the old value was one of the same type, its objid is
+ * reused and its chunks are overwritten. */
+static struct object long_string(struct view *v, const struct object *original, uint8_t type,
+                                 size_t size, int64_t expire_ms)
 {
-    bool same = original->type == OBJECT_STRING && original->objid;
-    return long_string_as(original, same ? original->objid : view_new_objid(v), size, expire_ms);
+    bool same = original->type == type && original->objid;
+    return long_string_as(original, type, same ? original->objid : view_new_objid(v), size,
+                          expire_ms);
 }
 
-void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
-                      int64_t expire_ms)
+static void put_long(struct view *v, const struct object *original, uint8_t type,
+                     struct bytes bytes, int64_t expire_ms)
 {
-    if (bytes.size <= STRING_VALUE_CHUNK) {
-        object_put_string(v, original, bytes, expire_ms);
-        return;
-    }
     struct staged_string *staged = v->staged.value;
     if (staged && !staged->used && staged->bytes.data == bytes.data &&
         staged->slot == original->slot) {
-        struct object o = long_string_as(original, staged->objid, bytes.size, expire_ms);
+        struct object o = long_string_as(original, type, staged->objid, bytes.size, expire_ms);
         staged->used = true;
         object_put_collection(v, original, &o);
         return;
     }
-    struct object o = long_string(v, original, bytes.size, expire_ms);
+    struct object o = long_string(v, original, type, bytes.size, expire_ms);
     size_t count = chunk_count(bytes.size);
     view_reserve_effects(v, bytes.size + count * 64);
     for (size_t i = 0; i < count; i++) {
@@ -187,6 +184,19 @@ void string_value_put(struct view *v, const struct object *original, struct byte
     }
     buf_deinit(&key);
     object_put_collection(v, original, &o);
+}
+
+void string_value_put_as(struct view *v, const struct object *original, uint8_t type,
+                         struct bytes bytes, int64_t expire_ms)
+{
+    (bytes.size <= STRING_VALUE_CHUNK ? object_put_bytes : put_long)(v, original, type, bytes,
+                                                                     expire_ms);
+}
+
+void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
+                      int64_t expire_ms)
+{
+    string_value_put_as(v, original, OBJECT_STRING, bytes, expire_ms);
 }
 
 /* Sets *left to the old contents of chunk `i`, or to nothing if the write from `offset` to `end`
@@ -231,7 +241,7 @@ bool string_value_write(struct view *v, const struct object *original, size_t of
         object_put_string(v, original, left, original->expire_ms);
         return true;
     }
-    struct object o = long_string(v, original, size, original->expire_ms);
+    struct object o = long_string(v, original, OBJECT_STRING, size, original->expire_ms);
     size_t i = offset / STRING_VALUE_CHUNK;
     if (i && original->string.size) chunk_put(v, &o, 0, original->string);
     for (; i * STRING_VALUE_CHUNK < end; i++) {

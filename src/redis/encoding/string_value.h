@@ -6,7 +6,9 @@
  * separate record whose storage key is 's', the string's object id and the 4-byte big-endian chunk
  * number (shard/key_layout.h). A missing chunk, or the missing tail of a chunk, reads as zeros. The
  * cost of changing or replacing a long string therefore depends on the bytes written, not on the
- * string's length. */
+ * string's length.
+ *
+ * The functions that read also accept the other types for which object_type_is_bytes is true. */
 #ifndef SYNOD_REDIS_ENCODING_STRING_VALUE_H
 #define SYNOD_REDIS_ENCODING_STRING_VALUE_H
 
@@ -44,6 +46,9 @@ void string_value_reply(struct view *v, const struct object *o, size_t from, siz
  * `expire_ms` is in Unix milliseconds or -1 for no expiry. */
 void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
                       int64_t expire_ms);
+/* Like string_value_put, for any type for which object_type_is_bytes is true. */
+void string_value_put_as(struct view *v, const struct object *original, uint8_t type,
+                         struct bytes bytes, int64_t expire_ms);
 /* Overwrites the string with `bytes` at `offset`, as SETRANGE does, padding any gap with zeros and
  * keeping the expiry. `bytes` must not point into the view (the command's buffer of reads and
  * writes). The key `original` must be a string or absent. Returns false if data must first be

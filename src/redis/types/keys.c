@@ -216,7 +216,7 @@ static bool contents_field(void *ctx, struct bytes name, struct bytes value)
 static bool contents_read(struct view *v, const struct object *from, struct contents *c,
                           struct reply *out)
 {
-    if (from->type == OBJECT_STRING)
+    if (object_type_is_bytes(from->type))
         return string_value_read(v, from, 0, string_value_size(from), &c->bytes);
     if (!fields_each(v, from, 0, contents_field, c)) return false;
     if (c->too_large) reply_error(out, COLLECTION_ERR_COPY);
@@ -227,8 +227,8 @@ static bool contents_read(struct view *v, const struct object *from, struct cont
 static void contents_write(struct view *v, const struct contents *c, const struct object *from,
                            const struct object *to)
 {
-    if (from->type == OBJECT_STRING) {
-        string_value_put(v, to, buf_bytes(&c->bytes), from->expire_ms);
+    if (object_type_is_bytes(from->type)) {
+        string_value_put_as(v, to, from->type, buf_bytes(&c->bytes), from->expire_ms);
         return;
     }
     fields_write(v, buf_bytes(&c->bytes), from, to);
@@ -426,7 +426,7 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 
     uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + OBJECT_ROW_OVERHEAD;
     if (o.expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o.key.size + OBJECT_ROW_OVERHEAD;
-    if (o.type == OBJECT_STRING && o.objid)
+    if (object_type_is_bytes(o.type) && o.objid)
         bytes +=
             (o.count / STRING_VALUE_CHUNK + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
     if (!o.maps) return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));

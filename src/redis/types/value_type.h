@@ -61,7 +61,8 @@ struct value_type {
     bool (*entry_is_valid)(unsigned map, struct bytes key, struct bytes value);
 };
 
-extern const struct value_type string_type, hash_type, list_type, set_type, zset_type, stream_type;
+extern const struct value_type string_type, hash_type, list_type, set_type, zset_type, stream_type,
+    json_document_type;
 
 /* Returns the row of an enum object_type. The row of OBJECT_NONE has only its name, "none". */
 const struct value_type *value_type_of(uint8_t type);
