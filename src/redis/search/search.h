@@ -1,0 +1,106 @@
+/* The driver of FT.SEARCH and FT.AGGREGATE. It finds the index, checks permissions, runs the query
+ * in every group at one point in the serial order (scatter.h), and overlays the transaction's own
+ * writes. A command supplies only a `struct search_ops`:
+ *
+ *   coordinator:  parse                          merge (once per answer), reply
+ *   each group:   parse, visit (per hit), flush
+ *
+ * For a KNN query, a group calls `flush` after every hit, and the coordinator merges only the
+ * answers of the k nearest hits of all groups, nearest first. A command therefore needs no code of
+ * its own for KNN.
+ *
+ * A function or callback that returns false has either called search_fail, or the view has had a
+ * cache miss or was refused. Its caller must then return false too. One thread uses a search at a
+ * time. */
+#ifndef SYNOD_REDIS_SEARCH_SEARCH_H
+#define SYNOD_REDIS_SEARCH_SEARCH_H
+
+#include "redis/search/scatter.h"
+#include "redis/search/schema.h"
+
+#define SEARCH_DISTANCES_MAX 4       /* vector clauses in one query */
+#define SEARCH_LIMIT_MAX     1000000 /* the largest offset plus limit, as in RediSearch */
+
+/* The numbers are sent between nodes. */
+enum search_command { SEARCH_FT_SEARCH, SEARCH_FT_AGGREGATE, SEARCH_COMMANDS };
+
+/* One run of a command, at its coordinator or in a group. */
+struct search {
+    struct view *view; /* for view_work and view_allocates */
+    struct cmd_args args;
+    const struct schema *schema;
+    uint8_t dialect;
+    bool needs_scores; /* `parse` sets it if `visit` uses search_hit.score */
+    /* After search_parse_query: the names under which the query yields its distances. */
+    uint32_t distance_count;
+    struct bytes distance_name[SEARCH_DISTANCES_MAX];
+};
+
+/* A matching document. The bytes are valid only during the callback. */
+struct search_hit {
+    struct bytes key, record;
+    double score;
+    double distance[SEARCH_DISTANCES_MAX]; /* NAN if that clause did not match */
+};
+
+/* `state` has state_size bytes and starts zeroed. `deinit` is always called. */
+struct search_ops {
+    size_t state_size;
+    /* Parses s->args from index 3. It must call search_parse_query once, after the options. */
+    bool (*parse)(struct search *s, void *state);
+    /* Receives the hits of a group in no particular order. */
+    bool (*visit)(struct search *s, void *state, const struct search_hit *hit);
+    /* Appends the answer for the hits since the previous flush, and forgets them. */
+    bool (*flush)(struct search *s, void *state, struct buf *answer);
+    /* `answer` comes from a peer, and stays valid until `deinit`. */
+    bool (*merge)(struct search *s, void *state, struct bytes answer);
+    /* Writes the reply. It must not return false after it has written a part of it. */
+    bool (*reply)(struct search *s, void *state, struct reply *out);
+    void (*deinit)(void *state);
+};
+extern const struct search_ops search_ops_search, search_ops_aggregate;
+
+/* Runs a command whose arguments are its name, an index, a query and options. */
+void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
+                enum search_command command);
+/* The functions of SCATTER_COUNTS and SCATTER_SEARCH. */
+scatter_answer_fn search_answer_counts, search_answer_search;
+
+/* Records the text of the error reply, unless there is one already. Returns false. */
+bool search_fail(struct search *s, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Fails because a peer's message cannot be decoded. */
+bool search_fail_malformed(struct search *s);
+
+/* ---- parsing ---- */
+
+/* Parses the option at s->args.v[*at] and advances *at past it. Accepts PARAMS, DIALECT, VERBATIM,
+ * NOSTOPWORDS, SCORER, INFIELDS, INKEYS, FILTER, GEOFILTER, SLOP, INORDER, LANGUAGE and TIMEOUT,
+ * and fails for any other word. Call it for each argument that the command does not know itself. */
+bool search_parse_option(struct search *s, uint32_t *at);
+bool search_parse_query(struct search *s);
+
+/* ---- loading ---- */
+
+/* A value that a command loads from each document. */
+struct search_field {
+    struct bytes source;      /* the hash field */
+    const struct jpath *path; /* the JSON path; the search owns it */
+    int field;                /* the number of the schema's field with this name, or -1 */
+    int distance;             /* the index in search_hit.distance, or -1 */
+};
+/* Resolves the name of a distance, a field of the schema, another hash field or a JSON path. Call
+ * it after search_parse_query. `name` has no @, and must outlive `out`. */
+bool search_field_open(struct search *s, struct bytes name, struct search_field *out);
+
+/* Appends the value as the text that clients receive, and sets *found. Numeric fields and distances
+ * have 12 digits, unless `exact` is set. Uses only the key and distances of `hit`, so `flush` may
+ * call it too. */
+bool search_load(struct search *s, const struct search_hit *hit, const struct search_field *f,
+                 bool exact, struct buf *text, bool *found);
+/* Calls `each` for every field of a hash, or once for a JSON document with the name $. */
+typedef bool search_each_field(void *ctx, struct bytes name, struct bytes value);
+bool search_load_all(struct search *s, struct bytes key, search_each_field *each, void *ctx);
+/* Appends a number as RediSearch prints it: an integer in full, and any other with 12 digits. */
+void search_print_number(struct buf *text, double number);
+
+#endif
