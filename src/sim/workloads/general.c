@@ -73,14 +73,14 @@ static bool chance(struct general *w, uint32_t percent)
 /* ---- commands ---- */
 
 /* The omitted commands describe one leader's memory or the stored form of a value. The grammar adds
- * scripts by itself. */
+ * scripts by itself. Random arguments would not form a search. */
 static bool is_data_command(const struct command *c)
 {
     static const char *const omitted[] = {"object|idletime", "object|freq", "debug|object",
                                           "memory|usage"};
     for (size_t i = 0; i < sizeof omitted / sizeof *omitted; i++)
         if (c == command_named(omitted[i])) return false;
-    return (multi_accepts(c) || scan_txn_accepts(c)) &&
+    return (multi_accepts(c) || scan_txn_accepts(c)) && c->fanout != CMD_FANOUT_SCATTER &&
            !(c->flags & (CMD_SCRIPT | CMD_LOCAL | CMD_GROUP));
 }
 
