@@ -2,12 +2,25 @@
  * positions, coordinates and sort keys. It is the value of the document's forward row (rows.h). The
  * document's postings follow from it, and a query is a predicate on it.
  *
+ *   length (varint), expire_ms + 1 (varint), and for each field that has a value, in order:
+ *     field:1, and a blob of:
+ *       sort key: 0 if it must be read from the document, or its size + 1 (varint) and its bytes
+ *       for each term in ascending order: term (blob), frequency (varint), positions (blob)
+ *
+ * Words and stems share their terms, so a word that is its own stem has only one posting.
+ *
  * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_REDIS_SEARCH_RECORD_H
 #define SYNOD_REDIS_SEARCH_RECORD_H
 
 #include "redis/encoding/object.h"
-#include "redis/search/schema.h"
+#include "redis/search/term.h"
+#include "redis/search/text.h"
+
+/* A document with more tags, numbers, points and words than this is invalid. */
+#define RECORD_VALUES_MAX 250000
+/* The distance between the positions of words in different elements of a JSON array. */
+#define RECORD_POSITION_GAP 100
 
 enum record_result {
     RECORD_BUILT,
@@ -21,6 +34,8 @@ struct record_parts {
     struct buf record;
     struct buf codes; /* for each vector of the document, field:1 and its code (blob; vector.h) */
     struct buf error; /* after RECORD_INVALID, the field and the cause */
+    struct buf terms, occurrences, word, section, positions; /* private */
+    struct text_stemmer stemmer;                             /* private */
 };
 void record_parts_deinit(struct record_parts *p);
 
@@ -38,5 +53,37 @@ void record_each_term(struct bytes record,
 uint32_t record_length(struct bytes record);
 /* Returns the earliest expiry time of the key and its indexed fields in Unix ms, or -1. */
 int64_t record_expire_ms(struct bytes record);
+
+/* Returns true if the document has a value other than null in the field, such as a vector. */
+bool record_has_field(struct bytes record, uint8_t field);
+
+/* One term of a field. A stemmed query word matches if the term of its stem exists. A verbatim
+ * word, a prefix and a phrase match only terms that have positions. */
+struct record_term {
+    struct bytes term;
+    /* The number of values that equal the term, plus the other words that have it as their stem. */
+    uint32_t frequency;
+    /* In a TEXT field, the positions of the words that equal the term, as varints: each is the
+     * distance from the previous one, or from 0. Words count from 1 in each field, and stop words
+     * do not count. */
+    struct bytes positions;
+};
+/* Returns a reader of the field's terms for record_next_term, which visits them in ascending order
+ * and returns false at the end. */
+struct reader record_terms(struct bytes record, uint8_t field);
+bool record_next_term(struct reader *terms, struct record_term *out);
+/* Like record_next_term, but skips the terms outside a range. */
+bool record_next_in(struct reader *terms, const struct term_range *range, struct record_term *out);
+/* Looks up one term. Like the functions above, it takes time in proportion to the field's size. */
+bool record_find(struct bytes record, uint8_t field, struct bytes term, struct record_term *out);
+/* Returns the number of positions, which is the frequency of the unstemmed word. */
+uint32_t record_position_count(const struct record_term *t);
+
+/* Appends bytes that sort like the first value of a field: the term of a number, or else the whole
+ * string, which is folded if the field is SORTABLE without UNF. Only a long string is read from the
+ * document `key` in the view `documents`. Returns false if the field has no value, or after a cache
+ * miss or a refusal. */
+bool record_sort_key(struct bytes record, const struct schema *s, uint8_t field,
+                     struct view *documents, struct bytes key, struct buf *out);
 
 #endif

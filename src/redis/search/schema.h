@@ -8,7 +8,12 @@
 #include "json/path.h"
 #include "redis/command/command.h"
 
-#define SCHEMA_FIELDS_MAX 128
+#define SCHEMA_FIELDS_MAX     128
+#define SCHEMA_PREFIXES_MAX   64
+#define SCHEMA_STOP_WORDS_MAX 1024
+#define SCHEMA_DIMENSIONS_MAX 32768
+#define SCHEMA_NAME_MAX       1024        /* bytes in any one argument */
+#define SCHEMA_BYTES_MAX      (32u << 10) /* in the whole definition */
 
 enum field_type { FIELD_TAG, FIELD_NUMERIC, FIELD_TEXT, FIELD_GEO, FIELD_VECTOR };
 enum vector_metric { VECTOR_L2, VECTOR_IP, VECTOR_COSINE };
@@ -27,8 +32,11 @@ struct schema_field {
     uint8_t type;        /* enum field_type */
     uint8_t separator;   /* of tags; 0 if there is none */
     bool sortable, case_sensitive, no_stem, no_index;
+    bool unnormalized; /* UNF: a SORTABLE field sorts without case folding */
+    bool index_empty, index_missing, suffix_trie;
     double weight;
     struct vector_spec vector;
+    struct bytes vector_options; /* all names and values after FLAT or HNSW, as blobs */
 };
 
 struct schema {
@@ -37,6 +45,10 @@ struct schema {
     struct bytes prefixes; /* at least one blob; an empty prefix matches every key */
     bool on_json;
     double score;
+    const char *language; /* from text_language */
+    bool own_stop_words;  /* the definition has STOPWORDS */
+    uint32_t stop_word_count;
+    const struct bytes *stop_word; /* folded and sorted */
     uint32_t field_count;
     struct schema_field *field;
 };
@@ -51,5 +63,10 @@ void schema_free(struct schema *s);
 int schema_field_named(const struct schema *s, struct bytes name);
 /* Returns true if the key begins with one of the index's prefixes. */
 bool schema_covers(const struct schema *s, struct bytes key);
+/* Returns true if a folded word is left out of documents and queries. */
+bool schema_is_stop_word(const struct schema *s, struct bytes word);
+/* Returns the text_fingerprint of the libraries that this index needs. Rows that were written under
+ * another fingerprint may have other terms, so a search could miss their documents. */
+uint64_t schema_fingerprint(const struct schema *s);
 
 #endif
