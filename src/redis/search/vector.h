@@ -20,6 +20,8 @@ struct vector_query {
     const float *vector;
     uint64_t k;    /* the number of neighbours; UINT64_MAX for a range query */
     double radius; /* the largest distance; INFINITY for a KNN query */
+    /* EF_RUNTIME, or 0. An approximate search ranks at least this many candidates exactly. */
+    uint32_t shortlist;
     /* If not NULL, the distinct keys of the only candidates, as blobs. */
     const struct buf *keys;
     /* If not NULL, returns false for a document that must be skipped. It is called only for
