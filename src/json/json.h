@@ -29,6 +29,7 @@
 
 /* The maximum size of a value in the binary form. */
 #define JSON_BYTES_MAX (32u << 20)
+#define JSON_TOO_LARGE "JSON document exceeds maximum allowed size (32 MiB in synod)"
 
 /* The names avoid those of jansson, which is linked into the same program. */
 enum jv_type { JV_NULL, JV_FALSE, JV_TRUE, JV_INTEGER, JV_DOUBLE, JV_STRING, JV_ARRAY, JV_OBJECT };
@@ -44,6 +45,8 @@ static inline bool jv_charge(const struct jv_meter *meter, uint64_t ns, size_t b
 {
     return !meter || meter->charge(meter->ctx, ns, bytes);
 }
+/* Makes room for `size` more bytes, and charges the meter for the growth. */
+bool jv_reserve(struct buf *b, size_t size, const struct jv_meter *meter);
 
 /* ---- text ---- */
 
@@ -113,6 +116,9 @@ struct jv_builder {
     struct buf starts; /* the offset in `out` of each open container, and of their children */
 };
 void jv_builder_deinit(struct jv_builder *b);
+/* Like jv_reserve, for one value or member of `size` bytes. Only callers with a meter need it. */
+bool jv_builder_reserve(struct jv_builder *b, size_t size, const struct jv_meter *meter);
+#define JV_SCALAR_MAX 9 /* the size of any scalar except a string */
 
 void jv_put(struct jv_builder *b, struct bytes value);
 void jv_put_literal(struct jv_builder *b, enum jv_type type); /* null, false or true */

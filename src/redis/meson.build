@@ -13,10 +13,11 @@ redis_lib = static_library('synod_redis',
   files('command/migrate_args.c'),
   files('command/follow.c', 'internal/standby.c'),
   files('types/value_type.c'),
+  files('types/json.c'),
   files('internal/db_snapshot_walk.c'),
   files('internal/cluster_map_config.c', 'internal/cluster_map_zones.c'),
   files('internal/role.c'),
   files('search/vector_code.c'),
   files('command/key_spec.c', 'command/unsupported.c'),
-  include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, crypto, utf8proc, stemmer, libm])
-redis_dep = declare_dependency(link_with: redis_lib, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, crypto, utf8proc, stemmer, libm])
+  include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])
+redis_dep = declare_dependency(link_with: redis_lib, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])

@@ -5,9 +5,10 @@
 static const struct value_type no_type = {.name = "none", .record_type = VALUE_NO_RECORD};
 
 static const struct value_type *const rows[] = {
-    [OBJECT_NONE] = &no_type,       [OBJECT_STRING] = &string_type, [OBJECT_HASH] = &hash_type,
-    [OBJECT_LIST] = &list_type,     [OBJECT_SET] = &set_type,       [OBJECT_ZSET] = &zset_type,
-    [OBJECT_STREAM] = &stream_type, [OBJECT_JSON] = &no_type,
+    [OBJECT_NONE] = &no_type,       [OBJECT_STRING] = &string_type,
+    [OBJECT_HASH] = &hash_type,     [OBJECT_LIST] = &list_type,
+    [OBJECT_SET] = &set_type,       [OBJECT_ZSET] = &zset_type,
+    [OBJECT_STREAM] = &stream_type, [OBJECT_JSON] = &json_document_type,
 };
 _Static_assert(sizeof rows / sizeof *rows == OBJECT_TYPES, "each object type needs a row");
 
