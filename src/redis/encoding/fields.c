@@ -151,8 +151,8 @@ static uint64_t earliest_expiry(struct counted_map *due)
     return due->count && counted_map_at(due, 0, &p) ? be64_get(p.key.data) : UINT64_MAX;
 }
 
-static enum view_result maps_get(struct view *v, const struct object *o, struct bytes name,
-                                 struct bytes *value, uint64_t *ms)
+static enum view_result maps_get_stored(struct view *v, const struct object *o, struct bytes name,
+                                        struct bytes *value, uint64_t *ms)
 {
     struct maps m;
     struct counted_map_cursor p;
@@ -162,7 +162,14 @@ static enum view_result maps_get(struct view *v, const struct object *o, struct 
     if (exists) *ms = value_split(p.value, value);
     buf_deinit(&key);
     if (v->missed) return VIEW_MISS;
-    if (exists && !is_expired(v, *ms)) return VIEW_FOUND;
+    return exists ? VIEW_FOUND : VIEW_ABSENT;
+}
+
+static enum view_result maps_get(struct view *v, const struct object *o, struct bytes name,
+                                 struct bytes *value, uint64_t *ms)
+{
+    enum view_result r = maps_get_stored(v, o, name, value, ms);
+    if (r != VIEW_FOUND || !is_expired(v, *ms)) return r;
     *value = (struct bytes){0};
     return VIEW_ABSENT;
 }
@@ -226,6 +233,17 @@ enum view_result fields_get(struct view *v, const struct object *o, struct bytes
     struct pack_range p = pack_find(o->string, name);
     *value = p.value;
     return p.found ? VIEW_FOUND : VIEW_ABSENT;
+}
+
+enum view_result fields_get_stored(struct view *v, const struct object *o, struct bytes name,
+                                   struct bytes *value, int64_t *expire_ms)
+{
+    uint64_t ms = 0;
+    bool maps = o->type != OBJECT_NONE && o->maps;
+    enum view_result r =
+        maps ? maps_get_stored(v, o, name, value, &ms) : fields_get(v, o, name, value);
+    *expire_ms = ms ? (int64_t)ms : -1;
+    return r;
 }
 
 enum view_result fields_expiry(struct view *v, const struct object *o, struct bytes name,

@@ -44,6 +44,10 @@ bool fields_count(struct view *v, const struct object *o, uint64_t *count);
  * data. */
 enum view_result fields_get(struct view *v, const struct object *o, struct bytes name,
                             struct bytes *value);
+/* Looks up a field as it is stored, even if it has expired. Sets *expire_ms as fields_expiry does.
+ */
+enum view_result fields_get_stored(struct view *v, const struct object *o, struct bytes name,
+                                   struct bytes *value, int64_t *expire_ms);
 /* Looks up a field's expiry, in Unix milliseconds. Sets *expire_ms to -1 if the field does not
  * expire. */
 enum view_result fields_expiry(struct view *v, const struct object *o, struct bytes name,

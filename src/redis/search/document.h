@@ -18,6 +18,7 @@ struct document {
     /* The earliest expiry time of the key and the hash fields read so far, or -1. */
     int64_t expire_ms;
     struct buf scratch; /* private */
+    size_t charged;     /* private */
 };
 
 /* Opens the key `o`. Returns false if it is absent or not of the index's type. The caller must call

@@ -44,6 +44,9 @@ void record_parts_deinit(struct record_parts *p);
 enum record_result record_build(struct view *v, const struct schema *s, const struct object *o,
                                 int64_t now_ms, struct record_parts *out);
 
+/* A record that expires has one more term in this field: record_expire_ms, 8 bytes big-endian. */
+#define RECORD_EXPIRY_FIELD 255
+
 /* Calls `each` for the record's distinct terms in ascending order of field and term. A *term* is
  * the part of a posting's storage key that identifies a value. No term of a field is a prefix of
  * another, and the terms of numbers sort like the numbers. */

@@ -3,8 +3,8 @@
  *
  *   number      8 bytes that sort like the double
  *   point       its geohash, 8 bytes big-endian
- *   tag, word   its bytes and a zero. The bytes 0 and 1 are written as 1 1 and 1 2. A longer string
- *               than TERM_TEXT_MAX is cut there, and followed by 16 bytes of its SHA-256.
+ *   tag, word   its bytes and a zero. The bytes 0 and 1 are written as 1 1 and 1 2. A string that
+ *               reaches TERM_TEXT_MAX bytes is cut there, and ends with 16 bytes of its SHA-256.
  *
  * No term of a field is a prefix of another. The functions have no state. */
 #ifndef SYNOD_REDIS_SEARCH_TERM_H
