@@ -4,6 +4,9 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 
+/* The claims for prefix locks are queued as shared claims on a key with this hash. */
+#define PREFIX_HASH 0x7072656669786573ull
+
 /* The claims on one key. Both lists have the oldest claim first. */
 struct key_queue {
     uint64_t hash;
@@ -40,10 +43,11 @@ static void entry_add(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct lock_claim *claim = ctx;
     /* txn_locks.c handles waiting for a lock on the whole group. */
-    if (mode >= LOCK_GROUP) return;
-    struct key_queue *key_queue = key_queue_get_or_add(claim->queue, hash64(key, 0));
-    struct list *head = mode == LOCK_SHARED ? &key_queue->shared : &key_queue->exclusive,
-                *before = head;
+    if (mode == LOCK_GROUP || mode == LOCK_CLEAR) return;
+    bool shared = mode == LOCK_SHARED || mode == LOCK_PREFIX;
+    struct key_queue *key_queue =
+        key_queue_get_or_add(claim->queue, mode == LOCK_PREFIX ? PREFIX_HASH : hash64(key, 0));
+    struct list *head = shared ? &key_queue->shared : &key_queue->exclusive, *before = head;
     while (before->prev != head && locks_older(&claim->request, &claim_at(before->prev)->request))
         before = before->prev;
     struct claim_entry *entry = mem_alloc(sizeof *entry);
@@ -110,9 +114,46 @@ static void search_list(struct search *s, const struct list *head, struct bytes 
     }
 }
 
+/* A stalled claim is passed, because it would hold up all writers or searches of an index. */
+static bool is_ahead(const struct search *s, const struct lock_claim *claim)
+{
+    return locks_older(&claim->request, s->request) && s->now < claim->stalls_at;
+}
+
+/* Searches the claims for prefix locks that cover a key which the request writes. */
+static void search_searches(struct search *s, const struct list *head)
+{
+    for (const struct list *l = head->next; l != head && !s->found; l = l->next)
+        if (is_ahead(s, claim_at(l)) &&
+            locks_items_cover(claim_at(l)->request.items, s->request->items))
+            s->found = claim_at(l);
+}
+
+/* A claim is in the list of each of its keys, so only its first entry counts. */
+static void search_covered(struct search *s, const struct list *head)
+{
+    for (const struct list *l = head->next; l != head && !s->found; l = l->next)
+        if (&claim_at(l)->entries->link == l && is_ahead(s, claim_at(l)) &&
+            locks_items_cover(s->request->items, claim_at(l)->request.items))
+            s->found = claim_at(l);
+}
+
+/* Searches the claims that write a key which the request's prefix locks cover. */
+static void search_writers(struct search *s)
+{
+    size_t at = 0;
+    uint64_t hash;
+    for (void *value; !s->found && map_next(&s->queue->keys, &at, &hash, &value);) {
+        const struct key_queue *key_queue = value;
+        search_covered(s, &key_queue->exclusive);
+        search_covered(s, &key_queue->shared);
+    }
+}
+
 static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct search *s = ctx;
+    if (mode == LOCK_PREFIX && !MUTANT(search_starves_writers)) search_writers(s);
     if (s->found || mode >= LOCK_GROUP) return;
     const struct key_queue *key_queue = map_get(&s->queue->keys, hash64(key, 0));
     if (!key_queue || locks_has(s->locks, s->request->id, key, mode)) return;
@@ -126,6 +167,8 @@ struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
 {
     struct search s = {q, locks, request, now, NULL};
     if (q->claims && !MUTANT(lock_overtakes)) locks_items(request->items, search_item, &s);
+    const struct key_queue *searches = q->claims ? map_get(&q->keys, PREFIX_HASH) : NULL;
+    if (searches && !MUTANT(writers_starve_search)) search_searches(&s, &searches->shared);
     return s.found;
 }
 

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "shard/key_layout.h"
 
 #define BUCKETS_MIN     16u
 #define MANY_LOCKS      1000u
@@ -54,11 +55,53 @@ static uint64_t item_cleared_dbs(const struct item *i)
     return i->mode == LOCK_CLEAR ? be64_get(i->key.data + 2) : 0;
 }
 
+static struct bytes item_prefixes(const struct item *i)
+{
+    return keys_suffix(i->key, 2);
+}
+
+static bool are_blobs(struct bytes list)
+{
+    struct reader r = reader_of(list);
+    while (!r.bad && reader_remaining(&r)) (void)reader_blob(&r);
+    return !r.bad;
+}
+
+/* Returns true if a prefix lock conflicts with a lock on `key` in this mode. */
+static bool prefixes_cover(struct bytes prefixes, uint8_t mode, struct bytes key)
+{
+    if (mode == LOCK_RECORD)
+        return key.size > 2 && key.data[2] == KEYS_INDEX_CATALOG && !MUTANT(search_ignores_catalog);
+    for (struct reader r = reader_of(prefixes); mode == LOCK_EXCLUSIVE && reader_remaining(&r);) {
+        struct bytes prefix = reader_blob(&r);
+        if (prefix.size <= key.size && bytes_equal(prefix, bytes_of(key.data, prefix.size)))
+            return true;
+    }
+    return false;
+}
+
+static bool prefixes_cover_items(struct bytes prefixes, struct bytes items)
+{
+    struct reader r = reader_of(items);
+    for (struct item i; item_read(&r, &i);)
+        if (prefixes_cover(prefixes, (uint8_t)i.mode, i.key)) return true;
+    return false;
+}
+
+bool locks_items_cover(struct bytes searcher, struct bytes writer)
+{
+    struct reader r = reader_of(searcher);
+    for (struct item i; item_read(&r, &i);)
+        if (i.mode == LOCK_PREFIX && prefixes_cover_items(item_prefixes(&i), writer)) return true;
+    return false;
+}
+
 bool locks_items_valid(struct bytes items)
 {
     struct reader r = reader_of(items);
     for (struct item i; item_read(&r, &i);)
-        if (r.bad || i.mode > LOCK_CLEAR || (i.mode >= LOCK_RECORD && i.key.size < 2) ||
+        if (r.bad || i.mode > LOCK_PREFIX || (i.mode >= LOCK_RECORD && i.key.size < 2) ||
+            (i.mode == LOCK_PREFIX && !are_blobs(item_prefixes(&i))) ||
             (i.mode == LOCK_CLEAR && (i.key.size != CLEAR_KEY_BYTES || !item_cleared_dbs(&i))))
             return false;
     return true;
@@ -210,11 +253,43 @@ static bool locks_group(const struct lock_owner *o)
     return o->scans || o->cleared_dbs;
 }
 
+/* Returns true if the owner counts in l->scanners. */
+static bool locks_many(const struct lock_owner *o)
+{
+    return locks_group(o) || o->searches;
+}
+
+static bool has_prefix(const struct lock_owner *o, struct bytes prefix)
+{
+    return prefixes_cover(buf_bytes(&o->prefixes), LOCK_EXCLUSIVE, prefix);
+}
+
+static void prefixes_grant(struct lock_table *l, struct lock_owner *o, struct bytes prefixes)
+{
+    l->scanners += !locks_many(o);
+    l->searchers += !o->searches;
+    o->searches = true;
+    for (struct reader r = reader_of(prefixes); reader_remaining(&r);) {
+        struct bytes prefix = reader_blob(&r);
+        if (!has_prefix(o, prefix)) buf_blob(&o->prefixes, prefix);
+    }
+}
+
+void locks_release_prefixes(struct lock_table *l, struct lock_owner *o)
+{
+    if (!o->searches) return;
+    o->searches = false;
+    buf_deinit(&o->prefixes);
+    l->scanners -= !locks_many(o);
+    l->skipped_key &= --l->searchers > 0;
+}
+
 static void lock_grant(struct lock_table *l, struct lock_owner *o, const struct item *i)
 {
     o->writes |= i->mode == LOCK_EXCLUSIVE;
+    if (i->mode == LOCK_PREFIX) return prefixes_grant(l, o, item_prefixes(i));
     if (i->mode >= LOCK_GROUP) {
-        l->scanners += !locks_group(o);
+        l->scanners += !locks_many(o);
         o->scans |= i->mode == LOCK_GROUP;
         o->cleared_dbs |= item_cleared_dbs(i);
         return;
@@ -259,6 +334,7 @@ static void release_all(struct lock_table *l, struct lock_owner *o)
         l->held--;
     }
     o->locks = NULL;
+    locks_release_prefixes(l, o);
     l->scanners -= locks_group(o);
     o->scans = o->writes = false;
     o->cleared_dbs = 0;
@@ -284,7 +360,7 @@ static bool lock_blocks(const struct lock *k, const struct item *i,
 }
 
 struct group_use {
-    bool scans, writes;
+    bool scans, writes, searches;
     uint64_t cleared_dbs;
 };
 
@@ -293,6 +369,34 @@ static void group_use_add(struct group_use *use, const struct item *i)
     use->cleared_dbs |= item_cleared_dbs(i);
     use->scans |= i->mode == LOCK_GROUP;
     use->writes |= i->mode == LOCK_EXCLUSIVE;
+    use->searches |= i->mode == LOCK_PREFIX;
+}
+
+/* Returns false if only locks on single keys can conflict with the request. */
+static bool involves_many(const struct lock_table *l, struct group_use use)
+{
+    return use.scans || use.cleared_dbs || use.searches || l->scanners;
+}
+
+static bool prefixes_cover_owner(struct bytes prefixes, const struct lock_owner *o)
+{
+    const struct lock *k = o->locks;
+    while (k && !prefixes_cover(prefixes, k->mode, bytes_of(k->key, k->size))) k = k->next;
+    return k;
+}
+
+/* Prefix locks conflict with the writers of their keys and of the catalog, but not with each other.
+ */
+static bool prefix_conflict(const struct lock_owner *o, struct group_use use, struct bytes items)
+{
+    if (o->searches && prefixes_cover_items(buf_bytes(&o->prefixes), items))
+        return !MUTANT(search_phantom_by_txn);
+    if (!use.searches || (o->bypassed && !o->committing)) return false;
+    if (o->state == LOCK_PREPARED && MUTANT(search_ignores_prepared)) return false;
+    struct reader r = reader_of(items);
+    for (struct item i; item_read(&r, &i);)
+        if (i.mode == LOCK_PREFIX && prefixes_cover_owner(item_prefixes(&i), o)) return true;
+    return false;
 }
 
 /* A read that takes no locks neither aborts a flush nor waits for one that has not begun to commit.
@@ -309,11 +413,11 @@ static bool group_conflict(const struct lock_owner *o, struct group_use use,
                            const struct lock_request *request)
 {
     bool conflicts = (use.scans && (o->writes || o->scans)) || (use.writes && o->scans);
-    bool flush = (use.cleared_dbs & o->read_dbs && (o->locks || o->scans)) ||
+    bool flush = (use.cleared_dbs & o->read_dbs && (o->locks || o->scans || o->searches)) ||
                  (o->cleared_dbs && (o->committing || !only_reads(use, request)));
-    return ((conflicts && !MUTANT(scan_phantom_by_txn)) ||
-            (flush && !MUTANT(flush_ignores_reading_txn))) &&
-           !txn_equal(o->id, request->id);
+    return !txn_equal(o->id, request->id) && ((conflicts && !MUTANT(scan_phantom_by_txn)) ||
+                                              (flush && !MUTANT(flush_ignores_reading_txn)) ||
+                                              prefix_conflict(o, use, request->items));
 }
 
 static bool group_blocks(const struct lock_owner *o, struct group_use use,
@@ -333,8 +437,7 @@ bool locks_any_conflict(const struct lock_table *l, const struct lock_request *r
         group_use_add(&use, &i);
         if (conflict(l, &i, self, NULL)) return true;
     }
-    for (const struct lock_owner *o = l->first; o && (use.scans || use.cleared_dbs || l->scanners);
-         o = o->next)
+    for (const struct lock_owner *o = l->first; o && involves_many(l, use); o = o->next)
         if (group_conflict(o, use, request)) return true;
     return false;
 }
@@ -351,8 +454,7 @@ bool locks_blocked(const struct lock_table *l, const struct lock_request *reques
             if (lock_blocks(k, &i, request) && k->owner->began_at < *began)
                 *began = k->owner->began_at;
     }
-    for (const struct lock_owner *o = l->first; o && (use.scans || use.cleared_dbs || l->scanners);
-         o = o->next)
+    for (const struct lock_owner *o = l->first; o && involves_many(l, use); o = o->next)
         if (group_blocks(o, use, request) && o->began_at < *began) *began = o->began_at;
     return *began != UINT64_MAX;
 }
@@ -371,8 +473,7 @@ const struct lock_owner *locks_find_blocker(const struct lock_table *l,
             if (lock_blocks(k, &i, request)) return k->owner;
     }
     *item = (struct lock_item){LOCK_GROUP};
-    for (const struct lock_owner *o = l->first; o && (use.scans || use.cleared_dbs || l->scanners);
-         o = o->next)
+    for (const struct lock_owner *o = l->first; o && involves_many(l, use); o = o->next)
         if (group_blocks(o, use, request)) return o;
     return NULL;
 }
@@ -394,8 +495,7 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
                                                      : locks_drop(l, k->owner);
         }
     }
-    for (struct lock_owner *o = l->first, *next; o && (use.scans || use.cleared_dbs || l->scanners);
-         o = next) {
+    for (struct lock_owner *o = l->first, *next; o && involves_many(l, use); o = next) {
         next = o->next;
         if (group_conflict(o, use, request)) locks_drop(l, o);
     }
@@ -466,9 +566,11 @@ struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_
 void locks_copy(struct lock_table *to, const struct lock_table *from)
 {
     for (const struct lock_owner *o = from->first; o; o = o->next) {
-        if (!o->locks && !locks_group(o)) continue;
+        if (!o->locks && !locks_many(o)) continue;
         struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
         copy->since_ms = o->since_ms;
+        copy->token = o->token;
+        if (o->searches) prefixes_grant(to, copy, buf_bytes(&o->prefixes));
         if (locks_group(o)) lock_grant(to, copy, &(struct item){LOCK_GROUP});
         for (const struct lock *k = o->locks; k; k = k->next)
             lock_grant(to, copy, &(struct item){k->mode, bytes_of(k->key, k->size), k->hash});
@@ -504,6 +606,39 @@ void locks_drop(struct lock_table *l, struct lock_owner *o)
     mem_free(o);
 }
 
+static bool has_bypassed(const struct lock_owner *searcher, const struct lock_owner *writer)
+{
+    return writer->bypassed && searcher->searches && searcher != writer &&
+           prefixes_cover_owner(buf_bytes(&searcher->prefixes), writer);
+}
+
+/* The other side is still open, because it would have aborted `o` when it began to commit. */
+void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
+{
+    if (!l->searchers || !(o->bypassed || o->searches) || MUTANT(search_bypass_unchecked)) return;
+    for (struct lock_owner *other = l->first, *next; other; other = next) {
+        next = other->next;
+        if (!has_bypassed(o, other) && !has_bypassed(other, o)) continue;
+        ASSERT(!other->committing);
+        locks_drop(l, other);
+    }
+}
+
+/* Returns true if the owner's locks on many keys conflict with a lock on `key` in this mode. */
+static bool many_cover(const struct lock_owner *o, enum lock_mode mode, struct bytes key)
+{
+    if (mode == LOCK_EXCLUSIVE && locks_group(o)) return !MUTANT(scan_phantom_by_command);
+    return o->searches && prefixes_cover(buf_bytes(&o->prefixes), (uint8_t)mode, key) &&
+           !MUTANT(search_phantom_by_command);
+}
+
+static bool any_covers(const struct lock_table *l, enum lock_mode mode, struct bytes key)
+{
+    const struct lock_owner *o = l->first;
+    while (o && !many_cover(o, mode, key)) o = o->next;
+    return o;
+}
+
 static bool is_clearing(const struct lock_table *l)
 {
     const struct lock_owner *o = l->first;
@@ -513,14 +648,20 @@ static bool is_clearing(const struct lock_table *l)
 
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode)
 {
-    if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(scan_phantom_by_command)) return true;
-    if (l->scanners && mode == LOCK_SHARED && is_clearing(l)) return true;
+    if (l->scanners && (mode == LOCK_SHARED ? is_clearing(l) : any_covers(l, mode, key)))
+        return true;
     if (!l->held) return false; /* The common case needs no hashing. */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
     if (mode == LOCK_SHARED)
         while (k && !k->owner->committing) k = conflict(l, &i, NULL, k);
     return k;
+}
+
+bool locks_skip_key(struct lock_table *l, struct bytes key)
+{
+    l->skipped_key |= l->searchers && any_covers(l, LOCK_EXCLUSIVE, key);
+    return locks_conflict(l, key, LOCK_EXCLUSIVE);
 }
 
 const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct bytes key)
@@ -533,7 +674,7 @@ const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct
     return NULL;
 }
 
-bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
+bool locks_key_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
 {
     struct item i = item_of(LOCK_EXCLUSIVE, key);
     for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
@@ -541,6 +682,13 @@ bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
     for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
         if (locks_group(o) && o->since_ms <= ms) return true;
     return false;
+}
+
+bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
+{
+    for (const struct lock_owner *o = l->first; o && l->searchers; o = o->next)
+        if (o->since_ms <= ms && has_prefix(o, key)) return true;
+    return locks_key_read_by(l, key, ms);
 }
 
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */
@@ -613,17 +761,18 @@ static uint32_t owner_check(const struct lock_table *l, const struct lock_owner 
 void locks_check(const struct lock_table *l)
 {
     const struct lock_owner *last = NULL;
-    uint32_t owners = 0, held = 0, chained = 0, scanners = 0;
+    uint32_t owners = 0, held = 0, chained = 0, scanners = 0, searchers = 0;
     for (const struct lock_owner *o = l->first; o; last = o, o = o->next, owners++) {
         ASSERT(o->previous == last);
         held += owner_check(l, o);
-        scanners += locks_group(o);
+        scanners += locks_many(o);
+        searchers += o->searches;
         for (const struct lock_owner *k = l->first; k && o->scans && !o->cleared_dbs; k = k->next)
             ASSERT(k == o || !k->writes);
     }
     for (uint32_t b = 0; l->bucket && b <= l->mask; b++)
         for (const struct lock *k = l->bucket[b]; k; k = k->chain) chained++;
-    ASSERT(l->scanners == scanners);
+    ASSERT(l->scanners == scanners && l->searchers == searchers);
     ASSERT(l->last == last && l->owners == owners && l->ids.count <= owners);
     ASSERT((l->mask & (l->mask + 1)) == 0);
     ASSERT(l->held == held && chained == held && held <= (l->bucket ? l->mask + 1 : 0));

@@ -75,7 +75,10 @@ struct lock_owner {
     bool scans, writes;   /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
     uint64_t cleared_dbs; /* The databases of its LOCK_CLEAR; 0 if it has none. */
     bool searches;        /* It holds a LOCK_PREFIX. */
-    struct buf prefixes;  /* The prefixes of all those locks, as blobs. */
+    /* Set by the caller for an interactive transaction that may be idle. Prefix locks are then
+     * granted despite its locks, until one side begins to commit (locks_abort_bypassing). */
+    bool bypassed;
+    struct buf prefixes; /* The prefixes of all those locks, as blobs. */
     /* The databases that it may have read here; initially all. The caller narrows the set for an
      * interactive transaction, so that a flush of another database does not conflict with it. */
     uint64_t read_dbs;
@@ -95,6 +98,9 @@ struct lock_table {
     /* The number of locks held on single keys, and the number of transactions with a lock on
      * the whole group. If both are 0, no key is locked. */
     uint32_t held, scanners;
+    uint32_t searchers; /* The number of those transactions that hold a LOCK_PREFIX. */
+    /* Expiry or eviction has skipped a key while prefix locks were held without a gap. */
+    bool skipped_key;
     struct lock **bucket;
     uint32_t mask;
     uint64_t newest; /* The latest start time of any request so far. The caller may raise it. */
@@ -107,8 +113,8 @@ struct lock_table {
 void locks_clear(struct lock_table *l);
 
 /* Copies all transactions that hold locks into the empty lock table `to`, as if none had begun to
- * commit. The copy supports only two queries: whether a write must wait (locks_conflict with
- * LOCK_EXCLUSIVE), and whether a transaction may have read a key (locks_read_by). */
+ * commit. The copy keeps the tokens, and supports only two queries: whether a write must wait
+ * (locks_conflict with LOCK_EXCLUSIVE), and whether a transaction may have read a key. */
 void locks_copy(struct lock_table *to, const struct lock_table *from);
 
 /* Calls `each` with hash64(key, 0) for every key for which readers must wait. Returns false if
@@ -203,6 +209,12 @@ void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state s
 /* Marks a transaction as committing: it has run all its commands and needs no more locks. From now
  * on, readers wait for the keys that it writes. */
 void locks_mark_committing(struct lock_owner *o, uint64_t now);
+/* Returns true if one of the prefix locks in `searcher` conflicts with a lock in `writer`. Both are
+ * valid lists of lock items. */
+bool locks_items_cover(struct bytes searcher, struct bytes writer);
+/* Call when the transaction begins to commit. Aborts the searches that have bypassed it, and the
+ * transactions that its own searches have bypassed. */
+void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
 /* Releases the transaction's prefix locks. It keeps its entry and its token. */
 void locks_release_prefixes(struct lock_table *l, struct lock_owner *o);
 /* Releases all locks of a transaction, removes it from the lock table and frees its entry `o`. */
@@ -214,12 +226,17 @@ void locks_drop(struct lock_table *l, struct lock_owner *o);
  * read is serialized before it. */
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode);
 
+/* Returns true if expiry or eviction must leave the key alone, and then may set l->skipped_key. */
+bool locks_skip_key(struct lock_table *l, struct bytes key);
+
 /* Returns a prepared transaction that holds a lock on the key or flushes the group, or NULL. */
 const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct bytes key);
 
 /* Returns true if a transaction that holds a lock on the key, or on the whole group, may have read
  * the key at or before the time `ms`, on the clock by which the group expires keys. */
 bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
+/* The same, but ignores prefix locks, whose owners cannot change the key. */
+bool locks_key_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
 
 /* The kind of request that waits for another transaction's exclusive lock: a read, a write or a
  * transaction. A struct lock_wait remembers the key of such a wait, so that the request is not

@@ -74,8 +74,8 @@ enum view_refusal {
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
     VIEW_INTERNAL_ERROR,
-    /* The command needs derived data that is still being built. Retry later, without locks. The
-     * reply is the error for a client whose deadline has passed. */
+    /* The command needs derived data that is still being built. Retry later, without locks.
+     * miss.locked has the error, as a C string, for a client whose deadline has passed. */
     VIEW_NOT_READY,
     /* The remaining refusals belong to follow mode (redis/command/follow.h). */
     VIEW_FOLLOWING,          /* Only the migration may write. */

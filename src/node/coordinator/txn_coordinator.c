@@ -12,6 +12,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/script.h"
+#include "redis/search/scatter_page.h"
 #include "shard/entry.h"
 
 #include <inttypes.h>
@@ -47,6 +48,7 @@ static void transaction_free(struct transaction *t)
         struct txn_participant *p = &t->part[i];
         buf_deinit(&p->items), buf_deinit(&p->watches), buf_deinit(&p->effects);
         buf_deinit(&p->lo), buf_deinit(&p->hi), buf_deinit(&p->more_rows);
+        buf_deinit(&p->search_items);
     }
     list_remove(&t->link);
     txn_batch_detach(t);
@@ -148,13 +150,21 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     if (time & TXN_LOCK_FOLLOWING && !MUTANT(follow_txn_unchecked))
         t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
     uint64_t newest = reader_u64(&r);
-    if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
+    if (p->locked_ms > t->now_ms && !t->eval.keeps_time) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
     buf_clear(&p->more_rows);
     /* Only the first result can be a range. */
     for (bool keys = !p->lo.size || !p->hi.size; reader_remaining(&r); keys = true)
         if (!remote_rows_add(t->rows, &r, keys)) return false;
     return true;
+}
+
+/* All groups answer a search at once, so the limit is checked for each reply. */
+static bool is_search_too_large(const struct transaction *t, const struct txn_participant *p,
+                                size_t reply_bytes)
+{
+    return scatter_is_page(buf_bytes(&p->lo)) &&
+           remote_rows_bytes(t->rows) + reply_bytes > node_size_limit(t->node, TXN_ROWS_MAX);
 }
 
 static void send_part(struct transaction *t, uint32_t i);
@@ -166,6 +176,11 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
         transaction_event(t, event_for_error(t, result), i);
     } else if (p->last_effect == TXN_FX_LOCK && result.type == REPLY_TYPE_NIL) {
         t->watch_failed = true;
+        transaction_event(t, TXN_EV_NO, i);
+    } else if (p->last_effect == TXN_FX_LOCK && is_search_too_large(t, p, result.bytes.size)) {
+        keep_error(t, BYTES("ERR the groups' results of this search are too large to be merged; "
+                            "request fewer results or fields"));
+        t->retryable = false;
         transaction_event(t, TXN_EV_NO, i);
     } else if (p->last_effect == TXN_FX_LOCK) {
         if (parse_lock_reply(t, p, result)) {
@@ -201,7 +216,8 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
     struct part_request *a = mem_zalloc(sizeof *a);
     *a = (struct part_request){t, i, seq, locks, 0, {0}, 0};
     struct bytes lo = buf_bytes(&t->part[i].lo);
-    uint8_t db = !a->locks || !t->r ? 0 : scan_txn_is_page(lo) ? scan_txn_page_db(lo) : t->r->db;
+    bool has_db = a->locks && t->r && !scatter_is_page(lo);
+    uint8_t db = !has_db ? 0 : scan_txn_is_page(lo) ? scan_txn_page_db(lo) : t->r->db;
     if (t->trace) a->step = txn_trace_request(t, i, name);
     t->in_flight++;
     router_send(t->node, t->part[i].group,
@@ -303,6 +319,8 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
         locks_put_clear(&number, be16_get(p->slot), p->cleared_dbs);
     else if (scan_txn_is_page(buf_bytes(&p->lo)))
         locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
+    else if (scatter_is_page(buf_bytes(&p->lo)))
+        scatter_page_put_lock(&number, buf_bytes(&p->lo));
     struct bytes n = buf_bytes(&number);
     struct bytes items =
         p->lo.size ? bytes_of(n.data + items_at, n.size - items_at) : next_items(p);

@@ -21,6 +21,8 @@
 #include "shard/remote_rows.h"
 #include "txn/twopc.h"
 
+#define TXN_ROWS_MAX (128u << 20) /* bytes that a transaction may read */
+
 /* A key or internal record that the transaction must lock. */
 struct txn_lock_item {
     /* The key to lock. Unless `owned` is set, its bytes are borrowed from the request's arguments
@@ -82,7 +84,9 @@ struct txn_participant {
     uint64_t cleared_dbs; /* the databases for which it holds LOCK_CLEAR here */
     /* for a lock on all keys of the group: one of its slots (big-endian), which names the lock */
     uint8_t slot[2];
-    uint8_t last_member; /* the member of the batch whose writes end `effects` */
+    struct buf search_items; /* the locks that its searches have requested here */
+    bool has_search_lock;    /* the page in `lo` needs no lock that is not in search_items yet */
+    uint8_t last_member;     /* the member of the batch whose writes end `effects` */
 };
 
 /* State for detecting that a transaction holds locks while one group does not reply. The
@@ -112,6 +116,9 @@ struct txn_evaluation {
     uint32_t keys_discovered;
     /* True if the current run of the transaction's command accessed keys that are not locked yet.
      * The coordinator must lock them and run the command again. */
+    /* The latest requests took no lock and only fetched pages of a search, which were computed at
+     * the transaction's time. That time therefore stays as it is. */
+    bool keeps_time;
     bool needs_locks;
     /* The command cannot simply run on the event loop. It runs on a worker thread or, if it
      * contains a script, on its own stack. */
@@ -275,6 +282,8 @@ void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mod
  * `page` identifies the batch of keys that the scan needs next, and thereby the group
  * (redis/command/scan_txn.h). Returns the index of that participant. */
 uint32_t transaction_plan_scan(struct transaction *t, struct bytes page);
+/* The same for a page of a search (redis/search/scatter_page.h). */
+uint32_t transaction_plan_search(struct transaction *t, struct bytes page);
 /* Returns the index of the group in the transaction's array of participating groups. Adds the
  * group, without any keys, if it does not participate yet. */
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group);

@@ -19,6 +19,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
+#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
@@ -26,7 +27,6 @@
 
 #include <stdio.h>
 
-#define ROWS_MAX   (128u << 20) /* bytes that a transaction may read */
 #define WRITES_MAX (256u << 20) /* bytes that a transaction may write */
 /* bytes of a Prepared record besides its effects and locks */
 #define RECORD_SPARE         8192
@@ -37,12 +37,13 @@
 #define SCRIPT_RESTARTS     2u
 #define SCRIPT_RESTARTS_MAX 16u
 /* time of all evaluations of one command on the event loop */
-#define EVAL_TIME_MAX (10000 * MS)
+#define EVAL_TIME_MAX    (10000 * MS)
+#define NOT_READY_MARGIN (1000 * MS)
 /* the fetch size doubles after this many misses in a collection */
 #define PREFETCH_AFTER         4
 #define PREFETCH_DOUBLINGS_MAX 12
 /* leaves the rest for rows that are really read */
-#define PREFETCH_BYTES_MAX       (ROWS_MAX / 4 * 3)
+#define PREFETCH_BYTES_MAX       (TXN_ROWS_MAX / 4 * 3)
 #define SCAN_PARALLEL_GROUPS_MAX 64 /* each group returns at most 1 MiB */
 /* locks are guessed only after a script has used this many keys */
 #define GUESS_AFTER  4
@@ -240,6 +241,57 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
         if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
 }
 
+/* Returns the first slot after `slot` that the cluster map gives to another group. */
+static uint16_t run_end(const struct node *n, uint16_t slot)
+{
+    const uint32_t *group = n->slot_group;
+    uint16_t end = slot;
+    while (end < SLOT_COUNT && group[end] == group[slot]) end++;
+    return end;
+}
+
+static bool is_unreachable(struct node *n, uint16_t slot)
+{
+    return !node_is_reachable(n, group_leader_node(group_at_slot(n, slot)));
+}
+
+static void plan_search_page(struct transaction *t, struct bytes page, uint16_t slot)
+{
+    struct buf key = buf_copy(page), none = {0};
+    be16_put(key.data, slot);
+    remote_rows_missing(t->rows, &key, &none, false);
+    if (key.size) {
+        uint32_t part = transaction_plan_search(t, buf_bytes(&key));
+        t->eval.keeps_time &= t->part[part].has_search_lock;
+        buf_clear(&t->part[part].lo);
+        buf_move(&t->part[part].lo, &key);
+    }
+    buf_deinit(&key), buf_deinit(&none);
+}
+
+/* Requests a search's page from the missed group and from all that follow it. A group without a
+ * leader goes first and alone, so that the writers of the others do not wait for it. */
+static void fetch_search_pages(struct transaction *t, struct bytes page)
+{
+    uint16_t first = be16_get(page.data), end = SLOT_COUNT, alone = SLOT_COUNT;
+    struct buf slots = {0};
+    if (scatter_page_mode(page) == PAGE_READS_CATALOG) end = 1;
+    for (uint16_t slot = first; slot < end; slot = run_end(t->node, slot)) {
+        buf_u16(&slots, slot);
+        bool locks = scatter_page_mode(page) == PAGE_LOCKS && !MUTANT(search_locks_during_outage);
+        if (locks && alone == SLOT_COUNT && is_unreachable(t->node, slot)) alone = slot;
+    }
+    for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
+    t->eval.keeps_time = true;
+    if (alone < SLOT_COUNT) plan_search_page(t, page, alone);
+    bool waits = alone < SLOT_COUNT && t->part[transaction_part_of_slot(t, alone)].lo.size;
+    for (struct reader r = reader_of(buf_bytes(&slots)); !waits && reader_remaining(&r);)
+        plan_search_page(t, page, reader_u16(&r));
+    buf_deinit(&slots);
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
+        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
+}
+
 static bool fits(const struct transaction *t, const struct view *v)
 {
     if (v->objids.next - WRITE_SET_TEMP_ID_MIN > TXN_OBJECTS_MAX) return false;
@@ -279,6 +331,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 
 void transaction_lock_more(struct transaction *t, uint32_t part)
 {
+    t->eval.keeps_time = false;
     buf_clear(&t->part[part].lo);
     transaction_event(t, TXN_EV_LOCK_MORE, part);
 }
@@ -302,7 +355,7 @@ static void reject_large_read(struct transaction *t)
     snprintf(error, sizeof error,
              "ERR the transaction reads more than %zu MiB; nothing was changed; split it into "
              "smaller transactions",
-             node_size_limit(t->node, ROWS_MAX) >> 20);
+             node_size_limit(t->node, TXN_ROWS_MAX) >> 20);
     transaction_reject_with(t, error);
 }
 
@@ -320,7 +373,8 @@ static void allow_for_fetch(struct transaction *t)
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
     allow_for_fetch(t);
-    if (remote_rows_bytes(t->rows) > node_size_limit(t->node, ROWS_MAX))
+    t->eval.keeps_time = false;
+    if (remote_rows_bytes(t->rows) > node_size_limit(t->node, TXN_ROWS_MAX))
         reject_large_read(t);
     else if (!t->eval.script && (t->eval.loop_ns > EVAL_TIME_MAX || ++t->fetches > FETCHES_MAX))
         transaction_reject_with(t, "ERR the transaction needed too many round trips for undeclared "
@@ -335,6 +389,8 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
               scan_txn_page_clears(buf_bytes(&v->miss.lo))) &&
              remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX))
         fetch_first_pages(t, buf_bytes(&v->miss.lo));
+    else if (scatter_is_page(buf_bytes(&v->miss.lo)))
+        fetch_search_pages(t, buf_bytes(&v->miss.lo));
     else if (staged_copy_is_request(buf_bytes(&v->miss.lo)))
         transaction_copy(t, buf_bytes(&v->miss.lo));
     else
@@ -352,7 +408,7 @@ static bool uses_locked_slot(const struct transaction *t, const struct command *
             (!one_key ||
              txn_slot(&t->node->identity.colocation, t->item[i].mode, t->item[i].key) == slot))
             return true;
-    return t->part[part].scans;
+    return t->part[part].scans || t->part[part].search_items.size;
 }
 
 /* The request was first sent as a single-group command, so the client's later commands did not wait
@@ -462,6 +518,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->touch = touch;
     v->at_coordinator = v->watches_unchanged = true;
     v->interactive = t->view;
+    v->ends_transaction = t->r->command->fanout == CMD_FANOUT_SCATTER;
     v->touch_ctx = t;
     t->eval.needs_locks = false;
     t->eval.keys_used = 0;
@@ -487,12 +544,21 @@ static void undo_command(struct transaction *t, bool will_rerun)
     if (will_rerun) t->view->random = t->eval.random;
 }
 
+/* The last attempt leaves time for the command's own error, which tells more than a timeout. */
+static void wait_for_derived_data(struct transaction *t, const struct view *v)
+{
+    if (t->node->now + NOT_READY_MARGIN + 2 * node_txn_allowance(t->node) < t->deadline)
+        return transaction_retry(t);
+    transaction_reject_with(t, (const char *)v->miss.locked.data);
+}
+
 /* `upgraded` is true if the run has already obtained exclusive locks for all its writes. */
 static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
 {
     if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
     if (t->eval.at_leader.group && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
         return transaction_leave_group(t);
+    if (v->refused == VIEW_NOT_READY) return wait_for_derived_data(t, v);
     if (v->refused) {
         reply_refused(t, v);
         /* also aborts an interactive transaction */
@@ -651,7 +717,7 @@ void transaction_evaluate(struct transaction *t)
 {
     if (transaction_script_is_paused(t)) return transaction_script_run(t);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
-    if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
+    if (t->node->wall_ms > t->now_ms && !t->eval.keeps_time) t->now_ms = t->node->wall_ms;
     if (txn_batch_is_running(t))
         txn_batch_continue(t);
     else if (t->view && !t->r->command->fn)

@@ -6,6 +6,7 @@
 #include "redis/acl/required.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/scan_txn.h"
+#include "redis/search/scatter_page.h"
 
 #include <stdlib.h>
 
@@ -286,6 +287,29 @@ uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)
     return i;
 }
 
+static bool has_item(struct bytes items, struct bytes item)
+{
+    for (struct reader r = reader_of(items); reader_remaining(&r);) {
+        const uint8_t *at = r.at;
+        (void)reader_u8(&r), (void)reader_blob(&r);
+        if (bytes_equal(item, bytes_of(at, (size_t)(r.at - at)))) return true;
+    }
+    return false;
+}
+
+uint32_t transaction_plan_search(struct transaction *t, struct bytes page)
+{
+    struct buf item = {0};
+    uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
+    struct txn_participant *p = &t->part[i];
+    t->undeclared_keys = true;
+    scatter_page_put_lock(&item, page);
+    p->has_search_lock = !item.size || has_item(buf_bytes(&p->search_items), buf_bytes(&item));
+    if (!p->has_search_lock) buf_append_bytes(&p->search_items, buf_bytes(&item));
+    buf_deinit(&item);
+    return i;
+}
+
 void transaction_plan_tokens(struct transaction *t)
 {
     const struct buf *row = t->interactive.token_rows;
@@ -321,6 +345,7 @@ void transaction_put_all_items(struct transaction *t)
         buf_clear(&p->items);
         if (p->scans) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
         if (p->cleared_dbs) locks_put_clear(&p->items, be16_get(p->slot), p->cleared_dbs);
+        buf_append_bytes(&p->items, buf_bytes(&p->search_items));
     }
     if (t->parts == 1) reserve_all_items(t);
     for (uint32_t k = 0; k < t->items; k++) put_item(t, &t->item[k]);

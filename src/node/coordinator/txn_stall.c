@@ -11,6 +11,7 @@
 #include "base/mutant.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/core/rtt.h"
+#include "redis/search/scatter_page.h"
 
 #include <inttypes.h>
 
@@ -37,12 +38,23 @@ static uint64_t distance_ns(const struct transaction *t, const struct txn_partic
     return g && group_leader_is_reachable(g) ? allowance : 0;
 }
 
+/* Such a request waits for no lock, so a live leader is still computing its part of the search. */
+static bool is_searching(const struct transaction *t, const struct txn_participant *p)
+{
+    struct bytes page = buf_bytes(&p->lo);
+    if (p->last_effect != TXN_FX_LOCK || !scatter_is_page(page) || !scatter_page_is_locked(page))
+        return false;
+    const struct group *g = group_find(t->node, p->group);
+    return g && group_leader_is_reachable(g) && !MUTANT(long_search_stalls);
+}
+
 /* A large transaction also waits for as long as it has worked, because an abort loses that work. */
 static uint64_t part_due(const struct transaction *t, const struct txn_participant *p)
 {
     const struct txn_stall *s = &t->stall;
     if (t->view)
         return (p->requested_at > s->probed_at ? p->requested_at : s->probed_at) + STALL_TIMEOUT;
+    if (is_searching(t, p)) return UINT64_MAX;
     uint64_t worked = p->requested_at > s->locked_since ? p->requested_at - s->locked_since : 0;
     return p->requested_at + ((STALL_TIMEOUT + distance_ns(t, p)) << 2 * s->count) + worked;
 }

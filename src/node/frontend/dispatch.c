@@ -199,6 +199,16 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     return (waits || (c->user->ops_max && !auth_rate_limit_admit(c))) && pause_client(c);
 }
 
+/* A search of a single group is a plain read. It becomes a transaction after a split, or while it
+ * waits for a backfill, so the client's later commands wait for it. */
+static void dispatch_search(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct group *g = group_at_slot(c->node, 0);
+    if (cmd->flags & CMD_WRITE || g != group_at_slot(c->node, SLOT_COUNT - 1))
+        return txn_begin(c, cmd, a, false);
+    dispatch_group(c, cmd, a, g, 0);
+}
+
 /* Runs or queues an admitted command. Either writes its reply to `out`, or adds a pending entry to
  * the client's reply queue. */
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -221,6 +231,8 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         txn_session_command(c, cmd, a, out);
     } else if (cmd->flags & CMD_PUBLISH) {
         dispatch_publish(c, cmd, a);
+    } else if (cmd->fanout == CMD_FANOUT_SCATTER) {
+        dispatch_search(c, cmd, a);
     } else if (cmd->fanout && scan_txn_is_required(cmd, node_cluster_version(n))) {
         txn_begin(c, cmd, a, false);
     } else if (cmd->fanout != CMD_FANOUT_NONE) {

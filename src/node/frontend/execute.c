@@ -43,7 +43,9 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
     if (!group_serves(g) && ordered && request_forward(r, g)) {
         r->sent = true;
         /* It may return as a transaction, which later commands must not have overtaken. */
-        if (c->node->group_count > 1 && route_has_key_pattern(cmd, a) && !MUTANT(sort_is_overtaken))
+        if (cmd->fanout == CMD_FANOUT_SCATTER ||
+            (c->node->group_count > 1 && route_has_key_pattern(cmd, a) &&
+             !MUTANT(sort_is_overtaken)))
             client_block_pipeline(c, r);
         return r;
     }

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "node/core/evaluation.h"
 #include "redis/command/scan_txn.h"
+#include "redis/search/scatter_page.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -34,7 +35,8 @@ bool replica_is_offloadable_read(const struct command *cmd)
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    if (replica_is_offloadable_read(cmd)) return n->config.inline_read_ns;
+    if (replica_is_offloadable_read(cmd) || scatter_page_of(cmd, a))
+        return n->config.inline_read_ns;
     bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
                    ? !script_needs_no_keys(cmd, a) || script_is_contained_in(cmd, a)
                    : cmd->first && !(cmd->flags & (CMD_SYSTEM | CMD_INTERNAL));
@@ -239,7 +241,8 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_REPLY_TOO_LARGE &&
         run->o->reply_credit < replica_reply_max(run->group->node, cmd))
         return EVAL_NEEDS_CREDIT;
-    if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE)
+    if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE &&
+        cmd->fanout != CMD_FANOUT_SCATTER)
         return EVAL_DONE;
     if (v->refused == VIEW_RETRY_LATER || v->refused == VIEW_SEALED) return EVAL_RETRY_LATER;
     return v->refused == VIEW_CROSS_GROUP ? EVAL_CROSS_GROUP : EVAL_DONE;
@@ -329,6 +332,18 @@ static uint64_t end_internal_command(struct evaluation *run, size_t reply_at, ui
     return read_index_answer(run->group, from, run->args, &run->reply);
 }
 
+uint64_t replica_keep_search_time(struct group *g, const struct command *cmd,
+                                  const struct cmd_args *a, const struct view *v, uint64_t position)
+{
+    const struct bytes *page = scatter_page_of(cmd, a);
+    if (page ? !scatter_page_is_locked(*page) : cmd->fanout != CMD_FANOUT_SCATTER) return position;
+    int64_t time_ms = page ? scatter_page_time_ms(*page) : v->now_ms;
+    if (g->shard->entry_ms >= time_ms || MUTANT(search_time_not_kept) || !group_can_write(g) ||
+        !shard_mark_time(g->shard, time_ms))
+        return position;
+    return group_barrier(g, g->shard->next, true).position;
+}
+
 /* Reports and announces a command that has run. Its reply starts at the offset `reply_at`. Returns
  * the position for the barrier of the reply. */
 static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t seed,
@@ -338,6 +353,8 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
     const struct command *cmd = run->command;
     if (g->node->config.callbacks.on_evaluation) report_command(run, reply_at, seed);
     notify_watchers(run, position, watchers);
+    if (g->node->view.lifetime.kept_expired)
+        position = replica_keep_search_time(g, cmd, run->args, &g->node->view, position);
     if (txn_is_group_command(cmd)) position = txn_after_evaluate(g, cmd, run->args, position);
     return cmd->flags & CMD_INTERNAL ? end_internal_command(run, reply_at, position) : position;
 }
@@ -389,7 +406,8 @@ static bool reads_all(const struct evaluation *run)
     const struct command *cmd = run->command;
     return run->o->offloaded || cmd->flags & CMD_SCANS_KEYSPACE || cmd->fanout != CMD_FANOUT_NONE ||
            cmd->kind == CMD_IS_CATALOG || cmd->kind == CMD_IS_BACKFILL ||
-           (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(run->args->v[5]));
+           (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(run->args->v[5])) ||
+           scatter_page_of(cmd, run->args);
 }
 
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,

@@ -60,11 +60,11 @@ static bool delete_due(void *ctx, struct view *v, struct bytes row)
 /* A locked key is left to the transaction that holds the lock. */
 static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
 {
-    const struct group *g = ctx;
+    struct group *g = ctx;
     struct keys_expiry_target due = keys_expiry_parse(row);
     if (due.kind == KEYS_STAGED && staged_copy_in_progress(v, &g->locks, row)) return false;
     if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELD_EXPIRY) {
-        if (locks_conflict(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
+        if (locks_skip_key(&g->locks, due.key)) return false;
         node_prepare_view(g->node, 0, v);
     }
     return delete_due(NULL, v, row);

@@ -8,11 +8,14 @@
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
 #include "redis/internal/participant.h"
+#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 
 #define SCAN_WAIT_MIN      (200 * MS) /* see scan_gives_up */
 #define SCAN_WAIT_MAX      (2000 * MS)
 #define TXN_PAUSE_DURATION (500 * MS)
+#define BYPASS_AFTER       (100 * MS)   /* searches pass an interactive transaction of this age */
+#define SEARCH_PAUSE       (20 * MS)    /* two ticks of expiry and eviction */
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
 #define COMMIT_STUCK_AFTER (1000 * MS)  /* a commit takes a few log writes */
 #define RESHAPE_LAPSE      (2000 * MS)  /* a split or merge idle for this long was cancelled */
@@ -115,6 +118,22 @@ static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at
     return group_due(g, until);
 }
 
+/* A search does not wait for the client of a BEGIN transaction, which may be idle for an hour. And
+ * searches that overlap without a gap must not keep expiry and eviction from their keys. */
+static void before_search(struct group *g, uint64_t age)
+{
+    struct node *n = g->node;
+    for (struct lock_owner *o = g->locks.first; o; o = o->next)
+        o->bypassed |= is_interactive(o) && !MUTANT(search_waits_for_idle_client) &&
+                       n->now - o->began_at >= BYPASS_AFTER + node_txn_allowance(n);
+    if (!g->locks.skipped_key || !g->locks.searchers || n->now < g->txn_pause.until ||
+        MUTANT(search_starves_expiry))
+        return;
+    g->locks.skipped_key = false;
+    g->txn_pause.age = age;
+    g->txn_pause.until = n->now + SEARCH_PAUSE + node_cluster_allowance(n);
+}
+
 static bool is_paused(struct group *g, uint64_t age)
 {
     return g->reconcile.reshape_position ||
@@ -170,6 +189,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     struct txn_id id = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
+        if (scatter_is_page(a->v[5])) before_search(g, txn_start(a));
         if (is_paused(g, txn_start(a)) && !locks_find(&g->locks, id))
             return false; /* (seed 35000739) */
     } else if (claim && *claim && !lock_order_retry(g, *claim)) {
@@ -223,6 +243,8 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     /* An offloaded read that waits for the log must notice that these locks now block it. Its
      * state could otherwise lack the transaction, and include a write that depends on it. */
     if (cmd->kind == CMD_IS_HOLDS) group_signal(g, WAIT_APPLY);
+    if (scatter_page_of(cmd, a) && scatter_page_mode(a->v[5]) == PAGE_UNLOCKS)
+        group_signal(g, WAIT_LOCK);
     if (keeps_locks || !txn_get_id(a->v[2], &id)) return position;
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE)
         g->node->hooks.replica->txn_ended(g, id);

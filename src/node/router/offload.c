@@ -13,6 +13,9 @@
  * may follow a command that found data expired and could not delete it. The read restarts if it
  * may have found such data live.
  *
+ * A group's part of a search is a read too. Its transaction has locked the keys, and may release
+ * them once the state is pinned (redis/search/scatter_page.h).
+ *
  * Writes and EXEC. The command runs as a transaction that the leader coordinates. It first locks
  * its keys, in the same loop iteration in which its WATCH keys were checked; other clients can
  * still read them. If it still holds the locks afterwards, an ordinary evaluation applies its
@@ -30,6 +33,7 @@
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/participant.h"
+#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/row_copies.h"
@@ -153,7 +157,8 @@ static bool is_lock_blocked(struct offload *a)
     const struct request *r = a->r;
     struct lock_table prepared = {0};
     struct buf lo = {0}, hi = {0};
-    if (a->id.seq || r->command->flags & CMD_SCANS_KEYSPACE || MUTANT(offload_ignores_prepared))
+    if (a->id.seq || r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) ||
+        MUTANT(offload_ignores_prepared))
         return false;
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
@@ -235,6 +240,18 @@ static bool delete_expired(struct offload *a)
     return true;
 }
 
+/* Returns false if this node no longer leads the group. */
+static bool keep_search_time(struct offload *a)
+{
+    struct request *r = a->r;
+    struct group *g = group_of(r->node, r->group);
+    if (!a->view.lifetime.kept_expired) return true;
+    if (a->term != g->term || !g->leading) return false;
+    a->barrier.position =
+        replica_keep_search_time(g, r->command, &r->args, &a->view, a->barrier.position);
+    return true;
+}
+
 /* Replies with the reason why the work has no result. */
 static void reply_failure(struct offload *a)
 {
@@ -296,14 +313,15 @@ static void done(void *ctx)
         return;
     }
     /* A split has separated the keys since the request was routed. */
-    if (a->view.refused == VIEW_CROSS_GROUP && multi_accepts(r->command)) {
+    if (a->view.refused == VIEW_CROSS_GROUP &&
+        (multi_accepts(r->command) || r->command->fanout == CMD_FANOUT_SCATTER)) {
         offload_free(r);
         return request_become_cross_group(r);
     }
     buf_clear(&r->reply);
     if (a->job.over_budget || a->failed || a->view.refused) {
         reply_failure(a);
-    } else if (!delete_expired(a)) {
+    } else if (!delete_expired(a) || !keep_search_time(a)) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */
         return;
@@ -367,6 +385,16 @@ const struct offload_result *offload_result(const struct request *r)
     return r->offload.state && r->offload.state->result.view ? &r->offload.state->result : NULL;
 }
 
+/* The LOCK is evaluated on the locks as they are at the pin, so it fails if they were lost. */
+static void pin_locks(struct offload *a, struct group *g)
+{
+    locks_clear(&a->locks);
+    locks_copy(&a->locks, &g->locks);
+    a->locks.newest = g->locks.newest;
+    a->live_until_ms = 0;
+    if (txn_release_prefixes(&g->locks, &a->r->args)) group_signal(g, WAIT_LOCK);
+}
+
 static void pin_state(struct offload *a, struct group *g)
 {
     struct shard *s = g->shard;
@@ -400,6 +428,7 @@ static void pin_state(struct offload *a, struct group *g)
         v->leader.locks = &a->locks;
         a->live_until_ms = s->kept_expired_ms < s->entry_ms ? s->kept_expired_ms : s->entry_ms;
         v->lifetime.tracked = a->live_until_ms > a->now_ms;
+        if (a->r->command->kind == CMD_IS_LOCK) pin_locks(a, g);
         struct node_evaluation e = {
             EVALUATION_OF_PINNED_STATE, a->r->command, &a->r->args, v->db, v,
             .position = s->applied};

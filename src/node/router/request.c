@@ -27,6 +27,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
+#include "redis/search/scatter_page.h"
 #include "redis/internal/participant.h"
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
@@ -584,13 +585,19 @@ void request_evaluated(struct request *r)
     node_mark_replies_ready(n);
 }
 
+/* Returns true if the request is offloaded without taking locks for that. */
+static bool is_offloaded_as_read(const struct request *r)
+{
+    return replica_is_offloadable_read(r->command) || scatter_page_of(r->command, &r->args);
+}
+
 /* The offload starts on a later attempt, because the arguments may still point into a received
  * frame (request_from_peer). */
 static enum attempt start_offload(struct request *r, struct group *g)
 {
     r->offload.long_running = true;
-    r->lock.blocked = !replica_is_offloadable_read(r->command) &&
-                      !script_is_contained_in(r->command, &r->args) && !offload_lock(r, g);
+    r->lock.blocked = !is_offloaded_as_read(r) && !script_is_contained_in(r->command, &r->args) &&
+                      !offload_lock(r, g);
     if (r->lock.blocked) return waits_for(r, g, WAIT_LOCK);
     group_signal(g, WAIT_ANY_REASON);
     return ATTEMPT_WAITING;
@@ -705,8 +712,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
         lock_order_leave(&r->lock.claim);
     switch (result) {
     case EVAL_CACHE_MISS:
-        if ((++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command)) ||
-            script_must_pause(r))
+        if ((++r->misses >= MISSES_MAX && is_offloaded_as_read(r)) || script_must_pause(r))
             return start_offload(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITING;
@@ -804,8 +810,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
     if (r->offload.long_running && script_is_contained_in(r->command, &r->args))
         return start_long_script(r);
-    bool offload = locked ? !offload_result(r)
-                          : r->offload.long_running && replica_is_offloadable_read(r->command);
+    bool offload = locked ? !offload_result(r) : r->offload.long_running && is_offloaded_as_read(r);
     if (!offload) return evaluate(r, g);
     r->lock.blocked = !offload_step(r, g);
     /* An offloaded read keeps its place in the lock queue until it has pinned its state. Otherwise

@@ -468,6 +468,7 @@ void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args
                             "ERR '%s' is not allowed between BEGIN and COMMIT, because it would "
                             "block all writers until this client commits; use MULTI or a script",
                             c->name);
+    if (c->fanout == CMD_FANOUT_SCATTER) return command_run(c, v, a, out);
     v->changes.op = c->name;
     switch (c->fanout) {
     case CMD_FANOUT_CONCAT: keys(&f, a->v[1], out); break;

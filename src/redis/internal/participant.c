@@ -3,6 +3,7 @@
 #include "redis/internal/participant.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/command/scan_txn.h"
+#include "redis/search/scatter_page.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/internal/job.h"
@@ -277,20 +278,22 @@ static void note_databases(struct lock_owner *o, const struct view *v, const str
         o->read_dbs |= 1ull << v->db;
 }
 
+/* A page that takes no lock needs one that the transaction has held since its earlier request. */
+static bool has_lock_for(const struct lock_owner *o, uint64_t token, struct bytes row)
+{
+    if (!o || o->state != LOCK_OPEN || (token && o->token != token)) return false;
+    return !scatter_is_page(row) || !scatter_page_is_locked(row) || (token && o->searches) ||
+           MUTANT(search_after_release);
+}
+
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
     uint64_t token = number_of(a->v[4]);
     struct buf payload = {0};
     struct reading r = {v, &payload, false};
-    if (!o || o->state != LOCK_OPEN || (token && o->token != token)) {
-        reply_error(out, TXN_LOST);
-        return;
-    }
-    if (!locks_items_valid(a->v[9])) {
-        reply_error(out, ERR_BAD);
-        return;
-    }
+    if (!has_lock_for(o, token, a->v[5])) return reply_error(out, TXN_LOST);
+    if (!locks_items_valid(a->v[9])) return reply_error(out, ERR_BAD);
     if (follow_is_loading(v)) locks_items(a->v[9], refuse_key_lock, v);
     if (v->refused) return;
     note_databases(o, v, a);
@@ -305,6 +308,8 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_u64(&payload, v->leader.locks->newest);
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);
+    else if (scatter_is_page(a->v[5]))
+        r.failed = !scatter_page_build(v, o, a->v[5], &payload);
     else if (a->v[5].size)
         r.failed = !read_rows(v, a, o, &payload);
     else
@@ -728,14 +733,26 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
     return b.found;
 }
 
+bool txn_release_prefixes(struct lock_table *l, const struct cmd_args *lock)
+{
+    if (!scatter_is_page(lock->v[5]) || scatter_page_mode(lock->v[5]) != PAGE_UNLOCKS) return false;
+    struct lock_owner *o = open_owner(l, id_of(lock), number_of(lock->v[4]));
+    if (o) locks_release_prefixes(l, o);
+    return o;
+}
+
 /* Changes the owner's state as the command requires. May free the owner. */
 static void update_owner(struct lock_table *l, struct lock_owner *o, const struct command *c,
                          const struct cmd_args *a, uint64_t now)
 {
     struct txn_record r;
     struct buf record = {0};
+    bool commits = c->fn == txn_validate || c->fn == txn_prepare || c->fn == txn_apply;
+    if (commits && open_owner(l, o->id, number_of(a->v[3]))) locks_abort_bypassing(l, o);
     if (c->fn == txn_stage) {
         o->at = now;
+    } else if (c->fn == txn_lock) {
+        (void)txn_release_prefixes(l, a);
     } else if (c->fn == txn_validate) {
         if (open_owner(l, o->id, number_of(a->v[3]))) locks_mark_committing(o, now);
     } else if (c->fn == txn_prepare) {

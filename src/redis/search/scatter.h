@@ -1,8 +1,8 @@
 /* Lets a search command read all groups at one point in the serial order of transactions.
  *
- * A command runs first at the leader of group 0, as a read. If that group has all slots, the
- * functions below compute their results there. Otherwise, and inside MULTI or a script, they
- * restart the command as a transaction, whose coordinator sends the requests to all groups at once.
+ * If one group has all slots, a read-only command runs at its leader, and the functions below
+ * compute their results there. Any other command runs as a transaction, whose coordinator sends
+ * each request to all groups at once (scatter_page.h).
  * Like any read, they return false after a cache miss or a refusal. The command must then return,
  * and runs again from its start. It must repeat the same requests.
  *
@@ -16,7 +16,9 @@
  * pool thread, must not write, and returns at once after a cache miss or a refusal. */
 typedef void scatter_answer_fn(struct view *v, struct bytes request, struct buf *answer);
 
-/* The numbers are sent between nodes. */
+/* The numbers are sent between nodes. The kinds before SCATTER_SEARCH lock the prefixes, and their
+ * answers must not depend on the time. The others rely on the lock of an earlier call, and all
+ * groups compute them at the transaction's time. */
 enum scatter_kind { SCATTER_SLOTS, SCATTER_INFO, SCATTER_COUNTS, SCATTER_SEARCH, SCATTER_KINDS };
 /* The function of each kind. SCATTER_SLOTS has none, because its answer is empty. */
 extern scatter_answer_fn *const scatter_answers[SCATTER_KINDS];
@@ -54,6 +56,11 @@ bool scatter_get_catalog(struct view *v, struct bytes *row);
 /* Locks the catalog in all groups, and returns their slots with empty answers. The command may then
  * read and write each group's catalog and its other index rows with view_get and view_put. */
 bool scatter_lock_catalog(struct view *v, struct scatter_parts *out);
+
+/* Returns true if an answer must leave out data of `key` that expires at `expire_ms`, which is -1
+ * for never. As in KEYS, the data stays visible while a transaction that saw it may still extend
+ * its life (guarantee G9). */
+bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
 
 /* Makes the command release its locks and run again soon, because the index is not ready. Once its
  * deadline has passed, the client gets the error `text` instead. The command must return. */

@@ -1,0 +1,187 @@
+#include "redis/search/scatter.h"
+#include "base/assert_scope.h"
+#include "base/mem.h"
+#include "redis/search/scatter_page.h"
+#include "ring/slot.h"
+#include "shard/remote_rows.h"
+
+/* ---- pages ---- */
+
+void scatter_page_put_lock(struct buf *items, struct bytes page)
+{
+    struct buf key = {0};
+    struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
+    if (scatter_page_is_locked(page)) return;
+    if (scatter_page_mode(page) == PAGE_WRITES_CATALOG) {
+        keys_kind(&key, be16_get(page.data), KEYS_INDEX_CATALOG);
+        locks_put_item(items, LOCK_RECORD, buf_bytes(&key));
+    } else {
+        buf_append(&key, page.data, 2);
+        buf_append_bytes(&key, reader_blob(&r));
+        locks_put_item(items, LOCK_PREFIX, buf_bytes(&key));
+    }
+    buf_deinit(&key);
+}
+
+/* ---- at a group's leader ---- */
+
+bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms)
+{
+    if (expire_ms < 0) return false;
+    if (expire_ms >= view_expiry_ms(v)) return view_note_lifetime(v, expire_ms), false;
+    if (v->at_follower) view_refuse(v, VIEW_RETRY_LATER);
+    struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
+    bool may_return = v->leader.locks && locks_key_read_by(v->leader.locks, key, expire_ms);
+    assert_resume(scope);
+    v->lifetime.kept_expired |= !may_return;
+    return !may_return;
+}
+
+static void put_catalog(struct view *v, struct buf *out)
+{
+    struct buf key = {0};
+    keys_kind(&key, v->slot_lo, KEYS_INDEX_CATALOG);
+    (void)remote_rows_encode(v, buf_bytes(&key), (struct bytes){0}, false, SIZE_MAX, out);
+    buf_deinit(&key);
+}
+
+/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). */
+static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, struct buf *answer)
+{
+    struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
+    int64_t now_ms = v->now_ms, since_ms = o->since_ms;
+    if (!scatter_page_is_locked(page))
+        (void)reader_blob(&r);
+    else
+        v->now_ms = (int64_t)reader_u64(&r);
+    if (MUTANT(search_uses_group_time)) v->now_ms = now_ms;
+    o->since_ms = INT64_MAX;
+    scatter_answers[page.data[4]](v, reader_take(&r, reader_remaining(&r)), answer);
+    o->since_ms = since_ms;
+    v->now_ms = now_ms;
+}
+
+bool scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page, struct buf *out)
+{
+    struct buf value = {0}, answer = {0};
+    /* An answer covers the whole group, so the group must start where the previous one ended. */
+    if (be16_get(page.data) != v->slot_lo && !MUTANT(search_ignores_merge))
+        return view_refuse(v, VIEW_CROSS_GROUP), false;
+    if (page.data[4] != SCATTER_SLOTS) answer_at(v, o, page, &answer);
+    if (!v->missed && view_reply_reserve(v, v->reply, answer.size + 3 * page.size)) {
+        buf_u16(&value, v->slot_hi);
+        buf_append_bytes(&value, buf_bytes(&answer));
+        remote_rows_encode_one(page, buf_bytes(&value), out);
+        if (page.data[4] == SCATTER_SLOTS) put_catalog(v, out);
+    }
+    buf_deinit(&value), buf_deinit(&answer);
+    return !v->missed;
+}
+
+/* ---- in a command ---- */
+
+void scatter_parts_deinit(struct scatter_parts *p)
+{
+    mem_free(p->part);
+    buf_deinit(&p->local);
+    *p = (struct scatter_parts){0};
+}
+
+static void add_part(struct scatter_parts *p, struct scatter_part part)
+{
+    if (!(p->count & (p->count - 1))) /* the capacity is a power of two */
+        p->part = mem_realloc(p->part, (p->count ? 2 * p->count : 1) * sizeof *p->part);
+    p->part[p->count++] = part;
+}
+
+static void page_begin(struct buf *page, enum page_mode mode, enum scatter_kind kind)
+{
+    keys_kind(page, 0, KEYS_SCATTER);
+    buf_u8(page, (uint8_t)mode), buf_u8(page, (uint8_t)kind);
+}
+
+/* Reads the page of each group. The coordinator fetches them all after the first miss. */
+static bool read_pages(struct view *v, struct buf *page, struct scatter_parts *out)
+{
+    for (uint16_t slot = 0; slot < SLOT_COUNT;) {
+        struct bytes value;
+        be16_put(page->data, slot);
+        if (view_get(v, buf_bytes(page), &value) == VIEW_MISS) return false;
+        struct reader r = reader_of(value);
+        uint16_t end = reader_u16(&r);
+        if (end <= slot || end > SLOT_COUNT) return view_refuse(v, VIEW_RETRY_LATER), false;
+        add_part(out, (struct scatter_part){slot, end, keys_suffix(value, 2)});
+        slot = end;
+    }
+    return true;
+}
+
+static bool has_all_slots(const struct view *v)
+{
+    return !v->at_coordinator && v->slot_lo == 0 && v->slot_hi == SLOT_COUNT;
+}
+
+static bool answer_here(struct view *v, const struct scatter *s, struct scatter_parts *out)
+{
+    uint8_t db = v->db;
+    v->db = 0;
+    if (s->kind != SCATTER_SLOTS) scatter_answers[s->kind](v, s->request, &out->local);
+    v->db = db;
+    add_part(out, (struct scatter_part){0, SLOT_COUNT, buf_bytes(&out->local)});
+    return !v->missed;
+}
+
+bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts *out)
+{
+    struct buf page = {0};
+    scatter_parts_deinit(out);
+    if (has_all_slots(v)) return answer_here(v, s, out);
+    if (!view_require_coordinator(v)) return false;
+    if (s->kind < SCATTER_SEARCH) {
+        page_begin(&page, PAGE_LOCKS, s->kind);
+        buf_blob(&page, MUTANT(search_locks_nothing) ? (struct bytes){0} : s->prefixes);
+    } else {
+        bool last = s->last && (v->ends_transaction || MUTANT(search_unlocks_in_transaction));
+        page_begin(&page, last ? PAGE_UNLOCKS : PAGE_KEEPS_LOCK, s->kind);
+        buf_u64(&page, (uint64_t)v->now_ms);
+    }
+    buf_append_bytes(&page, s->request);
+    bool done = read_pages(v, &page, out);
+    buf_deinit(&page);
+    return done;
+}
+
+bool scatter_get_catalog(struct view *v, struct bytes *row)
+{
+    struct buf key = {0};
+    if (!has_all_slots(v) && view_require_coordinator(v)) {
+        page_begin(&key, PAGE_READS_CATALOG, SCATTER_SLOTS);
+        buf_blob(&key, (struct bytes){0});
+        (void)view_get(v, buf_bytes(&key), row);
+    }
+    keys_kind(&key, 0, KEYS_INDEX_CATALOG);
+    if (v->missed || view_get(v, buf_bytes(&key), row) != VIEW_FOUND) *row = (struct bytes){0};
+    buf_deinit(&key);
+    return !v->missed;
+}
+
+bool scatter_lock_catalog(struct view *v, struct scatter_parts *out)
+{
+    struct buf page = {0};
+    scatter_parts_deinit(out);
+    if (!view_require_coordinator(v)) return false;
+    page_begin(&page, PAGE_WRITES_CATALOG, SCATTER_SLOTS);
+    buf_blob(&page, (struct bytes){0});
+    bool done = read_pages(v, &page, out);
+    buf_deinit(&page);
+    return done;
+}
+
+void scatter_retry(struct view *v, struct reply *out, const char *text)
+{
+    (void)out;
+    if (v->missed || !view_require_coordinator(v)) return;
+    buf_clear(&v->miss.locked);
+    buf_append(&v->miss.locked, text, strlen(text) + 1);
+    view_refuse(v, VIEW_NOT_READY);
+}
