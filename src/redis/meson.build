@@ -19,6 +19,7 @@ redis_lib = static_library('synod_redis',
   files('internal/role.c'),
   files('search/answers.c', 'search/scatter.c'),
   files('search/vector_code.c'),
+  files('search/vector.c', 'search/vector_bits.c', 'search/code_table.c'),
   files('search/document.c', 'search/record.c', 'search/schema.c', 'search/term.c', 'search/text.c'),
   files('command/key_spec.c', 'command/unsupported.c'),
   include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, json_dep, crypto, utf8proc, stemmer, libm])

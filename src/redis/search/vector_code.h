@@ -39,11 +39,10 @@ void vector_probe_deinit(struct vector_probe *p);
 void vector_probe_bounds(const struct vector_probe *p, const uint8_t *codes, uint32_t count,
                          double *out);
 
-/* Returns true if the processor has AVX2 and POPCNT. */
 static inline bool vector_has_avx2(void)
 {
 #ifdef __x86_64__
-    return __builtin_cpu_supports("avx2") && __builtin_cpu_supports("popcnt");
+    return __builtin_cpu_supports("avx2");
 #else
     return false;
 #endif
