@@ -130,6 +130,24 @@ void leader_hooks_prepare_view(const struct group *g, const struct command *cmd,
         if (h->prepare_view) h->prepare_view(g, cmd, v);
 }
 
+struct leader_hold *leader_hooks_pin_view(struct group *g, const struct command *cmd,
+                                          struct view *v)
+{
+    struct leader_hold *list = NULL, *hold;
+    const struct leader_hooks *h;
+    for (unsigned id = 0; (h = next_observer(g, &id));)
+        if (h->pin_view && (hold = h->pin_view(g, cmd, v))) hold->next = list, list = hold;
+    return list;
+}
+
+void leader_holds_release(struct leader_hold *list)
+{
+    for (struct leader_hold *next; list; list = next) {
+        next = list->next;
+        list->release(list);
+    }
+}
+
 void leader_hooks_written(struct group *g, struct bytes effects)
 {
     const struct leader_hooks *h;

@@ -21,6 +21,13 @@ enum derive_mode {
     DERIVE_MUST_SUCCEED,
 };
 
+/* State of a feature that a pool thread reads. The feature embeds this in a struct of its own. */
+struct leader_hold {
+    /* Called on the event loop once the thread has ended, possibly after the end of the term. */
+    void (*release)(struct leader_hold *h);
+    struct leader_hold *next; /* for the core */
+};
+
 struct leader_hooks {
     /* ---- called in every group ---- */
 
@@ -46,6 +53,10 @@ struct leader_hooks {
     bool (*delays)(struct group *g, const struct command *cmd, bool holds_locks);
     /* Gives a command that is about to run the feature's state at the leader. */
     void (*prepare_view)(const struct group *g, const struct command *cmd, struct view *v);
+    /* The same for a read that moves to a pool thread, when the applied state is pinned for it. The
+     * feature's state must appear as of g->shard->applied until the result, which may be NULL, is
+     * released. */
+    struct leader_hold *(*pin_view)(struct group *g, const struct command *cmd, struct view *v);
     /* The effects of a command or of a leader's own write have joined the batch. They include the
      * derived rows. The hook must not evaluate anything. */
     void (*written)(struct group *g, struct bytes effects);
@@ -78,9 +89,13 @@ void leader_hooks_tick(struct group *g);
 void leader_hooks_reshaped(struct group *g);
 bool leader_hooks_delay(struct group *g, const struct command *cmd, bool holds_locks);
 void leader_hooks_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
+/* Returns a list, possibly NULL, for leader_holds_release. */
+struct leader_hold *leader_hooks_pin_view(struct group *g, const struct command *cmd,
+                                          struct view *v);
+void leader_holds_release(struct leader_hold *list);
 void leader_hooks_written(struct group *g, struct bytes effects);
 
-/* Returns false if the last five functions have nothing to call. */
+/* Returns false if the selected hooks have nothing to call. */
 static inline bool leader_hooks_any(const struct group *g)
 {
     return g->leadership.observing_features;

@@ -27,6 +27,7 @@
 #include "base/mem.h"
 #include "node/core/evaluation.h"
 #include "node/replica/hot_session.h"
+#include "node/replica/leader_hooks.h"
 #include "base/mutant.h"
 #include "redis/command/multi.h"
 #include "redis/command/notify.h"
@@ -46,7 +47,8 @@ struct offload {
     struct txn_id id;             /* owner of its locks; seq 0: the command is a read */
     struct offload_result result; /* view is NULL until the result is ready */
     uint64_t after_position;
-    struct layers_pin *state; /* NULL until after_position is applied */
+    struct layers_pin *state;  /* NULL until after_position is applied */
+    struct leader_hold *holds; /* the features' state that belongs to `state` */
     struct reply_barrier barrier;
     uint16_t slot_lo;
     int64_t now_ms;
@@ -72,7 +74,8 @@ static void state_free(struct offload *a)
     if (a->state) layers_pin_scan_end(a->state, a->scan);
     layers_pin_free(a->state);
     users_release(a->users);
-    a->state = NULL, a->scan = NULL, a->users = NULL;
+    leader_holds_release(a->holds);
+    a->state = NULL, a->scan = NULL, a->users = NULL, a->holds = NULL;
 }
 
 static struct lock_owner *owner_of(const struct offload *a)
@@ -426,6 +429,7 @@ static void pin_state(struct offload *a, struct group *g)
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
         v->leader.locks = &a->locks;
+        a->holds = leader_hooks_pin_view(g, a->r->command, v);
         a->live_until_ms = s->kept_expired_ms < s->entry_ms ? s->kept_expired_ms : s->entry_ms;
         v->lifetime.tracked = a->live_until_ms > a->now_ms;
         if (a->r->command->kind == CMD_IS_LOCK) pin_locks(a, g);
