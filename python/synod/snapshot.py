@@ -132,7 +132,7 @@ class Split:
         same cursor, so no key is returned twice.
         """
         options = ["MATCH", match, "COUNT", count]
-        options += ["TYPE", kind] if kind else []
+        options += ["TYPE", "ReJSON-RL" if kind == "json" else kind] if kind else []
         options += ["WITHVALUES"] if values else []
         cursor = b"0"
         with Session(self.cluster, self.addresses) as session:

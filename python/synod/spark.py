@@ -17,7 +17,7 @@ from .cluster import Cluster, Session, SynodError
 from .snapshot import Renewal, snapshot_create, snapshot_splits
 from .write import FENCE_PREFIX, Write, delete_matching
 
-KINDS = ("string", "hash", "list", "set", "zset", "stream")
+KINDS = ("string", "hash", "list", "set", "zset", "stream", "json")
 CONNECTION_OPTIONS = ("user", "password", "tls_ca_cert", "tls_cert", "tls_key")
 COMMON_OPTIONS = ("url", "db", "type", "match", *CONNECTION_OPTIONS)
 READ_OPTIONS = (*COMMON_OPTIONS, "binary", "splits", "snapshot", "lease")
@@ -30,6 +30,7 @@ VALUE_SHAPES = {
     "string": "a scalar", "hash": "a map or struct of scalars", "list": "an array of scalars",
     "set": "an array of scalars", "zset": "array<struct<member, score>>",
     "stream": "array<struct<id, fields: array<struct<field, value>>>>",
+    "json": "a string of JSON text",
 }
 
 
@@ -77,6 +78,7 @@ def read_schema(options):
     fields = types.ArrayType(struct(field=item, value=item))  # not a map: a field may repeat
     values = {
         "string": item,
+        "json": item,
         "hash": types.MapType(item, item),
         "list": types.ArrayType(item),
         "set": types.ArrayType(item),
@@ -161,7 +163,7 @@ def is_array_of(column, **checks):
 
 
 def value_type_fits(kind, column):
-    if kind == "string":
+    if kind in ("string", "json"):
         return is_scalar(column)
     if kind == "hash" and isinstance(column, types.StructType):
         return all(is_scalar(field.dataType) for field in column)

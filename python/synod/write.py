@@ -63,6 +63,8 @@ def replace_commands(kind, key, value):
         return [(b"DEL", key)]
     if kind == "string":
         return [(b"SET", key, encode(value))]
+    if kind == "json":  # without DEL, so that invalid text leaves the old document
+        return [(b"JSON.SET", key, b"$", encode(value)), (b"PERSIST", key)]
     if kind == "stream":
         return [(b"DEL", key), *stream_commands(key, value)]
     if kind == "hash":

@@ -68,6 +68,21 @@ enum rdb_type {
     RDB_HASH_VALKEY = 22
 };
 
+/* A module's value or record is an id (length), and items that each begin with one of these codes
+ * (length). The id holds nine characters of 6 bits each, and a version of 10 bits. */
+enum rdb_module_code {
+    RDB_MODULE_END,
+    RDB_MODULE_SIGNED,
+    RDB_MODULE_UNSIGNED,
+    RDB_MODULE_FLOAT,
+    RDB_MODULE_DOUBLE,
+    RDB_MODULE_STRING
+};
+
+/* The name of the auxiliary field that holds one of synod's index definitions. Redis and Valkey
+ * ignore such a field. */
+#define RDB_AUX_INDEX "synod-index"
+
 enum rdb_opcode {
     /* In Redis dumps, module metadata about a key. In Valkey dumps, a slot import in progress. */
     RDB_OP_KEY_META = 243,
@@ -124,6 +139,8 @@ void rdb_put_string(struct buf *out, struct bytes s);
 void rdb_put_header(struct buf *out, enum rdb_target target, const char *release);
 /* `payload` is the reply of FUNCTION DUMP. */
 void rdb_put_functions(struct buf *out, struct bytes payload);
+/* `definition` has the arguments of FT.CREATE after the command's name, as blobs. */
+void rdb_put_index(struct buf *out, struct bytes definition);
 /* Selects the database of the following keys. */
 void rdb_put_database(struct buf *out, uint8_t db);
 /* `expire_ms` is a Unix time, or -1 for no expiry. `value` is the type byte followed by the encoded

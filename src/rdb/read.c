@@ -3,6 +3,7 @@
 #include "rdb/read_internal.h"
 
 #include "base/assert.h"
+#include "rdb/cbor.h"
 
 #include <ctype.h>
 #include <math.h>
@@ -15,6 +16,9 @@
 #define FOOTER        10
 #define END_MARKER    40 /* Hexadecimal digits that end a dump in diskless replication. */
 #define TYPE_NAME_MAX 10
+/* RedisJSON's values hold JSON text from this version on, and CBOR in the last one. */
+#define JSON_VERSION_TEXT 2
+#define JSON_VERSION_CBOR 4
 
 /* ---- errors and command output ---- */
 
@@ -77,7 +81,7 @@ void rdb_arg_i64(struct rdb_parse *p, int64_t v)
 static struct rdb_command command_of(const struct rdb_parse *p, uint32_t count, struct bytes *arg)
 {
     return (struct rdb_command){.kind = p->kind,
-                                .database = p->database,
+                                .database = p->kind == RDB_KIND_INDEX ? 0 : p->database,
                                 .key = p->key,
                                 .count = count,
                                 .arg = arg,
@@ -89,6 +93,11 @@ static bool emit_command(struct rdb_parse *p, uint32_t count, struct bytes *arg)
     struct rdb_command c = command_of(p, count, arg);
     if (!p->stopped && !p->to->on_command(p->to->ctx, &c)) p->stopped = true;
     return !p->stopped;
+}
+
+bool rdb_end_key(struct rdb_parse *p)
+{
+    return emit_command(p, 0, NULL);
 }
 
 /* A two-word command such as "XGROUP CREATE" becomes two arguments before the key. */
@@ -340,33 +349,48 @@ static bool read_string(struct rdb_parse *p)
     return rdb_end(p);
 }
 
-/* Skips a module's value or auxiliary data: a sequence of numbers and strings, each preceded by a
- * type code, and terminated by code 0. */
+/* Skips the remaining items of a module's value or auxiliary data. */
 static bool skip_module(struct rdb_parse *p)
 {
     for (;;) {
         switch (rdb_get_length(&p->in)) {
-        case 0: return rdb_check_reader(p, &p->in, "module data");
-        case 1:
-        case 2: (void)rdb_get_length(&p->in); break;
-        case 3: (void)reader_take(&p->in, 4); break;
-        case 4: (void)reader_take(&p->in, 8); break;
-        case 5: (void)get_string(p, 0); break;
+        case RDB_MODULE_END: return rdb_check_reader(p, &p->in, "module data");
+        case RDB_MODULE_SIGNED:
+        case RDB_MODULE_UNSIGNED: (void)rdb_get_length(&p->in); break;
+        case RDB_MODULE_FLOAT: (void)reader_take(&p->in, 4); break;
+        case RDB_MODULE_DOUBLE: (void)reader_take(&p->in, 8); break;
+        case RDB_MODULE_STRING: (void)get_string(p, 0); break;
         default: return rdb_fail(p, "module data is corrupt");
         }
         if (p->in.bad) return rdb_check_reader(p, &p->in, "module data");
     }
 }
 
-/* Skips a module's value, and writes the name of its type. The value starts with an id that holds
- * nine characters of 6 bits each, followed by a version of 10 bits. */
-static bool skip_module_value(struct rdb_parse *p, char name[TYPE_NAME_MAX])
+/* Reads a module's id. Writes the name of its type, and returns its version. */
+static unsigned get_module_id(struct reader *r, char name[TYPE_NAME_MAX])
 {
     static const char letter[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    uint64_t id = rdb_get_length(&p->in);
+    uint64_t id = rdb_get_length(r);
     for (int i = 0; i < 9; i++) name[i] = letter[id >> (58 - 6 * i) & 63];
     name[9] = 0;
-    return skip_module(p);
+    return id & 1023;
+}
+
+static bool read_json(struct rdb_parse *p)
+{
+    char name[TYPE_NAME_MAX];
+    bool is_cbor = get_module_id(&p->in, name) == JSON_VERSION_CBOR;
+    p->in.bad |= rdb_get_length(&p->in) != RDB_MODULE_STRING;
+    struct bytes value = get_string(p, 1);
+    if (!rdb_check_reader(p, &p->in, "a JSON document") || !skip_module(p)) return false;
+    buf_clear(&p->pack);
+    if (is_cbor && !cbor_to_json(value, &p->pack))
+        return rdb_fail(p, "a JSON document is corrupt, too deep or too large");
+    rdb_begin(p, "JSON.SET");
+    rdb_arg_str(p, "$");
+    rdb_arg(p, is_cbor ? buf_bytes(&p->pack) : value);
+    p->items = 1;
+    return rdb_end(p);
 }
 
 /* Skips an array of Redis 8.8: the item count, a flag that announces an insert position, and for
@@ -384,9 +408,16 @@ static bool skip_array(struct rdb_parse *p)
     return rdb_check_reader(p, &p->in, "an array");
 }
 
-int rdb_kind_of_type(uint8_t type)
+/* `value` is at the start of the value, after the type byte. */
+static int kind_of(uint8_t type, struct reader value)
 {
+    char name[TYPE_NAME_MAX];
+    unsigned version;
     switch (type) {
+    case RDB_MODULE:
+        version = get_module_id(&value, name);
+        if (version < JSON_VERSION_TEXT || version > JSON_VERSION_CBOR) return -1;
+        return strcmp(name, "ReJSON-RL") == 0 ? RDB_KIND_JSON : -1;
     case RDB_STRING: return RDB_KIND_STRING;
     case RDB_LIST:
     case RDB_LIST_ZIPLIST:
@@ -414,6 +445,13 @@ int rdb_kind_of_type(uint8_t type)
     case RDB_STREAM_5: return RDB_KIND_STREAM;
     default: return -1;
     }
+}
+
+int rdb_kind_of_value(struct bytes value)
+{
+    struct reader r = reader_of(value);
+    uint8_t type = reader_u8(&r);
+    return r.bad ? -1 : kind_of(type, r);
 }
 
 static bool read_items(struct rdb_parse *p, uint8_t type)
@@ -446,13 +484,14 @@ static bool read_items(struct rdb_parse *p, uint8_t type)
 
 static bool read_value(struct rdb_parse *p, uint8_t type)
 {
-    int kind = rdb_is_valkey(p) && type > RDB_HASH_VALKEY ? -1 : rdb_kind_of_type(type);
+    int kind = rdb_is_valkey(p) && type > RDB_HASH_VALKEY ? -1 : kind_of(type, p->in);
     if (kind < 0)
         return rdb_fail(
             p, "unsupported value type %u; the dump is corrupt or comes from a newer server", type);
     p->kind = (uint8_t)kind;
     p->items = 0;
     if (kind == RDB_KIND_STRING) return read_string(p);
+    if (kind == RDB_KIND_JSON) return read_json(p);
     if (kind == RDB_KIND_STREAM) return rdb_read_stream(p, type);
     return read_items(p, type) && rdb_end(p) && emit_field_ttls(p);
 }
@@ -485,7 +524,8 @@ static bool skip_value(struct rdb_parse *p, uint8_t type)
 static bool skip_unsupported(struct rdb_parse *p, uint8_t type)
 {
     char name[TYPE_NAME_MAX] = "array";
-    if (!(type == RDB_MODULE ? skip_module_value(p, name) : skip_array(p))) return false;
+    if (type == RDB_MODULE) (void)get_module_id(&p->in, name);
+    if (!(type == RDB_MODULE ? skip_module(p) : skip_array(p))) return false;
     p->kind = RDB_KIND_STRING;
     struct rdb_command c = command_of(p, 0, NULL);
     if (is_expired(p))
@@ -499,7 +539,7 @@ static bool read_key_value(struct rdb_parse *p, struct bytes key, uint8_t type)
 {
     bool good;
     p->key = key.size ? key : BYTES("");
-    if (type == RDB_MODULE || (type == RDB_ARRAY && !rdb_is_valkey(p))) {
+    if (type == RDB_MODULE ? kind_of(type, p->in) < 0 : type == RDB_ARRAY && !rdb_is_valkey(p)) {
         good = skip_unsupported(p, type);
     } else if (is_expired(p)) {
         good = skip_value(p, type);
@@ -511,7 +551,7 @@ static bool read_key_value(struct rdb_parse *p, struct bytes key, uint8_t type)
             rdb_arg_u64(p, (uint64_t)p->expire_ms);
             good = rdb_end(p);
         }
-        good = good && (!p->items || emit_command(p, 0, NULL));
+        good = good && (!p->items || rdb_end_key(p));
     }
     p->key = (struct bytes){0};
     p->expire_ms = -1;
@@ -531,7 +571,7 @@ static bool read_function(struct rdb_parse *p)
     p->kind = RDB_KIND_FUNCTION;
     rdb_begin(p, "FUNCTION LOAD");
     rdb_arg(p, code);
-    return rdb_end(p) && emit_command(p, 0, NULL);
+    return rdb_end(p) && rdb_end_key(p);
 }
 
 static bool read_meta(struct rdb_parse *p)
@@ -545,6 +585,26 @@ static bool read_meta(struct rdb_parse *p)
         p->to->skipped.meta++;
     }
     return rdb_check_reader(p, &p->in, "the module metadata of a key");
+}
+
+static bool read_module_record(struct rdb_parse *p)
+{
+    char name[TYPE_NAME_MAX];
+    unsigned version = get_module_id(&p->in, name);
+    const uint8_t *from = p->in.at;
+    if (!skip_module(p)) return false;
+    struct bytes record = bytes_of(from, (size_t)(p->in.at - from));
+    if (strcmp(name, "ft_index0") == 0) return rdb_read_redisearch(p, version, record);
+    if (strcmp(name, "Vk-Search") == 0) rdb_report_valkey_search(p, record);
+    p->to->skipped.meta++;
+    return true;
+}
+
+static bool read_aux(struct rdb_parse *p)
+{
+    struct bytes name = get_string(p, 0), value = get_string(p, 1);
+    return rdb_check_reader(p, &p->in, "a metadata record") &&
+           (!bytes_equal(name, BYTES(RDB_AUX_INDEX)) || rdb_read_own_index(p, value));
 }
 
 static void expires(struct rdb_parse *p, uint64_t ms)
@@ -562,15 +622,12 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
     case RDB_OP_FUNCTION_OLD:
         return rdb_fail(p, "functions in the format of a Redis 7.0 release candidate are not "
                            "supported; save the dump with a released version");
-    case RDB_OP_MODULE:
-        (void)rdb_get_length(r);
-        p->to->skipped.meta++;
-        return skip_module(p);
+    case RDB_OP_MODULE: return read_module_record(p);
+    case RDB_OP_AUX: return read_aux(p);
     case RDB_OP_SLOT: (void)rdb_get_length(r);  /* fall through */
     case RDB_OP_SIZES: (void)rdb_get_length(r); /* fall through */
     case RDB_OP_IDLE: (void)rdb_get_length(r); break;
     case RDB_OP_FREQUENCY: (void)reader_u8(r); break;
-    case RDB_OP_AUX: (void)get_string(p, 0), (void)get_string(p, 1); break;
     case RDB_OP_EXPIRE_MS: expires(p, reader_u64(r)); break;
     case RDB_OP_EXPIRE_S: expires(p, (uint64_t)reader_u32(r) * 1000); break;
     case RDB_OP_DATABASE: p->database = rdb_get_length(r); break;

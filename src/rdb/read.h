@@ -1,7 +1,7 @@
 /* Converts a Redis or Valkey dump (RDB) into plain Redis commands, so that no other module needs to
  * parse the format. The commands are SET, RPUSH, SADD, HSET, HPEXPIREAT, ZADD, XADD, XSETID,
- * XGROUP, XCLAIM, XRESTORE, PEXPIREAT and FUNCTION LOAD. The commands for one key are consecutive.
- * Executing each once, in order, recreates the key if it did not exist.
+ * XGROUP, XCLAIM, XRESTORE, JSON.SET, PEXPIREAT, FUNCTION LOAD and FT.CREATE. The commands for one
+ * key are consecutive. Executing each once, in order, recreates the key if it did not exist.
  *
  * The dump must be in memory or memory-mapped. The reader buffers only one item and one command of
  * a few hundred arguments. For any input, it either succeeds or returns an error with the position
@@ -25,12 +25,15 @@ enum rdb_kind {
     RDB_KIND_ZSET,
     RDB_KIND_HASH,
     RDB_KIND_STREAM,
+    RDB_KIND_JSON,
     RDB_KIND_FUNCTION, /* A function library, which has no key. */
+    RDB_KIND_INDEX,    /* The definition of a search index, whose name takes the place of a key. */
     RDB_KINDS
 };
 
-/* Returns the enum rdb_kind of an enum rdb_type, or -1 if synod does not support the type. */
-int rdb_kind_of_type(uint8_t type);
+/* Returns the enum rdb_kind of a value that begins with its type byte, or -1 if the value is empty
+ * or synod does not support its type. */
+int rdb_kind_of_value(struct bytes value);
 
 /* One Redis command generated from a dump, or a marker for the end of a key's commands. */
 struct rdb_command {
@@ -67,7 +70,9 @@ struct rdb_reading {
      * dump. Returning false stops the reader. */
     bool (*on_command)(void *ctx, const struct rdb_command *c);
     /* An optional callback for each key that is skipped because synod lacks its type, such as an
-     * array or a module's value. `c` has no arguments, and `type` is a printable name. */
+     * array or a module's value. `c` has no arguments, and `type` is a printable name. It is also
+     * called for an RDB_KIND_INDEX that is not converted in full; `type` then describes the loss.
+     * An empty name stands for all indexes of the dump. */
     void (*on_unsupported)(void *ctx, const struct rdb_command *c, const char *type);
     void *ctx;
     struct rdb_skipped skipped; /* Output: counts of the skipped contents. */

@@ -1,5 +1,4 @@
-/* The parser state and helpers that the two halves of the RDB reader (read.c and stream.c)
- * share. */
+/* The parser state and helpers that the files of the RDB reader share. */
 #ifndef SYNOD_RDB_READ_INTERNAL_H
 #define SYNOD_RDB_READ_INTERNAL_H
 
@@ -70,9 +69,17 @@ void rdb_arg_i64(struct rdb_parse *p, int64_t v);
 /* Finishes the Redis command being built from the dump and passes it to the caller's callback,
  * unless it has no arguments. Returns false if the callback stops the reader. */
 bool rdb_end(struct rdb_parse *p);
+/* Emits the marker for the end of the current key. Returns false like rdb_end. */
+bool rdb_end_key(struct rdb_parse *p);
 
 /* Parses a stream value of RDB type `type` and emits the commands that recreate it. Returns false
  * on error. */
 bool rdb_read_stream(struct rdb_parse *p, uint8_t type);
+
+/* These functions convert or report index definitions. `record` has a module's items, up to and
+ * including RDB_MODULE_END. They return false after an error, or if the callback has stopped. */
+bool rdb_read_redisearch(struct rdb_parse *p, unsigned version, struct bytes record);
+void rdb_report_valkey_search(struct rdb_parse *p, struct bytes record);
+bool rdb_read_own_index(struct rdb_parse *p, struct bytes definition);
 
 #endif

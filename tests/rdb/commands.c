@@ -1,6 +1,6 @@
 /* Test tool for the RDB reader.
  *
- *   rdb_commands FILE            prints the dump as RESP commands
+ *   rdb_commands FILE            prints the dump as RESP commands, and its losses on stderr
  *   rdb_commands --exact FILE    does the same, with synod's XRESTORE for streams
  *   rdb_commands --corrupt FILE  checks that the reader survives every truncation and bit flip
  *
@@ -38,6 +38,12 @@ static bool print_command(void *ctx, const struct rdb_command *c)
         (void)fputs("\r\n", stdout);
     }
     return true;
+}
+
+static void print_unsupported(void *ctx, const struct rdb_command *c, const char *type)
+{
+    (void)ctx;
+    (void)fprintf(stderr, "%.*s: %s\n", (int)c->key.size, (const char *)c->key.data, type);
 }
 
 static bool count(void *ctx, const struct rdb_command *c)
@@ -87,6 +93,7 @@ int main(int argc, char **argv)
     bool corrupt = argc == 3 && strcmp(argv[1], "--corrupt") == 0;
     struct buf file = read_file(argv[argc - 1]);
     struct rdb_reading r = {.on_command = print_command,
+                            .on_unsupported = print_unsupported,
                             .options.now_ms = (int64_t)time(NULL) * 1000};
     struct bytes dump = buf_bytes(&file);
     int status = 0;

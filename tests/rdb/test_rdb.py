@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from module_data import BAD_CBOR, GERMAN, JSON, OWN, SHOP, items, length, module_id, string
 from redis_data import Redis, describe, differences, fill
 
 
@@ -34,14 +35,6 @@ def feed(server, commands):
 
 
 # ---- handmade dumps, for encodings that are older or newer than the installed redis-server ----
-
-def length(n):
-    return bytes([n]) if n < 64 else b"\x80" + struct.pack(">I", n)
-
-
-def string(s):
-    return length(len(s)) + s
-
 
 def ziplist(*items):
     out, before = b"", 0
@@ -107,6 +100,33 @@ VALKEY = {
 MODULE = b"\xf7" + length(9) + b"\x02\x02" + b"\x05" + string(b"note") + b"\x00" + b"\x07" + string(b"mod") + length(9) + b"\x04" + bytes(8) + b"\x00"
 
 
+# ---- JSON documents and index definitions ----
+
+def check_indexes(tool, path):
+    def read(records):
+        with open(path, "wb") as f:
+            f.write(b"REDIS0012" + records + b"\xff" + bytes(8))
+        done = subprocess.run([tool, path], capture_output=True, check=False)
+        return done.returncode, b" ".join(w for w in done.stdout.split() if w[:1] != b"*" and not w[1:].isdigit() or w.isdigit()), done.stderr
+
+    for cbor in BAD_CBOR:
+        status, _, error = read(b"\x07" + string(b"k") + module_id("ReJSON-RL", 4) + items(cbor))
+        expect(status == 1 and b"key 'k': a JSON document is corrupt" in error, cbor[:20], error)
+    expect(read(b"\x07" + string(b"k") + module_id("ReJSON-RL", 5) + items(b"1")) == (0, b"", b"k: ReJSON-RL\n"))
+    search = b"\xf7" + module_id("ft_index0", 25)
+    expect(read(search + items(1, 0)) == (0, b"", b""))
+    for unknown in (search + items(1, 1, *SHOP, 7), b"\xf7" + module_id("ft_index0", 28) + items(1, 1, *SHOP)):
+        expect(read(unknown) == (0, b"", b": not created, because RediSearch has used an unknown format\n"), read(unknown))
+    valkey = b"\xf7" + module_id("Vk-Search", 1) + items(2, 1, 1, b"\x08\x01\x10\x01\x1a\x06\x0a\x02vk\x18\x01", b"\x08\x01 data")
+    _, commands, reports = read(search + items(1, 2, *SHOP, *GERMAN) + OWN + valkey)
+    expect(commands == b"FT.CREATE shop ON JSON PREFIX 2 a: b: SCORE 0.5 STOPWORDS 1 the SCHEMA $.t AS title TEXT WEIGHT 2.5 NOSTEM SORTABLE "
+           b"tags TAG CASESENSITIVE SEPARATOR ; v VECTOR HNSW 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC COSINE "
+           b"FT.CREATE de ON HASH PREFIX 1 SCORE 1 LANGUAGE german SCHEMA n NUMERIC FT.CREATE own SCHEMA n NUMERIC", commands)
+    expected = (b"shop: its aliases", b"shop: its synonyms", b"vk: not created")
+    expect(len(reports.splitlines()) == 3 and all(map(bytes.startswith, reports.splitlines(), expected)), reports)
+    subprocess.run([tool, "--corrupt", path], capture_output=True, check=True)
+
+
 def check_handmade_dump(tool, directory, head, rows, before=b""):
     path = f"{directory}/by-hand.rdb"
     body = head + before + b"".join(bytes([kind]) + string(key) + value for key, (kind, value, _) in rows.items()) + b"\xff"
@@ -135,6 +155,8 @@ def main(tool):
         check_handmade_dump(tool, source.directory.name, b"REDIS0003", OLD)
         check_handmade_dump(tool, source.directory.name, b"REDIS0013", NEW, MODULE)
         check_handmade_dump(tool, source.directory.name, b"VALKEY080", VALKEY)
+        check_handmade_dump(tool, source.directory.name, b"REDIS0014", JSON)
+        check_indexes(tool, f"{source.directory.name}/indexes.rdb")
 
 
 main(sys.argv[1])

@@ -108,6 +108,9 @@ TEST(commands_are_classified_and_rewritten)
         {"PUBLISH __sentinel__:hello x", TRANSLATE_IGNORE},
         {"CLUSTER FLUSHSLOT 7 ASYNC", TRANSLATE_FLUSH},
         {"TRIMSLOTS RANGES 1 0 5", TRANSLATE_SLOT_MOVE},
+        {"FT._CREATEIFNX i SCHEMA f TAG", TRANSLATE_INDEX, "FT.CREATE i SCHEMA f TAG"},
+        {"_FT._DROPINDEXIFX i _FORCEKEEPDOCS", TRANSLATE_INDEX, "FT.DROPINDEX i"},
+        {"FT._ALTERIFNX i SCHEMA ADD g TAG", TRANSLATE_UNKNOWN},
         {"SYNOD FOLLOW STOP", TRANSLATE_UNKNOWN},
         {"CONFIG SET requirepass x", TRANSLATE_UNKNOWN},
         {"EVAL return 0", TRANSLATE_UNKNOWN},
@@ -147,7 +150,7 @@ TEST(staleness_follows_the_data_through_commands)
     translate_track_flush(&s, &scope);
     expect_stale(&s, "0:a ");
     assert_int_equal(s.unlisted, 0);
-    translate_track_skipped(&s, 0, split(&l, "FT.CREATE index SCHEMA f TEXT"));
+    translate_track_skipped(&s, 0, split(&l, "FT.ALTER index SCHEMA ADD f TEXT"));
     assert_int_equal(s.unlisted, 1);
 }
 

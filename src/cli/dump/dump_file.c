@@ -109,9 +109,10 @@ void dump_file_select(struct dump_file *f, uint8_t db)
     rdb_put_database(&f->out, db);
 }
 
-static void count(struct dump_file *f, uint8_t type)
+static void count(struct dump_file *f, struct bytes value)
 {
-    int kind = rdb_kind_of_type(type);
+    uint8_t type = value.data[0];
+    int kind = rdb_kind_of_value(value);
     if (kind >= 0) f->keys[kind]++;
     f->total++;
     if (rdb_version_of_type(type) > f->version) f->version = rdb_version_of_type(type);
@@ -119,7 +120,7 @@ static void count(struct dump_file *f, uint8_t type)
 
 bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, struct bytes value)
 {
-    if (value.size) count(f, value.data[0]);
+    if (value.size) count(f, value);
     rdb_put_key(&f->out, key, expire_ms, value);
     return flush_if_full(f);
 }

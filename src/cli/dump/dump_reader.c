@@ -83,7 +83,7 @@ static void child_send_unsupported(void *ctx, const struct rdb_command *c, const
 {
     char reason[64];
     (void)snprintf(reason, sizeof reason, "synod does not support its type, %s", type);
-    child_send_refusal(ctx, c, reason);
+    child_send_refusal(ctx, c, c->kind == RDB_KIND_INDEX ? type : reason);
 }
 
 /* Returns the reason why a node would not accept the command, or NULL. */
@@ -279,9 +279,9 @@ void dump_reader_close(struct dump_reader *d)
  * run any other command. */
 static bool is_known(struct bytes verb)
 {
-    static const char *const known[] = {"SET",       "RPUSH",    "SADD",    "HSET",   "HPEXPIREAT",
-                                        "ZADD",      "XADD",     "XSETID",  "XGROUP", "XCLAIM",
-                                        "PEXPIREAT", "FUNCTION", "XRESTORE"};
+    static const char *const known[] = {
+        "SET",    "RPUSH",  "SADD",      "HSET",     "HPEXPIREAT", "ZADD",     "XADD",     "XSETID",
+        "XGROUP", "XCLAIM", "PEXPIREAT", "FUNCTION", "XRESTORE",   "JSON.SET", "FT.CREATE"};
     for (size_t i = 0; i < sizeof known / sizeof *known; i++)
         if (bytes_equal(verb, bytes_str(known[i]))) return true;
     return false;

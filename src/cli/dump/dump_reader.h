@@ -14,7 +14,7 @@ enum dump_event {
      * valid until the next call. */
     DUMP_COMMAND,
     /* The key in `command` cannot be imported, for the reason in `error`. The event replaces the
-     * key's remaining commands and its end marker. */
+     * key's remaining commands and its end marker. For an index, it may also follow them. */
     DUMP_REFUSED,
     DUMP_DONE,  /* The whole file was read, and `skipped` is set. */
     DUMP_FAILED /* Reading failed, and `error` has the reason. */

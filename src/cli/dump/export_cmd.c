@@ -52,8 +52,8 @@ static void show(struct export *e)
 
 static void print_result(const struct export *e)
 {
-    static const char *const name[] = {"strings",     "lists",  "sets",
-                                       "sorted sets", "hashes", "streams"};
+    static const char *const name[] = {"strings", "lists",   "sets",          "sorted sets",
+                                       "hashes",  "streams", "JSON documents"};
     static const char *const redis_of_version[] = {"7.2", "7.4", "8.6", "8.8"}; /* From 11 on. */
     const struct dump_file *f = &e->exporter.file;
     FILE *out = f->is_stdout ? stderr : stdout;
@@ -71,6 +71,10 @@ static void print_result(const struct export *e)
                 "loading this dump into Redis needs version %s or later, because of its streams or "
                 "expiring hash fields; see --for in `synod export --help`\n",
                 redis_of_version[f->version - 11]);
+    if (f->keys[RDB_KIND_JSON])
+        fputs("loading this dump needs Redis 8, or the module RedisJSON 2 or valkey-json, because "
+              "of its JSON documents\n",
+              out);
 }
 
 /* Returns a successful reply, or NULL after printing an error. */

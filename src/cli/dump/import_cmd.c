@@ -14,12 +14,12 @@
 
 static const char usage[] =
     "usage: synod import FILE.rdb [options]\n\n"
-    "Loads the keys and functions from a dump made by Redis (up to version 8), Valkey (up to\n"
-    "version 9) or `synod export`. Nothing is written unless the file's checksum is valid. An\n"
-    "interrupted import can be repeated, because each key appears whole or not at all. FILE.rdb\n"
-    "may be a pipe, or - for standard input; it is then copied to $TMPDIR or /var/tmp first.\n"
-    "Keys that synod cannot store, such as arrays and values of modules, are reported and\n"
-    "skipped, and the exit status is then 1.\n";
+    "Loads the keys, functions and indexes from a dump made by Redis (up to version 8), Valkey\n"
+    "(up to version 9) or `synod export`. Nothing is written unless the file's checksum is valid.\n"
+    "An interrupted import can be repeated, because each key appears whole or not at all.\n"
+    "FILE.rdb may be a pipe, or - for standard input; it is then copied to $TMPDIR or /var/tmp\n"
+    "first. Keys and indexes that synod cannot store, such as arrays and time series, are\n"
+    "reported and skipped, and the exit status is then 1.\n";
 
 struct import {
     const char *path;
@@ -32,6 +32,7 @@ struct import {
     uint64_t began_ms, shown_ms;
     uint64_t refused_keys;  /* Keys skipped because of their type or size. */
     uint64_t other_db_keys; /* Keys skipped because of their database. */
+    bool lacks_indexes;     /* An index was not converted in full. */
     bool done;
 };
 
@@ -77,7 +78,9 @@ static void refuse(struct import *m)
 {
     const struct rdb_command *c = &m->dump.command;
     char name[201] = "";
-    if (!is_wanted(m, c)) return (void)m->other_db_keys++;
+    if (!is_wanted(m, c)) return (void)(m->other_db_keys += c->kind != RDB_KIND_INDEX);
+    if (c->kind == RDB_KIND_INDEX)
+        return m->lacks_indexes = true, importer_report_index(c->key, m->dump.error);
     importer_discard(m->importer);
     if (m->refused_keys++ >= REPORTED_MAX) return;
     for (size_t i = 0; i < c->key.size && i < sizeof name - 1; i++)
@@ -95,8 +98,10 @@ static void take(struct import *m)
     if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
     if (is_wanted(m, c))
         importer_take(m->importer, &placed);
-    else
+    else if (c->kind != RDB_KIND_INDEX)
         m->other_db_keys += c->count == 0;
+    else if (c->count)
+        importer_report_index(c->key, "skipped, because it belongs to database 0");
 }
 
 /* Passes the available commands to the importer until it is full. Returns false if the dump cannot
@@ -149,6 +154,10 @@ static int run(struct import *m)
         return cli_fail("%llu keys were skipped because synod cannot store them; all other keys "
                         "were imported",
                         (unsigned long long)m->refused_keys);
+    if (m->lacks_indexes || c->rejected_indexes)
+        return cli_fail("all keys were imported, but the indexes above are missing or differ; "
+                        "read their definitions with FT.INFO at the source, and create them with "
+                        "FT.CREATE");
     return EXIT_DONE;
 }
 

@@ -11,6 +11,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <sys/random.h>
+#include <unistd.h>
 
 #define WINDOW           1024 /* The most steps in flight on one connection. */
 #define CONNECTIONS      2    /* Per node address. */
@@ -109,6 +110,12 @@ static bool is_abandoned(const struct key *k)
     return k->exists || k->rejected;
 }
 
+/* Returns true if the key may take several commands, and therefore needs a staging key. */
+static bool takes_commands(const struct key *k)
+{
+    return k->kind != RDB_KIND_STRING && k->kind < RDB_KIND_FUNCTION;
+}
+
 /* ---- steps ---- */
 
 static void enqueue_ready(struct importer *i, struct key *k)
@@ -174,7 +181,7 @@ static bool needs_token(const struct importer *i, const struct key *k)
     bool may_undo =
         k->is_split || (i->replace && !i->absent) || (*k->staging && k->data_commands > 1);
     return k->kind == RDB_KIND_LIST || k->kind == RDB_KIND_STREAM ||
-           (may_undo && k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION);
+           (may_undo && takes_commands(k));
 }
 
 static struct step *make_step(struct importer *i, bool token)
@@ -248,7 +255,8 @@ static void staging_begin(struct importer *i, struct key *k)
 
 /* A staging key may be evicted or flushed between two steps, and the next step would then create it
  * again. The first step therefore adds a *marker*, an element or consumer group with the staging
- * name. The key is complete only if the last step still finds the marker. */
+ * name. The key is complete only if the last step still finds the marker. A JSON document
+ * is one command, so its marker only creates the key, which can then get a lifetime. */
 static void put_marker(struct importer *i, struct key *k)
 {
     struct bytes name = bytes_str(k->staging);
@@ -260,8 +268,11 @@ static void put_marker(struct importer *i, struct key *k)
     case RDB_KIND_HASH: return PUT(i, BYTES("HSET"), name, name, BYTES(""));
     case RDB_KIND_STREAM:
         return PUT(i, BYTES("XGROUP"), BYTES("CREATE"), name, name, BYTES("0"), BYTES("MKSTREAM"));
+    case RDB_KIND_JSON:
+        return PUT(i, BYTES("JSON.SET"), name, BYTES("$"), BYTES("null"), BYTES("NX"));
     case RDB_KIND_STRING:
     case RDB_KIND_FUNCTION:
+    case RDB_KIND_INDEX:
     case RDB_KINDS: ASSERT(!"only a collection has a marker");
     }
 }
@@ -275,8 +286,10 @@ static void put_marker_removal(struct importer *i, const struct key *k)
     case RDB_KIND_ZSET: return PUT(i, BYTES("ZREM"), name, name);
     case RDB_KIND_HASH: return PUT(i, BYTES("HDEL"), name, name);
     case RDB_KIND_STREAM: return PUT(i, BYTES("XGROUP"), BYTES("DESTROY"), name, name);
+    case RDB_KIND_JSON: return PUT(i, BYTES("EXISTS"), name);
     case RDB_KIND_STRING:
     case RDB_KIND_FUNCTION:
+    case RDB_KIND_INDEX:
     case RDB_KINDS: ASSERT(!"only a collection has a marker");
     }
 }
@@ -322,7 +335,7 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
     k->last = &k->first;
     i->current_key = k;
     i->keys++;
-    if (c->kind == RDB_KIND_FUNCTION || i->absent) return;
+    if (c->kind >= RDB_KIND_FUNCTION || i->absent) return;
     if (!i->replace) step_add_simple(i, k, STEP_CHECK, BYTES("EXISTS"), c->key);
     if (c->kind == RDB_KIND_STRING) return;
     if (i->follow_run)
@@ -334,7 +347,9 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
 /* Counts and frees a key that has no steps left. */
 static void key_end(struct importer *i, struct key *k)
 {
-    if (k->exists)
+    if (k->kind == RDB_KIND_INDEX && is_abandoned(k))
+        i->counts.rejected_indexes += k->rejected;
+    else if (k->exists)
         i->counts.existing++;
     else if (k->rejected)
         i->counts.rejected++;
@@ -393,7 +408,7 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     }
     size_t bytes = 0;
     for (uint32_t w = 0; w < c->count; w++) bytes += c->arg[w].size;
-    bool is_collection = k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION;
+    bool is_collection = takes_commands(k);
     if (is_collection && bytes >= ALONE_BYTES) key_split(i, k);
     key_put(i, k, c);
     if (is_collection && bytes >= ALONE_BYTES)
@@ -443,6 +458,31 @@ static bool item_is_zero(const struct client_reply *r, size_t at)
            r->items[at].integer == 0;
 }
 
+void importer_report_index(struct bytes name, const char *text)
+{
+    char line[768];
+    (void)snprintf(line, sizeof line, "%s%.*s%s: %s", name.size ? "index '" : "indexes",
+                   (int)(name.size < 200 ? name.size : 200),
+                   name.size ? (const char *)name.data : "", name.size ? "'" : "", text);
+    terminal_clean_line(line);
+    /* On a terminal, the line replaces the progress bar. */
+    fprintf(stderr, "%s%s\n", isatty(STDERR_FILENO) ? "\r\033[K" : "", line);
+}
+
+static void index_failed(struct importer *i, struct key *k, const char *error)
+{
+    char text[320];
+    bool exists = strstr(error, "already exists");
+    if (exists && k->first->may_repeat) return;
+    k->exists = exists, k->rejected = !exists;
+    (void)snprintf(text, sizeof text, "not created: %s", error);
+    if (!exists)
+        importer_report_index(buf_bytes(&k->name), text);
+    else if (!i->follow_run)
+        importer_report_index(buf_bytes(&k->name), "kept, because it already exists; to replace "
+                                                   "its definition, drop it first");
+}
+
 /* Updates the key with the result of its step. */
 static void step_apply_result(struct importer *i, struct key *k, const struct client_reply *r,
                               const char *error)
@@ -457,6 +497,8 @@ static void step_apply_result(struct importer *i, struct key *k, const struct cl
     }
     if (is_lost)
         key_reject(i, k, "its temporary copy was evicted, flushed or expired; repeat the command");
+    else if (*error && k->kind == RDB_KIND_INDEX)
+        index_failed(i, k, error);
     else if (*error && k->kind == RDB_KIND_FUNCTION && strstr(error, "already exists"))
         k->exists = true;
     else if (*error)
@@ -777,10 +819,15 @@ uint64_t importer_keys_written(const struct importer_counts *c)
 
 void importer_print(const struct importer *i, const char *verb, uint64_t elapsed_ms)
 {
-    static const char *const kind_name[RDB_KINDS][2] = {
-        {"string", "strings"},         {"list", "lists"},  {"set", "sets"},
-        {"sorted set", "sorted sets"}, {"hash", "hashes"}, {"stream", "streams"},
-        {"library", "libraries"}};
+    static const char *const kind_name[RDB_KINDS][2] = {{"string", "strings"},
+                                                        {"list", "lists"},
+                                                        {"set", "sets"},
+                                                        {"sorted set", "sorted sets"},
+                                                        {"hash", "hashes"},
+                                                        {"stream", "streams"},
+                                                        {"JSON document", "JSON documents"},
+                                                        {"library", "libraries"},
+                                                        {"index", "indexes"}};
     const struct importer_counts *c = &i->counts;
     const char *before = ": ";
     printf("%s %llu keys in %.1f s", verb, (unsigned long long)importer_keys_written(c),

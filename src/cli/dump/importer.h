@@ -6,7 +6,7 @@
  * because the step is either naturally idempotent (such as SADD) or carries an IDEMPOTENT token.
  *
  * Clients may use the cluster meanwhile. Each key appears whole or not at all, and without
- * `replace` only if it is absent at that moment. A string is written by one SET. A collection is
+ * `replace` only if it is absent at that moment. A string is written by one SET. Any other value is
  * built in a *staging key*, which is then renamed. A staging key that a killed importer leaves
  * behind expires after ten minutes. */
 #ifndef SYNOD_CLI_DUMP_IMPORTER_H
@@ -25,6 +25,7 @@ struct importer_counts {
     uint64_t existing; /* Keys that already existed and were not changed. */
     uint64_t
         rejected; /* Keys with a step that failed permanently; `error` has the latest failure. */
+    uint64_t rejected_indexes; /* The importer prints a line for each. */
     uint64_t uncertain; /* Steps that were resent although the first attempt may still succeed. */
     uint64_t bytes;     /* Bytes of completed requests. */
     char error[512];
@@ -63,8 +64,10 @@ bool importer_is_idle(const struct importer *i);
  * reply for a minute. */
 bool importer_run(struct importer *i, int fd);
 const struct importer_counts *importer_counts(const struct importer *i);
-/* Returns the number of keys that were written, without function libraries. */
+/* Returns the number of keys that were written, without function libraries and indexes. */
 uint64_t importer_keys_written(const struct importer_counts *c);
+/* Prints a line about an index on standard error. An empty name stands for all indexes. */
+void importer_report_index(struct bytes name, const char *text);
 /* Prints a summary such as "imported 3 keys in 0.1 s: 3 strings" on standard output. */
 void importer_print(const struct importer *i, const char *verb, uint64_t elapsed_ms);
 

@@ -62,8 +62,7 @@ static void add_copy(struct feed_link *f, struct link_batch *b, struct bytes key
 {
     struct bytes argv[KEY_COPY_ARGS_MAX];
     link_batch_command(b, key_copy_command(&f->copy, key, argv), argv);
-    if (!f->copy.payload.size || rdb_kind_of_type(f->copy.payload.data[0]) != RDB_KIND_STREAM)
-        return;
+    if (rdb_kind_of_value(buf_bytes(&f->copy.payload)) != RDB_KIND_STREAM) return;
     struct buf checkpoint = buf_copy(key);
     buf_append_bytes(&checkpoint, BYTES(LINK_SUFFIX));
     link_batch_guard(b, LINK_GUARD_ABSENT, buf_bytes(&checkpoint), BYTES(""));

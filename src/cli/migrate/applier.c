@@ -47,6 +47,8 @@ struct applier {
     int64_t written_offset; /* See applier_written_offset(). */
     uint64_t database;
     bool in_transaction;
+    enum { SERVER_UNKNOWN, SERVER_VALKEY, SERVER_OTHER } server;
+    uint64_t probe_at_ms;
     struct apply_queue queue;
     struct fetcher fetcher;
 };
@@ -229,9 +231,32 @@ static enum apply_action choose_action(struct applier *a, struct cmd_args *comma
         return slots || !has_database(a, a->database) ? APPLY_FLUSH_BY_SCAN : APPLY_FLUSH;
     case TRANSLATE_SWAPDB: return APPLY_SWAPDB;
     case TRANSLATE_FUNCTION: return APPLY_FUNCTION;
+    case TRANSLATE_INDEX: return APPLY_INDEX;
     case TRANSLATE_SLOT_MOVE: end_with_slot_move(a, command); break;
     }
     return APPLY_NOTHING;
+}
+
+/* Adapts a write of valkey-json, which begins at the offset `from`. While the server's kind is
+ * unknown, the key is fetched instead. */
+static enum apply_action adapt_json(struct applier *a, const struct cmd_args *command, int64_t from)
+{
+    char error[SOURCE_ERROR_MAX];
+    struct source_info info;
+    enum valkey_difference difference = translate_valkey_difference(command);
+    if (difference == VALKEY_SAME) return APPLY_WRITE;
+    if (a->server == SERVER_UNKNOWN && clock_ms() >= a->probe_at_ms) {
+        if (source_probe(a->queue.sender.options.source, a->fetcher.master, &info, error))
+            a->server = info.is_valkey ? SERVER_VALKEY : SERVER_OTHER;
+        a->probe_at_ms = clock_ms() + FETCH_RETRY_MS;
+    }
+    bool persists = a->server == SERVER_VALKEY && difference == VALKEY_PERSISTS;
+    if (persists)
+        apply_queue_add(&a->queue, (struct apply_item){APPLY_WRITE, a->database, from, a->database},
+                        &(struct cmd_args){(struct bytes[]){BYTES("PERSIST"), command->v[1]}, 2});
+    if (persists || a->server == SERVER_OTHER) return APPLY_WRITE;
+    strcpy(a->queue.cause, "a JSON command may have another result in synod than in Valkey");
+    return APPLY_SKIP;
 }
 
 enum applier_result applier_feed(struct applier *a, struct bytes stream)
@@ -245,8 +270,10 @@ enum applier_result applier_feed(struct applier *a, struct bytes stream)
                              "the replication stream is malformed after offset %lld",
                              (long long)a->offset);
         if (event != STREAM_COMMAND) break;
+        int64_t from = a->offset;
         a->offset = a->received - (int64_t)stream.size;
         enum apply_action action = choose_action(a, &a->parser.args);
+        if (action == APPLY_WRITE) action = adapt_json(a, &a->parser.args, from);
         if (action != APPLY_NOTHING && action != APPLY_PUBLISH) a->written_offset = a->offset;
         enqueue(a, action, a->database, &a->parser.args);
         install_due(a);

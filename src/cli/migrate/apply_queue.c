@@ -94,6 +94,18 @@ void apply_queue_note_failure(struct apply_queue *q, const struct cmd_args *a, s
     q->unwarned = 0;
 }
 
+/* The copy, or another shard of a cluster, may already have made the change. */
+static void fail_index(struct apply_queue *q, struct apply_item *item, struct bytes cause)
+{
+    char name[KEY_COPY_NAME_MAX], text[SOURCE_ERROR_MAX];
+    struct cmd_args a = command_of(q, item);
+    item->action = APPLY_NOTHING;
+    source_fail(text, "%.*s", (int)cause.size, (const char *)cause.data);
+    if (!strstr(text, "Index already exists") && !strstr(text, "Unknown Index name"))
+        batch_sender_warn(&q->sender, "cannot apply %.*s %s: %s", (int)a.v[0].size,
+                          (const char *)a.v[0].data, key_copy_name(a.v[1], name), text);
+}
+
 /* Gives an item whose command synod has rejected an action that does not send the command. */
 static void fail_item(struct apply_queue *q, struct apply_item *item, struct bytes cause)
 {
@@ -101,6 +113,7 @@ static void fail_item(struct apply_queue *q, struct apply_item *item, struct byt
         item->action = APPLY_FLUSH_BY_SCAN;
         return;
     }
+    if (item->action == APPLY_INDEX) return fail_index(q, item, cause);
     if (item->action == APPLY_SWAPDB)
         return batch_sender_end(&q->sender, APPLIER_NEEDS_COPY, "cannot apply SWAPDB: %.*s",
                                 (int)cause.size, (const char *)cause.data);
@@ -175,9 +188,25 @@ static struct flush_scope scope_of(struct apply_queue *q, const struct apply_ite
     return translate_flush(&a, item->database, q->sender.options.slots);
 }
 
+/* Each deletion advances the checkpoint, as in delete_page. */
+static void drop_indexes(struct batch_sender *s)
+{
+    struct buf command = {0};
+    const struct client_reply *r;
+    enum batch_outcome outcome = BATCH_COMMITTED;
+    while (outcome != BATCH_REJECTED && (r = batch_sender_call(s, 0, 1, &BYTES("FT._LIST"))) &&
+           r->count) {
+        buf_clear(&command);
+        put_request(&command, 2, (struct bytes[]){BYTES("FT.DROPINDEX"), r->items[0].text});
+        outcome = batch_sender_commit(s, &(struct batch){buf_bytes(&command), 1, &s->position});
+    }
+    buf_deinit(&command);
+}
+
 static void flush_by_scan(struct apply_queue *q, const struct apply_item *item)
 {
     struct flush_scope scope = scope_of(q, item);
+    if (scope.database <= 0 && scope.slot < 0) drop_indexes(&q->sender);
     for (int64_t database = 0; database < (int64_t)batch_sender_databases(&q->sender); database++)
         if (scope.database < 0 || scope.database == database)
             flush_database(&q->sender, &scope, (uint64_t)database);
@@ -197,7 +226,8 @@ struct attempt {
 static bool track(struct apply_queue *q, const struct apply_item *item, struct stale_keys *stale)
 {
     enum apply_action action = item->action;
-    if (action == APPLY_NOTHING || action == APPLY_PUBLISH) return action == APPLY_PUBLISH;
+    if (action == APPLY_NOTHING || action == APPLY_PUBLISH || action == APPLY_INDEX)
+        return action != APPLY_NOTHING;
     if (action == APPLY_WRITE && !stale->count) return true;
     struct cmd_args a = command_of(q, item);
     if (action == APPLY_WRITE) return translate_track_write(stale, item->database, &a);

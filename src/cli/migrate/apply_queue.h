@@ -19,6 +19,7 @@ enum apply_action {
     APPLY_FLUSH_BY_SCAN, /* The keys are deleted page by page, which is not atomic. */
     APPLY_SWAPDB,
     APPLY_FUNCTION,
+    APPLY_INDEX, /* A failure is only reported, because the promotion compares the indexes. */
     /* In the last three, the command's first argument is a key that was fetched again. */
     APPLY_INSTALL,   /* The command stores the fetched value, so the key is no longer stale. */
     APPLY_INSTALLED, /* The value is already stored, and the command is not sent. */

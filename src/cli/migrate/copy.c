@@ -5,6 +5,7 @@
 #include "cli/clock.h"
 #include "cli/dump/dump_reader.h"
 #include "cli/dump/importer.h"
+#include "cli/migrate/indexes.h"
 #include "cli/migrate/key_copy.h"
 #include "ring/slot.h"
 
@@ -26,7 +27,8 @@ struct copy {
     struct importer *importer;
     uint64_t databases; /* of the cluster that receives the keys */
     struct dump_reader dump;
-    bool done; /* The reader has reached the end. */
+    bool lacks_indexes; /* The reader could not convert an index in full. */
+    bool done;          /* The reader has reached the end. */
 };
 
 static bool is_current(const struct copy *c)
@@ -125,7 +127,7 @@ static bool check_place(struct copy *c, const struct rdb_command *command)
 {
     struct migrate_shard *s = c->shard;
     char name[KEY_COPY_NAME_MAX];
-    if (command->kind == RDB_KIND_FUNCTION) return true;
+    if (command->kind >= RDB_KIND_FUNCTION) return true;
     if (command->database >= c->databases)
         return shard_fail(s,
                           "the source uses database %llu, but synod has only %llu; restart the "
@@ -141,6 +143,8 @@ static bool check_place(struct copy *c, const struct rdb_command *command)
 static void refuse(struct copy *c, const struct rdb_command *command)
 {
     char name[KEY_COPY_NAME_MAX];
+    if (command->kind == RDB_KIND_INDEX)
+        return c->lacks_indexes = true, importer_report_index(command->key, c->dump.error);
     importer_discard(c->importer);
     stale_keys_add(c->stale, (struct stale_key){command->database, true, command->key});
     (void)snprintf(c->stale->cause, sizeof c->stale->cause, "cannot copy the key %.100s: %.120s",
@@ -221,15 +225,42 @@ static bool load(struct copy *c)
     return true;
 }
 
+static const struct client_reply *write_index(void *shard, size_t argc, const struct bytes *argv)
+{
+    return control_write(&((struct migrate_shard *)shard)->control, argc, argv);
+}
+
+/* Takes the indexes that the dump did not provide from the master. These definitions are newer than
+ * the dump, so the stream may repeat a change, but it ends with the same ones. */
+static bool copy_indexes(struct copy *c)
+{
+    struct migrate_shard *s = c->shard;
+    char master[OPTION_ADDRESS_MAX], error[SOURCE_ERROR_MAX];
+    struct buf definitions = {0};
+    if (!c->lacks_indexes) return true;
+    shard_master(s, master);
+    shard_log(s, "reading the definitions of the missing indexes with FT.INFO");
+    struct client *source = source_connect(s->round->source, master, SOURCE_TIMEOUT_MS, error);
+    if (!source || !indexes_read(source, &definitions, error))
+        shard_log(s, "warning: %s; restart with --recopy to copy the indexes", error);
+    client_free(source);
+    bool good = indexes_apply(BYTES(""), buf_bytes(&definitions), write_index, s);
+    buf_deinit(&definitions);
+    return good;
+}
+
 enum copy_result copy_run(struct migrate_shard *s, uint64_t generation, bool needs_clear,
                           struct stale_keys *stale)
 {
     struct copy c = {.shard = s, .generation = generation, .stale = stale, .dump = {.fd = -1}};
     enum copy_result result = COPY_INTERRUPTED;
-    uint64_t began_ms = clock_ms();
+    uint64_t began_ms = clock_ms(), resends = s->control.client.resends;
     s->dump_bytes_copied = s->keys_copied = 0;
-    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s, c.databases)) && load(&c)) {
-        result = importer_counts(c.importer)->uncertain ? COPY_DONE_AFTER_RETRIES : COPY_DONE;
+    if (open_importer(&c) && open_dump(&c) && (!needs_clear || clear(s, c.databases)) && load(&c) &&
+        copy_indexes(&c)) {
+        bool was_resent =
+            importer_counts(c.importer)->uncertain || s->control.client.resends != resends;
+        result = was_resent ? COPY_DONE_AFTER_RETRIES : COPY_DONE;
         shard_log(s, "copied %llu keys in %.1f s", (unsigned long long)s->keys_copied,
                   (double)(clock_ms() - began_ms) / 1000);
     }

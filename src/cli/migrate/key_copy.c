@@ -53,7 +53,7 @@ static bool is_supported(struct bytes payload, char error[SOURCE_ERROR_MAX])
     if (payload.size <= FOOTER_BYTES) return source_fail(error, "the source's DUMP has no value");
     if (!rdb_payload_check(payload))
         return source_fail(error, "the source's DUMP has an unknown version or a wrong checksum");
-    return rdb_kind_of_type(payload.data[0]) >= 0 ||
+    return rdb_kind_of_value(payload) >= 0 ||
            source_fail(error, "synod does not support the key's type (RDB type %u)",
                        payload.data[0]);
 }

@@ -10,3 +10,4 @@ cli_main += files('large_value.c', 'promote.c', 'scan_follow.c', 'scan_report.c'
 cli_main += files('checkpoint.c', 'copy_backoff.c')
 cli_main += files('control.c', 'copy.c', 'follow_mode.c', 'link.c', 'migrate_cmd.c', 'migration.c',
   'report.c', 'spool.c', 'supervisor.c', 'worker.c')
+cli_main += files('indexes.c')

@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "cli/clock.h"
+#include "cli/migrate/indexes.h"
 #include "cli/migrate/key_copy.h"
 #include "cli/migrate/migration.h"
 #include "cli/migrate/sides.h"
@@ -87,6 +88,18 @@ static bool check_no_failures(struct promotion *p)
         "those keys at the source, and if this error remains, restart the migration with --recopy",
         (unsigned long long)total, cause);
     return forced(p, "they stay missing or out of date");
+}
+
+static bool check_indexes(struct promotion *p)
+{
+    uint64_t missing, extra;
+    if (!indexes_compare(p->sides, &missing, &extra)) return false;
+    if (!missing) return true;
+    source_fail(p->sides->error,
+                "synod lacks %llu indexes of the source, and the migration's log has the causes; "
+                "at the source, drop them or create them without the unsupported options",
+                (unsigned long long)missing);
+    return forced(p, "you must create them in synod after the promotion");
 }
 
 static bool catch_up(struct promotion *p)
@@ -288,7 +301,7 @@ static bool prepare(struct promotion *p)
                            s->layout.shards, s->checkpoints);
     for (unsigned i = 0; i < s->layout.shards; i++)
         if (s->master[i].client) list_replicas(p, &s->master[i]);
-    return catch_up(p) && (p->force || check_no_failures(p)) &&
+    return catch_up(p) && (p->force || (check_no_failures(p) && check_indexes(p))) &&
            (sides_check_maxmemory(s) || forced(p, "synod evicts keys or rejects writes"));
 }
 
@@ -298,7 +311,7 @@ static bool stop_source(struct promotion *p)
     pause_source(p);
     return catch_up(p) && fence_source(p) && catch_up(p) &&
            (p->has_all_masters ? sides_check_layout(s) : wait_for_spool(p)) &&
-           sides_read_status(s) && check_complete(s) && check_no_failures(p);
+           sides_read_status(s) && check_complete(s) && check_no_failures(p) && check_indexes(p);
 }
 
 static void print_source_state(const struct promotion *p)

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "cli/clock.h"
+#include "cli/migrate/indexes.h"
 #include "cli/migrate/key_copy.h"
 #include "cli/migrate/migration.h"
 #include "cli/migrate/scan_report.h"
@@ -54,6 +55,7 @@ struct scan {
     struct checkpoint checkpoint; /* The next checkpoint to store. */
     struct buf stored, next;      /* The checkpoint that synod has, and the one being sent. */
     struct key_list functions;    /* The libraries that were last loaded into synod. */
+    struct buf indexes;           /* Likewise, the result of indexes_read. */
 
     /* The keys that are fetched but not yet written. All belong to the database `db`. */
     unsigned db;
@@ -224,8 +226,7 @@ static enum outcome receive_key(struct scan *s, struct client *source, struct by
     enum key_copy_result result = key_copy_receive(source, &k->copy, s->sides->error);
     if (result == KEY_COPY_REFUSED) return refuse(s, key, s->sides->error), DONE;
     if (result != KEY_COPY_OK) return AGAIN;
-    if (!s->once && k->copy.payload.size &&
-        rdb_kind_of_type(k->copy.payload.data[0]) == RDB_KIND_STREAM &&
+    if (!s->once && rdb_kind_of_value(buf_bytes(&k->copy.payload)) == RDB_KIND_STREAM &&
         !key_set_add(&s->watch.streams, s->db, key))
         return source_fail(s->sides->error, "the source has too many streams for --scan"), FAILED;
     if (key_copy_is_large(&k->copy)) {
@@ -348,6 +349,36 @@ static enum outcome copy_functions(struct scan *s)
     return !good ? AGAIN : changed ? load_functions(s) : DONE;
 }
 
+/* ---- indexes ---- */
+
+static const struct client_reply *write_index(void *ctx, size_t argc, const struct bytes *argv)
+{
+    struct scan *s = ctx;
+    struct client *c = sides_attach(s->sides, s->control->run);
+    if (!c) return NULL;
+    client_append(c, argc, argv);
+    const struct client_reply *r = client_wait(c);
+    if (!is_temporary(r)) return r;
+    source_call_failed(c, r, "change an index in synod", s->sides->error);
+    sides_detach(s->sides);
+    return NULL;
+}
+
+/* Indexes send no notifications either. All masters of a cluster have the same ones. */
+static enum outcome copy_indexes(struct scan *s)
+{
+    struct buf now = {0};
+    bool good = indexes_read(s->sides->master[0].client, &now, s->sides->error);
+    if (good && !bytes_equal(buf_bytes(&now), buf_bytes(&s->indexes))) {
+        struct client *c = sides_attach(s->sides, s->control->run);
+        good = c && sides_select(s->sides, c, 0, &(bool){0}) &&
+               indexes_apply(buf_bytes(&s->indexes), buf_bytes(&now), write_index, s);
+    }
+    buf_deinit(&s->indexes);
+    s->indexes = now;
+    return good ? DONE : AGAIN;
+}
+
 /* ---- the phases ---- */
 
 static enum outcome empty_synod(struct scan *s)
@@ -361,7 +392,7 @@ static enum outcome empty_synod(struct scan *s)
 
     struct client *c = sides_attach(s->sides, s->control->run);
     const struct client_reply *r = c ? client_call(c, "FLUSHALL") : NULL;
-    buf_clear(&s->functions.names);
+    buf_clear(&s->functions.names), buf_clear(&s->indexes);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return load_functions(s);
     if (c) source_call_failed(c, r, "empty synod", s->sides->error);
     if (!is_temporary(r)) return FAILED;
@@ -392,6 +423,7 @@ static enum outcome run_round(struct scan *s)
     if (!scan_watch_sync(&s->watch)) return AGAIN;
     enum outcome o = copy_changed(s);
     if (o == DONE) o = copy_functions(s);
+    if (o == DONE) o = copy_indexes(s);
     if (o != DONE) return o;
     bool first = s->checkpoint.phase != CHECKPOINT_SCAN;
     s->checkpoint.phase = CHECKPOINT_SCAN;
@@ -498,6 +530,7 @@ static enum outcome copy_once(struct scan *s)
     if (!may_discard(s)) return REFUSED;
     enum outcome o = copy_everything(s);
     if (o == DONE) o = copy_functions(s);
+    if (o == DONE) o = copy_indexes(s);
     if (o != DONE) return o;
     if (!scan_report_end(&s->report)) return FAILED;
     s->checkpoint.phase = CHECKPOINT_SCAN;
@@ -551,7 +584,7 @@ int migrate_scan(const struct source *source, const char *at, struct control *co
     int status = once ? run_once(s, o) : run_following(s, o);
     scan_report_deinit(&s->report);
     for (size_t i = 0; i < BATCH_KEYS; i++) key_copy_deinit(&s->batch[i].copy);
-    buf_deinit(&s->stored), buf_deinit(&s->next);
+    buf_deinit(&s->stored), buf_deinit(&s->next), buf_deinit(&s->indexes);
     key_list_deinit(&s->functions);
     mem_free(s);
     sides_free(sides);

@@ -1,5 +1,6 @@
 #include "cli/migrate/scan_report.h"
 
+#include "cli/migrate/indexes.h"
 #include "cli/migrate/key_copy.h"
 
 #include <stdio.h>
@@ -93,6 +94,9 @@ bool scan_report_begin(struct scan_report *r)
 bool scan_report_end(struct scan_report *r)
 {
     struct sides *s = r->sides;
+    uint64_t missing, extra;
+    if (!indexes_compare(s, &missing, &extra)) return false;
+    r->gaps += missing;
     for (unsigned i = 0; i < s->layout.shards; i++) {
         if (!sides_read_info(s, &s->master[i])) return false;
         if (s->master[i].info.changes == r->changes[i]) continue;

@@ -78,6 +78,30 @@ static enum translation translate_keyed(struct cmd_args *a, const struct command
     return TRANSLATE_WRITE;
 }
 
+/* RediSearch replicates internal spellings, some with a leading underscore. A drop is replicated
+ * with an option of its own, after a DEL for each document that it has deleted. */
+static bool translate_index(struct cmd_args *a)
+{
+    if (a->count < 2) return false;
+    struct bytes name = a->v[0];
+    if (bytes_starts_with(name, "_")) name = bytes_of(name.data + 1, name.size - 1);
+    if (bytes_equal_nocase(name, "ft.create") || bytes_equal_nocase(name, "ft._createifnx"))
+        return a->v[0] = BYTES("FT.CREATE"), true;
+    if (!bytes_equal_nocase(name, "ft.dropindex") && !bytes_equal_nocase(name, "ft._dropifx") &&
+        !bytes_equal_nocase(name, "ft._dropindexifx"))
+        return false;
+    a->v[0] = BYTES("FT.DROPINDEX"), a->count = 2;
+    return true;
+}
+
+enum valkey_difference translate_valkey_difference(const struct cmd_args *a)
+{
+    bool at_root = a->count == 2 || arg_is(a, 2, "$") || arg_is(a, 2, ".");
+    if (arg_is(a, 0, "json.set")) return at_root ? VALKEY_PERSISTS : VALKEY_SAME;
+    bool deletes = arg_is(a, 0, "json.del") || arg_is(a, 0, "json.forget");
+    return (deletes && !at_root) || arg_is(a, 0, "json.clear") ? VALKEY_UNRELIABLE : VALKEY_SAME;
+}
+
 enum translation translate_command(struct cmd_args *a, bool from_cluster)
 {
     static const struct {
@@ -104,6 +128,7 @@ enum translation translate_command(struct cmd_args *a, bool from_cluster)
         if (from_cluster) return TRANSLATE_SLOT_MOVE;
         a->v[0] = BYTES("RESTORE");
     }
+    if (translate_index(a)) return TRANSLATE_INDEX;
     const struct command *c = find_keyed(a);
     if (c) return translate_keyed(a, c);
     if (arg_is(a, 0, "cluster") && arg_is(a, 1, "flushslot") && arg_number(a, 2) >= 0)
@@ -210,12 +235,11 @@ static void unlist_key(void *ctx, struct bytes key)
 }
 
 /* The commands of arrays, vector sets and the common modules have their key first. The exceptions
- * are search, whose indexes are not keys, and two commands with several keys. */
+ * are search, whose indexes are not keys, and a command with several keys. */
 static bool has_one_unsupported_key(const struct cmd_args *a)
 {
     return a->count > 1 && unsupported_request_reason(a) && !command_find(a, NULL) &&
-           !bytes_glob(BYTES("*ft.*"), a->v[0], true) && !arg_is(a, 0, "json.mset") &&
-           !arg_is(a, 0, "ts.madd");
+           !bytes_glob(BYTES("*ft.*"), a->v[0], true) && !arg_is(a, 0, "ts.madd");
 }
 
 void translate_track_skipped(struct stale_keys *stale, uint64_t database, const struct cmd_args *a)

@@ -18,11 +18,20 @@ enum translation {
     TRANSLATE_FLUSH, /* FLUSHALL, FLUSHDB or CLUSTER FLUSHSLOT */
     TRANSLATE_SWAPDB,
     TRANSLATE_FUNCTION,
+    TRANSLATE_INDEX, /* FT.CREATE or FT.DROPINDEX */
     TRANSLATE_SLOT_MOVE
 };
 
 /* Classifies a command, and rewrites *a in place if synod needs another form. */
 enum translation translate_command(struct cmd_args *a, bool from_cluster);
+
+/* The ways in which a TRANSLATE_WRITE command differs between valkey-json and synod. */
+enum valkey_difference {
+    VALKEY_SAME,
+    VALKEY_PERSISTS,  /* Replacing a document also removes its expiry time. */
+    VALKEY_UNRELIABLE /* The command may keep an empty document, or clear other types. */
+};
+enum valkey_difference translate_valkey_difference(const struct cmd_args *a);
 
 /* Rewrites a FUNCTION command so that it may run twice. `storage` receives the new arguments. */
 #define TRANSLATE_FUNCTION_ARGS_MAX 4

@@ -4,10 +4,12 @@
 
 #include "base/hash.h"
 #include "job/worker_sandbox.h"
+#include "json/json.h"
 #include "rdb/read.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <math.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -20,6 +22,9 @@
 #define HLL_HEADER_BYTES 16
 #define HLL_REGISTERS    16384
 #define HLL_DENSE_BYTES  (HLL_REGISTERS * 6 / 8)
+
+#define DOUBLE_WEIGHT_MAX 1024
+#define DOUBLE_ERROR_MAX  4 /* in units of the last place */
 
 struct request {
     uint64_t size; /* The size of the payload, which follows. */
@@ -95,6 +100,37 @@ static void add_stream_state(struct value_digest *d, const struct bytes *arg, si
         d->part[DIGEST_PENDING] += hash_args(arg + 5, count - 5, hash_args(arg, 3, 0));
 }
 
+/* `path` is a hash of the value's place in its document. */
+static void add_json_value(struct value_digest *d, struct bytes value, uint64_t path)
+{
+    enum jv_type type = jv_type_of(value);
+    double number = type == JV_DOUBLE ? jv_number(value) : 0.5;
+    uint64_t *sum = &d->part[DIGEST_CONTENT], bits;
+    if (type == JV_INTEGER || (fabs(number) < 0x1p53 && number == floor(number))) {
+        __int128 whole = type == JV_INTEGER ? jv_integer(value) : (int64_t)number;
+        *sum += hash64(bytes_of(&whole, sizeof whole), path + JV_INTEGER);
+        return;
+    }
+    *sum += hash64(type == JV_STRING ? jv_string(value) : BYTES(""), path + type);
+    if (type == JV_DOUBLE) {
+        memcpy(&bits, &number, sizeof bits);
+        d->doubles++, d->doubles_sum += bits * (path % DOUBLE_WEIGHT_MAX | 1);
+        *sum += hash_mix(path) * (number < 0);
+    }
+    for (uint32_t i = 0; type >= JV_ARRAY && i < jv_count(value); i++)
+        add_json_value(d, jv_at(value, i),
+                       type == JV_ARRAY ? hash_mix(path + i + 1)
+                                        : hash64(jv_name_at(value, i), path));
+}
+
+static void add_json(struct value_digest *d, struct bytes text)
+{
+    struct buf value = {0}, error = {0};
+    d->malformed = !jv_parse(text, NULL, &value, &error);
+    if (!d->malformed) add_json_value(d, buf_bytes(&value), 0);
+    buf_deinit(&value), buf_deinit(&error);
+}
+
 static void add_items(struct digesting *t, enum rdb_kind kind, const struct bytes *arg,
                       size_t count)
 {
@@ -114,7 +150,9 @@ static void add_items(struct digesting *t, enum rdb_kind kind, const struct byte
     case RDB_KIND_ZSET:
         for (size_t i = 1; i < count; i += 2) *sum += hash64(arg[i], hash_score(arg[i - 1]));
         break;
+    case RDB_KIND_JSON: add_json(&t->digest, arg[1]); break;
     case RDB_KIND_FUNCTION:
+    case RDB_KIND_INDEX:
     case RDB_KINDS: break;
     }
 }
@@ -154,7 +192,7 @@ static struct value_digest digest_of(const struct request *q, struct bytes paylo
     struct digesting t = {.exact_from_ms = q->times.exact_from_ms};
     struct rdb_reading r = {.options = {horizon_ms, true}, .on_command = add_command, .ctx = &t};
     if (!payload.size || (q->expire_ms >= 0 && q->expire_ms < horizon_ms)) return t.digest;
-    t.digest.malformed = !rdb_payload_read(payload, BYTES("key"), &r);
+    if (!rdb_payload_read(payload, BYTES("key"), &r)) t.digest.malformed = true;
     if (t.digest.part[DIGEST_TYPE]) t.digest.part[DIGEST_EXPIRY] = compared_time(&t, q->expire_ms);
     return t.digest;
 }
@@ -175,7 +213,9 @@ const char *value_digest_difference(const struct value_digest *source,
     if (!source->part[DIGEST_TYPE] && synod->part[DIGEST_TYPE]) return "exists only in synod";
     for (int i = 0; i < DIGEST_PARTS; i++)
         if (source->part[i] != synod->part[i]) return phrases[i];
-    return NULL;
+    uint64_t tolerance = source->doubles * DOUBLE_WEIGHT_MAX * DOUBLE_ERROR_MAX;
+    bool is_close = source->doubles_sum - synod->doubles_sum + tolerance <= 2 * tolerance;
+    return is_close ? NULL : phrases[DIGEST_CONTENT];
 }
 
 /* ---- the child process ---- */

@@ -3,7 +3,8 @@
  *
  * A digest omits the state in which a real replica also differs from its master: a HyperLogLog's
  * encoding and cached count, and a stream's consumers without pending entries, delivery counts and
- * times, entries-read counters and idempotency tokens. Single-threaded; calls block. */
+ * times, entries-read counters and idempotency tokens. The members of a JSON object count in any
+ * order, and its numbers by their values. Single-threaded; calls block. */
 #ifndef SYNOD_CLI_MIGRATE_VALUE_DIGEST_H
 #define SYNOD_CLI_MIGRATE_VALUE_DIGEST_H
 
@@ -25,6 +26,9 @@ enum digest_part {
 
 struct value_digest {
     uint64_t part[DIGEST_PARTS];
+    /* The count of a JSON document's doubles, and a weighted sum of their bits. They are compared
+     * with a tolerance, because RedisJSON's parser changes the last digits of some. */
+    uint64_t doubles, doubles_sum;
     bool malformed;
 };
 

@@ -9,6 +9,7 @@
 #include "cli/migrate/verify.h"
 
 #include "cli/clock.h"
+#include "cli/migrate/indexes.h"
 #include "cli/migrate/large_value.h"
 #include "cli/migrate/value_digest.h"
 #include "cli/progress.h"
@@ -534,7 +535,10 @@ static bool verify(struct verification *v)
         return source_fail(s->error, "--repair needs a running migration, because synod may now "
                                      "have newer data than the source");
     read_time_ahead(v);
-    if (!sides_connect_source(s) || !compare_functions(v)) return false;
+    uint64_t missing, extra;
+    if (!sides_connect_source(s) || !compare_functions(v) || !indexes_compare(s, &missing, &extra))
+        return false;
+    v->different += missing + extra;
     for (unsigned i = 0; i < s->layout.shards; i++) {
         v->expected_keys += s->master[i].info.keys;
         if (s->master[i].info.has_high_database)

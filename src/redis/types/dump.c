@@ -110,9 +110,9 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
 /* Returns the command if it is one of those that a decoded payload may contain, or else NULL. */
 static const struct command *find_restore_command(const struct cmd_args *a)
 {
-    static const char *const verb[] = {"set",    "rpush",      "sadd",    "zadd",
-                                       "hset",   "xadd",       "xsetid",  "xgroup",
-                                       "xclaim", "hpexpireat", "xrestore"};
+    static const char *const verb[] = {"set",    "rpush",      "sadd",     "zadd",
+                                       "hset",   "xadd",       "xsetid",   "xgroup",
+                                       "xclaim", "hpexpireat", "xrestore", "json.set"};
     for (size_t i = 0; i < sizeof verb / sizeof *verb; i++)
         if (bytes_equal_nocase(a->v[0], verb[i])) return command_find(a, NULL);
     return NULL;
@@ -134,6 +134,8 @@ static bool replay_command(struct view *v, struct bytes key, struct bytes comman
     for (uint32_t i = 0; i < a.count; i++) a.v[i] = reader_blob(&r);
     const struct command *c = find_restore_command(&a);
     if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
+    /* Older nodes could not read a value of a newer type. */
+    if (c->cluster_version > v->cluster_version && !MUTANT(restore_ignores_version)) return false;
     a.v[c->first] = key;
     c->fn(v, &a, &(struct reply){&reply_bytes, 2});
     bool good = !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';
