@@ -85,10 +85,21 @@ static bool maps_are_valid(struct walk *w)
 
 /* ---- values ---- */
 
+/* Returns false if the chunk leaves a gap, which only a string may have, or exceeds the limit. */
+static bool append_chunk(struct buf *whole, struct bytes key, struct bytes chunk)
+{
+    const uint8_t *number = key.data + KEYS_SUB_HEAD;
+    uint64_t at = ((uint64_t)be16_get(number) << 16 | be16_get(number + 2)) * STRING_VALUE_CHUNK;
+    if (at != whole->size || at >= COMMAND_VALUE_MAX) return false;
+    buf_append_bytes(whole, chunk);
+    return true;
+}
+
 /* Checks the chunks of a long string. */
 static bool chunks_are_valid(struct walk *w)
 {
-    struct buf lo = {0}, hi = {0};
+    bool (*bytes_are_valid)(struct bytes) = value_type_of(w->o.type)->bytes_are_valid;
+    struct buf lo = {0}, hi = {0}, whole = {0};
     struct engine_iter *it = NULL;
     struct bytes key, value;
     bool valid = true;
@@ -97,10 +108,14 @@ static bool chunks_are_valid(struct walk *w)
     enum engine_result result =
         engine_iter_new(w->engine, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
     while (valid && result == ENGINE_FOUND &&
-           (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND)
+           (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND) {
         valid = key.size == KEYS_SUB_HEAD + 4 && value.size <= STRING_VALUE_CHUNK;
+        if (valid && bytes_are_valid) valid = append_chunk(&whole, key, value);
+    }
     if (it) engine_iter_free(w->engine, it);
-    buf_deinit(&lo), buf_deinit(&hi);
+    if (valid && bytes_are_valid)
+        valid = whole.size == w->o.count && bytes_are_valid(buf_bytes(&whole));
+    buf_deinit(&lo), buf_deinit(&hi), buf_deinit(&whole);
     w->unreadable = result != ENGINE_FOUND && result != ENGINE_ABSENT;
     return valid && !w->unreadable;
 }
@@ -110,9 +125,11 @@ static bool object_is_valid(struct walk *w)
     const struct object *o = &w->o;
     if (o->objid == UINT64_MAX) return false;
     if (o->maps) return maps_are_valid(w);
+    bool (*bytes_are_valid)(struct bytes) = value_type_of(o->type)->bytes_are_valid;
+    if (!o->objid && object_type_is_bytes(o->type))
+        return !bytes_are_valid || bytes_are_valid(o->string);
     if (!o->objid)
-        return o->type == OBJECT_STRING ||
-               (o->string.size <= FIELDS_PACKED_MAX && value_count_pairs(o->string) == o->count);
+        return o->string.size <= FIELDS_PACKED_MAX && value_count_pairs(o->string) == o->count;
     if (o->count > RDB_STRING_MAX) return false;
     return !w->engine || chunks_are_valid(w);
 }

@@ -80,6 +80,15 @@ void jv_put_string(struct jv_builder *b, struct bytes text)
     buf_append_bytes(&b->out, text);
 }
 
+bool jv_put_text(struct jv_builder *b, struct bytes text, const struct jv_meter *meter,
+                 struct buf *error)
+{
+    size_t start = b->out.size;
+    if (!jv_parse(text, meter, &b->out, error)) return false;
+    push(&b->starts, start);
+    return true;
+}
+
 /* ---- containers ---- */
 
 size_t jv_open(struct jv_builder *b, enum jv_type type)

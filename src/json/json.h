@@ -67,6 +67,9 @@ struct jv_layout {
 bool jv_print_metered(struct bytes value, const struct jv_layout *layout,
                       const struct jv_meter *meter, struct buf *out);
 
+/* Sets *size to the size of the compact text. Returns false if the meter stops it. */
+bool jv_text_size(struct bytes value, const struct jv_meter *meter, size_t *size);
+
 /* ---- reading ---- */
 
 /* Returns true if the other functions can safely read these bytes. Takes linear time. */
@@ -126,6 +129,9 @@ void jv_put_integer(struct jv_builder *b, __int128 number);   /* in [-2^63, 2^64
 void jv_put_double(struct jv_builder *b, double number);      /* finite */
 /* The text must be UTF-8. The caller may append more of it to b->out. */
 void jv_put_string(struct jv_builder *b, struct bytes text);
+/* Like jv_parse, but puts the value. */
+bool jv_put_text(struct jv_builder *b, struct bytes text, const struct jv_meter *meter,
+                 struct buf *error);
 /* Starts an array or object, and returns the argument for jv_close. */
 size_t jv_open(struct jv_builder *b, enum jv_type type);
 /* Ends the innermost open container. Sorts the names of an object, and treats repeated ones like

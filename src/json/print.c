@@ -5,7 +5,8 @@
 #define CHARGE_EVERY_NS 20000
 
 struct printer {
-    struct buf *out;
+    struct buf *out; /* NULL if the text is only measured */
+    size_t size;
     struct jv_layout layout;
     const struct jv_meter *meter;
     uint64_t ns; /* the time that has not been charged yet */
@@ -18,6 +19,8 @@ static bool put(struct printer *p, struct bytes text)
         if (!jv_charge(p->meter, p->ns, 0)) return false;
         p->ns = 0;
     }
+    p->size += text.size;
+    if (!p->out) return true;
     if (!jv_reserve(p->out, text.size, p->meter)) return false;
     buf_append_bytes(p->out, text);
     return true;
@@ -103,6 +106,14 @@ bool jv_print_metered(struct bytes value, const struct jv_layout *layout,
     struct printer p = {.out = out, .meter = meter};
     if (layout) p.layout = *layout;
     return print_value(&p, value, 0) && jv_charge(meter, p.ns, 0);
+}
+
+bool jv_text_size(struct bytes value, const struct jv_meter *meter, size_t *size)
+{
+    struct printer p = {.meter = meter};
+    bool measured = print_value(&p, value, 0) && jv_charge(meter, p.ns, 0);
+    *size = p.size;
+    return measured;
 }
 
 void jv_print(struct bytes value, struct buf *out)

@@ -11,7 +11,7 @@
 
 struct rows {
     const struct bytes *run;
-    uint64_t count, next;
+    uint64_t count, first_id, next;
     struct buf key;
 };
 
@@ -19,8 +19,8 @@ static bool next_run(void *ctx, struct bytes *key, struct bytes *value, bool *de
 {
     struct rows *r = ctx;
     if (r->next == r->count) return false;
-    *value = r->run[r->next++];
-    counted_map_row_key(&r->key, 5, OBJID, r->next);
+    *value = r->run[r->next];
+    counted_map_row_key(&r->key, 5, OBJID, r->first_id + r->next++);
     *key = buf_bytes(&r->key);
     *deleted = false;
     return true;
@@ -32,7 +32,7 @@ static enum value_verdict check(uint8_t type, uint64_t count, struct bytes heads
 {
     struct engine_mem_disk *disk = engine_mem_disk_new();
     struct engine *e = engine_mem_open(disk);
-    struct rows rows = {runs, run_count};
+    struct rows rows = {runs, run_count, 1};
     struct buf meta = {0};
     assert_int_equal(engine_ingest(e, &(struct engine_source){next_run, &rows}), 0);
     object_encode(&meta,
@@ -80,6 +80,36 @@ TEST(members_need_their_prefix_and_their_order)
                      VALUE_MALFORMED);
     assert_int_equal(check(OBJECT_STREAM, 2, BYTES("\0\0\1\3\1a\0\0\0\0\0\0\0"), NULL, 0),
                      VALUE_MALFORMED);
+}
+
+/* Checks a document of `size` bytes whose only chunk has this number and begins with `tag`. */
+static enum value_verdict check_chunk(uint8_t number, uint8_t tag, uint8_t size)
+{
+    struct engine_mem_disk *disk = engine_mem_disk_new();
+    struct engine *e = engine_mem_open(disk);
+    struct bytes chunk = bytes_of((uint8_t[]){tag, 'x'}, 2);
+    struct rows rows = {&chunk, 1, .first_id = number};
+    struct buf meta = {0};
+    assert_int_equal(engine_ingest(e, &(struct engine_source){next_run, &rows}), 0);
+    object_encode(&meta, &(struct object){.type = OBJECT_JSON, .expire_ms = -1, .count = size},
+                  OBJID);
+    enum value_verdict verdict = value_check(e, META_KEY, buf_bytes(&meta));
+    buf_deinit(&meta), buf_deinit(&rows.key);
+    engine_close(e);
+    engine_mem_disk_free(disk);
+    return verdict;
+}
+
+TEST(a_json_document_needs_a_valid_binary_form_without_gaps)
+{
+    assert_int_equal(value_check(NULL, META_KEY, BYTES("\7\0\5x")), VALUE_VALID);
+    assert_int_equal(value_check(NULL, META_KEY, BYTES("\7\0\6x")), VALUE_MALFORMED);
+    assert_int_equal(value_check(NULL, META_KEY, BYTES("\7\0")), VALUE_MALFORMED);
+    assert_int_equal(value_check(NULL, META_KEY, BYTES("\7\2\1\5x")), VALUE_MALFORMED);
+    assert_int_equal(check_chunk(0, 5, 2), VALUE_VALID);
+    assert_int_equal(check_chunk(0, 6, 2), VALUE_MALFORMED);
+    assert_int_equal(check_chunk(0, 5, 3), VALUE_MALFORMED);
+    assert_int_equal(check_chunk(1, 5, 2), VALUE_MALFORMED);
 }
 
 TEST(a_packed_hash_and_a_long_string_are_checked_without_an_engine)

@@ -370,8 +370,9 @@ TEST(unsupported_commands_get_an_error_with_the_reason)
     struct cluster c;
     cluster_init(&c, 1, 1, 1);
     struct client *k = client_open(&c, 0);
-    client_check(k, "JSON.SET a $ 1",
-                 "-ERR unknown command 'JSON.SET': JSON documents are not supported by synod\r\n");
+    client_check(
+        k, "JSON.QGET a $",
+        "-ERR unknown command 'JSON.QGET': this JSON command is not supported by synod\r\n");
     client_check(k, "module LOAD x",
                  "-ERR unknown subcommand 'LOAD': modules are not supported by synod\r\n");
     expect_with(k, "ARSET a 0 x", "arrays are not supported");

@@ -50,6 +50,7 @@ local read = {
         return all
     end,
     stream = function(k) return {redis.call('xrange', k, '-', '+'), counters(k), groups(k)} end,
+    ['ReJSON-RL'] = function(k) return redis.sha1hex(redis.call('json.get', k)) end,
 }
 local all = {}
 for i, k in ipairs(KEYS) do

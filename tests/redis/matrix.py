@@ -26,6 +26,7 @@ EXTREMES = [b"0", b"-1", b"2147483648", b"-2147483649", b"4294967296", b"4611686
             b"-9223372036854775807", b"-9223372036854775808", b"18446744073709551615", b"1e308", b"-inf", b"nan", b""]
 LARGE = 140  # Enough elements for several rows in synod, and too many for a listpack in Redis.
 LONG = b"x" * 600  # An element that is large enough to get its own row.
+DOCUMENT = b'{"a":[1,2,3],"n":4,"s":"%s","t":true}'
 
 SCRIPT = b"return redis.pcall('strlen', KEYS[1])"
 LIBRARY = (b"#!lua name=matrix\nredis.register_function{function_name='length', flags={'no-writes'}, "
@@ -66,6 +67,8 @@ VALUES = {
     ("stream", "small"): [b"eval", STREAM, b"1", None, b"3"],
     ("stream", "empty"): [b"eval", STREAM, b"1", None, b"0"],
     ("stream", "large"): [b"eval", STREAM, b"1", None, b"60"],
+    ("json", "small"): [b"json.set", None, b"$", DOCUMENT % b"x"],
+    ("json", "large"): [b"json.set", None, b"$", DOCUMENT % (b"x" * 70000)],
 }
 MISSING = ("missing", "", False)
 STATES = [MISSING] + [(kind, size, expired) for kind, size in VALUES for expired in (False, True)
@@ -197,12 +200,14 @@ def report(problem, request, states, *results):
         print(f"  {result[0]!r:.200}, then {result[1]!r:.200}")
 
 
-def check(template, flags, reference, ours, theirs):
+def check(template, flags, reference, ours, server_of_reference):
     """Returns the numbers of cases and of failures."""
     cases = failures = 0
     if_missing, now = None, b"%d" % (time.time() * 1000)
     for request, states in template.cases():
         cases += 1
+        # The reference servers have no JSON module.
+        theirs = server_of_reference if all(kind != "json" for kind, _, _ in states.values()) else None
         for server in filter(None, (ours, theirs)):
             server.begin(request, states, flags, now)
         try:
@@ -217,7 +222,7 @@ def check(template, flags, reference, ours, theirs):
             continue
         if theirs and not agree(reference, got, expected, request):
             report(f"synod (first) and {reference} differ", request, states, got, expected)
-        elif any(expired for _, _, expired in states.values()) and not theirs and not same_without_reference(got, if_missing, request):
+        elif any(expired for _, _, expired in states.values()) and not server_of_reference and not same_without_reference(got, if_missing, request):
             report("an expired key (first) differs from a missing one", request, states, got, if_missing)
         elif states == template.states() and request is template.words and isinstance(got[0], Error) and template.mark != "!!":
             report("the template is not a valid request", request, states, got)

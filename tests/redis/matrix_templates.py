@@ -80,6 +80,13 @@ TEMPLATES = {
         xnack K g fail ids #1 1-1 retrycount #3 force; !! xidmprecord K p i #1-1; ! xreadgroup group g d claim #100000 streams K >; ! xread streams K +
         ! xtrim K maxlen #1 acked; ! xtrim K minid #2 delref; !! xrestore K group h #1 #1
     """,
+    "json": """
+        json.set K $ [1]; json.set K $.n #5 xx; json.mset K $ 1 K .a #2; json.merge K $ {"n":null}; json.get K; json.mget K K $.n
+        json.del K $.a; json.forget K; json.clear K $.*; json.type K; json.toggle K $.t; json.resp K .a; json.debug memory K
+        json.numincrby K $.n #2; json.nummultby K .n #2; json.numpowby K $.n #2; json.strappend K $.s "y"; json.strlen K .s
+        json.arrappend K $.a #4; json.arrinsert K $.a #1 5; json.arrindex K $.a 2 #0 #3; json.arrlen K .a; json.arrpop K $.a #1
+        json.arrtrim K $.a #1 #-1; json.objkeys K; json.objlen K $
+    """,
 }
 
 # These commands have no key arguments, but they access every key.

@@ -5,6 +5,7 @@ world_dep = declare_dependency(link_with: world_lib, include_directories: test_i
 foreach t : ['resp', 'reply', 'table', 'value_type', 'db_snapshot_walk', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo', 'newer', 'feed_stream']
   test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', dependencies: world_dep), suite: 'unit')
 endforeach
+test('redis_json', executable('test_json', 'test_json.c', dependencies: [world_dep, jansson]), suite: 'unit')
 
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
 # installed.

@@ -97,6 +97,22 @@ TEST(a_key_that_is_named_many_times_is_not_copied_each_time)
     world_deinit(&w);
 }
 
+TEST(many_matches_do_not_multiply_a_json_value)
+{
+    static char line[40000];
+    WORLD(w);
+    EXPECT_RUN(&w, "json.set j $ []", "OK");
+    assert_string_equal(repeat(&w, "json.arrappend j .", "[]", 2000, "", SIZE_MAX), "2000");
+    snprintf(line, sizeof line, "\"%030000d\"", 0);
+    refused(&w, "json.set j $[*]", "", 0, line);
+    refused(&w, "json.merge j $[*]", "", 0, line);
+    refused(&w, "json.arrappend j $[*]", "", 0, line);
+    refused(&w, "json.get j indent", "", 0, line);
+    refused(&w, "json.get j", "$..*", 5000, "");
+    refused(&w, "json.mget", "j", 5000, "$");
+    world_deinit(&w);
+}
+
 TEST(a_command_on_a_large_key_is_refused_before_it_has_copied_the_key)
 {
     static const char *const lines[] = {

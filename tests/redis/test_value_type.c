@@ -16,6 +16,7 @@ static const struct {
     [OBJECT_SET] = {"sadd k m", 1, "\1m", 2},
     [OBJECT_ZSET] = {"zadd k 2 m", 2, "\1m\10\0\0\0\0\0\0\0\100", 11},
     [OBJECT_STREAM] = {"xadd k 5-6 f v", 2, "\0035-6\4\1f\1v", 9},
+    [OBJECT_JSON] = {"json.set k $ [1,2e0]", 1, "\7[1,2.0]", 8},
 };
 
 static struct view *create_example(struct world *w, uint8_t type, struct object *o)
@@ -35,7 +36,8 @@ TEST(every_type_has_a_complete_row)
         assert_true(row && row->name && row->shape);
         assert_true(row->encoding && row->dump && row->put_items);
         assert_int_equal(row->entry_is_valid != NULL, row->maps > 0);
-        assert_in_range(row->maps, type >= OBJECT_LIST, COLLECTION_MAPS);
+        assert_in_range(row->maps, type >= OBJECT_LIST && !object_type_is_bytes(type),
+                        COLLECTION_MAPS);
         assert_int_equal(value_type_named(bytes_str(row->name)), type);
     }
     assert_int_equal(value_type_named(BYTES("none")), OBJECT_NONE);

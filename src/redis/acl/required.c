@@ -43,6 +43,7 @@ static const struct category {
     {"@scripting", "scripting"},
     {"@job", "jobs"},
     {"@snapshot", "snapshots"},
+    {"@json", "json"},
 };
 
 const char *acl_category_name(unsigned category)

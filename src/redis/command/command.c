@@ -376,6 +376,7 @@ static const struct {
     {"sorted-set", "Sorted sets"},
     {"geo", "Geospatial indexes"},
     {"stream", "Streams"},
+    {"json", "JSON documents"},
     {"generic", "Keys"},
     {"pubsub", "Publish and subscribe"},
     {"transactions", "Transactions"},

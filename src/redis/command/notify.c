@@ -431,6 +431,7 @@ static const struct event_rule {
     {" georadius georadiusbymember ", "georadiusstore"},
     {" pfcount pfdebug xack xclaim xautoclaim xreadgroup xtrim xgroup-createconsumer ", ""},
     {" xdelex xackdel xnack xcfgset xidmprecord ", ""},
+    {" json.forget ", "json.del"},
     {" restore ", .emit = emit_restore},
     {" copy move rename ", .emit = emit_transfer},
     {" renamenx ", "rename", .emit = emit_transfer},
@@ -438,8 +439,9 @@ static const struct event_rule {
 
 static char class_of(const struct command *c)
 {
-    static const char *const types[] = {"$string", "$bitmap",     "$hyperloglog", "hhash",  "llist",
-                                        "sset",    "zsorted-set", "zgeo",         "tstream"};
+    static const char *const types[] = {"$string", "$bitmap", "$hyperloglog", "hhash",
+                                        "llist",   "sset",    "zsorted-set",  "zgeo",
+                                        "tstream", "djson"};
     for (size_t i = 0; i < sizeof types / sizeof *types; i++)
         if (strcmp(c->group, types[i] + 1) == 0) return types[i][0];
     return 'g';

@@ -38,6 +38,8 @@ const struct command_rows command_table[] = {
     {stream_groups_commands, &stream_groups_command_count},
     {sort_commands, &sort_command_count},
     {geo_commands, &geo_command_count},
+    {json_read_commands, &json_read_command_count},
+    {json_write_commands, &json_write_command_count},
     {dump_commands, &dump_command_count},
     {blocking_commands, &blocking_command_count},
     {message_commands, &message_command_count},

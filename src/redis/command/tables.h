@@ -32,6 +32,8 @@ COMMANDS(stream_groups); /* stream_groups.c, and XINFO */
 COMMANDS(blocking);      /* blocking.c: internal commands for blocked clients */
 COMMANDS(message);       /* message.c: publish and subscribe */
 COMMANDS(geo);           /* geo.c */
+COMMANDS(json_read);     /* json_read.c */
+COMMANDS(json_write);    /* json_write.c */
 COMMANDS(dump);          /* dump.c: DUMP and RESTORE */
 COMMANDS(keys);          /* keys.c and scan.c: keys of any type, and the key space */
 COMMANDS(local);         /* server_table.c: connection, server, cluster; rows only, fn is NULL */

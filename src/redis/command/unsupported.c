@@ -12,7 +12,7 @@ static const struct {
      "armset arnext arop arring arscan arseek arset"},
     {"vector sets are not supported by synod",
      "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim"},
-    {"JSON documents are not supported by synod", "json.?*"},
+    {"this JSON command is not supported by synod", "json.?*"},
     {"search is not supported by synod", "ft.?* _ft.?* search.?*"},
     {"time series are not supported by synod", "ts.?* timeseries.?*"},
     {"probabilistic types other than HyperLogLog are not supported by synod",
@@ -65,6 +65,5 @@ const char *unsupported_request_reason(const struct cmd_args *a)
 
 bool unsupported_category(struct bytes name)
 {
-    return matches_any("array vectorset json search timeseries bloom cuckoo cms topk tdigest",
-                       name);
+    return matches_any("array vectorset search timeseries bloom cuckoo cms topk tdigest", name);
 }

@@ -63,8 +63,10 @@ static bool json_dump(struct view *v, const struct object *o, struct dump_part *
 
 static void json_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
+    /* The text has at least a quarter of the stored size, so a document may be too large unread. */
     size_t before = to->out->size;
-    if (!put_text(v, o, buf_blob, to->out)) return;
+    to->too_large = before + string_value_size(o) / 4 > to->end;
+    if (to->too_large || !put_text(v, o, buf_blob, to->out)) return;
     to->too_large = to->out->size > to->end;
     if (to->too_large) buf_truncate(to->out, before);
     to->count += !to->too_large;
@@ -75,4 +77,5 @@ const struct value_type json_document_type = {.name = "ReJSON-RL",
                                               .record_type = VALUE_NO_RECORD,
                                               .encoding = json_encoding,
                                               .dump = json_dump,
-                                              .put_items = json_put_items};
+                                              .put_items = json_put_items,
+                                              .bytes_are_valid = jv_is_valid};

@@ -59,6 +59,8 @@ struct value_type {
     /* Returns true if the type's commands can safely read this entry of the map with the number
      * `map`. The entry comes from a backup and is not trusted. NULL if the type has no maps. */
     bool (*entry_is_valid)(unsigned map, struct bytes key, struct bytes value);
+    /* The same for a value that is stored like a string. NULL if all bytes are valid. */
+    bool (*bytes_are_valid)(struct bytes value);
 };
 
 extern const struct value_type string_type, hash_type, list_type, set_type, zset_type, stream_type,

@@ -29,6 +29,16 @@
     "18446744073709551615-18446744073709551614 18446744073709551616 9223372036854775808-1 x _"
 #define STRINGS "_ @60 @500 @600 @1100 @5000 @70000 9223372036854775807 -9223372036854775808 1e308"
 
+/* The members a, n, s, t and o usually hold an array, a number, a string, a boolean and an object.
+ */
+#define DOCUMENT "{\"a\":[#9,[#9]],\"n\":#9,\"s\":\"m#9\",\"t\":true,\"o\":{\"n\":0.5,\"a\":[]}}"
+#define JSON_VALUES                                                                                \
+    DOCUMENT " " DOCUMENT " " DOCUMENT " #9 \"m#9\" [#9] {\"n\":#9} {\"s\":null} false"
+#define JSON_EXTREMES                                                                              \
+    "\"@70000\" [\"@5000\",{}] null {} [] {\"a\":1,\"a\":[2]} \"\\ud800\" \"\\u0000\" [1, 1e999 "  \
+    "[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]]]]]]]]]]]]]]]] " INTEGERS
+#define JSON_PATHS "$ $ $ . $.a $.a .a $.n $.s $.t $.o $.o.n $..a $..n $.* $.a[0] $.a[?(@>#9)] m#3"
+
 #define SCRIPT_CALL  "return(redis.call(unpack(ARGV)))"
 #define SCRIPT_PCALL "redis.pcall(unpack(ARGV))return{redis.pcall(unpack(ARGV))}"
 #define SCRIPT_UNDO  "redis.pcall(unpack(ARGV))error('undone')"
@@ -49,6 +59,12 @@ static const struct kind {
     {"increment", "sorted-set", "#9 -#9 0.5", FLOATS},
     {"offset", "bitmap", "#9 #200 ##9 #60000", "268435455 268435456 #_ " INTEGERS},
     {"value bit", "bitmap", "0 1", INTEGERS},
+    {"path", "json", JSON_PATHS, "$..* $..*..* ..* $[0,0,-1] $.a[::-1] $.x.y $[ $.@5000 _"},
+    {"json", "json", JSON_VALUES, JSON_EXTREMES},
+    {"json-string", "json", "\"m#9\"", JSON_EXTREMES},
+    {"number", "json", "#9 -#9 0.5", INTEGERS " " FLOATS},
+    {"index start stop", "json", "0 0 1 -1 #9", INTEGERS},
+    {"indent newline space", "json", "_ \t", STRINGS},
     {"source", "jobs", "return(1)", STRINGS},
     {"increment decrement lowerbound upperbound", NULL, "#9 -#9 #200", INTEGERS " " FLOATS},
     {"score weight longitude latitude", NULL, "#9 #80 -#9 0.5 1", FLOATS},
@@ -79,7 +95,7 @@ static const struct kind {
      NULL, "m#2", STRINGS},
     {"pattern library-name-pattern", NULL, "* m* # nosort {a}string* {a}hash*->m1 *[1-3] m?",
      "[ [^ [a- \\ *\\ *-> ->* " STRINGS},
-    {"type", NULL, "string list hash set zset stream map", STRINGS},
+    {"type", NULL, "string list hash set zset stream ReJSON-RL map", STRINGS},
     {"encoding", NULL, "u1 u8 i8 i#64 u#64 i64 u63", "u64 i65 i0 u-1 i4294967297 x _"},
     {"digest", NULL, "0123456789abcdef", STRINGS},
     {"script", NULL, "return(1) return{KEYS,ARGV} return(redis.call('type',KEYS[1]))", STRINGS},
@@ -142,6 +158,9 @@ static const struct type {
      FILL("'xadd',KEYS[1],i..'-1','m1',i") " redis.pcall('xgroup','create',KEYS[1],'m0',0) "
                                            "redis.call('xreadgroup','group','m0','m0','count',"
                                            "ARGV[1],'streams',KEYS[1],'>')"},
+    {"json", "json",
+     "redis.call('json.set',KEYS[1],'$','{\"a\":['..('1,'):rep(ARGV[1])..'[2]],\"n\":1,\"t\":true,"
+     "\"o\":{\"n\":2},\"s\":\"'..('ab'):rep(ARGV[1]*200)..'\"}')"},
 };
 #define TYPES (sizeof types / sizeof *types)
 

@@ -9,7 +9,7 @@
 #include "redis/command/command.h"
 
 #define GRAMMAR_ROWS_MAX       1024
-#define GRAMMAR_KEYS           27
+#define GRAMMAR_KEYS           30
 #define GRAMMAR_TAME_DATABASES "6 7"
 
 struct grammar {
