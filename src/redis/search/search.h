@@ -34,6 +34,21 @@ struct search {
     /* After search_parse_query: the names under which the query yields its distances. */
     uint32_t distance_count;
     struct bytes distance_name[SEARCH_DISTANCES_MAX];
+    /* After search_parse_query: the index of the KNN clause's distance, or -1, and whether the
+     * scores can differ. */
+    int knn_distance;
+    bool scores_differ;
+
+    /* The rest is optional, for a command that replies with one page of the hits. `parse` sets the
+     * page's size, and its end, which is the offset plus the size. */
+    uint64_t page_size, page_end;
+    /* `parse` sets this if the hits are ordered by key. A group may then only count the hits after
+     * the page. It sets `unvisited` to their number before `flush`. */
+    bool orders_by_key;
+    uint64_t unvisited;
+    /* `parse` sets has_contents if `flush` loads fields. If most of those would be discarded, the
+     * driver sets defers_contents. `flush` must then load none, and `reply` calls search_reload. */
+    bool has_contents, defers_contents;
 };
 
 /* A matching document. The bytes are valid only during the callback. */
@@ -63,10 +78,17 @@ extern const struct search_ops search_ops_search, search_ops_aggregate;
 /* Runs a command whose arguments are its name, an index, a query and options. */
 void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command);
+cmd_fn search_cmd_search; /* FT.SEARCH */
+/* Repeats the search for only these keys, given as blobs, and merges its answers. They have
+ * contents. */
+bool search_reload(struct search *s, struct bytes keys);
 /* The functions of SCATTER_COUNTS and SCATTER_SEARCH. */
 scatter_answer_fn search_answer_counts, search_answer_search;
 
-/* Records the text of the error reply, unless there is one already. Returns false. */
+/* The arguments of "%.*s" for a client's text in an error. */
+#define SEARCH_SHOWN(text) (int)((text).size < 64 ? (text).size : 64), (const char *)(text).data
+/* Records the text of the error reply, with its code, unless there is one already. Returns false.
+ */
 bool search_fail(struct search *s, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Fails because a peer's message cannot be decoded. */
 bool search_fail_malformed(struct search *s);
@@ -78,6 +100,11 @@ bool search_fail_malformed(struct search *s);
  * and fails for any other word. Call it for each argument that the command does not know itself. */
 bool search_parse_option(struct search *s, uint32_t *at);
 bool search_parse_query(struct search *s);
+/* Parses an integer from 0 to `max` for the option `name`, and advances *at. */
+bool search_parse_count(struct search *s, uint32_t *at, const char *name, uint64_t max,
+                        uint64_t *count);
+/* Parses a count and that many arguments, and advances *at. */
+bool search_parse_list(struct search *s, uint32_t *at, const char *name, struct cmd_args *list);
 
 /* ---- loading ---- */
 
@@ -100,6 +127,9 @@ bool search_load(struct search *s, const struct search_hit *hit, const struct se
 /* Calls `each` for every field of a hash, or once for a JSON document with the name $. */
 typedef bool search_each_field(void *ctx, struct bytes name, struct bytes value);
 bool search_load_all(struct search *s, struct bytes key, search_each_field *each, void *ctx);
+/* Append and read the 8 bytes of a double in an answer. */
+void search_put_double(struct buf *out, double number);
+double search_read_double(struct reader *r);
 /* Appends a number as RediSearch prints it: an integer in full, and any other with 12 digits. */
 void search_print_number(struct buf *text, double number);
 

@@ -1,0 +1,20 @@
+/* Reads postings for a query in one group. Postings only narrow the documents that are examined;
+ * their records decide whether they match (match.h).
+ *
+ * The functions have no state. They return false after a cache miss or a refusal. */
+#ifndef SYNOD_REDIS_SEARCH_CANDIDATES_H
+#define SYNOD_REDIS_SEARCH_CANDIDATES_H
+
+#include "redis/search/match.h"
+#include "redis/search/rows.h"
+
+/* Fills and seals `out` with a superset of the matches of m->query. An intersection uses only its
+ * rarest operand, and costs time in proportion to that. Uses m->in_range only if `has_ranges` is
+ * set. Also returns false if a scan of all records is cheaper, or if the keys may not fit into the
+ * view's memory. */
+bool candidates_find(struct index_rows *r, const struct matcher *m, bool has_ranges,
+                     struct key_set *out);
+/* Sets *count to the number of documents that have a posting of a QUERY_WORD node. */
+bool candidates_count(struct index_rows *r, const struct query_node *word, uint64_t *count);
+
+#endif

@@ -1,0 +1,264 @@
+#include "redis/search/match.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+#define K1 1.2
+#define B  0.75
+
+#define NODE_NS      20
+#define BYTES_PER_NS 2 /* of a record, while its terms are compared */
+#define POSITION_NS  60
+#define POINT_NS     100
+#define STEM_NS      1000
+
+void matcher_deinit(struct matcher *m)
+{
+    for (int i = 0; i < QUERY_VECTORS_MAX; i++) key_set_deinit(m->view, &m->in_range[i]);
+    buf_deinit(&m->positions), buf_deinit(&m->cursors);
+}
+
+/* ---- terms ---- */
+
+/* Returns the terms of a field, or none after a refusal. */
+static struct reader terms_of(struct matcher *m, uint8_t field)
+{
+    struct reader terms = record_terms(m->record, field);
+    uint64_t ns = NODE_NS + (uint64_t)field * 2 + reader_remaining(&terms) / BYTES_PER_NS;
+    if (!view_work(m->view, ns)) terms.at = terms.end;
+    return terms;
+}
+
+static bool next_in(struct reader *terms, const struct query_node *n, struct record_term *out)
+{
+    while (record_next_term(terms, out))
+        if (bytes_compare(out->term, n->lo) >= 0) return bytes_compare(out->term, n->hi) < 0;
+    return false;
+}
+
+/* Returns the number of the document's values that a QUERY_TERMS node matches. */
+static uint32_t frequency(struct matcher *m, const struct query_node *n)
+{
+    struct record_term t;
+    uint32_t count = 0;
+    for (struct reader terms = terms_of(m, n->field); next_in(&terms, n, &t);)
+        count += n->form >= QUERY_EXACT ? record_position_count(&t) : t.frequency;
+    return count;
+}
+
+bool match_has_posting(const struct query_node *word, struct bytes record)
+{
+    struct record_term t;
+    for (const struct query_node *n = word->child; n; n = n->next) {
+        struct reader terms = record_terms(record, n->field);
+        if (next_in(&terms, n, &t)) return true;
+    }
+    return false;
+}
+
+static bool matches_circle(struct matcher *m, const struct query_node *n)
+{
+    struct record_term t;
+    struct reader terms = terms_of(m, n->field);
+    while (record_next_term(&terms, &t) && view_work(m->view, POINT_NS))
+        if (geohash_distance(n->center, term_point(t.term)) <= n->radius) return true;
+    return false;
+}
+
+/* ---- words ---- */
+
+double match_idf(uint64_t documents, uint64_t having)
+{
+    double without = having < documents ? (double)(documents - having) : 0;
+    return log(1 + (without + 0.5) / ((double)having + 0.5));
+}
+
+static bool matches_word(struct matcher *m, const struct query_node *n, double *score)
+{
+    bool found = false, scored = m->idf && n->index != QUERY_UNSCORED;
+    double weighted = 0;
+    for (const struct query_node *c = n->child; c && (scored || !found); c = c->next) {
+        uint32_t count = frequency(m, c);
+        weighted += count * m->schema->field[c->field].weight;
+        found |= count > 0;
+    }
+    if (!found || !scored) return found;
+    double length = record_length(m->record) / m->average_length;
+    *score = m->idf[n->index] * weighted * (K1 + 1) / (weighted + K1 * (1 - B + B * length));
+    return true;
+}
+
+/* ---- phrases and proximity ---- */
+
+/* A word's place is its field times 2^32, plus its position there. */
+struct cursor {
+    size_t at, end; /* indexes of the places of one operand */
+};
+
+static uint64_t place_at(const struct matcher *m, const struct cursor *c)
+{
+    return ((const uint64_t *)m->positions.data)[c->at];
+}
+
+static void add_places(struct matcher *m, uint8_t field, struct bytes positions)
+{
+    uint64_t place = (uint64_t)field << 32;
+    if (!view_work(m->view, positions.size * POSITION_NS) ||
+        !view_allocates(m->view, positions.size * sizeof place))
+        return;
+    size_t end = m->positions.size + positions.size * sizeof place;
+    for (struct reader r = reader_of(positions); reader_remaining(&r) && !r.bad;) {
+        place += reader_varint(&r);
+        buf_append(&m->positions, &place, sizeof place);
+    }
+    view_frees(m->view, end - m->positions.size);
+}
+
+/* A record has no positions for a stem, so the words that have it are found by stemming. */
+static void add_places_of_stem(struct matcher *m, const struct query_node *n)
+{
+    struct record_term t;
+    struct term stem;
+    struct reader terms = terms_of(m, n->field);
+    while (record_next_term(&terms, &t) && view_work(m->view, STEM_NS)) {
+        term_of_text(text_stem(&m->query->stemmer, m->schema->language, term_text(t.term)), &stem);
+        if (bytes_equal(term_bytes(&stem), n->lo) && !bytes_equal(t.term, n->lo))
+            add_places(m, n->field, t.positions);
+    }
+}
+
+static void collect_places(struct matcher *m, const struct query_node *n)
+{
+    struct record_term t;
+    if (!view_work(m->view, NODE_NS) || n->kind == QUERY_NOT || n->kind == QUERY_OPTIONAL) return;
+    for (const struct query_node *c = n->child; c; c = c->next) collect_places(m, c);
+    if (n->kind != QUERY_TERMS || n->form < QUERY_STEM) return;
+    for (struct reader terms = terms_of(m, n->field); next_in(&terms, n, &t);) {
+        add_places(m, n->field, t.positions);
+        if (n->form == QUERY_STEM && t.frequency > record_position_count(&t))
+            add_places_of_stem(m, n);
+    }
+}
+
+static int compare_places(const void *a, const void *b)
+{
+    return (*(const uint64_t *)a > *(const uint64_t *)b) -
+           (*(const uint64_t *)a < *(const uint64_t *)b);
+}
+
+static bool are_near(uint64_t first, uint64_t last, size_t words, uint32_t slop)
+{
+    bool same_field = first >> 32 == last >> 32 || MUTANT(phrase_crosses_fields);
+    return same_field && (uint32_t)last - (uint64_t)(uint32_t)first < words + slop;
+}
+
+/* For each place of the first operand, takes the earliest following place of each other one. */
+static bool has_sequence(struct matcher *m, struct cursor *c, size_t count, uint32_t slop)
+{
+    for (; c[0].at < c[0].end && view_work(m->view, count * 5); c[0].at++) {
+        for (size_t i = 1; i < count; i++) {
+            while (c[i].at < c[i].end && place_at(m, &c[i]) <= place_at(m, &c[i - 1])) c[i].at++;
+            if (c[i].at == c[i].end) return false;
+        }
+        if (are_near(place_at(m, &c[0]), place_at(m, &c[count - 1]), count, slop)) return true;
+    }
+    return false;
+}
+
+/* Slides a window that has one place of each operand. */
+static bool has_window(struct matcher *m, struct cursor *c, size_t count, uint32_t slop)
+{
+    while (view_work(m->view, count * 5)) {
+        struct cursor *first = c, *last = c;
+        for (size_t i = 1; i < count; i++) {
+            if (place_at(m, &c[i]) < place_at(m, first)) first = &c[i];
+            if (place_at(m, &c[i]) > place_at(m, last)) last = &c[i];
+        }
+        if (are_near(place_at(m, first), place_at(m, last), count, slop)) return true;
+        if (++first->at == first->end) break;
+    }
+    return false;
+}
+
+/* Checks the order and the distance of an intersection's operands. Ignores those without words. */
+static bool matches_proximity(struct matcher *m, const struct query_node *n)
+{
+    buf_clear(&m->positions), buf_clear(&m->cursors);
+    for (const struct query_node *c = n->child; c; c = c->next) {
+        struct cursor range = {.at = m->positions.size / sizeof(uint64_t)};
+        collect_places(m, c);
+        range.end = m->positions.size / sizeof(uint64_t);
+        if (range.end == range.at) continue;
+        qsort((uint64_t *)m->positions.data + range.at, range.end - range.at, sizeof(uint64_t),
+              compare_places);
+        buf_append(&m->cursors, &range, sizeof range);
+    }
+    size_t count = m->cursors.size / sizeof(struct cursor);
+    bool near = count < 2 || (n->in_order ? has_sequence : has_window)(
+                                 m, (struct cursor *)m->cursors.data, count, n->slop);
+    view_frees(m->view, m->positions.size);
+    return near;
+}
+
+/* ---- operators ---- */
+
+static bool matches(struct matcher *m, const struct query_node *n, double *sum);
+
+static bool matches_all(struct matcher *m, const struct query_node *n, double *score)
+{
+    for (const struct query_node *c = n->child; c; c = c->next)
+        if (!matches(m, c, score)) return false;
+    return (n->slop == QUERY_ANY_SLOP && !n->in_order) || matches_proximity(m, n);
+}
+
+static bool matches_any(struct matcher *m, const struct query_node *n, double *score)
+{
+    bool found = false, needs_all = m->idf || m->query->vector_count > !!m->query->knn;
+    for (const struct query_node *c = n->child; c && (needs_all || !found); c = c->next)
+        found |= matches(m, c, score);
+    return found;
+}
+
+static bool matches_vector(struct matcher *m, const struct query_node *n)
+{
+    const struct keyed *item = key_set_find(&m->in_range[n->index], m->key);
+    if (!item || !record_has_field(m->record, m->query->vector[n->index].field)) return false;
+    m->distance[n->index] = item->distance;
+    return true;
+}
+
+static bool matches_node(struct matcher *m, const struct query_node *n, double *score)
+{
+    double ignored = 0;
+    switch ((enum query_kind)n->kind) {
+    case QUERY_ALL: return true;
+    case QUERY_AND: return matches_all(m, n, score);
+    case QUERY_OR: return matches_any(m, n, score);
+    case QUERY_NOT: return !matches(m, n->child, &ignored);
+    case QUERY_OPTIONAL: return (void)matches_any(m, n, score), true;
+    case QUERY_TERMS: return frequency(m, n) > 0;
+    case QUERY_WORD: return matches_word(m, n, score);
+    case QUERY_GEO: return matches_circle(m, n);
+    case QUERY_MISSING: return !record_has_field(m->record, n->field);
+    case QUERY_VECTOR: return matches_vector(m, n);
+    }
+    return false;
+}
+
+/* Adds the node's score to *sum if it matches. */
+static bool matches(struct matcher *m, const struct query_node *n, double *sum)
+{
+    double score = 0;
+    if (!view_work(m->view, NODE_NS) || !matches_node(m, n, &score)) return false;
+    if (n->weight > 0) *sum += n->weight * score;
+    return true;
+}
+
+bool match_record(struct matcher *m, struct bytes key, struct bytes record)
+{
+    m->key = key;
+    m->record = record;
+    m->score = 0;
+    for (int i = 0; i < QUERY_VECTORS_MAX; i++) m->distance[i] = NAN;
+    return matches(m, m->query->root, &m->score) && !m->view->missed;
+}

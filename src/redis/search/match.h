@@ -1,0 +1,41 @@
+/* Evaluates a query on one document's record, and computes its score.
+ *
+ * The score is BM25 (Robertson and Zaragoza, 2009) with k1 = 1.2 and b = 0.75. Only words and
+ * prefixes score. The statistics are those of the whole index, so a score does not depend on the
+ * document's group.
+ *
+ * One thread uses a matcher at a time. */
+#ifndef SYNOD_REDIS_SEARCH_MATCH_H
+#define SYNOD_REDIS_SEARCH_MATCH_H
+
+#include "redis/search/key_set.h"
+#include "redis/search/query.h"
+#include "redis/search/record.h"
+
+/* The caller sets the fields up to `in_range`, and zeroes the others. */
+struct matcher {
+    struct view *view;
+    const struct schema *schema;
+    struct query *query;
+    /* The match_idf of each scored word, and the mean of record_length. Scores are 0 if `idf` is
+     * NULL. */
+    const double *idf;
+    double average_length;
+    /* For each VECTOR_RANGE, the documents within its radius. */
+    struct key_set in_range[QUERY_VECTORS_MAX];
+    /* The results of match_record. A distance is NAN unless its VECTOR_RANGE has matched. */
+    double score, distance[QUERY_VECTORS_MAX];
+    struct bytes key, record;      /* private */
+    struct buf positions, cursors; /* private */
+};
+void matcher_deinit(struct matcher *m);
+
+/* Returns true if the document matches the query's root. Charges the view, and returns false after
+ * a refusal. */
+bool match_record(struct matcher *m, struct bytes key, struct bytes record);
+/* Returns true if the record has a posting in one of the ranges of a QUERY_WORD node. */
+bool match_has_posting(const struct query_node *word, struct bytes record);
+/* Returns the inverse document frequency of a word that `having` of the documents contain. */
+double match_idf(uint64_t documents, uint64_t having);
+
+#endif

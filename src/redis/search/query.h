@@ -1,0 +1,105 @@
+/* The query language of FT.SEARCH and FT.AGGREGATE (docs/reference/search.md). A query is parsed
+ * against a schema into a tree whose leaves are ranges of terms (term.h). Parameters are
+ * substituted, words are stemmed, and stop words are dropped during parsing.
+ *
+ * One thread uses a query at a time. */
+#ifndef SYNOD_REDIS_SEARCH_QUERY_H
+#define SYNOD_REDIS_SEARCH_QUERY_H
+
+#include "redis/search/term.h"
+#include "redis/search/text.h"
+
+#define QUERY_BYTES_MAX   (1u << 20)
+#define QUERY_NODES_MAX   32768
+#define QUERY_DEPTH_MAX   64 /* bounds every recursion over the tree */
+#define QUERY_VECTORS_MAX 4
+#define QUERY_FILTERS_MAX 16
+#define QUERY_KNN_MAX     1000000
+#define QUERY_ANY_SLOP    UINT32_MAX
+#define QUERY_UNSCORED    UINT32_MAX
+
+enum query_kind {
+    QUERY_ALL,
+    QUERY_AND,
+    QUERY_OR, /* without children, it matches nothing */
+    QUERY_NOT,
+    QUERY_OPTIONAL, /* matches everything, and adds its child's score */
+    QUERY_TERMS,    /* the field has a term in [lo, hi) */
+    QUERY_WORD,     /* a word or prefix, with one QUERY_TERMS child for each TEXT field */
+    QUERY_GEO,      /* its QUERY_TERMS children cover the circle */
+    QUERY_MISSING,
+    QUERY_VECTOR, /* VECTOR_RANGE */
+};
+
+/* The meaning of a QUERY_TERMS node. */
+enum query_form {
+    QUERY_VALUE, /* a tag, or a range of numbers or points */
+    QUERY_TAG_PREFIX,
+    QUERY_STEM,  /* all words with one stem */
+    QUERY_EXACT, /* one word; this form and the next do not match mere stems */
+    QUERY_PREFIX,
+};
+
+struct query_node {
+    uint8_t kind, form; /* enum query_kind, enum query_form */
+    uint8_t field;
+    /* For QUERY_AND: the words must be in order, and have at most `slop` others between them. */
+    bool in_order;
+    uint32_t slop;
+    /* QUERY_WORD: its number among the scored words, or QUERY_UNSCORED. QUERY_VECTOR: its index in
+     * query.vector. */
+    uint32_t index;
+    double weight;
+    struct bytes lo, hi;
+    struct geohash_point center;
+    double radius; /* metres */
+    struct query_node *child, *last_child, *next;
+    struct query_node *allocated_before;
+    /* For the planner (candidates.c): the number of postings if `counted` is set, and the child of
+     * a QUERY_AND that has the fewest. */
+    bool counted;
+    uint64_t postings;
+    struct query_node *rarest;
+};
+
+struct query_vector {
+    uint8_t field;
+    float *vector;
+    uint64_t k; /* UINT64_MAX for a range */
+    double radius;
+    uint32_t shortlist;
+    struct buf name; /* the name of the distance; empty if it is not yielded */
+};
+
+/* The options of the command that affect its query. The arguments are borrowed. */
+struct query_options {
+    uint8_t dialect;
+    bool verbatim, no_stop_words, in_order;
+    uint32_t slop;
+    const char *language;   /* NULL for that of the index */
+    struct cmd_args params; /* names and values */
+    struct cmd_args fields; /* INFIELDS */
+    /* The arguments after each FILTER (three) and GEOFILTER (five). */
+    struct cmd_args filter[QUERY_FILTERS_MAX];
+    uint32_t filter_count;
+};
+
+struct query {
+    struct query_node *root;      /* for a KNN query, its filter */
+    struct query_node *allocated; /* all nodes, through allocated_before */
+    uint32_t node_count, word_count;
+    uint32_t vector_count;
+    struct query_vector vector[QUERY_VECTORS_MAX];
+    const struct query_vector *knn; /* NULL, or the last of `vector` */
+    const char *language;
+    struct text_stemmer stemmer;
+};
+
+/* Parses a query into the zeroed *q, and charges the view for its time and memory. Returns false
+ * after appending the text of an error reply to `error`, or after a refusal of the view. The caller
+ * must call query_deinit, whatever the result. */
+bool query_parse(struct query *q, struct view *v, const struct schema *s, struct bytes text,
+                 const struct query_options *options, struct buf *error);
+void query_deinit(struct query *q);
+
+#endif

@@ -1,0 +1,267 @@
+/* The coordinator of a search. It sends up to three rounds of requests to all groups:
+ *
+ * 1. SCATTER_COUNTS takes the prefix lock, and returns the statistics for scores.
+ * 2. SCATTER_SEARCH returns the hits.
+ * 3. If most contents would be discarded, round 2 omits them, and search_reload fetches those of
+ *    the chosen page. Writers then wait for round 2 as well. */
+#include "redis/search/search_run.h"
+
+#include "base/mem.h"
+#include "redis/encoding/change.h"
+#include "redis/search/catalog.h"
+#include "redis/search/match.h"
+#include "ring/slot.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* Round 3 is used if the groups could otherwise send more than this many documents in vain. */
+#define DISCARDED_MAX 2048
+
+/* The answers of one round. That of the transaction's own writes comes after those of the groups.
+ */
+struct round {
+    struct scatter_parts parts;
+    struct buf overlay;
+};
+
+struct coordinator {
+    struct search_run run; /* first, so that search_reload can convert its address */
+    struct reply *out;
+    struct buf args, changed, statistics;
+    struct round counts, hits, reloaded;
+};
+
+static void round_deinit(struct round *r)
+{
+    scatter_parts_deinit(&r->parts);
+    buf_deinit(&r->overlay);
+}
+
+static uint32_t answer_count(const struct round *r)
+{
+    return r->parts.count + (r->overlay.size > 0);
+}
+
+static struct bytes whole_answer_at(const struct round *r, uint32_t i)
+{
+    return i < r->parts.count ? r->parts.part[i].answer : buf_bytes(&r->overlay);
+}
+
+/* Fails if the answer is an error. */
+static bool check_status(struct search *s, struct bytes answer)
+{
+    if (answer.size && answer.data[0] == 0) return true;
+    if (answer.size < 2) return search_fail_malformed(s);
+    return search_fail(s, "%.*s", answer.size < 500 ? (int)answer.size - 1 : 500,
+                       (const char *)answer.data + 1);
+}
+
+static struct bytes without_status(struct bytes answer)
+{
+    return bytes_of(answer.data + 1, answer.size - 1);
+}
+
+static struct bytes answer_at(const struct round *r, uint32_t i)
+{
+    return without_status(whole_answer_at(r, i));
+}
+
+/* The overlay comes first, because nothing may be read after the last request. */
+static bool run_round(struct coordinator *c, enum scatter_kind kind, bool last, struct round *out)
+{
+    struct search *s = &c->run.search;
+    struct buf request = {0};
+    search_request_encode(&c->run.request, &request);
+    struct scatter scatter = {kind, buf_bytes(&request), s->schema->prefixes, last};
+    if (c->changed.size && (kind != SCATTER_COUNTS || c->run.request.args.size))
+        search_answer_overlay(s->view, kind, scatter.request, &out->overlay);
+    /* After a flush in this transaction, the groups have no document that it has not written. */
+    if (!s->view->missed && !(s->view->cleared_dbs & 1 && !MUTANT(search_ignores_flush)))
+        (void)scatter_read(s->view, &scatter, &out->parts);
+    buf_deinit(&request);
+    for (uint32_t i = 0; i < answer_count(out) && !s->view->missed; i++)
+        if (!check_status(s, whole_answer_at(out, i))) return false;
+    return !s->view->missed;
+}
+
+/* ---- counts ---- */
+
+static bool list_changed_keys(struct coordinator *c)
+{
+    struct search *s = &c->run.search;
+    struct key_set keys = {0};
+    struct key_change change;
+    if (!view_work(s->view, s->view->effects.size / 4)) return false;
+    for (struct changes list = changes_of(buf_bytes(&s->view->effects));
+         changes_next(&list, &change);)
+        if (change.kind != CHANGE_WIPED && change.db == 0 && schema_covers(s->schema, change.key) &&
+            !key_set_add(s->view, &keys, change.key, 0))
+            break;
+    if (key_set_seal(s->view, &keys) && !MUTANT(search_ignores_own_writes))
+        key_set_write(&keys, &c->changed);
+    key_set_deinit(s->view, &keys);
+    c->run.request.changed = buf_bytes(&c->changed);
+    return view_allocates(s->view, 3 * c->changed.size);
+}
+
+struct totals {
+    uint64_t slots_pending, documents, words;
+    uint64_t rows;    /* the most hits that the groups can send */
+    uint64_t *having; /* the documents of each scored word */
+};
+
+static bool sum_counts(struct coordinator *c, uint32_t word_count, struct totals *t)
+{
+    const struct query_vector *knn = c->run.query.knn;
+    uint64_t rows_max = knn ? knn->k : c->run.search.page_end;
+    for (uint32_t i = 0; i < answer_count(&c->counts); i++) {
+        struct reader in = reader_of(answer_at(&c->counts, i));
+        t->slots_pending += reader_bounded(&in, SLOT_COUNT);
+        uint64_t documents = reader_varint(&in);
+        t->documents += documents;
+        t->rows += documents < rows_max ? documents : rows_max;
+        t->words += reader_varint(&in);
+        for (uint32_t w = 0; w < word_count; w++) t->having[w] += reader_varint(&in);
+        if (in.bad || reader_remaining(&in)) return search_fail_malformed(&c->run.search);
+        if (MUTANT(scores_use_one_group) && t->documents) break;
+    }
+    return true;
+}
+
+static void wait_for_backfill(struct coordinator *c, uint64_t slots_pending)
+{
+    char text[256];
+    unsigned percent = slots_pending < SLOT_COUNT
+                           ? (unsigned)((SLOT_COUNT - slots_pending) * 100 / SLOT_COUNT)
+                           : 0;
+    (void)snprintf(text, sizeof text,
+                   "TRYAGAIN the index '%.*s' is still being built (%u%% done); "
+                   "search again once FT.INFO shows 'indexing 0'",
+                   SEARCH_SHOWN(c->run.search.schema->name), percent);
+    scatter_retry(c->run.search.view, c->out, text);
+}
+
+static bool count_documents(struct coordinator *c)
+{
+    struct search_run *r = &c->run;
+    struct search *s = &r->search;
+    uint32_t word_count = search_run_counts_words(r) ? r->query.word_count : 0;
+    struct totals t = {.having = mem_zalloc((word_count + 1) * sizeof *t.having)};
+    if (word_count) r->request.args = buf_bytes(&c->args);
+    bool done = run_round(c, SCATTER_COUNTS, false, &c->counts) && sum_counts(c, word_count, &t);
+    if (done && t.slots_pending) wait_for_backfill(c, t.slots_pending);
+
+    if (word_count)
+        search_put_double(&c->statistics,
+                          t.words && t.documents ? (double)t.words / (double)t.documents : 1);
+    for (uint32_t w = 0; w < word_count; w++)
+        search_put_double(&c->statistics, match_idf(t.documents, t.having[w]));
+    mem_free(t.having);
+    r->request.args = buf_bytes(&c->args);
+    r->request.statistics = buf_bytes(&c->statistics);
+    s->defers_contents = s->has_contents && t.rows > s->page_size + DISCARDED_MAX;
+    r->request.flags = s->defers_contents ? SEARCH_DEFERS_CONTENTS : 0;
+    return done && !s->view->missed;
+}
+
+/* ---- hits ---- */
+
+struct neighbour {
+    double distance;
+    struct bytes key, answer;
+};
+
+static int compare_neighbours(const void *left, const void *right)
+{
+    const struct neighbour *a = left, *b = right;
+    if (a->distance != b->distance) return a->distance < b->distance ? -1 : 1;
+    return bytes_compare(a->key, b->key);
+}
+
+static bool read_neighbours(struct search *s, struct reader in, struct buf *list)
+{
+    while (reader_remaining(&in)) {
+        struct neighbour n = {search_read_double(&in)};
+        n.key = reader_blob(&in), n.answer = reader_blob(&in);
+        if (in.bad || isnan(n.distance)) return search_fail_malformed(s);
+        if (!view_allocates(s->view, 2 * sizeof n)) return false;
+        buf_append(list, &n, sizeof n);
+    }
+    return true;
+}
+
+static bool merge_nearest(struct search_run *r, const struct round *round)
+{
+    struct buf list = {0};
+    bool done = true;
+    for (uint32_t i = 0; done && i < answer_count(round); i++)
+        done = read_neighbours(&r->search, reader_of(answer_at(round, i)), &list);
+    struct neighbour *n = (struct neighbour *)list.data;
+    size_t count = list.size / sizeof *n;
+    done = done && view_sorts(r->search.view, count);
+    if (done && count) qsort(n, count, sizeof *n, compare_neighbours);
+    for (size_t i = 0; done && i < count && i < r->query.knn->k; i++)
+        done = check_status(&r->search, n[i].answer) &&
+               r->ops->merge(&r->search, r->state, without_status(n[i].answer));
+    buf_deinit(&list);
+    return done;
+}
+
+static bool collect_hits(struct coordinator *c, struct round *round)
+{
+    struct search_run *r = &c->run;
+    if (!run_round(c, SCATTER_SEARCH, !r->search.defers_contents, round)) return false;
+    if (r->query.knn) return merge_nearest(r, round);
+    for (uint32_t i = 0; i < answer_count(round); i++)
+        if (!r->ops->merge(&r->search, r->state, answer_at(round, i))) return false;
+    return true;
+}
+
+bool search_reload(struct search *s, struct bytes keys)
+{
+    struct coordinator *c = (struct coordinator *)s;
+    s->defers_contents = false;
+    c->run.request.flags = SEARCH_RELOADS;
+    c->run.request.reloaded = keys;
+    return collect_hits(c, &c->reloaded);
+}
+
+/* ---- the command ---- */
+
+static bool encode_args(struct coordinator *c)
+{
+    struct search *s = &c->run.search;
+    size_t size = 0;
+    for (uint32_t i = 0; i < s->args.count; i++) size += s->args.v[i].size + 4;
+    if (!view_allocates(s->view, 3 * size) || !view_work(s->view, size)) return false;
+    for (uint32_t i = 0; i < s->args.count; i++) buf_blob(&c->args, s->args.v[i]);
+    return true;
+}
+
+void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
+                enum search_command command)
+{
+    struct coordinator c = {
+        .run.search = {v, *a}, .run.request.command = (uint8_t)command, .out = out};
+    struct search_run *r = &c.run;
+    struct schema *schema = catalog_open(v, a->v[1], &r->request.index_id);
+    if (!schema) {
+        int shown =
+            a->v[1].size < CATALOG_NAME_BYTES_MAX ? (int)a->v[1].size : CATALOG_NAME_BYTES_MAX;
+        if (!v->missed) reply_errorf(out, "%.*s: no such index", shown, (const char *)a->v[1].data);
+        return;
+    }
+    r->search.schema = schema;
+    r->request.definition = schema->definition;
+    if (catalog_permits(v, schema, false, out) && search_run_parse(r) && encode_args(&c) &&
+        list_changed_keys(&c) && count_documents(&c) && collect_hits(&c, &c.hits))
+        (void)r->ops->reply(&r->search, r->state, out);
+    if (r->error.size && !v->missed) reply_error_bytes(out, buf_bytes(&r->error));
+
+    search_run_deinit(r);
+    round_deinit(&c.counts), round_deinit(&c.hits), round_deinit(&c.reloaded);
+    buf_deinit(&c.args), buf_deinit(&c.changed), buf_deinit(&c.statistics);
+    schema_free(schema);
+}

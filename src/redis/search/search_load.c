@@ -1,0 +1,191 @@
+/* Loads the fields of a hit's document, as the text that clients receive. */
+#include "redis/search/search_run.h"
+
+#include "redis/encoding/fields.h"
+#include "redis/types/json.h"
+
+#include <math.h>
+
+#define WRAPPING_DIALECT 3 /* from this dialect on, a JSON value is the array of all matches */
+#define NUMBER_NS        300
+
+void search_put_double(struct buf *out, double number)
+{
+    uint64_t bits;
+    memcpy(&bits, &number, sizeof bits);
+    buf_u64(out, bits);
+}
+
+double search_read_double(struct reader *r)
+{
+    uint64_t bits = reader_u64(r);
+    double number;
+    memcpy(&number, &bits, sizeof number);
+    return number;
+}
+
+void search_print_number(struct buf *text, double number)
+{
+    if (fabs(number) < 0x1p63 && number == (double)(int64_t)number)
+        buf_printf(text, "%lld", (long long)number);
+    else
+        buf_printf(text, "%.12g", isnan(number) ? NAN : number);
+}
+
+static void put_number(struct buf *text, double number, bool exact)
+{
+    char digits[BYTES_DOUBLE_MAX];
+    if (exact) return buf_append(text, digits, bytes_put_double(digits, number));
+    search_print_number(text, number);
+}
+
+static bool compile_path(struct search *s, struct bytes text, struct search_field *out)
+{
+    struct buf error = {0};
+    size_t size = 4 + (text.size < JPATH_BYTES_MAX ? text.size : JPATH_BYTES_MAX);
+    if (!view_work(s->view, size * JPATH_COMPILE_NS_PER_BYTE) ||
+        !view_allocates(s->view, size * JPATH_COMPILE_BYTES_PER_BYTE))
+        return false;
+    struct jpath *path = jpath_compile(text, &error);
+    if (!path)
+        (void)search_fail(s, "ERR cannot load '%.*s': %.*s", SEARCH_SHOWN(text), (int)error.size,
+                          (const char *)error.data);
+    buf_append(&search_run_of(s)->paths, &path, sizeof(struct jpath *));
+    buf_deinit(&error);
+    return (out->path = path);
+}
+
+bool search_field_open(struct search *s, struct bytes name, struct search_field *out)
+{
+    *out = (struct search_field){name, NULL, -1, -1};
+    if (!view_work(s->view, 50 + 5 * s->schema->field_count)) return false;
+    for (uint32_t i = 0; i < s->distance_count; i++)
+        if (name.size && bytes_equal(name, s->distance_name[i]))
+            return out->distance = (int)i, true;
+    out->field = schema_field_named(s->schema, name);
+    if (out->field < 0)
+        return !s->schema->on_json || !bytes_starts_with(name, "$") || compile_path(s, name, out);
+    out->source = s->schema->field[out->field].source;
+    out->path = s->schema->field[out->field].path;
+    return true;
+}
+
+/* Returns NULL after a cache miss or a refusal. */
+static struct document *open_document(struct search *s, struct bytes key)
+{
+    struct search_run *r = search_run_of(s);
+    struct document *d = &r->document;
+    if (s->view->missed) return NULL;
+    if (d->view && bytes_equal(buf_bytes(&r->document_key), key)) return d;
+    if (d->view) document_close(d);
+    buf_clear(&r->document_key);
+    buf_append_bytes(&r->document_key, key);
+    if (!document_load(d, s->view, s->schema, buf_bytes(&r->document_key),
+                       view_expiry_ms(s->view))) {
+        if (!s->view->missed)
+            (void)search_fail(s,
+                              "ERR the index lists the key '%.*s', which is not a document; "
+                              "drop the index and create it again",
+                              SEARCH_SHOWN(key));
+        return NULL;
+    }
+    if (s->view->lifetime.tracked) object_note_lifetime(s->view, &d->object);
+    return s->view->missed ? NULL : d;
+}
+
+struct loader {
+    struct search *search;
+    const struct search_field *field;
+    struct buf *text;
+    bool exact, found;
+};
+
+static bool put_json(struct search *s, struct bytes value, struct buf *text)
+{
+    struct jv_meter meter = json_view_meter(s->view);
+    size_t memory = s->view->memory;
+    bool printed = jv_print_metered(value, NULL, &meter, text);
+    view_frees(s->view, s->view->memory - memory); /* the caller charges for what it keeps */
+    return printed;
+}
+
+static bool put_string(struct search *s, struct bytes value, struct buf *text)
+{
+    bool fits = view_allocates(s->view, value.size) && view_work(s->view, value.size / 8);
+    view_frees(s->view, value.size);
+    if (fits) buf_append_bytes(text, value);
+    return fits;
+}
+
+static bool load_hash_field(void *ctx, struct bytes value)
+{
+    struct loader *l = ctx;
+    int field = l->field->field;
+    double number;
+    l->found = true;
+    if (field < 0 || l->search->schema->field[field].type != FIELD_NUMERIC ||
+        !term_parse_number(value, &number))
+        return put_string(l->search, value, l->text);
+    put_number(l->text, number, l->exact);
+    return false;
+}
+
+static bool load_first_match(void *ctx, struct bytes value)
+{
+    struct loader *l = ctx;
+    enum jv_type type = jv_type_of(value);
+    l->found = type != JV_NULL;
+    if (type == JV_STRING)
+        (void)put_string(l->search, jv_string(value), l->text);
+    else if (type == JV_TRUE || type == JV_FALSE)
+        buf_u8(l->text, type == JV_TRUE ? '1' : '0');
+    else if (type == JV_DOUBLE)
+        put_number(l->text, jv_number(value), l->exact);
+    else if (l->found)
+        (void)put_json(l->search, value, l->text);
+    return false;
+}
+
+static bool load_each_match(void *ctx, struct bytes value)
+{
+    struct loader *l = ctx;
+    size_t size = l->text->size;
+    buf_u8(l->text, l->found ? ',' : '[');
+    l->found = true;
+    return put_json(l->search, value, l->text) &&
+           view_allocates(l->search->view, l->text->size - size);
+}
+
+bool search_load(struct search *s, const struct search_hit *hit, const struct search_field *f,
+                 bool exact, struct buf *text, bool *found)
+{
+    struct loader l = {s, f, text, exact};
+    *found = f->distance >= 0 && !isnan(hit->distance[f->distance]);
+    if (*found) put_number(text, hit->distance[f->distance], exact);
+    if (!view_work(s->view, NUMBER_NS) || f->distance >= 0) return !s->view->missed;
+
+    struct document *d = open_document(s, hit->key);
+    if (!d) return false;
+    bool wraps = s->schema->on_json && s->dialect >= WRAPPING_DIALECT;
+    jpath_each *each = wraps ? load_each_match : f->path ? load_first_match : load_hash_field;
+    size_t memory = s->view->memory;
+    bool done = document_each(d, f->source, f->path, each, &l);
+    view_frees(s->view, s->view->memory - memory);
+    if (wraps && l.found) buf_u8(text, ']');
+    *found = l.found;
+    return done || (!s->view->missed && search_fail(s, "ERR " JPATH_TOO_COSTLY));
+}
+
+bool search_load_all(struct search *s, struct bytes key, search_each_field *each, void *ctx)
+{
+    struct search_run *r = search_run_of(s);
+    struct document *d = open_document(s, key);
+    if (!d) return false;
+    if (!s->schema->on_json)
+        return fields_each(s->view, &d->object, 0, each, ctx) && !s->view->missed && !r->error.size;
+    buf_clear(&r->text);
+    if (s->dialect >= WRAPPING_DIALECT) buf_u8(&r->text, '[');
+    if (!put_json(s, d->root, &r->text)) return false;
+    if (s->dialect >= WRAPPING_DIALECT) buf_u8(&r->text, ']');
+    return each(ctx, BYTES("$"), buf_bytes(&r->text));
+}
