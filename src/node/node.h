@@ -255,6 +255,9 @@ struct node_config {
         /* For tests: the size of a step. A millisecond of twice that size takes several steps. */
         size_t step_bytes;
     } standby;
+    /* For tests: how long a dropped index is kept, and the most keys in a page of a backfill; 0:
+     * the defaults. */
+    uint32_t search_revival_ms, search_page_keys;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
     size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
     /* Initial counter values with which tests make a new cluster look as if it had run for a long

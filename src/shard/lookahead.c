@@ -7,6 +7,7 @@
 enum lookahead_kind lookahead_kind_of(struct bytes row)
 {
     if (keys_is_meta(row)) return LOOKAHEAD_META;
+    if (row.size > 2 && row.data[2] == KEYS_INDEX) return LOOKAHEAD_ELEMENTS;
     return row.size >= KEYS_SUB_HEAD && row.data[2] == KEYS_SUB ? LOOKAHEAD_ELEMENTS
                                                                 : LOOKAHEAD_OTHER;
 }

@@ -31,7 +31,7 @@
 enum lookahead_kind {
     LOOKAHEAD_OTHER, /* such as a page of a scan; a lookahead stops there */
     LOOKAHEAD_META,
-    LOOKAHEAD_ELEMENTS, /* a row of a collection or of a long string */
+    LOOKAHEAD_ELEMENTS, /* a row of a collection, a long string or a search index */
 };
 
 /* The state of one loop. Initialize it with zeros. */

@@ -42,6 +42,7 @@ foreach name : [
   'promotion',
   'health',
   'idempotency',
+  'index',
   'job_rows',
   'large_txn',
   'layout',

@@ -61,7 +61,7 @@ TEST(a_node_describes_itself_as_a_redis_7_4_master_without_modules)
     expect_with(k, "HELLO 2", "version\r\n$5\r\n7.4.0\r\n");
     client_check(k, "EVAL 'return {redis.REDIS_VERSION, server.REDIS_VERSION_NUM}' 0",
                  "*2\r\n$5\r\n7.4.0\r\n:459776\r\n");
-    client_check(k, "MODULE LIST", "*0\r\n");
+    expect_with(k, "MODULE LIST", "search");
     client_check(k, "REPLICAOF NO ONE", "+OK\r\n");
     expect_with(k, "SLAVEOF host 1", "`synod migrate");
     client_check(k, "DEBUG ERROR \"LOADING a\\r\\nb\"", "-LOADING a  b\r\n");
@@ -376,7 +376,7 @@ TEST(unsupported_commands_get_an_error_with_the_reason)
     client_check(k, "module LOAD x",
                  "-ERR unknown subcommand 'LOAD': modules are not supported by synod\r\n");
     expect_with(k, "ARSET a 0 x", "arrays are not supported");
-    expect_with(k, "FT._LIST", "search is not supported");
+    expect_with(k, "FT.SUGADD a b 1", "'FT.SUGADD': this search command is not supported");
     expect_with(k, "EVAL \"redis.call('vcard', 'a')\" 0", "vector sets are not supported");
     expect_with(k, "ARSE a", "with args beginning with");
     cluster_deinit(&c);

@@ -52,10 +52,11 @@ TEST(every_row_is_found_by_its_name_in_any_case)
 
 static void expect_valid(const struct command *c)
 {
-    static const char *groups[] = {"list",         "set",       "sorted-set", "stream",  "string",
-                                   "hash",         "generic",   "connection", "server",  "cluster",
-                                   "transactions", "scripting", "snapshots",  "jobs",    "bitmap",
-                                   "hyperloglog",  "geo",       "pubsub",     "sentinel"};
+    static const char *groups[] = {"list",         "set",       "sorted-set", "stream",   "string",
+                                   "hash",         "generic",   "connection", "server",   "cluster",
+                                   "transactions", "scripting", "snapshots",  "jobs",     "bitmap",
+                                   "hyperloglog",  "geo",       "pubsub",     "sentinel", "search",
+                                   "json"};
     bool known = false, container = c->flags & CMD_CONTAINER;
     char name[COMMAND_NAME_MAX];
 

@@ -10,6 +10,7 @@
  * since. */
 #include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
+#include "node/replica/leader_hooks.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 
@@ -144,7 +145,7 @@ static void reconcile_merge(struct group *g)
         !ring_same_nodes(&g->config, &right->row.config))
         return;
     if (flushed_by_all(g, g->shard->wiped, false) &&
-        has_sealed_replica(g, right->id, right->row.sealed))
+        has_sealed_replica(g, right->id, right->row.sealed) && leader_hooks_before_merge(g))
         reconcile_propose_exclusive(g, run_merge);
 }
 

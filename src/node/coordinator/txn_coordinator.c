@@ -13,6 +13,7 @@
 #include "redis/command/scan_txn.h"
 #include "redis/command/script.h"
 #include "redis/search/scatter_page.h"
+#include "redis/search/scatter.h"
 #include "shard/entry.h"
 
 #include <inttypes.h>
@@ -411,6 +412,29 @@ static void detach_request(struct transaction *t)
     r->owner = (struct request_owner){0};
 }
 
+static struct transaction *begin_with(struct request *r, bool traced);
+
+/* Returns true if the command continues in a new transaction (SCATTER_ERR_INCOMPLETE). An error of
+ * a later transaction must not claim that nothing was changed. */
+static bool continue_command(struct request *r)
+{
+    if (r->command->fanout != CMD_FANOUT_SCATTER || !bytes_starts_with(buf_bytes(&r->reply), "-"))
+        return false;
+    if (bytes_equal(buf_bytes(&r->reply), BYTES("-" SCATTER_ERR_INCOMPLETE "\r\n"))) {
+        if (r->abandoned) return false;
+        r->fanout.deletes = true;
+        buf_clear(&r->reply);
+        return begin_with(r, false);
+    }
+    if (!r->fanout.deletes) return false;
+    struct buf cause = r->reply;
+    r->reply = (struct buf){0};
+    reply_errorf(&(struct reply){&r->reply, r->version}, "%s. Its last step failed: %.*s",
+                 SCATTER_ERR_INCOMPLETE, (int)cause.size - 3, (const char *)cause.data + 1);
+    buf_deinit(&cause);
+    return false;
+}
+
 void transaction_reply(struct transaction *t)
 {
     struct request *r = t->r;
@@ -423,6 +447,7 @@ void transaction_reply(struct transaction *t)
         txn_trace_client_reply(t, r);
         return;
     }
+    if (continue_command(r)) return;
     request_release_parent(r);
     request_done(r);
 }

@@ -13,6 +13,7 @@ enum feature_id {
     FEATURE_EXPORT,
     FEATURE_FEEDS,
     FEATURE_JOBS,
+    FEATURE_SEARCH,
     FEATURE_SENTINEL,
     FEATURE_STANDBY,
     FEATURE_COUNT,
@@ -24,6 +25,7 @@ extern const struct feature eviction_feature;
 extern const struct feature export_feature;
 extern const struct feature feeds_feature;
 extern const struct feature jobs_feature;
+extern const struct feature search_feature;
 extern const struct feature sentinel_feature;
 extern const struct feature standby_feature;
 

@@ -141,6 +141,25 @@ static void local_auth(struct local_context *l)
         reply_ok(l->out);
 }
 
+/* Clients test for these modules before they use JSON or search. The versions are those of Redis
+ * Stack 7.4, which matches REDIS_VERSION. */
+static void local_module_list(struct local_context *l)
+{
+    static const struct {
+        const char *name;
+        int version;
+    } modules[] = {{"ReJSON", 20809}, {"search", 21020}};
+    size_t count = node_cluster_version(l->n) >= 7 ? sizeof modules / sizeof *modules : 0;
+    reply_array(l->out, count);
+    for (size_t i = 0; i < count; i++) {
+        reply_map(l->out, 4);
+        reply_bulk_str(l->out, "name"), reply_bulk_str(l->out, modules[i].name);
+        reply_bulk_str(l->out, "ver"), reply_i64(l->out, modules[i].version);
+        reply_bulk_str(l->out, "path"), reply_bulk_str(l->out, "");
+        reply_bulk_str(l->out, "args"), reply_array(l->out, 0);
+    }
+}
+
 static void local_hello(struct local_context *l)
 {
     struct client *c = l->c;
@@ -617,7 +636,7 @@ static const struct local_handler server_handlers[] = {
     {"memory|malloc-stats", local_memory_doctor},
     {"memory|purge", local_ok},
     {"memory|stats", local_memory_stats},
-    {"module|list", local_empty_array},
+    {"module|list", local_module_list},
     {"script|show", local_script_show},
     {"function|kill", local_script_kill},
     {"script|kill", local_script_kill},

@@ -187,7 +187,8 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
             out,
             "ERR the command would write more than %zu KiB at once%s; nothing was changed, "
             "do it in parts",
-            effects_max >> 10, v->changes.notes ? ", including change feed events" : "");
+            effects_max >> 10,
+            v->changes.notes ? ", including change feed events and index rows" : "");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_error(out, ERR_DATA_LIMIT);
     else if (follow_error(v->refused))

@@ -94,6 +94,14 @@ bool leader_hooks_before_split(struct group *g, uint16_t at)
     return ready;
 }
 
+bool leader_hooks_before_merge(struct group *g)
+{
+    bool ready = true;
+    FEATURE_FOR_EACH (g->node, f)
+        if (f->leader && f->leader->before_merge) ready &= f->leader->before_merge(g);
+    return ready;
+}
+
 /* ---- the selected hooks ---- */
 
 static const struct leader_hooks *next_observer(const struct group *g, unsigned *id)

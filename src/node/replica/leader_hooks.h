@@ -39,6 +39,8 @@ struct leader_hooks {
     void (*term_end)(struct group *g);
     /* Called repeatedly before a split at slot `at`. Returns false to postpone the split. */
     bool (*before_split)(struct group *g, uint16_t at);
+    /* The same, before this group absorbs the next one. */
+    bool (*before_merge)(struct group *g);
 
     /* ---- called with LEADER_OBSERVE or LEADER_DERIVE ---- */
 
@@ -85,6 +87,7 @@ void leader_hooks_select(struct group *g, unsigned id, enum leader_interest inte
 bool leader_hooks_term_begin(struct group *g);
 void leader_hooks_term_end(struct group *g);
 bool leader_hooks_before_split(struct group *g, uint16_t at);
+bool leader_hooks_before_merge(struct group *g);
 void leader_hooks_tick(struct group *g);
 void leader_hooks_reshaped(struct group *g);
 bool leader_hooks_delay(struct group *g, const struct command *cmd, bool holds_locks);

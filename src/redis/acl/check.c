@@ -163,6 +163,13 @@ bool user_may_read_matching(const struct user *u, uint8_t db, struct bytes patte
     return false;
 }
 
+bool user_may_access_prefix(const struct user *u, unsigned need, struct bytes prefix)
+{
+    for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
+        if (s->databases & 1 && allows_all_matching(s, need, prefix, false)) return true;
+    return false;
+}
+
 bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
                   enum user_keys how)
 {

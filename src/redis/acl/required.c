@@ -44,6 +44,7 @@ static const struct category {
     {"@job", "jobs"},
     {"@snapshot", "snapshots"},
     {"@json", "json"},
+    {"@search", "search"},
 };
 
 const char *acl_category_name(unsigned category)
@@ -115,7 +116,8 @@ unsigned acl_required_global_access(const struct command *c)
         return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
     /* A swap could move keys into a database that another selector lets the user read. */
     if (c->fanout == CMD_FANOUT_SWAP) return ACL_ACCESS_READ_WRITE | ACL_ACCESS_ALL_DATABASES;
-    if (is_named_in(c, " job ")) return 0; /* user_may_use checks the job's spec */
+    if (is_named_in(c, " job ")) return 0;         /* user_may_use checks the job's spec */
+    if (c->fanout == CMD_FANOUT_SCATTER) return 0; /* catalog_permits checks the prefixes */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
     return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM)
                ? ACL_ACCESS_WRITE | ACL_ACCESS_ALL_DATABASES

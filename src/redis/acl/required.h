@@ -9,7 +9,7 @@
 
 #include "redis/command/command.h"
 
-#define ACL_CATEGORY_COUNT 24
+#define ACL_CATEGORY_COUNT 25
 const char *acl_category_name(unsigned category); /* for example "@read" */
 /* Returns the index of the ACL category `name`, given without the @, or -1 if it is unknown. */
 int acl_category_find(struct bytes name);

@@ -133,6 +133,8 @@ bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
 /* Returns true if the user may read every key of the database that matches the glob `pattern`. A
  * rule must be exactly that pattern, or have the form "prefix*" and cover the pattern. */
 bool user_may_read_matching(const struct user *u, uint8_t db, struct bytes pattern);
+/* Returns true if the user has the access `need` to all keys of database 0 with this prefix. */
+bool user_may_access_prefix(const struct user *u, unsigned need, struct bytes prefix);
 /* Permission check for commands, such as JOB, that work on keys of database 0 without naming them.
  * user_may_use returns true if one selector allows both the command and the access `need` to:
  * - USER_KEY: the key `text`;

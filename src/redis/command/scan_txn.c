@@ -3,6 +3,7 @@
 #include "redis/command/scan.h"
 #include "redis/acl/user.h"
 #include "redis/encoding/fields.h"
+#include "redis/search/catalog.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
 
@@ -340,6 +341,7 @@ static void flush(struct found *f, bool all, struct reply *out)
     for (uint64_t from = 0; !v->missed && open_page(f, &none); from = f->next)
         view_clear(v, (uint16_t)(from >> SCAN_HASH_BITS), (uint16_t)(f->next >> SCAN_HASH_BITS),
                    flushed_databases(v, all));
+    if (flushed_databases(v, all) & 1 && !MUTANT(flush_keeps_new_index)) catalog_flush_written(v);
     reply_ok(out);
 }
 

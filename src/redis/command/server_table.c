@@ -423,7 +423,7 @@ const struct command local_commands[] = {
     SUB("help", "module", 2, CMD_LOADING, "server", "5.0.0", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
     SUB("list", "module", 2, CMD_ADMIN | CMD_NOSCRIPT, "server", "4.0.0", "O(1)",
-        "Returns an empty array, because synod loads no modules", ""),
+        "Returns the names of the Redis modules whose commands are built in", ""),
     LOCAL("monitor", 1, CMD_ADMIN | CMD_NOMULTI | CMD_NOBEGIN | CMD_NOSCRIPT, "server", "1.0.0",
           "O(1)", "Streams the commands that the clients of all nodes send", ""),
     LOCAL("multi", 1, CMD_NOBEGIN | CMD_UNQUEUED | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST,

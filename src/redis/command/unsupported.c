@@ -13,7 +13,7 @@ static const struct {
     {"vector sets are not supported by synod",
      "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim"},
     {"this JSON command is not supported by synod", "json.?*"},
-    {"search is not supported by synod", "ft.?* _ft.?* search.?*"},
+    {"this search command is not supported by synod", "ft.?* _ft.?* search.?*"},
     {"time series are not supported by synod", "ts.?* timeseries.?*"},
     {"probabilistic types other than HyperLogLog are not supported by synod",
      "bf.?* cf.?* cms.?* topk.?* tdigest.?*"},
@@ -65,5 +65,5 @@ const char *unsupported_request_reason(const struct cmd_args *a)
 
 bool unsupported_category(struct bytes name)
 {
-    return matches_any("array vectorset search timeseries bloom cuckoo cms topk tdigest", name);
+    return matches_any("array vectorset timeseries bloom cuckoo cms topk tdigest", name);
 }

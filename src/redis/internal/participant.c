@@ -430,7 +430,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_errorf(out,
                      "ERR the command would write more than %zu KiB in one group, the limit for a "
                      "cross-group or BEGIN transaction%s; nothing was changed, do it in parts",
-                     record_max >> 10, v->changes.notes ? " while a change feed exists" : "");
+                     record_max >> 10,
+                     v->changes.notes ? " while a change feed or a search index exists" : "");
         return;
     }
     if (v->objids.exhausted && write_set_needs_objids(r.effects)) {

@@ -1,6 +1,7 @@
 /* The function that computes a group's answer to each kind of request (scatter.h). */
-#include "redis/search/scatter.h"
+#include "redis/search/manage.h"
 
 scatter_answer_fn *const scatter_answers[SCATTER_KINDS] = {
     [SCATTER_SLOTS] = NULL,
+    [SCATTER_INFO] = ft_answer_info,
 };

@@ -1,6 +1,6 @@
 /* The catalog of search indexes. Every group has a copy as a row in its first slot, under
- * KEYS_INDEX_CATALOG. The row is next_id:4, and for each index id:4, dropped_ms (varint), its name
- * (blob) and its definition (blob). A missing or empty row is the empty catalog.
+ * KEYS_INDEX_CATALOG. The row is next_id:4, and for each index id:4, created_ms and dropped_ms
+ * (varints) and its definition (blob). A missing or empty row is the empty catalog.
  *
  * The catalog changes only in transactions over all groups, so all copies are equal. A flush of
  * database 0 is such a transaction: each leader then removes all entries from its copy. Ids are
@@ -16,9 +16,8 @@
 
 #include "redis/search/schema.h"
 
-#define CATALOG_INDEXES_MAX    256
-#define CATALOG_BYTES_MAX      (128u << 10)
-#define CATALOG_NAME_BYTES_MAX 1024
+#define CATALOG_INDEXES_MAX 256
+#define CATALOG_BYTES_MAX   (128u << 10)
 /* A dropped index is maintained for this long, so that FT.CREATE can revive it. */
 #define CATALOG_REVIVAL_MS 60000
 
@@ -27,6 +26,7 @@ struct catalog_entry {
     int64_t dropped_ms; /* 0 for an index that clients can see */
     struct bytes name;
     struct bytes definition; /* for schema_parse; it begins with the name */
+    int64_t created_ms;
 };
 
 struct catalog {
@@ -46,6 +46,14 @@ bool catalog_find_id(const struct catalog *c, uint32_t id, struct catalog_entry 
 /* Build a row: call catalog_put_head, and then catalog_put_entry for each index. */
 void catalog_put_head(struct buf *row, uint32_t next_id);
 void catalog_put_entry(struct buf *row, const struct catalog_entry *e);
+/* Appends a copy of a valid row without its indexes, as a flush leaves it. */
+void catalog_drop_all(struct bytes row, struct buf *out);
+/* Appends a copy of a valid row in which each index has a new id, and so is built again. Leaves out
+ * dropped indexes. */
+void catalog_renumber(struct bytes row, struct buf *out);
+/* Call after a flush at a coordinator. Drops the indexes in the copies that the transaction has
+ * already written, because a leader without indexes derives nothing. */
+void catalog_flush_written(struct view *v);
 
 /* Reads the copy of the group that the view belongs to, as in a scatter_answer_fn. The result is
  * borrowed from the view. */
@@ -61,8 +69,8 @@ struct schema *catalog_schema(struct view *v, const struct catalog_entry *e);
  * not set, the index does not exist. */
 struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id);
 
-/* Returns true if v->user may read, or write, every key that begins with one of the index's
- * prefixes. Otherwise writes a NOPERM error. */
+/* Returns true if v->user may read every key that begins with one of the index's prefixes, and also
+ * write it if `writes` is set. Otherwise writes a NOPERM error. */
 bool catalog_permits(struct view *v, const struct schema *s, bool writes, struct reply *out);
 
 #endif

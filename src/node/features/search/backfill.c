@@ -1,0 +1,239 @@
+/* Runs the pages of backfills and of moves between anchors (redis/search/anchor.h). A group has one
+ * page at a time, which takes these steps:
+ *
+ * 1. It begins to note the keys that writes change, and waits until all earlier writes are applied.
+ * 2. A pool thread computes the page from the applied state.
+ * 3. The leader writes the page, except for the noted keys, whose rows are already right.
+ *
+ * The event loop thus neither reads documents from the disk nor tokenizes them. */
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "node/features/search/search.h"
+#include "node/replica/background.h"
+#include "redis/encoding/change.h"
+#include "shard/row_copies.h"
+
+#define READS_MAX      2 /* for each node */
+#define NOTED_KEYS_MAX 65536
+#define RETRY_NS       (1000 * MS)
+
+struct backfill {
+    struct search_group *group; /* NULL if the page was discarded while it was being read */
+    struct search_node *totals;
+    struct search_index *index;
+    enum { BACKFILL_WAITING, BACKFILL_READING, BACKFILL_READ } step;
+    uint64_t position; /* the last write before step 1 */
+    uint64_t retry_at;
+    uint64_t seed;
+    struct map noted; /* by the hash of the key */
+
+    /* Used by the pool thread. */
+    struct buf definition;
+    uint32_t id, fingerprint;
+    uint16_t slot_lo, slot_hi;
+    const struct layers_pin *pin;
+    struct row_copies copies;
+    struct buf value;
+    struct index_page page;
+};
+
+static void backfill_free(struct backfill *b)
+{
+    map_deinit(&b->noted);
+    buf_deinit(&b->definition);
+    index_page_deinit(&b->page);
+    mem_free(b);
+}
+
+static void discard(struct search_group *s)
+{
+    struct backfill *b = s->backfill;
+    s->backfill = NULL;
+    if (b && b->step == BACKFILL_READING)
+        b->group = NULL;
+    else if (b)
+        backfill_free(b);
+}
+
+void backfill_stop(struct search_group *s)
+{
+    discard(s);
+    list_remove(&s->busy);
+}
+
+void backfill_restart(struct search_group *s, struct search_index *x)
+{
+    backfill_stop(s);
+    if (x) x->unfinished = x->schema, buf_clear(&x->clean_from);
+    list_push(&search_node_of(s->group->node)->busy, &s->busy);
+}
+
+/* ---- step 1 ---- */
+
+static void begin(struct search_group *s, struct search_index *x)
+{
+    struct node *n = s->group->node;
+    const struct shard *shard = s->group->shard;
+    struct backfill *b = s->backfill = mem_alloc(sizeof *b);
+    *b = (struct backfill){s,
+                           search_node_of(n),
+                           x,
+                           .position = shard->written_high,
+                           .seed = prng_u64(&n->random),
+                           .definition = buf_copy(x->schema->definition),
+                           x->id,
+                           x->fingerprint,
+                           shard->slot_lo,
+                           shard->slot_hi};
+    b->page.keys_max = n->config.search_page_keys;
+    b->page.clean_from = buf_copy(buf_bytes(&x->clean_from));
+}
+
+void backfill_written(struct search_group *s, struct bytes effects)
+{
+    struct backfill *b = s->backfill;
+    struct key_change c;
+    if (!b || MUTANT(backfill_overwrites_change)) return;
+    for (struct changes list = changes_of(effects); changes_next(&list, &c);) {
+        if (c.kind == CHANGE_WIPED || c.db || !schema_covers(b->index->schema, c.key)) continue;
+        if (b->noted.count == NOTED_KEYS_MAX) return discard(s);
+        map_put(&b->noted, hash64(c.key, b->seed), b);
+    }
+}
+
+/* ---- step 2, on a pool thread ---- */
+
+static enum view_result result_of(enum engine_result r)
+{
+    return r == ENGINE_FOUND ? VIEW_FOUND : r == ENGINE_ABSENT ? VIEW_ABSENT : VIEW_MISS;
+}
+
+static enum view_result pin_get(void *ctx, struct bytes key, struct bytes *value)
+{
+    struct backfill *b = ctx;
+    if (row_copies_find(&b->copies, key, value)) return VIEW_FOUND;
+    buf_clear(&b->value);
+    enum engine_result r = layers_pin_fetch(b->pin, key, &b->value);
+    if (r == ENGINE_FOUND) *value = row_copies_add(&b->copies, key, buf_bytes(&b->value));
+    return result_of(r);
+}
+
+static enum view_result pin_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                  view_each *each, void *each_ctx)
+{
+    ASSERT(!reverse);
+    return result_of(layers_pin_range(((struct backfill *)ctx)->pin, lo, hi, each, each_ctx));
+}
+
+/* The view has no limits, so only a read error stops it. */
+static bool read_page(void *ctx, const struct layers_pin *pin)
+{
+    struct backfill *b = ctx;
+    struct buf error = {0};
+    struct schema *schema = schema_parse(buf_bytes(&b->definition), &error);
+    struct view v;
+    struct index_rows rows = {&v, schema, b->id, .fingerprint = b->fingerprint};
+    b->pin = pin;
+    view_init(&v);
+    view_begin(&v, &(struct view_source){pin_get, pin_range, b}, 0, 0, 0, b->slot_lo, b->slot_hi);
+    bool read = index_page_read(&rows, &b->page);
+    ASSERT(!v.refused);
+    rows_close(&rows), view_deinit(&v), schema_free(schema);
+    row_copies_free(&b->copies), buf_deinit(&b->value), buf_deinit(&error);
+    return read;
+}
+
+static void on_read(void *ctx, enum read_result result)
+{
+    struct backfill *b = ctx;
+    struct search_group *s = b->group;
+    b->totals->reads--;
+    b->step = BACKFILL_READ;
+    if (!s) return backfill_free(b);
+    if (result == READ_DONE) return;
+    struct search_index *x = b->index;
+    discard(s);
+    if (result == READ_STALE) return;
+    begin(s, x);
+    s->backfill->retry_at = s->group->node->now + RETRY_NS;
+}
+
+/* ---- step 3 ---- */
+
+static bool is_noted(void *ctx, struct bytes key)
+{
+    const struct backfill *b = ctx;
+    return map_get(&b->noted, hash64(key, b->seed));
+}
+
+static void write_page(void *ctx, struct view *v)
+{
+    struct backfill *b = ctx;
+    view_lift_effects_max(v); /* a page has at least one document, however large its rows are */
+    (void)index_page_write(search_rows(b->group->group->node, b->index, v), &b->page, is_noted, b);
+}
+
+/* Returns false if the group cannot write now. */
+static bool finish(struct search_group *s)
+{
+    struct backfill *b = s->backfill;
+    struct leader_write w = {write_page, b, .block = true};
+    if (index_page_is_empty(&b->page))
+        b->index->unfinished = false;
+    else if (s->group->node->wal_status.full || replica_write(s->group, &w, NULL) != SHARD_DONE)
+        return false;
+    buf_clear(&b->index->clean_from);
+    buf_move(&b->index->clean_from, &b->page.clean_from);
+    b->totals->documents_backfilled += b->page.documents;
+    discard(s);
+    return true;
+}
+
+/* ---- scheduling ---- */
+
+/* The indexes take turns. Returns false if none has work. */
+static bool begin_next(struct search_group *s)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        struct search_index *x = &s->index[s->turn++ % s->count];
+        if (x->unfinished) return begin(s, x), true;
+    }
+    return false;
+}
+
+/* Returns true if it has used the event loop for a page. */
+static bool step(struct search_group *s)
+{
+    struct group *g = s->group;
+    if (!g->leading || search_is_standby(g)) return discard(s), false;
+    bool finished = s->backfill && s->backfill->step == BACKFILL_READ && finish(s);
+    if (!search_group_of(g)) return true; /* a read error has ended the term */
+    if (!s->backfill && !begin_next(s)) return list_remove(&s->busy), finished;
+    struct backfill *b = s->backfill;
+    if (b->step == BACKFILL_WAITING && b->totals->reads < READS_MAX &&
+        (g->shard->applied >= b->position || MUTANT(backfill_misses_pending)) &&
+        node_due(g->node, b->retry_at)) {
+        b->step = BACKFILL_READING;
+        b->totals->reads++;
+        replica_read(g, read_page, on_read, b);
+    }
+    return finished;
+}
+
+/* Writes at most one page in each iteration of the event loop. That group then goes last. */
+bool backfill_end_iteration(struct node *n)
+{
+    struct list *busy = &search_node_of(n)->busy, waiting;
+    bool finished = false;
+    if (list_empty(busy)) return false;
+    list_init(&waiting);
+    list_join(&waiting, busy);
+    for (struct list *l; !finished && (l = list_pop(&waiting));) {
+        list_push(busy, l);
+        finished = step(LIST_OF(l, struct search_group, busy));
+    }
+    list_join(&waiting, busy);
+    list_join(busy, &waiting);
+    return finished;
+}

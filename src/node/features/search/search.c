@@ -1,0 +1,273 @@
+/* The feature's table. Follows each group's catalog, prepares splits and merges, and removes
+ * dropped indexes. */
+#include "node/features/search/search.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/coordinator/coordinator.h"
+#include "node/replica/background.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
+
+#include <inttypes.h>
+
+#define PURGE_RETRY_NS (500 * MS)
+
+/* ---- the catalog ---- */
+
+static void free_indexes(struct search_group *s)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        schema_free(s->index[i].schema);
+        buf_deinit(&s->index[i].clean_from);
+    }
+    mem_free(s->index);
+}
+
+static void close_group(struct group *g)
+{
+    struct search_group *s = search_group_of(g);
+    if (!s) return;
+    backfill_stop(s);
+    list_remove(&s->link);
+    free_indexes(s);
+    mem_free(s);
+    g->feature[FEATURE_SEARCH] = NULL;
+}
+
+/* Takes the state from the previous catalog if it can. A standby's ids may change their meaning. */
+static struct search_index load_index(struct search_group *s, const struct catalog_entry *e)
+{
+    struct search_index x = {e->id, .dropped_ms = e->dropped_ms};
+    struct buf error = {0};
+    for (struct search_index *old = s->index; old < s->index + s->count; old++) {
+        if (old->id != e->id || !old->schema ||
+            !bytes_equal(old->schema->definition, e->definition))
+            continue;
+        x = *old;
+        x.dropped_ms = e->dropped_ms;
+        *old = (struct search_index){0};
+        return x;
+    }
+    if ((x.schema = schema_parse(e->definition, &error)))
+        x.fingerprint = (uint32_t)schema_fingerprint(x.schema), x.unfinished = true;
+    else
+        node_log(s->group->node, LOG_LEVEL_ERROR,
+                 "group %u: this node cannot maintain the search index %.*s, so its searches will "
+                 "fail: %.*s",
+                 s->group->id, (int)e->name.size, (const char *)e->name.data, (int)error.size,
+                 (const char *)error.data);
+    buf_deinit(&error);
+    return x;
+}
+
+static void set_catalog(struct group *g, struct bytes row)
+{
+    struct search_group *s = search_group_of(g);
+    struct catalog c;
+    struct catalog_entry e;
+    struct buf indexes = {0};
+    bool valid = catalog_decode(row, &c);
+    ASSERT(valid);
+    leader_hooks_select(g, FEATURE_SEARCH, c.entries.size ? LEADER_DERIVE : LEADER_IGNORE);
+    if (!c.entries.size) return close_group(g);
+    if (!s) {
+        s = g->feature[FEATURE_SEARCH] = mem_zalloc(sizeof *s);
+        s->group = g;
+        list_init(&s->busy);
+        list_push(&search_node_of(g->node)->groups, &s->link);
+    }
+    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) {
+        struct search_index x = load_index(s, &e);
+        buf_append(&indexes, &x, sizeof x);
+    }
+    free_indexes(s);
+    s->index = (struct search_index *)indexes.data;
+    s->count = (uint32_t)(indexes.size / sizeof *s->index);
+    backfill_restart(s, NULL);
+    group_mark_active(g);
+}
+
+static bool term_begin(struct group *g)
+{
+    struct buf key = {0};
+    struct bytes row;
+    keys_kind(&key, g->shard->slot_lo, KEYS_INDEX_CATALOG);
+    enum engine_result result = layers_get(g->shard->layers, buf_bytes(&key), true, &row);
+    buf_deinit(&key);
+    if (result == ENGINE_FOUND) set_catalog(g, row);
+    return result != ENGINE_E_IO;
+}
+
+static void follow_catalog(struct group *g, struct bytes effects)
+{
+    struct effect e, last = {0};
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;)
+        if ((e.op == EFFECT_PUT || e.op == EFFECT_DEL) && e.key.data[2] == KEYS_INDEX_CATALOG &&
+            be16_get(e.key.data) == g->shard->slot_lo)
+            last = e;
+    if (last.op) set_catalog(g, last.op == EFFECT_PUT ? last.value : (struct bytes){0});
+}
+
+/* The first index arrives with the commit of a transaction, which is an internal command. */
+static void internal_command_ran(struct group *g, const struct command *cmd,
+                                 const struct cmd_args *a)
+{
+    (void)cmd, (void)a;
+    if (!search_group_of(g)) follow_catalog(g, buf_bytes(&g->node->view.effects));
+}
+
+static void written(struct group *g, struct bytes effects)
+{
+    backfill_written(search_group_of(g), effects);
+    follow_catalog(g, effects);
+}
+
+/* ---- splits and merges ---- */
+
+struct reshape {
+    struct search_group *group;
+    uint16_t at; /* 0 for a merge */
+    bool ready;
+};
+
+/* Also overwrites a copy that an earlier merge has left. */
+static void copy_catalog(struct view *v, uint16_t at)
+{
+    struct buf from = {0}, to = {0}, copy = {0};
+    struct bytes row;
+    keys_kind(&from, v->slot_lo, KEYS_INDEX_CATALOG), keys_kind(&to, at, KEYS_INDEX_CATALOG);
+    (void)view_get(v, buf_bytes(&from), &row);
+    buf_append_bytes(&copy, row);
+    if (view_get(v, buf_bytes(&to), &row) != VIEW_MISS && !bytes_equal(row, buf_bytes(&copy)))
+        view_put(v, buf_bytes(&to), buf_bytes(&copy));
+    buf_deinit(&from), buf_deinit(&to), buf_deinit(&copy);
+}
+
+/* A merge needs the state rows, because they lead to the anchors of the other group. */
+static void prepare_reshape(void *ctx, struct view *v)
+{
+    struct reshape *r = ctx;
+    struct search_group *s = r->group;
+    if (r->at && (r->at <= v->slot_lo || r->at >= v->slot_hi)) return;
+    view_lift_effects_max(v);
+    if (r->at && !MUTANT(catalog_lost_in_split)) copy_catalog(v, r->at);
+    for (uint32_t i = 0; s && i < s->count && !v->missed; i++) {
+        struct search_index *x = &s->index[i];
+        struct index_rows *rows = search_rows(s->group->node, x, v);
+        size_t before = v->effects.size;
+        bool may_wait = x->schema && !search_is_standby(s->group);
+        r->ready &=
+            r->at ? anchors_prepare_split(rows, r->at, may_wait) : anchors_begin(rows, false);
+        if (v->effects.size > before) backfill_restart(s, x);
+    }
+}
+
+static bool before_split(struct group *g, uint16_t at)
+{
+    struct reshape r = {search_group_of(g), at, true};
+    struct leader_write w = {prepare_reshape, &r, .block = true, .admitted = true};
+    return replica_write(g, &w, NULL) == SHARD_DONE && r.ready && !view_wrote(&g->node->view);
+}
+
+static bool before_merge(struct group *g)
+{
+    return !search_group_of(g) || MUTANT(merge_without_anchors) || before_split(g, 0);
+}
+
+static void reshaped(struct group *g)
+{
+    struct search_group *s = search_group_of(g);
+    for (uint32_t i = 0; i < s->count; i++) backfill_restart(s, &s->index[i]);
+}
+
+/* ---- dropped indexes ---- */
+
+static void on_purged(void *ctx, struct parsed_reply result)
+{
+    struct node *n = ctx;
+    (void)result;
+    search_node_of(n)->purging = false;
+    search_node_of(n)->purge_at = n->now + PURGE_RETRY_NS;
+}
+
+/* The leader of slot 0 removes dropped indexes. Follow mode permits no such transaction. */
+static void tick(struct group *g)
+{
+    struct node *n = g->node;
+    struct search_node *t = search_node_of(n);
+    const struct search_group *s = search_group_of(g);
+    int64_t oldest_ms = INT64_MAX;
+    if (g->shard->slot_lo || shard_is_following(g->shard)) return;
+    for (const struct search_index *x = s->index; x < s->index + s->count; x++)
+        if (x->dropped_ms && x->dropped_ms < oldest_ms) oldest_ms = x->dropped_ms;
+    if (oldest_ms == INT64_MAX) return;
+    int64_t kept_ms =
+        n->config.search_revival_ms ? n->config.search_revival_ms : CATALOG_REVIVAL_MS;
+    int64_t purge_ms = group_time_ms(g) - kept_ms;
+    if (t->purging || oldest_ms > purge_ms || n->now < t->purge_at)
+        return (void)group_due(g, n->now + PURGE_RETRY_NS);
+    char text[REPLY_I64_MAX];
+    struct bytes arg = bytes_of(text, reply_format_i64(text, purge_ms));
+    t->purging = true;
+    txn_run(n,
+            &(struct router_command){"synod|ft-purge", &arg, 1, on_purged, n, .unordered = true});
+    (void)group_due(g, n->now + PURGE_RETRY_NS);
+}
+
+/* ---- the table ---- */
+
+static void put_info(struct node *n, uint8_t db, struct buf *out)
+{
+    const struct search_node *t = search_node_of(n);
+    uint32_t indexes = 0, backfills = 0;
+    (void)db;
+    for (const struct list *l = t->groups.next; l != &t->groups; l = l->next) {
+        const struct search_group *s = LIST_OF(l, const struct search_group, link);
+        if (s->count > indexes) indexes = s->count;
+        for (uint32_t i = 0; i < s->count; i++) backfills += s->index[i].unfinished;
+    }
+    buf_printf(out,
+               "search_indexes:%u\r\nsearch_backfills:%u\r\n"
+               "search_documents_backfilled:%" PRIu64 "\r\nsearch_backfill_restarts:%" PRIu64
+               "\r\n",
+               indexes, backfills, t->documents_backfilled, t->restarts);
+}
+
+static void search_init(struct node *n)
+{
+    struct search_node *t = n->feature[FEATURE_SEARCH] = mem_zalloc(sizeof *t);
+    list_init(&t->groups), list_init(&t->busy);
+}
+
+static void search_free(struct node *n)
+{
+    struct search_node *t = search_node_of(n);
+    while (!list_empty(&t->groups))
+        close_group(LIST_OF(t->groups.next, struct search_group, link)->group);
+    record_parts_deinit(&t->parts);
+    rows_close(&t->rows);
+    buf_deinit(&t->changed), buf_deinit(&t->sorted);
+    mem_free(t);
+}
+
+static const struct leader_hooks leader = {
+    .term_begin = term_begin,
+    .term_end = close_group,
+    .before_split = before_split,
+    .before_merge = before_merge,
+    .tick = tick,
+    .reshaped = reshaped,
+    .written = written,
+    .derive = search_derive,
+};
+
+static const struct feature_info info[] = {{"Search", put_info}, {0}};
+
+const struct feature search_feature = {
+    .init = search_init,
+    .free = search_free,
+    .end_iteration = backfill_end_iteration,
+    .info = info,
+    .leader = &leader,
+    .internal_command_ran = internal_command_ran,
+};

@@ -1,0 +1,164 @@
+#include "redis/search/catalog.h"
+#include "base/assert.h"
+#include "redis/acl/user.h"
+#include "redis/search/scatter.h"
+#include "ring/slot.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
+
+/* ---- the row ---- */
+
+bool catalog_next(struct reader *entries, struct catalog_entry *out)
+{
+    if (!reader_remaining(entries)) return false;
+    out->id = reader_u32(entries);
+    out->created_ms = (int64_t)reader_bounded(entries, INT64_MAX);
+    out->dropped_ms = (int64_t)reader_bounded(entries, INT64_MAX);
+    out->definition = reader_blob(entries);
+    struct reader arguments = reader_of(out->definition);
+    out->name = reader_blob(&arguments);
+    entries->bad |= arguments.bad;
+    return !entries->bad;
+}
+
+bool catalog_decode(struct bytes row, struct catalog *out)
+{
+    struct reader r = reader_of(row);
+    struct catalog_entry e;
+    *out = (struct catalog){.next_id = row.size ? reader_u32(&r) : 1};
+    out->entries = bytes_of(r.at, reader_remaining(&r));
+    while (catalog_next(&r, &e)) r.bad |= e.id >= out->next_id;
+    return !r.bad;
+}
+
+bool catalog_find(const struct catalog *c, struct bytes name, struct catalog_entry *out)
+{
+    for (struct reader r = reader_of(c->entries); catalog_next(&r, out);)
+        if (!out->dropped_ms && bytes_equal(out->name, name)) return true;
+    return false;
+}
+
+bool catalog_find_id(const struct catalog *c, uint32_t id, struct catalog_entry *out)
+{
+    for (struct reader r = reader_of(c->entries); catalog_next(&r, out);)
+        if (out->id == id) return true;
+    return false;
+}
+
+void catalog_put_head(struct buf *row, uint32_t next_id)
+{
+    buf_u32(row, next_id);
+}
+
+void catalog_put_entry(struct buf *row, const struct catalog_entry *e)
+{
+    buf_u32(row, e->id);
+    buf_varint(row, (uint64_t)e->created_ms);
+    buf_varint(row, (uint64_t)e->dropped_ms);
+    buf_blob(row, e->definition);
+}
+
+static struct catalog catalog_of(struct bytes row)
+{
+    struct catalog c;
+    bool valid = catalog_decode(row, &c);
+    ASSERT(valid);
+    return c;
+}
+
+void catalog_drop_all(struct bytes row, struct buf *out)
+{
+    catalog_put_head(out, MUTANT(flush_reuses_index_ids) ? 1 : catalog_of(row).next_id);
+}
+
+void catalog_renumber(struct bytes row, struct buf *out)
+{
+    struct catalog c = catalog_of(row);
+    struct catalog_entry e;
+    struct buf entries = {0};
+    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) {
+        e.id = c.next_id++;
+        if (!e.dropped_ms) catalog_put_entry(&entries, &e);
+    }
+    catalog_put_head(out, c.next_id);
+    buf_append_bytes(out, buf_bytes(&entries));
+    buf_deinit(&entries);
+}
+
+/* ---- in a view ---- */
+
+void catalog_flush_written(struct view *v)
+{
+    struct buf keys = {0}, row = {0};
+    struct effect e;
+    for (struct reader r = reader_of(buf_bytes(&v->effects)); effects_next(&r, &e) == 1;) {
+        if (e.op != EFFECT_PUT || e.key.data[2] != KEYS_INDEX_CATALOG) continue;
+        buf_blob(&keys, e.key);
+        buf_clear(&row);
+        catalog_drop_all(e.value, &row);
+    }
+    struct bytes written;
+    for (struct reader r = reader_of(buf_bytes(&keys)); reader_remaining(&r);) {
+        struct bytes key = reader_blob(&r);
+        if (view_get(v, key, &written) == VIEW_FOUND && written.size > row.size)
+            view_put(v, key, buf_bytes(&row));
+    }
+    buf_deinit(&keys), buf_deinit(&row);
+}
+
+bool catalog_read_local(struct view *v, struct catalog *out)
+{
+    uint8_t key[] = {0, 0, KEYS_INDEX_CATALOG};
+    struct bytes row;
+    be16_put(key, v->slot_lo);
+    if (view_get(v, bytes_of(key, sizeof key), &row) == VIEW_MISS) return false;
+    *out = catalog_of(row);
+    return true;
+}
+
+bool catalog_read(struct view *v, struct catalog *out)
+{
+    static const uint8_t key[] = {0, 0, KEYS_INDEX_CATALOG};
+    struct bytes row;
+    if (!scatter_get_catalog(v, &row) || !view_work(v, row.size / 8)) return false;
+    *out = catalog_of(row);
+    bool flushed = v->cleared_dbs & 1 && !view_has_written(v, bytes_of(key, sizeof key));
+    if (v->db || (flushed && !MUTANT(catalog_ignores_own_flush))) out->entries.size = 0;
+    return true;
+}
+
+/* A stored definition was accepted once, so only another release can fail to parse it. */
+struct schema *catalog_schema(struct view *v, const struct catalog_entry *e)
+{
+    struct buf error = {0};
+    if (!view_work(v, 50 * e->definition.size)) return NULL;
+    struct schema *s = schema_parse(e->definition, &error);
+    buf_deinit(&error);
+    if (!s) view_refuse(v, VIEW_INTERNAL_ERROR);
+    return s;
+}
+
+struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id)
+{
+    struct catalog c;
+    struct catalog_entry e;
+    if (!catalog_read(v, &c) || !catalog_find(&c, name, &e)) return NULL;
+    *id = e.id;
+    return catalog_schema(v, &e);
+}
+
+bool catalog_permits(struct view *v, const struct schema *s, bool writes, struct reply *out)
+{
+    unsigned need = writes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ;
+    for (struct reader r = reader_of(s->prefixes); v->user && reader_remaining(&r);) {
+        struct bytes prefix = reader_blob(&r);
+        if (user_may_access_prefix(v->user, need, prefix) || MUTANT(index_ignores_acl)) continue;
+        reply_errorf(out,
+                     "NOPERM User %s has no permissions to %s all keys of the index; it needs a "
+                     "key pattern that covers '%.*s*'",
+                     v->user->name, writes ? "read and write" : "read", (int)prefix.size,
+                     (const char *)prefix.data);
+        return false;
+    }
+    return true;
+}

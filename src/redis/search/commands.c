@@ -1,0 +1,28 @@
+/* The rows of the FT.* commands in the command table. */
+#include "redis/command/tables.h"
+#include "redis/search/manage.h"
+
+#define SEARCH(name, arity, flags, function, complexity, summary, syntax)                          \
+    {                                                                                              \
+        name, NULL, arity, CMD_SCANS_KEYSPACE | (flags), 0, 0, 0, CMD_FANOUT_SCATTER, function,    \
+            "search", "synod 0.11", complexity, summary, syntax, .cluster_version = 7,             \
+    }
+
+const struct command search_commands[] = {
+    SEARCH("ft._list", 1, CMD_READONLY, ft_list, "O(N) where N is the number of indexes",
+           "Returns the names of the search indexes", ""),
+    SEARCH("ft.create", -5, CMD_WRITE | CMD_DENYOOM, ft_create,
+           "O(G) where G is the number of groups; existing keys are indexed in the background",
+           "Creates a search index on hashes or JSON documents",
+           "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [LANGUAGE language] "
+           "[SCORE score] [STOPWORDS count [word ...]] SCHEMA field [AS alias] type [option ...]"),
+    SEARCH("ft.dropindex", -2, CMD_WRITE, ft_dropindex,
+           "O(G) where G is the number of groups, plus O(N) to delete N documents",
+           "Drops a search index, and with DD deletes its documents", "index [DD]"),
+    SEARCH("ft.info", 2, CMD_READONLY, ft_info, "O(G) where G is the number of groups",
+           "Returns the schema, size and progress of a search index", "index"),
+    {"ft-purge", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE, .fn = ft_purge,
+     .group = "cluster", .since = "synod 0.11", .complexity = "O(N)",
+     .summary = "Removes dropped search indexes", .syntax = ""},
+};
+const size_t search_command_count = sizeof search_commands / sizeof *search_commands;

@@ -1,0 +1,713 @@
+/* The maintenance of search indexes (node/features/search). The tests compare each group's index
+ * rows with those that follow from its documents. All times are simulated. With GROUPS groups, the
+ * tags {a} and {b} are in different groups. */
+#include "cluster.h"
+#include "base/hash.h"
+#include "node/features/search/search.h"
+#include "node/groups/groups.h"
+#include "node/replica/background.h"
+#include "redis/command/scan.h"
+#include "redis/protocol/reply_parse.h"
+#include "shard/key_layout.h"
+
+#include <stdarg.h>
+
+#define OK     "+OK\r\n"
+#define GROUPS 4
+#define CREATE                                                                                     \
+    "FT.CREATE ix PREFIX 1 d: SCHEMA t TAG n NUMERIC x TEXT "                                      \
+    "v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
+
+struct fixture {
+    struct cluster c;
+    struct client *k;
+    struct node *n; /* the client's node */
+    struct buf reply;
+    struct prng random;
+};
+
+static void set_up(struct fixture *f, uint32_t nodes, uint32_t groups, uint32_t page_keys)
+{
+    *f = (struct fixture){0};
+    prng_init(&f->random, 1);
+    cluster_prepare(&f->c, nodes, groups, nodes);
+    for (uint32_t i = 0; i < nodes; i++) {
+        f->c.member[i].config.search_page_keys = page_keys;
+        f->c.member[i].config.search_revival_ms = 2000;
+        cluster_start(&f->c, i);
+    }
+    cluster_settle(&f->c);
+    f->k = client_open(&f->c, 0);
+    f->n = f->c.member[0].node;
+}
+
+static void tear_down(struct fixture *f)
+{
+    cluster_deinit(&f->c);
+    buf_deinit(&f->reply);
+}
+
+static __attribute__((format(printf, 2, 3))) struct parsed_reply call(struct fixture *f,
+                                                                      const char *format, ...)
+{
+    char line[512];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(line, sizeof line, format, arguments);
+    va_end(arguments);
+    client_sendf(f->k, "%s", line);
+    return reply_parse(client_reply(f->k, &f->reply));
+}
+
+static const char *reply_part_after(struct fixture *f, const char *part)
+{
+    const char *at = memmem(f->reply.data, f->reply.size, part, strlen(part));
+    if (!at) fail_msg("no %s in %.*s", part, (int)f->reply.size, (const char *)f->reply.data);
+    return at + strlen(part);
+}
+
+static void expect_reply(struct fixture *f, const char *line, const char *part)
+{
+    (void)call(f, "%s", line);
+    (void)reply_part_after(f, part);
+}
+
+static long info_number(struct fixture *f, const char *name)
+{
+    char part[64];
+    snprintf(part, sizeof part, "+%s\r\n:", name);
+    (void)call(f, "FT.INFO ix");
+    return atol(reply_part_after(f, part));
+}
+
+/* Sends the commands, which are separated by semicolons, as one MULTI. */
+static void run_multi(struct fixture *f, const char *commands, const char *part)
+{
+    client_check(f->k, "MULTI", OK);
+    for (const char *at = commands; *at; at += *at == ';') {
+        int size = (int)strcspn(at, ";");
+        assert_int_equal(call(f, "%.*s", size, at).status, REPLY_STATUS_OK);
+        at += size;
+    }
+    expect_reply(f, "EXEC", part);
+}
+
+static void add_documents(struct fixture *f, const char *prefix, int count)
+{
+    for (int i = 0; i < count; i++)
+        client_sendf(f->k, "HSET %s%d t a%d,b n %d x \"oak %d\" v abc%c", prefix, i, i % 5, i, i,
+                     'A' + i % 7);
+    for (int i = 0; i < count; i++) client_expect(f->k, ":4\r\n");
+}
+
+/* ---- the model ---- */
+
+static enum view_result layers_source_get(void *layers, struct bytes key, struct bytes *value)
+{
+    return layers_get(layers, key, true, value) == ENGINE_FOUND ? VIEW_FOUND : VIEW_ABSENT;
+}
+
+static enum view_result layers_source_range(void *layers, struct bytes lo, struct bytes hi,
+                                            bool reverse, view_each *each, void *ctx)
+{
+    bool stopped = layers_range(layers, lo, hi, reverse, true, each, ctx) == ENGINE_FOUND;
+    return stopped ? VIEW_FOUND : VIEW_ABSENT;
+}
+
+/* A set of rows is the sum of their hashes. */
+struct model {
+    struct index_rows rows;
+    struct record_parts parts;
+    struct index_counts counts;
+    struct bytes key;
+    uint8_t field;
+    uint64_t expected, found;
+    uint64_t expected_rows, stored_rows;
+};
+
+static uint64_t row_hash(enum row_kind kind, uint8_t field, struct bytes key, struct bytes value)
+{
+    return hash64(value, hash64(key, kind * 256u + field));
+}
+
+static void expect_row(struct model *m, enum row_kind kind, uint8_t field, struct bytes value)
+{
+    m->expected += row_hash(kind, field, m->key, value);
+    m->expected_rows++;
+}
+
+static bool is_other_key(void *key, struct bytes found, struct bytes value)
+{
+    (void)value;
+    if (!bytes_equal(*(struct bytes *)key, found)) return true;
+    *(struct bytes *)key = (struct bytes){0};
+    return false;
+}
+
+static void expect_posting(void *ctx, uint8_t field, struct bytes term)
+{
+    struct model *m = ctx;
+    struct term t = {(uint8_t)term.size};
+    struct term_range range;
+    struct bytes missing = m->key;
+    memcpy(t.data, term.data, term.size);
+    term_range_of(&t, &range);
+    assert_true(rows_each_posting(&m->rows, field, term_bytes(&range.lo), term_bytes(&range.hi),
+                                  is_other_key, &missing));
+    assert_int_equal(missing.size, 0);
+    m->expected_rows++;
+}
+
+static bool expect_document(void *ctx, uint64_t cursor, const struct object *o)
+{
+    struct model *m = ctx;
+    struct bytes stored;
+    (void)cursor;
+    if (!schema_covers(m->rows.schema, m->key = o->key)) return true;
+    enum record_result result = record_build(m->rows.view, m->rows.schema, o, 0, &m->parts);
+    struct bytes record = buf_bytes(&m->parts.record);
+    if (result == RECORD_INVALID) {
+        expect_row(m, ROW_FAILURE, 0, buf_bytes(&m->parts.error));
+        m->counts.failures++, m->expected_rows++;
+    }
+    assert_true(rows_get_record(&m->rows, o->key, &stored));
+    assert_true(bytes_equal(stored, result == RECORD_BUILT ? record : (struct bytes){0}));
+    if (result != RECORD_BUILT) return true;
+    m->counts.documents++, m->counts.words += record_length(record);
+    expect_row(m, ROW_FORWARD, 0, record);
+    record_each_term(record, expect_posting, m);
+    for (struct reader r = reader_of(buf_bytes(&m->parts.codes)); reader_remaining(&r);) {
+        uint8_t field = reader_u8(&r);
+        expect_row(m, ROW_CODE, field, reader_blob(&r));
+    }
+    return true;
+}
+
+static bool add_record(void *m, struct bytes key, struct bytes value)
+{
+    return ((struct model *)m)->found += row_hash(ROW_FORWARD, 0, key, value), true;
+}
+
+static bool add_failure(void *m, struct bytes key, struct bytes value)
+{
+    return ((struct model *)m)->found += row_hash(ROW_FAILURE, 0, key, value), true;
+}
+
+static bool add_code(void *ctx, struct bytes key, struct bytes value)
+{
+    struct model *m = ctx;
+    return m->found += row_hash(ROW_CODE, m->field, key, value), true;
+}
+
+static uint32_t row_index(struct bytes row)
+{
+    return row.data[2] == KEYS_INDEX ? (uint32_t)(be64_get(row.data) >> 8) : 0;
+}
+
+static bool count_row(void *ctx, struct bytes row, struct bytes value)
+{
+    struct model *m = ctx;
+    (void)value;
+    m->stored_rows += row_index(row) == m->rows.id && row.data[ROW_HEAD - 1] != ROW_STATE;
+    return true;
+}
+
+static void each_row(struct group *g, view_each *each, void *ctx)
+{
+    struct buf lo = {0}, hi = {0};
+    keys_slot(&lo, g->shard->slot_lo), keys_slot(&hi, g->shard->slot_hi);
+    (void)layers_range(g->shard->layers, buf_bytes(&lo), buf_bytes(&hi), false, true, each, ctx);
+    buf_deinit(&lo), buf_deinit(&hi);
+}
+
+static void compare(struct group *g, struct model *m)
+{
+    assert_true(scan_slots(m->rows.view, scan_slot_cursor(g->shard->slot_lo), g->shard->slot_hi,
+                           expect_document, m));
+    assert_true(rows_each_record(&m->rows, add_record, m));
+    assert_true(rows_each_failure(&m->rows, add_failure, m));
+    for (m->field = 0; m->field < m->rows.schema->field_count; m->field++)
+        assert_true(rows_each_code(&m->rows, m->field, add_code, m));
+    each_row(g, count_row, m);
+    assert_int_equal(m->stored_rows, m->expected_rows);
+    assert_int_equal(m->found, m->expected);
+    assert_int_equal(m->rows.counts.documents, m->counts.documents);
+    assert_int_equal(m->rows.counts.words, m->counts.words);
+    assert_int_equal(m->rows.counts.failures, m->counts.failures);
+}
+
+/* Checks the indexes that a search would not wait for. Returns true if there is no other. */
+static bool check_group(struct group *g)
+{
+    struct view v;
+    struct catalog c;
+    struct catalog_entry e;
+    bool complete = true;
+    view_init(&v);
+    view_begin(&v, &(struct view_source){layers_source_get, layers_source_range, g->shard->layers},
+               0, 0, 0, g->shard->slot_lo, g->shard->slot_hi);
+    assert_true(catalog_read_local(&v, &c));
+    for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) {
+        struct schema *s = catalog_schema(&v, &e);
+        struct model m = {0};
+        assert_true(rows_open(&m.rows, &v, s, e.id));
+        m.rows.counts.slots_pending ? (void)(complete = false) : compare(g, &m);
+        rows_close(&m.rows), record_parts_deinit(&m.parts), schema_free(s);
+    }
+    view_deinit(&v);
+    return complete;
+}
+
+static bool check_now(struct fixture *f)
+{
+    bool complete = true;
+    for (struct member *m = f->c.member; m < f->c.member + f->c.nodes; m++)
+        for (uint32_t i = 0; m->node && i < m->node->group_count; i++)
+            if (m->node->group[i] && m->node->group[i]->leading)
+                complete &= check_group(m->node->group[i]);
+    return complete;
+}
+
+static void check(struct fixture *f)
+{
+    cluster_settle(&f->c);
+    for (int i = 0; !check_now(f); i++, cluster_run(&f->c, 20)) assert_in_range(i, 0, 1000);
+}
+
+static bool is_other_row(void *ctx, struct bytes row, struct bytes value)
+{
+    (void)value;
+    return *(bool *)ctx = !row_index(row);
+}
+
+static void expect_no_index_rows(struct fixture *f)
+{
+    bool none = true;
+    cluster_run(&f->c, 100);
+    for (uint32_t i = 0; i < f->n->group_count && none; i++) {
+        (void)group_flush(f->n->group[i]);
+        cluster_run(&f->c, 200);
+        each_row(f->n->group[i], is_other_row, &none);
+    }
+    assert_true(none);
+}
+
+static void write_at_random(struct fixture *f, uint64_t keys)
+{
+    static const char *const writes[] = {"HSET d:%u t a%u",
+                                         "HSET d:%u n %u",
+                                         "HSET d:%u x \"oaks %u elm\"",
+                                         "HSET d:%u v %04u",
+                                         "HDEL d:%u t v n %u",
+                                         "DEL d:%u d:%u",
+                                         "RENAME d:%u d:%u",
+                                         "COPY d:%u d:%u REPLACE",
+                                         "PEXPIRE d:%u 1%u",
+                                         "HSET d:%u n invalid%u",
+                                         "SET d:%u %u",
+                                         "RENAME d:%u other:%u",
+                                         "RENAME other:%u d:%u",
+                                         "HPEXPIRE d:%u 1%u FIELDS 1 x",
+                                         "HSET d:%u n 1 t %u",
+                                         "HSET d:%u n 2 x \"%u 7\"",
+                                         "MOVE d:%u 1%.0u",
+                                         "HSET d:%u n 3 %0200u 1"};
+    char line[300];
+    unsigned key = (unsigned)prng_below(&f->random, keys);
+    unsigned other = (unsigned)prng_below(&f->random, keys);
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wformat-nonliteral"
+    snprintf(line, sizeof line, writes[prng_below(&f->random, sizeof writes / sizeof *writes)], key,
+             other);
+#pragma GCC diagnostic pop
+    (void)call(f, "%s", line);
+}
+
+/* ---- writes ---- */
+
+TEST(the_rows_follow_random_writes_in_and_across_groups)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.CREATE all SCHEMA x TEXT NOSTEM t TAG", OK);
+    for (int i = 1; i <= 600; i++) {
+        write_at_random(&f, 12);
+        if (i % 10 == 0) check(&f);
+        if (i % 100 == 0) client_check(f.k, "SWAPDB 0 1", OK);
+    }
+    assert_true(info_number(&f, "num_docs") >= 0);
+    tear_down(&f);
+}
+
+TEST(expired_and_evicted_documents_leave_the_index)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 200);
+    client_check(f.k, "PEXPIRE d:1 10", ":1\r\n");
+    cluster_run(&f.c, 1000);
+    assert_int_equal(info_number(&f, "num_docs"), 199);
+    client_check(f.k, "CONFIG SET maxmemory-policy allkeys-random maxmemory 6000", OK);
+    cluster_run(&f.c, 5000);
+    assert_in_range(call(&f, "DBSIZE").number, 1, 150);
+    assert_int_equal(info_number(&f, "num_docs"), call(&f, "DBSIZE").number);
+    check(&f);
+    tear_down(&f);
+}
+
+/* The key is 30,000 bytes long, so each tag adds that much to the document's rows. */
+static void send_large_document(struct fixture *f, const char *name, int tags)
+{
+    struct buf line = {0};
+    buf_printf(&line, "HSET d:%s%030000d t ", name, 0);
+    for (int i = 0; i < tags; i++) buf_printf(&line, "%d,", i);
+    buf_printf(&line, "\r\n");
+    client_send(f->k, buf_bytes(&line));
+    buf_deinit(&line);
+    (void)client_reply(f->k, &f->reply);
+}
+
+TEST(a_write_whose_rows_do_not_fit_is_refused_and_a_huge_document_is_reported)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    send_large_document(&f, "", 40);
+    (void)reply_part_after(&f, "including change feed events and index rows; nothing was changed");
+    send_large_document(&f, "", 200);
+    assert_int_equal(info_number(&f, "hash_indexing_failures"), 1);
+    (void)reply_part_after(&f, "its index rows exceed 4 MiB");
+    assert_int_equal(info_number(&f, "num_docs"), 0);
+    tear_down(&f);
+}
+
+TEST(a_deletion_whose_rows_do_not_fit_starts_a_backfill)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 2);
+    add_documents(&f, "d:", 20);
+    for (char name[] = "{a}0"; name[3] < '4'; name[3]++) send_large_document(&f, name, 90);
+    client_check(f.k, CREATE, OK);
+    check(&f);
+    assert_int_equal(info_number(&f, "num_docs"), 24);
+    expect_reply(&f,
+                 "EVAL \"for i = 0, 3 do redis.call('del', 'd:{a}' .. i .. ('0'):rep(30000)) end "
+                 "return 7\" 0",
+                 ":7");
+    expect_reply(&f, "INFO search", "search_backfill_restarts:1\r");
+    check(&f);
+    assert_int_equal(info_number(&f, "num_docs"), 20);
+    tear_down(&f);
+}
+
+/* ---- backfills ---- */
+
+TEST(a_small_database_is_indexed_within_milliseconds)
+{
+    struct fixture f;
+    set_up(&f, 3, GROUPS, 0);
+    add_documents(&f, "d:", 100), add_documents(&f, "other:", 100);
+    client_check(f.k, CREATE, OK);
+    cluster_run(&f.c, 30);
+    assert_true(check_now(&f));
+    assert_int_equal(info_number(&f, "num_docs"), 100);
+    tear_down(&f);
+}
+
+TEST(a_backfill_continues_after_a_failover_and_shows_its_progress)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 1);
+    add_documents(&f, "d:", 1000);
+    client_check(f.k, CREATE, OK);
+    assert_int_equal(info_number(&f, "indexing"), 1);
+    long before = info_number(&f, "num_docs");
+    assert_in_range(before, 1, 999);
+    (void)reply_part_after(&f, "0.");
+    uint32_t other = cluster_other(&f.c, 0);
+    cluster_kill(&f.c, cluster_leader(&f.c, 0));
+    f.k = client_open(&f.c, other);
+    check(&f);
+    assert_int_equal(info_number(&f, "num_docs"), 1000);
+    assert_in_range(search_node_of(f.c.member[cluster_leader(&f.c, 0)].node)->documents_backfilled,
+                    1, 1000 - before);
+    tear_down(&f);
+}
+
+TEST(a_page_does_not_undo_a_write_that_overtakes_it)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 0);
+    f.k = client_open(&f.c, cluster_leader(&f.c, 0));
+    for (uint32_t round = 0; round < 8; round++) {
+        add_documents(&f, "d:", 40);
+        client_sendf(f.k, CREATE);
+        struct client *other = client_open(&f.c, cluster_leader(&f.c, 0));
+        for (int i = 0; i < 40; i++) {
+            client_sendf(other, "DEL d:%d", i);
+            world_run(f.c.w, world_now(f.c.w) + (round + 1) * MS / 10, NULL);
+        }
+        client_expect(f.k, OK);
+        for (int i = 0; i < 40; i++) client_expect(other, ":1\r\n");
+        check(&f);
+        client_check(f.k, "FLUSHALL", OK);
+    }
+    tear_down(&f);
+}
+
+TEST(keys_that_the_creating_transaction_writes_are_indexed)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 0);
+    run_multi(&f, "HSET d:1 n 1;" CREATE ";HSET d:2 n 2;FT.INFO ix", "indexing\r\n:1");
+    assert_int_equal(info_number(&f, "num_docs"), 2);
+    check(&f);
+    tear_down(&f);
+}
+
+static void forge_fingerprints(void *ctx, struct view *v)
+{
+    struct index_rows r = {v, .id = 1, .fingerprint = 7};
+    (void)ctx;
+    (void)rows_update(&r, BYTES("d:1"), NULL);
+    (void)anchors_mark_ready(&r);
+    rows_close(&r);
+}
+
+TEST(rows_that_other_libraries_have_built_are_built_again)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    add_documents(&f, "d:", 20);
+    client_check(f.k, CREATE, OK);
+    check(&f);
+    struct leader_write w = {forge_fingerprints, .block = true};
+    assert_int_equal(replica_write(f.n->group[0], &w, NULL), SHARD_DONE);
+    assert_false(check_now(&f));
+    client_check(f.k, "SET flushed 1", OK);
+    cluster_kill(&f.c, 0);
+    cluster_start(&f.c, 0);
+    check(&f);
+    tear_down(&f);
+}
+
+/* ---- splits and merges ---- */
+
+static uint32_t group_at(struct fixture *f, uint16_t slot)
+{
+    return f->n->slot_group[slot];
+}
+
+/* Writes and checks the rows until the client's node sees that `slot` begins a group, or not. */
+static void write_until_boundary(struct fixture *f, uint16_t slot, bool boundary, bool complete)
+{
+    for (int i = 0; (group_at(f, slot) != group_at(f, slot - 1)) != boundary; i++) {
+        assert_in_range(i, 0, 2000);
+        write_at_random(f, 300);
+        assert_true(check_now(f) || !complete);
+        cluster_run(&f->c, 5);
+    }
+    cluster_run(&f->c, 300);
+    check(f);
+}
+
+/* The slots of these keys are between 15,400 and 15,500. */
+static void add_documents_near_split(struct fixture *f)
+{
+    add_documents(f, "d:{a}", 30);
+    assert_in_range(node_slot(f->n, BYTES("{a}")), 15401, 15500);
+}
+
+TEST(a_split_and_a_merge_are_invisible_to_searches)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 1);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 100), add_documents_near_split(&f);
+    check(&f);
+    client_sendf(f.k, "SYNOD GROUP SPLIT 0 15400");
+    (void)client_reply(f.k, &f.reply);
+    write_until_boundary(&f, 15400, true, true);
+    expect_reply(&f, "FT._LIST", "ix");
+    client_check(f.k, "HSET d:{a}new n 1", ":1\r\n");
+    long documents = info_number(&f, "num_docs");
+    assert_int_equal(info_number(&f, "indexing"), 0);
+    assert_true(documents > 30);
+    client_check(f.k, "SYNOD GROUP MERGE 0", OK);
+    write_until_boundary(&f, 15400, false, true);
+    tear_down(&f);
+}
+
+TEST(a_split_waits_for_a_backfill_and_survives_a_failover)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 1);
+    add_documents_near_split(&f);
+    client_check(f.k, CREATE, OK);
+    struct node *leader = f.c.member[cluster_leader(&f.c, 0)].node;
+    uint32_t other = cluster_other(&f.c, 0);
+    client_sendf(f.k, "SYNOD GROUP SPLIT 0 15400");
+    for (int i = 0; search_node_of(leader)->documents_backfilled < 40; i++, cluster_run(&f.c, 1))
+        assert_in_range(i, 0, 5000);
+    assert_int_equal(leader->group[0]->slot_hi, SLOT_COUNT);
+    cluster_kill(&f.c, cluster_leader(&f.c, 0));
+    f.k = client_open(&f.c, other), f.n = f.c.member[other].node;
+    write_until_boundary(&f, 15400, true, true);
+    tear_down(&f);
+}
+
+static void remove_states(void *ctx, struct view *v)
+{
+    struct buf row = {0};
+    (void)ctx;
+    for (uint16_t slot = v->slot_lo; slot < v->slot_hi; slot += ROWS_ANCHOR_SLOTS) {
+        anchor_put_head(&row, slot, 1, ROW_STATE);
+        view_del(v, buf_bytes(&row));
+    }
+    buf_deinit(&row);
+}
+
+/* The left group lacks its state rows as if its backfill had not begun. */
+TEST(a_merge_keeps_the_anchor_of_the_right_group)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents_near_split(&f);
+    (void)call(&f, "SYNOD GROUP SPLIT 0 15400");
+    cluster_run(&f.c, 1000);
+    struct leader_write w = {remove_states, .block = true};
+    assert_int_equal(replica_write(f.n->group[0], &w, NULL), SHARD_DONE);
+    client_check(f.k, "SYNOD GROUP MERGE 0", OK);
+    cluster_run(&f.c, 3000);
+    assert_int_equal(f.n->group[0]->slot_hi, SLOT_COUNT);
+    check(&f);
+    client_check(f.k, "FLUSHALL", OK);
+    expect_no_index_rows(&f);
+    tear_down(&f);
+}
+
+/* ---- the catalog ---- */
+
+TEST(a_flush_of_database_0_drops_all_indexes)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 20);
+    run_multi(&f, "SELECT 1;FLUSHDB;FT._LIST;SELECT 0;FT._LIST", "*0\r\n+OK\r\n*1\r\n");
+    run_multi(&f, "HSET d:a n 1;FLUSHDB;HSET d:b n 1;FT._LIST", "*0\r\n");
+    client_check(f.k, "FT.INFO ix", "-Unknown index name\r\n");
+    run_multi(&f, CREATE ";FLUSHALL", "*2\r\n+OK\r\n+OK");
+    client_check(f.k, "FT._LIST", "*0\r\n");
+    expect_no_index_rows(&f);
+    tear_down(&f);
+}
+
+/* The memtable's flush deletes the rows of the earlier ids. */
+TEST(an_index_that_is_created_after_a_flush_has_a_new_id)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    run_multi(&f, "FLUSHALL;" CREATE ";HSET d:a n 1", "*3\r\n+OK\r\n+OK\r\n:1");
+    client_check(f.k, "FLUSHALL", OK);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 20);
+    check(&f);
+    (void)group_flush(f.n->group[0]);
+    cluster_run(&f.c, 500);
+    assert_true(check_now(&f));
+    assert_int_equal(info_number(&f, "num_docs"), 20);
+    tear_down(&f);
+}
+
+TEST(a_dropped_index_is_revived_by_the_same_definition_and_otherwise_removed)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, CREATE, "-Index already exists\r\n");
+    check(&f);
+    client_check(f.k, "FT.DROPINDEX ix", OK);
+    client_check(f.k, "FT.DROPINDEX ix", "-Unknown Index name\r\n");
+    add_documents(&f, "d:", 20);
+    client_check(f.k, CREATE, OK);
+    cluster_run(&f.c, 3000);
+    assert_int_equal(info_number(&f, "num_docs"), 20);
+    assert_int_equal(search_node_of(f.n)->documents_backfilled, 0);
+
+    client_check(f.k, "FT.DROPINDEX ix", OK);
+    client_check(f.k, "FT.CREATE ix PREFIX 1 d:1 SCHEMA n NUMERIC", OK);
+    assert_int_equal(info_number(&f, "num_docs"), 11);
+    client_check(f.k, "FT.DROPINDEX ix", OK);
+    cluster_run(&f.c, 3000);
+    expect_reply(&f, "INFO search", "search_indexes:0\r");
+    expect_no_index_rows(&f);
+    client_check(f.k, "DBSIZE", ":20\r\n");
+    tear_down(&f);
+}
+
+TEST(dd_deletes_all_documents_in_several_transactions)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    add_documents(&f, "d:", 1500), add_documents(&f, "other:", 3);
+    client_check(f.k, "SET d:string 1", OK);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.DROPINDEX ix DD", OK);
+    client_check(f.k, "DBSIZE", ":4\r\n");
+    client_check(f.k, "FT._LIST", "*0\r\n");
+    check(&f);
+    tear_down(&f);
+}
+
+TEST(dd_in_a_transaction_is_atomic_and_sees_its_writes)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 1030);
+    run_multi(&f, "FT.DROPINDEX ix DD", "too many documents");
+    client_check(f.k, "DBSIZE", ":1030\r\n");
+    client_check(f.k, "DEL d:1 d:2 d:3 d:4 d:5 d:6 d:7", ":7\r\n");
+    run_multi(&f, "HSET d:new n 1;SET d:8 string;FT.DROPINDEX ix DD", "+OK\r\n+OK");
+    client_check(f.k, "KEYS *", "*1\r\n$3\r\nd:8\r\n");
+    tear_down(&f);
+}
+
+TEST(the_commands_need_permission_for_all_keys_of_the_prefixes)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, "FT.CREATE wide PREFIX 2 d: r: SCHEMA n NUMERIC", OK);
+    client_check(f.k, "FT.CREATE all SCHEMA n NUMERIC", OK);
+    client_check(f.k, "ACL SETUSER u on >secret +@search ~d:* %R~r:*", OK);
+    client_check(f.k, "AUTH u secret", OK);
+    client_check(f.k, CREATE, OK);
+    expect_reply(&f, "FT.CREATE other PREFIX 1 d SCHEMA n NUMERIC", "covers 'd*'");
+    expect_reply(&f, "FT.INFO wide", "num_docs");
+    expect_reply(&f, "FT.DROPINDEX wide", "covers 'r:*'");
+    expect_reply(&f, "FT.INFO all", "-NOPERM");
+    client_check(f.k, "FT.DROPINDEX ix DD", OK);
+    tear_down(&f);
+}
+
+TEST(the_number_of_indexes_is_limited_and_dropped_ones_make_room)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, "MULTI", OK);
+    for (int i = 0; i < CATALOG_INDEXES_MAX; i++) (void)call(&f, "FT.CREATE %d SCHEMA t TAG", i);
+    assert_int_equal(call(&f, "EXEC").number, CATALOG_INDEXES_MAX);
+    expect_reply(&f, CREATE, "at most 256 indexes");
+    client_check(f.k, "FT.DROPINDEX 7", OK);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "SELECT 1", OK);
+    client_check(f.k, CREATE, "-Cannot create index on db != 0\r\n");
+    tear_down(&f);
+}
+
+TEST_MAIN
