@@ -24,8 +24,9 @@
 
 #include "base/buf.h"
 
-/* The maximum nesting of arrays and objects, as in RedisJSON. It bounds every recursion. */
-#define JSON_DEPTH_MAX 128
+/* The maximum nesting of arrays and objects. It bounds every recursion, and is that of RedisJSON's
+ * parser, which must be able to read an exported document. */
+#define JSON_DEPTH_MAX 127
 
 /* The maximum size of a value in the binary form. */
 #define JSON_BYTES_MAX (32u << 20)

@@ -181,8 +181,8 @@ static bool parse_name(struct parser *p)
 
 static bool parse_container(struct parser *p, uint32_t depth)
 {
-    _Static_assert(JSON_DEPTH_MAX == 128, "the error names the limit");
-    if (depth == JSON_DEPTH_MAX) return fail(p, "recursion limit exceeded (128 levels in synod)");
+    _Static_assert(JSON_DEPTH_MAX == 127, "the error names the limit");
+    if (depth == JSON_DEPTH_MAX) return fail(p, "recursion limit exceeded (127 levels in synod)");
     bool object = *p->at++ == '{';
     int close = object ? '}' : ']';
     size_t opened = jv_open(&p->b, object ? JV_OBJECT : JV_ARRAY);

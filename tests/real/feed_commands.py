@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the write commands on every kind of value under a feed. Each key whose DUMP or expiry time
-changes must have an event, and the copy of each string and hash must be right. `make feed-test`
-runs it.
+changes must have an event, and the copy of each string, hash and JSON document must be right.
+`make feed-test` runs it.
 
 Usage: feed_commands.py SYNOD
 """
@@ -33,17 +33,22 @@ xadd A * a 1; xcfgset A idmp-maxsize 5; xdel A 1-0; xidmprecord A p i 1-0; xseti
 xreadgroup group g c streams A >; xack A g 1-0; xackdel A g ids 1 1-0; xautoclaim A g d 0 0; xclaim A g d 0 1-0
 xdelex A ids 1 1-0; xgroup create A h 0 mkstream; xgroup createconsumer A g d; xgroup delconsumer A g c
 xgroup destroy A g; xgroup setid A g 0; xnack A g fail ids 1 1-0
+json.set A $ 1; json.set A $.n 6; json.mset A $.n 6 C $ 1; json.merge A $.n 7; json.del A; json.forget A $.n; json.clear A $.a
+json.toggle A $.t; json.numincrby A $.n 1; json.nummultby A $.n 2; json.numpowby A $.n 2; json.strappend A $.s "x"
+json.arrappend A $.a 3; json.arrinsert A $.a 0 3; json.arrpop A $.a; json.arrtrim A $.a 1 1
 copy A C; copy A B replace; copy A B db 1; del A B; expire A 8000; expireat A 1; move A 1; persist A; pexpire A 0
 pexpireat A {LATER}000; rename A B; rename A A; renamenx A C; unlink A; sort A alpha store B; restore A 0 DUMP replace
 """.replace("\n", ";")
 # These commands name no key, or have tests of their own.
 NOT_RUN = {"delmatch", "flushall", "flushdb", "function", "idempotent", "job", "migrate", "swapdb", "xrestore"}
+DOCUMENT = 'json.set A $ {"n":5,"t":true,"a":[1,2],"s":"%s"}'
 VALUES = {
     "": "", "n": "set A 5 ex 9000", "long": "setrange A 70000 x", "hll": "pfadd A a",
     "h": "hset A a 1 b 2; hexpire A 9000 fields 1 b", "hh": f"hset A a 1 b 2 z {FAR}" + "".join(f" f{i} 1" for i in range(130)),
     "hhx": f"hset A a 1 b 2 z {FAR * 50}; hexpire A 9000 fields 1 b",
     "l": "rpush A a b", "ll": f"rpush A a b {FAR * 90}", "s": "sadd A a b", "ss": f"sadd A a b {FAR * 50}",
     "z": "zadd A 1 a 2 b", "zz": f"zadd A 1 a 2 b 3 {FAR * 50} 9 y{FAR * 50}",
+    "j": DOCUMENT % "x", "jj": DOCUMENT % (FAR * 700),
     "x": "xadd A 1-0 a 1; xadd A 2-0 a 2; xgroup create A g 0; xreadgroup group g c count 1 streams A >"}
 WAYS = [lambda command: [command],
         lambda command: [("MULTI",), command, *(("SET", f"other{i}", 1) for i in range(3)), ("EXEC",)],
@@ -86,11 +91,11 @@ class Copy:
 
 def states(conn, keys):
     """Returns each key's DUMP, and its type, expiry time and value in the form of Copy.data."""
-    reads = ("DUMP", "TYPE", "PEXPIRETIME", "GET", "HGETALL")
+    reads = ("DUMP", "TYPE", "PEXPIRETIME", "GET", "HGETALL", "JSON.GET")
     replies, result = conn.pipeline([(read, key) for key in keys for read in reads]), {}
     for i, key in enumerate(keys):
-        dump, kind, expire_ms, string, pairs = replies[5 * i:5 * i + 5]
-        value = string if kind == b"string" else dict(zip(pairs[::2], pairs[1::2])) if kind == b"hash" else {}
+        dump, kind, expire_ms, string, pairs, document = replies[len(reads) * i:len(reads) * (i + 1)]
+        value = dict(zip(pairs[::2], pairs[1::2])) if kind == b"hash" else {b"string": string, b"ReJSON-RL": document}.get(kind, {})
         result[key] = dump, (kind, max(expire_ms, -1), value)
     return result
 

@@ -12,7 +12,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#define ERR_TOO_DEEP "ERR recursion limit exceeded (a document has at most 128 levels in synod)"
+#define ERR_TOO_DEEP "ERR recursion limit exceeded (a document has at most 127 levels in synod)"
 #define ERR_NUMERIC  "ERR numeric overflow"
 
 struct edit;
