@@ -24,6 +24,7 @@ foreach name : [
   'client_bus',
   'clients',
   'clock',
+  'search_query',
   'colocation',
   'commit_ts',
   'contain',

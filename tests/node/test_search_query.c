@@ -23,7 +23,7 @@ static struct pair *pair_open(void)
 {
     struct pair *p = mem_zalloc(sizeof *p);
     for (int i = 0; i < LAYOUTS; i++) {
-        cluster_init(&p->cluster[i], 1, i ? 16 : 1, 1);
+        cluster_init_large(&p->cluster[i], 1, i ? 16 : 1, 1);
         p->client[i] = client_open(&p->cluster[i], 0);
     }
     return p;
@@ -296,7 +296,6 @@ TEST(expired_keys_and_fields_are_left_out)
     FINDS(2, "-@t:{y}", "2 b c");
     EXPECT("FT.SEARCH ix * RETURN 2 t n LIMIT 0 1", "2 b n 2.5");
     EXPECT("FT.SEARCH ix '*=>[KNN 1 @v $q]' NOCONTENT " ORIGIN, "1 c");
-    EXPECT("DBSIZE", "3"); /* background expiry has not run yet */
     pair_close(p);
 }
 

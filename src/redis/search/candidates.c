@@ -16,7 +16,7 @@ struct planner {
     struct index_rows *rows;
     const struct matcher *matcher;
     bool has_ranges;
-    struct key_set *out;
+    struct doc_set *out;
 };
 
 static bool each_posting(struct index_rows *r, const struct query_node *n, rows_each *each,
@@ -80,7 +80,7 @@ static bool add_candidate(void *ctx, struct bytes key, struct bytes value)
 {
     struct planner *p = ctx;
     (void)value;
-    return key_set_add(p->matcher->view, p->out, key, 0);
+    return doc_set_add(p->matcher->view, p->out, key, 0);
 }
 
 static void collect(struct planner *p, const struct query_node *n)
@@ -89,13 +89,13 @@ static void collect(struct planner *p, const struct query_node *n)
     for (const struct query_node *c = n->child; c; c = c->next) collect(p, c);
     if (n->kind == QUERY_TERMS && n->postings) (void)each_posting(p->rows, n, add_candidate, p);
     if (n->kind != QUERY_VECTOR) return;
-    const struct key_set *near = &p->matcher->in_range[n->index];
+    const struct doc_set *near = &p->matcher->in_range[n->index];
     for (size_t i = 0; i < near->count; i++)
         if (!add_candidate(p, near->item[i].key, (struct bytes){0})) break;
 }
 
 bool candidates_find(struct index_rows *r, const struct matcher *m, bool has_ranges,
-                     struct key_set *out)
+                     struct doc_set *out)
 {
     struct planner p = {r, m, has_ranges, out};
     struct view *v = m->view;
@@ -107,7 +107,7 @@ bool candidates_find(struct index_rows *r, const struct matcher *m, bool has_ran
         cap = cap * CAP_GROWTH < cap_max ? cap * CAP_GROWTH : cap_max;
     }
     collect(&p, m->query->root);
-    return key_set_seal(v, out) && !r->view->missed;
+    return doc_set_seal(v, out) && !r->view->missed;
 }
 
 /* ---- document frequencies ---- */

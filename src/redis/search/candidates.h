@@ -13,7 +13,7 @@
  * set. Also returns false if a scan of all records is cheaper, or if the keys may not fit into the
  * view's memory. */
 bool candidates_find(struct index_rows *r, const struct matcher *m, bool has_ranges,
-                     struct key_set *out);
+                     struct doc_set *out);
 /* Sets *count to the number of documents that have a posting of a QUERY_WORD node. */
 bool candidates_count(struct index_rows *r, const struct query_node *word, uint64_t *count);
 

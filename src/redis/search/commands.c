@@ -1,6 +1,7 @@
 /* The rows of the FT.* commands in the command table. */
 #include "redis/command/tables.h"
 #include "redis/search/manage.h"
+#include "redis/search/search.h"
 
 #define SEARCH(name, arity, flags, function, complexity, summary, syntax)                          \
     {                                                                                              \
@@ -21,6 +22,12 @@ const struct command search_commands[] = {
            "Drops a search index, and with DD deletes its documents", "index [DD]"),
     SEARCH("ft.info", 2, CMD_READONLY, ft_info, "O(G) where G is the number of groups",
            "Returns the schema, size and progress of a search index", "index"),
+    SEARCH("ft.search", -3, CMD_READONLY, ft_search,
+           "O(G + N) where G is the number of groups and N the matches of the rarest clause",
+           "Returns the documents of a search index that match a query",
+           "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count field [field ...]] "
+           "[SORTBY field [ASC | DESC]] [LIMIT offset count] "
+           "[PARAMS count name value [name value ...]] [DIALECT dialect]"),
     {"ft-purge", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE, .fn = ft_purge,
      .group = "cluster", .since = "synod 0.11", .complexity = "O(N)",
      .summary = "Removes dropped search indexes", .syntax = ""},

@@ -407,7 +407,7 @@ static bool reply(struct search *s, void *state, struct reply *out)
 const struct search_ops search_ops_search = {
     sizeof(struct ft_search), parse, visit, flush, merge, reply, deinit};
 
-void search_cmd_search(struct view *v, const struct cmd_args *a, struct reply *out)
+void ft_search(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     search_run(v, a, out, SEARCH_FT_SEARCH);
 }

@@ -14,7 +14,7 @@
 
 void matcher_deinit(struct matcher *m)
 {
-    for (int i = 0; i < QUERY_VECTORS_MAX; i++) key_set_deinit(m->view, &m->in_range[i]);
+    for (int i = 0; i < QUERY_VECTORS_MAX; i++) doc_set_deinit(m->view, &m->in_range[i]);
     buf_deinit(&m->positions), buf_deinit(&m->cursors);
 }
 
@@ -221,7 +221,7 @@ static bool matches_any(struct matcher *m, const struct query_node *n, double *s
 
 static bool matches_vector(struct matcher *m, const struct query_node *n)
 {
-    const struct keyed *item = key_set_find(&m->in_range[n->index], m->key);
+    const struct keyed *item = doc_set_find(&m->in_range[n->index], m->key);
     if (!item || !record_has_field(m->record, m->query->vector[n->index].field)) return false;
     m->distance[n->index] = item->distance;
     return true;

@@ -8,7 +8,7 @@
 #ifndef SYNOD_REDIS_SEARCH_MATCH_H
 #define SYNOD_REDIS_SEARCH_MATCH_H
 
-#include "redis/search/key_set.h"
+#include "redis/search/doc_set.h"
 #include "redis/search/query.h"
 #include "redis/search/record.h"
 
@@ -22,7 +22,7 @@ struct matcher {
     const double *idf;
     double average_length;
     /* For each VECTOR_RANGE, the documents within its radius. */
-    struct key_set in_range[QUERY_VECTORS_MAX];
+    struct doc_set in_range[QUERY_VECTORS_MAX];
     /* The results of match_record. A distance is NAN unless its VECTOR_RANGE has matched. */
     double score, distance[QUERY_VECTORS_MAX];
     struct bytes key, record;      /* private */

@@ -91,17 +91,17 @@ static bool run_round(struct coordinator *c, enum scatter_kind kind, bool last, 
 static bool list_changed_keys(struct coordinator *c)
 {
     struct search *s = &c->run.search;
-    struct key_set keys = {0};
+    struct doc_set keys = {0};
     struct key_change change;
     if (!view_work(s->view, s->view->effects.size / 4)) return false;
     for (struct changes list = changes_of(buf_bytes(&s->view->effects));
          changes_next(&list, &change);)
         if (change.kind != CHANGE_WIPED && change.db == 0 && schema_covers(s->schema, change.key) &&
-            !key_set_add(s->view, &keys, change.key, 0))
+            !doc_set_add(s->view, &keys, change.key, 0))
             break;
-    if (key_set_seal(s->view, &keys) && !MUTANT(search_ignores_own_writes))
-        key_set_write(&keys, &c->changed);
-    key_set_deinit(s->view, &keys);
+    if (doc_set_seal(s->view, &keys) && !MUTANT(search_ignores_own_writes))
+        doc_set_write(&keys, &c->changed);
+    doc_set_deinit(s->view, &keys);
     c->run.request.changed = buf_bytes(&c->changed);
     return view_allocates(s->view, 3 * c->changed.size);
 }
@@ -248,8 +248,7 @@ void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
     struct search_run *r = &c.run;
     struct schema *schema = catalog_open(v, a->v[1], &r->request.index_id);
     if (!schema) {
-        int shown =
-            a->v[1].size < CATALOG_NAME_BYTES_MAX ? (int)a->v[1].size : CATALOG_NAME_BYTES_MAX;
+        int shown = a->v[1].size < SCHEMA_NAME_MAX ? (int)a->v[1].size : SCHEMA_NAME_MAX;
         if (!v->missed) reply_errorf(out, "%.*s: no such index", shown, (const char *)a->v[1].data);
         return;
     }

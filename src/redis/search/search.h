@@ -78,7 +78,7 @@ extern const struct search_ops search_ops_search, search_ops_aggregate;
 /* Runs a command whose arguments are its name, an index, a query and options. */
 void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command);
-cmd_fn search_cmd_search; /* FT.SEARCH */
+cmd_fn ft_search; /* FT.SEARCH */
 /* Repeats the search for only these keys, given as blobs, and merges its answers. They have
  * contents. */
 bool search_reload(struct search *s, struct bytes keys);

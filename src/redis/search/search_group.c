@@ -21,13 +21,13 @@ struct group_search {
     struct schema *schema;
     struct index_rows rows;
     struct view *temporary; /* NULL if the rows are stored */
-    struct key_set changed; /* the keys to leave out */
+    struct doc_set changed; /* the keys to leave out */
     struct record_parts parts;
     struct matcher matcher;
     double *statistics;
     uint64_t work_before;
     /* Unless `narrowed` is false, only these keys can match. */
-    struct key_set candidates;
+    struct doc_set candidates;
     bool narrowed;
     uint64_t visited, hidden;
 };
@@ -133,7 +133,7 @@ static bool open_temporary_rows(struct group_search *g, bool overlay)
     for (size_t i = 0; overlay && i < g->changed.count; i++)
         if (object_get_stored(v, 0, g->changed.item[i].key, &o) == OBJECT_OK)
             (void)index_temporarily(g, 0, &o);
-    if (overlay) key_set_deinit(v, &g->changed);
+    if (overlay) doc_set_deinit(v, &g->changed);
     if (has_stopped(g)) return false;
     rows_close(&g->rows);
     (void)rows_open(&g->rows, t, g->schema, g->run.request.index_id);
@@ -152,7 +152,7 @@ static bool open_group(struct group_search *g, struct bytes request, bool overla
     if (!view_work(g->view, 5000 + q->definition.size * 20)) return false;
     s->schema = g->schema = schema_parse(q->definition, &g->run.error);
     g->matcher = (struct matcher){g->view, g->schema, &g->run.query};
-    if (!g->schema || !key_set_read(g->view, &g->changed, q->changed)) return false;
+    if (!g->schema || !doc_set_read(g->view, &g->changed, q->changed)) return false;
     if (q->args.size && !(decode_args(s, q->args) && search_run_parse(&g->run))) return false;
     if (!overlay && !catalog_read_local(g->view, &catalog)) return false;
     if (overlay || !catalog_find_id(&catalog, q->index_id, &entry))
@@ -165,7 +165,7 @@ static void close_group(struct group_search *g)
     search_run_deinit(&g->run);
     rows_close(&g->rows);
     if (g->matcher.view) matcher_deinit(&g->matcher);
-    key_set_deinit(g->view, &g->changed), key_set_deinit(g->view, &g->candidates);
+    doc_set_deinit(g->view, &g->changed), doc_set_deinit(g->view, &g->candidates);
     record_parts_deinit(&g->parts);
     if (g->temporary) view_deinit(g->temporary);
     mem_free(g->temporary), mem_free(g->statistics), mem_free(g->run.search.args.v);
@@ -225,7 +225,7 @@ static bool is_visible(struct group_search *g, struct bytes key, struct bytes *r
     struct view *v = g->view;
     struct object o;
     uint64_t fields;
-    if (!record->size || (key_set_find(&g->changed, key) && !MUTANT(search_keeps_overwritten)))
+    if (!record->size || (doc_set_find(&g->changed, key) && !MUTANT(search_keeps_overwritten)))
         return false;
     if (!scatter_is_expired(v, key, record_expire_ms(*record)) || MUTANT(search_shows_expired))
         return !v->missed;
@@ -273,7 +273,7 @@ static bool count_hidden(void *ctx, struct bytes key, struct bytes value)
 {
     struct group_search *g = ctx;
     (void)value;
-    g->hidden += !key_set_find(&g->changed, key) && !accepts_key(g, key);
+    g->hidden += !doc_set_find(&g->changed, key) && !accepts_key(g, key);
     return !has_stopped(g);
 }
 
@@ -310,13 +310,13 @@ static void visit_matches(struct group_search *g)
 
 struct neighbours {
     struct group_search *group;
-    struct key_set *set;
+    struct doc_set *set;
 };
 
 static void add_neighbour(void *ctx, struct bytes key, double distance)
 {
     struct neighbours *n = ctx;
-    (void)key_set_add(n->group->view, n->set, key, distance);
+    (void)doc_set_add(n->group->view, n->set, key, distance);
 }
 
 static bool accepts_neighbour(void *ctx, struct bytes key)
@@ -326,7 +326,7 @@ static bool accepts_neighbour(void *ctx, struct bytes key)
 
 /* A KNN clause finds only matching documents, and a range finds all within its radius. */
 static bool find_neighbours(struct group_search *g, const struct query_vector *clause,
-                            struct key_set *out)
+                            struct doc_set *out)
 {
     struct neighbours n = {g, out};
     struct buf keys = {0};
@@ -345,7 +345,7 @@ static bool find_neighbours(struct group_search *g, const struct query_vector *c
                              .ctx = &n};
     if (!has_stopped(g) && clause->k) (void)vector_search(&g->rows, g->view, &q);
     buf_deinit(&keys);
-    return !has_stopped(g) && key_set_seal(g->view, out);
+    return !has_stopped(g) && doc_set_seal(g->view, out);
 }
 
 /* Replaces the answer that begins at `start` with the run's error. */
@@ -370,7 +370,7 @@ static void answer_hit(struct search_run *r, const struct search_hit *hit, struc
 static void answer_nearest(struct group_search *g, struct buf *answer)
 {
     struct search_run *r = &g->run;
-    struct key_set nearest = {0};
+    struct doc_set nearest = {0};
     struct buf part = {0};
     struct search_hit hit;
     struct bytes record;
@@ -384,7 +384,7 @@ static void answer_nearest(struct group_search *g, struct buf *answer)
         search_put_double(answer, n->distance);
         buf_blob(answer, n->key), buf_blob(answer, buf_bytes(&part));
     }
-    key_set_deinit(g->view, &nearest);
+    doc_set_deinit(g->view, &nearest);
     buf_deinit(&part);
 }
 
@@ -394,11 +394,11 @@ static bool narrow_to_given_keys(struct group_search *g)
 {
     const struct search_run *r = &g->run;
     if (r->request.flags & SEARCH_RELOADS)
-        return g->narrowed = true, key_set_read(g->view, &g->candidates, r->request.reloaded);
+        return g->narrowed = true, doc_set_read(g->view, &g->candidates, r->request.reloaded);
     g->narrowed = r->in_keys.count > 0;
     for (uint32_t i = 0; i < r->in_keys.count; i++)
-        if (!key_set_add(g->view, &g->candidates, r->in_keys.v[i], 0)) break;
-    return key_set_seal(g->view, &g->candidates);
+        if (!doc_set_add(g->view, &g->candidates, r->in_keys.v[i], 0)) break;
+    return doc_set_seal(g->view, &g->candidates);
 }
 
 /* Chooses the candidates, and evaluates each VECTOR_RANGE for them. */

@@ -154,11 +154,11 @@ bool search_parse_query(struct search *s)
 bool search_run_parse(struct search_run *r)
 {
     struct search *s = &r->search;
-    if (r->request.command >= SEARCH_COMMANDS || s->args.count < 3) return search_fail_malformed(s);
+    r->ops = r->request.command < SEARCH_COMMANDS ? commands[r->request.command] : NULL;
+    if (!r->ops || s->args.count < 3) return search_fail_malformed(s);
     s->dialect = 1;
     s->defers_contents = r->request.flags & SEARCH_DEFERS_CONTENTS;
     r->options.slop = QUERY_ANY_SLOP;
-    r->ops = commands[r->request.command];
     r->state = mem_zalloc(r->ops->state_size);
     return view_work(s->view, (uint64_t)s->args.count * 100) && r->ops->parse(s, r->state);
 }

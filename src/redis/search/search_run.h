@@ -13,7 +13,7 @@
 #define SYNOD_REDIS_SEARCH_SEARCH_RUN_H
 
 #include "redis/search/document.h"
-#include "redis/search/key_set.h"
+#include "redis/search/doc_set.h"
 #include "redis/search/query.h"
 #include "redis/search/search.h"
 

@@ -1,20 +1,20 @@
-#include "redis/search/key_set.h"
+#include "redis/search/doc_set.h"
 
 #include "base/mem.h"
 
 #include <stdlib.h>
 
-void key_set_deinit(struct view *v, struct key_set *s)
+void doc_set_deinit(struct view *v, struct doc_set *s)
 {
     view_frees(v, s->charged);
     mem_free(s->item);
     buf_deinit(&s->added);
-    *s = (struct key_set){0};
+    *s = (struct doc_set){0};
 }
 
-bool key_set_add(struct view *v, struct key_set *s, struct bytes key, double distance)
+bool doc_set_add(struct view *v, struct doc_set *s, struct bytes key, double distance)
 {
-    /* A buffer may have twice its size, and the charge also covers key_set_write. */
+    /* A buffer may have twice its size, and the charge also covers doc_set_write. */
     size_t size = sizeof *s->item + 3 * (key.size + sizeof distance);
     s->charged += size;
     if (!view_allocates(v, size) || !view_work(v, 20 + key.size / 8)) return false;
@@ -29,7 +29,7 @@ static int compare_keys(const void *a, const void *b)
     return bytes_compare(((const struct keyed *)a)->key, ((const struct keyed *)b)->key);
 }
 
-bool key_set_seal(struct view *v, struct key_set *s)
+bool doc_set_seal(struct view *v, struct doc_set *s)
 {
     size_t added = s->count;
     s->count = 0;
@@ -47,21 +47,21 @@ bool key_set_seal(struct view *v, struct key_set *s)
     return true;
 }
 
-bool key_set_read(struct view *v, struct key_set *s, struct bytes blobs)
+bool doc_set_read(struct view *v, struct doc_set *s, struct bytes blobs)
 {
     for (struct reader r = reader_of(blobs); reader_remaining(&r);) {
         struct bytes key = reader_blob(&r);
-        if (r.bad || !key_set_add(v, s, key, 0)) break;
+        if (r.bad || !doc_set_add(v, s, key, 0)) break;
     }
-    return key_set_seal(v, s);
+    return doc_set_seal(v, s);
 }
 
-void key_set_write(const struct key_set *s, struct buf *blobs)
+void doc_set_write(const struct doc_set *s, struct buf *blobs)
 {
     for (size_t i = 0; i < s->count; i++) buf_blob(blobs, s->item[i].key);
 }
 
-const struct keyed *key_set_find(const struct key_set *s, struct bytes key)
+const struct keyed *doc_set_find(const struct doc_set *s, struct bytes key)
 {
     struct keyed wanted = {key, 0};
     return s->count ? bsearch(&wanted, s->item, s->count, sizeof wanted, compare_keys) : NULL;
