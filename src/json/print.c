@@ -12,13 +12,17 @@ struct printer {
     uint64_t ns; /* the time that has not been charged yet */
 };
 
+static bool spend(struct printer *p, uint64_t ns)
+{
+    if ((p->ns += ns) <= CHARGE_EVERY_NS) return true;
+    ns = p->ns;
+    p->ns = 0;
+    return jv_charge(p->meter, ns, 0);
+}
+
 static bool put(struct printer *p, struct bytes text)
 {
-    p->ns += 5 + text.size;
-    if (p->ns > CHARGE_EVERY_NS) {
-        if (!jv_charge(p->meter, p->ns, 0)) return false;
-        p->ns = 0;
-    }
+    if (!spend(p, 5 + text.size)) return false;
     p->size += text.size;
     if (!p->out) return true;
     if (!jv_reserve(p->out, text.size, p->meter)) return false;
@@ -42,7 +46,7 @@ static bool put_escape(struct printer *p, uint8_t c)
 static bool print_string(struct printer *p, struct bytes text)
 {
     size_t from = 0;
-    if (!put(p, BYTES("\""))) return false;
+    if (!spend(p, text.size) || !put(p, BYTES("\""))) return false;
     for (size_t i = 0; i < text.size; i++) {
         uint8_t c = text.data[i];
         if (c >= ' ' && c != '"' && c != '\\') continue;

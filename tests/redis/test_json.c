@@ -284,6 +284,26 @@ TEST(set_keeps_the_expiry_and_del_keeps_the_order)
     world_deinit(&w);
 }
 
+TEST(a_path_cannot_create_a_name_that_is_not_utf8)
+{
+    WORLD(w);
+    CHECK(&w, "json.set k $ {}", "OK");
+    CHECK(&w, "json.set k .\377 1", "ERR the path is not valid UTF-8");
+    CHECK(&w, "json.get k $ $.\377", "ERR the path is not valid UTF-8");
+    CHECK_FAILS(&w, "json.merge k $['\\ud800'] 1", "ERR");
+    CHECK(&w, "json.get k", "'{}'");
+    world_deinit(&w);
+}
+
+TEST(a_layout_cannot_make_a_reply_of_any_size)
+{
+    WORLD(w);
+    w.unchecked = true;
+    CHECK(&w, "json.set k $ [[[[[[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]]]]]]", "OK");
+    assert_non_null(strstr(run(&w, "json.get k indent %0200000d", 0), "64 MiB for a reply"));
+    world_deinit(&w);
+}
+
 TEST(an_error_at_a_later_match_changes_nothing)
 {
     static const char *const lines[] = {"json.numincrby k $..n 1",

@@ -13,7 +13,8 @@
 bool json_document_get(struct view *v, const struct object *o, struct buf *scratch,
                        struct bytes *out)
 {
-    return string_value_get(v, o, scratch, out);
+    /* Work on a long document follows, so the command is offloaded before it copies the chunks. */
+    return (!o->objid || view_work(v, o->count)) && string_value_get(v, o, scratch, out);
 }
 
 static bool charge_view(void *ctx, uint64_t ns, size_t bytes)

@@ -7,7 +7,10 @@
 #define REPLY_DEPTH_MAX    (REPLY_PARSE_DEPTH_MAX - 8)
 #define REPLY_DOUBLE_NS    2000
 #define REPLY_SCALAR_BYTES 32
-#define PATH_SHOWN_MAX     200
+#define RESULT_BYTES_MAX   (64u << 20)
+#define ERR_RESULT_TOO_LARGE                                                                       \
+    "ERR the result exceeds maximum allowed size (32 MiB for a JSON document, 64 MiB for a reply)"
+#define PATH_SHOWN_MAX 200
 
 struct json_call json_call_begin(struct view *v, struct reply *out)
 {
@@ -62,6 +65,8 @@ bool json_call_compile(struct json_call *c, struct bytes text)
     c->path_text = text;
     buf_clear(&c->text);
     if (!view_work(c->v, 200 + size * JPATH_COMPILE_NS_PER_BYTE)) return false;
+    if (text.size == size && jv_utf8_prefix(text) != size)
+        return json_call_fail(c, JSON_ERR_PATH_UTF8);
     size_t memory = size * JPATH_COMPILE_BYTES_PER_BYTE;
     if (memory > c->path_memory && !view_allocates(c->v, memory - c->path_memory)) return false;
     if (memory > c->path_memory) c->path_memory = memory;
@@ -120,8 +125,7 @@ bool json_call_select(struct json_call *c, enum json_selection which)
 bool json_call_reserve(struct json_call *c, struct jv_builder *b, size_t size)
 {
     /* A reply may repeat parts of the document, so only json_write.c applies the exact limit. */
-    if (b->out.size + size > 2 * (size_t)JSON_BYTES_MAX)
-        return json_call_fail(c, "ERR " JSON_TOO_LARGE);
+    if (b->out.size + size > RESULT_BYTES_MAX) return json_call_fail(c, ERR_RESULT_TOO_LARGE);
     return view_work(c->v, 20 + size / 4) && jv_builder_reserve(b, size, &c->meter);
 }
 
@@ -168,6 +172,14 @@ static void reply_nested(struct json_call *c, struct bytes value, enum json_form
     }
 }
 
+/* Stops a text that no reply can hold, because a layout can multiply its size without limit. */
+static bool charge_text(void *ctx, uint64_t ns, size_t bytes)
+{
+    struct json_call *c = ctx;
+    if (c->text.capacity + bytes > RESULT_BYTES_MAX) return json_call_fail(c, ERR_RESULT_TOO_LARGE);
+    return jv_charge(&c->meter, ns, bytes);
+}
+
 void json_call_reply(struct json_call *c, struct bytes value, enum json_format format,
                      const struct jv_layout *layout)
 {
@@ -178,7 +190,7 @@ void json_call_reply(struct json_call *c, struct bytes value, enum json_format f
     if (!json_call_may_continue(c)) return;
     if (as_text) {
         buf_clear(&c->text);
-        if (jv_print_metered(value, layout, &c->meter, &c->text))
+        if (jv_print_metered(value, layout, &(struct jv_meter){charge_text, c}, &c->text))
             reply_bulk(c->out, buf_bytes(&c->text));
         return;
     }

@@ -98,6 +98,8 @@ static uint32_t offset_of(const struct edit *e, struct bytes node)
 static bool collect_targets(struct edit *e)
 {
     size_t matches = json_call_count(e->c), count = 0, distinct = 0;
+    bool ascending = true;
+    /* The charge also covers the searches of result_of. */
     if (!view_sorts(e->c->v, matches)) return false;
     if (!jv_reserve(&e->targets, (matches + 1) * sizeof *e->next, &e->c->meter)) return false;
     struct target *t = (struct target *)e->targets.data;
@@ -105,7 +107,8 @@ static bool collect_targets(struct edit *e)
         struct bytes node = json_call_match(e->c, i);
         if (e->op->types & TYPE(jv_type_of(node))) t[count++] = (struct target){offset_of(e, node)};
     }
-    qsort(t, count, sizeof *t, compare_targets);
+    for (size_t i = 1; ascending && i < count; i++) ascending = t[i - 1].at <= t[i].at;
+    if (!ascending) qsort(t, count, sizeof *t, compare_targets);
     for (size_t i = 0; i < count; i++)
         if (!distinct || t[i].at != t[distinct - 1].at) t[distinct++] = t[i];
     e->next = t;
@@ -345,6 +348,7 @@ static bool create_member(struct edit *e)
         return json_call_fail(c, "ERR wrong static path: only a path of single names and indexes "
                                  "can create a member");
     if (!jpath_last_name(c->path, &name)) return json_call_fail(c, "ERR array index out of range");
+    if (jv_utf8_prefix(name) != name.size) return json_call_fail(c, JSON_ERR_PATH_UTF8);
     return json_call_select(c, JSON_PARENTS) && apply(e, &adding);
 }
 
