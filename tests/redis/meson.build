@@ -28,3 +28,4 @@ heap_dep = declare_dependency(sources: files('heap.c'),
 test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', link_with: grammar_lib,
   dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit', timeout: 300)
 test('redis_memory', executable('test_memory', 'test_memory.c', dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')
+test('redis_aggregate', executable('test_aggregate', 'test_aggregate.c', dependencies: world_dep), suite: 'unit')

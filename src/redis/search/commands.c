@@ -12,6 +12,14 @@
 const struct command search_commands[] = {
     SEARCH("ft._list", 1, CMD_READONLY, ft_list, "O(N) where N is the number of indexes",
            "Returns the names of the search indexes", ""),
+    SEARCH("ft.aggregate", -3, CMD_READONLY, ft_aggregate,
+           "O(G + N log N) where G is the number of groups and N the number of matches",
+           "Transforms, groups and sorts the documents of a search index that match a query",
+           "index query [ADDSCORES] [LOAD count field [field ...]] [APPLY expression AS name] "
+           "[FILTER expression] [GROUPBY count property [property ...] "
+           "[REDUCE function count [argument ...] [AS name]]] "
+           "[SORTBY count property [ASC | DESC] [MAX count]] [LIMIT offset count] "
+           "[PARAMS count name value [name value ...]] [DIALECT dialect]"),
     SEARCH("ft.create", -5, CMD_WRITE | CMD_DENYOOM, ft_create,
            "O(G) where G is the number of groups; existing keys are indexed in the background",
            "Creates a search index on hashes or JSON documents",

@@ -273,7 +273,7 @@ static bool load_contents(struct search *s, struct ft_search *f, const struct se
         const struct column *c = column_at(f, i);
         bool found;
         buf_clear(&f->value);
-        if (!search_load(s, hit, &c->field, false, &f->value, &found)) return false;
+        if (!search_load(s, hit, &c->field, NULL, &f->value, &found)) return false;
         if (found && !put_field(f, c->name, buf_bytes(&f->value))) return false;
     }
     return !f->returns_all || search_load_all(s, hit->key, put_other_field, f);

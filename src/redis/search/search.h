@@ -79,6 +79,7 @@ extern const struct search_ops search_ops_search, search_ops_aggregate;
 void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command);
 cmd_fn ft_search; /* FT.SEARCH */
+cmd_fn ft_aggregate;
 /* Repeats the search for only these keys, given as blobs, and merges its answers. They have
  * contents. */
 bool search_reload(struct search *s, struct bytes keys);
@@ -90,6 +91,8 @@ scatter_answer_fn search_answer_counts, search_answer_search;
 /* Records the text of the error reply, with its code, unless there is one already. Returns false.
  */
 bool search_fail(struct search *s, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Like view_work, but also fails once the search has exceeded its TIMEOUT. */
+bool search_work(struct search *s, uint64_t ns);
 /* Fails because a peer's message cannot be decoded. */
 bool search_fail_malformed(struct search *s);
 
@@ -119,11 +122,12 @@ struct search_field {
  * it after search_parse_query. `name` has no @, and must outlive `out`. */
 bool search_field_open(struct search *s, struct bytes name, struct search_field *out);
 
-/* Appends the value as the text that clients receive, and sets *found. Numeric fields and distances
- * have 12 digits, unless `exact` is set. Uses only the key and distances of `hit`, so `flush` may
- * call it too. */
+/* Appends the value as the text that clients receive, and sets *found. Uses only the key and
+ * distances of `hit`, so `flush` may call it too. A command that computes with the value passes
+ * `number`, which it has set to NAN. A number is then stored there instead of being printed, and a
+ * JSON value is the first match in every dialect. */
 bool search_load(struct search *s, const struct search_hit *hit, const struct search_field *f,
-                 bool exact, struct buf *text, bool *found);
+                 double *number, struct buf *text, bool *found);
 /* Calls `each` for every field of a hash, or once for a JSON document with the name $. */
 typedef bool search_each_field(void *ctx, struct bytes name, struct bytes value);
 bool search_load_all(struct search *s, struct bytes key, search_each_field *each, void *ctx);

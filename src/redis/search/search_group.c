@@ -25,7 +25,6 @@ struct group_search {
     struct record_parts parts;
     struct matcher matcher;
     double *statistics;
-    uint64_t work_before;
     /* Unless `narrowed` is false, only these keys can match. */
     struct doc_set candidates;
     bool narrowed;
@@ -35,13 +34,7 @@ struct group_search {
 static bool has_stopped(struct group_search *g)
 {
     if (g->temporary && g->temporary->refused) view_refuse(g->view, g->temporary->refused);
-    if (g->view->missed || g->run.error.size) return true;
-    if (g->run.timeout_ms && (g->view->work - g->work_before) / 1000000 >= g->run.timeout_ms)
-        return !search_fail(&g->run.search,
-                            "ERR Timeout limit was reached: the search needs more than %llu ms of "
-                            "CPU time in one group; narrow the query",
-                            (unsigned long long)g->run.timeout_ms);
-    return false;
+    return g->run.error.size || !search_work(&g->run.search, 0);
 }
 
 /* ---- requests ---- */
@@ -428,7 +421,7 @@ static void answer_search(struct group_search *g, struct buf *answer)
 static void answer_request(struct view *v, enum scatter_kind kind, bool overlay,
                            struct bytes request, struct buf *answer)
 {
-    struct group_search g = {.run.search.view = v, .view = v, .work_before = v->work};
+    struct group_search g = {.run.search.view = v, .view = v};
     size_t start = answer->size, memory = v->memory;
     buf_u8(answer, 0);
     if (open_group(&g, request, overlay))

@@ -32,11 +32,12 @@ void search_print_number(struct buf *text, double number)
         buf_printf(text, "%.12g", isnan(number) ? NAN : number);
 }
 
-static void put_number(struct buf *text, double number, bool exact)
+static void put_number(struct buf *text, double number, double *unprinted)
 {
-    char digits[BYTES_DOUBLE_MAX];
-    if (exact) return buf_append(text, digits, bytes_put_double(digits, number));
-    search_print_number(text, number);
+    if (unprinted)
+        *unprinted = number;
+    else
+        search_print_number(text, number);
 }
 
 static bool compile_path(struct search *s, struct bytes text, struct search_field *out)
@@ -97,7 +98,8 @@ struct loader {
     struct search *search;
     const struct search_field *field;
     struct buf *text;
-    bool exact, found;
+    double *number;
+    bool found;
 };
 
 static bool put_json(struct search *s, struct bytes value, struct buf *text)
@@ -126,7 +128,7 @@ static bool load_hash_field(void *ctx, struct bytes value)
     if (field < 0 || l->search->schema->field[field].type != FIELD_NUMERIC ||
         !term_parse_number(value, &number))
         return put_string(l->search, value, l->text);
-    put_number(l->text, number, l->exact);
+    put_number(l->text, number, l->number);
     return false;
 }
 
@@ -139,8 +141,8 @@ static bool load_first_match(void *ctx, struct bytes value)
         (void)put_string(l->search, jv_string(value), l->text);
     else if (type == JV_TRUE || type == JV_FALSE)
         buf_u8(l->text, type == JV_TRUE ? '1' : '0');
-    else if (type == JV_DOUBLE)
-        put_number(l->text, jv_number(value), l->exact);
+    else if (type == JV_DOUBLE || (type == JV_INTEGER && l->number))
+        put_number(l->text, jv_number(value), l->number);
     else if (l->found)
         (void)put_json(l->search, value, l->text);
     return false;
@@ -157,16 +159,16 @@ static bool load_each_match(void *ctx, struct bytes value)
 }
 
 bool search_load(struct search *s, const struct search_hit *hit, const struct search_field *f,
-                 bool exact, struct buf *text, bool *found)
+                 double *number, struct buf *text, bool *found)
 {
-    struct loader l = {s, f, text, exact};
+    struct loader l = {s, f, text, number};
     *found = f->distance >= 0 && !isnan(hit->distance[f->distance]);
-    if (*found) put_number(text, hit->distance[f->distance], exact);
+    if (*found) put_number(text, hit->distance[f->distance], number);
     if (!view_work(s->view, NUMBER_NS) || f->distance >= 0) return !s->view->missed;
 
     struct document *d = open_document(s, hit->key);
     if (!d) return false;
-    bool wraps = s->schema->on_json && s->dialect >= WRAPPING_DIALECT;
+    bool wraps = s->schema->on_json && s->dialect >= WRAPPING_DIALECT && !number;
     jpath_each *each = wraps ? load_each_match : f->path ? load_first_match : load_hash_field;
     size_t memory = s->view->memory;
     bool done = document_each(d, f->source, f->path, each, &l);

@@ -13,6 +13,7 @@ _Static_assert(SEARCH_DISTANCES_MAX == QUERY_VECTORS_MAX, "each vector clause ha
 
 static const struct search_ops *const commands[SEARCH_COMMANDS] = {
     [SEARCH_FT_SEARCH] = &search_ops_search,
+    [SEARCH_FT_AGGREGATE] = &search_ops_aggregate,
 };
 
 bool search_fail(struct search *s, const char *format, ...)
@@ -24,6 +25,17 @@ bool search_fail(struct search *s, const char *format, ...)
     va_end(args);
     if (!search_run_of(s)->error.size) buf_printf(&search_run_of(s)->error, "%s", text);
     return false;
+}
+
+bool search_work(struct search *s, uint64_t ns)
+{
+    struct search_run *r = search_run_of(s);
+    if (!view_work(s->view, ns)) return false;
+    return !r->timeout_ms || s->view->work - r->work_before < r->timeout_ms * 1000000 ||
+           search_fail(s,
+                       "ERR Timeout limit was reached: the search needs more than %llu ms of "
+                       "CPU time in one group; narrow the query",
+                       (unsigned long long)r->timeout_ms);
 }
 
 bool search_fail_malformed(struct search *s)
@@ -157,6 +169,7 @@ bool search_run_parse(struct search_run *r)
     r->ops = r->request.command < SEARCH_COMMANDS ? commands[r->request.command] : NULL;
     if (!r->ops || s->args.count < 3) return search_fail_malformed(s);
     s->dialect = 1;
+    r->work_before = s->view->work;
     s->defers_contents = r->request.flags & SEARCH_DEFERS_CONTENTS;
     r->options.slop = QUERY_ANY_SLOP;
     r->state = mem_zalloc(r->ops->state_size);

@@ -46,6 +46,7 @@ struct search_run {
     struct cmd_args in_keys; /* INKEYS */
     bool document_scores;    /* SCORER DOCSCORE */
     uint64_t timeout_ms;
+    uint64_t work_before; /* the view's work when the run began */
 
     struct buf paths;         /* the struct jpath * that search_field_open has compiled */
     struct document document; /* the latest one that was loaded, if its `view` is set */
