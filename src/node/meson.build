@@ -203,6 +203,7 @@ node_sources = files(
   'features/jobs/task.c',
   'features/jobs/wire.c',
   'features/search/backfill.c',
+  'features/search/code_cache.c',
   'features/search/derive.c',
   'features/search/search.c',
   'features/sentinel/sentinel.c',

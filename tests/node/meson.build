@@ -25,6 +25,7 @@ foreach name : [
   'clients',
   'clock',
   'search_query',
+  'code_cache',
   'colocation',
   'commit_ts',
   'contain',

@@ -7,6 +7,8 @@ foreach t : ['resp', 'reply', 'table', 'value_type', 'db_snapshot_walk', 'string
 endforeach
 test('redis_json', executable('test_json', 'test_json.c', dependencies: [world_dep, jansson]), suite: 'unit')
 
+test('redis_vector', executable('test_vector', 'test_vector.c', dependencies: world_dep), suite: 'unit')
+
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
 # installed.
 redis_drive = executable('redis_drive', 'drive.c', dependencies: [world_dep, script_dep])

@@ -28,6 +28,7 @@ static void close_group(struct group *g)
     struct search_group *s = search_group_of(g);
     if (!s) return;
     backfill_stop(s);
+    code_cache_close(s->codes);
     list_remove(&s->link);
     free_indexes(s);
     mem_free(s);
@@ -73,6 +74,7 @@ static void set_catalog(struct group *g, struct bytes row)
     if (!s) {
         s = g->feature[FEATURE_SEARCH] = mem_zalloc(sizeof *s);
         s->group = g;
+        s->codes = code_cache_open(search_node_of(g->node)->codes, g);
         list_init(&s->busy);
         list_push(&search_node_of(g->node)->groups, &s->link);
     }
@@ -119,6 +121,7 @@ static void internal_command_ran(struct group *g, const struct command *cmd,
 static void written(struct group *g, struct bytes effects)
 {
     backfill_written(search_group_of(g), effects);
+    code_cache_written(search_group_of(g)->codes, effects);
     follow_catalog(g, effects);
 }
 
@@ -177,6 +180,7 @@ static bool before_merge(struct group *g)
 static void reshaped(struct group *g)
 {
     struct search_group *s = search_group_of(g);
+    if (!MUTANT(codes_survive_reshape)) code_cache_clear(s->codes);
     for (uint32_t i = 0; i < s->count; i++) backfill_restart(s, &s->index[i]);
 }
 
@@ -214,6 +218,25 @@ static void tick(struct group *g)
     (void)group_due(g, n->now + PURGE_RETRY_NS);
 }
 
+/* ---- the cache of vector codes ---- */
+
+static void prepare_view(const struct group *g, const struct command *cmd, struct view *v)
+{
+    (void)cmd;
+    code_cache_prepare_view(search_group_of(g)->codes, v);
+}
+
+static struct leader_hold *pin_view(struct group *g, const struct command *cmd, struct view *v)
+{
+    bool may_search = cmd->fanout == CMD_FANOUT_SCATTER || cmd->kind == CMD_IS_LOCK;
+    return may_search ? code_cache_pin_view(search_group_of(g)->codes, v) : NULL;
+}
+
+static void node_tick(struct node *n)
+{
+    code_caches_tick(search_node_of(n)->codes);
+}
+
 /* ---- the table ---- */
 
 static void put_info(struct node *n, uint8_t db, struct buf *out)
@@ -231,12 +254,14 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
                "search_documents_backfilled:%" PRIu64 "\r\nsearch_backfill_restarts:%" PRIu64
                "\r\n",
                indexes, backfills, t->documents_backfilled, t->restarts);
+    code_caches_put_info(t->codes, out);
 }
 
 static void search_init(struct node *n)
 {
     struct search_node *t = n->feature[FEATURE_SEARCH] = mem_zalloc(sizeof *t);
     list_init(&t->groups), list_init(&t->busy);
+    t->codes = code_caches_new(n);
 }
 
 static void search_free(struct node *n)
@@ -244,6 +269,7 @@ static void search_free(struct node *n)
     struct search_node *t = search_node_of(n);
     while (!list_empty(&t->groups))
         close_group(LIST_OF(t->groups.next, struct search_group, link)->group);
+    code_caches_free(t->codes);
     record_parts_deinit(&t->parts);
     rows_close(&t->rows);
     buf_deinit(&t->changed), buf_deinit(&t->sorted);
@@ -257,6 +283,8 @@ static const struct leader_hooks leader = {
     .before_merge = before_merge,
     .tick = tick,
     .reshaped = reshaped,
+    .prepare_view = prepare_view,
+    .pin_view = pin_view,
     .written = written,
     .derive = search_derive,
 };
@@ -266,6 +294,7 @@ static const struct feature_info info[] = {{"Search", put_info}, {0}};
 const struct feature search_feature = {
     .init = search_init,
     .free = search_free,
+    .tick = node_tick,
     .end_iteration = backfill_end_iteration,
     .info = info,
     .leader = &leader,

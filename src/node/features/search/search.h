@@ -8,7 +8,7 @@
 #define SYNOD_NODE_FEATURES_SEARCH_SEARCH_H
 
 #include "node/features/features.h"
-#include "node/replica/leader_hooks.h"
+#include "node/features/search/code_cache.h"
 #include "redis/search/anchor.h"
 #include "redis/search/catalog.h"
 
@@ -26,6 +26,7 @@ struct search_node {
     uint32_t reads;     /* pages that are being read */
     bool purging;       /* SYNOD FT-PURGE is running */
     uint64_t purge_at;  /* the earliest time for the next one */
+    struct code_caches *codes;
     /* Scratch space for derive.c. */
     struct record_parts parts;
     struct index_rows rows;
@@ -41,6 +42,7 @@ struct search_group {
     uint32_t count;
     uint32_t turn;             /* the index whose page comes next */
     struct backfill *backfill; /* the page in progress, or NULL */
+    struct code_cache *codes;
 };
 
 static inline struct search_node *search_node_of(const struct node *n)
