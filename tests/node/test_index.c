@@ -285,6 +285,7 @@ static void expect_no_index_rows(struct fixture *f)
     bool none = true;
     cluster_run(&f->c, 100);
     for (uint32_t i = 0; i < f->n->group_count && none; i++) {
+        if (!f->n->group[i]->leading) continue;
         (void)group_flush(f->n->group[i]);
         cluster_run(&f->c, 200);
         each_row(f->n->group[i], is_other_row, &none);
@@ -333,10 +334,39 @@ TEST(the_rows_follow_random_writes_in_and_across_groups)
     client_check(f.k, "FT.CREATE all SCHEMA x TEXT NOSTEM t TAG", OK);
     for (int i = 1; i <= 600; i++) {
         write_at_random(&f, 12);
+        if (i % 20 == 0)
+            run_multi(&f, "HINCRBY d:1 n 1;HSET d:2 t both;HINCRBY d:3 n 1;PING", "+PONG");
         if (i % 10 == 0) check(&f);
         if (i % 100 == 0) client_check(f.k, "SWAPDB 0 1", OK);
     }
-    assert_true(info_number(&f, "num_docs") >= 0);
+    tear_down(&f);
+}
+
+/* The hash's meta row does not change. */
+TEST(a_commit_indexes_a_field_of_a_large_hash)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "HSET d:{a} n 1", ":1\r\n");
+    client_unpack(f.k, "d:{a}");
+    check(&f);
+    run_multi(&f, "HINCRBY d:{a} n 1;SET {b} 1", ":2\r\n+OK");
+    cluster_run(&f.c, 100);
+    assert_true(check_now(&f));
+    tear_down(&f);
+}
+
+TEST(ft_info_counts_the_writes_of_its_transaction)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 5);
+    client_check(f.k, "HSET d:0 n invalid", ":0\r\n");
+    run_multi(&f, "HSET d:0 n 0;HSET d:1 n 7;DEL d:2;HSET d:a n 1;HSET d:b n 1;FT.INFO ix",
+              "num_docs\r\n:6\r");
+    (void)reply_part_after(&f, "hash_indexing_failures\r\n:0\r");
     tear_down(&f);
 }
 
@@ -523,11 +553,11 @@ static void add_documents_near_split(struct fixture *f)
 TEST(a_split_and_a_merge_are_invisible_to_searches)
 {
     struct fixture f;
-    set_up(&f, 1, 1, 1);
+    set_up(&f, 1, 2, 1);
     client_check(f.k, CREATE, OK);
     add_documents(&f, "d:", 100), add_documents_near_split(&f);
     check(&f);
-    client_sendf(f.k, "SYNOD GROUP SPLIT 0 15400");
+    client_sendf(f.k, "SYNOD GROUP SPLIT 1 15400");
     (void)client_reply(f.k, &f.reply);
     write_until_boundary(&f, 15400, true, true);
     expect_reply(&f, "FT._LIST", "ix");
@@ -535,7 +565,7 @@ TEST(a_split_and_a_merge_are_invisible_to_searches)
     long documents = info_number(&f, "num_docs");
     assert_int_equal(info_number(&f, "indexing"), 0);
     assert_true(documents > 30);
-    client_check(f.k, "SYNOD GROUP MERGE 0", OK);
+    client_check(f.k, "SYNOD GROUP MERGE 1", ":2\r\n");
     write_until_boundary(&f, 15400, false, true);
     tear_down(&f);
 }
@@ -558,6 +588,25 @@ TEST(a_split_waits_for_a_backfill_and_survives_a_failover)
     tear_down(&f);
 }
 
+/* A primary has these flags while it pauses for a switchover. */
+TEST(a_standby_splits_at_once_and_repairs_its_rows_when_it_resumes)
+{
+    struct fixture f;
+    set_up(&f, 1, 2, 2);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 100), add_documents_near_split(&f);
+    check(&f);
+    f.n->group[1]->shard->follow_epoch.applied = FOLLOW_STANDBY | 1;
+    client_check(f.k, "SYNOD GROUP SPLIT 1 15400", ":2\r\n");
+    cluster_run(&f.c, 1000);
+    assert_int_equal(f.n->group[1]->slot_hi, 15400);
+    assert_false(check_now(&f));
+    f.n->group[1]->shard->follow_epoch.applied = f.n->group[2]->shard->follow_epoch.applied = 2;
+    check(&f);
+    assert_int_equal(info_number(&f, "num_docs"), 130);
+    tear_down(&f);
+}
+
 static void remove_states(void *ctx, struct view *v)
 {
     struct buf row = {0};
@@ -573,16 +622,16 @@ static void remove_states(void *ctx, struct view *v)
 TEST(a_merge_keeps_the_anchor_of_the_right_group)
 {
     struct fixture f;
-    set_up(&f, 1, 1, 0);
+    set_up(&f, 1, 2, 0);
     client_check(f.k, CREATE, OK);
     add_documents_near_split(&f);
-    (void)call(&f, "SYNOD GROUP SPLIT 0 15400");
+    (void)call(&f, "SYNOD GROUP SPLIT 1 15400");
     cluster_run(&f.c, 1000);
     struct leader_write w = {remove_states, .block = true};
-    assert_int_equal(replica_write(f.n->group[0], &w, NULL), SHARD_DONE);
-    client_check(f.k, "SYNOD GROUP MERGE 0", OK);
+    assert_int_equal(replica_write(f.n->group[1], &w, NULL), SHARD_DONE);
+    client_check(f.k, "SYNOD GROUP MERGE 1", ":2\r\n");
     cluster_run(&f.c, 3000);
-    assert_int_equal(f.n->group[0]->slot_hi, SLOT_COUNT);
+    assert_int_equal(f.n->group[1]->slot_hi, SLOT_COUNT);
     check(&f);
     client_check(f.k, "FLUSHALL", OK);
     expect_no_index_rows(&f);

@@ -1,6 +1,7 @@
 #include "redis/search/doc_set.h"
 
 #include "base/mem.h"
+#include "redis/encoding/change.h"
 
 #include <stdlib.h>
 
@@ -53,6 +54,17 @@ bool doc_set_read(struct view *v, struct doc_set *s, struct bytes blobs)
         struct bytes key = reader_blob(&r);
         if (r.bad || !doc_set_add(v, s, key, 0)) break;
     }
+    return doc_set_seal(v, s);
+}
+
+bool doc_set_add_changes(struct view *v, struct doc_set *s, const struct schema *index)
+{
+    struct key_change c;
+    if (!view_work(v, v->effects.size / 4)) return false;
+    for (struct changes list = changes_of(buf_bytes(&v->effects)); changes_next(&list, &c);)
+        if (c.kind != CHANGE_WIPED && c.db == 0 && schema_covers(index, c.key) &&
+            !doc_set_add(v, s, c.key, 0))
+            return false;
     return doc_set_seal(v, s);
 }
 

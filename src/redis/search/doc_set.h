@@ -5,7 +5,7 @@
 #ifndef SYNOD_REDIS_SEARCH_DOC_SET_H
 #define SYNOD_REDIS_SEARCH_DOC_SET_H
 
-#include "shard/view.h"
+#include "redis/search/schema.h"
 
 struct keyed {
     struct bytes key;
@@ -25,6 +25,8 @@ bool doc_set_add(struct view *v, struct doc_set *s, struct bytes key, double dis
 bool doc_set_seal(struct view *v, struct doc_set *s);
 /* Adds keys that are encoded as blobs, up to the first malformed one, and seals the set. */
 bool doc_set_read(struct view *v, struct doc_set *s, struct bytes blobs);
+/* Adds the keys of an index that the view has changed, and seals the set. */
+bool doc_set_add_changes(struct view *v, struct doc_set *s, const struct schema *index);
 /* Appends the keys of a sealed set as blobs. */
 void doc_set_write(const struct doc_set *s, struct buf *blobs);
 /* Returns NULL if the sealed set lacks the key. */

@@ -1,6 +1,6 @@
 #include "redis/search/manage.h"
-#include "redis/encoding/change.h"
 #include "redis/search/catalog.h"
+#include "redis/search/doc_set.h"
 #include "redis/search/rows.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
@@ -128,8 +128,9 @@ void ft_list(struct view *v, const struct cmd_args *a, struct reply *out)
 
 /* ---- the state of an index in all groups ---- */
 
-/* The request of SCATTER_INFO is the index's id:4 and lists_keys:1. The answer has the counts as
- * varints, and then blobs: either some documents' keys, or the key and the cause of one failure. */
+/* The request of SCATTER_INFO is the index's id:4, lists_keys:1, and the keys that the counts must
+ * leave out, as blobs. The answer has the counts as varints, and then blobs: either some documents'
+ * keys, or the key and the cause of one failure. */
 struct listing {
     struct buf *out;
     size_t keys_max, bytes;
@@ -169,10 +170,13 @@ void ft_answer_info(struct view *v, struct bytes request, struct buf *answer)
     struct schema *s = catalog_schema(v, &e);
     if (!s) return;
     if (keys.keys_max < DELETE_KEYS_MIN) keys.keys_max = DELETE_KEYS_MIN;
-    if (rows_open(&rows, v, s, id)) {
+    bool lists_keys = reader_u8(&in), read = rows_open(&rows, v, s, id);
+    for (struct bytes key; read && (key = reader_blob(&in), !in.bad);)
+        read = rows_discount(&rows, key);
+    if (read) {
         put_counts(answer, &rows.counts);
-        (void)(reader_u8(&in) ? rows_each_record(&rows, list_key, &keys)
-                              : rows_each_failure(&rows, list_failure, answer));
+        (void)(lists_keys ? rows_each_record(&rows, list_key, &keys)
+                          : rows_each_failure(&rows, list_failure, answer));
     }
     rows_close(&rows);
     schema_free(s);
@@ -181,12 +185,14 @@ void ft_answer_info(struct view *v, struct bytes request, struct buf *answer)
 struct index_state {
     struct catalog_entry entry; /* its bytes must not be used */
     struct schema *schema;
+    struct doc_set changed; /* by the running transaction */
     struct index_counts counts;
     struct buf blobs; /* of the first answers, up to about twice DELETE_BYTES_MAX */
 };
 
-static void state_deinit(struct index_state *s)
+static void state_deinit(struct view *v, struct index_state *s)
 {
+    doc_set_deinit(v, &s->changed);
     schema_free(s->schema);
     buf_deinit(&s->blobs);
 }
@@ -199,7 +205,8 @@ static bool state_open(struct view *v, struct bytes name, const char *unknown, b
     if (!catalog_read(v, &c)) return false;
     if (!catalog_find(&c, name, &s->entry)) return reply_error(out, unknown), false;
     s->schema = catalog_schema(v, &s->entry);
-    return s->schema && catalog_permits(v, s->schema, writes, out);
+    return s->schema && catalog_permits(v, s->schema, writes, out) &&
+           doc_set_add_changes(v, &s->changed, s->schema);
 }
 
 static bool state_read(struct view *v, struct index_state *s, bool lists_keys)
@@ -207,6 +214,7 @@ static bool state_read(struct view *v, struct index_state *s, bool lists_keys)
     struct buf request = {0};
     struct scatter_parts parts = {0};
     buf_u32(&request, s->entry.id), buf_u8(&request, lists_keys);
+    if (!lists_keys) doc_set_write(&s->changed, &request);
     struct scatter all = {SCATTER_INFO, buf_bytes(&request), s->schema->prefixes};
     for (uint32_t i = 0, read = scatter_read(v, &all, &parts); read && i < parts.count; i++) {
         struct reader in = reader_of(parts.part[i].answer);
@@ -231,21 +239,20 @@ static bool may_wait(const struct view *v)
 /* ---- FT.DROPINDEX ---- */
 
 /* The index has not seen the transaction's own writes, so their keys are checked again. */
-static void delete_keys(struct view *v, const struct schema *s, struct buf *keys)
+static void delete_keys(struct view *v, struct index_state *s)
 {
     struct record_parts parts = {0};
     struct lookahead ahead = {0};
-    struct key_change c;
     struct object o;
-    bool checks = view_wrote(v);
-    for (struct changes list = changes_of(buf_bytes(&v->effects)); changes_next(&list, &c);)
-        if (c.kind != CHANGE_WIPED && !c.db && schema_covers(s, c.key)) buf_blob(keys, c.key);
-    struct reader r = reader_of(buf_bytes(keys));
+    doc_set_write(&s->changed, &s->blobs);
+    struct reader r = reader_of(buf_bytes(&s->blobs));
     for (struct reader all = r; reader_remaining(&all);)
         (void)view_touch(v, reader_blob(&all), true);
     while (reader_remaining(&r) && lookahead_continue(v, &ahead)) {
         if (object_peek(v, reader_blob(&r), &o) == OBJECT_MISSED) continue;
-        if (!checks || record_build(v, s, &o, 0, &parts) == RECORD_BUILT) object_delete(v, &o);
+        if (!doc_set_find(&s->changed, o.key) ||
+            record_build(v, s->schema, &o, 0, &parts) == RECORD_BUILT)
+            object_delete(v, &o);
     }
     lookahead_end(v, &ahead);
     record_parts_deinit(&parts);
@@ -262,7 +269,7 @@ static bool delete_documents(struct view *v, struct index_state *s, struct reply
         return may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building), false;
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
     bool all = count == s->counts.documents || MUTANT(drop_deletes_one_page);
-    if (all || v->ends_transaction) delete_keys(v, s->schema, &s->blobs);
+    if (all || v->ends_transaction) delete_keys(v, s);
     if (!all)
         reply_error(out, v->ends_transaction ? SCATTER_ERR_INCOMPLETE
                                              : "ERR the index has too many documents for DD inside "
@@ -279,7 +286,7 @@ void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
     if (state_open(v, a->v[1], "Unknown Index name", true, &s, out) &&
         (!deletes || delete_documents(v, &s, out)))
         drop(v, s.entry.id, 0, out);
-    state_deinit(&s);
+    state_deinit(v, &s);
 }
 
 /* ---- FT.INFO ---- */
@@ -392,10 +399,26 @@ static void put_info(struct reply *out, const struct index_state *state)
     put_bytes(out, "last indexing error key", failure.bad ? BYTES("N/A") : key);
 }
 
+static bool count_own_writes(struct view *v, struct index_state *s)
+{
+    struct record_parts parts = {0};
+    struct object o;
+    for (size_t i = 0; i < s->changed.count && !MUTANT(info_ignores_own_writes); i++) {
+        if (object_get_stored(v, 0, s->changed.item[i].key, &o) == OBJECT_MISSED) break;
+        enum record_result result = record_build(v, s->schema, &o, 0, &parts);
+        s->counts.failures += result == RECORD_INVALID;
+        if (result == RECORD_BUILT)
+            s->counts.documents++, s->counts.words += record_length(buf_bytes(&parts.record));
+    }
+    record_parts_deinit(&parts);
+    return !v->missed;
+}
+
 void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct index_state s = {0};
-    if (state_open(v, a->v[1], "Unknown index name", false, &s, out) && state_read(v, &s, false)) {
+    if (state_open(v, a->v[1], "Unknown index name", false, &s, out) && state_read(v, &s, false) &&
+        count_own_writes(v, &s)) {
         int64_t age_ms = v->now_ms - s.entry.created_ms;
         if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS &&
             may_wait(v))
@@ -403,5 +426,5 @@ void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
         else
             put_info(out, &s);
     }
-    state_deinit(&s);
+    state_deinit(v, &s);
 }

@@ -91,6 +91,7 @@ static bool clean_row(void *ctx, struct bytes row, struct bytes value)
     }
     p->keys++;
     bool foreign = slot >= p->anchor.end;
+    if (foreign && MUTANT(cleaning_keeps_foreign_rows)) return true;
     keys_meta(&p->row, slot, 0, key);
     if (foreign || view_get(p->rows->view, buf_bytes(&p->row), &meta) == VIEW_ABSENT)
         add_change(p, &(struct rows_change){key, anchor, anchor, value}, foreign);

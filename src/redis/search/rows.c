@@ -88,6 +88,16 @@ bool rows_get_record(struct index_rows *r, struct bytes key, struct bytes *recor
     return read;
 }
 
+bool rows_discount(struct index_rows *r, struct bytes key)
+{
+    struct bytes row;
+    if (!look_up(r, ROW_FORWARD, 0, key, &row)) return false;
+    struct forward f = forward_of(row);
+    if (f.record.size) r->counts.documents--, r->counts.words -= record_length(f.record);
+    r->counts.failures -= f.exists && !f.record.size;
+    return true;
+}
+
 bool rows_get_code(struct index_rows *r, uint8_t field, struct bytes key, struct bytes *code)
 {
     return look_up(r, ROW_CODE, field, key, code);

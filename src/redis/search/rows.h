@@ -53,6 +53,8 @@ typedef bool rows_each(void *ctx, struct bytes key, struct bytes value);
 
 /* Sets *record to the record of a document, or to empty bytes if the index lacks the document. */
 bool rows_get_record(struct index_rows *r, struct bytes key, struct bytes *record);
+/* Subtracts a document from r->counts, if it is in the view's slots. */
+bool rows_discount(struct index_rows *r, struct bytes key);
 /* Visits each document once, with its record, in no particular order. */
 bool rows_each_record(struct index_rows *r, rows_each *each, void *ctx);
 /* Like rows_each_record, but visits only the `count` lowest keys of each anchor. */

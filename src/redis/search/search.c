@@ -7,7 +7,6 @@
 #include "redis/search/search_run.h"
 
 #include "base/mem.h"
-#include "redis/encoding/change.h"
 #include "redis/search/catalog.h"
 #include "redis/search/match.h"
 #include "ring/slot.h"
@@ -92,14 +91,7 @@ static bool list_changed_keys(struct coordinator *c)
 {
     struct search *s = &c->run.search;
     struct doc_set keys = {0};
-    struct key_change change;
-    if (!view_work(s->view, s->view->effects.size / 4)) return false;
-    for (struct changes list = changes_of(buf_bytes(&s->view->effects));
-         changes_next(&list, &change);)
-        if (change.kind != CHANGE_WIPED && change.db == 0 && schema_covers(s->schema, change.key) &&
-            !doc_set_add(s->view, &keys, change.key, 0))
-            break;
-    if (doc_set_seal(s->view, &keys) && !MUTANT(search_ignores_own_writes))
+    if (doc_set_add_changes(s->view, &keys, s->schema) && !MUTANT(search_ignores_own_writes))
         doc_set_write(&keys, &c->changed);
     doc_set_deinit(s->view, &keys);
     c->run.request.changed = buf_bytes(&c->changed);
