@@ -127,3 +127,7 @@ test('node_read_index_model', executable('read_index_model', 'read_index_model.c
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
 info_reference = executable('info_reference', 'info_reference.c', dependencies: node_dep)
 config_reference = executable('config_reference', 'config_reference.c', dependencies: node_dep)
+
+# The test makes a group's part of a search take long.
+test('node_search_lock', executable('test_search_lock', 'test_search_lock.c', dependencies: cluster_dep,
+  link_args: '-Wl,--wrap=scatter_page_build'), suite: 'unit', timeout: 120)

@@ -4,12 +4,13 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "shard/lock_table.h"
+#include "shard/key_layout.h"
+#include "shard/lock_queue.h"
 
 /* ---- individual rules ---- */
 
 /* Transaction n has the start time n. In a list of items, "+a" locks a exclusively and "-b" takes a
- * shared lock on b. */
+ * shared lock on b. "*c" locks the prefix c, and "#h" locks the record of the kind h. */
 static struct txn_id txn(uint64_t n)
 {
     return (struct txn_id){1, n};
@@ -17,8 +18,14 @@ static struct txn_id txn(uint64_t n)
 
 static void put_items(struct buf *out, const char *text)
 {
-    for (; *text; text += text[2] ? 3 : 2)
-        locks_put_item(out, *text == '+' ? LOCK_EXCLUSIVE : LOCK_SHARED, bytes_of(text + 1, 1));
+    for (; *text; text += text[2] ? 3 : 2) {
+        if (*text == '*')
+            locks_put_item(out, LOCK_PREFIX, bytes_of((char[]){0, 0, 1, text[1]}, 4));
+        else if (*text == '#')
+            locks_put_item(out, LOCK_RECORD, bytes_of((char[]){0, 0, text[1]}, 3));
+        else
+            locks_put_item(out, *text == '+' ? LOCK_EXCLUSIVE : LOCK_SHARED, bytes_of(text + 1, 1));
+    }
 }
 
 static enum locks_result take(struct lock_table *l, uint64_t n, const char *text)
@@ -50,6 +57,65 @@ TEST(readers_share_a_lock_and_a_writer_holds_it_exclusively)
     assert_int_equal(take(&l, 2, "-b"), LOCKS_WAIT);
     assert_true(locks_conflict(&l, BYTES("b"), LOCK_EXCLUSIVE));
     locks_clear(&l);
+}
+
+TEST(a_prefix_lock_stops_only_the_writers_of_its_keys_and_of_the_catalog)
+{
+    struct lock_table l = {0};
+    assert_int_equal(take(&l, 1, "*a"), LOCKS_TAKEN);
+    assert_int_equal(take(&l, 2, "*a -a +b #o"), LOCKS_TAKEN);
+    assert_int_equal(take(&l, 3, "+a"), LOCKS_WAIT);
+    assert_int_equal(take(&l, 3, "*b"), LOCKS_WAIT);
+    assert_int_equal(take(&l, 3, (char[]){'#', KEYS_INDEX_CATALOG, 0}), LOCKS_WAIT);
+    assert_true(locks_conflict(&l, BYTES("ab"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, BYTES("ab"), LOCK_SHARED));
+    assert_false(locks_conflict(&l, BYTES("ca"), LOCK_EXCLUSIVE));
+    locks_drop(&l, locks_find(&l, txn(2)));
+    locks_release_prefixes(&l, locks_find(&l, txn(1)));
+    assert_int_equal(take(&l, 3, "+a"), LOCKS_TAKEN);
+    assert_non_null(locks_find(&l, txn(1)));
+    locks_clear(&l);
+}
+
+TEST(after_a_search_has_bypassed_a_writer_the_first_to_commit_aborts_the_other)
+{
+    for (uint64_t first = 1; first <= 2; first++) {
+        struct lock_table l = {0};
+        take(&l, 1, "+a");
+        locks_find(&l, txn(1))->bypassed = true;
+        assert_int_equal(take(&l, 2, "*a"), LOCKS_TAKEN);
+        assert_int_equal(take(&l, 3, "*b"), LOCKS_TAKEN);
+        locks_abort_bypassing(&l, locks_find(&l, txn(first)));
+        assert_null(locks_find(&l, txn(3 - first)));
+        assert_int_equal(l.owners, 2);
+        locks_clear(&l);
+    }
+}
+
+/* Returns true if the request of transaction 2 must wait behind the claim of transaction 1. */
+static bool queues_behind(const char *claimed, const char *requested)
+{
+    struct lock_queue q = {0};
+    struct buf older = {0}, younger = {0};
+    put_items(&older, claimed), put_items(&younger, requested);
+    struct lock_claim *claim =
+        lock_queue_add(&q, &(struct lock_request){txn(1), 1, buf_bytes(&older), true}, false);
+    claim->stalls_at = 1;
+    bool waits =
+        lock_queue_find_blocker(&q, &(struct lock_table){0},
+                                &(struct lock_request){txn(2), 2, buf_bytes(&younger), true}, 0);
+    lock_queue_remove(claim);
+    buf_deinit(&older), buf_deinit(&younger);
+    return waits;
+}
+
+TEST(searches_and_the_writers_of_their_keys_wait_in_order_of_age)
+{
+    assert_true(queues_behind("+a -b", "*a"));
+    assert_true(queues_behind("*a", "-b +a"));
+    assert_false(queues_behind("-a +b", "*a"));
+    assert_false(queues_behind("*a", "-a +b"));
+    assert_false(queues_behind("*a", "*a"));
 }
 
 TEST(a_plain_read_waits_for_a_prepared_writer_but_not_for_an_open_one)

@@ -143,8 +143,7 @@ void group_chosen(uint32_t g, const struct xentry *e)
 uint32_t writers(uint32_t t)
 {
     uint32_t n = 0;
-    for (uint32_t g = 0; g < bound.groups; g++)
-        n += access_of(t, g) == 'w' || access_of(t, g) == 'u' || access_of(t, g) == 'a';
+    for (uint32_t g = 0; g < bound.groups; g++) n += strchr("wuab", access_of(t, g)) != NULL;
     return n;
 }
 
@@ -300,7 +299,8 @@ static uint16_t effects_of(const struct driver *d, uint32_t g)
 
 bool exclusive(uint32_t t, uint32_t g)
 {
-    return access_of(t, g) == 'w' || access_of(t, g) == 'a' || w->txn[t].upgraded >> g & 1;
+    return access_of(t, g) == 'u' ? w->txn[t].upgraded >> g & 1
+                                  : strchr("wab", access_of(t, g)) != NULL;
 }
 
 static const uint8_t kind_of[] = {
@@ -327,10 +327,26 @@ static void send_part(const struct driver *d, uint32_t g)
     }
     if (a.kind <= PREPARE) a.session = c->part[g].session;
     if (a.kind == LOCK || a.kind == APPLY) a.exclusive = exclusive(d->t, g);
+    if (a.kind == LOCK && access_of(d->t, g) == 's') a.exclusive = c->upgraded >> g & 1;
     if (a.kind == FINISH) a.commit = c->part[g].commit;
     if (a.kind == PREPARE) a.data = record_of(d, g);
     if (a.kind == APPLY) a.data = effects_of(d, g);
     request_add(a);
+}
+
+/* Once all locks are granted, a search reads all its groups at once. Returns false if it has. */
+static bool search_groups(struct driver *d)
+{
+    struct xcoordinator *c = &w->txn[d->t];
+    bool sent = false;
+    for (uint32_t i = 0; i < d->count; i++) {
+        uint32_t g = d->group[i];
+        if (access_of(d->t, g) != 's' || c->upgraded >> g & 1) continue;
+        c->upgraded |= (uint8_t)(1 << g);
+        step(d, TXN_EV_LOCK_MORE, i);
+        sent = true;
+    }
+    return sent;
 }
 
 static void evaluate(struct driver *d)
@@ -350,6 +366,7 @@ static void evaluate(struct driver *d)
             return;
         }
     }
+    if (search_groups(d)) return;
     for (uint32_t i = 0; i < d->count; i++) d->part[i].writes = exclusive(d->t, d->group[i]);
     step(d, TXN_EV_EVALUATED, 0);
 }

@@ -57,10 +57,11 @@ enum {
 struct xrequest {
     uint8_t stage, kind, txn, group;
     uint8_t from; /* 0 for the coordinator, g + 1 for a recovery by group g */
-    uint8_t reply_to, commit, exclusive;
-    uint8_t session; /* the session that the request carries */
-    uint8_t got;     /* evaluated LOCK: the session that was granted */
-    uint8_t place;   /* HELD: the number of pending entries that the reply depends on */
+    uint8_t reply_to, commit;
+    uint8_t exclusive; /* for the LOCK of a search: it is the second one, which reads */
+    uint8_t session;   /* the session that the request carries */
+    uint8_t got;       /* evaluated LOCK: the session that was granted */
+    uint8_t place;     /* HELD: the number of pending entries that the reply depends on */
     uint8_t reply;
     uint16_t data; /* PREPARE: the record. APPLY: the effects. Evaluated LOCK: the key's value. */
 };
@@ -73,7 +74,8 @@ struct xentry { /* a log entry that is not yet chosen */
 enum { E_OTHER, E_APPLIES, E_ABORTS };
 
 struct xowner {
-    uint8_t state, exclusive; /* state: enum lock_state + 1, or 0 if there is no owner */
+    uint8_t state;            /* enum lock_state + 1, or 0 if there is no owner */
+    uint8_t exclusive;        /* for a search: it still has its prefix lock */
     uint8_t sees, committing; /* sees: the number of pending entries that it has read */
     uint16_t record;
 };
@@ -87,7 +89,7 @@ struct xgroup {
 
 struct xcoordinator {
     uint8_t begun, dead, phase, replied, in_doubt, commits, primary, open;
-    uint8_t upgraded; /* bit set of the groups whose lock was upgraded to exclusive */
+    uint8_t upgraded; /* bit set of the groups that were sent a second LOCK, for u or s */
     uint8_t reported; /* the reported outcome + 1, or 0 */
     uint8_t before;   /* bit set of the transactions reported as committed before this one began */
     /* The number of participants so far. There is no padding, because worlds are compared as
@@ -133,7 +135,8 @@ struct bounds {
     bool open;           /* participants are added one by one, as after BEGIN */
     bool retries;        /* the last transaction is a retry of the first */
     /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .
-     * (none). With a or g, it is a single-group APPEND or GET instead of a transaction. */
+     * (none). With a or g, it is a single-group APPEND or GET instead of a transaction. With s, it
+     * searches an index that covers the key. With b, it writes the key, and searches bypass it. */
     char access[TXNS][GROUPS + 1];
 };
 

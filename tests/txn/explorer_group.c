@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/command/command.h"
+#include "redis/search/scatter_page.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -105,6 +106,38 @@ static uint32_t cell_of(uint32_t g, struct bytes key)
     return c;
 }
 
+/* ---- searches ---- */
+
+static void answer_nothing(struct view *v, struct bytes request, struct buf *answer)
+{
+    (void)v, (void)request, (void)answer;
+}
+
+/* The request is the name of the key's meta row. */
+static void answer_row(struct view *v, struct bytes request, struct buf *answer)
+{
+    struct bytes value;
+    if (view_get(v, request, &value) == VIEW_FOUND) buf_append_bytes(answer, value);
+}
+
+/* Replaces the server's table. */
+scatter_answer_fn *const scatter_answers[SCATTER_KINDS] = {
+    [SCATTER_COUNTS] = answer_nothing, [SCATTER_SEARCH] = answer_row};
+
+/* Appends the page of the first or second LOCK of t's search, and the lock that it takes. */
+static void search_page(uint32_t g, uint32_t t, bool second, struct buf *page, struct buf *items)
+{
+    struct buf prefixes = {0};
+    keys_kind(page, slot_lo(g), KEYS_SCATTER);
+    buf_u8(page, !second ? PAGE_LOCKS : writers(t) ? PAGE_KEEPS_LOCK : PAGE_UNLOCKS);
+    buf_u8(page, second ? SCATTER_SEARCH : SCATTER_COUNTS);
+    buf_blob(&prefixes, BYTES("key"));
+    second ? buf_u64(page, 0) : buf_blob(page, buf_bytes(&prefixes));
+    buf_append_bytes(page, group_meta(g));
+    scatter_page_put_lock(items, buf_bytes(page));
+    buf_deinit(&prefixes);
+}
+
 /* ---- rows, as the leader sees them ---- */
 
 struct source {
@@ -146,16 +179,20 @@ static void table_load_owner(uint32_t g, uint32_t t)
     const struct xowner *o = &w->group[g].owner[t];
     struct bytes record = pool_bytes(o->record);
     struct txn_record r = {0};
-    struct buf items = {0};
+    struct buf items = {0}, page = {0};
     table.tokens = t; /* an owner's token is its transaction's number, counted from 1 */
     if (o->state == LOCK_OPEN + 1) {
-        group_items(g, o->exclusive, &items);
+        if (access_of(t, g) != 's')
+            group_items(g, o->exclusive, &items);
+        else if (o->exclusive)
+            search_page(g, t, false, &page, &items);
         bool taken =
             locks_take(&table, id_of_txn(t), start_of_txn(t), buf_bytes(&items), 0) == LOCKS_TAKEN;
         ASSERT(taken);
         locks_find(&table, id_of_txn(t))->read_position = o->sees;
         locks_find(&table, id_of_txn(t))->committing = o->committing;
-        buf_deinit(&items);
+        locks_find(&table, id_of_txn(t))->bypassed = access_of(t, g) == 'b';
+        buf_deinit(&items), buf_deinit(&page);
     } else {
         bool valid = txn_record_get(record, &r);
         ASSERT(valid);
@@ -168,6 +205,7 @@ static void table_load(uint32_t g)
 {
     uint32_t owners = 0;
     locks_clear(&table);
+    /* A search must follow the writer that it has bypassed, so searches have the last numbers. */
     for (uint32_t t = 0; t < bound.txns; t++)
         if (w->group[g].owner[t].state) table_load_owner(g, t), owners++;
     ASSERT(table.owners == owners); /* no owner has wounded another */
@@ -216,7 +254,7 @@ static void table_store(uint32_t g)
         x->committing = o->committing && o->state == LOCK_OPEN;
         x->sees = o->state == LOCK_OPEN ? (uint8_t)o->read_position : 0;
         if (o->state == LOCK_OPEN) /* find out whether the lock is exclusive */
-            x->exclusive = taken(g);
+            x->exclusive = access_of(t, g) == 's' ? o->searches : taken(g);
     }
     locks_clear(&table);
     for (uint32_t t = 0; t < bound.txns; t++) check_rows(g, t);
@@ -227,7 +265,7 @@ static void table_store(uint32_t g)
 struct command_args {
     struct bytes v[10];
     struct cmd_args args;
-    struct buf id, number, items;
+    struct buf id, number, items, page;
     uint8_t letter;
 };
 
@@ -257,13 +295,17 @@ static void args_make(struct command_args *c, const struct xrequest *a)
     buf_u64(&c->number, token_of(a));
     buf_u64(&c->number, 0);
     buf_u64(&c->number, a->commit);
-    group_items(a->group, a->exclusive, &c->items);
+    if (access_of(a->txn, a->group) == 's')
+        search_page(a->group, a->txn, a->exclusive, &c->page, &c->items);
+    else
+        group_items(a->group, a->exclusive, &c->items);
     n = buf_bytes(&c->number);
     c->v[0] = BYTES("SYNOD"), c->v[1] = bytes_str(command_text[a->kind]),
     c->v[2] = buf_bytes(&c->id);
     if (a->kind == LOCK) {
         c->args.count = 10;
         c->v[3] = bytes_of(n.data, 8), c->v[4] = bytes_of(n.data + 8, 8);
+        c->v[5] = buf_bytes(&c->page);
         c->v[7] = bytes_of(n.data + 16, 8), c->v[9] = buf_bytes(&c->items);
     } else if (a->kind == FINISH) {
         c->args.count = 4;
@@ -276,7 +318,7 @@ static void args_make(struct command_args *c, const struct xrequest *a)
 
 static void args_free(struct command_args *c)
 {
-    buf_deinit(&c->id), buf_deinit(&c->number), buf_deinit(&c->items);
+    buf_deinit(&c->id), buf_deinit(&c->number), buf_deinit(&c->items), buf_deinit(&c->page);
 }
 
 /* ---- decoding replies ---- */
@@ -293,8 +335,8 @@ static void take_locked(struct xrequest *a, struct bytes reply)
     (void)reader_blob(&r), (void)reader_blob(&r);
     a->data = 0;
     if (reader_u32(&r)) {
-        (void)reader_blob(&r);
-        a->data = pool_id(reader_blob(&r));
+        bool is_page = scatter_is_page(reader_blob(&r));
+        a->data = pool_id(keys_suffix(reader_blob(&r), is_page ? 2 : 0));
     }
     const struct lock_owner *o = locks_find(&table, id_of_txn(a->txn));
     ASSERT(!r.bad && o && o->token == token);

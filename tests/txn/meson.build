@@ -1,10 +1,11 @@
 # The state-space explorer, built with the mutants that it must detect (docs/internals/testing.md).
 txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'explorer_end.c', 'explorer_search.c',
-  files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
+  files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c', '../../src/shard/lock_table.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
 # Only `make test-full` runs the largest searches.
-txn_largest = ['one', 'read and written', 'two interactive']
+txn_largest = ['one', 'read and written', 'two interactive', 'search and transaction', 'search passes BEGIN',
+  'search and commands with faults']
 
 # Exhaustive within these bounds. The random walks cover larger bounds.
 foreach name, args : {
@@ -19,6 +20,13 @@ foreach name, args : {
     'read before it is chosen': ['--access', 'rw,a.,g.', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'read after a lost lock': ['--access', 'rw,a.,.g', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'only read': ['--access', 'rr,a.,.a', '--crashes', '1', '--changes', '1', '--losses', '1'],
+    'search and transaction': ['--access', 'ww,ss', '--crashes', '0', '--changes', '0', '--losses', '0'],
+    'search and commands': ['--access', 'ss,a.,.a', '--crashes', '0', '--changes', '1', '--losses', '0'],
+    'search passes BEGIN': ['--access', 'bb,ss', '--crashes', '0', '--changes', '0', '--losses', '0'],
+    'search and write': ['--access', 'sw,a.,.g', '--crashes', '1', '--changes', '1', '--losses', '1'],
+    'search walks': ['--groups', '3', '--access', 'ww.,.bb,sss', '--crashes', '1', '--changes', '2', '--losses', '2',
+      '--failures', '1', '--impatience', '1', '--walks', '20000'],
+    'search and commands with faults': ['--access', 'ss,a.,.a', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'three groups': ['--groups', '3', '--access', 'rww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'interactive': ['--open', '1', '--access', 'ww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'two interactive': ['--open', '1', '--access', 'ww,rw', '--crashes', '1', '--changes', '1', '--losses', '0'],

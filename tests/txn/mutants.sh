@@ -31,5 +31,13 @@ expect_detected txn_release_unchecked "$explorer" --access rw,wr --crashes 0 --c
 expect_detected txn_unilateral_abort "$explorer" $one
 expect_detected txn_late_release "$explorer" --access ww --crashes 0 --changes 0 --losses 0 --impatience 1
 
+calm="--crashes 0 --changes 0 --losses 0"
+expect_detected search_phantom_by_txn "$explorer" --access ww,ss $calm
+expect_detected search_ignores_prepared "$explorer" --access ww,ss $calm
+expect_detected search_phantom_by_command "$explorer" --access ss,a.,.a $calm
+expect_detected search_bypass_unchecked "$explorer" --access bb,ss $calm
+expect_detected search_after_release "$explorer" --access ss,a.,.a --crashes 0 --changes 0 --losses 1
+expect_detected txn_dirty_read "$explorer" --access ss,a.,g. --crashes 0 --changes 1 --losses 0
+
 "$explorer" $one || survivors=$((survivors + 1))
 test $survivors -eq 0

@@ -65,10 +65,11 @@ bool scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
 {
     struct buf value = {0}, answer = {0};
     /* An answer covers the whole group, so the group must start where the previous one ended. */
-    if (be16_get(page.data) != v->slot_lo && !MUTANT(search_ignores_merge))
-        return view_refuse(v, VIEW_CROSS_GROUP), false;
+    if (be16_get(page.data) != v->slot_lo) return view_refuse(v, VIEW_CROSS_GROUP), false;
     if (page.data[4] != SCATTER_SLOTS) answer_at(v, o, page, &answer);
-    if (!v->missed && view_reply_reserve(v, v->reply, answer.size + 3 * page.size)) {
+    /* The reply repeats the page's key three times. */
+    if (v->reply) (void)view_reply_reserve(v, v->reply, answer.size + 3 * page.size);
+    if (!v->missed) {
         buf_u16(&value, v->slot_hi);
         buf_append_bytes(&value, buf_bytes(&answer));
         remote_rows_encode_one(page, buf_bytes(&value), out);

@@ -1,0 +1,182 @@
+/* Searches over several groups, and the writers that they meet (docs/internals/search.md). All
+ * times are simulated. With four groups, the hash tags a, b, c and d are in four different ones. */
+#include "cluster.h"
+
+#include "node/replica/replica.h"
+#include "redis/search/scatter_page.h"
+
+#define OK     "+OK\r\n"
+#define COUNT  "FT.SEARCH ix @t:{x} LIMIT 0 0"
+#define NS_MS  1000000ull
+#define GROUPS 4
+
+static uint64_t now_ms(const struct cluster *c)
+{
+    return world_now(c->w) / NS_MS;
+}
+
+static void check_within(struct client *k, const char *line, const char *reply, uint64_t ms)
+{
+    uint64_t began = now_ms(k->cluster);
+    client_check(k, line, reply);
+    assert_in_range(now_ms(k->cluster) - began, 0, ms);
+}
+
+/* Creates the index, with one matching document in each of two groups. */
+static struct client *create_index(struct cluster *c)
+{
+    struct client *k = client_open(c, 0);
+    client_check(k, "FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", OK);
+    client_check(k, "HSET d:{a} t x", ":1\r\n");
+    client_check(k, "HSET d:{b} t x", ":1\r\n");
+    client_check(k, COUNT, "*1\r\n:2\r\n");
+    return k;
+}
+
+/* ---- long searches ---- */
+
+static struct cluster *slow_cluster; /* if set, each group of it computes for 2 s */
+
+bool __real_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
+                               struct buf *out);
+bool __wrap_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
+                               struct buf *out);
+bool __wrap_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
+                               struct buf *out)
+{
+    if (slow_cluster && scatter_page_is_locked(page)) {
+        if (!view_work(v, 2000 * NS_MS)) return false; /* moves to a pool thread */
+        uint32_t group = slow_cluster->member[0].node->slot_group[v->slot_lo];
+        world_delay_work(slow_cluster->w, cluster_leader(slow_cluster, group), 2000 * NS_MS);
+    }
+    return __real_scatter_page_build(v, o, page, out);
+}
+
+TEST(writers_do_not_wait_for_a_long_search_which_sees_none_of_their_writes)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    slow_cluster = &c;
+    client_sendf(searcher, COUNT);
+    cluster_run(&c, 50);
+    check_within(writer, "HSET d:{c} t x", ":1\r\n", 50);
+    check_within(writer, "DEL d:{a} d:{b}", ":2\r\n", 50);
+    assert_int_equal(searcher->got.size, 0);
+    client_expect(searcher, "*1\r\n:2\r\n");
+    assert_int_equal(c.member[0].node->stats.txn_stalled, 0);
+    slow_cluster = NULL;
+    cluster_deinit(&c);
+}
+
+TEST(a_search_inside_multi_stops_only_the_writers_of_its_index_until_the_commit)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    slow_cluster = &c;
+    client_sendf(searcher, "MULTI\r\n" COUNT "\r\nSET seen 2\r\nEXEC");
+    cluster_run(&c, 50);
+    check_within(writer, "HSET e:{c} t x", ":1\r\n", 50);
+    client_check(writer, "HSET d:{c} t x", ":1\r\n");
+    client_check(writer, "GET seen", "$1\r\n2\r\n");
+    client_expect(searcher, OK QUEUED QUEUED "*2\r\n*1\r\n:2\r\n" OK);
+    slow_cluster = NULL;
+    cluster_deinit(&c);
+}
+
+/* ---- waiting ---- */
+
+TEST(a_search_passes_an_idle_transaction_and_sees_it_once_it_commits)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    client_check(writer, "BEGIN", OK);
+    client_check(writer, "HSET d:{c} t x", ":1\r\n");
+    client_check(writer, "HSET d:{d} t x", ":1\r\n");
+    check_within(searcher, COUNT, "*1\r\n:2\r\n", 200);
+    check_within(searcher, COUNT, "*1\r\n:2\r\n", 20);
+    client_check(writer, "COMMIT", OK);
+    client_check(searcher, COUNT, "*1\r\n:4\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(searches_that_wait_for_a_dead_group_do_not_delay_the_writers_of_others)
+{
+    struct cluster c;
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    (void)create_index(&c);
+    uint32_t alive = cluster_leader(&c, 0), dead = cluster_leader(&c, 1); /* {b} is in group 0 */
+    assert_int_not_equal(alive, dead);
+    cluster_kill(&c, dead);
+    cluster_run(&c, 3000);
+    struct client *writer = client_open(&c, alive);
+    for (int i = 0; i < 5; i++) {
+        client_sendf(client_open(&c, alive), COUNT);
+        cluster_run(&c, 10);
+        check_within(writer, "HSET d:{b} t x", ":0\r\n", 50);
+    }
+    cluster_deinit(&c);
+}
+
+/* Sends a search whenever one of the clients has its reply, so that their locks overlap. */
+static void search_without_pause(struct cluster *c, struct client **k, int clients, uint64_t ms)
+{
+    struct buf reply = {0};
+    for (uint64_t end = now_ms(c) + ms; now_ms(c) < end; cluster_run(c, 2))
+        for (int i = 0; i < clients; i++) {
+            if (!k[i]->got.size) continue;
+            assert_int_equal(client_reply(k[i], &reply).data[0], '*');
+            client_sendf(k[i], COUNT);
+        }
+    buf_deinit(&reply);
+}
+
+TEST(overlapping_searches_starve_neither_writers_nor_expiry)
+{
+    enum { CLIENTS = 12 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init_zones(&c, "east,central,west", GROUPS, 3, 20);
+    struct client *writer = create_index(&c);
+    client_check(writer, "PEXPIRE d:{a} 500", ":1\r\n");
+    for (int i = 0; i < CLIENTS; i++) {
+        client_sendf(k[i] = client_open(&c, (uint32_t)i % 3), COUNT);
+        cluster_run(&c, 7);
+    }
+    search_without_pause(&c, k, CLIENTS, 2000);
+    client_sendf(writer, "DBSIZE");
+    search_without_pause(&c, k, CLIENTS, 100);
+    client_expect(writer, ":1\r\n");
+    client_sendf(writer, "HSET d:{c} t x");
+    search_without_pause(&c, k, CLIENTS, 300);
+    assert_true(writer->got.size > 0);
+    client_expect(writer, ":1\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- expiry ---- */
+
+TEST(keys_that_expire_together_leave_a_search_together_and_stay_expired)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c);
+    world_wall_jump(c.w, cluster_leader(&c, 3), 60); /* {a} is in group 3 */
+    cluster_run(&c, 1000);
+    long long at_ms = c.member[0].node->wall_ms + 200;
+    client_sendf(k, "PEXPIREAT d:{a} %lld\r\nPEXPIREAT d:{b} %lld", at_ms, at_ms);
+    client_expect(k, ":1\r\n:1\r\n");
+    do {
+        cluster_run(&c, 5);
+        client_sendf(k, COUNT);
+    } while (bytes_equal(client_reply(k, &reply), BYTES("*1\r\n:2\r\n")));
+    assert_true(bytes_equal(buf_bytes(&reply), BYTES("*1\r\n:0\r\n")));
+    client_check(k, "EXISTS d:{b}", ":0\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
