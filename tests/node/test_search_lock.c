@@ -95,7 +95,6 @@ TEST(a_search_passes_an_idle_transaction_and_sees_it_once_it_commits)
     client_check(writer, "BEGIN", OK);
     client_check(writer, "HSET d:{c} t x", ":1\r\n");
     client_check(writer, "HSET d:{d} t x", ":1\r\n");
-    check_within(searcher, COUNT, "*1\r\n:2\r\n", 200);
     check_within(searcher, COUNT, "*1\r\n:2\r\n", 20);
     client_check(writer, "COMMIT", OK);
     client_check(searcher, COUNT, "*1\r\n:4\r\n");

@@ -14,7 +14,8 @@
 #define SCAN_WAIT_MIN      (200 * MS) /* see scan_gives_up */
 #define SCAN_WAIT_MAX      (2000 * MS)
 #define TXN_PAUSE_DURATION (500 * MS)
-#define BYPASS_AFTER       (100 * MS)   /* searches pass an interactive transaction of this age */
+#define AGE_SHIFT          20 /* an age is a time in Unix ms, and a counter of this many bits */
+#define BYPASS_AGE         (100 * MS)   /* see bypass_interactive */
 #define SEARCH_PAUSE       (20 * MS)    /* two ticks of expiry and eviction */
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
 #define COMMIT_STUCK_AFTER (1000 * MS)  /* a commit takes a few log writes */
@@ -31,7 +32,7 @@ struct txn_id txn_new_id(struct node *n)
  * "Time, Clocks, and the Ordering of Events in a Distributed System", 1978). */
 uint64_t txn_age(struct node *n)
 {
-    uint64_t wall = (uint64_t)n->wall_ms << 20;
+    uint64_t wall = (uint64_t)n->wall_ms << AGE_SHIFT;
     n->replicas.txn_clock = wall > n->replicas.txn_clock ? wall : n->replicas.txn_clock + 1;
     return n->replicas.txn_clock;
 }
@@ -118,14 +119,23 @@ static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at
     return group_due(g, until);
 }
 
-/* A search does not wait for the client of a BEGIN transaction, which may be idle for an hour. And
- * searches that overlap without a gap must not keep expiry and eviction from their keys. */
+/* A search does not wait for the client of a BEGIN transaction, which may be idle for an hour. The
+ * commit of such a transaction aborts the search, so an old search passes only old transactions. */
+static void bypass_interactive(struct group *g, uint64_t age)
+{
+    struct node *n = g->node;
+    uint64_t old_ns = BYPASS_AGE + node_txn_allowance(n);
+    bool is_young = (int64_t)(age >> AGE_SHIFT) + (int64_t)(old_ns / MS) > n->wall_ms;
+    for (struct lock_owner *o = g->locks.first; o; o = o->next)
+        o->bypassed |= is_interactive(o) && (is_young || n->now - o->began_at >= old_ns) &&
+                       !MUTANT(search_waits_for_idle_client);
+}
+
+/* Searches that overlap without a gap must not keep expiry and eviction from their keys. */
 static void before_search(struct group *g, uint64_t age)
 {
     struct node *n = g->node;
-    for (struct lock_owner *o = g->locks.first; o; o = o->next)
-        o->bypassed |= is_interactive(o) && !MUTANT(search_waits_for_idle_client) &&
-                       n->now - o->began_at >= BYPASS_AFTER + node_txn_allowance(n);
+    bypass_interactive(g, age);
     if (!g->locks.skipped_key || !g->locks.searchers || n->now < g->txn_pause.until ||
         MUTANT(search_starves_expiry))
         return;

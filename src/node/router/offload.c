@@ -269,6 +269,44 @@ static void reply_failure(struct offload *a)
         replica_reply_refused(n, &out, &a->view, a->view.effects_max);
 }
 
+/* Replies with the result of a read, or with the error of any command, or runs it again. */
+static void finish(struct offload *a, struct group *g)
+{
+    struct request *r = a->r;
+    struct node *n = r->node;
+    if (a->view.refused == VIEW_REPLY_TOO_LARGE &&
+        a->view.reply_max < replica_reply_max(n, r->command)) {
+        n->replicas.reply_bytes_needed = a->reply_bytes_needed;
+        offload_free(r);
+        credit_request(r);
+        return;
+    }
+    /* A split has separated the keys since the request was routed. */
+    if (a->view.refused == VIEW_CROSS_GROUP &&
+        (multi_accepts(r->command) || r->command->fanout == CMD_FANOUT_SCATTER)) {
+        offload_free(r);
+        return request_become_cross_group(r);
+    }
+    buf_clear(&r->reply);
+    if (a->job.over_budget || a->failed || a->view.refused) {
+        reply_failure(a);
+    } else if (!delete_expired(a) || !keep_search_time(a)) {
+        offload_free(r);
+        group_signal(g, WAIT_ANY_REASON); /* retry */
+        return;
+    } else {
+        buf_deinit(&r->reply);
+        r->reply = a->reply;
+        a->reply = (struct buf){0};
+    }
+    r->barrier = a->barrier;
+    replica_count_command(n, r->command, &a->view);
+    hot_session_charge(n, r->command, &r->args, a->view.work, r->reply.size);
+    offload_free(r);
+    g->load.total++;
+    request_evaluated(r);
+}
+
 static void done(void *ctx)
 {
     struct offload *a = ctx;
@@ -308,37 +346,7 @@ static void done(void *ctx)
         group_signal(g, WAIT_ANY_REASON);
         return;
     }
-    if (a->view.refused == VIEW_REPLY_TOO_LARGE &&
-        a->view.reply_max < replica_reply_max(n, r->command)) {
-        n->replicas.reply_bytes_needed = a->reply_bytes_needed;
-        offload_free(r);
-        credit_request(r);
-        return;
-    }
-    /* A split has separated the keys since the request was routed. */
-    if (a->view.refused == VIEW_CROSS_GROUP &&
-        (multi_accepts(r->command) || r->command->fanout == CMD_FANOUT_SCATTER)) {
-        offload_free(r);
-        return request_become_cross_group(r);
-    }
-    buf_clear(&r->reply);
-    if (a->job.over_budget || a->failed || a->view.refused) {
-        reply_failure(a);
-    } else if (!delete_expired(a) || !keep_search_time(a)) {
-        offload_free(r);
-        group_signal(g, WAIT_ANY_REASON); /* retry */
-        return;
-    } else {
-        buf_deinit(&r->reply);
-        r->reply = a->reply;
-        a->reply = (struct buf){0};
-    }
-    r->barrier = a->barrier;
-    replica_count_command(n, r->command, &a->view);
-    hot_session_charge(n, r->command, &r->args, a->view.work, r->reply.size);
-    offload_free(r);
-    g->load.total++;
-    request_evaluated(r);
+    finish(a, g);
 }
 
 /* ---- pinning the state ---- */
