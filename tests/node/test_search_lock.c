@@ -155,6 +155,44 @@ TEST(overlapping_searches_starve_neither_writers_nor_expiry)
     cluster_deinit(&c);
 }
 
+static void send_turn(struct client *k, int kind, struct prng *random)
+{
+    unsigned a = (unsigned)prng_below(random, 40), b = (unsigned)prng_below(random, 40);
+    const char *script = "EVAL \"return redis.call('FT.SEARCH','ix','*','LIMIT',0,0)\" 0";
+    if (kind == 0) client_sendf(k, "HSET d:%u t x", a);
+    if (kind == 1) client_sendf(k, "DEL d:%u d:%u", a, b);
+    if (kind == 2) client_sendf(k, COUNT);
+    if (kind == 3) client_sendf(k, "%s", script);
+}
+
+/* A request that missed its wake-up would wait for the next check of the locks, after 50 ms. */
+TEST(searches_and_writers_of_one_index_take_turns_without_pauses)
+{
+    enum { CLIENTS = 8 };
+    struct cluster c;
+    struct prng random;
+    struct buf reply = {0};
+    struct client *k[CLIENTS];
+    uint64_t sent_ms[CLIENTS];
+    prng_init(&random, 1);
+    cluster_init(&c, 3, GROUPS, 3);
+    (void)create_index(&c);
+    for (int i = 0; i < CLIENTS; i++) {
+        send_turn(k[i] = client_open(&c, (uint32_t)i % 3), i % 4, &random);
+        sent_ms[i] = now_ms(&c);
+    }
+    for (uint64_t end = now_ms(&c) + 500; now_ms(&c) < end; cluster_run(&c, 1))
+        for (int i = 0; i < CLIENTS; i++) {
+            if (!k[i]->got.size) continue;
+            assert_in_range(now_ms(&c) - sent_ms[i], 0, 25);
+            assert_int_not_equal(client_reply(k[i], &reply).data[0], '-');
+            send_turn(k[i], i % 4, &random);
+            sent_ms[i] = now_ms(&c);
+        }
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 /* ---- expiry ---- */
 
 TEST(keys_that_expire_together_leave_a_search_together_and_stay_expired)
