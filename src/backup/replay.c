@@ -9,6 +9,7 @@
 #include "backup/value_check.h"
 #include "base/mutant.h"
 #include "redis/internal/write_set.h"
+#include "redis/search/catalog_row.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"
@@ -33,6 +34,7 @@ struct replay {
     char name[OBJECT_NAME_MAX];
 
     struct buf feed_streams; /* The key prefixes of the elements of all feeds' streams. */
+    struct buf indexes;      /* The catalog of search indexes, which is stored at the end. */
 
     /* The cuts that apply to the current record. They are ordered by slot. */
     const struct plan_cut *cut, *cut_end;
@@ -85,11 +87,12 @@ static bool key_is_valid(struct bytes key)
 }
 
 /* A restored cluster is not in follow mode and expires keys, so a migration must not resume from
- * its old checkpoints. */
+ * its old checkpoints. The rows of search indexes depend on the layout, so they are built again. */
 static bool is_kept(const struct replay *r, struct bytes key)
 {
     const struct replay_options *o = r->options;
-    if (key.data[2] == KEYS_FOLLOW) return false;
+    if (key.data[2] == KEYS_FOLLOW || key.data[2] == KEYS_INDEX_CATALOG) return false;
+    if (key.data[2] == KEYS_INDEX && !MUTANT(restore_keeps_index_rows)) return false;
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
 
@@ -126,10 +129,22 @@ static bool check_value(struct replay *r, struct engine *engine, struct bytes ke
                 r->name, value_name(key, name));
 }
 
+/* Only the copy in slot 0 is certain to be current. */
+static void take_indexes(struct replay *r, struct bytes key, struct bytes value)
+{
+    if (!bytes_equal(key, CATALOG_FIRST_KEY)) return;
+    buf_clear(&r->indexes);
+    if (catalog_row_is_valid(value))
+        buf_append_bytes(&r->indexes, value);
+    else
+        (void)fail_malformed(r, "a catalog of indexes");
+}
+
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
     if (standby_row_of(key) == STANDBY_ROW_STATE) (void)standby_state_decode(value, &r->standby);
+    take_indexes(r, key, value);
     if (key.data[2] == KEYS_TXN) {
         if (!replay_txns_put(&r->txns, key, value)) (void)fail_malformed(r, "a transaction record");
         return false;
@@ -151,6 +166,17 @@ static void write_row(struct replay *r, const struct effect *e)
     } else if (e->op == EFFECT_TRASH && r->batch) {
         replay_batch_trash(r->batch, e->key);
     }
+}
+
+/* A leader drops the indexes when it commits a flush, so a prepared write set lacks that change. */
+static void clear_slots(struct replay *r, uint16_t lo, uint16_t hi, uint64_t dbs)
+{
+    replay_batch_clear(r->batch, lo, hi, dbs);
+    if (lo || !(dbs & 1) || !r->indexes.size || MUTANT(restore_keeps_flushed_indexes)) return;
+    struct buf before = r->indexes;
+    r->indexes = (struct buf){0};
+    catalog_drop_all(buf_bytes(&before), &r->indexes);
+    buf_deinit(&before);
 }
 
 static bool flush(struct replay *r)
@@ -256,7 +282,7 @@ static void clear(struct replay *r, const struct effect *e)
     for (const struct plan_cut *c = r->cut; c < r->cut_end && r->batch; c++) {
         uint16_t lo = c->slot_lo > e->slot ? c->slot_lo : e->slot;
         uint16_t hi = c->slot_hi < e->slot_hi ? c->slot_hi : e->slot_hi;
-        if (lo < hi && cut_has_entry(r, c)) replay_batch_clear(r->batch, lo, hi, e->dbs);
+        if (lo < hi && cut_has_entry(r, c)) clear_slots(r, lo, hi, e->dbs);
     }
 }
 
@@ -396,7 +422,7 @@ static bool commit(struct replay *r, struct bytes write_set, uint64_t *objid_max
     for (struct reader in = reader_of(buf_bytes(&view.effects)); effects_next(&in, &e) == 1;) {
         if (e.op <= EFFECT_TRASH) write_row(r, &e);
         if (e.op == EFFECT_CLEAR && r->batch && !MUTANT(replay_drops_prepared_flush))
-            replay_batch_clear(r->batch, e.slot, e.slot_hi, e.dbs);
+            clear_slots(r, e.slot, e.slot_hi, e.dbs);
     }
     view_deinit(&view);
     return !has_failed(r) && flush_if_full(r);
@@ -463,7 +489,7 @@ static bool begin_standby(struct replay *r)
         else if (e.op <= EFFECT_TRASH)
             write_row(r, &e);
         else if (e.op == EFFECT_CLEAR)
-            replay_batch_clear(r->batch, e.slot, e.slot_hi, e.dbs);
+            clear_slots(r, e.slot, e.slot_hi, e.dbs);
     }
     buf_deinit(&batch.effects);
     standby_builder_free(b);
@@ -479,8 +505,11 @@ static bool check_not_loading(struct replay *r)
                    "another time, or restore the backup of its primary");
 }
 
-static bool delete_feed_streams(struct replay *r)
+/* Stores the catalog of indexes, and deletes the streams of feeds. */
+static bool write_last_rows(struct replay *r)
 {
+    if (r->batch && r->indexes.size)
+        replay_batch_put(r->batch, CATALOG_FIRST_KEY, buf_bytes(&r->indexes));
     for (size_t at = 0; r->batch && at < r->feed_streams.size; at += KEYS_SUB_HEAD)
         replay_batch_trash(r->batch, bytes_of(r->feed_streams.data + at, KEYS_SUB_HEAD));
     return flush(r);
@@ -514,8 +543,8 @@ static bool attempt(const struct replay_options *options, struct replay_result *
     if (options->engine) r.batch = replay_batch_new(options->engine);
     bool good = replay_plan(&r) && flush(&r) &&
                 (options->standby_source && r.batch ? begin_standby(&r) : resolve_txns(&r)) &&
-                check_not_loading(&r) && delete_feed_streams(&r) && check_stored_values(&r);
-    buf_deinit(&r.feed_streams);
+                check_not_loading(&r) && write_last_rows(&r) && check_stored_values(&r);
+    buf_deinit(&r.feed_streams), buf_deinit(&r.indexes);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);
     *intact_ms = !r.is_damaged ? -1 : r.intact_ts ? archive_ms_ended_by(r.intact_ts) : 0;

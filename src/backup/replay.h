@@ -6,8 +6,8 @@
  *
  * The engine then has every row of shard/key_layout.h, including the cluster map, scripts, jobs,
  * idempotency tokens and keys that have expired but were not deleted yet. It has no transaction
- * rows and no applied records. Replay does not compute key counts or live bytes; they follow from
- * the meta rows.
+ * rows and no applied records. Search indexes have only their catalog, in slot 0. Replay does
+ * not compute key counts or live bytes; they follow from the meta rows.
  *
  * The rows depend only on the restore point, not on the full backup from which replay starts.
  *

@@ -3,6 +3,7 @@
 #include "backup/value_check.h"
 #include "base/mem.h"
 #include "redis/encoding/object.h"
+#include "redis/search/catalog_row.h"
 #include "ring/ring.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
@@ -211,6 +212,10 @@ static void take_row(struct standby_builder *b, const struct effect *e, const st
         b->batch.fresh_ms_max = standby_state_fresh_ms(&state);
     }
     if (kind < KEYS_FEED_CATALOG && kind != KEYS_SCRIPT) return;
+    if (kind == KEYS_INDEX && !MUTANT(standby_keeps_index_rows)) return;
+    if (kind == KEYS_INDEX_CATALOG && !bytes_equal(e->key, CATALOG_FIRST_KEY)) return;
+    if (kind == KEYS_INDEX_CATALOG && !catalog_row_is_valid(e->value))
+        return fail_malformed(b, "a catalog of indexes");
     if ((puts || !keys_is_meta(e->key)) &&
         !replay_note_objid(e->key, e->value, &b->batch.objid_max))
         return fail_malformed(b, "a key");

@@ -754,6 +754,15 @@ bool rdb_parts_read(const struct rdb_parts *parts, struct rdb_reading *to)
     return good;
 }
 
+bool rdb_index_read(struct bytes definition, struct rdb_reading *to)
+{
+    struct rdb_parse p;
+    parse_begin(&p, definition, to);
+    bool good = rdb_read_own_index(&p, definition);
+    parse_end(&p);
+    return good;
+}
+
 bool rdb_payload_check(struct bytes payload)
 {
     if (payload.size < FOOTER) return false;

@@ -22,6 +22,13 @@ struct txn_id internal_txn_id(const struct node *n, uint64_t seq)
     return (struct txn_id){(uint64_t)n->identity.node << 48 | incarnation, seq};
 }
 
+void internal_run_standby_step(struct node *n, const struct cmd_args *a, internal_reply_fn *done,
+                               void *ctx)
+{
+    txn_run(n, &(struct router_command){"synod|standby-step", a->v, a->count, done, ctx,
+                                        .follow_epoch = FOLLOW_STANDBY});
+}
+
 uint32_t internal_txn_count(const struct node *n, uint32_t group)
 {
     return (uint32_t)group_of(n, group)->locks.owners;

@@ -15,6 +15,9 @@ void internal_send(struct node *n, const char *name, const struct cmd_args *a,
                    internal_reply_fn *done, void *ctx);
 void internal_run_txn(struct node *n, const char *name, const struct cmd_args *a,
                       internal_reply_fn *done, void *ctx);
+/* Runs STANDBY-STEP as the applier does. `a` begins with the lock. */
+void internal_run_standby_step(struct node *n, const struct cmd_args *a, internal_reply_fn *done,
+                               void *ctx);
 /* Returns the number of transactions that have locks or a record in the group, which the node must
  * lead. */
 uint32_t internal_txn_count(const struct node *n, uint32_t group);

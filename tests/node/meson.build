@@ -73,6 +73,7 @@ foreach name : [
   'reshape',
   'restored',
   'script_pause',
+  'search_carry',
   'seeds',
   'sentinel',
   'server_commands',

@@ -45,6 +45,7 @@ if is_variable('synod')
   custom_target('scenario', input: 'scenario.sh', output: 'scenario', command: ['cp', '@INPUT@', '@OUTPUT@'], depends: synod)
 
   # The timeouts detect hangs, not slowness; each scenario also has its own.
+  shared_module('stand_in_module', 'stand_in_module.c', name_prefix: '', override_options: ['b_sanitize=none'])
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
   real_tests = {
     'cluster': [],
@@ -78,6 +79,7 @@ if is_variable('synod')
     'layout': [],
     'links': ['--io', 'epoll'],
     'memory': [],
+    'migrate_documents': ['--io', 'epoll'],
     'migrate_faults': ['--io', 'epoll'],
     'migrate_mistakes': ['--io', 'epoll', '--only', 'a_source_that_re'],
     'migrate_once': ['--io', 'epoll', '--only', 'a_one_time_copy'],

@@ -21,7 +21,7 @@ from unittest import mock
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import SCENARIOS, Err, ThreadGroup, expect, free_ports, main, refused, run, scenario, until
 from ledger import ACCOUNTS, OPENING_BALANCE, Ledger, now_ms
-from restore import backed_up_cluster, restore_command, wait_point
+from restore import backed_up_cluster, restore, restore_command, wait_point
 from s3_servers import Minio
 
 SCENARIOS.clear()  # restore.py has registered its own
@@ -332,6 +332,43 @@ def the_commands_of_the_guide_work_as_written(env):
     for line in shown:
         pattern = re.sub(r"[0-9a-f]{16}|\d+", "[0-9a-f]+", re.escape(line.strip('"')))
         expect(line == "..." or re.search(pattern, output), f"the guide shows {line!r}, but the output is", output)
+
+
+@scenario(180, heavy=True)
+def indexes_are_built_again_after_each_promotion_and_restore(env):
+    def write(c, tag):
+        with c.any().conn(60) as conn:
+            replies = conn.pipeline([("JSON.SET", f"doc:{i}", "$", f'{{"t":"{tag}"}}') for i in range(3000)])
+        expect(set(replies) == {b"OK"}, set(replies))
+
+    def check(c, tag):
+        replies = []
+        def answers():
+            replies[:] = [c.execute("FT.SEARCH", "i", query, "LIMIT", 0, 0) for query in (f"@t:{{{tag}}}", f"-@t:{{{tag}}}")]
+            return not any(isinstance(reply, Err) for reply in replies)
+        until(60, "the index is built", answers)
+        expect(replies == [[3000], [0]], replies)
+
+    def promote(to, old):
+        until(120, "the backups run", lambda: all(c.any().status()["cluster"]["backup"]["state"] == "running" for c in (to, old)))
+        run(standby(to, "promote", "--primary", address(old)), timeout=150, check=True)
+
+    east_target, west_target = f"{env.dir}/east", f"{env.dir}/west"
+    east = backed_up_cluster(env, [east_target], nodes=1, groups=4).up(seconds=60)
+    east.execute("FT.CREATE", "i", "ON", "JSON", "SCHEMA", "$.t", "AS", "t", "TAG")
+    write(east, "first")
+    west = create_standby(env, east, east_target, west_target, nodes=3, groups=3)
+    expect("standby" in west.execute("FT.SEARCH", "i", "*") and "standby" in west.execute("FT.AGGREGATE", "i", "*"))
+    promote(west, east)
+    west.nodes[0].kill()
+    check(west, "first")
+    write(west, "second")
+    west.nodes[0].start()
+    west.wait_ready(seconds=60)
+    promote(east, west)
+    check(east, "second")
+    to_ms = wait_point(east)
+    check(restore(env.cluster(nodes=1, groups=7), [east_target], to_ms), "second")
 
 
 if __name__ == "__main__":

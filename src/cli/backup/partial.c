@@ -11,6 +11,8 @@
 #include "crypto/keyring.h"
 #include "redis/encoding/fields.h"
 #include "redis/internal/cluster_map_rows.h"
+#include "redis/search/catalog_row.h"
+#include "redis/search/schema.h"
 #include "redis/types/dump.h"
 #include "redis/types/expiry_time.h"
 #include "shard/key_layout.h"
@@ -42,6 +44,7 @@ struct partial {
     struct dump_part part;
     struct buf part_bytes;
     bool has_more_parts;
+    struct buf schemas; /* A struct schema * for each index of the backup that is not sent yet. */
 
     char malformed[VALUE_NAME_MAX]; /* The key that could not be decoded, or empty. */
     uint64_t matched, expired, other_db_keys;
@@ -157,6 +160,38 @@ static struct bytes next_part(void *ctx)
     return buf_bytes(&p->part_bytes);
 }
 
+static void load_indexes(struct partial *p)
+{
+    struct buf definitions = {0}, error = {0};
+    struct bytes row;
+    if (view_get(&p->view, CATALOG_FIRST_KEY, &row) == VIEW_FOUND)
+        catalog_list_definitions(row, &definitions);
+    for (struct reader r = reader_of(buf_bytes(&definitions)); reader_remaining(&r);) {
+        struct reader name = reader_of(reader_blob(&r));
+        struct schema *s = schema_parse(bytes_of(name.at, reader_remaining(&name)), &error);
+        if (s)
+            buf_append(&p->schemas, &s, sizeof s);
+        else
+            importer_report_index(reader_blob(&name),
+                                  "not created, because this release cannot parse its definition");
+    }
+    buf_deinit(&definitions), buf_deinit(&error);
+}
+
+/* Removes the indexes that cover a key of database 0, or with NULL all, from the list. */
+static void take_indexes(struct partial *p, const struct bytes *key, bool creates)
+{
+    struct schema **schema = (struct schema **)(void *)p->schemas.data;
+    struct rdb_reading reading = {.on_command = take_command, .ctx = p};
+    for (size_t i = p->schemas.size / sizeof *schema; i--;) {
+        if (key && !schema_covers(schema[i], *key)) continue;
+        if (creates) (void)rdb_index_read(schema[i]->definition, &reading);
+        schema_free(schema[i]);
+        p->schemas.size -= sizeof *schema;
+        schema[i] = schema[p->schemas.size / sizeof *schema];
+    }
+}
+
 static bool has_expired(struct partial *p)
 {
     uint64_t fields;
@@ -175,6 +210,7 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
     p->view.db = db_of(meta_key);
     if (has_expired(p)) return p->expired++, true;
     if (p->view.db >= p->databases) return p->other_db_keys++, true;
+    if (!p->view.db) take_indexes(p, &p->key.key, true);
     p->part = (struct dump_part){.target = RDB_FOR_REDIS, .bytes_max = PART_BYTES};
     p->has_more_parts = true;
     int64_t expire_ms = expiry_time_to_unix(&p->view, p->key.expire_ms);
@@ -212,6 +248,8 @@ static bool copy_keys(struct partial *p)
     enum engine_result result =
         engine_scan_new(p->engine, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
     if (result != ENGINE_FOUND) return false;
+    load_indexes(p);
+    if (!p->options->match && (!p->options->has_db || !p->options->db)) take_indexes(p, NULL, true);
     send_keys(p);
     while (may_continue(p) &&
            (result = engine_iter_next(p->engine, it, &key, &value)) == ENGINE_FOUND) {
@@ -219,6 +257,7 @@ static bool copy_keys(struct partial *p)
         if (clock_ms() - p->shown_ms >= SHOW_INTERVAL_MS) send_keys(p);
     }
     engine_iter_free(p->engine, it);
+    take_indexes(p, NULL, false);
     if (result != ENGINE_ABSENT) return false;
     while (!importer_is_idle(p->importer) && may_continue(p)) send_keys(p);
     return may_continue(p);
@@ -247,7 +286,7 @@ static int report_failure(const struct partial *p)
 static int report_result(const struct partial *p, uint64_t elapsed_ms)
 {
     const struct importer_counts *c = importer_counts(p->importer);
-    if (!p->matched)
+    if (!p->matched && !c->written[RDB_KIND_INDEX])
         return cli_fail("no key matches at this restore point; check --match and --db, or choose "
                         "a time before the keys were deleted");
     importer_print(p->importer, "restored", elapsed_ms);
@@ -261,6 +300,9 @@ static int report_result(const struct partial *p, uint64_t elapsed_ms)
         return cli_fail("%llu keys were skipped because the cluster has only %llu databases; "
                         "restart the nodes with a higher --databases",
                         (unsigned long long)p->other_db_keys, (unsigned long long)p->databases);
+    if (c->rejected_indexes)
+        return cli_fail("all keys were restored, but the indexes above were not created; remove "
+                        "the cause, and restore again");
     return EXIT_DONE;
 }
 
@@ -286,7 +328,7 @@ static int replay_and_copy(struct partial *p, struct replay_options replay)
     int status = good ? report_result(p, clock_ms() - began_ms) : report_failure(p);
     view_deinit(&p->view);
     row_copies_free(&p->lent);
-    buf_deinit(&p->row), buf_deinit(&p->part_bytes);
+    buf_deinit(&p->row), buf_deinit(&p->part_bytes), buf_deinit(&p->schemas);
     return status;
 }
 

@@ -24,9 +24,9 @@
 
 static const char usage[] =
     "usage: synod export FILE.rdb [options]\n\n"
-    "Writes a consistent snapshot of all keys, and all functions, to a dump file that Redis,\n"
-    "Valkey or `synod import` can read. FILE.rdb appears only when it is complete. It may also\n"
-    "be a pipe, or - for standard output.\n";
+    "Writes a consistent snapshot of all keys, and all functions and index definitions, to a\n"
+    "dump file that Redis, Valkey or `synod import` can read. FILE.rdb appears only when it is\n"
+    "complete. It may also be a pipe, or - for standard output.\n";
 
 struct export
 {
@@ -36,6 +36,7 @@ struct export
     uint64_t began_ms, shown_ms;
     uint64_t lease_s;
     uint64_t renew_at_ms; /* UINT64_MAX if the snapshot is not renewed. */
+    bool has_indexes;
 };
 
 static void show(struct export *e)
@@ -74,6 +75,10 @@ static void print_result(const struct export *e)
     if (f->keys[RDB_KIND_JSON])
         fputs("loading this dump needs Redis 8, or the module RedisJSON 2 or valkey-json, because "
               "of its JSON documents\n",
+              out);
+    if (e->has_indexes)
+        fputs("only `synod import` recreates this dump's indexes; on another server, repeat their "
+              "FT.CREATE\n",
               out);
 }
 
@@ -164,6 +169,21 @@ static bool may_continue(void *ctx)
     return false;
 }
 
+/* A cluster that is being upgraded rejects the command, but has no indexes either. */
+static bool save_indexes(struct export *e)
+{
+    const struct client_reply *r = retry_client_call(
+        &e->client, RETRY_CLIENT_TIMEOUT_MS, 2, (struct bytes[]){BYTES("FT._LIST"), BYTES("DUMP")});
+    if (!r) return false;
+    if (r->type != CLIENT_ERROR)
+        return e->has_indexes = r->text.size, dump_file_more(&e->exporter.file, r->text);
+    if (!client_reply_failed(r, "ERR unknown command") &&
+        !memmem(r->text.data, r->text.size, "cluster version", 15))
+        fprintf(stderr, "warning: the dump lacks the definitions of any indexes: %.*s\n",
+                (int)r->text.size, (const char *)r->text.data);
+    return true;
+}
+
 static bool save(struct export *e)
 {
     struct exporter *x = &e->exporter;
@@ -171,7 +191,7 @@ static bool save(struct export *e)
     x->file.ctx = e;
     if (!lease_snapshot(e)) return false;
     const struct client_reply *r = CALL(e, "FUNCTION", "DUMP");
-    if (!r || !dump_file_functions(&x->file, r->text)) return false;
+    if (!r || !dump_file_functions(&x->file, r->text) || !save_indexes(e)) return false;
     r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, EXPORTER_SPLITS);
     if (!r) return false;
     if (!exporter_splits(x, r))

@@ -12,6 +12,7 @@
 #include "redis/command/follow.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/standby.h"
+#include "redis/search/catalog_row.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>
@@ -385,12 +386,30 @@ static int write_records(struct engine *e, const struct shard_record *all, struc
     return error;
 }
 
+/* Gives each group the catalog of search indexes, from which its leader builds their rows. */
+static int copy_indexes(struct engine *e, const struct shard_record_update *updates, uint32_t count)
+{
+    struct buf row = {0}, key = {0};
+    enum engine_result found = engine_get(e, CATALOG_FIRST_KEY, true, &row);
+    int error = found == ENGINE_FOUND || found == ENGINE_ABSENT ? 0 : -EIO;
+    for (uint32_t i = 0; found == ENGINE_FOUND && !error && i < count; i++) {
+        keys_kind(&key, updates[i].record.slot_lo, KEYS_INDEX_CATALOG);
+        if (!MUTANT(restore_indexes_one_group))
+            error =
+                batch_ingest(e, &(struct record_batch){{buf_bytes(&key)}, {buf_bytes(&row)}, 1});
+    }
+    buf_deinit(&row), buf_deinit(&key);
+    return error;
+}
+
 int restored_write_records(struct node *n, struct shard_record_update *updates, uint32_t count)
 {
     struct buf inventory = {0};
     struct shard_record all;
     struct reader counts;
-    int error = -ENODATA;
+    int error = copy_indexes(n->config.engine, updates, count);
+    if (error) return error;
+    error = -ENODATA;
     if (engine_get(n->config.engine, INVENTORY_KEY, true, &inventory) == ENGINE_FOUND &&
         shard_record_decode(0, buf_bytes(&inventory), &all, &counts))
         error = write_records(n->config.engine, &all, counts, updates, count);

@@ -4,6 +4,7 @@
 #include "redis/command/scan_txn.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/role.h"
+#include "redis/search/catalog_row.h"
 #include "ring/parameters.h"
 #include "shard/effects.h"
 
@@ -58,7 +59,8 @@ void standby_state_encode(const struct standby_state *s, struct buf *out)
                                 s->reserved_next,
                                 (uint64_t)s->fresh_ms_max};
     buf_u8(out, STATE_VERSION);
-    buf_u8(out, s->phase), buf_u8(out, s->loading), buf_u8(out, s->end_requested);
+    buf_u8(out, s->phase), buf_u8(out, s->loading);
+    buf_u8(out, (uint8_t)(s->end_requested | s->has_followed << 1));
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) buf_u64(out, numbers[i]);
     buf_u32(out, s->next_part), buf_u32(out, s->part_end);
     buf_blob(out, bytes_str(s->source)), buf_blob(out, bytes_str(s->endpoint));
@@ -79,7 +81,9 @@ bool standby_state_decode(struct bytes in, struct standby_state *s)
     if (!in.size) return true;
     if (reader_u8(&r) != STATE_VERSION) return false;
     s->phase = (uint8_t)reader_bounded(&r, STANDBY_PAUSED);
-    s->loading = reader_bounded(&r, 1), s->end_requested = reader_bounded(&r, 1);
+    s->loading = reader_bounded(&r, 1);
+    uint64_t flags = reader_bounded(&r, 3);
+    s->end_requested = flags & 1, s->has_followed = flags >> 1;
     s->stamp = reader_u64(&r), s->archive = reader_u64(&r);
     s->point_ms = (int64_t)reader_u64(&r), s->fresh_ms = (int64_t)reader_u64(&r);
     s->end_ms = (int64_t)reader_u64(&r), s->own_ms = (int64_t)reader_u64(&r);
@@ -240,17 +244,44 @@ struct groups {
     size_t count;
 };
 
+static void put_indexes(struct view *v, struct bytes row, struct groups groups)
+{
+    struct buf key = {0};
+    for (size_t i = 0; i < groups.count && !(i && MUTANT(standby_indexes_one_group)); i++) {
+        keys_kind(&key, groups.at[i].slot_lo, KEYS_INDEX_CATALOG);
+        view_put(v, buf_bytes(&key), row);
+    }
+    buf_deinit(&key);
+}
+
+/* Replaces the catalog of search indexes in all groups, if there is one. */
+static void change_indexes(struct view *v, void (*change)(struct bytes row, struct buf *out),
+                           struct groups groups)
+{
+    struct buf changed = {0};
+    struct bytes row;
+    if (view_get(v, CATALOG_FIRST_KEY, &row) != VIEW_FOUND) return;
+    change(row, &changed);
+    put_indexes(v, buf_bytes(&changed), groups);
+    buf_deinit(&changed);
+}
+
 /* A CLEAR of a batch covers all slots, whereas a group accepts only one for exactly its own. */
 static void apply_batch(struct view *v, struct bytes effects, struct groups groups)
 {
     struct effect e;
     for (struct reader r = reader_of(effects); !v->missed && effects_next(&r, &e) == 1;) {
-        if (e.op == EFFECT_PUT) view_put(v, e.key, e.value);
+        if (e.op == EFFECT_PUT)
+            bytes_equal(e.key, CATALOG_FIRST_KEY) ? put_indexes(v, e.value, groups)
+                                                  : view_put(v, e.key, e.value);
         if (e.op == EFFECT_DEL) view_del(v, e.key);
         if (e.op == EFFECT_TRASH) view_trash(v, e.key);
         if (e.op == EFFECT_COUNT) view_count(v, effect_count_change(&e));
         for (size_t i = 0; e.op == EFFECT_CLEAR && i < groups.count; i++)
             view_clear(v, groups.at[i].slot_lo, groups.at[i].slot_hi, e.dbs);
+        /* The primary drops its indexes only when it commits the flush, which may be later. */
+        if (e.op == EFFECT_CLEAR && e.dbs & 1 && !MUTANT(standby_keeps_flushed_indexes))
+            change_indexes(v, catalog_drop_all, groups);
     }
 }
 
@@ -347,6 +378,11 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
             if (s.next_part > old.next_part) apply_part(v, old.next_part, groups);
             apply_batch(v, a->v[5], groups);
         }
+        /* With new ids, the indexes are built again, and a former primary's rows are deleted. */
+        if (old.has_followed && s.phase == STANDBY_NONE && !MUTANT(standby_keeps_index_ids))
+            change_indexes(v, catalog_renumber, groups);
+        s.has_followed =
+            s.phase == STANDBY_ENDING && (old.has_followed || old.phase == STANDBY_FOLLOWING);
         if (locks_groups) set_modes(v, &s, now_ms, groups);
         state_write(v, &s);
         reply_state(out, &s);

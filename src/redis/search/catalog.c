@@ -66,6 +66,18 @@ static struct catalog catalog_of(struct bytes row)
     return c;
 }
 
+bool catalog_row_is_valid(struct bytes row)
+{
+    return catalog_decode(row, &(struct catalog){0});
+}
+
+void catalog_list_definitions(struct bytes row, struct buf *out)
+{
+    struct catalog_entry e;
+    for (struct reader r = reader_of(catalog_of(row).entries); catalog_next(&r, &e);)
+        if (!e.dropped_ms) buf_blob(out, e.definition);
+}
+
 void catalog_drop_all(struct bytes row, struct buf *out)
 {
     catalog_put_head(out, MUTANT(flush_reuses_index_ids) ? 1 : catalog_of(row).next_id);

@@ -14,6 +14,7 @@
 #ifndef SYNOD_REDIS_SEARCH_CATALOG_H
 #define SYNOD_REDIS_SEARCH_CATALOG_H
 
+#include "redis/search/catalog_row.h"
 #include "redis/search/schema.h"
 
 #define CATALOG_INDEXES_MAX 256
@@ -46,11 +47,6 @@ bool catalog_find_id(const struct catalog *c, uint32_t id, struct catalog_entry 
 /* Build a row: call catalog_put_head, and then catalog_put_entry for each index. */
 void catalog_put_head(struct buf *row, uint32_t next_id);
 void catalog_put_entry(struct buf *row, const struct catalog_entry *e);
-/* Appends a copy of a valid row without its indexes, as a flush leaves it. */
-void catalog_drop_all(struct bytes row, struct buf *out);
-/* Appends a copy of a valid row in which each index has a new id, and so is built again. Leaves out
- * dropped indexes. */
-void catalog_renumber(struct bytes row, struct buf *out);
 /* Call after a flush at a coordinator. Drops the indexes in the copies that the transaction has
  * already written, because a leader without indexes derives nothing. */
 void catalog_flush_written(struct view *v);

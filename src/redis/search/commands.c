@@ -10,8 +10,9 @@
     }
 
 const struct command search_commands[] = {
-    SEARCH("ft._list", 1, CMD_READONLY, ft_list, "O(N) where N is the number of indexes",
-           "Returns the names of the search indexes", ""),
+    SEARCH("ft._list", -1, CMD_READONLY, ft_list, "O(N) where N is the number of indexes",
+           "Returns the names of the search indexes, or their definitions for `synod export`",
+           "[DUMP]"),
     SEARCH("ft.aggregate", -3, CMD_READONLY, ft_aggregate,
            "O(G + N log N) where G is the number of groups and N the number of matches",
            "Transforms, groups and sorts the documents of a search index that match a query",

@@ -1,4 +1,5 @@
 #include "redis/search/manage.h"
+#include "rdb/format.h"
 #include "redis/search/catalog.h"
 #include "redis/search/doc_set.h"
 #include "redis/search/rows.h"
@@ -113,13 +114,32 @@ void ft_purge(struct view *v, const struct cmd_args *a, struct reply *out)
     drop(v, 0, purge_ms, out);
 }
 
+/* Replies with the records that a dump file has for the indexes. */
+static void reply_dump(struct view *v, const struct catalog *c, struct reply *out)
+{
+    struct catalog_entry e;
+    struct buf records = {0};
+    bool permitted = true;
+    for (struct reader r = reader_of(c->entries); permitted && catalog_next(&r, &e);) {
+        if (e.dropped_ms) continue;
+        struct schema *s = catalog_schema(v, &e);
+        permitted = s && catalog_permits(v, s, false, out);
+        if (s) schema_free(s);
+        rdb_put_index(&records, e.definition);
+    }
+    if (permitted) reply_bulk(out, buf_bytes(&records));
+    buf_deinit(&records);
+}
+
 void ft_list(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct catalog c;
     struct catalog_entry e;
     size_t count = 0;
-    (void)a;
+    if (a->count > 2 || (a->count == 2 && !bytes_equal_nocase(a->v[1], "dump")))
+        return reply_error(out, ERR_SYNTAX);
     if (!catalog_read(v, &c)) return;
+    if (a->count == 2) return reply_dump(v, &c, out);
     for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) count += !e.dropped_ms;
     reply_set(out, count);
     for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "redis/search/catalog.h"
 #include "redis/search/match.h"
+#include "shard/follow_epoch.h"
 #include "ring/slot.h"
 
 #include <math.h>
@@ -232,6 +233,15 @@ static bool encode_args(struct coordinator *c)
     return true;
 }
 
+/* A standby has the definitions of its indexes, but does not maintain their rows. */
+static bool check_primary(const struct view *v, struct reply *out)
+{
+    if (!(v->follow.epoch & FOLLOW_STANDBY) || MUTANT(standby_searches)) return true;
+    reply_error(out, "ERR this cluster is a standby, which builds its indexes only once it is "
+                     "promoted; search on the primary, or see `synod standby status`");
+    return false;
+}
+
 void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command)
 {
@@ -246,8 +256,9 @@ void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
     }
     r->search.schema = schema;
     r->request.definition = schema->definition;
-    if (catalog_permits(v, schema, false, out) && search_run_parse(r) && encode_args(&c) &&
-        list_changed_keys(&c) && count_documents(&c) && collect_hits(&c, &c.hits))
+    if (check_primary(v, out) && catalog_permits(v, schema, false, out) && search_run_parse(r) &&
+        encode_args(&c) && list_changed_keys(&c) && count_documents(&c) &&
+        collect_hits(&c, &c.hits))
         (void)r->ops->reply(&r->search, r->state, out);
     if (r->error.size && !v->missed) reply_error_bytes(out, buf_bytes(&r->error));
 

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/participant.h"
+#include "redis/search/catalog_row.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"
@@ -105,10 +106,24 @@ static size_t erase_with_elements(struct model *m, size_t at)
     return lower_bound(m, row.key);
 }
 
+/* Takes ownership of `b` until the model is freed. */
+static struct bytes own(struct model *m, struct buf b)
+{
+    buf_append(&m->copies, &b, sizeof b);
+    return buf_bytes(&b);
+}
+
 static void clear(struct model *m, const struct effect *e)
 {
     for (size_t at = slot_begin(m, e->slot); at < slot_begin(m, e->slot_hi);)
         at = keys_database_bit(m->row[at].key) & e->dbs ? erase_with_elements(m, at) : at + 1;
+    size_t at = lower_bound(m, CATALOG_FIRST_KEY);
+    struct buf empty = {0};
+    if (e->slot || !(e->dbs & 1) || at == m->count ||
+        !bytes_equal(m->row[at].key, CATALOG_FIRST_KEY))
+        return;
+    catalog_drop_all(m->row[at].value, &empty);
+    m->row[at].value = own(m, empty);
 }
 
 static void apply(struct model *m, struct bytes effects)
@@ -124,13 +139,6 @@ static void apply(struct model *m, struct bytes effects)
         else if (at < m->count && bytes_equal(m->row[at].key, e.key))
             erase(m, at, at + 1);
     }
-}
-
-/* Takes ownership of `b` until the model is freed. */
-static struct bytes own(struct model *m, struct buf b)
-{
-    buf_append(&m->copies, &b, sizeof b);
-    return buf_bytes(&b);
 }
 
 /* ---- transactions in doubt ---- */
@@ -210,13 +218,16 @@ bool cut_model_is_data(struct bytes key)
     return key.data[2] == KEYS_SCRIPT || (key.data[2] >= KEYS_META && !keys_is_hidden_meta(key));
 }
 
-/* A restore leaves out the change feeds, their streams, and the checkpoints of a migration. */
+/* A restore leaves out the change feeds, their streams, the checkpoints of a migration, and all
+ * rows of search indexes except the first copy of their catalog. */
 static void drop_unrestored_rows(struct model *m)
 {
     for (size_t at = 0; at < m->count;) {
         uint8_t kind = m->row[at].key.data[2];
         bool dropped = keys_is_hidden_meta(m->row[at].key) || kind == KEYS_FOLLOW ||
                        (kind >= KEYS_FEED_CATALOG && kind <= KEYS_FEED_PROGRESS) ||
+                       kind == KEYS_INDEX ||
+                       (kind == KEYS_INDEX_CATALOG && be16_get(m->row[at].key.data)) ||
                        (m->only_data && !cut_model_is_data(m->row[at].key));
         at = dropped ? erase_with_elements(m, at) : at + 1;
     }

@@ -39,6 +39,7 @@ enum replconf_flag { REPLCONF_EOF = 1, REPLCONF_RDB_ONLY = 2, REPLCONF_NO_KEYS =
 /* The command that a dump sends next. */
 enum step {
     STEP_FUNCTIONS,
+    STEP_INDEXES,
     STEP_CREATE,
     STEP_META,
     STEP_READ, /* the next request of the walk */
@@ -155,7 +156,15 @@ static bool take_functions(struct dump *d, struct parsed_reply got)
 {
     rdb_put_header(&d->out, RDB_FOR_REDIS, SYNOD_VERSION);
     rdb_put_functions(&d->out, got.bytes);
-    d->step = d->has_keys ? STEP_CREATE : STEP_END;
+    bool has_indexes = command_named("ft._list")->cluster_version <= node_cluster_version(d->node);
+    d->step = !d->has_keys ? STEP_END : has_indexes ? STEP_INDEXES : STEP_CREATE;
+    return got.type == REPLY_TYPE_STRING;
+}
+
+static bool take_indexes(struct dump *d, struct parsed_reply got)
+{
+    buf_append_bytes(&d->out, got.bytes);
+    d->step = STEP_CREATE;
     return got.type == REPLY_TYPE_STRING;
 }
 
@@ -184,9 +193,8 @@ static void note_progress(struct dump *d)
 static void dump_take(struct dump *d, struct parsed_reply got)
 {
     static bool (*const take[])(struct dump *, struct parsed_reply) = {
-        [STEP_FUNCTIONS] = take_functions,
-        [STEP_CREATE] = take_snapshot,
-        [STEP_META] = take_meta,
+        [STEP_FUNCTIONS] = take_functions, [STEP_INDEXES] = take_indexes,
+        [STEP_CREATE] = take_snapshot,     [STEP_META] = take_meta,
         [STEP_READ] = take_read,
     };
     struct node *n = d->node;
@@ -330,6 +338,8 @@ static void send_step(struct dump *d)
     struct router_command create = {"snapshot|create", .done = on_call_done, .ctx = call};
     if (d->step == STEP_FUNCTIONS)
         router_send_args(n, 0, "function|dump", NULL, 0, on_call_done, call);
+    else if (d->step == STEP_INDEXES)
+        router_send_args(n, 0, "ft._list", &BYTES("DUMP"), 1, on_call_done, call);
     else if (d->step == STEP_CREATE)
         db_snapshot_create(n, router_new_local(n, &create), LEASE_MS, 0);
     else
