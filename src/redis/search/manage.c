@@ -390,29 +390,54 @@ static void put_definition(struct reply *out, const struct schema *s)
     reply_simple(out, "default_score"), reply_double(out, s->score);
 }
 
-/* node-redis 4 reads num_docs by its position. */
+/* Writes nil for the statistics of RediSearch's memory structures, which synod does not have. */
+static void put_absent_statistics(struct reply *out)
+{
+    static const char *const names[] = {"max_doc_id",
+                                        "num_terms",
+                                        "num_records",
+                                        "inverted_sz_mb",
+                                        "vector_index_sz_mb",
+                                        "total_inverted_index_blocks",
+                                        "offset_vectors_sz_mb",
+                                        "doc_table_size_mb",
+                                        "sortable_values_size_mb",
+                                        "key_table_size_mb",
+                                        "records_per_doc_avg",
+                                        "bytes_per_record_avg",
+                                        "offsets_per_term_avg",
+                                        "offset_bits_per_record_avg"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        reply_simple(out, names[i]), reply_nil(out);
+}
+
+/* node-redis 4 reads the entries up to stopwords_list by their positions, and throws an exception
+ * unless gc_stats and cursor_stats are arrays. */
 static void put_info(struct reply *out, const struct index_state *state)
 {
     const struct schema *s = state->schema;
     const struct index_counts *c = &state->counts;
     struct reader failure = reader_of(buf_bytes(&state->blobs));
     struct bytes key = reader_blob(&failure), cause = reader_blob(&failure);
-    reply_map(out, 10u + s->own_stop_words);
+    reply_map(out, 26u + s->own_stop_words);
     put_bytes(out, "index_name", s->name);
     reply_simple(out, "index_options"), reply_array(out, 0);
     put_definition(out, s);
     reply_simple(out, "attributes"), reply_array(out, s->field_count);
     for (uint32_t i = 0; i < s->field_count; i++) put_field(out, &s->field[i]);
     put_number(out, "num_docs", c->documents);
-    put_number(out, "num_words", c->words);
+    put_absent_statistics(out);
     put_number(out, "hash_indexing_failures", c->failures);
     put_number(out, "indexing", c->slots_pending > 0);
     reply_simple(out, "percent_indexed");
     reply_double(out, 1 - (double)c->slots_pending / SLOT_COUNT);
+    reply_simple(out, "gc_stats"), reply_map(out, 0);
+    reply_simple(out, "cursor_stats"), reply_map(out, 0);
     if (s->own_stop_words) {
         reply_simple(out, "stopwords_list"), reply_array(out, s->stop_word_count);
         for (uint32_t i = 0; i < s->stop_word_count; i++) reply_bulk(out, s->stop_word[i]);
     }
+    put_number(out, "num_words", c->words);
     reply_simple(out, "Index Errors"), reply_map(out, 3);
     put_number(out, "indexing failures", c->failures);
     put_bytes(out, "last indexing error", failure.bad ? BYTES("N/A") : cause);
