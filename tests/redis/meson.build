@@ -9,6 +9,8 @@ test('redis_json', executable('test_json', 'test_json.c', dependencies: [world_d
 
 test('redis_vector', executable('test_vector', 'test_vector.c', dependencies: world_dep), suite: 'unit')
 
+test('redis_record', executable('test_record', 'test_record.c', dependencies: world_dep), suite: 'unit')
+
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
 # installed.
 redis_drive = executable('redis_drive', 'drive.c', dependencies: [world_dep, script_dep])
