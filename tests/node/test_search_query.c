@@ -362,6 +362,8 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
     struct pair *p = pair_open();
     add_many(p);
     expect_pages_of_a_scan(p);
+    /* w8 is rarer than w1, so it ranks first, although each group alone needs no scores. */
+    EXPECT("FT.SEARCH ix '(w1 | w8) (@n:[399 399] | @n:[672 672])' NOCONTENT", "2 k0096 k0057");
     EXPECT("FT.SEARCH ix * RETURN 1 n SORTBY n DESC LIMIT 2997 2", "3000 k1286 n 2 k2143 n 1");
     EXPECT("FT.SEARCH ix * RETURN 1 n LIMIT 2999 5", "3000 k2999 n 2993");
     EXPECT("FT.SEARCH ix * LIMIT 3000 5", "3000");
@@ -370,6 +372,7 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
 
     EXPECT("FT.SEARCH ix '@t:{all} @n:[0 inf] @t:{m7}' NOCONTENT LIMIT 0 2 TIMEOUT 1",
            "10 k0007 k0307");
+    EXPECT("FT.SEARCH ix 'w1 w5 w* @n:[84 84]' NOCONTENT TIMEOUT 1", "1 k0012");
     EXPECT("FT.SEARCH ix * NOCONTENT LIMIT 1 1 TIMEOUT 1", "3000 k0001");
     client_sendf(p->client[0], "FT.SEARCH ix -@t:{m7} TIMEOUT 1");
     flatten(client_reply(p->client[0], &p->reply), &p->text[0]);

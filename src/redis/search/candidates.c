@@ -41,26 +41,36 @@ static bool has_postings(const struct planner *p, const struct query_node *n)
     return n->kind == QUERY_OR;
 }
 
-static bool count_down(void *left, struct bytes key, struct bytes value)
+struct probe {
+    struct view *view;
+    uint64_t count, cap;
+    struct buf *keys; /* may be NULL */
+};
+
+static bool count_posting(void *ctx, struct bytes key, struct bytes value)
 {
-    (void)key, (void)value;
-    return --*(uint64_t *)left > 0;
+    struct probe *probe = ctx;
+    (void)value;
+    if (probe->keys && view_allocates(probe->view, 2 * key.size)) buf_blob(probe->keys, key);
+    return ++probe->count < probe->cap && !probe->view->missed;
 }
 
-static uint64_t count_terms(struct index_rows *r, struct query_node *n, uint64_t cap)
+/* A short probe keeps its keys, which saves a second seek in each anchor. */
+static uint64_t count_terms(struct planner *p, struct query_node *n, uint64_t cap)
 {
-    uint64_t left = cap;
+    struct probe probe = {p->matcher->view, 0, cap, cap <= CAP_FIRST ? &n->keys : NULL};
     if (n->counted || n->postings >= cap) return n->postings;
-    if (!each_posting(r, n, count_down, &left)) return cap;
-    n->counted = left > 0;
-    return n->postings = cap - left;
+    bool done = each_posting(p->rows, n, count_posting, &probe) && !probe.view->missed;
+    n->counted = done && probe.count < cap;
+    if (!n->counted) buf_deinit(&n->keys);
+    return n->postings = done ? probe.count : cap;
 }
 
 /* Returns the number of postings that the best plan for the node reads, or at least `cap` if it is
  * not below that. */
 static uint64_t count_postings(struct planner *p, struct query_node *n, uint64_t cap)
 {
-    if (n->kind == QUERY_TERMS) return count_terms(p->rows, n, cap);
+    if (n->kind == QUERY_TERMS) return count_terms(p, n, cap);
     if (n->kind == QUERY_VECTOR) return p->matcher->in_range[n->index].count;
     uint64_t count = n->kind == QUERY_AND ? cap : 0;
     for (struct query_node *c = n->child; c; c = c->next) {
@@ -87,23 +97,25 @@ static void collect(struct planner *p, const struct query_node *n)
 {
     if (n->kind == QUERY_AND) return collect(p, n->rarest);
     for (const struct query_node *c = n->child; c; c = c->next) collect(p, c);
-    if (n->kind == QUERY_TERMS && n->postings) (void)each_posting(p->rows, n, add_candidate, p);
+    for (struct reader r = reader_of(buf_bytes(&n->keys)); reader_remaining(&r);)
+        (void)add_candidate(p, reader_blob(&r), (struct bytes){0});
+    if (n->postings && !n->keys.size) (void)each_posting(p->rows, n, add_candidate, p);
     if (n->kind != QUERY_VECTOR) return;
     const struct doc_set *near = &p->matcher->in_range[n->index];
     for (size_t i = 0; i < near->count; i++)
         if (!add_candidate(p, near->item[i].key, (struct bytes){0})) break;
 }
 
-bool candidates_find(struct index_rows *r, const struct matcher *m, bool has_ranges,
+bool candidates_find(struct index_rows *r, const struct matcher *m, enum candidates_mode mode,
                      struct doc_set *out)
 {
-    struct planner p = {r, m, has_ranges, out};
+    struct planner p = {r, m, mode == CANDIDATES_WITH_RANGES, out};
     struct view *v = m->view;
     if (!has_postings(&p, m->query->root) || v->missed) return false;
-    uint64_t cap_max = r->counts.documents / SCANNED_PER_CANDIDATE;
+    uint64_t cap_max = mode == CANDIDATES_FEW ? 0 : r->counts.documents / SCANNED_PER_CANDIDATE;
     if (cap_max > v->memory_max / CANDIDATE_BYTES) cap_max = v->memory_max / CANDIDATE_BYTES;
     for (uint64_t cap = CAP_FIRST; count_postings(&p, m->query->root, cap) >= cap;) {
-        if (cap >= cap_max || r->view->missed) return false;
+        if (cap >= cap_max || r->view->missed || v->missed) return false;
         cap = cap * CAP_GROWTH < cap_max ? cap * CAP_GROWTH : cap_max;
     }
     collect(&p, m->query->root);
@@ -131,9 +143,9 @@ bool candidates_count(struct index_rows *r, const struct query_node *word, uint6
     struct distinct d = {r->view};
     const struct query_node *first = word->child;
     if (first && !first->next && first->form != QUERY_PREFIX) { /* one posting per document */
-        uint64_t left = UINT64_MAX;
-        bool done = each_posting(r, first, count_down, &left);
-        return *count = UINT64_MAX - left, done;
+        struct probe probe = {r->view, 0, UINT64_MAX};
+        bool done = each_posting(r, first, count_posting, &probe);
+        return *count = probe.count, done;
     }
     for (const struct query_node *n = first; n && each_posting(r, n, add_distinct, &d);)
         n = n->next;

@@ -148,6 +148,7 @@ static bool parse(struct search *s, void *state)
     s->page_end = f->limit ? f->offset + f->limit : 0;
     s->has_contents = !f->no_content && f->limit;
     s->needs_scores = f->limit && (f->with_scores || by_score);
+    s->scores_only_order = !f->with_scores;
     s->orders_by_key = !f->limit || (by_score && !s->scores_differ);
     return true;
 }

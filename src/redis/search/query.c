@@ -478,6 +478,7 @@ void query_deinit(struct query *q)
 {
     for (struct query_node *n = q->allocated, *before; n; n = before) {
         before = n->allocated_before;
+        buf_deinit(&n->keys);
         mem_free(n);
     }
     for (uint32_t i = 0; i < q->vector_count; i++) {

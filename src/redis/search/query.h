@@ -60,6 +60,7 @@ struct query_node {
     bool counted;
     uint64_t postings;
     struct query_node *rarest;
+    struct buf keys; /* as blobs, if the node has only a few postings */
 };
 
 struct query_vector {

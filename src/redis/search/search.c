@@ -1,6 +1,8 @@
 /* The coordinator of a search. It sends up to three rounds of requests to all groups:
  *
- * 1. SCATTER_COUNTS takes the prefix lock, and returns the statistics for scores.
+ * 1. SCATTER_COUNTS takes the prefix lock, and returns the statistics for scores. Those are
+ *    costly for a common word, and a single hit needs no order. A group with at most one hit may
+ *    therefore skip them. The round is repeated if all groups together have several hits.
  * 2. SCATTER_SEARCH returns the hits.
  * 3. If most contents would be discarded, round 2 omits them, and search_reload fetches those of
  *    the chosen page. Writers then wait for round 2 as well. */
@@ -101,14 +103,18 @@ static bool list_changed_keys(struct coordinator *c)
 
 struct totals {
     uint64_t slots_pending, documents, words;
-    uint64_t rows;    /* the most hits that the groups can send */
-    uint64_t *having; /* the documents of each scored word */
+    uint64_t hits, skipped; /* see SEARCH_MAY_SKIP_WORDS */
+    uint64_t rows;          /* the most hits that the groups can send */
+    uint64_t *having;       /* the documents of each scored word */
 };
 
 static bool sum_counts(struct coordinator *c, uint32_t word_count, struct totals *t)
 {
     const struct query_vector *knn = c->run.query.knn;
     uint64_t rows_max = knn ? knn->k : c->run.search.page_end;
+    *t = (struct totals){.having = memset(t->having, 0, word_count * sizeof *t->having)};
+    round_deinit(&c->counts);
+    if (!run_round(c, SCATTER_COUNTS, false, &c->counts)) return false;
     for (uint32_t i = 0; i < answer_count(&c->counts); i++) {
         struct reader in = reader_of(answer_at(&c->counts, i));
         t->slots_pending += reader_bounded(&in, SLOT_COUNT);
@@ -116,6 +122,8 @@ static bool sum_counts(struct coordinator *c, uint32_t word_count, struct totals
         t->documents += documents;
         t->rows += documents < rows_max ? documents : rows_max;
         t->words += reader_varint(&in);
+        t->hits += reader_bounded(&in, SEARCH_SEVERAL);
+        t->skipped += reader_bounded(&in, 1);
         for (uint32_t w = 0; w < word_count; w++) t->having[w] += reader_varint(&in);
         if (in.bad || reader_remaining(&in)) return search_fail_malformed(&c->run.search);
         if (MUTANT(scores_use_one_group) && t->documents) break;
@@ -143,8 +151,13 @@ static bool count_documents(struct coordinator *c)
     uint32_t word_count = search_run_counts_words(r) ? r->query.word_count : 0;
     struct totals t = {.having = mem_zalloc((word_count + 1) * sizeof *t.having)};
     if (word_count) r->request.args = buf_bytes(&c->args);
-    bool done = run_round(c, SCATTER_COUNTS, false, &c->counts) && sum_counts(c, word_count, &t);
-    if (done && t.slots_pending) wait_for_backfill(c, t.slots_pending);
+    if (word_count && s->scores_only_order) r->request.flags = SEARCH_MAY_SKIP_WORDS;
+    bool done = sum_counts(c, word_count, &t);
+    r->request.flags = 0;
+    if (done && t.slots_pending)
+        wait_for_backfill(c, t.slots_pending);
+    else if (done && t.skipped && t.hits >= SEARCH_SEVERAL && !MUTANT(scores_skip_words))
+        done = sum_counts(c, word_count, &t);
 
     if (word_count)
         search_put_double(&c->statistics,

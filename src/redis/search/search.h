@@ -46,6 +46,7 @@ struct search {
      * the page. It sets `unvisited` to their number before `flush`. */
     bool orders_by_key;
     uint64_t unvisited;
+    bool scores_only_order; /* `parse` sets this if the reply has no scores */
     /* `parse` sets has_contents if `flush` loads fields. If most of those would be discarded, the
      * driver sets defers_contents. `flush` must then load none, and `reply` calls search_reload. */
     bool has_contents, defers_contents;

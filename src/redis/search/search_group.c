@@ -15,6 +15,9 @@
 
 #include <math.h>
 
+/* In a group with this many documents, counting words is cheaper than risking another round. */
+#define ALWAYS_COUNTED_MAX 128
+
 struct group_search {
     struct search_run run;
     struct view *view;
@@ -191,12 +194,31 @@ static bool subtract_changed(struct group_search *g, uint64_t *having)
     return !has_stopped(g);
 }
 
+/* Returns an upper bound on the hits at any time, or SEARCH_SEVERAL if there may be more than one.
+ */
+static uint8_t bound_hits(struct group_search *g)
+{
+    struct bytes record;
+    uint8_t hits = 0;
+    if (!(g->run.request.flags & SEARCH_MAY_SKIP_WORDS) || g->run.query.vector_count ||
+        !candidates_find(&g->rows, &g->matcher, CANDIDATES_FEW, &g->candidates))
+        return SEARCH_SEVERAL;
+    for (size_t i = 0; i < g->candidates.count && hits < SEARCH_SEVERAL; i++) {
+        struct bytes key = g->candidates.item[i].key;
+        if (!get_record(g, key, &record) || !record.size) continue;
+        if (record_expire_ms(record) >= 0 || match_record(&g->matcher, key, record)) hits++;
+    }
+    return hits;
+}
+
 static void answer_counts(struct group_search *g, struct buf *answer)
 {
     const struct query *q = &g->run.query;
     const struct index_counts *counts = &g->rows.counts;
     uint64_t *having = mem_zalloc((q->word_count + 1) * sizeof *having);
-    if (q->word_count && !counts->slots_pending) {
+    uint8_t hits = bound_hits(g);
+    bool skips = hits < SEARCH_SEVERAL && counts->documents > ALWAYS_COUNTED_MAX;
+    if (q->word_count && !counts->slots_pending && !skips) {
         for (const struct query_node *n = q->allocated; n && !has_stopped(g);
              n = n->allocated_before)
             if (n->kind == QUERY_WORD && n->index != QUERY_UNSCORED)
@@ -205,6 +227,7 @@ static void answer_counts(struct group_search *g, struct buf *answer)
     }
     buf_varint(answer, counts->slots_pending);
     buf_varint(answer, counts->documents), buf_varint(answer, counts->words);
+    buf_varint(answer, hits), buf_varint(answer, skips);
     for (uint32_t i = 0; i < q->word_count; i++) buf_varint(answer, having[i]);
     mem_free(having);
 }
@@ -400,11 +423,13 @@ static bool narrow(struct group_search *g)
     const struct query *q = &g->run.query;
     uint32_t ranges = q->vector_count - !!q->knn;
     if (!narrow_to_given_keys(g)) return false;
-    if (!g->narrowed) g->narrowed = candidates_find(&g->rows, &g->matcher, false, &g->candidates);
+    if (!g->narrowed)
+        g->narrowed = candidates_find(&g->rows, &g->matcher, CANDIDATES_ANY, &g->candidates);
     for (uint32_t i = 0; i < ranges && !has_stopped(g); i++)
         (void)find_neighbours(g, &q->vector[i], &g->matcher.in_range[i]);
     if (ranges && !g->narrowed && !has_stopped(g))
-        g->narrowed = candidates_find(&g->rows, &g->matcher, true, &g->candidates);
+        g->narrowed =
+            candidates_find(&g->rows, &g->matcher, CANDIDATES_WITH_RANGES, &g->candidates);
     return !has_stopped(g);
 }
 

@@ -4,9 +4,9 @@
  * A request is command:1, flags:1, the index's id:4, and the blobs of struct search_request. An
  * answer is 1 and the text of an error, or 0 and:
  *
- *   SCATTER_COUNTS  slots_pending, documents, words, and the documents of each scored word
- * (varints) SCATTER_SEARCH  the command's answer; for KNN, each hit's distance:8, key and answer
- * (blobs)
+ *   SCATTER_COUNTS  varints: slots_pending, documents, words, a bound on the hits, 1 if the words
+ *                   were skipped, and the documents of each scored word
+ *   SCATTER_SEARCH  the command's answer; for KNN, each hit's distance:8, key and answer (blobs)
  *
  * The answer of a hit begins with such a 0 or 1 too. */
 #ifndef SYNOD_REDIS_SEARCH_SEARCH_RUN_H
@@ -20,7 +20,10 @@
 enum search_flag {
     SEARCH_DEFERS_CONTENTS = 1 << 0, /* sets search.defers_contents */
     SEARCH_RELOADS = 1 << 1,         /* only the keys in `reloaded` can match */
+    /* The scores only order the hits, so a group with at most one need not count words. */
+    SEARCH_MAY_SKIP_WORDS = 1 << 2,
 };
+#define SEARCH_SEVERAL 2
 
 struct search_request {
     uint8_t command, flags;
