@@ -134,6 +134,8 @@ TEST(each_kind_of_clause_finds_its_documents)
     FINDS(2, "walks", "2 b c");
     FINDS(2, "\"walk\"", "1 c");
     FINDS(2, "walki*", "1 b");
+    FINDS(2, "*alk", "1 c");
+    FINDS(2, "*alk* @t:{*cat | *y*}", "2 b c");
     FINDS(2, "@title|body:red ~pine", "2 a c");
     FINDS(2, "\"trees north\"", "1 a");
     FINDS(2, "the", "0");
@@ -206,7 +208,10 @@ TEST(errors_name_the_unsupported_syntax_or_the_limit)
     struct pair *p = pair_open();
     add_trees(p);
     FAILS("FT.SEARCH ix %oak%", "fuzzy matching");
-    FAILS("FT.SEARCH ix *ak", "suffix");
+    FAILS("FT.SEARCH ix \"w'o?k'\" DIALECT 2", "wildcards");
+    run(p, "HSET long t %0128d", 7);
+    FAILS("FT.SEARCH ix @t:{*7}", "128 bytes or more");
+    EXPECT("FT.SEARCH ix oak NOCONTENT SORTBY n SCORER TFIDF", "2 a b");
     FAILS("FT.SEARCH ix oak HIGHLIGHT", "'HIGHLIGHT'");
     FAILS("FT.SEARCH ix oak SCORER TFIDF", "SCORER TFIDF is not supported");
     FAILS("FT.SEARCH ix @t:{a-b}", "put a backslash");

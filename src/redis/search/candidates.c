@@ -34,8 +34,9 @@ static bool has_postings(const struct planner *p, const struct query_node *n)
 {
     if (!view_work(p->rows->view, 10)) return false;
     if (n->kind == QUERY_VECTOR) return p->has_ranges;
+    if (n->kind == QUERY_TERMS) return !n->pattern.size;
     if (n->kind != QUERY_AND && n->kind != QUERY_OR)
-        return n->kind == QUERY_TERMS || n->kind == QUERY_WORD || n->kind == QUERY_GEO;
+        return n->kind == QUERY_WORD || n->kind == QUERY_GEO;
     for (const struct query_node *c = n->child; c; c = c->next)
         if (has_postings(p, c) == (n->kind == QUERY_AND)) return n->kind == QUERY_AND;
     return n->kind == QUERY_OR;

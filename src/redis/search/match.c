@@ -36,12 +36,34 @@ static bool next_in(struct reader *terms, const struct query_node *n, struct rec
     return false;
 }
 
+static bool has_pattern(struct matcher *m, const struct query_node *n, struct bytes term)
+{
+    struct bytes text = term_text(term), pattern = buf_bytes(&n->pattern);
+    bool is_cut = term.size > TERM_TEXT_MAX;
+    size_t from = n->is_suffix && text.size > pattern.size ? text.size - pattern.size : 0;
+    bool found = !(is_cut && n->is_suffix) && view_work(m->view, NODE_NS + text.size) &&
+                 memmem(text.data + from, text.size - from, pattern.data, pattern.size);
+    m->undecided |= is_cut && !found;
+    return found;
+}
+
+/* Reads the next term that a QUERY_TERMS node accepts. */
+static bool next_accepted(struct matcher *m, struct reader *terms, const struct query_node *n,
+                          struct record_term *out)
+{
+    while (next_in(terms, n, out))
+        if (!n->pattern.size ||
+            ((n->form < QUERY_EXACT || out->positions.size) && has_pattern(m, n, out->term)))
+            return true;
+    return false;
+}
+
 /* Returns the number of the document's values that a QUERY_TERMS node matches. */
 static uint32_t frequency(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
     uint32_t count = 0;
-    for (struct reader terms = terms_of(m, n->field); next_in(&terms, n, &t);)
+    for (struct reader terms = terms_of(m, n->field); next_accepted(m, &terms, n, &t);)
         count += n->form >= QUERY_EXACT ? record_position_count(&t) : t.frequency;
     return count;
 }
@@ -133,7 +155,7 @@ static void collect_places(struct matcher *m, const struct query_node *n)
     if (!view_work(m->view, NODE_NS) || n->kind == QUERY_NOT || n->kind == QUERY_OPTIONAL) return;
     for (const struct query_node *c = n->child; c; c = c->next) collect_places(m, c);
     if (n->kind != QUERY_TERMS || n->form < QUERY_STEM) return;
-    for (struct reader terms = terms_of(m, n->field); next_in(&terms, n, &t);) {
+    for (struct reader terms = terms_of(m, n->field); next_accepted(m, &terms, n, &t);) {
         add_places(m, n->field, t.positions);
         if (n->form == QUERY_STEM && t.frequency > record_position_count(&t))
             add_places_of_stem(m, n);
@@ -259,6 +281,7 @@ bool match_record(struct matcher *m, struct bytes key, struct bytes record)
     m->key = key;
     m->record = record;
     m->score = 0;
+    m->undecided = false;
     for (int i = 0; i < QUERY_VECTORS_MAX; i++) m->distance[i] = NAN;
     return matches(m, m->query->root, &m->score) && !m->view->missed;
 }

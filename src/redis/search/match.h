@@ -25,7 +25,8 @@ struct matcher {
     struct doc_set in_range[QUERY_VECTORS_MAX];
     /* The results of match_record. A distance is NAN unless its VECTOR_RANGE has matched. */
     double score, distance[QUERY_VECTORS_MAX];
-    struct bytes key, record;      /* private */
+    bool undecided;           /* a pattern met a term that has only the beginning of its text */
+    struct bytes key, record; /* private */
     struct buf positions, cursors; /* private */
 };
 void matcher_deinit(struct matcher *m);

@@ -221,6 +221,22 @@ struct query_node *parser_text_terms(struct parser *p, int field, struct bytes t
     return parser_terms(p, field, &range, form);
 }
 
+struct query_node *parser_pattern(struct parser *p, int field, struct bytes text, bool is_suffix)
+{
+    struct term term;
+    bool tags = p->schema->field[field].type == FIELD_TAG;
+    struct query_node *n =
+        parser_text_terms(p, field, BYTES(""), tags ? QUERY_TAG_PREFIX : QUERY_PREFIX);
+    if (text.size < TERM_TEXT_MAX) term_of_text(text, &term);
+    if (text.size >= TERM_TEXT_MAX || term.size > TERM_TEXT_MAX)
+        return parser_fail(p, "a pattern in the query must be shorter than %d bytes",
+                           TERM_TEXT_MAX);
+    if (!n || !view_allocates(p->view, text.size * 2)) return p->failed = true, NULL;
+    n->pattern = buf_copy(term_text(term_bytes(&term)));
+    n->is_suffix = is_suffix;
+    return n;
+}
+
 /* Collects the operands of an AND or OR. The operator gets a node only with its second operand. */
 struct operands {
     enum query_kind kind;
@@ -297,9 +313,20 @@ static struct query_node *parse_missing(struct parser *p)
     return n;
 }
 
-/* Parses a word or a parameter, either of which may be a prefix. */
+/* Patterns have no score, because counting their documents would read all postings. */
+static struct query_node *pattern_node(struct parser *p, bool is_suffix)
+{
+    struct query_node *n = parser_node(p, QUERY_OR);
+    for (uint32_t i = 0; i < p->schema->field_count; i++)
+        if (searches_field(p, i))
+            parser_add(n, parser_pattern(p, (int)i, buf_bytes(&p->word), is_suffix));
+    return n;
+}
+
+/* Parses a word or a parameter, which may have a * on either side. */
 static struct query_node *parse_word(struct parser *p)
 {
+    bool pattern = parser_accept(p, "*");
     buf_clear(&p->word);
     if (parser_byte(p, 0) == '$') {
         text_fold(parser_unescape(p, parser_parameter(p)), &p->word);
@@ -310,11 +337,12 @@ static struct query_node *parse_word(struct parser *p)
         if (modern && bytes_equal_nocase(word, "ismissing") && parser_accept(p, "("))
             return parse_missing(p);
         if (modern && bytes_equal(word, BYTES("w")) && parser_byte(p, 0) == '\'')
-            return parser_fail(p, PARSER_NO_PATTERNS);
+            return parser_fail(p, PARSER_NO_WILDCARDS);
         if (!text_next_word(&word, &p->word)) return NULL;
     }
     bool prefix = parser_byte(p, 0) == '*';
     p->at += prefix;
+    if (pattern) return pattern_node(p, !prefix);
     return word_node(p, prefix ? QUERY_PREFIX : QUERY_STEM);
 }
 
@@ -388,12 +416,13 @@ static struct query_node *parse_operand(struct parser *p)
     int c = peek(p);
     if (c == '"' || c == '\'') return parse_phrase(p);
     if (c == '$' || parser_in_word(c)) return parse_words(p);
+    if (c == '*' && (parser_in_word(parser_byte(p, 1)) || parser_byte(p, 1) == '$'))
+        return parse_word(p);
     if (c == '%') return parser_fail(p, "fuzzy matching (%%word%%) is not supported");
     if (!parser_is_one_of(c, "@-~*(")) return parser_fail_syntax(p, "expected a word or a clause");
     p->at++;
     if (c == '@') return parse_field_clause(p);
     if (c == '-' || c == '~') return parse_negation(p, c == '-' ? QUERY_NOT : QUERY_OPTIONAL);
-    if (c == '*' && parser_in_word(parser_byte(p, 0))) return parser_fail(p, PARSER_NO_PATTERNS);
     if (c == '*') return parser_node(p, QUERY_ALL);
     struct query_node *n = parse_expression(p);
     (void)peek(p);
@@ -478,7 +507,7 @@ void query_deinit(struct query *q)
 {
     for (struct query_node *n = q->allocated, *before; n; n = before) {
         before = n->allocated_before;
-        buf_deinit(&n->keys);
+        buf_deinit(&n->keys), buf_deinit(&n->pattern);
         mem_free(n);
     }
     for (uint32_t i = 0; i < q->vector_count; i++) {

@@ -51,6 +51,9 @@ struct query_node {
     uint32_t index;
     double weight;
     struct bytes lo, hi;
+    /* For *abc and *abc*: a term must also end with this text, or contain it. */
+    struct buf pattern;
+    bool is_suffix;
     struct geohash_point center;
     double radius; /* metres */
     struct query_node *child, *last_child, *next;

@@ -29,9 +29,9 @@ static struct bytes read_tag(struct parser *p)
 
 static struct query_node *parse_tag(struct parser *p, int field, bool usable)
 {
-    if (parser_accept(p, "*")) return parser_fail(p, PARSER_NO_PATTERNS);
+    bool pattern = parser_accept(p, "*");
     int c = parser_byte(p, 0);
-    if (c == 'w' && parser_byte(p, 1) == '\'') return parser_fail(p, PARSER_NO_PATTERNS);
+    if (c == 'w' && parser_byte(p, 1) == '\'') return parser_fail(p, PARSER_NO_WILDCARDS);
     struct bytes tag = c == '"' || c == '\'' ? parser_quoted(p)
                        : c == '$'            ? parser_parameter(p)
                                              : read_tag(p);
@@ -39,6 +39,7 @@ static struct query_node *parse_tag(struct parser *p, int field, bool usable)
     if (!usable) return NULL;
     const struct schema_field *f = &p->schema->field[field];
     term_normalize_tag(f, parser_unescape(p, tag), &p->word);
+    if (pattern) return parser_pattern(p, field, buf_bytes(&p->word), !prefix);
     if (!p->word.size && !prefix && !f->index_empty) return parser_fail(p, PARSER_NOT_EMPTY);
     return parser_text_terms(p, field, buf_bytes(&p->word),
                              prefix ? QUERY_TAG_PREFIX : QUERY_VALUE);

@@ -31,8 +31,7 @@ struct parser {
 
 #define PARSER_NOT_EMPTY                                                                           \
     "Use `INDEXEMPTY` in field creation in order to index and query for empty strings"
-#define PARSER_NO_PATTERNS                                                                         \
-    "suffix, infix and wildcard patterns are not supported; only a prefix such as abc* is"
+#define PARSER_NO_WILDCARDS "wildcards (w'a?c') are not supported; use abc*, *abc or *abc*"
 
 void *parser_fail(struct parser *p, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Fails with the position, and with `hint` as the cause. Both functions return NULL. */
@@ -81,6 +80,8 @@ struct query_node *parser_terms(struct parser *p, int field, const struct term_r
 /* Returns the node for a normalized word or tag, or for all that begin with it. */
 struct query_node *parser_text_terms(struct parser *p, int field, struct bytes text,
                                      enum query_form form);
+/* Returns the node for the words or tags that end with a normalized text, or contain it. */
+struct query_node *parser_pattern(struct parser *p, int field, struct bytes text, bool is_suffix);
 
 /* ---- query_field.c; each function starts after the opening brace or bracket ---- */
 

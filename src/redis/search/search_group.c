@@ -258,8 +258,15 @@ static bool examine(struct group_search *g, struct bytes key, struct bytes recor
                     struct search_hit *hit)
 {
     struct matcher *m = &g->matcher;
-    if (has_stopped(g) || !is_visible(g, key, &record) || !match_record(m, key, record))
-        return false;
+    if (has_stopped(g) || !is_visible(g, key, &record)) return false;
+    bool matches = match_record(m, key, record);
+    if (m->undecided)
+        return search_fail(
+            &g->run.search,
+            "ERR a pattern that begins with * cannot be compared with the key '%.*s', "
+            "which has a word or tag of %d bytes or more",
+            SEARCH_SHOWN(key), TERM_TEXT_MAX);
+    if (!matches) return false;
     if (g->run.query.knn && !record_has_field(record, g->run.query.knn->field)) return false;
     double score = g->run.document_scores ? 1 : m->score;
     *hit = (struct search_hit){key, record, g->schema->score > 0 ? g->schema->score * score : 0};

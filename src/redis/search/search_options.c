@@ -93,8 +93,11 @@ static bool parse_scorer(struct search *s, uint32_t *at)
 {
     struct cmd_args name = {0};
     if (!take(s, at, "SCORER", 1, &name)) return false;
-    search_run_of(s)->document_scores = bytes_equal_nocase(name.v[0], "docscore");
-    if (search_run_of(s)->document_scores || bytes_equal_nocase(name.v[0], "bm25std")) return true;
+    struct search_run *r = search_run_of(s);
+    r->document_scores = bytes_equal_nocase(name.v[0], "docscore");
+    r->tfidf_scores = bytes_equal_nocase(name.v[0], "tfidf");
+    if (r->document_scores || r->tfidf_scores || bytes_equal_nocase(name.v[0], "bm25std"))
+        return true;
     return search_fail(s, "ERR SCORER %.*s is not supported; use BM25STD", SEARCH_SHOWN(name.v[0]));
 }
 
@@ -173,7 +176,11 @@ bool search_run_parse(struct search_run *r)
     s->defers_contents = r->request.flags & SEARCH_DEFERS_CONTENTS;
     r->options.slop = QUERY_ANY_SLOP;
     r->state = mem_zalloc(r->ops->state_size);
-    return view_work(s->view, (uint64_t)s->args.count * 100) && r->ops->parse(s, r->state);
+    if (!view_work(s->view, (uint64_t)s->args.count * 100) || !r->ops->parse(s, r->state))
+        return false;
+    /* redis-py names this scorer in every FT.AGGREGATE, even if no score is used. */
+    return !r->tfidf_scores || !search_run_counts_words(r) ||
+           search_fail(s, "ERR SCORER TFIDF is not supported; use BM25STD");
 }
 
 void search_run_deinit(struct search_run *r)

@@ -48,6 +48,7 @@ struct search_run {
     struct query query;
     struct cmd_args in_keys; /* INKEYS */
     bool document_scores;    /* SCORER DOCSCORE */
+    bool tfidf_scores;       /* SCORER TFIDF */
     uint64_t timeout_ms;
     uint64_t work_before; /* the view's work when the run began */
 
