@@ -1017,7 +1017,9 @@ static bool plan_garbage(struct layers *s, struct clear_plan *plan)
     return read;
 }
 
-enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys)
+enum engine_result layers_each_live(struct layers *s,
+                                    void (*each)(void *ctx, struct bytes key, struct bytes value),
+                                    void *ctx)
 {
     struct ranges trash = {0};
     struct clear_plan plan = {s->scheme};
@@ -1029,19 +1031,32 @@ enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *k
     struct merge_iter m;
     struct bytes key, value;
     size_t trash_at = 0;
-    *digest = *keys = 0;
     merge_iter_init(&m, buf_bytes(&s->lo), buf_bytes(&s->hi), false);
     merge_add_layers(s, &m, s->applied, true);
     enum engine_result result;
     while ((result = merge_iter_next(&m, &key, &value)) == ENGINE_FOUND) {
         if (ranges_cover(&trash, &trash_at, key) || clear_plan_is_garbage(&plan, key)) continue;
-        *digest += hash64(value, hash64(key, 0));
-        ++*keys;
+        each(ctx, key, value);
     }
     merge_iter_deinit(&m);
     ranges_deinit(&trash);
     clear_plan_deinit(&plan);
     return result == ENGINE_ABSENT ? ENGINE_FOUND : result;
+}
+
+static void add_to_digest(void *ctx, struct bytes key, struct bytes value)
+{
+    uint64_t *digest_and_keys = ctx;
+    digest_and_keys[0] += hash64(value, hash64(key, 0));
+    digest_and_keys[1]++;
+}
+
+enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys)
+{
+    uint64_t digest_and_keys[2] = {0};
+    enum engine_result result = layers_each_live(s, add_to_digest, digest_and_keys);
+    *digest = digest_and_keys[0], *keys = digest_and_keys[1];
+    return result;
 }
 
 void layers_check(const struct layers *s)

@@ -263,6 +263,10 @@ bool layers_flushing(const struct layers *s);
  * Uncommitted writes and keys marked as garbage are excluded. Blocks the event loop, so use it only
  * for checks. Returns ENGINE_FOUND on success. */
 enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys);
+/* Visits the keys that layers_digest counts, in ascending order. */
+enum engine_result layers_each_live(struct layers *s,
+                                    void (*each)(void *ctx, struct bytes key, struct bytes value),
+                                    void *ctx);
 
 /* Creates the value cache that all groups of a node share, limited to bytes_max bytes. It holds
  * values read from the engine that have not been written since, and also remembers absent keys
