@@ -15,7 +15,7 @@
 #define FOCUSED (MODE(BATCHES) | MODE(FOLLOW) | MODE(FEEDS))
 /* Modes that promise to inject only some kinds of faults, or none. */
 #define RESTRICTED (MODE(CALM) | MODE(CRASHES) | MODE(NETWORK) | MODE(DISKS) | MODE(CLOCKS))
-/* The mode general adds these features to a further quarter of its runs. */
+/* The modes general and search add these features to a further quarter of its runs. */
 #define OFTEN_IN_GENERAL                                                                           \
     (1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_NO_FAULTS | 1u << SIM_WITH_PROFILES |                 \
      1u << SIM_WITH_FEEDS | 1u << SIM_WITH_ORDER)
@@ -38,8 +38,10 @@ static const struct {
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},
     [SIM_WITH_NO_FAULTS] = {"no-faults", 5, MODE(CALM),
-                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(LARGE) | MODE(REGIONS))},
+                            ~(MODE(SWARM) | MODE(GENERAL) | MODE(SEARCH) | MODE(LARGE) |
+                              MODE(REGIONS))},
     [SIM_WITH_ORDER] = {"ordered-pipelines", 5, 0, FOCUSED},
+    [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED},
 };
 
 const char *sim_feature_name(enum sim_feature feature)
@@ -54,7 +56,7 @@ static uint32_t features_of_site(const struct sim *s)
     uint32_t all = 1u << SIM_WITH_LAYOUT | 1u << SIM_WITH_RESHAPE | 1u << SIM_WITH_ELASTIC |
                    1u << SIM_WITH_PROFILES | 1u << SIM_WITH_ORDER;
     if (s->site) return all;
-    all |= 1u << SIM_WITH_BACKUP | 1u << SIM_WITH_SNAPSHOTS;
+    all |= 1u << SIM_WITH_BACKUP | 1u << SIM_WITH_SNAPSHOTS | 1u << SIM_WITH_SEARCH;
     if (s->standby->plan == PLAN_PLANNED) return all;
     all |= 1u << SIM_WITH_FEEDS | 1u << SIM_WITH_EVICTION;
     return s->standby->plan == PLAN_FORCED ? all : UINT32_MAX;
@@ -66,13 +68,19 @@ void features_draw(struct sim *s)
     uint32_t mode = 1u << s->options.mode;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6665617475726573));
     for (uint32_t f = 0; f < SIM_FEATURES; f++) {
-        bool often = mode == MODE(GENERAL) && OFTEN_IN_GENERAL >> f & 1;
+        bool often = sim_omits_workloads(s) && OFTEN_IN_GENERAL >> f & 1;
         bool drawn =
             prng_below(&random, features[f].one_in) == 0 || (often && !prng_below(&random, 4));
         if ((features[f].always & mode) || (drawn && !(features[f].never & mode)))
             s->result->features |= 1u << f;
     }
     if (s->standby) s->result->features &= features_of_site(s);
+    if (s->site)
+        s->result->features |= s->standby->site[0]->result->features & 1u << SIM_WITH_SEARCH;
+    /* Jobs need database 0, which a run with search gives to the general workload. */
+    if (sim_has(s, SIM_WITH_JOBS) && mode != MODE(SEARCH))
+        s->result->features &= ~(1u << SIM_WITH_SEARCH);
+    if (sim_has(s, SIM_WITH_SEARCH)) s->result->features &= ~(1u << SIM_WITH_JOBS);
     s->fault_free = sim_has(s, SIM_WITH_NO_FAULTS);
 }
 

@@ -362,8 +362,9 @@ static int simulate(int argc, char **argv)
          "kinds, with constant splits and merges), replace (all kinds, with constant "
          "replacements of nodes), backup (all kinds, with continuous backup), follow (all kinds, "
          "with a live migration), feed (all kinds, with change feeds), general (all kinds, with "
-         "only the general and register workloads), large (all kinds, with 8 to 11 nodes), or "
-         "regions (all kinds, with nodes in distant zones)",
+         "only the general and register workloads), large (all kinds, with 8 to 11 nodes), "
+         "regions (all kinds, with nodes in distant zones), standby (a primary and a standby "
+         "cluster), or search (like general, with short runs that all have search indexes)",
          NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
          "maximum clock drift in parts per million (default: the bound that the nodes are "

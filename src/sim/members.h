@@ -260,6 +260,20 @@ static inline bool sim_has(const struct sim *s, enum sim_feature feature)
 {
     return s->result->features >> feature & 1;
 }
+/* Returns true if the general and register workloads have only those of the features beside them.
+ */
+static inline bool sim_omits_workloads(const struct sim *s)
+{
+    return s->options.mode == SIM_GENERAL || s->options.mode == SIM_SEARCH;
+}
+#define SIM_GENERAL_DB 6
+/* Returns the database that a workload uses in place of `db`. Indexes exist only in database 0, so
+ * a run with search swaps it with that of the general workload. */
+static inline uint8_t sim_database(const struct sim *s, uint32_t db)
+{
+    bool swapped = sim_has(s, SIM_WITH_SEARCH) && (db == 0 || db == SIM_GENERAL_DB);
+    return (uint8_t)(swapped ? SIM_GENERAL_DB - db : db);
+}
 /* Draws the run's features from the seed and the mode. */
 void features_draw(struct sim *s);
 /* Returns true if the run has no faults, and the node must be fully available at `time`. */

@@ -3,6 +3,7 @@
 #include "sim/run.h"
 
 #include "sim/checkers/commit_log.h"
+#include "sim/checkers/index_rows.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
 #include "sim/members.h"
@@ -56,11 +57,13 @@
 #define SMALL_NODES_MAX   7 /* the limit of all modes except SIM_LARGE */
 #define TICKS_DEFAULT     20000
 #define TICKS_STANDBY     7500
+#define TICKS_SEARCH      6000
 #define TICKS_PER_FEATURE 1500
 
-const char *const sim_mode_names[] = {
-    "swarm",   "calm",   "crashes", "network", "disks",   "clocks", "elastic", "batches", "reshape",
-    "replace", "backup", "follow",  "feed",    "general", "large",  "regions", "standby", NULL};
+const char *const sim_mode_names[] = {"swarm",   "calm",    "crashes", "network", "disks",
+                                      "clocks",  "elastic", "batches", "reshape", "replace",
+                                      "backup",  "follow",  "feed",    "general", "large",
+                                      "regions", "standby", "search",  NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -218,6 +221,10 @@ static void draw_knobs(struct sim *s)
     c->timing.drift_ppm = (uint32_t)PICK(s, 5000, 5000, 20000, 100000);
     c->timing.campaigns_max = (uint32_t)PICK(s, 0, 1, 2);
     c->jobs.slots = 2;
+    if (sim_has(s, SIM_WITH_SEARCH)) {
+        c->search_revival_ms = (uint32_t)PICK(s, 50, 500, 2000);
+        c->search_page_keys = (uint32_t)PICK(s, 0, 1, 3);
+    }
     c->txn_queue_ms = overload_queue_ms(s);
     if (s->groups == 2) c->secret = BYTES("what the nodes of this run share");
     s->drift_ppm = s->options.drift_ppm ? s->options.drift_ppm : (int32_t)c->timing.drift_ppm;
@@ -243,6 +250,7 @@ static uint64_t fault_phase_ms(const struct sim *s)
     if (s->options.ticks) return s->options.ticks;
     if (s->standby) return TICKS_STANDBY;
     enum sim_mode mode = s->options.mode;
+    if (mode == SIM_SEARCH) return s->fault_free ? TICKS_SEARCH / 2 : TICKS_SEARCH;
     if (mode != SIM_SWARM && mode != SIM_LARGE && mode != SIM_REGIONS) return TICKS_DEFAULT;
     int ms = TICKS_DEFAULT - TICKS_PER_FEATURE * __builtin_popcount(s->result->features);
     if (s->fault_free) ms /= 2;
@@ -513,6 +521,8 @@ static void phase_liveness(struct sim *s)
     sim_await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
     backup_workload_require_progress(s->backup);
     sim_await(s, world_now(s->w), BACKUP_BOUND, backup_done);
+    if (sim_has(s, SIM_WITH_SEARCH))
+        sim_await(s, world_now(s->w), CLIENTS_BOUND, index_rows_are_final);
     await_convergence(s);
     sim_await(s, world_now(s->w), CLIENTS_BOUND, zones_are_steady);
     if (s->regions) await_convergence(s); /* a repair may have begun meanwhile */
@@ -558,7 +568,7 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_BACKUP)) s->backup = backup_workload_new(s);
     if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS || s->site) return;
     if (s->options.mode != SIM_BATCHES) s->general = general_new(s);
-    if (s->options.mode == SIM_GENERAL || s->standby) return;
+    if (sim_omits_workloads(s) || s->standby) return;
     s->append = append_new(s);
     if (s->options.mode == SIM_BATCHES) return;
     s->bank = bank_new(s);

@@ -70,6 +70,7 @@ enum sim_mode {
     SIM_LARGE,   /* like SIM_SWARM, with enough nodes for slow heartbeats between some of them */
     SIM_REGIONS, /* like SIM_SWARM, with nodes in distant zones (regions.h) */
     SIM_STANDBY, /* a primary and a standby cluster (standby.h) */
+    SIM_SEARCH,  /* like SIM_GENERAL, but every run is short and has SIM_WITH_SEARCH */
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -90,6 +91,7 @@ enum sim_feature {
     SIM_WITH_PROFILES,  /* the nodes have different sizes and limits */
     SIM_WITH_NO_FAULTS, /* see sim.fault_free */
     SIM_WITH_ORDER,     /* the setting ordered-pipelines */
+    SIM_WITH_SEARCH,    /* the general workload has search indexes (workloads/documents.h) */
     SIM_FEATURES
 };
 const char *sim_feature_name(enum sim_feature feature);
@@ -188,6 +190,10 @@ struct sim_options {
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
     X(general_feeds_complete) X(general_ordered_pairs) X(general_dump_bytes)                       \
     X(general_deletions) X(general_healthy) X(general_keyspace_timeouts)                           \
+    /* counters of searches that the model has confirmed, and of the ways in which searches ran */ \
+    X(search_checked) X(search_matches) X(search_neighbours) X(search_own_writes)                  \
+    X(search_inexact) X(search_scattered) X(search_offloaded) X(search_cache_misses)               \
+    X(search_allowed) X(search_denied) X(search_rows_compared)                                     \
     /* counters of the follow mode workload */                                                     \
     X(follow_batches) X(follow_late_writes) X(follow_lost_replies) X(follow_conflicts)             \
     X(follow_rollbacks) X(follow_takeovers) X(follow_stale_writes) X(follow_reads)                 \

@@ -66,7 +66,7 @@ static void reply(struct fixture *t, struct serial_attempt *a, const char *text)
 /* An evaluation with effects gets an entry of its own. */
 static void report(struct fixture *t, struct node_evaluation e)
 {
-    e.db = SERIAL_DB;
+    e.db = t->history->db;
     e.view = &t->view;
     e.ballot = BALLOT;
     e.position = t->applied + (e.site != EVALUATION_OF_PINNED_STATE);

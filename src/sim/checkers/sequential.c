@@ -9,10 +9,13 @@
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
 #include "redis/protocol/reply_parse.h"
+#include "redis/search/catalog.h"
+#include "redis/search/scatter_page.h"
 #include "redis/types/dump.h"
 #include "script/engine.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
+#include "sim/checkers/index_rows.h"
 
 #define DUMP_FOOTER_BYTES 10
 
@@ -27,7 +30,10 @@ struct sequential {
     struct colocation rules;
     struct script_engine *scripts;
     struct view view;
-    struct remote_rows *pages; /* the pages of the transaction's key space scans */
+    struct remote_rows *pages; /* the pages of the transaction's key space scans and searches */
+    /* If `indexed` is set, the view's own writes are the index rows of the committed documents. */
+    struct view index;
+    bool indexed;
 };
 
 /* ---- rows ---- */
@@ -81,10 +87,22 @@ static void erase_elements(struct sequential *m, uint16_t slot, uint64_t objid)
     buf_deinit(&prefix);
 }
 
+void sequential_drop_indexes(struct sequential *m)
+{
+    size_t at = lower_bound(m, CATALOG_FIRST_KEY);
+    struct buf empty = {0};
+    if (!has_key(m, at, CATALOG_FIRST_KEY)) return;
+    catalog_drop_all(buf_bytes(&m->row[at].value), &empty);
+    buf_deinit(&m->row[at].value);
+    m->row[at].value = empty;
+    m->indexed = false;
+}
+
 /* The model is one group, so a clear has all slots. */
 static void clear(struct sequential *m, uint64_t dbs)
 {
     struct object o;
+    if (dbs & 1) sequential_drop_indexes(m);
     for (size_t at = 0; at < m->count;) {
         struct bytes key = buf_bytes(&m->row[at].key);
         if (!(keys_database_bit(key) & dbs)) {
@@ -108,6 +126,7 @@ void sequential_commit(struct sequential *m)
         if (e.op == EFFECT_PUT) insert(m, at, e.key, e.value);
     }
     m->objid_next = m->view.objids.next;
+    m->indexed = false;
 }
 
 void sequential_load_row(struct sequential *m, struct bytes key, struct bytes value)
@@ -119,13 +138,9 @@ void sequential_load_row(struct sequential *m, struct bytes key, struct bytes va
 
 static void view_open(struct sequential *m, struct view *v, uint8_t db, int64_t now_ms);
 
-/* Computes a page of a scan, as a leader does for a coordinator. */
-static enum view_result get_page(struct sequential *m, struct bytes key, struct bytes *value)
+static bool build_scan_page(struct sequential *m, struct bytes key, struct buf *page)
 {
-    struct view_source pages = remote_rows_source(m->pages);
-    if (pages.get(pages.ctx, key, value) == VIEW_FOUND) return VIEW_FOUND;
     struct view v;
-    struct buf page = {0};
     view_init(&v);
     view_open(m, &v, scan_txn_page_db(key), 0); /* the transaction decides what has expired */
     v.mixed = true;
@@ -133,19 +148,38 @@ static enum view_result get_page(struct sequential *m, struct bytes key, struct 
         struct bytes row = buf_bytes(&m->row[i].key);
         v.keys += keys_is_meta(row) && keys_meta_db(row) == v.db;
     }
-    bool built = scan_txn_build_page(&v, key, &page);
+    bool built = scan_txn_build_page(&v, key, page);
+    view_deinit(&v);
+    return built;
+}
+
+/* The model maintains no index. It indexes all documents again after each change. */
+static bool build_search_page(struct sequential *m, struct bytes key, struct buf *page)
+{
+    if (!m->indexed) view_open(m, &m->index, 0, 0), index_rows_derive(&m->index, 0);
+    m->indexed = true;
+    m->index.reply = page, m->index.reply_max = SIZE_MAX;
+    return scatter_page_build(&m->index, &(struct lock_owner){0}, key, page);
+}
+
+/* Computes a page, as a leader does for a coordinator. */
+static enum view_result get_page(struct sequential *m, struct bytes key, struct bytes *value)
+{
+    struct view_source pages = remote_rows_source(m->pages);
+    if (pages.get(pages.ctx, key, value) == VIEW_FOUND) return VIEW_FOUND;
+    struct buf page = {0};
+    bool built = (scatter_is_page(key) ? build_search_page : build_scan_page)(m, key, &page);
     struct reader r = reader_of(buf_bytes(&page));
     built = built && remote_rows_add(m->pages, &r, false);
     ASSERT(built);
     buf_deinit(&page);
-    view_deinit(&v);
     return pages.get(pages.ctx, key, value);
 }
 
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct sequential *m = ctx;
-    if (scan_txn_is_page(key)) return get_page(m, key, value);
+    if (scan_txn_is_page(key) || scatter_is_page(key)) return get_page(m, key, value);
     size_t at = lower_bound(m, key);
     if (!has_key(m, at, key)) return VIEW_ABSENT;
     *value = buf_bytes(&m->row[at].value);
@@ -213,6 +247,33 @@ void sequential_run(struct sequential *m, const struct cmd_args *a, bool queued,
     mem_free(resolved.v);
 }
 
+static enum view_result written_get(void *view, struct bytes key, struct bytes *value)
+{
+    return view_get(view, key, value);
+}
+
+static enum view_result written_range(void *view, struct bytes lo, struct bytes hi, bool reverse,
+                                      view_each *each, void *each_ctx)
+{
+    return view_range(view, lo, hi, reverse, each, each_ctx);
+}
+
+bool sequential_agrees_after_commit(struct sequential *m, const struct cmd_args *search,
+                                    struct bytes reply)
+{
+    struct view v;
+    struct buf again = {0};
+    view_init(&v);
+    view_open(m, &v, 0, m->view.now_ms);
+    v.source = (struct view_source){written_get, written_range, &m->view};
+    index_rows_derive(&v, 0);
+    command_run(command_find(search, NULL), &v, search, &(struct reply){&again, 2});
+    bool agrees = bytes_equal(buf_bytes(&again), reply);
+    buf_deinit(&again);
+    view_deinit(&v);
+    return agrees;
+}
+
 void sequential_expire(struct sequential *m, struct bytes key)
 {
     struct object o;
@@ -273,6 +334,7 @@ struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct b
         struct bytes payload = read_key(&v, "dump", key, &dump), value = {0};
         payload.size -= payload.size < DUMP_FOOTER_BYTES ? 0 : DUMP_FOOTER_BYTES;
         if (o.type == OBJECT_STRING) value = read_key(&v, "get", key, &string);
+        if (o.type == OBJECT_JSON) value = read_key(&v, "json.get", key, &string);
         state.digest = sequential_digest(payload);
         state.outline = sequential_outline(read_key(&v, "type", key, &type), value);
         state.has_tokens = o.type == OBJECT_STREAM && dump_shrinks(&v, &o, payload.size);
@@ -289,7 +351,7 @@ struct sequential *sequential_new(const struct colocation *rules)
     m->objid_next = 1;
     m->scripts = script_engine_new(&(struct script_host){.decode_payload = decode_payload});
     m->pages = remote_rows_new();
-    view_init(&m->view);
+    view_init(&m->view), view_init(&m->index);
     return m;
 }
 
@@ -297,7 +359,7 @@ void sequential_free(struct sequential *m)
 {
     while (m->count) erase(m, m->count - 1);
     mem_free(m->row);
-    view_deinit(&m->view);
+    view_deinit(&m->view), view_deinit(&m->index);
     remote_rows_free(m->pages);
     script_engine_free(m->scripts);
     mem_free(m);

@@ -33,7 +33,7 @@ struct key_state {
 /* Returns the digest of a key. `dump` is the reply of DUMP without the version and checksum. */
 uint64_t sequential_digest(struct bytes dump);
 /* Returns a digest of what every event of a feed shows: the reply of TYPE, and a
- * string of at most OUTLINE_STRING_MAX bytes. It is 0 if the key does not exist. */
+ * string or JSON text of at most OUTLINE_STRING_MAX bytes. It is 0 if the key does not exist. */
 uint64_t sequential_outline(struct bytes type, struct bytes string);
 
 struct sequential;
@@ -48,9 +48,14 @@ struct view *sequential_begin(struct sequential *m, uint8_t db, const struct cir
 /* Runs a data command in the transaction, and appends its RESP2 reply. `queued` is true inside
  * MULTI or BEGIN. */
 void sequential_run(struct sequential *m, const struct cmd_args *a, bool queued, struct buf *reply);
+/* Returns true if a search has this reply on an index that already has the transaction's writes. */
+bool sequential_agrees_after_commit(struct sequential *m, const struct cmd_args *search,
+                                    struct bytes reply);
 /* Deletes the key if it has expired, or else its expired fields. */
 void sequential_expire(struct sequential *m, struct bytes key);
 void sequential_commit(struct sequential *m);
+/* Drops all indexes at once, as a flush of database 0 does. */
+void sequential_drop_indexes(struct sequential *m);
 /* Adds a copy of a stored row, whose key must be new. */
 void sequential_load_row(struct sequential *m, struct bytes key, struct bytes value);
 

@@ -140,7 +140,7 @@ void serial_copies_add_restore(struct serial_copies *c, struct engine *restored,
         sequential_load_row(rows, key, value);
         if (!keys_is_meta(key)) continue;
         uint8_t db = keys_meta_db(key);
-        if (db >= SERIAL_DB && db < SERIAL_DB + SERIAL_DATABASES)
+        if (serial_history_covers(c->h, db))
             cut_add(&cut, key_get(c, db, keys_suffix(key, KEYS_META_HEAD)), (struct key_state){0});
     }
     engine_iter_free(restored, it);
@@ -161,7 +161,7 @@ void serial_copies_add_snapshot_key(struct serial_copies *c, struct bytes name, 
                                     struct bytes dump)
 {
     struct key_state state = {.digest = sequential_digest(dump), .expire_ms = expire_ms};
-    cut_add(&c->snapshot, key_get(c, SERIAL_DB, name), state);
+    cut_add(&c->snapshot, key_get(c, c->h->db, name), state);
 }
 
 void serial_copies_end_snapshot(struct serial_copies *c)
@@ -226,7 +226,7 @@ static bool advance(struct key *k, size_t from)
 
 static bool covers(const struct cut *cut, const struct key *k)
 {
-    return !cut->is_snapshot || k->db == SERIAL_DB;
+    return !cut->is_snapshot || k->db != SERIAL_OTHER_DB;
 }
 
 static void check_key(struct serial_copies *c, const struct cut *cut, const char *name,
@@ -305,7 +305,7 @@ void serial_copies_begin_feed(struct serial_copies *c, uint64_t replied)
 void serial_copies_add_feed_event(struct serial_copies *c, struct bytes name, struct bytes txn,
                                   uint64_t outline, int64_t expire_ms)
 {
-    struct key *k = key_get(c, SERIAL_DB, name);
+    struct key *k = key_get(c, c->h->db, name);
     struct feed_event event = {hash64(txn, 0), outline, expire_ms};
     size_t count = COUNT(struct feed_event, k->feed);
     if (count && ITEMS(struct feed_event, k->feed)[count - 1].txn == event.txn)
@@ -386,7 +386,7 @@ void serial_copies_check(struct serial_copies *c)
     for (size_t i = 0; i < COUNT(struct cut, c->cuts) && !s->stop; i++)
         check_cut(c, ITEMS(struct cut, c->cuts) + i);
     for (size_t i = 0; c->feed_created && i < COUNT(struct key *, c->keys) && !s->stop; i++)
-        if (key[i]->db == SERIAL_DB) check_feed(c, key[i]);
+        if (key[i]->db == c->h->db) check_feed(c, key[i]);
     if (c->feed_reached) SIM_COUNT(s, general_feeds_complete);
 }
 

@@ -20,14 +20,14 @@ void serial_copies_free(struct serial_copies *c);
 
 void serial_copies_add_restore(struct serial_copies *c, struct engine *restored, int64_t point_ms);
 
-/* Starts to record a snapshot of SERIAL_DB, and discards one that has not ended. */
+/* Starts to record a snapshot of the clients' database, and discards one that has not ended. */
 void serial_copies_begin_snapshot(struct serial_copies *c, uint64_t sent, uint64_t replied);
 /* `dump` is a value as SNAPSHOT SCAN WITHDUMPS FOR redis returns it. */
 void serial_copies_add_snapshot_key(struct serial_copies *c, struct bytes name, int64_t expire_ms,
                                     struct bytes dump);
 void serial_copies_end_snapshot(struct serial_copies *c);
 
-/* Call it when FEED CREATE has replied for the feed of all keys of SERIAL_DB. */
+/* Call it when FEED CREATE has replied for the feed of all keys of the clients' database. */
 void serial_copies_begin_feed(struct serial_copies *c, uint64_t replied);
 /* `txn` is the event's transaction id, and `outline` is from sequential_outline. */
 void serial_copies_add_feed_event(struct serial_copies *c, struct bytes name, struct bytes txn,

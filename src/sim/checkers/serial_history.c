@@ -5,10 +5,13 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
 #include "redis/internal/participant.h"
+#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_copies.h"
+
+#include <ctype.h>
 
 #define ARG_BYTES_SHOWN 48
 /* A pinned state is behind the leader's pending writes by fewer entries than this. */
@@ -68,7 +71,7 @@ static uint32_t request_keys(const struct serial_request *r, uint64_t key[SERIAL
 static struct serial_request *request_of(struct serial_history *h, const struct node_evaluation *e)
 {
     struct cmd_args a;
-    if (!e->command || e->db != SERIAL_DB) return NULL;
+    if (!e->command || e->db != h->db) return NULL;
     const struct command *c = idempotency_unwrap(e->command, e->args, &a);
     uint64_t key = c->kind == CMD_IS_BATCH ? SERIAL_MULTI
                    : e->view->interactive  ? SERIAL_BEGIN
@@ -78,6 +81,12 @@ static struct serial_request *request_of(struct serial_history *h, const struct 
 }
 
 /* ---- the clients' side ---- */
+
+void serial_disguise_name(struct prng *random, struct buf *name)
+{
+    for (size_t i = 0; i < name->size; i++)
+        if (!i || prng_below(random, 2)) name->data[i] = (uint8_t)toupper(name->data[i]);
+}
 
 struct serial_request *serial_request_new(struct serial_history *h, enum serial_kind kind)
 {
@@ -211,6 +220,15 @@ static void place_by_time(struct serial_history *h, const struct serial_event *p
     }
 }
 
+/* Returns the lower of `ms` and the time of the leader's oldest lock on a key. */
+static int64_t locked_since(const struct node_evaluation *e, int64_t ms)
+{
+    const struct lock_table *l = e->view->leader.locks;
+    for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next)
+        if ((o->locks || o->scans || o->cleared_dbs) && o->since_ms < ms) ms = o->since_ms;
+    return ms;
+}
+
 static struct serial_event *evaluation_new(struct serial_history *h, struct serial_request *r,
                                            const struct node_evaluation *e)
 {
@@ -220,6 +238,7 @@ static struct serial_event *evaluation_new(struct serial_history *h, struct seri
     event->at = circumstances_of(e);
     event->proposal = proposal_of(e);
     event->wrote = e->effects.size;
+    event->locked_since_ms = locked_since(e, INT64_MAX);
     event->watch_failed = r->kind == SERIAL_MULTI && bytes_equal(e->reply, BYTES("*-1\r\n"));
     if (e->view->colocation) h->rules = *e->view->colocation;
     return event;
@@ -228,7 +247,9 @@ static struct serial_event *evaluation_new(struct serial_history *h, struct seri
 static struct serial_txn *txn_get(struct serial_history *h, struct txn_id id)
 {
     struct serial_txn *t = map_get(&h->txns, txn_key(id));
-    if (!t) map_put(&h->txns, txn_key(id), t = mem_zalloc(sizeof *t));
+    if (t) return t;
+    map_put(&h->txns, txn_key(id), t = mem_zalloc(sizeof *t));
+    t->locked_since_ms = INT64_MAX;
     return t;
 }
 
@@ -249,10 +270,10 @@ static void on_deletions(struct serial_history *h, const struct node_evaluation 
 {
     struct effect effect;
     for (struct reader r = reader_of(e->effects); effects_next(&r, &effect) == 1;) {
-        bool clears = effect.op == EFFECT_CLEAR && effect.dbs >> SERIAL_DB & 1;
+        bool clears = effect.op == EFFECT_CLEAR && effect.dbs >> h->db & 1;
         if (!clears && (effect.op > EFFECT_DEL || !keys_is_meta(effect.key))) continue;
-        uint8_t db = clears ? SERIAL_DB : keys_meta_db(effect.key);
-        if (db < SERIAL_DB || db >= SERIAL_DB + SERIAL_DATABASES) continue;
+        uint8_t db = clears ? h->db : keys_meta_db(effect.key);
+        if (!serial_history_covers(h, db)) continue;
         struct serial_event *event = event_new(h, EVENT_DELETION);
         event->at = circumstances_of_deletion(e);
         event->proposal = proposal_of(e);
@@ -309,6 +330,16 @@ static bool on_participant_step(struct serial_history *h, const struct node_eval
     return true;
 }
 
+static void on_search_page(struct serial_history *h, const struct node_evaluation *e)
+{
+    struct txn_id id;
+    if (!scatter_page_is_locked(e->args->v[5]) || !txn_get_id(e->args->v[2], &id)) return;
+    struct serial_txn *t = txn_get(h, id);
+    t->locked_since_ms = locked_since(e, t->locked_since_ms);
+    if (!t->unlocked && scatter_page_mode(e->args->v[5]) == PAGE_UNLOCKS) t->unlocked = ++h->clock;
+    h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
+}
+
 /* Every replica must be able to finish a transaction that another one has prepared. */
 static void on_refusal(struct serial_history *h, const struct node_evaluation *e)
 {
@@ -320,7 +351,7 @@ static void on_refusal(struct serial_history *h, const struct node_evaluation *e
 
 static void on_watch(struct serial_history *h, const struct node_evaluation *e)
 {
-    for (uint32_t i = 2; e->db == SERIAL_DB && i < e->args->count; i++) {
+    for (uint32_t i = 2; e->db == h->db && i < e->args->count; i++) {
         struct serial_event *event = event_new(h, EVENT_WATCH);
         event->at = circumstances_of(e);
         event->key = buf_copy(e->args->v[i]);
@@ -335,6 +366,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (e->site == EVALUATION_AT_COORDINATOR) return on_coordinator_run(h, e);
     if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
     if (on_participant_step(h, e)) return;
+    if (e->command && scatter_page_of(e->command, e->args)) on_search_page(h, e);
     if (e->command && e->command->fn == multi_watch) on_watch(h, e);
     struct serial_request *r = request_of(h, e);
     if (!r) return on_deletions(h, e);
@@ -343,13 +375,14 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (event->wrote) note_write(h, event->proposal);
     if (event->wrote && e->view->leader.locks) locks_copy(&event->locks, e->view->leader.locks);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;
+    h->s->result->cover.search_offloaded += r->step[0].query.kind != SCAN_NOTHING;
     event->moment = moment_of_pinned_state(h, event->proposal);
     place_by_time(h, event);
 }
 
 void serial_history_on_eviction(struct serial_history *h, const struct node_eviction *key)
 {
-    if (!h || key->db < SERIAL_DB || key->db >= SERIAL_DB + SERIAL_DATABASES) return;
+    if (!h || !serial_history_covers(h, key->db)) return;
     struct serial_event *last;
     memcpy(&last, h->events.data + h->events.size - sizeof last, sizeof last);
     ASSERT(last->type == EVENT_DELETION && bytes_equal(buf_bytes(&last->key), key->name));
@@ -386,6 +419,7 @@ struct serial_history *serial_history_new(struct sim *s)
 {
     struct serial_history *h = mem_zalloc(sizeof *h);
     h->s = s;
+    h->db = sim_database(s, SIM_GENERAL_DB);
     h->copies = serial_copies_new(h);
     return h;
 }

@@ -21,6 +21,9 @@
  * M9. The same holds for a snapshot, whose time is between its request and its reply (G13).
  * M10. A feed reports the versions of each key in order, and omits none. Their types, expiry times
  *      and strings are compared.
+ * M11. A search has the matches that a scan of the model's documents finds (search_scan.h). Its
+ *      scores and its order are those of an index that is built from these documents in one group,
+ *      unless expired data leaves open which documents the server has counted.
  *
  * A *request* is what a client wants done, and an *attempt* is one sending of it. Only requests
  * with a token have several attempts. Moments are values of one counter over all events. */
@@ -29,11 +32,11 @@
 
 #include "base/map.h"
 #include "shard/lock_table.h"
+#include "sim/checkers/search_scan.h"
 #include "sim/checkers/sequential.h"
 #include "sim/workloads/client.h"
 
-#define SERIAL_DB        6 /* the clients select it; they reach the next one with MOVE and COPY */
-#define SERIAL_DATABASES 2
+#define SERIAL_OTHER_DB  7 /* the clients reach it with MOVE, COPY and SWAPDB */
 #define SERIAL_STEPS_MAX 8
 
 enum serial_kind {
@@ -48,6 +51,7 @@ struct serial_step {
     const struct command *command;
     struct cmd_args args; /* point into `item` and `slices` */
     struct buf item, slices;
+    struct scan_query query;
 };
 
 struct serial_request {
@@ -107,6 +111,7 @@ struct serial_event {
     struct serial_attempt *attempt; /* EVENT_SENT and EVENT_ENDED */
     struct serial_request *request; /* EVENT_EVALUATION */
     bool watch_failed;
+    int64_t locked_since_ms; /* the time of the leader's oldest lock on a key; INT64_MAX if none */
     struct lock_table locks; /* a copy of the leader's locks, if the evaluation wrote */
     struct buf runs;         /* for SERIAL_BEGIN: an array of struct serial_run */
 
@@ -128,7 +133,9 @@ struct serial_txn_step {
 };
 
 struct serial_txn {
-    uint64_t ended; /* the moment at which it ran no further commands; 0: never */
+    uint64_t ended;    /* the moment at which it ran no further commands; 0: never */
+    uint64_t unlocked; /* the moment before a search released its first lock early; 0: never */
+    int64_t locked_since_ms; /* as in struct serial_event, for all groups that it has searched */
     bool wrote;
     struct serial_event *session; /* its evaluation if it began with BEGIN */
     struct buf steps;             /* an array of struct serial_txn_step */
@@ -136,6 +143,7 @@ struct serial_txn {
 
 struct serial_history {
     struct sim *s;
+    uint8_t db; /* the database that the clients select */
     uint64_t clock;
     struct buf requests, events; /* arrays of pointers */
     struct map by_fingerprint;   /* the requests that a node may still evaluate */
@@ -151,9 +159,16 @@ struct serial_history *serial_history_new(struct sim *s);
 void serial_history_free(struct serial_history *h);
 /* Returns a new moment. */
 uint64_t serial_history_now(struct serial_history *h);
+static inline bool serial_history_covers(const struct serial_history *h, uint8_t db)
+{
+    return db == h->db || db == SERIAL_OTHER_DB;
+}
 
 /* ---- the clients' side ---- */
 
+/* Gives a command's name a random case, which keeps equal requests apart. Its first letter is a
+ * capital, unlike in the commands that nodes generate. */
+void serial_disguise_name(struct prng *random, struct buf *name);
 /* Returns a request without steps, which the history owns. */
 struct serial_request *serial_request_new(struct serial_history *h, enum serial_kind kind);
 /* Appends a copy of a command. The command must be in the command table. */

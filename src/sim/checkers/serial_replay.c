@@ -144,7 +144,7 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
         } else if (run < end && run->fingerprint == serial_fingerprint(s->command, &s->args)) {
             v->random = run->at.random;
             v->eviction.full_dbs = run++->at.full_dbs;
-            v->db = SERIAL_DB;
+            v->db = p->h->db;
             sequential_run(p->model, &s->args, true, &p->reply);
         } else if (answered && reply_is_error(got[s - r->step])) {
             buf_append_bytes(&p->reply, got[s - r->step]);
@@ -152,11 +152,45 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
     }
 }
 
+/* M11. The model's reply to the step starts at the offset `at`. Replaces it with the client's reply
+ * if the model cannot know the exact reply, and the client's agrees with the scan. */
+static void check_search(struct replay *p, struct view *v, const struct serial_event *e,
+                         const struct serial_step *step, size_t at)
+{
+    const struct serial_request *r = e->request;
+    const struct serial_attempt *a = attempt_before(r, e->reported);
+    struct scan scan = {v, &step->query, (e->txn ? e->txn->locked_since_ms : e->locked_since_ms)};
+    struct bytes expected = keys_suffix(buf_bytes(&p->reply), at);
+    struct bytes got[SERIAL_STEPS_MAX] = {buf_bytes(&a->reply)};
+    struct cmd_args search = {step->args.v + step->query.skipped,
+                              step->args.count - step->query.skipped};
+    for (uint32_t i = 0; i < p->keys; i++) scan.undeleted += p->key[i].lingers;
+    const char *problem = search_scan_check(&scan, expected);
+    bool overlaid = view_wrote(v) && step->query.kind != SCAN_INFO && !reply_is_error(expected);
+    if (!problem && overlaid && !sequential_agrees_after_commit(p->model, &search, expected))
+        problem = "a search would reply differently once its transaction has committed";
+    scan.traces = problem && p->h->s->options.verbose;
+    if (scan.traces) (void)search_scan_check(&scan, expected);
+    if (problem) return fail(p, &(struct serial_attempt){e->request, .reply = p->reply}, problem);
+    struct sim_cover *cover = &p->h->s->result->cover;
+    cover->search_checked++, cover->search_matches += scan.matches;
+    cover->search_neighbours += step->query.neighbours && scan.matches;
+    cover->search_own_writes += overlaid, cover->search_scattered += e->txn && e->txn->unlocked;
+    if (step->query.kind != SCAN_INFO && !scan.undeleted && !scan.sees_expired) return;
+    if (a->outcome != OUTCOME_DONE ||
+        (r->kind == SERIAL_MULTI && !reply_items(got[0], got, r->steps)) ||
+        reply_is_error(expected) || search_scan_check(&scan, got[step - r->step]))
+        return;
+    cover->search_inexact += step->query.kind != SCAN_INFO;
+    buf_truncate(&p->reply, at);
+    buf_append_bytes(&p->reply, got[step - r->step]);
+}
+
 /* Leaves the model's reply in p->reply. */
 static struct view *run_request(struct replay *p, const struct serial_event *e)
 {
     const struct serial_request *r = e->request;
-    struct view *v = sequential_begin(p->model, SERIAL_DB, &e->at);
+    struct view *v = sequential_begin(p->model, p->h->db, &e->at);
     struct reply out = {&p->reply, 2};
     buf_clear(&p->reply);
     if (r->completed) {
@@ -167,8 +201,11 @@ static struct view *run_request(struct replay *p, const struct serial_event *e)
         if (strstr(r->step[0].command->syntax, "cursor")) v->work_max = e->at.work_max;
         if (r->kind != SERIAL_SINGLE) reply_array(&out, r->steps);
         if (r->kind == SERIAL_BEGIN) run_interactive(p, v, e);
-        for (uint32_t i = 0; r->kind != SERIAL_BEGIN && i < r->steps; i++)
+        for (uint32_t i = 0; r->kind != SERIAL_BEGIN && i < r->steps; i++) {
+            size_t at = p->reply.size;
             sequential_run(p->model, &r->step[i].args, r->kind == SERIAL_MULTI, &p->reply);
+            if (r->step[i].query.kind && !v->missed) check_search(p, v, e, &r->step[i], at);
+        }
     }
     return v;
 }
@@ -189,7 +226,7 @@ static const char *watch_problem(struct replay *p, const struct serial_attempt *
     if (e->watch_failed || watch->outcome != OUTCOME_DONE) return NULL;
     const struct cmd_args *keys = &watch->request->step[0].args;
     for (uint32_t i = 1; i < keys->count; i++) {
-        const struct tracked_key *k = key_find(p, SERIAL_DB, keys->v[i]);
+        const struct tracked_key *k = key_find(p, p->h->db, keys->v[i]);
         if (k && k->written > watch->ended) return "EXEC ran although a watched key changed";
         bool was_live = k && k->state.expires && (!k->hidden || k->hidden > watch->ended);
         if (was_live && k->state.first_expiry_ms < e->at.now_ms)
@@ -335,7 +372,7 @@ static bool name_matches(struct bytes pattern, struct bytes name)
 static bool flush_covers(const struct replay *p, const struct serial_event *e, struct bytes key)
 {
     struct serial_attempt **flush = (void *)p->flushes.data;
-    for (size_t i = 0; e->db == SERIAL_DB && i < p->flushes.size / sizeof *flush; i++) {
+    for (size_t i = 0; e->db == p->h->db && i < p->flushes.size / sizeof *flush; i++) {
         const struct serial_attempt *a = flush[i];
         const struct serial_step *s = a->request->step;
         bool may_run = a->outcome == OUTCOME_UNKNOWN ||
@@ -370,6 +407,7 @@ static void delete_key(struct replay *p, const struct serial_event *e, struct by
 static void on_deletion(struct replay *p, const struct serial_event *e)
 {
     if (!e->slot_hi) return delete_key(p, e, buf_bytes(&e->key));
+    if (!e->db && !e->slot_lo) sequential_drop_indexes(p->model);
     for (const struct tracked_key *k = p->key; k < p->key + p->keys; k++) {
         uint16_t slot = colocation_slot(&p->h->rules, buf_bytes(&k->name));
         if (k->db == e->db && slot >= e->slot_lo && slot < e->slot_hi)
@@ -408,7 +446,7 @@ static void check_keyspace(struct replay *p, const struct serial_attempt *a)
     if (how == CMD_FANOUT_CURSOR)
         (void)(reply_parse_next(&got, &list) && reply_parse_next(&got, &list));
     for (const struct tracked_key *k = p->key; k < p->key + p->keys; k++) {
-        if (k->db != SERIAL_DB) continue;
+        if (k->db != p->h->db) continue;
         bool steady = k->settled < a->sent, exists = k->state.digest;
         bool matches = !has_pattern || name_matches(s->args.v[1], buf_bytes(&k->name));
         bool must = steady && exists && matches && !k->state.expires;
@@ -447,7 +485,7 @@ static bool is_early_reply(struct replay *p, struct serial_attempt *a)
         return is_watched(a) && !a->request->has_token && bytes_equal(reply, BYTES("*-1\r\n"));
     if (reply_find(reply, "nothing was changed").data) return true;
     if (a->request->kind != SERIAL_SINGLE || a->expected.size) return false;
-    (void)sequential_begin(p->model, SERIAL_DB, &(struct circumstances){.cluster_version = 0xff});
+    (void)sequential_begin(p->model, p->h->db, &(struct circumstances){.cluster_version = 0xff});
     sequential_run(p->model, &a->request->step[0].args, false, &a->expected);
     return bytes_equal(reply, buf_bytes(&a->expected));
 }
@@ -537,13 +575,14 @@ static void on_ended(struct replay *p, struct serial_attempt *a)
 
 /* Finds the serialization point of a transaction, at which it holds all its locks and blocks the
  * readers of its writes. That is the case before it releases the groups that it only read, or else
- * at its last vote. Returns false if it did not commit. */
+ * at its last vote. A search on its own releases its locks before it ends. Returns false if it did
+ * not commit. */
 static bool place_txn(const struct serial_history *h, struct serial_event *e)
 {
     const struct serial_txn_step *step = (void *)e->txn->steps.data;
     uint64_t released = 0, voted = 0;
     bool committed = false;
-    e->moment = e->settled = e->txn->ended;
+    e->moment = e->settled = e->txn->unlocked ? e->txn->unlocked : e->txn->ended;
     if (!e->txn->wrote) return e->txn->ended;
     for (size_t i = 0; i < e->txn->steps.size / sizeof *step; i++) {
         if (step[i].type == STEP_RELEASE && !released && !voted) released = step[i].moment;

@@ -1,5 +1,7 @@
 /* The storage engine of a simulated node. It wraps the in-memory engine, counts operations for
  * coverage, and injects disk faults. */
+#include "redis/search/anchor.h"
+#include "shard/key_layout.h"
 #include "sim/members.h"
 
 #include <errno.h>
@@ -51,6 +53,10 @@ static enum engine_result faulty_engine_iter_new(struct engine *e, struct bytes 
     struct engine_iter *inner = NULL;
     enum engine_result r = h->inner->ops->iter_new(h->inner, lo, hi, reverse, block, &inner);
     h->s->result->cover.cache_misses += r == ENGINE_MISS;
+    /* Only searches read ranges of postings and codes. */
+    h->s->result->cover.search_cache_misses += r == ENGINE_MISS && lo.size >= ROW_HEAD &&
+                                               lo.data[2] == KEYS_INDEX &&
+                                               lo.data[ROW_HEAD - 1] >= ROW_POSTING;
     *out = iter_wrap(h, inner);
     return r;
 }

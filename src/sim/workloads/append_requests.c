@@ -301,7 +301,9 @@ static void send_transaction(struct append_workload *a, struct sim_client *c,
 static void send_select(struct append_workload *a, struct sim_client *c, bool other_db)
 {
     char db[12];
-    snprintf(db, sizeof db, "%u", a->pool.db + (other_db ? OTHER_DB_OFFSET : 0));
+    snprintf(db, sizeof db, "%u",
+             other_db ? sim_database(a->pool.s, a->pool.db) + (uint32_t)OTHER_DB_OFFSET
+                      : a->pool.db);
     add_request(a, c, &(struct list_request){REQ_SELECT});
     sim_client_put(c, "SELECT", db, NULL);
 }

@@ -161,7 +161,7 @@ void caches_on_eviction(void *member, const struct node_eviction *key)
     const char *fault = NULL;
     SIM_COUNT(m->s, evictions);
     if (key->db != FIRST_DB + CACHE_ALLKEYS && key->db != FIRST_DB + CACHE_VOLATILE &&
-        key->db != FEED_SIM_DB + 1 && key->db != SERIAL_DB)
+        key->db != FEED_SIM_DB + 1 && key->db != sim_database(m->s, SIM_GENERAL_DB))
         fault = "the database has no policy";
     else if (key->db == FIRST_DB + CACHE_VOLATILE && key->expire_ms < 0)
         fault = "the policy is volatile and the key has no expiry";

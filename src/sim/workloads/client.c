@@ -133,7 +133,7 @@ static bool is_rejection(struct bytes text)
         "ERR there are 32", "ERR there are 16", "IOERR", "ERR RETRY"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
-    return false;
+    return reply_find(text, "is available once all nodes are upgraded").data;
 }
 
 bool sim_error_stops_script(struct bytes text)
@@ -511,6 +511,7 @@ void client_pool_start(struct client_pool *pool, struct sim *s)
     pool->s = s;
     if (pool->ops->any_database)
         pool->db = (uint32_t)(hash_mix(s->options.seed + pool->ops->hash_tag) % 3);
+    pool->db = sim_database(s, pool->db);
     pool->io = world_io(s->w, s->clients_host);
     pool->think_ns = client_pool_draw(pool, 2, 60) * MILLISECOND + regions_think_ns(s);
     pool->timeout_ns = timeouts_ms[client_pool_draw(pool, 0, 3)] * MILLISECOND +

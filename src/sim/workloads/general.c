@@ -5,24 +5,25 @@
 #include "sim/standby.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
+#include "sim/workloads/documents.h"
 #include "sim/workloads/general_copies.h"
 #include "sim/workloads/grammar.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/reply.h"
 
-#include <ctype.h>
-
-#define CHOICE_BYTES       512 /* random bytes for one command */
-#define SHORT_PIPELINE_MAX 16
-#define TOKENS_KEPT        8 /* recent requests with a token, which may be repeated */
-#define DUMP_BYTES_MAX     4096
-#define LIMIT_BYTES        "20000"            /* maxmemory of the database, in runs with eviction */
-#define SLOW_STEP_NS       (10 * MILLISECOND) /* one message and one disk write */
-#define HEALTHY_WAIT_MAX   (8 * SECOND)       /* for one reply in a run without faults */
-/* Reads a key in both databases. */
+#define CHOICE_BYTES         512 /* random bytes for one command */
+#define SHORT_PIPELINE_MAX   16
+#define TOKENS_KEPT          8 /* recent requests with a token, which may be repeated */
+#define DUMP_BYTES_MAX       4096
+#define LIMIT_BYTES          "20000" /* maxmemory of the database, in runs with eviction */
+#define DOCUMENT_LIMIT_BYTES "4000"  /* the same in runs with search, which have few large values  \
+                                      */
+#define SLOW_STEP_NS     (10 * MILLISECOND) /* one message and one disk write */
+#define HEALTHY_WAIT_MAX (8 * SECOND)       /* for one reply in a run without faults */
+/* Reads a key in the selected database and in SERIAL_OTHER_DB. */
 #define FINAL_READ                                                                                 \
-    "local r = {} for db = 6, 7 do redis.call('select', db) "                                      \
-    "r[db - 5] = {redis.call('dump', KEYS[1]), redis.call('pexpiretime', KEYS[1])} end return r"
+    "local r = {} for i = 1, 2 do r[i] = {redis.call('dump', KEYS[1]), "                           \
+    "redis.call('pexpiretime', KEYS[1])} redis.call('select', 7) end return r"
 
 /* Most runs concentrate on one kind of request, because a uniform mix rarely repeats any kind often
  * enough for races (swarm testing). */
@@ -54,9 +55,9 @@ struct general {
     struct serial_request *with_token[TOKENS_KEPT];
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
-    uint32_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
+    uint64_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
-    uint32_t pipelines, multis, begins, tokens;
+    uint32_t pipelines, multis, begins, tokens, documents;
     enum focus focus;
 };
 
@@ -70,10 +71,15 @@ static bool chance(struct general *w, uint32_t percent)
     return draw(w, 0, 99) < percent;
 }
 
+static uint32_t key_count(const struct general *w)
+{
+    return w->documents ? GRAMMAR_KEYS_MAX : GRAMMAR_KEYS;
+}
+
 /* ---- commands ---- */
 
 /* The omitted commands describe one leader's memory or the stored form of a value. The grammar adds
- * scripts by itself. Random arguments would not form a search. */
+ * scripts by itself, and documents.h adds searches. */
 static bool is_data_command(const struct command *c)
 {
     static const char *const omitted[] = {"object|idletime", "object|freq", "debug|object",
@@ -148,12 +154,12 @@ static const struct command *draw_focused(struct general *w)
     return all ? command_named("flushall") : c;
 }
 
-/* The random case of the name keeps equal requests apart (serial_request_register). Its first
- * letter is a capital, unlike in the commands that nodes generate. */
 static void add_command(struct general *w, struct serial_request *r)
 {
     uint64_t choices[CHOICE_BYTES / sizeof(uint64_t)];
     struct cmd_args a;
+    if (w->documents && chance(w, w->documents)) return documents_add_command(&w->pool.random, r);
+    if (w->documents) w->grammar.group = chance(w, 50) ? "hash" : "json";
     do {
         for (size_t i = 0; i < sizeof choices / sizeof *choices; i++)
             choices[i] = prng_u64(&w->pool.random);
@@ -162,9 +168,7 @@ static void add_command(struct general *w, struct serial_request *r)
         w->grammar.next = draw_focused(w);
         a = grammar_request(&w->grammar);
     } while (!suits(w, r, &a));
-    struct buf *name = &w->grammar.word[0];
-    for (size_t i = 0; i < name->size; i++)
-        if (!i || chance(w, 50)) name->data[i] = (uint8_t)toupper(name->data[i]);
+    serial_disguise_name(&w->pool.random, &w->grammar.word[0]);
     serial_request_add(r, &a);
 }
 
@@ -191,7 +195,7 @@ static bool has_steps(const struct general *w, const struct command *c)
 {
     bool flushes = c->fanout == CMD_FANOUT_OK || c->fanout == CMD_FANOUT_FLUSH;
     return flushes ? sim_has(w->pool.s, SIM_WITH_UPGRADE)
-                   : c->fanout && c->fanout != CMD_FANOUT_SWAP;
+                   : c->fanout && c->fanout != CMD_FANOUT_SWAP && c->fanout != CMD_FANOUT_SCATTER;
 }
 
 static struct serial_request *request_generate(struct general *w, enum serial_kind kind)
@@ -225,7 +229,7 @@ static struct serial_request *watch_generate(struct general *w)
     struct bytes v[4] = {BYTES("WATCH")};
     uint32_t count = draw(w, 1, 3);
     for (uint32_t i = 0; i < count; i++) {
-        grammar_key(draw(w, 0, GRAMMAR_KEYS - 1), &key[i]);
+        grammar_key(draw(w, 0, key_count(w) - 1), &key[i]);
         v[1 + i] = buf_bytes(&key[i]);
     }
     serial_request_add(r, &(struct cmd_args){v, 1 + count});
@@ -290,9 +294,9 @@ static void put_interactive(struct general *w, struct sim_client *c)
 
 static bool put_final_read(struct general *w, struct sim_client *c)
 {
-    uint32_t due = w->unread & ~w->reading;
+    uint64_t due = w->unread & ~w->reading;
     if (!due) return false;
-    uint32_t index = (uint32_t)__builtin_ctz(due);
+    uint32_t index = (uint32_t)__builtin_ctzll(due);
     struct serial_request *r = serial_request_new(w->history, SERIAL_SINGLE);
     struct buf key = {0}, id = {0};
     grammar_key(index, &key);
@@ -303,7 +307,7 @@ static bool put_final_read(struct general *w, struct sim_client *c)
     bool unique = serial_request_register(w->history, r);
     ASSERT(unique);
     put_request(w, c, r);
-    w->reading |= 1u << index;
+    w->reading |= 1ull << index;
     w->pipeline[c->id].final_read = index + 1;
     buf_deinit(&key), buf_deinit(&id);
     return true;
@@ -313,9 +317,10 @@ static void put_limit(struct general *w, struct sim_client *c)
 {
     struct bytes v[] = {BYTES("CONFIG"),
                         BYTES("SET"),
-                        BYTES("maxmemory-db6"),
-                        BYTES(LIMIT_BYTES),
-                        BYTES("maxmemory-policy-db6"),
+                        w->history->db ? BYTES("maxmemory-db6") : BYTES("maxmemory-db0"),
+                        w->documents ? BYTES(DOCUMENT_LIMIT_BYTES) : BYTES(LIMIT_BYTES),
+                        w->history->db ? BYTES("maxmemory-policy-db6")
+                                       : BYTES("maxmemory-policy-db0"),
                         bytes_str(w->policy)};
     sim_client_begin(c, "CONFIG SET");
     put_command(c, &(struct cmd_args){v, 6}, NULL);
@@ -361,7 +366,7 @@ static bool locks_keyspace(const struct serial_request *r)
     for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
         for (uint32_t i = 0; r->kind != SERIAL_KEYSPACE && i < s->args.count; i++) {
             const struct command *c = command_find(&(struct cmd_args){s->args.v + i, 1}, NULL);
-            if (c && c->fanout && !c->first) return true;
+            if (c && c->fanout && c->fanout != CMD_FANOUT_SCATTER && !c->first) return true;
         }
     return false;
 }
@@ -423,8 +428,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
                        error.size ? buf_bytes(&error) : raw);
     buf_deinit(&error);
     if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
-    if (p->final_read) w->reading &= ~(1u << (p->final_read - 1));
-    if (p->final_read && succeeded) w->unread &= ~(1u << (p->final_read - 1));
+    if (p->final_read) w->reading &= ~(1ull << (p->final_read - 1));
+    if (p->final_read && succeeded) w->unread &= ~(1ull << (p->final_read - 1));
     if (succeeded && r->step[0].command == command_named("dump") && raw.size < DUMP_BYTES_MAX) {
         w->grammar.command = r->step[0].command;
         grammar_note_reply(&w->grammar, raw);
@@ -450,8 +455,8 @@ static const struct client_ops ops_table = {
 /* FLUSHALL deletes the keys of the other workloads too. Only the registers can do without them. */
 static bool may_flush_all(const struct sim *s)
 {
-    return s->options.mode == SIM_GENERAL && !s->follow && !s->snapshots && !s->caches &&
-           !s->jobs && !s->backup && !sim_has(s, SIM_WITH_UPGRADE);
+    return sim_omits_workloads(s) && !s->follow && !s->snapshots && !s->caches && !s->jobs &&
+           !s->backup && !sim_has(s, SIM_WITH_UPGRADE);
 }
 
 bool general_flushes_all(const struct general *w)
@@ -464,7 +469,7 @@ struct general *general_new(struct sim *s)
     static const char *const policies[] = {"allkeys-lru", "allkeys-random", "volatile-lfu"};
     struct general *w = mem_zalloc(sizeof *w);
     w->history = s->serial = serial_history_new(s);
-    w->pool = (struct client_pool){.ops = &ops_table, .ctx = w, .db = SERIAL_DB};
+    w->pool = (struct client_pool){.ops = &ops_table, .ctx = w, .db = SIM_GENERAL_DB};
     prng_init(&w->pool.random, hash_mix(s->options.seed ^ 0x67656e6572616c));
     w->pool.count = draw(w, 3, POOL_CLIENTS_MAX);
     w->pool.shares_nodes = chance(w, 30);
@@ -477,11 +482,13 @@ struct general *general_new(struct sim *s)
     w->flushes_all = w->focus == FOCUS_KEYSPACE && may_flush_all(s);
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
     grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
+    if (sim_has(s, SIM_WITH_SEARCH)) w->documents = draw(w, 70, 95), w->multis += 10;
     w->grammar.tame = true;
+    w->grammar.documents = w->documents;
     w->grammar.narrow = w->focus == FOCUS_EXPIRY;
     w->grammar.large_values = w->focus == FOCUS_SIZE;
     client_pool_start(&w->pool, s);
-    for (uint32_t i = 0; s->options.mode == SIM_GENERAL && i < w->pool.count; i++)
+    for (uint32_t i = 0; sim_omits_workloads(s) && i < w->pool.count; i++)
         w->pool.client[i].patient |= chance(w, 50);
     if (s->standby) w->pool.think_ns += 40 * MILLISECOND; /* as in registers_new */
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
@@ -509,13 +516,13 @@ void general_stop_requests(struct general *w)
 
 void general_require_final_reads(struct general *w)
 {
-    if (w) w->final = true, w->unread = (1u << GRAMMAR_KEYS) - 1;
+    if (w) w->final = true, w->unread = (1ull << key_count(w)) - 1;
 }
 
 bool general_made_progress(const struct general *w, char *missing, size_t size)
 {
     if (!w || !w->final || (!w->unread && general_copies_drain(w->copies))) return true;
     snprintf(missing, size, "the general workload has not read its feed, or %d keys",
-             __builtin_popcount(w->unread));
+             __builtin_popcountll(w->unread));
     return false;
 }

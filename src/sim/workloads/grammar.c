@@ -121,9 +121,10 @@ static const struct kind {
      NULL, "m#2", STRINGS},
 };
 
-/* In tame mode, these kinds take precedence. Data expires within a simulated run. */
+/* In tame mode, these kinds take precedence. Data expires within a simulated run. The databases
+ * must be the first kind. */
 static const struct kind tame_kinds[] = {
-    {"db destination-db index1 index2", NULL, GRAMMAR_TAME_DATABASES},
+    {"db destination-db index1 index2", NULL, "6 7"},
     {"seconds", NULL, "1 1 2 #200"},
     {"milliseconds ttl", NULL, "#50 #200 #200 #2000 #60000"},
     {"unix-time-seconds", NULL, "+1s +2s +100s 1"},
@@ -254,15 +255,28 @@ static const struct type *type_of(struct grammar *g, const char *group)
 }
 
 /* Each type has three keys. Two share a slot, and the third is in another slot. */
+static void put_key(const char *name, uint32_t index, struct buf *out)
+{
+    buf_printf(out, "%s%s%u", index < 2 ? "{a}" : "", name, index < 3 ? index : index + 3);
+}
+
+void grammar_document_key(bool json, uint32_t index, struct buf *out)
+{
+    put_key(json ? "json" : "hash", index, out);
+}
+
 void grammar_key(uint32_t index, struct buf *out)
 {
     _Static_assert(GRAMMAR_KEYS == 3 * TYPES, "three keys per type");
-    buf_printf(out, "%s%s%u", index % 3 < 2 ? "{a}" : "", types[index / 3].key, index % 3);
+    if (index < GRAMMAR_KEYS) return put_key(types[index / 3].key, index % 3, out);
+    grammar_document_key(index % 2, 3 + (index - GRAMMAR_KEYS) / 2, out);
 }
 
 static void add_key(struct grammar *g, const struct type *t)
 {
-    grammar_key(3 * (uint32_t)(t - types) + grammar_choose(g, 5) / 2, add_word(g));
+    bool many = g->documents && has_word("hash json", bytes_str(t->key));
+    uint32_t index = many ? grammar_choose(g, GRAMMAR_DOCUMENTS) : grammar_choose(g, 5) / 2;
+    put_key(t->key, index, add_word(g));
 }
 
 static void add_argument(struct grammar *g, struct bytes placeholder)
@@ -275,6 +289,8 @@ static void add_argument(struct grammar *g, struct bytes placeholder)
     g->counted += has_word("key field id", placeholder);
     if (g->large_values && has_word("value element", placeholder) && grammar_one_in(g, 2)) {
         add_from_pool(g, "@5000 @20000 @30000");
+    } else if (g->documents && kind == tame_kinds) {
+        add_from_pool(g, "0 7");
     } else if (kind) {
         add_from_pool(g, !g->tame && grammar_one_in(g, 8) ? kind->extreme : kind->usual);
     } else if (has_word(KEY_PLACEHOLDERS, placeholder)) {

@@ -8,16 +8,21 @@
 
 #include "redis/command/command.h"
 
-#define GRAMMAR_ROWS_MAX       1024
-#define GRAMMAR_KEYS           30
-#define GRAMMAR_TAME_DATABASES "6 7"
+#define GRAMMAR_ROWS_MAX 1024
+#define GRAMMAR_KEYS     30
+/* With grammar.documents, hashes and JSON values have this many keys each, instead of three. */
+#define GRAMMAR_DOCUMENTS 12
+#define GRAMMAR_KEYS_MAX  (GRAMMAR_KEYS + 2 * (GRAMMAR_DOCUMENTS - 3))
 
 struct grammar {
     struct reader choices; /* Once exhausted, every choice is the first alternative. */
     int64_t now_ms;        /* The caller updates this. Deadlines are generated near it. */
     /* The caller may set this. Requests then have no extreme or malformed arguments, expiry times
-     * are short, and only GRAMMAR_TAME_DATABASES are named. */
+     * are short, and only the databases 6 and 7 are named. */
     bool tame;
+    /* The caller may set this too. Requests then use GRAMMAR_KEYS_MAX keys, and database 0 instead
+     * of 6. */
+    bool documents;
     /* The caller may set this. Requests then have few options and fields, and only the shortest
      * expiry times. */
     bool narrow;
@@ -52,8 +57,10 @@ static inline bool grammar_one_in(struct grammar *g, uint32_t n)
 /* Returns the next request, which is valid until the next call. The request may be a script that
  * calls a command, or a script that fills a key with a large value. */
 struct cmd_args grammar_request(struct grammar *g);
-/* Appends the name of one of the GRAMMAR_KEYS keys that requests use. */
+/* Appends the name of one of the keys that requests use. `index` is below GRAMMAR_KEYS_MAX. */
 void grammar_key(uint32_t index, struct buf *out);
+/* The same for the keys of hashes or JSON values. `index` is below GRAMMAR_DOCUMENTS. */
+void grammar_document_key(bool json, uint32_t index, struct buf *out);
 /* Prints a request to stderr, truncating long arguments and long argument lists. */
 void grammar_print(const struct cmd_args *a);
 /* Passes the raw reply to the last request, so that later requests can use it. */

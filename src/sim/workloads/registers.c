@@ -639,8 +639,12 @@ static void on_opened(void *ctx, struct io_conn *conn)
     c->open = true;
     c->next_at = 0;
     io_conn_set_limit(conn, 4u << 20);
-    if (!c->resp3) return;
     struct buf *out = io_conn_out(conn);
+    if (sim_database(c->l->s, 0)) {
+        buf_printf(out, "SELECT %u\r\n", sim_database(c->l->s, 0));
+        client_expect(c, (struct pending){NO_OP, NULL, "SELECT"});
+    }
+    if (!c->resp3) return;
     put_head(out, 2);
     put_str(out, "HELLO");
     put_str(out, "3");
@@ -811,6 +815,7 @@ struct registers *registers_new(struct sim *s)
     l->clients = (uint32_t)draw(l, 2, 9);
     l->think_ns = draw(l, 2, 40) * MILLISECOND + regions_think_ns(s);
     if (s->standby) l->think_ns += 50 * MILLISECOND; /* two clusters share the CPU time of a seed */
+    if (s->options.mode == SIM_SEARCH) l->think_ns += 200 * MILLISECOND;
     /* Short timeouts let clients reach a new leader while the old one still believes that it
      * leads. */
     static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};
