@@ -290,6 +290,9 @@ TEST(size_time_and_memory_are_bounded)
                           "FILTER contains(@s,substr(@s,0,4000)) TIMEOUT 5", "Timeout");
     f.limits.memory = 1 << 20;
     expect_repeated_error(&f, start, doubling, 22, "LIMIT 0 0", WORLD_REFUSED);
+    f.limits.memory = 1550 << 10, f.groups = 1;
+    /* The strings take 768 KiB, and the buffer in which the last one is built is too much. */
+    expect_repeated_error(&f, "APPLY 'abc' AS s ", doubling, 17, "LIMIT 0 0", WORLD_REFUSED);
     f.limits = (struct world_limits){.work_ns = 1000000};
     expect_repeated_error(&f, start, doubling, 18, "LIMIT 0 0", WORLD_REFUSED);
     end(&f);

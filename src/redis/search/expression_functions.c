@@ -18,13 +18,16 @@ static bool give_null(struct cell *out)
     return true;
 }
 
-/* Moves the contents of a temporary buffer into the result. */
+/* Moves the contents of a temporary buffer into the result. `memory` is the view's working memory
+ * before the buffer was charged. */
 static bool give_buffer(const struct expression_call *c, enum cell_type type, struct buf *b,
-                        struct cell *out)
+                        size_t memory, struct cell *out)
 {
+    size_t charged = c->search->view->memory - memory;
     *out = (struct cell){.type = (uint8_t)type};
     bool copied = cell_arena_copy(c->scratch, buf_bytes(b), &out->bytes);
     buf_deinit(b);
+    view_frees(c->search->view, charged);
     return copied;
 }
 
@@ -125,8 +128,7 @@ static bool call_format(const struct expression_call *c, struct cell *out)
             return search_fail(c->search, "ERR format accepts only %%%% and one %%s per argument");
         }
     }
-    view_frees(v, v->memory - memory);
-    return give_buffer(c, CELL_STRING, &text, out);
+    return give_buffer(c, CELL_STRING, &text, memory, out);
 }
 
 /* Marks the bytes of the optional argument `index`, or else the byte `standard`. */
@@ -155,8 +157,7 @@ static bool call_split(const struct expression_call *c, struct cell *out)
         while (lo < hi && stripped[text.data[hi - 1]]) hi--;
         if (lo < hi) cell_put(v, &list, cell_of_string(bytes_of(text.data + lo, hi - lo)));
     }
-    view_frees(v, v->memory - memory);
-    return give_buffer(c, CELL_LIST, &list, out);
+    return give_buffer(c, CELL_LIST, &list, memory, out);
 }
 
 /* Reads "longitude,latitude" from the argument *at, or two numbers from two arguments. */
