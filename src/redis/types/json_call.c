@@ -66,7 +66,7 @@ bool json_call_compile(struct json_call *c, struct bytes text)
     buf_clear(&c->text);
     if (!view_work(c->v, 200 + size * JPATH_COMPILE_NS_PER_BYTE)) return false;
     if (text.size == size && jv_utf8_prefix(text) != size)
-        return json_call_fail(c, JSON_ERR_PATH_UTF8);
+        return json_call_fail(c, "ERR the path is not valid UTF-8");
     size_t memory = size * JPATH_COMPILE_BYTES_PER_BYTE;
     if (memory > c->path_memory && !view_allocates(c->v, memory - c->path_memory)) return false;
     if (memory > c->path_memory) c->path_memory = memory;

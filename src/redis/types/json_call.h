@@ -10,9 +10,8 @@
 #include "redis/types/json.h"
 
 /* RedisJSON's wording, which clients match. */
-#define JSON_ERR_NO_KEY    "ERR could not perform this operation on a key that doesn't exist"
-#define JSON_ERR_PATH_UTF8 "ERR the path is not valid UTF-8"
-#define JSON_ERR_FORMAT    "ERR FORMAT argument is not supported on RESP2"
+#define JSON_ERR_NO_KEY "ERR could not perform this operation on a key that doesn't exist"
+#define JSON_ERR_FORMAT "ERR FORMAT argument is not supported on RESP2"
 
 /* A part of the document. No two nodes begin at the same offset. */
 struct json_match {

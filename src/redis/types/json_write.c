@@ -348,7 +348,6 @@ static bool create_member(struct edit *e)
         return json_call_fail(c, "ERR wrong static path: only a path of single names and indexes "
                                  "can create a member");
     if (!jpath_last_name(c->path, &name)) return json_call_fail(c, "ERR array index out of range");
-    if (jv_utf8_prefix(name) != name.size) return json_call_fail(c, JSON_ERR_PATH_UTF8);
     return json_call_select(c, JSON_PARENTS) && apply(e, &adding);
 }
 
