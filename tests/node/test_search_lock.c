@@ -35,7 +35,8 @@ static struct client *create_index(struct cluster *c)
 
 /* ---- long searches ---- */
 
-static struct cluster *slow_cluster; /* if set, each group of it computes for 2 s */
+static struct cluster *slow_cluster; /* if set, each group of it computes for slow_ms */
+static uint64_t slow_ms;
 
 bool __real_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
                                struct buf *out);
@@ -47,7 +48,7 @@ bool __wrap_scatter_page_build(struct view *v, struct lock_owner *o, struct byte
     if (slow_cluster && scatter_page_is_locked(page)) {
         if (!view_work(v, 2000 * NS_MS)) return false; /* moves to a pool thread */
         uint32_t group = slow_cluster->member[0].node->slot_group[v->slot_lo];
-        world_delay_work(slow_cluster->w, cluster_leader(slow_cluster, group), 2000 * NS_MS);
+        world_delay_work(slow_cluster->w, cluster_leader(slow_cluster, group), slow_ms * NS_MS);
     }
     return __real_scatter_page_build(v, o, page, out);
 }
@@ -57,7 +58,7 @@ TEST(writers_do_not_wait_for_a_long_search_which_sees_none_of_their_writes)
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
     struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
-    slow_cluster = &c;
+    slow_cluster = &c, slow_ms = 2000;
     client_sendf(searcher, COUNT);
     cluster_run(&c, 50);
     check_within(writer, "HSET d:{c} t x", ":1\r\n", 50);
@@ -74,7 +75,7 @@ TEST(a_search_inside_multi_stops_only_the_writers_of_its_index_until_the_commit)
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
     struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
-    slow_cluster = &c;
+    slow_cluster = &c, slow_ms = 2000;
     client_sendf(searcher, "MULTI\r\n" COUNT "\r\nSET seen 2\r\nEXEC");
     cluster_run(&c, 50);
     check_within(writer, "HSET e:{c} t x", ":1\r\n", 50);
@@ -82,6 +83,24 @@ TEST(a_search_inside_multi_stops_only_the_writers_of_its_index_until_the_commit)
     client_check(writer, "GET seen", "$1\r\n2\r\n");
     client_expect(searcher, OK QUEUED QUEUED "*2\r\n*1\r\n:2\r\n" OK);
     slow_cluster = NULL;
+    cluster_deinit(&c);
+}
+
+TEST(a_search_may_compute_until_its_deadline_and_then_reports_that_cause)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *k = create_index(&c);
+    slow_cluster = &c, slow_ms = 9000;
+    client_check(k, COUNT, "*1\r\n:2\r\n");
+    slow_ms = 15000;
+    client_sendf(k, COUNT);
+    cluster_run(&c, 11000);
+    struct bytes error = client_reply(k, &reply);
+    assert_non_null(memmem(error.data, error.size, "long", 4));
+    slow_cluster = NULL;
+    buf_deinit(&reply);
     cluster_deinit(&c);
 }
 

@@ -519,7 +519,7 @@ static const char *explain_timeout(struct transaction *t)
     enum timeout_cause cause = TIMEOUT_LOCKED;
     if (lacks_leader(t))
         cause = TIMEOUT_NO_LEADER;
-    else if (t->eval.script && t->machine.phase == TXN_EVALUATING)
+    else if (t->eval.keeps_time || (t->eval.script && t->machine.phase == TXN_EVALUATING))
         cause = TIMEOUT_LONG;
     else if (t->eval.abort_pending) /* it was being evaluated, or waited for a time slice */
         cause = t->eval.long_running ? TIMEOUT_LONG : TIMEOUT_BUSY;
