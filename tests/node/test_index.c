@@ -6,6 +6,7 @@
 #include "node/features/search/search.h"
 #include "node/groups/groups.h"
 #include "node/replica/background.h"
+#include "node/router/router.h"
 #include "redis/command/scan.h"
 #include "redis/protocol/reply_parse.h"
 #include "shard/key_layout.h"
@@ -655,6 +656,19 @@ TEST(a_flush_of_database_0_drops_all_indexes)
     tear_down(&f);
 }
 
+/* A node that has not yet learned of cluster version 7 sends such a flush to each group. */
+TEST(a_flush_of_one_group_leaves_its_catalog)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    check(&f);
+    router_send(f.n, 0, &(struct router_command){"flushall"});
+    cluster_run(&f.c, 100);
+    expect_reply(&f, "FT._LIST", "ix");
+    tear_down(&f);
+}
+
 /* The memtable's flush deletes the rows of the earlier ids. */
 TEST(an_index_that_is_created_after_a_flush_has_a_new_id)
 {
@@ -702,7 +716,7 @@ TEST(a_dropped_index_is_revived_by_the_same_definition_and_otherwise_removed)
 TEST(dd_deletes_all_documents_in_several_transactions)
 {
     struct fixture f;
-    set_up(&f, 1, GROUPS, 0);
+    set_up(&f, 1, GROUPS, 2);
     add_documents(&f, "d:", 1500), add_documents(&f, "other:", 3);
     client_check(f.k, "SET d:string 1", OK);
     client_check(f.k, CREATE, OK);
@@ -710,6 +724,28 @@ TEST(dd_deletes_all_documents_in_several_transactions)
     client_check(f.k, "DBSIZE", ":4\r\n");
     client_check(f.k, "FT._LIST", "*0\r\n");
     check(&f);
+    tear_down(&f);
+}
+
+TEST(writers_continue_while_dd_deletes_a_large_index)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 2100);
+    check(&f);
+    struct client *dropper = client_open(&f.c, 0);
+    const struct lock_table *locks = &f.n->group[0]->locks;
+    bool locked = false;
+    client_sendf(dropper, "FT.DROPINDEX ix DD");
+    while (f.n->group[0]->shard->keys > 1100) {
+        world_run(f.c.w, world_now(f.c.w) + MS / 50, NULL);
+        locked |= locks->owners;
+        assert_false(locks_conflict(locks, BYTES("d:new"), LOCK_EXCLUSIVE));
+    }
+    assert_true(locked);
+    client_expect(dropper, OK);
+    client_check(f.k, "DBSIZE", ":0\r\n");
     tear_down(&f);
 }
 

@@ -358,6 +358,14 @@ bool scan_txn_lock_groups(struct view *v, struct buf *groups)
     return !v->missed;
 }
 
+/* The catalog of search indexes may change only in all groups at once. */
+static bool would_drop_indexes_alone(struct view *v)
+{
+    struct catalog c;
+    return !v->db && v->slot_hi - v->slot_lo < SLOT_COUNT && !MUTANT(flush_splits_catalog) &&
+           (!catalog_read_local(v, &c) || c.entries.size);
+}
+
 /* A leader gets a flush as a command of its own from a node that sees an older cluster version
  * (node/router/fanout.c). If the leader cannot clear the group either, it replies with the bit set
  * of the databases whose keys that node must delete page by page. */
@@ -368,7 +376,8 @@ static void flush_command(const char *name, struct view *v, const struct cmd_arg
     bool all = c->fanout == CMD_FANOUT_OK;
     if (v->at_coordinator) return scan_txn_run(c, v, a, out);
     if (!database_flush_parse(a, out)) return;
-    if (v->cluster_version < EFFECT_CLEAR_VERSION) return reply_i64(out, all && v->mixed ? -1 : 1);
+    if (v->cluster_version < EFFECT_CLEAR_VERSION || would_drop_indexes_alone(v))
+        return reply_i64(out, all && v->mixed ? -1 : 1);
     view_clear(v, v->slot_lo, v->slot_hi, flushed_databases(v, all));
     reply_ok(out);
 }

@@ -12,6 +12,9 @@
 #define DELETE_KEYS_MAX  1024
 #define DELETE_KEYS_MIN  128
 #define DELETE_BYTES_MAX (128u << 10) /* of keys and records */
+/* A listing of keys skips the rows that earlier transactions have deleted. The view cannot count
+ * those, so this estimate moves the listing to a pool thread. */
+#define LISTING_NS 20000000
 /* FT.INFO waits for the backfill of an index that is younger than this. LangChain numbers new keys
  * by num_docs, so a count that is too low makes it overwrite documents. */
 #define INFO_WAIT_MS 1000
@@ -191,6 +194,7 @@ void ft_answer_info(struct view *v, struct bytes request, struct buf *answer)
     if (!s) return;
     if (keys.keys_max < DELETE_KEYS_MIN) keys.keys_max = DELETE_KEYS_MIN;
     bool lists_keys = reader_u8(&in), read = rows_open(&rows, v, s, id);
+    read = read && (!lists_keys || view_work(v, LISTING_NS));
     for (struct bytes key; read && (key = reader_blob(&in), !in.bad);)
         read = rows_discount(&rows, key);
     if (read) {
@@ -229,13 +233,16 @@ static bool state_open(struct view *v, struct bytes name, const char *unknown, b
            doc_set_add_changes(v, &s->changed, s->schema);
 }
 
-static bool state_read(struct view *v, struct index_state *s, bool lists_keys)
+static bool state_read(struct view *v, struct index_state *s, bool lists_keys, bool locks)
 {
     struct buf request = {0};
     struct scatter_parts parts = {0};
     buf_u32(&request, s->entry.id), buf_u8(&request, lists_keys);
     if (!lists_keys) doc_set_write(&s->changed, &request);
-    struct scatter all = {SCATTER_INFO, buf_bytes(&request), s->schema->prefixes};
+    struct scatter all = {SCATTER_INFO, buf_bytes(&request)};
+    if (locks) all.prefixes = s->schema->prefixes;
+    s->counts = (struct index_counts){0};
+    buf_clear(&s->blobs);
     for (uint32_t i = 0, read = scatter_read(v, &all, &parts); read && i < parts.count; i++) {
         struct reader in = reader_of(parts.part[i].answer);
         s->counts.documents += reader_varint(&in), s->counts.words += reader_varint(&in);
@@ -270,6 +277,7 @@ static void delete_keys(struct view *v, struct index_state *s)
         (void)view_touch(v, reader_blob(&all), true);
     while (reader_remaining(&r) && lookahead_continue(v, &ahead)) {
         if (object_peek(v, reader_blob(&r), &o) == OBJECT_MISSED) continue;
+        if (o.type != (s->schema->on_json ? OBJECT_JSON : OBJECT_HASH)) continue;
         if (!doc_set_find(&s->changed, o.key) ||
             record_build(v, s->schema, &o, 0, &parts) == RECORD_BUILT)
             object_delete(v, &o);
@@ -278,23 +286,33 @@ static void delete_keys(struct view *v, struct index_state *s)
     record_parts_deinit(&parts);
 }
 
-/* Returns true if no document remains. */
-static bool delete_documents(struct view *v, struct index_state *s, struct reply *out)
+/* Returns true if s->blobs has the keys of all documents. Otherwise deletes those that it has, or
+ * replies with an error. */
+static bool list_documents(struct view *v, struct index_state *s, bool locks, struct reply *out)
 {
     static const char building[] = "TRYAGAIN FT.DROPINDEX DD needs a complete index, and this one "
                                    "is still being built; see percent_indexed in FT.INFO";
     uint64_t count = 0;
-    if (!view_require_coordinator(v) || !state_read(v, s, true)) return false;
+    if (!view_require_coordinator(v) || !state_read(v, s, true, locks)) return false;
     if (s->counts.slots_pending && !MUTANT(drop_ignores_backfill))
         return may_wait(v) ? scatter_retry(v, out, building) : reply_error(out, building), false;
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
-    bool all = count == s->counts.documents || MUTANT(drop_deletes_one_page);
-    if (all || v->ends_transaction) delete_keys(v, s);
-    if (!all)
-        reply_error(out, v->ends_transaction ? SCATTER_ERR_INCOMPLETE
-                                             : "ERR the index has too many documents for DD inside "
-                                               "a transaction or script; send the command alone");
-    return all && !v->missed;
+    if (count == s->counts.documents || MUTANT(drop_deletes_one_page)) return true;
+    if (v->ends_transaction) delete_keys(v, s);
+    reply_error(out, v->ends_transaction ? SCATTER_ERR_INCOMPLETE
+                                         : "ERR the index has too many documents for DD inside a "
+                                           "transaction or script; send the command alone");
+    return false;
+}
+
+/* Returns true if no document remains. Only the last transaction locks the prefixes, because a
+ * series of such locks would stop all writers. */
+static bool delete_documents(struct view *v, struct index_state *s, struct reply *out)
+{
+    if (v->ends_transaction && !list_documents(v, s, MUTANT(drop_stops_writers), out)) return false;
+    if (!list_documents(v, s, true, out)) return false;
+    delete_keys(v, s);
+    return !v->missed;
 }
 
 void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -462,8 +480,8 @@ static bool count_own_writes(struct view *v, struct index_state *s)
 void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct index_state s = {0};
-    if (state_open(v, a->v[1], "Unknown index name", false, &s, out) && state_read(v, &s, false) &&
-        count_own_writes(v, &s)) {
+    if (state_open(v, a->v[1], "Unknown index name", false, &s, out) &&
+        state_read(v, &s, false, true) && count_own_writes(v, &s)) {
         int64_t age_ms = v->now_ms - s.entry.created_ms;
         if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS &&
             may_wait(v))
