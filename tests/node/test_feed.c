@@ -620,7 +620,7 @@ TEST(a_cross_group_transaction_that_is_too_large_for_a_feed_is_told_the_limit_th
     run(&f, line);
     snprintf(error, sizeof error,
              "more than %zu KiB in one group, the limit for a cross-group or BEGIN transaction "
-             "while a change feed exists",
+             "while a change feed or a search index exists",
              limit_kib);
     expect_reply(&f, "EXEC", error);
     expect_reply(&f, "EXISTS {a} {b}", ":0");

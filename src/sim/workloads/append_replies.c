@@ -277,7 +277,8 @@ static bool is_size_error(const struct list_request *r, struct bytes text)
 {
     bool has_ballast = false;
     for (uint32_t i = 0; i < r->ops; i++) has_ballast |= r->op[i].kind == OP_BALLAST;
-    if (has_ballast && reply_find(text, "while a change feed exists").data) return true;
+    if (has_ballast && reply_find(text, "while a change feed or a search index exists").data)
+        return true;
     return r->oversized && reply_find(text, "would write").data;
 }
 
