@@ -218,6 +218,12 @@ TEST(errors_name_the_unsupported_syntax_or_the_limit)
     FAILS("FT.SEARCH ix '*=>[KNN 1 @v $q]' PARAMS 2 q abcd", "needs DIALECT 2");
     FAILS("FT.SEARCH ix '*=>[KNN 1 @v $q]' PARAMS 2 q abc DIALECT 2", "has 3 bytes");
     FAILS("FT.SEARCH ix * LIMIT 0 1000001", "1000000");
+    FAILS("EVAL \"return redis.call('FT.SEARCH', 'ix', '$p $p', 'PARAMS', 2, 'p', "
+          "string.rep('a', 600000), 'DIALECT', 2)\" 0",
+          "exceed 1 MiB");
+    FAILS(
+        "EVAL \"return redis.call('FT.SEARCH', 'ix', '*', 'INKEYS', 1, string.rep('a', 2^21))\" 0",
+        "exceed 2 MiB");
     FAILS("FT.SEARCH ix * SORTBY v", "not a vector");
     const char *const parts[][2] = {
         {"(", "levels deep"}, {"-", "levels deep"}, {"b ", "32768 terms"}};
@@ -378,6 +384,11 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause)
     EXPECT("FT.SEARCH ix '@t:{all} @n:[0 inf] @t:{m7}' NOCONTENT LIMIT 0 2 TIMEOUT 1",
            "10 k0007 k0307");
     EXPECT("FT.SEARCH ix 'w1 w5 w* @n:[84 84]' NOCONTENT TIMEOUT 1", "1 k0012");
+    buf_clear(&p->line);
+    buf_printf(&p->line, "FT.SEARCH ix @t:{none");
+    for (int i = 299; i > 0; i--) buf_printf(&p->line, "|m%d", i);
+    buf_printf(&p->line, "} LIMIT 0 0 TIMEOUT 15");
+    assert_string_equal(send_line(p, buf_bytes(&p->line)), "2990");
     EXPECT("FT.SEARCH ix * NOCONTENT LIMIT 1 1 TIMEOUT 1", "3000 k0001");
     client_sendf(p->client[0], "FT.SEARCH ix -@t:{m7} TIMEOUT 1");
     flatten(client_reply(p->client[0], &p->reply), &p->text[0]);

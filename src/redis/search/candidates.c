@@ -9,7 +9,7 @@
 /* A candidate costs about as much as this many records in a scan. */
 #define SCANNED_PER_CANDIDATE 8
 #define CANDIDATE_BYTES       1024 /* the working memory that must be free for each one */
-#define SEEK_NS               2000
+#define SEEK_NS               5000
 #define MAP_ENTRY_BYTES       64
 
 struct planner {

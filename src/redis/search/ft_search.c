@@ -14,7 +14,9 @@
 
 #define RETURN_MAX    1024
 #define LIMIT_DEFAULT 10
-#define ROW_NS        100
+/* No reply is larger, so the view refuses before more is loaded in vain. */
+#define LOADED_BYTES_MAX (64u << 20)
+#define ROW_NS           100
 
 struct row {
     struct search_hit hit; /* without its record */
@@ -37,6 +39,7 @@ struct ft_search {
     struct buf columns;
 
     uint64_t total;
+    size_t loaded_bytes;
     struct buf rows;
     bool is_full; /* the first offset + limit rows are sorted, and no worse one is needed */
     struct buf order, value, contents;
@@ -257,8 +260,11 @@ static bool visit(struct search *s, void *state, const struct search_hit *hit)
 static bool put_field(struct ft_search *f, struct bytes name, struct bytes value)
 {
     size_t size = name.size + value.size + 8;
-    if (!view_allocates(f->search->view, size) || !view_work(f->search->view, size / 4))
-        return false;
+    struct view *v = f->search->view;
+    f->loaded_bytes += size;
+    if (f->loaded_bytes > LOADED_BYTES_MAX && v->reply)
+        (void)view_reply_reserve(v, v->reply, f->loaded_bytes);
+    if (!view_allocates(v, size) || !view_work(v, size / 4)) return false;
     buf_blob(&f->contents, name), buf_blob(&f->contents, value);
     return true;
 }

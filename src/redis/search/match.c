@@ -10,6 +10,7 @@
 #define BYTES_PER_NS 2 /* of a record, while its terms are compared */
 #define POSITION_NS  60
 #define POINT_NS     100
+#define LOOKUP_NS    100
 #define STEM_NS      1000
 
 void matcher_deinit(struct matcher *m)
@@ -75,6 +76,17 @@ bool match_has_posting(const struct query_node *word, struct bytes record)
         struct reader terms = record_terms(record, n->field);
         if (next_in(&terms, n, &t)) return true;
     }
+    return false;
+}
+
+static bool has_listed_tag(struct matcher *m, const struct query_node *n)
+{
+    struct record_term t;
+    struct reader terms = terms_of(m, n->field);
+    while (record_next_term(&terms, &t) && view_work(m->view, LOOKUP_NS))
+        if (bsearch(&t.term, n->tags.data, n->tags.size / sizeof t.term, sizeof t.term,
+                    query_compare_terms))
+            return true;
     return false;
 }
 
@@ -255,7 +267,7 @@ static bool matches_node(struct matcher *m, const struct query_node *n, double *
     switch ((enum query_kind)n->kind) {
     case QUERY_ALL: return true;
     case QUERY_AND: return matches_all(m, n, score);
-    case QUERY_OR: return matches_any(m, n, score);
+    case QUERY_OR: return n->tags.size ? has_listed_tag(m, n) : matches_any(m, n, score);
     case QUERY_NOT: return !matches(m, n->child, &ignored);
     case QUERY_OPTIONAL: return (void)matches_any(m, n, score), true;
     case QUERY_TERMS: return frequency(m, n) > 0;

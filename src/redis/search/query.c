@@ -95,8 +95,11 @@ struct bytes parser_unescape(struct parser *p, struct bytes text)
 /* Charges for the copies and the folding of `size` bytes of text. */
 static void charge_text(struct parser *p, size_t size)
 {
-    if (!view_work(p->view, size * BYTE_NS) ||
-        !view_allocates(p->view, size * 2 * (1 + TEXT_FOLD_GROWTH)))
+    if ((p->text_bytes += size) > QUERY_BYTES_MAX)
+        parser_fail(p, "the query and its parameters exceed %u MiB; split it",
+                    QUERY_BYTES_MAX >> 20);
+    else if (!view_work(p->view, size * BYTE_NS) ||
+             !view_allocates(p->view, size * 2 * (1 + TEXT_FOLD_GROWTH)))
         p->failed = true;
 }
 
@@ -493,21 +496,18 @@ bool query_parse(struct query *q, struct view *v, const struct schema *s, struct
     struct parser p = {.query = q, .view = v, .schema = s, .options = options, .error = error};
     p.text = text.size ? text : BYTES("");
     q->language = options->language ? options->language : s->language;
-    if (text.size > QUERY_BYTES_MAX)
-        parser_fail(&p, "the query is longer than %u bytes; split it", QUERY_BYTES_MAX);
-    else
-        charge_text(&p, text.size);
+    charge_text(&p, text.size);
     select_fields(&p, &fields);
     parse_query(&p);
     buf_deinit(&p.raw), buf_deinit(&p.word);
-    return !p.failed;
+    return !p.failed && !v->missed;
 }
 
 void query_deinit(struct query *q)
 {
     for (struct query_node *n = q->allocated, *before; n; n = before) {
         before = n->allocated_before;
-        buf_deinit(&n->keys), buf_deinit(&n->pattern);
+        buf_deinit(&n->keys), buf_deinit(&n->pattern), buf_deinit(&n->tags);
         mem_free(n);
     }
     for (uint32_t i = 0; i < q->vector_count; i++) {

@@ -54,6 +54,8 @@ struct query_node {
     /* For *abc and *abc*: a term must also end with this text, or contain it. */
     struct buf pattern;
     bool is_suffix;
+    /* For a QUERY_OR of many whole tags of `field`: their terms, as sorted struct bytes. */
+    struct buf tags;
     struct geohash_point center;
     double radius; /* metres */
     struct query_node *child, *last_child, *next;
@@ -105,5 +107,7 @@ struct query {
 bool query_parse(struct query *q, struct view *v, const struct schema *s, struct bytes text,
                  const struct query_options *options, struct buf *error);
 void query_deinit(struct query *q);
+/* Compares two struct bytes, for qsort and bsearch. */
+int query_compare_terms(const void *a, const void *b);
 
 #endif

@@ -6,8 +6,10 @@
 #include "redis/search/vector.h"
 
 #include <math.h>
+#include <stdlib.h>
 
-#define WEIGHT_MAX 1e9
+#define WEIGHT_MAX      1e9
+#define SORTED_TAGS_MIN 4
 
 /* ---- tags ---- */
 
@@ -45,6 +47,24 @@ static struct query_node *parse_tag(struct parser *p, int field, bool usable)
                              prefix ? QUERY_TAG_PREFIX : QUERY_VALUE);
 }
 
+int query_compare_terms(const void *a, const void *b)
+{
+    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+/* Without the sorted list, a query for n ids would compare each of them with n documents. */
+static void sort_tags(struct parser *p, struct query_node *any)
+{
+    size_t count = 0;
+    for (const struct query_node *n = any->child; n; n = n->next, count++)
+        if (n->form != QUERY_VALUE) return;
+    if (count < SORTED_TAGS_MIN || !view_sorts(p->view, count)) return;
+    for (const struct query_node *n = any->child; n; n = n->next)
+        buf_append(&any->tags, &n->lo, sizeof n->lo);
+    qsort(any->tags.data, count, sizeof(struct bytes), query_compare_terms);
+    any->field = any->child->field;
+}
+
 struct query_node *parser_tags(struct parser *p, int field)
 {
     bool usable = parser_field_is(p, field, FIELD_TAG);
@@ -52,6 +72,7 @@ struct query_node *parser_tags(struct parser *p, int field)
     do parser_add(any, parse_tag(p, field, usable));
     while (parser_accept(p, "|"));
     parser_expect(p, "}");
+    sort_tags(p, any);
     return any;
 }
 

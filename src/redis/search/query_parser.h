@@ -21,6 +21,7 @@ struct parser {
     const struct query_options *options;
     struct bytes text;
     size_t at;
+    size_t text_bytes; /* of the query and each use of a parameter */
     uint32_t depth, negations;
     const struct field_set *allowed; /* by INFIELDS */
     const struct field_set *fields;  /* those in which the current clause searches for words */

@@ -19,7 +19,8 @@
 #include <stdlib.h>
 
 /* Round 3 is used if the groups could otherwise send more than this many documents in vain. */
-#define DISCARDED_MAX 2048
+#define DISCARDED_MAX  2048
+#define ARGS_BYTES_MAX (2u << 20) /* each group receives a copy */
 
 /* The answers of one round. That of the transaction's own writes comes after those of the groups.
  */
@@ -167,7 +168,8 @@ static bool count_documents(struct coordinator *c)
     mem_free(t.having);
     r->request.args = buf_bytes(&c->args);
     r->request.statistics = buf_bytes(&c->statistics);
-    s->defers_contents = s->has_contents && t.rows > s->page_size + DISCARDED_MAX;
+    uint64_t discarded_max = s->view->at_coordinator ? DISCARDED_MAX : 0; /* else a round is free */
+    s->defers_contents = s->has_contents && t.rows > s->page_size + discarded_max;
     r->request.flags = s->defers_contents ? SEARCH_DEFERS_CONTENTS : 0;
     return done && !s->view->missed;
 }
@@ -241,6 +243,9 @@ static bool encode_args(struct coordinator *c)
     struct search *s = &c->run.search;
     size_t size = 0;
     for (uint32_t i = 0; i < s->args.count; i++) size += s->args.v[i].size + 4;
+    if (size > ARGS_BYTES_MAX)
+        return search_fail(s, "ERR the arguments of a search exceed %u MiB; split it",
+                           ARGS_BYTES_MAX >> 20);
     if (!view_allocates(s->view, 3 * size) || !view_work(s->view, size)) return false;
     for (uint32_t i = 0; i < s->args.count; i++) buf_blob(&c->args, s->args.v[i]);
     return true;

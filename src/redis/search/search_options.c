@@ -9,7 +9,7 @@
 _Static_assert(SEARCH_DISTANCES_MAX == QUERY_VECTORS_MAX, "each vector clause has a distance");
 
 #define DIALECT_MAX    4
-#define TIMEOUT_MS_MAX 60000 /* also the default */
+#define TIMEOUT_MS_MAX 5000 /* also the default; half of a command's deadline */
 
 static const struct search_ops *const commands[SEARCH_COMMANDS] = {
     [SEARCH_FT_SEARCH] = &search_ops_search,
