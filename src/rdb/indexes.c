@@ -271,8 +271,8 @@ void rdb_report_valkey_search(struct rdb_parse *p, struct bytes record)
     bool found = false;
     while (skip_numbers(&d), !d.in.bad && reader_remaining(&d.in)) {
         (void)reader_u8(&d.in);
-        if (find_valkey_name(rdb_get_string(&d.in, &d.plain), &name))
-            report(p, name, problem), found = true;
+        struct bytes message = rdb_get_string(&d.in, &d.plain);
+        if (!d.in.bad && find_valkey_name(message, &name)) report(p, name, problem), found = true;
     }
     if (!found) report(p, BYTES(""), problem);
     buf_deinit(&d.plain);

@@ -8,6 +8,7 @@ The sources of migrations load stand_in_module.so from the build directory of SY
 import datetime
 import json
 import pathlib
+import random
 import sys
 import time
 
@@ -19,7 +20,7 @@ from module_data import JSON, SHOP, items, module_id, string
 from sources import REDIS_7, VALKEY, Server, program
 
 FAR_MS = 4102444800000
-LARGE = json.dumps(["x" * 1000] * 3000, separators=(",", ":"))
+LARGE = json.dumps([random.Random(i).randbytes(500).hex() for i in range(3000)], separators=(",", ":"))  # does not compress
 
 
 def synod(env, node, *args):
@@ -103,6 +104,9 @@ def a_restore_into_a_running_cluster_recreates_the_indexes_of_its_keys(env):
     expect(done.returncode == 0 and indexes(other) == [b"docs"], done)
     expect(synod(env, other, "restore", "--from", target, "--to", point).returncode == 0)
     expect_filled(other)
+    other.do("DEL", "doc:2", "large")
+    expect(node.do("MIGRATE", other.host, other.port, "", 0, 30000, "COPY", "KEYS", "doc:2", "large") == b"OK")
+    expect(found(other, "docs", "@n:[2 2]") == [b"doc:2"] and other.do("JSON.GET", "large") == LARGE.encode())
 
 
 # ---- live migration ----
