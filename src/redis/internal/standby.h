@@ -66,8 +66,8 @@ enum standby_phase {
 /* Times are Unix ms. {0} is the state of a cluster that has never been a standby. */
 struct standby_state {
     uint8_t phase;     /* enum standby_phase */
-    bool has_followed; /* in STANDBY_ENDING: steps may have changed keys without their index rows */
     bool loading;      /* the data is not at point_ms yet, and reads get LOADING */
+    bool has_followed; /* in STANDBY_ENDING: steps may have changed keys without their index rows */
     /* The archive that is followed, or that was followed last, and the applied restore point. */
     uint64_t archive;
     char source[STANDBY_SOURCE_MAX], endpoint[STANDBY_ENDPOINT_MAX];
