@@ -118,6 +118,7 @@ TEST(the_dialects_bind_operators_differently)
     FINDS(2, "@t:{y} @n:[2 3] | pine", "2 b c");
     FINDS(1, "@absent:{x}", "0");
     FAILS("FT.SEARCH ix @absent:{x} DIALECT 2", "Unknown field 'absent'");
+    FAILS("FT.SEARCH ix @a.b.c:{x} DIALECT 2", "Unknown field 'a.b.c'");
     pair_close(p);
 }
 

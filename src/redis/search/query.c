@@ -122,7 +122,9 @@ struct bytes parser_parameter(struct parser *p)
 int parser_field(struct parser *p)
 {
     size_t at = p->at;
-    struct bytes name = parser_unescape(p, parser_word(p));
+    /* LangChain does not escape the dot in `@metadata.year`. */
+    while (parser_word(p).size && parser_byte(p, 0) == '.') p->at++;
+    struct bytes name = parser_unescape(p, bytes_of(p->text.data + at, p->at - at));
     int field = schema_field_named(p->schema, name);
     if (!name.size) parser_fail_syntax(p, "expected the name of a field");
     if (!view_work(p->view, 5 * p->schema->field_count)) p->failed = true;
