@@ -146,7 +146,8 @@ static bool add_words(struct builder *b, struct bytes text)
     while (text_next_word(&text, word))
         if (!schema_is_stop_word(b->s, buf_bytes(word)) && !add_word(b, buf_bytes(word)))
             return false;
-    if (b->position != before) b->position += RECORD_POSITION_GAP - 1;
+    if (b->position != before && !MUTANT(phrase_crosses_elements))
+        b->position += RECORD_POSITION_GAP - 1;
     return true;
 }
 
