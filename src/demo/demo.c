@@ -258,9 +258,9 @@ static int demo_body(struct demo *d, bool fresh, const char *source)
                (double)d->packages.text.size / 1e6, source);
     if (!load_all(d, fresh) || !verify_all(d)) return EXIT_FAILED;
     if (!d->manages_cluster) return EXIT_DONE;
-    if (!demo_digests(d) || !demo_types(d) || !demo_queue(d) || !demo_script(d) || !demo_jobs(d) ||
-        !demo_dask(d) || !demo_scaling(d) || !demo_restore(d) || !demo_read_back(d) ||
-        !verify_all(d) || !demo_digests(d) || !demo_redis_check(d))
+    if (!demo_digests(d) || !demo_types(d) || !demo_search(d) || !demo_queue(d) ||
+        !demo_script(d) || !demo_jobs(d) || !demo_dask(d) || !demo_scaling(d) || !demo_restore(d) ||
+        !demo_read_back(d) || !verify_all(d) || !demo_digests(d) || !demo_redis_check(d))
         return EXIT_FAILED;
     delete_removed_nodes(&d->cluster, was_removed);
     printf("\nSummary: all checks passed in %.0f s. Nodes were killed %u times.\n"

@@ -37,6 +37,7 @@ enum demo_step {
     DEMO_START,
     DEMO_FAILOVER,
     DEMO_TYPES,
+    DEMO_SEARCH,
     DEMO_QUEUE,
     DEMO_SCRIPT,
     DEMO_JOBS,
@@ -123,6 +124,8 @@ bool demo_script(struct demo *d);
 /* The demo step for data types: fills a sorted set, a list and a stream with the sample data
  * (Debian package records), and queries them. */
 bool demo_types(struct demo *d);
+/* Indexes the package records, and searches them by text and by filter. The index stays. */
+bool demo_search(struct demo *d);
 /* Kills the leader of a job queue while workers are blocked on it, and then restarts all nodes in
  * turn. Checks that every job runs exactly once. */
 bool demo_queue(struct demo *d);

@@ -17,6 +17,8 @@ static const struct {
                        "A leader dies during a bulk load, and no acknowledged write may be lost."},
     [DEMO_TYPES] = {"Data types",
                     "The packages go into a sorted set, a list and a stream, as in Redis."},
+    [DEMO_SEARCH] = {"Search",
+                     "An index finds packages by text and by filter, in all groups at once."},
     [DEMO_QUEUE] = {"Job queue",
                     "Workers must run each job once, despite a failover and restarts."},
     [DEMO_SCRIPT] = {"Lua script",
@@ -37,8 +39,8 @@ void demo_print_plan(void)
          "and\n"
          "checks that no data is lost. It takes about two minutes. The plan:");
     for (int i = 0; i < DEMO_STEPS; i++) {
-        bool last_column = i % 5 == 4 || i == DEMO_STEPS - 1;
-        printf("  %d. %-*s%s", i + 1, last_column ? 0 : 12, steps[i].title,
+        bool last_column = i % 4 == 3 || i == DEMO_STEPS - 1;
+        printf(" %2d. %-*s%s", i + 1, last_column ? 0 : 12, steps[i].title,
                last_column ? "\n" : "");
     }
     fflush(stdout);

@@ -67,6 +67,15 @@ size_t package_fields(struct bytes record, struct package_field out[PACKAGE_FIEL
     return count;
 }
 
+struct bytes package_value(const struct package *p, const char *name, const char *otherwise)
+{
+    struct package_field field[PACKAGE_FIELDS_MAX];
+    size_t count = package_fields(p->record, field);
+    for (size_t i = 0; i < count; i++)
+        if (bytes_equal(field[i].name, bytes_str(name))) return field[i].value;
+    return bytes_str(otherwise);
+}
+
 uint64_t package_field_digest(struct bytes name, struct bytes value)
 {
     return hash_mix(hash64(value, hash64(name, 1)));

@@ -41,6 +41,9 @@ void packages_deinit(struct packages *p);
  * point into `record`. If a name occurs twice, the later value is used. */
 size_t package_fields(struct bytes record, struct package_field out[PACKAGE_FIELDS_MAX]);
 
+/* Returns the value of a package's field, or `otherwise` if it has no such field. */
+struct bytes package_value(const struct package *p, const char *name, const char *otherwise);
+
 /* Hashes one field. The sum of these hashes is a checksum of a record that does not depend on the
  * order of its fields. */
 uint64_t package_field_digest(struct bytes name, struct bytes value);

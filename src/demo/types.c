@@ -13,11 +13,7 @@
 
 static struct bytes size_of(const struct package *p)
 {
-    struct package_field field[PACKAGE_FIELDS_MAX];
-    size_t count = package_fields(p->record, field);
-    for (size_t i = 0; i < count; i++)
-        if (bytes_equal(field[i].name, BYTES("Size"))) return field[i].value;
-    return BYTES("0");
+    return package_value(p, "Size", "0");
 }
 
 /* Adds `count` packages, at most BATCH, to the sorted set and the list. */
