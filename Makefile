@@ -87,11 +87,12 @@ compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 and Val
 	@tools/deps --test
 	@tools/compat $(BUILD)
 
-apps: program ## Test job libraries such as Sidekiq and BullMQ during a failover
+apps: program ## Test libraries such as Sidekiq, BullMQ and LangGraph during a failover
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
+	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
 
 console-test: program ## Test the web console in Chromium
 	@tools/deps --console
