@@ -15,7 +15,7 @@
 #define WORD_BYTES     "abcdefghijklmnopqrstuvwxyz0123456789"
 
 struct document {
-    bool has[SCAN_FIELDS], invalid, uncertain;
+    bool has[SCAN_FIELDS], invalid, uncertain, expired;
     char text[SCAN_VECTOR][TEXT_BYTES_MAX]; /* in lower case */
     float vector[SCAN_DIMENSIONS];
     double number, longitude, distance;
@@ -79,7 +79,7 @@ static void set_json_field(struct document *d, enum scan_field f, struct bytes v
     buf_deinit(&text);
 }
 
-/* Returns false if the key is no live document of the index. */
+/* Returns false if the key is no document of the index. */
 static bool read_document(struct scan *s, const struct schema *index, struct bytes key,
                           struct document *d)
 {
@@ -96,15 +96,19 @@ static bool read_document(struct scan *s, const struct schema *index, struct byt
         struct bytes name = bytes_str(scan_field_name(f, index->on_json));
         if (index->on_json && jv_type_of(root) == JV_OBJECT && jv_member(root, name, &value))
             set_json_field(d, f, value);
-        if (!index->on_json &&
-            fields_get_stored(s->view, &o, name, &value, &expire_ms) == VIEW_FOUND &&
-            is_live(s, d, expire_ms))
-            set_field(d, f, value);
+        if (index->on_json ||
+            fields_get_stored(s->view, &o, name, &value, &expire_ms) != VIEW_FOUND)
+            continue;
+        /* An invalid field keeps its document out of the index until the field is deleted. */
+        struct document expired = {0};
+        set_field(is_live(s, d, expire_ms) ? d : &expired, f, value);
+        d->uncertain |= expired.invalid || expired.uncertain;
     }
     buf_deinit(&scratch);
     /* As in Redis, a hash whose fields have all expired exists until it is deleted. */
     d->uncertain |= !index->on_json && fields_count(s->view, &o, &fields) && !fields;
-    return is_live(s, d, o.expire_ms);
+    d->expired = !is_live(s, d, o.expire_ms);
+    return true;
 }
 
 /* ---- matching ---- */
@@ -253,7 +257,10 @@ const char *search_scan_check(struct scan *s, struct bytes reply)
         if (!read_document(s, index, buf_bytes(&key), d)) continue;
         d->distance =
             distance(index->field[SCAN_VECTOR].vector.metric, d->vector, s->query->vector);
-        d->matches = query_matches(s->query, d);
+        bool matches = query_matches(s->query, d);
+        d->matches = matches && !d->expired;
+        if (matches && d->expired && !d->uncertain && !s->query->neighbours)
+            s->expired |= 1ull << i;
         if (s->traces)
             printf("replay: %.*s (%s; %s; %s; %s; distance %g)%s%s%s\n", (int)key.size,
                    (char *)key.data, d->text[0], d->text[1], d->text[2], d->text[3], d->distance,

@@ -53,6 +53,8 @@ struct scan {
     /* Results: the number of certain matches, and whether a lock may keep expired data visible. */
     uint32_t matches;
     bool sees_expired;
+    /* A result: the bit set of the keys (grammar_key) whose expiry the reply reveals. */
+    uint64_t expired;
 };
 
 /* Returns NULL if the RESP2 reply agrees with the documents, and otherwise the problem. */

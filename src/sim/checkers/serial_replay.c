@@ -5,6 +5,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "sim/checkers/serial_copies.h"
+#include "sim/workloads/grammar.h"
 #include "sim/workloads/reply.h"
 
 #include <stdlib.h>
@@ -30,6 +31,7 @@ struct replay {
     uint64_t evaluations;
     struct buf flushes; /* an array of pointers to the attempts that delete group by group */
     struct buf reply;
+    uint64_t expired; /* as in struct scan, for all searches of the running request */
 };
 
 /* ---- failures ---- */
@@ -172,6 +174,7 @@ static void check_search(struct replay *p, struct view *v, const struct serial_e
     scan.traces = problem && p->h->s->options.verbose;
     if (scan.traces) (void)search_scan_check(&scan, expected);
     if (problem) return fail(p, &(struct serial_attempt){e->request, .reply = p->reply}, problem);
+    p->expired |= scan.expired;
     struct sim_cover *cover = &p->h->s->result->cover;
     cover->search_checked++, cover->search_matches += scan.matches;
     cover->search_neighbours += step->query.neighbours && scan.matches;
@@ -184,6 +187,17 @@ static void check_search(struct replay *p, struct view *v, const struct serial_e
     cover->search_inexact += step->query.kind != SCAN_INFO;
     buf_truncate(&p->reply, at);
     buf_append_bytes(&p->reply, got[step - r->step]);
+}
+
+/* A key that a search has left out as expired must not appear again (G9). */
+static void delete_revealed_keys(struct replay *p, const struct serial_request *r)
+{
+    for (; p->expired; p->expired &= p->expired - 1) {
+        struct buf key = {0};
+        grammar_key((uint32_t)__builtin_ctzll(p->expired), &key);
+        if (!r->writes) sequential_expire(p->model, buf_bytes(&key));
+        buf_deinit(&key);
+    }
 }
 
 /* Leaves the model's reply in p->reply. */
@@ -206,6 +220,7 @@ static struct view *run_request(struct replay *p, const struct serial_event *e)
             sequential_run(p->model, &r->step[i].args, r->kind == SERIAL_MULTI, &p->reply);
             if (r->step[i].query.kind && !v->missed) check_search(p, v, e, &r->step[i], at);
         }
+        delete_revealed_keys(p, r);
     }
     return v;
 }

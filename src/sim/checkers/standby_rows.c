@@ -14,7 +14,7 @@
 struct survey {
     struct map objects; /* for each object that a row refers to: whether clients can see it */
     struct buf rows;    /* the data rows, as PUT effects */
-    uint64_t live_rows; /* of the current group, without the elements that no row refers to */
+    uint64_t orphans;   /* element rows that are not garbage, although no row refers to them */
     struct standby_state state;
     bool in_step;
 };
@@ -39,34 +39,30 @@ static bool note_owner(void *ctx, struct bytes key, struct bytes value)
     return !v->in_step;
 }
 
-/* The elements of a deleted object stay until the next flush. */
-static bool add_row(void *ctx, struct bytes key, struct bytes value)
+static void add_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct survey *v = ctx;
     const void *owner = v;
     if (key.data[2] == KEYS_SUB)
         owner = map_get(&v->objects, object_key(key, be64_get(key.data + 3)));
-    v->live_rows += owner != NULL;
+    v->orphans += !owner;
     if (owner == v && cut_model_is_data(key)) effects_put(&v->rows, key, value);
-    return true;
 }
 
 static void survey_replica(struct survey *v, struct member *m, uint32_t id)
 {
     struct shard *shard = group_find(m->node, id)->shard;
     struct buf lo = {0}, hi = {0};
-    uint64_t position, digest, rows;
     char why[160];
     keys_slot(&lo, shard->slot_lo), keys_slot(&hi, shard->slot_hi);
-    v->live_rows = 0;
     world_enter(m->s->w, m->host);
     (void)layers_range_applied(shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, note_owner, v);
     if (!v->in_step) {
-        (void)layers_range_applied(shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, add_row, v);
-        if (node_digest(m->node, id, &position, &digest, &rows) && rows != v->live_rows)
+        (void)layers_each_live(shard->layers, add_row, v);
+        if (v->orphans)
             sim_fail(m->s, SIM_STANDBY_STATE,
-                     "node %u, group %u: %" PRId64 " element rows belong to no key", m->host + 1,
-                     id, (int64_t)(rows - v->live_rows));
+                     "node %u, group %u: %" PRIu64 " element rows belong to no key", m->host + 1,
+                     id, v->orphans);
         if (!node_counts_match_data(m->node, id, why, sizeof why))
             sim_fail(m->s, SIM_STANDBY_STATE, "node %u, group %u: %s", m->host + 1, id, why);
     }
