@@ -389,6 +389,8 @@ void node_free(struct node *n)
         wal_free(n->wal);
     catch_up_free(n);
     replica_reads_free(n);
+    for (uint32_t i = 0; i < n->group_count; i++) /* locks may keep a feature's state pinned */
+        if (n->group[i]) txn_term_end(n->group[i]);
     FEATURE_FOR_EACH (n, f)
         if (f->free) f->free(n);
     free_groups(n);

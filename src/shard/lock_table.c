@@ -597,6 +597,7 @@ void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state s
 
 void locks_drop(struct lock_table *l, struct lock_owner *o)
 {
+    if (o->attachment) o->attachment->free(o->attachment);
     release_all(l, o);
     owner_unindex(l, o);
     *(o->previous ? &o->previous->next : &l->first) = o->next;

@@ -51,6 +51,11 @@ enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
 struct lock; /* One owner's lock on one key. */
 
+/* State that the caller keeps for an open owner, and embeds in a struct of its own. */
+struct lock_attachment {
+    void (*free)(struct lock_attachment *a); /* called when the owner leaves the table */
+};
+
 /* A transaction that holds locks in this group, or whose commit decision is stored here. */
 struct lock_owner {
     struct txn_id id;
@@ -86,6 +91,7 @@ struct lock_owner {
      * writes must wait. */
     bool committing;
     struct bytes record; /* If prepared or decided: a copy of its transaction record. */
+    struct lock_attachment *attachment; /* NULL at first */
     struct lock *locks;
     struct lock_owner *next, *previous; /* The list of all owners, in order of creation. */
     struct lock_owner *hash_next;       /* The next owner whose id has the same hash. */

@@ -70,6 +70,36 @@ TEST(writers_do_not_wait_for_a_long_search_which_sees_none_of_their_writes)
     cluster_deinit(&c);
 }
 
+/* Group 0 has too many documents to count the words while it holds the lock. */
+TEST(writers_do_not_wait_for_the_counts_of_words_and_all_rounds_read_one_state)
+{
+    enum { DOCUMENTS = 200 };
+    struct cluster c;
+    struct buf before = {0}, after = {0};
+    const char *search = "FT.SEARCH text oak|elm WITHSCORES NOCONTENT LIMIT 0 3";
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = client_open(&c, 0), *writer = client_open(&c, 1);
+    client_check(writer, "FT.CREATE text SCHEMA t TEXT", OK);
+    for (int i = 0; i < DOCUMENTS; i++)
+        client_sendf(writer, "HSET {b}%d t %s", i, i ? "oak" : "elm");
+    for (int i = 0; i < DOCUMENTS; i++) client_expect(writer, ":1\r\n");
+    client_sendf(searcher, "%s", search);
+    (void)client_reply(searcher, &before);
+
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(searcher, "%s", search);
+    cluster_run(&c, 50);
+    check_within(writer, "HSET {a}new t elm", ":1\r\n", 50);
+    check_within(writer, "DEL {b}0", ":1\r\n", 50);
+    assert_true(bytes_equal(client_reply(searcher, &after), buf_bytes(&before)));
+
+    client_sendf(searcher, "%s", search);
+    cluster_run(&c, 3000); /* the nodes are freed between two rounds */
+    slow_cluster = NULL;
+    buf_deinit(&before), buf_deinit(&after);
+    cluster_deinit(&c);
+}
+
 TEST(a_search_inside_multi_stops_only_the_writers_of_its_index_until_the_commit)
 {
     struct cluster c;

@@ -14,7 +14,8 @@
  * may have found such data live.
  *
  * A group's part of a search is a read too. Its transaction has locked the keys, and may release
- * them once the state is pinned (redis/search/scatter_page.h).
+ * them once the state is pinned (redis/search/scatter_page.h). Between the requests of one search,
+ * the pinned state is attached to the transaction's entry in the lock table.
  *
  * Writes and EXEC. The command runs as a transaction that the leader coordinates. It first locks
  * its keys, in the same loop iteration in which its WATCH keys were checked; other clients can
@@ -68,6 +69,42 @@ struct offload {
     struct buf lo, hi; /* key range of the group's rows */
     bool failed, lock_blocked, watches_valid, needs_more_locks;
 };
+
+/* The fields of a struct offload that one request of a search leaves for the next. */
+struct search_pin {
+    struct lock_attachment attachment; /* first, so that its address can be converted */
+    struct layers_pin *state;
+    struct leader_hold *holds;
+    struct code_cache_state *codes;
+    struct lock_table locks;
+};
+
+static void search_pin_free(struct lock_attachment *attachment)
+{
+    struct search_pin *p = (struct search_pin *)attachment;
+    layers_pin_free(p->state);
+    leader_holds_release(p->holds);
+    locks_clear(&p->locks);
+    mem_free(p);
+}
+
+static void search_pin_swap(struct search_pin *p, struct offload *a)
+{
+    struct search_pin was = *p;
+    *p = (struct search_pin){was.attachment, a->state, a->holds, a->view.codes, a->locks};
+    a->state = was.state, a->holds = was.holds, a->view.codes = was.codes, a->locks = was.locks;
+}
+
+static struct lock_owner *searcher_of(const struct request *r, const struct group *g)
+{
+    return r->command->kind == CMD_IS_LOCK ? txn_search_owner(&g->locks, &r->args) : NULL;
+}
+
+bool offload_is_required(const struct request *r, const struct group *g)
+{
+    const struct lock_owner *o = searcher_of(r, g);
+    return o && (o->attachment || scatter_page_mode(r->args.v[5]) == PAGE_PINS);
+}
 
 static void state_free(struct offload *a)
 {
@@ -255,6 +292,18 @@ static bool keep_search_time(struct offload *a)
     return true;
 }
 
+static void keep_search_pin(struct offload *a, struct group *g)
+{
+    struct lock_owner *o = searcher_of(a->r, g);
+    if (!o || o->attachment || scatter_page_mode(a->r->args.v[5]) != PAGE_PINS) return;
+    struct search_pin *p = mem_zalloc(sizeof *p);
+    p->attachment.free = search_pin_free;
+    layers_pin_scan_end(a->state, a->scan);
+    a->scan = NULL;
+    search_pin_swap(p, a);
+    o->attachment = &p->attachment;
+}
+
 /* Replies with the reason why the work has no result. */
 static void reply_failure(struct offload *a)
 {
@@ -298,6 +347,7 @@ static void finish(struct offload *a, struct group *g)
         buf_deinit(&r->reply);
         r->reply = a->reply;
         a->reply = (struct buf){0};
+        keep_search_pin(a, g);
     }
     r->barrier = a->barrier;
     replica_count_command(n, r->command, &a->view);
@@ -397,13 +447,24 @@ const struct offload_result *offload_result(const struct request *r)
 }
 
 /* The LOCK is evaluated on the locks as they are at the pin, so it fails if they were lost. */
-static void pin_locks(struct offload *a, struct group *g)
+static void pin_search(struct offload *a, struct group *g)
 {
+    struct lock_owner *o = searcher_of(a->r, g);
     locks_clear(&a->locks);
     locks_copy(&a->locks, &g->locks);
     a->locks.newest = g->locks.newest;
     a->live_until_ms = 0;
-    if (txn_release_prefixes(&g->locks, &a->r->args)) group_signal(g, WAIT_LOCK);
+    if (!o) return;
+    if (o->attachment) {
+        struct search_pin *p = (struct search_pin *)o->attachment;
+        struct layers_pin *latest = a->state;
+        search_pin_swap(p, a);
+        if (MUTANT(search_pins_again)) p->state = a->state, a->state = latest;
+        search_pin_free(o->attachment);
+        o->attachment = NULL;
+    }
+    locks_release_prefixes(&g->locks, o);
+    group_signal(g, WAIT_LOCK);
 }
 
 static void pin_state(struct offload *a, struct group *g)
@@ -440,7 +501,7 @@ static void pin_state(struct offload *a, struct group *g)
         a->holds = leader_hooks_pin_view(g, a->r->command, v);
         a->live_until_ms = s->kept_expired_ms < s->entry_ms ? s->kept_expired_ms : s->entry_ms;
         v->lifetime.tracked = a->live_until_ms > a->now_ms;
-        if (a->r->command->kind == CMD_IS_LOCK) pin_locks(a, g);
+        if (a->r->command->kind == CMD_IS_LOCK) pin_search(a, g);
         struct node_evaluation e = {
             EVALUATION_OF_PINNED_STATE, a->r->command, &a->r->args, v->db, v,
             .position = s->applied};

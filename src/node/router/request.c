@@ -810,6 +810,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
     if (r->offload.long_running && script_is_contained_in(r->command, &r->args))
         return start_long_script(r);
+    if (r->command->kind == CMD_IS_LOCK) r->offload.long_running |= offload_is_required(r, g);
     bool offload = locked ? !offload_result(r) : r->offload.long_running && is_offloaded_as_read(r);
     if (!offload) return evaluate(r, g);
     r->lock.blocked = !offload_step(r, g);

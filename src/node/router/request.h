@@ -258,6 +258,8 @@ void staged_free(struct request *r);
  * The request must be in its group's queue, be ready to execute and own its arguments. Returns
  * false if it must first wait for more key locks. */
 bool offload_step(struct request *r, struct group *g);
+/* Returns true for a part of a search that must run on a pinned state, even if it is short. */
+bool offload_is_required(const struct request *r, const struct group *g);
 /* Locks the keys of a write command that has just turned out to be slow, so that it can run on a
  * worker thread while the event loop serves other commands. Returns false if it must wait for the
  * locks. */

@@ -734,12 +734,10 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
     return b.found;
 }
 
-bool txn_release_prefixes(struct lock_table *l, const struct cmd_args *lock)
+struct lock_owner *txn_search_owner(const struct lock_table *l, const struct cmd_args *lock)
 {
-    if (!scatter_is_page(lock->v[5]) || scatter_page_mode(lock->v[5]) != PAGE_UNLOCKS) return false;
-    struct lock_owner *o = open_owner(l, id_of(lock), number_of(lock->v[4]));
-    if (o) locks_release_prefixes(l, o);
-    return o;
+    bool unlocks = scatter_is_page(lock->v[5]) && scatter_page_unlocks(lock->v[5]);
+    return unlocks ? open_owner(l, id_of(lock), number_of(lock->v[4])) : NULL;
 }
 
 /* Changes the owner's state as the command requires. May free the owner. */
@@ -753,7 +751,7 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     if (c->fn == txn_stage) {
         o->at = now;
     } else if (c->fn == txn_lock) {
-        (void)txn_release_prefixes(l, a);
+        if (txn_search_owner(l, a)) locks_release_prefixes(l, o);
     } else if (c->fn == txn_validate) {
         if (open_owner(l, o->id, number_of(a->v[3]))) locks_mark_committing(o, now);
     } else if (c->fn == txn_prepare) {

@@ -219,9 +219,9 @@ struct bytes txn_apply_effects(const struct lock_table *l, const struct command 
  * transaction's own writes get a later one. */
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                        uint64_t read_position, uint64_t now);
-/* Call once a SYNOD LOCK has read or pinned the group's state. If it was the last request of a
- * search, releases the transaction's prefix locks and returns true. txn_evaluated calls it too. */
-bool txn_release_prefixes(struct lock_table *l, const struct cmd_args *lock);
+/* If a SYNOD LOCK requests a page of a search that releases the prefix locks, returns its
+ * transaction. Returns NULL for any other LOCK, and if the transaction was aborted here. */
+struct lock_owner *txn_search_owner(const struct lock_table *l, const struct cmd_args *lock);
 /* Returns the writes that client-side caches and message order attribute to a command that has made
  * `effects`. They see the writes of a transaction when it prepares, and not when it commits. */
 struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,

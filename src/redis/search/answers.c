@@ -6,5 +6,6 @@ scatter_answer_fn *const scatter_answers[SCATTER_KINDS] = {
     [SCATTER_SLOTS] = NULL,
     [SCATTER_INFO] = ft_answer_info,
     [SCATTER_COUNTS] = search_answer_counts,
+    [SCATTER_WORDS] = search_answer_words,
     [SCATTER_SEARCH] = search_answer_search,
 };

@@ -142,8 +142,8 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
         page_begin(&page, PAGE_LOCKS, s->kind);
         buf_blob(&page, MUTANT(search_locks_nothing) ? (struct bytes){0} : s->prefixes);
     } else {
-        bool last = s->last && (v->ends_transaction || MUTANT(search_unlocks_in_transaction));
-        page_begin(&page, last ? PAGE_UNLOCKS : PAGE_KEEPS_LOCK, s->kind);
+        bool unlocks = v->ends_transaction || MUTANT(search_unlocks_in_transaction);
+        page_begin(&page, !unlocks ? PAGE_KEEPS_LOCK : s->last ? PAGE_UNLOCKS : PAGE_PINS, s->kind);
         buf_u64(&page, (uint64_t)v->now_ms);
     }
     buf_append_bytes(&page, s->request);

@@ -18,8 +18,16 @@ typedef void scatter_answer_fn(struct view *v, struct bytes request, struct buf 
 
 /* The numbers are sent between nodes. The kinds before SCATTER_SEARCH lock the prefixes, and their
  * answers must not depend on the time. The others rely on the lock of an earlier call, and all
- * groups compute them at the transaction's time. */
-enum scatter_kind { SCATTER_SLOTS, SCATTER_INFO, SCATTER_COUNTS, SCATTER_SEARCH, SCATTER_KINDS };
+ * groups compute them at the transaction's time. Unless other commands follow in the transaction,
+ * writers continue meanwhile, and the command must not write or take further locks. */
+enum scatter_kind {
+    SCATTER_SLOTS,
+    SCATTER_INFO,
+    SCATTER_COUNTS,
+    SCATTER_SEARCH,
+    SCATTER_WORDS,
+    SCATTER_KINDS
+};
 /* The function of each kind. SCATTER_SLOTS has none, because its answer is empty. */
 extern scatter_answer_fn *const scatter_answers[SCATTER_KINDS];
 
@@ -29,10 +37,7 @@ struct scatter {
     /* The prefixes, as blobs, of the keys whose writers must wait. If there are none, the groups
      * answer at different times. */
     struct bytes prefixes;
-    /* An earlier call of this command has locked the same prefixes, and the command reads nothing
-     * after this call. Unless other commands follow in the transaction, each group then lets the
-     * writers continue while it computes its answer. */
-    bool last;
+    bool last; /* no call follows, so the groups need not keep their state for one */
 };
 
 struct scatter_part {

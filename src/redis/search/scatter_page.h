@@ -24,6 +24,7 @@ enum page_mode {
     PAGE_LOCKS,          /* takes a prefix lock */
     PAGE_KEEPS_LOCK,     /* needs the prefix lock */
     PAGE_UNLOCKS,        /* needs it, and releases it once the group's state is read or pinned */
+    PAGE_PINS, /* the same, and the transaction's later pages are computed on that pinned state */
 };
 
 static inline enum page_mode scatter_page_mode(struct bytes page)
@@ -35,11 +36,15 @@ static inline bool scatter_page_is_locked(struct bytes page)
 {
     return scatter_page_mode(page) >= PAGE_KEEPS_LOCK;
 }
+static inline bool scatter_page_unlocks(struct bytes page)
+{
+    return scatter_page_mode(page) >= PAGE_UNLOCKS;
+}
 /* Returns true if the storage key is a well-formed page. The other functions require that. */
 static inline bool scatter_is_page(struct bytes key)
 {
     return key.size > SCATTER_PAGE_HEAD && key.data[2] == KEYS_SCATTER &&
-           key.data[3] <= PAGE_UNLOCKS && key.data[4] < SCATTER_KINDS &&
+           key.data[3] <= PAGE_PINS && key.data[4] < SCATTER_KINDS &&
            (!scatter_page_is_locked(key) || key.size >= SCATTER_PAGE_HEAD + 8);
 }
 /* Returns the time in Unix ms at which a page that takes no lock is computed. */

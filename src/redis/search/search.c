@@ -1,11 +1,12 @@
-/* The coordinator of a search. It sends up to three rounds of requests to all groups:
+/* The coordinator of a search. It sends up to four rounds of requests to all groups. Writers wait
+ * only for the first.
  *
- * 1. SCATTER_COUNTS takes the prefix lock, and returns the statistics for scores. Those are
- *    costly for a common word, and a single hit needs no order. A group with at most one hit may
- *    therefore skip them. The round is repeated if all groups together have several hits.
- * 2. SCATTER_SEARCH returns the hits.
- * 3. If most contents would be discarded, round 2 omits them, and search_reload fetches those of
- *    the chosen page. Writers then wait for round 2 as well. */
+ * 1. SCATTER_COUNTS takes the prefix lock, and returns the statistics for scores. A large group
+ *    skips the counts of the query's words, because they are costly for a common word.
+ * 2. SCATTER_WORDS returns the skipped counts, unless there is at most one hit to be ordered.
+ * 3. SCATTER_SEARCH returns the hits.
+ * 4. If most contents would be discarded, round 3 omits them, and search_reload fetches those of
+ *    the chosen page. */
 #include "redis/search/search_run.h"
 
 #include "base/mem.h"
@@ -109,13 +110,14 @@ struct totals {
     uint64_t *having;       /* the documents of each scored word */
 };
 
-static bool sum_counts(struct coordinator *c, uint32_t word_count, struct totals *t)
+static bool sum_counts(struct coordinator *c, enum scatter_kind kind, uint32_t word_count,
+                       struct totals *t)
 {
     const struct query_vector *knn = c->run.query.knn;
     uint64_t rows_max = knn ? knn->k : c->run.search.page_end;
     *t = (struct totals){.having = memset(t->having, 0, word_count * sizeof *t->having)};
     round_deinit(&c->counts);
-    if (!run_round(c, SCATTER_COUNTS, false, &c->counts)) return false;
+    if (!run_round(c, kind, false, &c->counts)) return false;
     for (uint32_t i = 0; i < answer_count(&c->counts); i++) {
         struct reader in = reader_of(answer_at(&c->counts, i));
         t->slots_pending += reader_bounded(&in, SLOT_COUNT);
@@ -153,12 +155,12 @@ static bool count_documents(struct coordinator *c)
     struct totals t = {.having = mem_zalloc((word_count + 1) * sizeof *t.having)};
     if (word_count) r->request.args = buf_bytes(&c->args);
     if (word_count && s->scores_only_order) r->request.flags = SEARCH_MAY_SKIP_WORDS;
-    bool done = sum_counts(c, word_count, &t);
+    bool done = sum_counts(c, SCATTER_COUNTS, word_count, &t);
     r->request.flags = 0;
     if (done && t.slots_pending)
         wait_for_backfill(c, t.slots_pending);
     else if (done && t.skipped && t.hits >= SEARCH_SEVERAL && !MUTANT(scores_skip_words))
-        done = sum_counts(c, word_count, &t);
+        done = sum_counts(c, SCATTER_WORDS, word_count, &t);
 
     if (word_count)
         search_put_double(&c->statistics,

@@ -84,8 +84,8 @@ cmd_fn ft_aggregate;
 /* Repeats the search for only these keys, given as blobs, and merges its answers. They have
  * contents. */
 bool search_reload(struct search *s, struct bytes keys);
-/* The functions of SCATTER_COUNTS and SCATTER_SEARCH. */
-scatter_answer_fn search_answer_counts, search_answer_search;
+/* The functions of SCATTER_COUNTS, SCATTER_WORDS and SCATTER_SEARCH. */
+scatter_answer_fn search_answer_counts, search_answer_words, search_answer_search;
 
 /* The arguments of "%.*s" for a client's text in an error. */
 #define SEARCH_SHOWN(text) (int)((text).size < 64 ? (text).size : 64), (const char *)(text).data

@@ -15,7 +15,7 @@
 
 #include <math.h>
 
-/* In a group with this many documents, counting words is cheaper than risking another round. */
+/* A group with at most this many documents counts words at once, although writers wait for that. */
 #define ALWAYS_COUNTED_MAX 128
 
 struct group_search {
@@ -211,13 +211,13 @@ static uint8_t bound_hits(struct group_search *g)
     return hits;
 }
 
-static void answer_counts(struct group_search *g, struct buf *answer)
+static void answer_counts(struct group_search *g, bool may_skip, struct buf *answer)
 {
     const struct query *q = &g->run.query;
     const struct index_counts *counts = &g->rows.counts;
     uint64_t *having = mem_zalloc((q->word_count + 1) * sizeof *having);
     uint8_t hits = bound_hits(g);
-    bool skips = hits < SEARCH_SEVERAL && counts->documents > ALWAYS_COUNTED_MAX;
+    bool skips = may_skip && q->word_count && counts->documents > ALWAYS_COUNTED_MAX;
     if (q->word_count && !counts->slots_pending && !skips) {
         for (const struct query_node *n = q->allocated; n && !has_stopped(g);
              n = n->allocated_before)
@@ -457,7 +457,8 @@ static void answer_request(struct view *v, enum scatter_kind kind, bool overlay,
     size_t start = answer->size, memory = v->memory;
     buf_u8(answer, 0);
     if (open_group(&g, request, overlay))
-        (kind == SCATTER_COUNTS ? answer_counts : answer_search)(&g, answer);
+        kind == SCATTER_SEARCH ? answer_search(&g, answer)
+                               : answer_counts(&g, kind == SCATTER_COUNTS, answer);
     if (has_stopped(&g)) put_error(&g.run, answer, start);
     close_group(&g);
     v->memory = memory; /* only the answer remains */
@@ -467,6 +468,11 @@ static void answer_request(struct view *v, enum scatter_kind kind, bool overlay,
 void search_answer_counts(struct view *v, struct bytes request, struct buf *answer)
 {
     answer_request(v, SCATTER_COUNTS, false, request, answer);
+}
+
+void search_answer_words(struct view *v, struct bytes request, struct buf *answer)
+{
+    answer_request(v, SCATTER_WORDS, false, request, answer);
 }
 
 void search_answer_search(struct view *v, struct bytes request, struct buf *answer)

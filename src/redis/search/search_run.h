@@ -20,7 +20,7 @@
 enum search_flag {
     SEARCH_DEFERS_CONTENTS = 1 << 0, /* sets search.defers_contents */
     SEARCH_RELOADS = 1 << 1,         /* only the keys in `reloaded` can match */
-    /* The scores only order the hits, so a group with at most one need not count words. */
+    /* The scores only order the hits, so a group reports whether it has at most one. */
     SEARCH_MAY_SKIP_WORDS = 1 << 2,
 };
 #define SEARCH_SEVERAL 2

@@ -336,7 +336,7 @@ static void on_search_page(struct serial_history *h, const struct node_evaluatio
     if (!scatter_page_is_locked(e->args->v[5]) || !txn_get_id(e->args->v[2], &id)) return;
     struct serial_txn *t = txn_get(h, id);
     t->locked_since_ms = locked_since(e, t->locked_since_ms);
-    if (!t->unlocked && scatter_page_mode(e->args->v[5]) == PAGE_UNLOCKS) t->unlocked = ++h->clock;
+    if (!t->unlocked && scatter_page_unlocks(e->args->v[5])) t->unlocked = ++h->clock;
     h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
 }
 
