@@ -66,6 +66,7 @@ struct offload {
     struct lock_table locks;
     struct buf missing_locks; /* lock items for keys that it accessed but has not locked */
     struct engine_iter *scan;
+    struct buf row;    /* the value that read_row has returned */
     struct buf lo, hi; /* key range of the group's rows */
     bool failed, lock_blocked, watches_valid, needs_more_locks;
 };
@@ -135,7 +136,7 @@ void offload_free(struct request *r)
     locks_clear(&a->locks);
     row_copies_free(&a->copies);
     state_free(a);
-    buf_deinit(&a->lo), buf_deinit(&a->hi);
+    buf_deinit(&a->lo), buf_deinit(&a->hi), buf_deinit(&a->row);
     view_deinit(&a->view);
     mem_free(a);
     r->offload.state = NULL;
@@ -159,13 +160,24 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
     return result_of(a, layers_pin_range(a->state, lo, hi, each, each_ctx));
 }
 
+/* A search reads scattered rows, and the next search reads many of them again. It therefore uses
+ * the Bloom filters and the block cache. Other commands read neighbouring rows, once. */
+static enum engine_result read_row(struct offload *a, struct bytes key, struct bytes *value)
+{
+    const struct command *cmd = a->r->command;
+    if (cmd->fanout != CMD_FANOUT_SCATTER && cmd->kind != CMD_IS_LOCK)
+        return layers_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, value);
+    enum engine_result r = layers_pin_fetch(a->state, key, &a->row);
+    *value = buf_bytes(&a->row);
+    return r;
+}
+
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct offload *a = ctx;
     struct bytes found = {0};
     if (row_copies_find(&a->copies, key, value)) return VIEW_FOUND;
-    enum engine_result r =
-        layers_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, &found);
+    enum engine_result r = read_row(a, key, &found);
     *value = (struct bytes){0};
     if (r != ENGINE_FOUND) return result_of(a, r);
     /* The copies live until the whole request ends, even an EXEC, so they are counted
