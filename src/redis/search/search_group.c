@@ -355,15 +355,14 @@ static bool find_neighbours(struct group_search *g, const struct query_vector *c
     struct buf keys = {0};
     bool knn = clause == g->run.query.knn;
     for (size_t i = 0; i < g->candidates.count && !has_stopped(g); i++)
-        if (!knn || accepts_key(g, g->candidates.item[i].key))
-            buf_blob(&keys, g->candidates.item[i].key);
+        buf_blob(&keys, g->candidates.item[i].key);
     struct vector_query q = {.field = clause->field,
                              .vector = clause->vector,
                              .k = clause->k,
                              .radius = clause->radius,
                              .shortlist = clause->shortlist,
                              .keys = g->narrowed ? &keys : NULL,
-                             .accepts = knn && !g->narrowed ? accepts_neighbour : NULL,
+                             .accepts = knn ? accepts_neighbour : NULL,
                              .found = add_neighbour,
                              .ctx = &n};
     if (!has_stopped(g) && clause->k) (void)vector_search(&g->rows, g->view, &q);

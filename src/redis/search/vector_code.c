@@ -16,7 +16,8 @@
 #include <immintrin.h>
 #endif
 
-#define CODE_RANGE 127
+#define CODE_RANGE     127
+#define PREFETCH_BYTES 4096 /* A scan fetches the codes this far ahead. */
 /* Covers, relative to the operands' size, all rounding of doubles in a bound and in the exact
  * distance. A sum of 2^15 terms is off by less than 2^-38. */
 #define SLACK 0x1p-32
@@ -233,12 +234,13 @@ __attribute__((target("avx2"))) static int32_t dot_avx2(const int16_t *a, const 
     __m256i sums = _mm256_setzero_si256();
     size_t i = 0;
     for (; i + 64 <= count; i += 64) {
-        __builtin_prefetch((const void *)((uintptr_t)b + i + 2048)); /* a later code */
+        __builtin_prefetch((const void *)((uintptr_t)b + i + PREFETCH_BYTES));
         __m256i low = _mm256_add_epi32(products(a + i, b + i), products(a + i + 16, b + i + 16));
         __m256i high =
             _mm256_add_epi32(products(a + i + 32, b + i + 32), products(a + i + 48, b + i + 48));
         sums = _mm256_add_epi32(sums, _mm256_add_epi32(low, high));
     }
+    __builtin_prefetch((const void *)((uintptr_t)b + i + PREFETCH_BYTES));
     for (; i + 16 <= count; i += 16) sums = _mm256_add_epi32(sums, products(a + i, b + i));
     __m128i half = _mm_add_epi32(_mm256_castsi256_si128(sums), _mm256_extracti128_si256(sums, 1));
     half = _mm_hadd_epi32(half, half);
