@@ -211,6 +211,7 @@ bench: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvrocks and
 	bench/jobs --synod $(SYNOD)
 	bench/one_group --synod $(SYNOD)
 	bench/pipeline_order --synod $(SYNOD)
+	bench/search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/multi_key --synod $(SYNOD) --node-modules $(BUILD)/tests/real/apps $(MULTI_KEY)
 
 check: all ## Check formatting, source conventions and module layering
