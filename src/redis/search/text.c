@@ -156,15 +156,15 @@ static uint64_t hash_words(uint64_t hash, const char *language, struct bytes sam
 }
 
 /* libstemmer has no version number. The English samples identify its release for every language,
- * because Snowball 3 changed their stems. The samples must never change. */
+ * because Snowball 3 changed their stems. The samples must never change, and are few because each
+ * group computes the fingerprint for each search. */
 uint64_t text_fingerprint(const char *language)
 {
+    const char *english = text_language(BYTES("english"));
     uint64_t hash = hash_words(0, NULL, BYTES("ÉßẞİŉǅΣςΐЖԱᲐᏸⅧＡﬃ𐐀"));
     if (!language) return hash;
-    hash = hash_words(hash, text_language(BYTES("english")),
-                      BYTES("university organization emergency added evening pasted geologist "
-                            "lateral international skis dying generously"));
+    hash = hash_words(hash, english, BYTES("university added evening pasted"));
+    if (language == english) return hash;
     return hash_words(hash, language,
-                      BYTES("mogelijkheden haeuser schülerinnen heureuses acciones nações divano "
-                            "științele friheten kitapları hyppäsivät актёрами"));
+                      BYTES("mogelijkheden haeuser heureuses acciones științele kitapları"));
 }

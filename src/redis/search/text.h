@@ -38,7 +38,7 @@ void text_stemmer_deinit(struct text_stemmer *t);
 struct bytes text_stem(struct text_stemmer *t, const char *language, struct bytes word);
 
 /* Returns a hash of the libraries' results for sample words: their folding, and their stems unless
- * `language` is NULL. Takes about 20 microseconds with a language. */
+ * `language` is NULL. Takes a few microseconds. */
 uint64_t text_fingerprint(const char *language);
 
 #endif
