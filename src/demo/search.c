@@ -7,7 +7,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#define BACKFILL_WAIT_MS 60000
+#define BACKFILL_WAIT_MS 300000
 #define COUNT_OF(array)  (sizeof(array) / sizeof(array)[0])
 
 static bool mentions_editing(const struct package *p)
@@ -43,7 +43,9 @@ static bool create_index(struct demo *d, struct retry_client *rc)
     if (!r) return false;
     if (r->type == CLIENT_ERROR && !client_reply_failed(r, "Index already exists"))
         return demo_unexpected_reply(rc->client, r);
-    if (!(r = retry_client_call(rc, BACKFILL_WAIT_MS, COUNT_OF(count), count))) return false;
+    do r = retry_client_call(rc, BACKFILL_WAIT_MS, COUNT_OF(count), count);
+    while (retry_client_is_transient(r) && clock_ms() - began < BACKFILL_WAIT_MS);
+    if (!r) return false;
     if (r->type != CLIENT_ARRAY || !r->count) return demo_unexpected_reply(rc->client, r);
     demo_print(d, "FT.CREATE packages ... -> %lld records indexed in %.1f s",
                (long long)r->items[0].integer, (double)(clock_ms() - began) / 1e3);
