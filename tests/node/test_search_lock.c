@@ -242,6 +242,58 @@ TEST(searches_and_writers_of_one_index_take_turns_without_pauses)
     cluster_deinit(&c);
 }
 
+/* ---- merges ---- */
+
+static uint32_t slow_group = UINT32_MAX; /* does not learn the outcome of its transactions */
+
+bool __real_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        uint64_t arrived_at, struct lock_claim **claim);
+bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        uint64_t arrived_at, struct lock_claim **claim);
+bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        uint64_t arrived_at, struct lock_claim **claim)
+{
+    bool ends = cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE;
+    if (ends && g->id == slow_group) return group_mark_active(g), false;
+    return __real_txn_may_run(g, cmd, a, arrived_at, claim);
+}
+
+/* Group 1 is asked to absorb group 2, which has committed `line` and then received the key d:{d}.
+ * Group 1 has only prepared `line`. */
+static void merge_during(const char *line, const char *check, const char *reply)
+{
+    struct cluster c;
+    cluster_init(&c, 1, GROUPS, 1);
+    struct client *k = client_open(&c, 0);
+    const struct group *left = c.member[0].node->group[1];
+    uint16_t boundary = left->slot_hi;
+    client_check(k, "SET {c} old", OK);
+    slow_group = left->id;
+    client_sendf(client_open(&c, 0), "%s", line);
+    cluster_run(&c, 100);
+    client_check(k, "HSET d:{d} t x", ":1\r\n");
+    client_sendf(client_open(&c, 0), "SYNOD GROUP MERGE 1");
+    cluster_run(&c, 1000);
+    slow_group = UINT32_MAX;
+    assert_int_equal(left->slot_hi, boundary);
+    cluster_run(&c, 3000);
+    assert_true(left->slot_hi > boundary);
+    client_check(k, check, reply);
+    cluster_deinit(&c);
+}
+
+/* No replica could apply the commit after the merge. */
+TEST(a_merge_waits_for_a_flush_that_only_the_right_group_has_committed)
+{
+    merge_during("FLUSHALL", "KEYS *", "*1\r\n$5\r\nd:{d}\r\n");
+}
+
+/* The left group has no state rows yet, which would lead to the right group's first anchor. */
+TEST(a_merge_waits_for_an_index_that_only_the_right_group_has_created)
+{
+    merge_during("FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", COUNT, "*1\r\n:1\r\n");
+}
+
 /* ---- expiry ---- */
 
 TEST(keys_that_expire_together_leave_a_search_together_and_stay_expired)

@@ -13,6 +13,9 @@
 #include "node/replica/leader_hooks.h"
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "redis/internal/participant.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
 
 /* the merge is cancelled if a member lacks the seal on disk after this long */
 #define SEALED_MAX (2000 * MS)
@@ -137,12 +140,31 @@ bool merge_report(struct group *g)
     return true;
 }
 
+/* The right group may already have committed a transaction that is still prepared here. That is
+ * harmless for keys. But a flush names exactly this group's slots, and both groups must have the
+ * same search indexes. */
+static bool has_prepared_group_change(const struct group *g)
+{
+    struct txn_record record;
+    struct effect e;
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
+        if (o->state != LOCK_PREPARED || !txn_record_get(o->record, &record)) continue;
+        for (struct reader r = reader_of(record.effects); effects_next(&r, &e) == 1;) {
+            if (e.op == EFFECT_CLEAR && !MUTANT(merge_during_flush)) return true;
+            if (e.op == EFFECT_PUT && e.key.size > 2 && e.key.data[2] == KEYS_INDEX_CATALOG &&
+                !MUTANT(merge_during_catalog_change))
+                return true;
+        }
+    }
+    return false;
+}
+
 static void reconcile_merge(struct group *g)
 {
     const struct group *right = group_find(g->node, g->row.merge_id);
     if (merge_report(g)) return;
     if (!right || !right->row.sealed || g->reconcile.reshape_position ||
-        !ring_same_nodes(&g->config, &right->row.config))
+        !ring_same_nodes(&g->config, &right->row.config) || has_prepared_group_change(g))
         return;
     if (flushed_by_all(g, g->shard->wiped, false) &&
         has_sealed_replica(g, right->id, right->row.sealed) && leader_hooks_before_merge(g))

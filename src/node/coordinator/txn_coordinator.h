@@ -114,11 +114,11 @@ struct txn_evaluation {
     uint32_t keys_used;
     /* number of locks requested for keys that were discovered at run time */
     uint32_t keys_discovered;
-    /* True if the current run of the transaction's command accessed keys that are not locked yet.
-     * The coordinator must lock them and run the command again. */
     /* The latest requests took no lock and only fetched pages of a search, which were computed at
      * the transaction's time. That time therefore stays as it is. */
     bool keeps_time;
+    /* True if the current run of the transaction's command accessed keys that are not locked yet.
+     * The coordinator must lock them and run the command again. */
     bool needs_locks;
     /* The command cannot simply run on the event loop. It runs on a worker thread or, if it
      * contains a script, on its own stack. */

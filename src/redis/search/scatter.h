@@ -72,7 +72,7 @@ bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
 void scatter_retry(struct view *v, struct reply *out, const char *text);
 
 /* With this error, a command outside MULTI and scripts commits a part of its work. Its coordinator
- * then runs it again as a new transaction, unless the client has disconnected or uses TRACE. */
+ * then runs it again as a new transaction, unless the client has disconnected. */
 #define SCATTER_ERR_INCOMPLETE "UNKNOWN the command has done only a part of its work; send it again"
 
 #endif

@@ -19,7 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* Round 3 is used if the groups could otherwise send more than this many documents in vain. */
+/* Round 4 is used if the groups could otherwise send more than this many documents in vain. */
 #define DISCARDED_MAX  2048
 #define ARGS_BYTES_MAX (2u << 20) /* each group receives a copy */
 
