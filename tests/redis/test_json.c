@@ -409,4 +409,20 @@ TEST(writes_publish_module_events_only_if_they_change_something)
     world_deinit(&w);
 }
 
+/* One such path is within the limit. */
+TEST(the_paths_of_one_command_share_a_limit_on_their_time)
+{
+    const char *path = "$[?count($[?count($.*)>0])>0]";
+    char zeros[2 * 200 + 1] = "";
+    WORLD(w);
+    w.unchecked = true;
+    for (int i = 0; i < 200; i++) strcat(zeros, ",0");
+    assert_string_equal(run(&w, "json.set k $ [0%s]", zeros), "OK");
+    assert_null(strstr(run(&w, "json.get k %s", path), "ERR"));
+    assert_non_null(strstr(run(&w, "json.get k %1$s %1$s %1$s %1$s", path), "simplify"));
+    assert_non_null(
+        strstr(run(&w, "json.mset k %1$s 0 k %1$s 0 k %1$s 0 k %1$s 0", path), "simplify"));
+    world_deinit(&w);
+}
+
 TEST_MAIN

@@ -96,7 +96,9 @@ bool json_call_lookup(struct json_call *c, struct bytes key)
 
 bool json_call_load(struct json_call *c)
 {
-    return json_document_get(c->v, &c->o, &c->scratch, &c->document);
+    if (!json_document_get(c->v, &c->o, &c->scratch, &c->document)) return false;
+    c->path_ns -= JPATH_WORK_NS_PER_BYTE * (int64_t)c->document.size;
+    return true;
 }
 
 static bool add_match(void *ctx, struct bytes value)
@@ -116,9 +118,12 @@ static bool add_first_match(void *ctx, struct bytes value)
 
 bool json_call_select(struct json_call *c, enum json_selection which)
 {
+    uint64_t work = c->v->work;
     buf_clear(&c->matches);
+    if (c->path_ns > JPATH_WORK_NS_MAX) return json_call_fail(c, "ERR " JPATH_TOO_COSTLY);
     bool done = (which == JSON_PARENTS ? jpath_select_parents : jpath_select)(
         c->path, c->document, &c->meter, which == JSON_FIRST ? add_first_match : add_match, c);
+    c->path_ns += (int64_t)(c->v->work - work);
     return !c->v->missed && (done || json_call_fail(c, "ERR " JPATH_TOO_COSTLY));
 }
 

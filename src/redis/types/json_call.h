@@ -27,6 +27,8 @@ struct json_call {
     struct bytes path_text;
     struct jpath *path;
     size_t path_memory; /* the working memory that has been declared for the longest path */
+    /* The time of the paths so far, less JPATH_WORK_NS_PER_BYTE for each loaded byte. */
+    int64_t path_ns;
     bool legacy;        /* The reply has the form for legacy paths. */
     struct buf matches; /* struct json_match, in the order of the path */
     struct buf scratch, text;
@@ -65,7 +67,7 @@ bool json_call_lookup(struct json_call *c, struct bytes key);
 bool json_call_load(struct json_call *c);
 
 enum json_selection { JSON_ALL, JSON_FIRST, JSON_PARENTS };
-/* Sets c->matches. */
+/* Sets c->matches. Fails if earlier paths have together used up the limit of one (json/path.h). */
 bool json_call_select(struct json_call *c, enum json_selection which);
 static inline size_t json_call_count(const struct json_call *c)
 {

@@ -386,13 +386,16 @@ EDIT(set, set(e, a, &replacing))
 EDIT(merge, set(e, a, &merging))
 
 /* Runs one triple of JSON.MSET, and releases its working memory. */
-static bool assign_one(struct view *v, const struct bytes args[3], struct reply *out)
+static bool assign_one(struct view *v, const struct bytes args[3], int64_t *path_ns,
+                       struct reply *out)
 {
     size_t memory = v->memory;
     struct json_call c = json_call_begin(v, out);
     struct edit e = {&c};
+    c.path_ns = *path_ns;
     bool done = assign(&e, args, &replacing, ALWAYS) &&
                 (e.changed || json_call_fail_path(&c, " and has no object as its parent"));
+    *path_ns = c.path_ns;
     edit_deinit(&e);
     json_call_end(&c);
     view_frees(v, v->memory - memory);
@@ -412,7 +415,9 @@ static void cmd_mset(struct view *v, const struct cmd_args *a, struct reply *out
 
     struct view_mark before = view_mark(v);
     bool done = !v->missed;
-    for (uint32_t i = 1; done && i < a->count; i += 3) done = assign_one(v, a->v + i, out);
+    int64_t path_ns = 0;
+    for (uint32_t i = 1; done && i < a->count; i += 3)
+        done = assign_one(v, a->v + i, &path_ns, out);
     if (done)
         reply_ok(out);
     else if (!v->missed && !MUTANT(json_mset_partly_applied))
