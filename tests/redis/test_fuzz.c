@@ -43,10 +43,9 @@ static void run_seed(uint64_t seed, struct session_stats *stats)
 
 static bool always_fails(const char *name)
 {
-    /* The first needs an LFU policy, and the second a transaction's coordinator. Random
-     * arguments rarely define the index that the search commands need. */
+    /* The first needs an LFU policy, and the others a transaction's coordinator. */
     return strcmp(name, "object|freq") == 0 || strcmp(name, "swapdb") == 0 ||
-           strncmp(name, "ft.", 3) == 0;
+           strcmp(name, "ft.create") == 0 || strcmp(name, "ft.dropindex") == 0;
 }
 
 /* Returns true and sets `name` if some command has not succeeded yet. */

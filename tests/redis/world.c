@@ -600,8 +600,9 @@ void world_check(struct world *w)
     assert_int_equal(world_rows(w, KEYS_SUB), elements);
     size_t idempotency_rows = world_rows(w, KEYS_IDEMPOTENCY);
     assert_int_equal(world_rows(w, KEYS_IDEMPOTENCY_EXPIRY), idempotency_rows);
-    size_t system =
-        world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) + world_rows(w, KEYS_JOB);
+    size_t system = world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) +
+                    world_rows(w, KEYS_JOB) + world_rows(w, KEYS_INDEX_CATALOG) +
+                    world_rows(w, KEYS_INDEX);
     size_t due = due_rows(w, KEYS_FIELD_EXPIRY); /* Some may belong to deleted keys. */
     assert_int_equal(metas + hidden + expiries + elements + due + 2 * idempotency_rows + system,
                      w->count);
