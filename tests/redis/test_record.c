@@ -257,6 +257,35 @@ TEST(a_huge_document_obeys_the_limits_of_the_view)
     fixture_deinit(&f);
 }
 
+/* None of these fields has a value, so the limit on values does not apply. */
+TEST(the_fields_of_a_document_share_one_limit_on_their_time)
+{
+    static const struct {
+        const char *definition;
+        enum record_result result;
+    } cases[] = {
+        {"ix ON JSON SCHEMA $.spaces AS a TAG $.nulls[0,0,0,0,0] AS b TAG", RECORD_INVALID},
+        {"ix ON JSON SCHEMA $.spaces AS a TAG $.nulls[0] AS b TAG", RECORD_BUILT},
+        {"ix ON JSON SCHEMA $.spaces AS a TAG $.spaces AS b TAG", RECORD_INVALID},
+        {"ix ON JSON SCHEMA $..[?count($..*)<0] AS a TAG", RECORD_INVALID}};
+    struct buf text = {0};
+    buf_printf(&text, "{\"spaces\":\"%*s\",\"nulls\":[[null", 3000000, "");
+    for (int i = 0; i < 100000; i++) buf_append_bytes(&text, BYTES(",null"));
+    buf_append_bytes(&text, BYTES("]]}"));
+    struct bytes set[] = {BYTES("json.set"), BYTES("k"), BYTES("$"), buf_bytes(&text)};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct fixture f;
+        fixture_init(&f, cases[i].definition);
+        f.w.unchecked = true;
+        assert_string_equal(world_run_args(&f.w, set, 4), "OK");
+        struct view *v = world_begin(&f.w);
+        v->work_max = 2 * RECORD_SCAN_NS_MAX, v->memory_max = SIZE_MAX;
+        assert_int_equal(build_in(&f, v, 0), cases[i].result);
+        fixture_deinit(&f);
+    }
+    buf_deinit(&text);
+}
+
 /* The strings have a common beginning, and end near the size at which terms are cut. */
 static struct bytes random_text(struct prng *r, size_t common, uint8_t *text)
 {

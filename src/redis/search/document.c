@@ -36,7 +36,7 @@ bool document_each(struct document *d, struct bytes source, const struct jpath *
 {
     struct view *v = d->view;
     if (d->object.type == OBJECT_JSON) {
-        struct jv_meter meter = json_view_meter(v);
+        struct jv_meter meter = d->meter ? *d->meter : json_view_meter(v);
         return (!path || jpath_select(path, d->root, &meter, each, ctx)) && !v->missed;
     }
     struct bytes value;
@@ -60,11 +60,16 @@ static bool keep_first(void *ctx, struct bytes value)
     return false;
 }
 
+static bool keep_first_not_null(void *ctx, struct bytes value)
+{
+    return jv_type_of(value) == JV_NULL || keep_first(ctx, value);
+}
+
 bool document_get(struct document *d, struct bytes source, const struct jpath *path,
                   struct bytes *value)
 {
     struct first_value first = {0};
-    bool complete = document_each(d, source, path, keep_first, &first);
+    bool complete = document_each(d, source, path, path ? keep_first_not_null : keep_first, &first);
     *value = first.value;
     return complete && first.found;
 }

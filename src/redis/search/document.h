@@ -17,8 +17,9 @@ struct document {
     int64_t now_ms;    /* hash fields that expire before this Unix time are absent */
     /* The earliest expiry time of the key and the hash fields read so far, or -1. */
     int64_t expire_ms;
-    struct buf scratch; /* private */
-    size_t charged;     /* private */
+    const struct jv_meter *meter; /* for paths; if it is NULL, they are charged to the view */
+    struct buf scratch;           /* private */
+    size_t charged;               /* private */
 };
 
 /* Opens the key `o`. Returns false if it is absent or not of the index's type. The caller must call
@@ -32,10 +33,10 @@ void document_close(struct document *d);
 
 /* Calls `each` for the value of the hash field `source`, or for each match of `path` in a JSON
  * document, including nulls. Pass the members of a schema_field, or a client's own name or path.
- * Also returns false if a regular expression in the path exceeded its limits. */
+ * Also returns false if the path exceeded its limits (JPATH_TOO_COSTLY). */
 bool document_each(struct document *d, struct bytes source, const struct jpath *path,
                    jpath_each *each, void *ctx);
-/* Sets *value to the first such value. Returns false if there is none. */
+/* Sets *value to the first such value that is not null. Returns false if there is none. */
 bool document_get(struct document *d, struct bytes source, const struct jpath *path,
                   struct bytes *value);
 /* Reads the f->vector.dimensions elements of a vector field. Returns false if the document has no

@@ -31,6 +31,7 @@ struct builder {
     const struct schema *s;
     struct record_parts *out;
     uint32_t values, words;
+    uint64_t scan_ns;
     size_t longest; /* the size of the longest string, for which out->word has been charged */
     bool invalid;
     /* The current field. out->section is empty until it has a value. */
@@ -53,6 +54,16 @@ static bool count_value(struct builder *b)
     _Static_assert(RECORD_VALUES_MAX == 250000, "the error names the limit");
     return ++b->values <= RECORD_VALUES_MAX ||
            reject(b, "exceeds the limit of 250000 words and values in a document");
+}
+
+/* Charges for work that need not yield a value, and that count_value therefore does not bound. */
+static bool charge_scan(void *ctx, uint64_t ns, size_t bytes)
+{
+    struct builder *b = ctx;
+    if (b->invalid) return false;
+    if ((b->scan_ns += ns) > RECORD_SCAN_NS_MAX && !MUTANT(record_scan_unbounded))
+        return reject(b, "exceeds the limit of about 5 MB of text or 60 ms of paths in a document");
+    return view_work(b->v, ns) && (!bytes || view_allocates(b->v, bytes));
 }
 
 static bool add_term(struct builder *b, const struct term *t, uint32_t position)
@@ -163,8 +174,7 @@ static bool add_string(struct builder *b, struct bytes text)
     if (b->f->no_index) return true;
     size_t growth = text.size > b->longest ? text.size - b->longest : 0;
     b->longest += growth;
-    if (!view_work(b->v, BYTE_NS * text.size) || !view_allocates(b->v, TEXT_FOLD_GROWTH * growth))
-        return false;
+    if (!charge_scan(b, BYTE_NS * text.size, TEXT_FOLD_GROWTH * growth)) return false;
     return b->f->type == FIELD_TAG ? add_tags(b, text) : add_words(b, text);
 }
 
@@ -197,11 +207,10 @@ static struct bytes scalar_text(struct bytes value)
 static bool add_json_scalar(struct builder *b, struct bytes value)
 {
     enum jv_type type = jv_type_of(value);
-    if (!view_work(b->v, FIELD_NS)) return false;
+    if (!charge_scan(b, FIELD_NS, 0)) return false;
     if (type == JV_NULL) return true;
     if (b->f->type == FIELD_NUMERIC)
-        return type == JV_INTEGER || type == JV_DOUBLE ? add_number(b, jv_number(value))
-                                                       : reject(b, "is not a number");
+        return jv_is_number(value) ? add_number(b, jv_number(value)) : reject(b, "is not a number");
     if (type == JV_STRING || (b->f->type == FIELD_TAG && (type == JV_TRUE || type == JV_FALSE)))
         return add_string(b, scalar_text(value));
     return reject(b, "is not a string");
@@ -306,6 +315,7 @@ enum record_result record_build(struct view *v, const struct schema *s, const st
     if (out->record.capacity > KEPT_BYTES_MAX) buf_deinit(&out->record);
     out->record.size = out->codes.size = out->error.size = 0;
     bool built = document_open(&d, v, s, o, now_ms);
+    d.meter = &(struct jv_meter){charge_scan, &b};
     for (uint32_t i = 0; built && i < s->field_count; i++) built = add_field(&b, &d, (uint8_t)i);
     if (built) put_head(&out->record, b.words, d.expire_ms);
     document_close(&d);

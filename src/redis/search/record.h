@@ -19,6 +19,9 @@
 
 /* A document with more tags, numbers, points and words than this is invalid. */
 #define RECORD_VALUES_MAX 250000
+/* A document is also invalid if evaluating its paths and reading its values has a higher estimated
+ * cost than this, for all fields together. That bounds the time of every write to the document. */
+#define RECORD_SCAN_NS_MAX 60000000
 /* The distance between the positions of words in different elements of a JSON array. */
 #define RECORD_POSITION_GAP 100
 
