@@ -204,6 +204,25 @@ TEST(fields_are_returned_in_the_form_of_the_dialect)
     pair_close(p);
 }
 
+TEST(a_query_in_another_language_finds_the_word_itself)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    EXPECT("FT.SEARCH ix trees NOCONTENT LANGUAGE german", "1 a");
+    pair_close(p);
+}
+
+TEST(a_vector_may_follow_a_null_among_the_matches_of_its_path)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix ON JSON SCHEMA $[*] AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 "
+           "DISTANCE_METRIC L2",
+           "OK");
+    EXPECT("JSON.SET a $ [null,[2]]", "OK");
+    EXPECT("FT.SEARCH ix '*=>[KNN 1 @v $q]' NOCONTENT " ORIGIN, "1 a");
+    pair_close(p);
+}
+
 TEST(errors_name_the_unsupported_syntax_or_the_limit)
 {
     struct pair *p = pair_open();
@@ -212,6 +231,8 @@ TEST(errors_name_the_unsupported_syntax_or_the_limit)
     FAILS("FT.SEARCH ix \"w'o?k'\" DIALECT 2", "wildcards");
     run(p, "HSET long t %0128d", 7);
     FAILS("FT.SEARCH ix @t:{*7}", "128 bytes or more");
+    FAILS("FT.SEARCH ix -@t:{*7}", "128 bytes or more");
+    FINDS(2, "@t:{*cat} -@n:[3 3] -(-@n:[0 9])", "1 a"); /* a scan, in which `long` cannot match */
     EXPECT("FT.SEARCH ix oak NOCONTENT SORTBY n SCORER TFIDF", "2 a b");
     FAILS("FT.SEARCH ix oak HIGHLIGHT", "'HIGHLIGHT'");
     FAILS("FT.SEARCH ix oak SCORER TFIDF", "SCORER TFIDF is not supported");

@@ -361,4 +361,18 @@ TEST(groups_send_partial_results_instead_of_documents)
     end(&f);
 }
 
+TEST(the_timeout_stops_the_loading_of_one_document)
+{
+    struct fixture f;
+    begin(&f, "ix ON JSON SCHEMA $.n NUMERIC");
+    add(&f, "[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0]");
+    f.limits.work_ns = 3000000;
+    expect_error(&f,
+                 "LOAD 9 $[?count($[?count($[?count($.*)>0])>0])<0] AS a "
+                 "$[?count($[?count($[?count($.*)>0])>0])<0] AS b "
+                 "$[?count($[?count($[?count($.*)>0])>0])<0] AS c TIMEOUT 1",
+                 "Timeout");
+    end(&f);
+}
+
 TEST_MAIN

@@ -26,7 +26,7 @@ static struct reader terms_of(struct matcher *m, uint8_t field)
 {
     struct reader terms = record_terms(m->record, field);
     uint64_t ns = NODE_NS + (uint64_t)field * 2 + reader_remaining(&terms) / BYTES_PER_NS;
-    if (!view_work(m->view, ns)) terms.at = terms.end;
+    if (!search_work(m->search, ns)) terms.at = terms.end;
     return terms;
 }
 
@@ -37,15 +37,16 @@ static bool next_in(struct reader *terms, const struct query_node *n, struct rec
     return false;
 }
 
+/* A cut term that may have the pattern gets the result that favours a match of the whole query. */
 static bool has_pattern(struct matcher *m, const struct query_node *n, struct bytes term)
 {
     struct bytes text = term_text(term), pattern = buf_bytes(&n->pattern);
     bool is_cut = term.size > TERM_TEXT_MAX;
     size_t from = n->is_suffix && text.size > pattern.size ? text.size - pattern.size : 0;
-    bool found = !(is_cut && n->is_suffix) && view_work(m->view, NODE_NS + text.size) &&
+    bool found = !(is_cut && n->is_suffix) && search_work(m->search, NODE_NS + text.size) &&
                  memmem(text.data + from, text.size - from, pattern.data, pattern.size);
     m->undecided |= is_cut && !found;
-    return found;
+    return found || (is_cut && !m->negated);
 }
 
 /* Reads the next term that a QUERY_TERMS node accepts. */
@@ -83,7 +84,7 @@ static bool has_listed_tag(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
     struct reader terms = terms_of(m, n->field);
-    while (record_next_term(&terms, &t) && view_work(m->view, LOOKUP_NS))
+    while (record_next_term(&terms, &t) && search_work(m->search, LOOKUP_NS))
         if (bsearch(&t.term, n->tags.data, n->tags.size / sizeof t.term, sizeof t.term,
                     query_compare_terms))
             return true;
@@ -94,7 +95,7 @@ static bool matches_circle(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
     struct reader terms = terms_of(m, n->field);
-    while (record_next_term(&terms, &t) && view_work(m->view, POINT_NS))
+    while (record_next_term(&terms, &t) && search_work(m->search, POINT_NS))
         if (geohash_distance(n->center, term_point(t.term)) <= n->radius) return true;
     return false;
 }
@@ -137,7 +138,7 @@ static uint64_t place_at(const struct matcher *m, const struct cursor *c)
 static void add_places(struct matcher *m, uint8_t field, struct bytes positions)
 {
     uint64_t place = (uint64_t)field << 32;
-    if (!view_work(m->view, positions.size * POSITION_NS) ||
+    if (!search_work(m->search, positions.size * POSITION_NS) ||
         !view_allocates(m->view, positions.size * sizeof place))
         return;
     size_t end = m->positions.size + positions.size * sizeof place;
@@ -154,7 +155,7 @@ static void add_places_of_stem(struct matcher *m, const struct query_node *n)
     struct record_term t;
     struct term stem;
     struct reader terms = terms_of(m, n->field);
-    while (record_next_term(&terms, &t) && view_work(m->view, STEM_NS)) {
+    while (record_next_term(&terms, &t) && search_work(m->search, STEM_NS)) {
         term_of_text(text_stem(&m->query->stemmer, m->schema->language, term_text(t.term)), &stem);
         if (bytes_equal(term_bytes(&stem), n->lo) && !bytes_equal(t.term, n->lo))
             add_places(m, n->field, t.positions);
@@ -164,7 +165,8 @@ static void add_places_of_stem(struct matcher *m, const struct query_node *n)
 static void collect_places(struct matcher *m, const struct query_node *n)
 {
     struct record_term t;
-    if (!view_work(m->view, NODE_NS) || n->kind == QUERY_NOT || n->kind == QUERY_OPTIONAL) return;
+    if (!search_work(m->search, NODE_NS) || n->kind == QUERY_NOT || n->kind == QUERY_OPTIONAL)
+        return;
     for (const struct query_node *c = n->child; c; c = c->next) collect_places(m, c);
     if (n->kind != QUERY_TERMS || n->form < QUERY_STEM) return;
     for (struct reader terms = terms_of(m, n->field); next_accepted(m, &terms, n, &t);) {
@@ -189,7 +191,7 @@ static bool are_near(uint64_t first, uint64_t last, size_t words, uint32_t slop)
 /* For each place of the first operand, takes the earliest following place of each other one. */
 static bool has_sequence(struct matcher *m, struct cursor *c, size_t count, uint32_t slop)
 {
-    for (; c[0].at < c[0].end && view_work(m->view, count * 5); c[0].at++) {
+    for (; c[0].at < c[0].end && search_work(m->search, count * 5); c[0].at++) {
         for (size_t i = 1; i < count; i++) {
             while (c[i].at < c[i].end && place_at(m, &c[i]) <= place_at(m, &c[i - 1])) c[i].at++;
             if (c[i].at == c[i].end) return false;
@@ -202,7 +204,7 @@ static bool has_sequence(struct matcher *m, struct cursor *c, size_t count, uint
 /* Slides a window that has one place of each operand. */
 static bool has_window(struct matcher *m, struct cursor *c, size_t count, uint32_t slop)
 {
-    while (view_work(m->view, count * 5)) {
+    while (search_work(m->search, count * 5)) {
         struct cursor *first = c, *last = c;
         for (size_t i = 1; i < count; i++) {
             if (place_at(m, &c[i]) < place_at(m, first)) first = &c[i];
@@ -253,6 +255,15 @@ static bool matches_any(struct matcher *m, const struct query_node *n, double *s
     return found;
 }
 
+static bool matches_negation(struct matcher *m, const struct query_node *n)
+{
+    double ignored = 0;
+    m->negated = !m->negated;
+    bool found = matches(m, n->child, &ignored);
+    m->negated = !m->negated;
+    return !found;
+}
+
 static bool matches_vector(struct matcher *m, const struct query_node *n)
 {
     const struct keyed *item = doc_set_find(&m->in_range[n->index], m->key);
@@ -263,12 +274,11 @@ static bool matches_vector(struct matcher *m, const struct query_node *n)
 
 static bool matches_node(struct matcher *m, const struct query_node *n, double *score)
 {
-    double ignored = 0;
     switch ((enum query_kind)n->kind) {
     case QUERY_ALL: return true;
     case QUERY_AND: return matches_all(m, n, score);
     case QUERY_OR: return n->tags.size ? has_listed_tag(m, n) : matches_any(m, n, score);
-    case QUERY_NOT: return !matches(m, n->child, &ignored);
+    case QUERY_NOT: return matches_negation(m, n);
     case QUERY_OPTIONAL: return (void)matches_any(m, n, score), true;
     case QUERY_TERMS: return frequency(m, n) > 0;
     case QUERY_WORD: return matches_word(m, n, score);
@@ -283,7 +293,7 @@ static bool matches_node(struct matcher *m, const struct query_node *n, double *
 static bool matches(struct matcher *m, const struct query_node *n, double *sum)
 {
     double score = 0;
-    if (!view_work(m->view, NODE_NS) || !matches_node(m, n, &score)) return false;
+    if (!search_work(m->search, NODE_NS) || !matches_node(m, n, &score)) return false;
     if (n->weight > 0) *sum += n->weight * score;
     return true;
 }

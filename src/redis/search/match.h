@@ -11,9 +11,11 @@
 #include "redis/search/doc_set.h"
 #include "redis/search/query.h"
 #include "redis/search/record.h"
+#include "redis/search/search.h"
 
 /* The caller sets the fields up to `in_range`, and zeroes the others. */
 struct matcher {
+    struct search *search; /* for its TIMEOUT */
     struct view *view;
     const struct schema *schema;
     struct query *query;
@@ -25,14 +27,17 @@ struct matcher {
     struct doc_set in_range[QUERY_VECTORS_MAX];
     /* The results of match_record. A distance is NAN unless its VECTOR_RANGE has matched. */
     double score, distance[QUERY_VECTORS_MAX];
-    bool undecided;           /* a pattern met a term that has only the beginning of its text */
-    struct bytes key, record; /* private */
+    /* A pattern met a term that has only the beginning of its text, so a match is uncertain. A
+     * mismatch is still certain. */
+    bool undecided;
+    bool negated;                  /* private */
+    struct bytes key, record;      /* private */
     struct buf positions, cursors; /* private */
 };
 void matcher_deinit(struct matcher *m);
 
-/* Returns true if the document matches the query's root. Charges the view, and returns false after
- * a refusal. */
+/* Returns true if the document matches the query's root. Charges the search. The result is
+ * meaningless once that has failed or was refused. */
 bool match_record(struct matcher *m, struct bytes key, struct bytes record);
 /* Returns true if the record has a posting in one of the ranges of a QUERY_WORD node. */
 bool match_has_posting(const struct query_node *word, struct bytes record);

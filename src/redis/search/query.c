@@ -280,6 +280,10 @@ static struct query_node *word_node(struct parser *p, enum query_form form)
         bool exact = form == QUERY_STEM && p->schema->field[i].no_stem;
         parser_add(n,
                    parser_text_terms(p, (int)i, exact ? word : stem, exact ? QUERY_EXACT : form));
+        /* The documents have the stems of another language, so this one may miss the word itself.
+         */
+        if (!exact && q->language != p->schema->language && !bytes_equal(stem, word))
+            parser_add(n, parser_text_terms(p, (int)i, word, QUERY_EXACT));
     }
     return n;
 }

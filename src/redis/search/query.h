@@ -25,7 +25,7 @@ enum query_kind {
     QUERY_NOT,
     QUERY_OPTIONAL, /* matches everything, and adds its child's score */
     QUERY_TERMS,    /* the field has a term in [lo, hi) */
-    QUERY_WORD,     /* a word or prefix, with one QUERY_TERMS child for each TEXT field */
+    QUERY_WORD,     /* a word or prefix, with QUERY_TERMS children for each TEXT field */
     QUERY_GEO,      /* its QUERY_TERMS children cover the circle */
     QUERY_MISSING,
     QUERY_VECTOR, /* VECTOR_RANGE */

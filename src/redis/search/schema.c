@@ -330,8 +330,7 @@ void schema_free(struct schema *s)
 {
     struct owned_schema *owned = (struct owned_schema *)s;
     if (!s) return;
-    for (uint32_t i = 0; i < s->field_count; i++)
-        if (s->field[i].path) jpath_free(s->field[i].path);
+    for (uint32_t i = 0; i < s->field_count; i++) jpath_free(s->field[i].path);
     buf_deinit(&owned->fields);
     buf_deinit(&owned->stop_words);
     buf_deinit(&owned->stop_text);

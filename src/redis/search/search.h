@@ -19,7 +19,7 @@
 #include "redis/search/schema.h"
 
 #define SEARCH_DISTANCES_MAX 4       /* vector clauses in one query */
-#define SEARCH_LIMIT_MAX     1000000 /* the largest offset plus limit, as in RediSearch */
+#define SEARCH_LIMIT_MAX     1000000 /* the largest offset, and the largest limit */
 
 /* The numbers are sent between nodes. */
 enum search_command { SEARCH_FT_SEARCH, SEARCH_FT_AGGREGATE, SEARCH_COMMANDS };

@@ -147,7 +147,7 @@ static bool open_group(struct group_search *g, struct bytes request, bool overla
     if (!decode_request(request, q)) return search_fail_malformed(s);
     if (!view_work(g->view, 5000 + q->definition.size * 20)) return false;
     s->schema = g->schema = schema_parse(q->definition, &g->run.error);
-    g->matcher = (struct matcher){g->view, g->schema, &g->run.query};
+    g->matcher = (struct matcher){s, g->view, g->schema, &g->run.query};
     if (!g->schema || !doc_set_read(g->view, &g->changed, q->changed)) return false;
     if (q->args.size && !(decode_args(s, q->args) && search_run_parse(&g->run))) return false;
     if (!overlay && !catalog_read_local(g->view, &catalog)) return false;
@@ -259,14 +259,13 @@ static bool examine(struct group_search *g, struct bytes key, struct bytes recor
 {
     struct matcher *m = &g->matcher;
     if (has_stopped(g) || !is_visible(g, key, &record)) return false;
-    bool matches = match_record(m, key, record);
+    if (!match_record(m, key, record)) return false;
     if (m->undecided)
         return search_fail(
             &g->run.search,
             "ERR a pattern that begins with * cannot be compared with the key '%.*s', "
             "which has a word or tag of %d bytes or more",
             SEARCH_SHOWN(key), TERM_TEXT_MAX);
-    if (!matches) return false;
     if (g->run.query.knn && !record_has_field(record, g->run.query.knn->field)) return false;
     double score = g->run.document_scores ? 1 : m->score;
     *hit = (struct search_hit){key, record, g->schema->score > 0 ? g->schema->score * score : 0};

@@ -164,7 +164,8 @@ bool search_load(struct search *s, const struct search_hit *hit, const struct se
     struct loader l = {s, f, text, number};
     *found = f->distance >= 0 && !isnan(hit->distance[f->distance]);
     if (*found) put_number(text, hit->distance[f->distance], number);
-    if (!view_work(s->view, NUMBER_NS) || f->distance >= 0) return !s->view->missed;
+    if (!search_work(s, NUMBER_NS)) return false;
+    if (f->distance >= 0) return true;
 
     struct document *d = open_document(s, hit->key);
     if (!d) return false;

@@ -92,9 +92,7 @@ bool vector_from_json(const struct vector_spec *spec, struct bytes array, float 
     if (jv_type_of(array) != JV_ARRAY || jv_count(array) != spec->dimensions) return false;
     for (uint32_t i = 0; i < spec->dimensions; i++) {
         struct bytes element = jv_at(array, i);
-        enum jv_type type = jv_type_of(element);
-        if (type != JV_INTEGER && type != JV_DOUBLE) return false;
-        if (!narrow(jv_number(element), &out[i])) return false;
+        if (!jv_is_number(element) || !narrow(jv_number(element), &out[i])) return false;
     }
     return true;
 }
