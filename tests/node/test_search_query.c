@@ -208,7 +208,7 @@ TEST(a_query_in_another_language_finds_the_word_itself)
 {
     struct pair *p = pair_open();
     add_trees(p);
-    EXPECT("FT.SEARCH ix trees NOCONTENT LANGUAGE german", "1 a");
+    EXPECT("FT.SEARCH ix pine NOCONTENT LANGUAGE spanish", "1 c");
     pair_close(p);
 }
 
