@@ -48,6 +48,7 @@ struct offload {
     struct txn_id id;             /* owner of its locks; seq 0: the command is a read */
     struct offload_result result; /* view is NULL until the result is ready */
     uint64_t after_position;
+    uint64_t token;            /* for a LOCK: that of its transaction when after_position was set */
     struct layers_pin *state;  /* NULL until after_position is applied */
     struct leader_hold *holds; /* the features' state that belongs to `state` */
     struct reply_barrier barrier;
@@ -521,6 +522,18 @@ static void pin_state(struct offload *a, struct group *g)
     }
 }
 
+/* A waiting LOCK takes its locks again if it has lost them. The state must then also include the
+ * writes that were made in between. */
+static void follow_token(struct offload *a, const struct group *g)
+{
+    struct txn_id id;
+    const struct lock_owner *o =
+        txn_get_id(a->r->args.v[2], &id) ? locks_find(&g->locks, id) : NULL;
+    if (!o || o->token == a->token) return;
+    a->token = o->token;
+    a->after_position = g->shard->written_high;
+}
+
 bool offload_step(struct request *r, struct group *g)
 {
     struct offload *a = r->offload.state;
@@ -536,6 +549,7 @@ bool offload_step(struct request *r, struct group *g)
         a->needs_more_locks = false;
         a->after_position = g->shard->written_high;
     }
+    if (r->command->kind == CMD_IS_LOCK) follow_token(a, g);
     if (g->shard->applied < a->after_position) return true;
     pin_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
