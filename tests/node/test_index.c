@@ -780,6 +780,26 @@ TEST(the_commands_need_permission_for_all_keys_of_the_prefixes)
     tear_down(&f);
 }
 
+TEST(one_selector_must_allow_both_the_command_and_the_keys)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.CREATE twin PREFIX 1 d: SCHEMA n NUMERIC", OK);
+    add_documents(&f, "d:", 1);
+    client_check(f.k, "ACL SETUSER u on >secret +@all ~own:* \"(~d:* +incr +ft.search|twin)\"", OK);
+    client_check(f.k, "AUTH u secret", OK);
+    expect_reply(&f, "FT.SEARCH twin *", "d:0");
+    expect_reply(&f, "FT.SEARCH ix *", "covers 'd:*'");
+    expect_reply(&f, "FT.AGGREGATE twin *", "-NOPERM");
+    expect_reply(&f, "FT.INFO ix", "-NOPERM");
+    expect_reply(&f, "FT._LIST DUMP", "-NOPERM");
+    expect_reply(&f, "FT.CREATE other PREFIX 1 d: SCHEMA n NUMERIC", "-NOPERM");
+    expect_reply(&f, "FT.DROPINDEX ix DD", "-NOPERM");
+    expect_reply(&f, "EVAL \"return redis.call('ft.dropindex', 'ix', 'dd')\" 0", "-NOPERM");
+    tear_down(&f);
+}
+
 TEST(the_number_of_indexes_is_limited_and_dropped_ones_make_room)
 {
     struct fixture f;

@@ -159,18 +159,33 @@ struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id)
     return catalog_schema(v, &e);
 }
 
-bool catalog_permits(struct view *v, const struct schema *s, bool writes, struct reply *out)
+/* Returns true if the user has the access `need` to all prefixes. Otherwise sets *denied to one. */
+static bool covers_prefixes(const struct user *u, const struct schema *s, unsigned need,
+                            struct bytes *denied)
 {
-    unsigned need = writes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ;
-    for (struct reader r = reader_of(s->prefixes); v->user && reader_remaining(&r);) {
-        struct bytes prefix = reader_blob(&r);
-        if (user_may_access_prefix(v->user, need, prefix) || MUTANT(index_ignores_acl)) continue;
-        reply_errorf(out,
-                     "NOPERM User %s has no permissions to %s all keys of the index; it needs a "
-                     "key pattern that covers '%.*s*'",
-                     v->user->name, writes ? "read and write" : "read", (int)prefix.size,
-                     (const char *)prefix.data);
-        return false;
+    for (struct reader r = reader_of(s->prefixes); reader_remaining(&r);) {
+        *denied = reader_blob(&r);
+        if (!user_may_access_prefix(u, need, *denied)) return false;
     }
     return true;
+}
+
+bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s, bool writes,
+                     struct reply *out)
+{
+    if (!v->user || MUTANT(index_ignores_acl)) return true;
+    const struct command *c = command_find(a, NULL);
+    struct bytes prefix = BYTES("");
+    for (uint32_t i = 0; i < v->user->selectors; i++) {
+        struct user one = {.selector = &v->user->selector[i], .selectors = 1};
+        if (user_check_command(&one, c, a, 0).kind && !MUTANT(index_mixes_selectors)) continue;
+        if (covers_prefixes(&one, s, writes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, &prefix))
+            return true;
+    }
+    reply_errorf(out,
+                 "NOPERM User %s has no permissions to %s all keys of the index; it needs a key "
+                 "pattern that covers '%.*s*'",
+                 v->user->name, writes ? "read and write" : "read", (int)prefix.size,
+                 (const char *)prefix.data);
+    return false;
 }

@@ -65,8 +65,10 @@ struct schema *catalog_schema(struct view *v, const struct catalog_entry *e);
  * not set, the index does not exist. */
 struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id);
 
-/* Returns true if v->user may read every key that begins with one of the index's prefixes, and also
- * write it if `writes` is set. Otherwise writes a NOPERM error. */
-bool catalog_permits(struct view *v, const struct schema *s, bool writes, struct reply *out);
+/* Returns true if one selector of v->user allows the command `a`, and allows reading every key that
+ * begins with one of the index's prefixes, and also writing it if `writes` is set. Otherwise writes
+ * a NOPERM error. */
+bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s, bool writes,
+                     struct reply *out);
 
 #endif

@@ -55,13 +55,14 @@ static bool add_index(const struct view *v, const struct catalog *c, const struc
     return count <= CATALOG_INDEXES_MAX && row->size <= CATALOG_BYTES_MAX;
 }
 
-static void create(struct view *v, const struct schema *s, struct reply *out)
+static void create(struct view *v, const struct cmd_args *a, const struct schema *s,
+                   struct reply *out)
 {
     struct catalog c;
     struct catalog_entry e;
     struct buf row = {0};
     if (v->db) return reply_error(out, "Cannot create index on db != 0");
-    if (!catalog_permits(v, s, true, out) || !catalog_read(v, &c)) return;
+    if (!catalog_permits(v, a, s, true, out) || !catalog_read(v, &c)) return;
     if (catalog_find(&c, s->name, &e)) return reply_error(out, "Index already exists");
     if (c.next_id > INT32_MAX)
         return reply_error(out, "ERR the cluster has used all its index ids; export the data to a "
@@ -85,7 +86,7 @@ void ft_create(struct view *v, const struct cmd_args *a, struct reply *out)
                  bytes_of(a->v[i].data,
                           a->v[i].size < SCHEMA_BYTES_MAX ? a->v[i].size : SCHEMA_BYTES_MAX));
     struct schema *s = schema_parse(buf_bytes(&definition), &error);
-    s ? create(v, s, out) : reply_error_bytes(out, buf_bytes(&error));
+    s ? create(v, a, s, out) : reply_error_bytes(out, buf_bytes(&error));
     schema_free(s);
     buf_deinit(&definition), buf_deinit(&error);
 }
@@ -118,7 +119,8 @@ void ft_purge(struct view *v, const struct cmd_args *a, struct reply *out)
 }
 
 /* Replies with the records that a dump file has for the indexes. */
-static void reply_dump(struct view *v, const struct catalog *c, struct reply *out)
+static void reply_dump(struct view *v, const struct cmd_args *a, const struct catalog *c,
+                       struct reply *out)
 {
     struct catalog_entry e;
     struct buf records = {0};
@@ -126,7 +128,7 @@ static void reply_dump(struct view *v, const struct catalog *c, struct reply *ou
     for (struct reader r = reader_of(c->entries); permitted && catalog_next(&r, &e);) {
         if (e.dropped_ms) continue;
         struct schema *s = catalog_schema(v, &e);
-        permitted = s && catalog_permits(v, s, false, out);
+        permitted = s && catalog_permits(v, a, s, false, out);
         if (s) schema_free(s);
         rdb_put_index(&records, e.definition);
     }
@@ -142,7 +144,7 @@ void ft_list(struct view *v, const struct cmd_args *a, struct reply *out)
     if (a->count > 2 || (a->count == 2 && !bytes_equal_nocase(a->v[1], "dump")))
         return reply_error(out, ERR_SYNTAX);
     if (!catalog_read(v, &c)) return;
-    if (a->count == 2) return reply_dump(v, &c, out);
+    if (a->count == 2) return reply_dump(v, a, &c, out);
     for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) count += !e.dropped_ms;
     reply_set(out, count);
     for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);)
@@ -222,14 +224,14 @@ static void state_deinit(struct view *v, struct index_state *s)
 }
 
 /* Returns false after a miss, or after an error reply. */
-static bool state_open(struct view *v, struct bytes name, const char *unknown, bool writes,
+static bool state_open(struct view *v, const struct cmd_args *a, const char *unknown, bool writes,
                        struct index_state *s, struct reply *out)
 {
     struct catalog c;
     if (!catalog_read(v, &c)) return false;
-    if (!catalog_find(&c, name, &s->entry)) return reply_error(out, unknown), false;
+    if (!catalog_find(&c, a->v[1], &s->entry)) return reply_error(out, unknown), false;
     s->schema = catalog_schema(v, &s->entry);
-    return s->schema && catalog_permits(v, s->schema, writes, out) &&
+    return s->schema && catalog_permits(v, a, s->schema, writes, out) &&
            doc_set_add_changes(v, &s->changed, s->schema);
 }
 
@@ -321,7 +323,7 @@ void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
     bool deletes = a->count > 2 && a->v[2].size; /* older redis-py sends an empty argument */
     if (a->count > 3 || (deletes && !bytes_equal_nocase(a->v[2], "dd")))
         return reply_error(out, ERR_SYNTAX);
-    if (state_open(v, a->v[1], "Unknown Index name", true, &s, out) &&
+    if (state_open(v, a, "Unknown Index name", true, &s, out) &&
         (!deletes || delete_documents(v, &s, out)))
         drop(v, s.entry.id, 0, out);
     state_deinit(v, &s);
@@ -480,8 +482,8 @@ static bool count_own_writes(struct view *v, struct index_state *s)
 void ft_info(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct index_state s = {0};
-    if (state_open(v, a->v[1], "Unknown index name", false, &s, out) &&
-        state_read(v, &s, false, true) && count_own_writes(v, &s)) {
+    if (state_open(v, a, "Unknown index name", false, &s, out) && state_read(v, &s, false, true) &&
+        count_own_writes(v, &s)) {
         int64_t age_ms = v->now_ms - s.entry.created_ms;
         if (s.counts.slots_pending && age_ms < INFO_WAIT_MS && age_ms > -INFO_WAIT_MS &&
             may_wait(v))

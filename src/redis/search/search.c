@@ -276,7 +276,7 @@ void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
     }
     r->search.schema = schema;
     r->request.definition = schema->definition;
-    if (check_primary(v, out) && catalog_permits(v, schema, false, out) && search_run_parse(r) &&
+    if (check_primary(v, out) && catalog_permits(v, a, schema, false, out) && search_run_parse(r) &&
         encode_args(&c) && list_changed_keys(&c) && count_documents(&c) &&
         collect_hits(&c, &c.hits))
         (void)r->ops->reply(&r->search, r->state, out);
