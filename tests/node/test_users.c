@@ -339,6 +339,21 @@ static void keep_audit_line(void *ctx, struct bytes line)
     buf_append_bytes(&last_audit_line, line);
 }
 
+TEST(the_audit_log_names_a_searched_index_and_records_every_drop)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~* +@all audit=reads"), *k = ann(&c, 0);
+    c.member[0].node->config.callbacks.audit = keep_audit_line;
+    expect_prefix(admin, "FT.CREATE ix SCHEMA t TEXT", OK);
+    expect_prefix(k, "FT.SEARCH ix secret", "*1");
+    assert_true(
+        bytes_glob(BYTES("*read*FT.SEARCH\",\"ix\"]*"), buf_bytes(&last_audit_line), false));
+    expect_prefix(k, "FT.DROPINDEX ix DD", OK);
+    assert_true(
+        bytes_glob(BYTES("*admin*FT.DROPINDEX*ix*DD*"), buf_bytes(&last_audit_line), false));
+    cluster_deinit(&c);
+}
+
 TEST(an_audit_line_is_ascii_json_for_any_bytes_in_a_key)
 {
     struct cluster c;

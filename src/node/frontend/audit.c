@@ -2,6 +2,7 @@
  * of this node's clients after admission, and never a password. */
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
+#include "redis/search/manage.h"
 
 #include <jansson.h>
 
@@ -91,6 +92,7 @@ static bool is_administrative(const struct command *cmd)
     bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
     for (size_t i = 0; is_job && i < sizeof job_commands / sizeof *job_commands; i++)
         if (strcmp(cmd->name, job_commands[i]) == 0) return true;
+    if (cmd->fn == ft_dropindex) return true; /* like a flush, it may delete keys in all groups */
     return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
            cmd->kind == CMD_IS_SCRIPT_FLUSH || acl_required_global_access(cmd);
 }
@@ -111,7 +113,8 @@ static void record(struct node *n, const struct client *c, const struct user *u,
     const char *event = all_args ? "admin" : writes ? "write" : "read";
     json_t *args = json_array();
     all_args |= cmd->flags & CMD_UNDECLARED_KEYS; /* its patterns name keys */
-    for (uint32_t i = 0; i < (all_args ? a->count : cmd->parent ? 2 : 1); i++)
+    bool names_index = cmd->fanout == CMD_FANOUT_SCATTER && a->count > 1;
+    for (uint32_t i = 0; i < (all_args ? a->count : cmd->parent || names_index ? 2 : 1); i++)
         put_arg(args, acl_redact_argument(cmd, a, i));
     if (!all_args) (void)command_keys(cmd, a, put_arg, args);
     write_line(n, c, u, db, event, args);
