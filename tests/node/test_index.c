@@ -433,6 +433,31 @@ TEST(a_deletion_whose_rows_do_not_fit_starts_a_backfill)
     tear_down(&f);
 }
 
+/* Returns the number of slots that the only group has yet to backfill. */
+static uint32_t slots_pending_in(struct fixture *f)
+{
+    (void)call(f, "FT.INFO ix");
+    return (uint32_t)((1 - atof(strchr(reply_part_after(f, "percent_indexed\r\n"), '\n'))) * 16384);
+}
+
+TEST(a_write_that_would_outlast_the_lease_is_indexed_by_a_backfill_of_nearby_slots)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 2);
+    client_check(f.k, CREATE, OK);
+    add_documents(&f, "d:", 400);
+    cluster_run(&f.c, 1100); /* FT.INFO no longer waits */
+    expect_reply(&f,
+                 "EVAL \"for _, k in pairs{'d:{a}', 'd:{b}'} do "
+                 "redis.call('hset', k, 'x', ('oak '):rep(90000)) end return 7\" 0",
+                 ":7");
+    assert_in_range(slots_pending_in(&f), 1, 2 * ROWS_ANCHOR_SLOTS + 1);
+    expect_reply(&f, "INFO search", "search_backfill_restarts:1\r");
+    expect_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":402\r");
+    check(&f);
+    tear_down(&f);
+}
+
 /* ---- backfills ---- */
 
 TEST(a_small_database_is_indexed_within_milliseconds)

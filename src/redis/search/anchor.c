@@ -66,12 +66,12 @@ void anchor_store(struct index_rows *r, const struct anchor *a)
     view_put(r->view, bytes_of(r->row.data, ROW_HEAD), keys_suffix(buf_bytes(&r->row), ROW_HEAD));
 }
 
-/* A moving anchor and the previous one always restart together. The latter then deletes the rows
- * that have not been moved. */
-bool anchors_begin(struct index_rows *r, bool again)
+/* A moving anchor and the previous one always restart together, because they are in one block. The
+ * latter then deletes the rows that have not been moved. */
+bool anchors_begin(struct index_rows *r, uint32_t blocks)
 {
     for (struct anchor a = {.end = r->view->slot_lo}; anchor_next(r, &a);) {
-        if (a.stored && !again) continue;
+        if (a.stored && !(blocks & anchor_block_of(a.slot))) continue;
         restart(&a);
         anchor_store(r, &a);
     }
@@ -107,9 +107,10 @@ static void divide(struct index_rows *r, struct anchor *a, uint16_t slot)
 bool anchors_prepare_split(struct index_rows *r, uint16_t slot, bool may_wait)
 {
     struct anchor a;
-    if (!anchors_begin(r, false) || !anchor_find(r, slot, &a)) return false;
+    if (!anchors_begin(r, ANCHOR_NO_BLOCKS) || !anchor_find(r, slot, &a)) return false;
     if (a.slot == slot && (a.phase != ANCHOR_MOVING || MUTANT(split_before_move))) return true;
-    if (may_wait ? !are_ready(r) : !anchors_begin(r, true) || !anchor_find(r, slot, &a))
+    if (may_wait ? !are_ready(r)
+                 : !anchors_begin(r, ANCHOR_ALL_BLOCKS) || !anchor_find(r, slot, &a))
         return false;
     if (a.slot < slot) divide(r, &a, slot);
     return false;

@@ -46,8 +46,16 @@ bool anchor_next(struct index_rows *r, struct anchor *a);
 bool anchor_find(struct index_rows *r, uint16_t slot, struct anchor *out);
 void anchor_store(struct index_rows *r, const struct anchor *a);
 
-/* Stores the states that are not stored yet. With `again`, begins a new backfill of all anchors. */
-bool anchors_begin(struct index_rows *r, bool again);
+/* A set of blocks, each of which has ROWS_ANCHOR_SLOTS slots. No anchor spans two blocks. */
+#define ANCHOR_NO_BLOCKS  0u
+#define ANCHOR_ALL_BLOCKS UINT32_MAX
+static inline uint32_t anchor_block_of(uint16_t slot)
+{
+    return 1u << slot / ROWS_ANCHOR_SLOTS;
+}
+
+/* Stores the states that are not stored yet, and begins a new backfill of these blocks. */
+bool anchors_begin(struct index_rows *r, uint32_t blocks);
 /* Declares the backfill of all anchors complete. It is meant for models of the rows in tests. */
 bool anchors_mark_ready(struct index_rows *r);
 /* Takes the next step towards a split at `slot`, and returns true if the rows permit the split.

@@ -137,7 +137,7 @@ bool index_page_write(struct index_rows *r, const struct index_page *p,
                       bool (*refreshed)(void *ctx, struct bytes key), void *ctx)
 {
     struct anchor a;
-    if (!anchors_begin(r, false)) return false;
+    if (!anchors_begin(r, ANCHOR_NO_BLOCKS)) return false;
     for (struct reader in = reader_of(buf_bytes(&p->changes)); reader_remaining(&in);) {
         bool foreign = reader_u8(&in);
         struct rows_change c = {.key = reader_blob(&in)};

@@ -393,7 +393,7 @@ bool rows_plan(struct index_rows *r, const struct anchor *a, const struct object
 /* All states are stored together, so that they have one fingerprint and leave no gap. */
 static bool write_planned(struct index_rows *r, const struct anchor *a, const struct rows_change *c)
 {
-    return (a->stored || anchors_begin(r, false)) && rows_write(r, c);
+    return (a->stored || anchors_begin(r, ANCHOR_NO_BLOCKS)) && rows_write(r, c);
 }
 
 bool rows_update(struct index_rows *r, struct bytes key, const struct record_parts *parts)

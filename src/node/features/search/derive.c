@@ -6,8 +6,9 @@
 
 #include <stdlib.h>
 
-/* If indexing one evaluation would take longer than this, a backfill does it instead. */
-#define WORK_NS_MAX       500000000
+/* If indexing one evaluation would take longer than this, a backfill does it instead. The event
+ * loop also has to log and apply the rows, and all of that must take much less than a lease. */
+#define WORK_NS_MAX       100000000
 #define SCRATCH_BYTES_MAX (1u << 20)
 
 struct derivation {
@@ -84,13 +85,22 @@ static void refresh(struct index_rows *r, struct record_parts *parts, struct byt
     *adds |= exists;
 }
 
+static uint32_t changed_blocks(const struct derivation *d, const struct search_index *x)
+{
+    uint32_t blocks = ANCHOR_NO_BLOCKS;
+    for (size_t i = 0; i < d->count && !(blocks && MUTANT(index_defers_one_block)); i++)
+        if (covers(x, keys_suffix(d->row[i], KEYS_META_HEAD)))
+            blocks |= anchor_block_of(be16_get(d->row[i].data));
+    return blocks;
+}
+
 /* Searches then wait until a backfill has found the changes. */
 static void defer(const struct derivation *d, struct search_index *x, struct view_mark before)
 {
     struct group *g = d->group->group;
     view_rewind(d->view, before);
     if (d->mode == DERIVE_PREVIEW || MUTANT(index_overflows_silently) ||
-        !anchors_begin(search_rows(g->node, x, d->view), true))
+        !anchors_begin(search_rows(g->node, x, d->view), changed_blocks(d, x)))
         return;
     bool was_ready = x->schema && !x->unfinished;
     backfill_restart(d->group, x);
@@ -98,7 +108,7 @@ static void defer(const struct derivation *d, struct search_index *x, struct vie
     if (!was_ready) return;
     node_log(g->node, LOG_LEVEL_WARN,
              "group %u: a write changed too much to be indexed at once; searches wait until the "
-             "index with id %u has checked all keys of the group",
+             "index with id %u has checked the keys in nearby slots",
              g->id, x->id);
 }
 

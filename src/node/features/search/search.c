@@ -159,8 +159,8 @@ static void prepare_reshape(void *ctx, struct view *v)
         struct index_rows *rows = search_rows(s->group->node, x, v);
         size_t before = v->effects.size;
         bool may_wait = x->schema && !search_is_standby(s->group);
-        r->ready &=
-            r->at ? anchors_prepare_split(rows, r->at, may_wait) : anchors_begin(rows, false);
+        r->ready &= r->at ? anchors_prepare_split(rows, r->at, may_wait)
+                          : anchors_begin(rows, ANCHOR_NO_BLOCKS);
         if (v->effects.size > before) backfill_restart(s, x);
     }
 }
