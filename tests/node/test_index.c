@@ -813,6 +813,7 @@ TEST(one_selector_must_allow_both_the_command_and_the_keys)
     client_check(f.k, "FT.CREATE twin PREFIX 1 d: SCHEMA n NUMERIC", OK);
     add_documents(&f, "d:", 1);
     client_check(f.k, "ACL SETUSER u on >secret +@all ~own:* \"(~d:* +incr +ft.search|twin)\"", OK);
+    expect_reply(&f, "ACL SETUSER u -ft.search|ix", "-ERR"); /* it would prohibit nothing */
     client_check(f.k, "AUTH u secret", OK);
     expect_reply(&f, "FT.SEARCH twin *", "d:0");
     expect_reply(&f, "FT.SEARCH ix *", "covers 'd:*'");

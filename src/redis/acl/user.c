@@ -92,6 +92,15 @@ static void record_rule(struct buf *rules, struct bytes rule)
     buf_blob(rules, rule);
 }
 
+/* Returns true if the rule has the form "+command|word", and the command has no subcommands. */
+static bool has_first_arg(const char *rule)
+{
+    char name[COMMAND_NAME_MAX] = "";
+    size_t size = strcspn(rule + 1, "|");
+    const struct command *c = rule[1 + size] ? command_named(memcpy(name, rule + 1, size)) : NULL;
+    return c && !(c->flags & CMD_CONTAINER);
+}
+
 /* Returns true if the rule names a command or category that Redis or Valkey has and synod lacks.
  * Such rules are kept, so that ACL files written for those servers load, and take effect if a later
  * release adds the command. Redis allows DEBUG with any first argument, so "+debug|x" is accepted.
@@ -100,7 +109,8 @@ static void record_rule(struct buf *rules, struct bytes rule)
 static bool is_unsupported(const char *rule)
 {
     if (rule[1] == '@') return unsupported_category(bytes_str(rule + 2));
-    return unsupported_reason(rule + 1) || bytes_glob(BYTES("+debug|?*"), bytes_str(rule), false) ||
+    return (unsupported_reason(rule + 1) && !has_first_arg(rule)) ||
+           bytes_glob(BYTES("+debug|?*"), bytes_str(rule), false) ||
            bytes_glob(BYTES("?module|?*"), bytes_str(rule), false);
 }
 
