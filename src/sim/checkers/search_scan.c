@@ -1,5 +1,6 @@
 #include "sim/checkers/search_scan.h"
 
+#include "redis/command/follow.h"
 #include "redis/encoding/fields.h"
 #include "redis/search/catalog.h"
 #include "redis/types/json.h"
@@ -248,6 +249,8 @@ const char *search_scan_check(struct scan *s, struct bytes reply)
     uint32_t id;
     struct schema *index = catalog_open(s->view, bytes_str(s->query->index), &id);
     s->matches = 0;
+    if (s->view->follow.epoch & FOLLOW_STANDBY && reply_is_error(reply))
+        return schema_free(index), NULL; /* a standby maintains no index */
     if (!index) return reply_is_error(reply) ? NULL : "a search has used a missing index";
     for (uint32_t i = 0; i < GRAMMAR_KEYS_MAX; i++) {
         struct document *d = &all[i];

@@ -145,6 +145,7 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
             buf_append_bytes(&p->reply, BYTES("+OK\r\n"));
         } else if (run < end && run->fingerprint == serial_fingerprint(s->command, &s->args)) {
             v->random = run->at.random;
+            v->cluster_version = run->at.cluster_version;
             v->eviction.full_dbs = run++->at.full_dbs;
             v->db = p->h->db;
             sequential_run(p->model, &s->args, true, &p->reply);
