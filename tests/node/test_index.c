@@ -788,6 +788,22 @@ TEST(dd_in_a_transaction_is_atomic_and_sees_its_writes)
     tear_down(&f);
 }
 
+TEST(the_older_ft_drop_deletes_the_documents_unless_it_has_keepdocs)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    add_documents(&f, "d:", 5);
+    client_check(f.k, CREATE, OK);
+    expect_reply(&f, "FT.DROP ix DD", "-ERR syntax");
+    client_check(f.k, "FT.DROP ix KEEPDOCS", OK);
+    client_check(f.k, "DBSIZE", ":5\r\n");
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.DROP ix \"\"", OK);
+    client_check(f.k, "DBSIZE", ":0\r\n");
+    client_check(f.k, "FT._LIST", "*0\r\n");
+    tear_down(&f);
+}
+
 TEST(the_commands_need_permission_for_all_keys_of_the_prefixes)
 {
     struct fixture f;

@@ -92,7 +92,8 @@ static bool is_administrative(const struct command *cmd)
     bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
     for (size_t i = 0; is_job && i < sizeof job_commands / sizeof *job_commands; i++)
         if (strcmp(cmd->name, job_commands[i]) == 0) return true;
-    if (cmd->fn == ft_dropindex) return true; /* like a flush, it may delete keys in all groups */
+    /* Like a flush, these may delete keys in all groups. */
+    if (cmd->fn == ft_drop || cmd->fn == ft_dropindex) return true;
     return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
            cmd->kind == CMD_IS_SCRIPT_FLUSH || acl_required_global_access(cmd);
 }

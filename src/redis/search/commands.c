@@ -26,6 +26,9 @@ const struct command search_commands[] = {
            "Creates a search index on hashes or JSON documents",
            "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [LANGUAGE language] "
            "[SCORE score] [STOPWORDS count [word ...]] SCHEMA field [AS alias] type [option ...]"),
+    SEARCH("ft.drop", -2, CMD_WRITE, ft_drop,
+           "O(G) where G is the number of groups, plus O(N) to delete N documents",
+           "Drops a search index, and without KEEPDOCS deletes its documents", "index [KEEPDOCS]"),
     SEARCH("ft.dropindex", -2, CMD_WRITE, ft_dropindex,
            "O(G) where G is the number of groups, plus O(N) to delete N documents",
            "Drops a search index, and with DD deletes its documents", "index [DD]"),

@@ -317,16 +317,29 @@ static bool delete_documents(struct view *v, struct index_state *s, struct reply
     return !v->missed;
 }
 
-void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
+/* The word `option` reverses `deletes`. Older versions of redis-py send it empty to omit it. */
+static void drop_named(struct view *v, const struct cmd_args *a, const char *option, bool deletes,
+                       struct reply *out)
 {
     struct index_state s = {0};
-    bool deletes = a->count > 2 && a->v[2].size; /* older redis-py sends an empty argument */
-    if (a->count > 3 || (deletes && !bytes_equal_nocase(a->v[2], "dd")))
+    bool has_option = a->count > 2 && a->v[2].size;
+    if (a->count > 3 || (has_option && !bytes_equal_nocase(a->v[2], option)))
         return reply_error(out, ERR_SYNTAX);
+    deletes ^= has_option;
     if (state_open(v, a, "Unknown Index name", true, &s, out) &&
         (!deletes || delete_documents(v, &s, out)))
         drop(v, s.entry.id, 0, out);
     state_deinit(v, &s);
+}
+
+void ft_dropindex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    drop_named(v, a, "dd", false, out);
+}
+
+void ft_drop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    drop_named(v, a, "keepdocs", true, out);
 }
 
 /* ---- FT.INFO ---- */

@@ -5,7 +5,7 @@
 
 #include "redis/search/scatter.h"
 
-cmd_fn ft_create, ft_dropindex, ft_info, ft_list;
+cmd_fn ft_create, ft_drop, ft_dropindex, ft_info, ft_list;
 /* SYNOD FT-PURGE ms: removes the indexes that were dropped at or before that Unix time. */
 cmd_fn ft_purge;
 scatter_answer_fn ft_answer_info;
