@@ -179,6 +179,7 @@ static bool finish(struct search_group *s)
 {
     struct backfill *b = s->backfill;
     struct leader_write w = {write_page, b, .block = true};
+    io_set_activity(s->group->node->io, "indexing keys", s->group->id);
     if (index_page_is_empty(&b->page))
         b->index->unfinished = false;
     else if (s->group->node->wal_status.full || replica_write(s->group, &w, NULL) != SHARD_DONE)
