@@ -15,11 +15,10 @@
 #define SHORT_PIPELINE_MAX   16
 #define TOKENS_KEPT          8 /* recent requests with a token, which may be repeated */
 #define DUMP_BYTES_MAX       4096
-#define LIMIT_BYTES          "20000" /* maxmemory of the database, in runs with eviction */
-#define DOCUMENT_LIMIT_BYTES "4000"  /* the same in runs with search, which have few large values  \
-                                      */
-#define SLOW_STEP_NS     (10 * MILLISECOND) /* one message and one disk write */
-#define HEALTHY_WAIT_MAX (8 * SECOND)       /* for one reply in a run without faults */
+#define LIMIT_BYTES          "20000"            /* maxmemory, in runs with eviction */
+#define DOCUMENT_LIMIT_BYTES "4000"             /* the same in runs with search */
+#define SLOW_STEP_NS         (10 * MILLISECOND) /* one message and one disk write */
+#define HEALTHY_WAIT_MAX     (8 * SECOND)       /* for one reply in a run without faults */
 /* Reads a key in the selected database and in SERIAL_OTHER_DB. */
 #define FINAL_READ                                                                                 \
     "local r = {} for i = 1, 2 do r[i] = {redis.call('dump', KEYS[1]), "                           \
