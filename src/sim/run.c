@@ -390,12 +390,15 @@ static bool jobs_cleaned_up(struct sim *s, char *missing, size_t size)
     return job_workload_is_clean(s->jobs, missing, size);
 }
 
+/* On a slow network, an ordered pipeline of searches can alone take most of CLIENTS_BOUND, although
+ * its requests keep completing. Only such a backlog extends the bound. */
 void sim_await(struct sim *s, uint64_t began, uint64_t bound, sim_condition *done)
 {
     char missing[200];
     bound = regions_stretch(s, bound);
     while (!s->stop && !done(s, missing, sizeof missing)) {
-        if (world_now(s->w) >= began + bound)
+        uint64_t backlog_ns = done == clients_done ? general_backlog_ns(s->general) : 0;
+        if (world_now(s->w) >= began + bound + (backlog_ns > bound / 2 ? backlog_ns : 0))
             sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
                      (unsigned)(bound / SECOND), missing);
         run_for(s, 20 * MILLISECOND);

@@ -54,7 +54,8 @@ struct general {
     struct serial_request *with_token[TOKENS_KEPT];
     const char *policy; /* the eviction policy that has yet to be set, or NULL */
     bool quiet, final;
-    uint64_t unread, reading; /* bit sets of the keys whose final read is due, and is open */
+    uint64_t quiet_at, backlog_ns; /* see general_backlog_ns */
+    uint64_t unread, reading;      /* bit sets of the keys whose final read is due, and is open */
     /* Each run has its own mix. These are the chances in percent. */
     uint32_t pipelines, multis, begins, tokens, documents;
     enum focus focus;
@@ -427,6 +428,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
                        error.size ? buf_bytes(&error) : raw);
     buf_deinit(&error);
     if (r->has_token && chance(w, 70)) w->with_token[r->id % TOKENS_KEPT] = r;
+    if (w->quiet && !p->final_read && how == OUTCOME_DONE)
+        w->backlog_ns = world_now(w->pool.s->w) - w->quiet_at;
     if (p->final_read) w->reading &= ~(1ull << (p->final_read - 1));
     if (p->final_read && succeeded) w->unread &= ~(1ull << (p->final_read - 1));
     if (succeeded && r->step[0].command == command_named("dump") && raw.size < DUMP_BYTES_MAX) {
@@ -509,6 +512,7 @@ void general_stop_requests(struct general *w)
 {
     if (!w) return;
     w->quiet = true;
+    w->quiet_at = world_now(w->pool.s->w);
     general_copies_stop_requests(w->copies);
     client_pool_extend_timeout(&w->pool);
 }
@@ -516,6 +520,11 @@ void general_stop_requests(struct general *w)
 void general_require_final_reads(struct general *w)
 {
     if (w) w->final = true, w->unread = (1ull << key_count(w)) - 1;
+}
+
+uint64_t general_backlog_ns(const struct general *w)
+{
+    return w ? w->backlog_ns : 0;
 }
 
 bool general_made_progress(const struct general *w, char *missing, size_t size)
