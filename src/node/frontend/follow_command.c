@@ -54,7 +54,7 @@ static void lane_send(struct lane *l)
     struct bytes arg[1 + FOLLOW_LOCKS] = {
         bytes_of(slot_text, reply_format_i64(slot_text, l->slot)),
         bytes_of(epoch_text, reply_format_i64(epoch_text, r->fanout.sum))};
-    struct router_command c = {"synod|follow-group", arg, 2, on_reply, l};
+    struct router_command c = {"synod|follow-group", arg, 2, on_reply, l, .frees_ctx = true};
     if (r->fanout.cursor == STEP_CHOOSE) {
         c.name = "synod|follow-switch", c.count = 1 + FOLLOW_LOCKS;
         arg[0] = r->args.v[2];

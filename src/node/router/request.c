@@ -1512,6 +1512,8 @@ void request_free_all(struct node *n)
         struct request *r = LIST_OF(n->router.requests.next, struct request, all);
         if (r->callback.done && txn_is_group_command(r->command))
             r->callback.done(r->callback.ctx, reply_parse((struct bytes){0}));
+        else if (r->callback.done && r->callback.frees_ctx)
+            mem_free(r->callback.ctx);
         request_free(r);
     }
     map_deinit(&n->router.by_id);

@@ -43,7 +43,7 @@ struct request_callback {
     /* If not NULL, receives the index of the log entry whose state the reply reflects, before the
      * completion callback is called. */
     uint64_t *visible_position_out;
-    bool unordered; /* as in struct router_command */
+    bool unordered, frees_ctx; /* as in struct router_command */
 };
 
 /* The module that executes the request instead of the router: a transaction

@@ -23,6 +23,7 @@ static struct request *request_of(struct node *n, const struct router_command *c
     r->callback.done = c->done;
     r->callback.ctx = c->ctx;
     r->callback.unordered = c->unordered;
+    r->callback.frees_ctx = c->frees_ctx;
     r->trace.enabled = c->report != NULL;
     r->trace.report = c->report;
     r->callback.visible_position_out = c->visible_position;

@@ -38,6 +38,8 @@ struct router_command {
     uint32_t follow_epoch; /* as in struct request */
     /* The command neither waits for earlier commands of this node, nor delays later ones. */
     bool unordered;
+    bool
+        frees_ctx; /* If the node shuts down without calling `done`, it passes `ctx` to mem_free. */
 };
 
 /* Sends the command to the leader of `group`. The callback runs later, unless this node does not
