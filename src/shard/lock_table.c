@@ -675,21 +675,14 @@ const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct
     return NULL;
 }
 
-bool locks_key_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
+bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
 {
     struct item i = item_of(LOCK_EXCLUSIVE, key);
     for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
         if (k->owner->since_ms <= ms) return true;
     for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
-        if (locks_group(o) && o->since_ms <= ms) return true;
+        if ((locks_group(o) || has_prefix(o, key)) && o->since_ms <= ms) return true;
     return false;
-}
-
-bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
-{
-    for (const struct lock_owner *o = l->first; o && l->searchers; o = o->next)
-        if (o->since_ms <= ms && has_prefix(o, key)) return true;
-    return locks_key_read_by(l, key, ms);
 }
 
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */

@@ -241,8 +241,6 @@ const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct
 /* Returns true if a transaction that holds a lock on the key, or on the whole group, may have read
  * the key at or before the time `ms`, on the clock by which the group expires keys. */
 bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
-/* The same, but ignores prefix locks, whose owners cannot change the key. */
-bool locks_key_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
 
 /* The kind of request that waits for another transaction's exclusive lock: a read, a write or a
  * transaction. A struct lock_wait remembers the key of such a wait, so that the request is not

@@ -296,6 +296,23 @@ TEST(a_merge_waits_for_an_index_that_only_the_right_group_has_created)
 
 /* ---- expiry ---- */
 
+/* The transaction may write what it has seen, and commits after the other search has replied. */
+TEST(a_key_stays_visible_to_searches_while_a_transaction_that_found_it_is_open)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *first = create_index(&c), *second = client_open(&c, 1);
+    client_check(first, "PEXPIRE d:{a} 200", ":1\r\n");
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(first, "MULTI\r\n" COUNT "\r\nSET seen 2\r\nEXEC");
+    cluster_run(&c, 500);
+    slow_cluster = NULL;
+    check_within(second, COUNT, "*1\r\n:2\r\n", 200);
+    client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:2\r\n" OK);
+    client_check(second, COUNT, "*1\r\n:1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(keys_that_expire_together_leave_a_search_together_and_stay_expired)
 {
     struct cluster c;

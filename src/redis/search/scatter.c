@@ -31,7 +31,7 @@ bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms)
     if (expire_ms >= view_expiry_ms(v)) return view_note_lifetime(v, expire_ms), false;
     if (v->at_follower) view_refuse(v, VIEW_RETRY_LATER);
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool may_return = v->leader.locks && locks_key_read_by(v->leader.locks, key, expire_ms);
+    bool may_return = v->leader.locks && locks_read_by(v->leader.locks, key, expire_ms);
     assert_resume(scope);
     v->lifetime.kept_expired |= !may_return;
     return !may_return;

@@ -225,7 +225,8 @@ static int64_t locked_since(const struct node_evaluation *e, int64_t ms)
 {
     const struct lock_table *l = e->view->leader.locks;
     for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next)
-        if ((o->locks || o->scans || o->cleared_dbs) && o->since_ms < ms) ms = o->since_ms;
+        if ((o->locks || o->scans || o->cleared_dbs || o->searches) && o->since_ms < ms)
+            ms = o->since_ms;
     return ms;
 }
 
