@@ -476,6 +476,9 @@ static void pin_search(struct offload *a, struct group *g)
         search_pin_free(o->attachment);
         o->attachment = NULL;
     }
+    /* The next writes follow the search, so they must not find data live that it leaves out. */
+    if (group_time_ms(g) < scatter_page_time_ms(a->r->args.v[5]))
+        (void)replica_keep_search_time(g, a->r->command, &a->r->args, &a->view, 0);
     locks_release_prefixes(&g->locks, o);
     group_signal(g, WAIT_LOCK);
 }

@@ -224,9 +224,13 @@ static void place_by_time(struct serial_history *h, const struct serial_event *p
 static int64_t locked_since(const struct node_evaluation *e, int64_t ms)
 {
     const struct lock_table *l = e->view->leader.locks;
-    for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next)
-        if ((o->locks || o->scans || o->cleared_dbs || o->searches) && o->since_ms < ms)
+    struct txn_id own = {0}; /* a search's own prefix lock keeps nothing visible */
+    if (e->command && e->command->kind == CMD_IS_LOCK) (void)txn_get_id(e->args->v[2], &own);
+    for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next) {
+        bool searches = o->searches && !txn_equal(o->id, own);
+        if ((o->locks || o->scans || o->cleared_dbs || searches) && o->since_ms < ms)
             ms = o->since_ms;
+    }
     return ms;
 }
 
