@@ -759,8 +759,8 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
     }
     if (s->derive && view_wrote(v) && !v->structural) {
         derive_rows(s, v, &source);
-        if (v->missed)
-            return source.failed ? SHARD_FAILED : v->refused ? SHARD_REFUSED : SHARD_MISS;
+        if (source.failed) return SHARD_FAILED;
+        if (v->missed) return v->refused ? SHARD_REFUSED : SHARD_MISS;
     }
     if (task->reads_all && s->written_high > s->applied) source.pending_position = s->written_high;
     if (view_wrote(v)) {

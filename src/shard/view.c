@@ -640,6 +640,19 @@ static bool is_cleared(const struct view *v, struct bytes key)
     return v->cleared_dbs && keys_database_bit(key) & v->cleared_dbs;
 }
 
+static enum view_result read_source(struct view *v, struct bytes key, struct bytes *value)
+{
+    struct assert_scope *scope = assert_suspend();
+    enum view_result r = v->source.get(v->source.ctx, key, value);
+    assert_resume(scope);
+    return r;
+}
+
+enum view_result view_peek_source(struct view *v, struct bytes key, struct bytes *value)
+{
+    return is_outside_group(v, key) ? VIEW_MISS : read_source(v, key, value);
+}
+
 enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
 {
     const struct view_write *w = write_find(v, key);
@@ -651,9 +664,7 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
         return VIEW_FOUND;
     }
     if (is_cleared(v, key)) return VIEW_ABSENT;
-    struct assert_scope *scope = assert_suspend();
-    enum view_result r = v->source.get(v->source.ctx, key, value);
-    assert_resume(scope);
+    enum view_result r = read_source(v, key, value);
     if (r == VIEW_MISS) return view_miss(v, key, (struct bytes){0}, false);
     /* Without this charge, a scan over large elements would stay on the event loop and hold them
      * all in memory. */

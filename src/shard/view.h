@@ -428,6 +428,9 @@ static inline bool view_should_yield(const struct view *v)
 /* Reads the value stored under a storage engine key, including the command's own writes. On a cache
  * miss (VIEW_MISS), the command must return immediately and is run again later. */
 enum view_result view_get(struct view *v, struct bytes key, struct bytes *value);
+/* Like view_get, but ignores the command's own writes, and does not ask for a missing row: after
+ * VIEW_MISS, the command continues. */
+enum view_result view_peek_source(struct view *v, struct bytes key, struct bytes *value);
 /* Calls `each` for the stored records with keys in [lo, hi), including the command's own writes.
  * Returns VIEW_FOUND if `each` stopped the scan by returning false, and VIEW_ABSENT at the end of
  * the range. On a cache miss (VIEW_MISS), the command must return immediately and is run again

@@ -458,6 +458,22 @@ TEST(a_write_that_would_outlast_the_lease_is_indexed_by_a_backfill_of_nearby_slo
     tear_down(&f);
 }
 
+TEST(keys_of_other_types_cost_the_indexes_no_work)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    for (int i = 0; i < 50; i++) (void)call(&f, "FT.CREATE i%d PREFIX 1 d: SCHEMA t%d TAG", i, i);
+    add_documents(&f, "d:", 20);
+    cluster_run(&f.c, 1100);
+    expect_reply(&f, "EVAL \"for i = 10, 6000 do redis.call('set', 'd:' .. i, i) end return 7\" 0",
+                 ":7");
+    expect_reply(&f, "INFO search", "search_backfill_restarts:0\r");
+    expect_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":10\r");
+    assert_int_equal(info_number(&f, "num_docs"), 10);
+    tear_down(&f);
+}
+
 /* ---- backfills ---- */
 
 TEST(a_small_database_is_indexed_within_milliseconds)

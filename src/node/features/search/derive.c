@@ -46,19 +46,47 @@ static int compare_rows(const void *a, const void *b)
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
+static bool may_be_document(enum view_result found, struct bytes meta_value)
+{
+    struct object o;
+    if (found != VIEW_FOUND) return found == VIEW_MISS;
+    return !object_decode_value(meta_value, &o) || o.type == OBJECT_HASH || o.type == OBJECT_JSON;
+}
+
+/* Returns true if the key is a document neither before nor after the evaluation. Its meta row is in
+ * memory, whereas a search for its forward row would read the storage engine. */
+static bool is_other_type(struct view *v, struct bytes row)
+{
+    struct bytes value = {0};
+    enum view_result old = view_peek_source(v, row, &value);
+    if (may_be_document(old, value) && !MUTANT(index_ignores_old_type)) return false;
+    if (!view_has_written(v, row)) return true;
+    enum view_result now = view_get(v, row, &value);
+    return !may_be_document(now, value);
+}
+
+/* An unfinished index may still have the rows of a key that is no longer a document. */
+static bool concerns_an_index(const struct derivation *d, const struct key_change *c)
+{
+    bool covered = false;
+    for (uint32_t i = 0; i < d->group->count; i++) {
+        const struct search_index *x = &d->group->index[i];
+        if (!covers(x, c->key)) continue;
+        if (!x->schema || x->unfinished || MUTANT(index_reads_all_types)) return true;
+        covered = true;
+    }
+    return covered && !is_other_type(d->view, c->row);
+}
+
 /* Copies the rows, because writes move the effects. */
 static void list_changes(struct derivation *d)
 {
-    const struct search_group *s = d->group;
-    struct search_node *t = search_node_of(s->group->node);
+    struct search_node *t = search_node_of(d->group->group->node);
     struct key_change c;
     buf_clear(&t->changed), buf_clear(&t->sorted);
-    for (struct changes list = changes_of(buf_bytes(&d->view->effects)); changes_next(&list, &c);) {
-        if (c.kind == CHANGE_WIPED || c.db) continue;
-        uint32_t i = 0;
-        while (i < s->count && !covers(&s->index[i], c.key)) i++;
-        if (i < s->count) buf_blob(&t->changed, c.row);
-    }
+    for (struct changes list = changes_of(buf_bytes(&d->view->effects)); changes_next(&list, &c);)
+        if (c.kind != CHANGE_WIPED && !c.db && concerns_an_index(d, &c))
+            buf_blob(&t->changed, c.row);
     for (struct reader r = reader_of(buf_bytes(&t->changed)); reader_remaining(&r);) {
         struct bytes row = reader_blob(&r);
         buf_append(&t->sorted, &row, sizeof row);
