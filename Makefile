@@ -27,9 +27,6 @@ MULTI_KEY ?=
 BEFORE    ?=
 SOAK_HOURS ?= 8
 SOAK_MINUTES ?= 60
-bench-spark: program $(BUILD)/spark ## Compare the CPU time of a job with PySpark (needs micromamba)
-	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/spark --synod $(SYNOD)
-
 FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
@@ -204,6 +201,9 @@ bench-backup: program ## Measure the cost of backup and encryption, and the spee
 bench-migrate: program ## Measure the first copy of a live migration, and its lag under load
 	tools/deps --test
 	bench/migrate --synod $(SYNOD)
+
+bench-spark: program $(BUILD)/spark ## Compare the CPU time of a job with PySpark (needs micromamba)
+	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/spark --synod $(SYNOD)
 
 bench: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvrocks and etcd (needs micromamba)
 	tools/deps --test
