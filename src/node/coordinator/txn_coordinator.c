@@ -35,8 +35,8 @@
 #define COMMIT_TIME_MIN (2000 * MS)
 
 #define TEXT_TXN_LOCKED                                                                            \
-    "TXNABORT keys of this transaction were locked by other transactions, or their leaders kept "  \
-    "changing, for 10 s; nothing was changed, send it again"
+    "TXNABORT keys of this transaction were locked by other transactions, or their leaders were "  \
+    "busy or kept changing, for 10 s; nothing was changed, send it again"
 #define TEXT_CONTENDED                                                                             \
     "TRYAGAIN overloaded: too many transactions are waiting for the same keys; nothing was "       \
     "changed, send it again after a pause"

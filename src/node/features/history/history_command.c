@@ -62,7 +62,8 @@ void history_calls_tick(struct node *n)
         if (call->node && !client_bus_reaches(n, call->node))
             call_finish(n, call, BYTES(""), "it has become unreachable");
         else if (node_due(n, call->deadline))
-            call_finish(n, call, BYTES(""), "it did not answer within 10 s; check its disk");
+            call_finish(n, call, BYTES(""),
+                        "it did not answer within 10 s; check its load and its disk");
     }
 }
 
