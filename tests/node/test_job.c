@@ -369,6 +369,26 @@ TEST(into_writes_no_key_to_a_full_database)
     cluster_deinit(&c);
 }
 
+TEST(into_does_not_evict_keys_for_a_result_that_cannot_fit)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET maxmemory 2000 maxmemory-policy allkeys-lru", "+OK\r\n");
+    client_check(k, "SET old 1", "+OK\r\n");
+    submit_hundred_rows(k, "large", "out:");
+    client_check(k, "JOB WAIT large", "$6\r\nfailed\r\n");
+    expect_text(k, "JOB STATUS large", "larger than the database's maxmemory; no key was written");
+    client_check(k, "DBSIZE", ":1\r\n");
+    expect_hundred_rows(&c, "large", 100);
+
+    client_check(k, "CONFIG SET maxmemory-db0 4000", "+OK\r\n");
+    submit_hundred_rows(k, "fits", "out:");
+    client_check(k, "JOB WAIT fits", "$4\r\ndone\r\n");
+    client_check(k, "DBSIZE", ":101\r\n");
+    cluster_deinit(&c);
+}
+
 /* Pauses the leader right after a large publication, and returns whether it still leads later. */
 static bool leader_survives_pause(uint64_t wait_ms, uint64_t pause_ms)
 {

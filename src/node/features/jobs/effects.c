@@ -4,6 +4,8 @@
 #include "base/mutant.h"
 #include "node/features/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
+#include "node/core/settings.h"
+#include "redis/encoding/object.h"
 #include "redis/internal/db_snapshot.h"
 
 #include <inttypes.h>
@@ -277,6 +279,15 @@ static uint64_t owners_since_reduce(const struct job *j)
     return j->epoch - epoch;
 }
 
+/* Returns true if the keys could not fit even into an empty database. The free space is no
+ * criterion, because the keys may replace those of an earlier run. */
+static bool exceeds_maxmemory(const struct owned_job *o, uint64_t keys, size_t bytes)
+{
+    int64_t limit = setting_number(o->node, SETTING_MAXMEMORY);
+    (void)setting_of_database(o->node, SETTING_MAXMEMORY, o->spec.db, &limit);
+    return limit && bytes + keys * OBJECT_ROW_OVERHEAD > (uint64_t)limit;
+}
+
 static void gathered(void *ctx, struct gathered *result)
 {
     struct owned_job *o = ctx;
@@ -291,6 +302,9 @@ static void gathered(void *ctx, struct gathered *result)
         return publish_too_large(o, jobs_state_of(o->node)->into_keys_max, "keys");
     size_t bytes = result->pairs.size + result->rows * o->spec.prefix.size;
     if (bytes > bytes_max) return publish_too_large(o, bytes_max >> 20, "MiB");
+    if (exceeds_maxmemory(o, result->rows, bytes))
+        return publish_failed(o, BYTES("the result is larger than the database's maxmemory"),
+                              false);
     o->result_is_large =
         result->rows > jobs_state_of(o->node)->into_keys_max / 10 || bytes > bytes_max / 8;
     if (o->result_is_large && owners_since_reduce(&o->state) > PUBLISH_OWNERS_MAX)
