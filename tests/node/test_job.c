@@ -389,6 +389,22 @@ TEST(into_does_not_evict_keys_for_a_result_that_cannot_fit)
     cluster_deinit(&c);
 }
 
+/* The trace goes to the unencrypted server log if an assertion fails. */
+TEST(the_trace_has_no_keys_or_values_of_a_failed_job)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET p:secret secret", "+OK\r\n");
+    submit(k, "j", "function map(key, value) log(value) error(value) end", NULL);
+    client_check(k, "JOB WAIT j", "$6\r\nfailed\r\n");
+    expect_text(k, "JOB STATUS j", "p:secret");
+    const struct trace *trace = &c.member[cluster_leader(&c, 0)].node->trace;
+    assert_non_null(memmem(trace->line, sizeof trace->line, ": failed", 8));
+    assert_null(memmem(trace->line, sizeof trace->line, "secret", 6));
+    cluster_deinit(&c);
+}
+
 /* Pauses the leader right after a large publication, and returns whether it still leads later. */
 static bool leader_survives_pause(uint64_t wait_ms, uint64_t pause_ms)
 {

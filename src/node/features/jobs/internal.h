@@ -107,7 +107,8 @@ struct owned_job {
 /* Feeds one event to the job's state machine and executes the actions that it requests, such as
  * starting a task or saving the job's state. */
 void owned_step(struct owned_job *o, struct job_event ev);
-/* Appends a line to the job's log, which JOB LOG returns. */
+/* Appends a line to the job's log, which JOB LOG returns. Text that may contain user data, such as
+ * an error, must follow a colon, which keeps it out of the trace. */
 void owned_log(struct owned_job *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Reloads the list of unfinished jobs if it may have changed or the poll interval has passed.

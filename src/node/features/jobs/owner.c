@@ -91,9 +91,8 @@ void owned_log(struct owned_job *o, const char *format, ...)
         if (*c == '\n' || *c == '\r') *c = ' ';
     if (o->log.size + sizeof text + 32 <= JOB_LOG_MAX)
         buf_printf(&o->log, "%10.3f s  %s\n", (double)ms / 1e3, text);
-    /* The trace appears in crash reports, and Lua code may log any data. */
-    if (!bytes_starts_with(bytes_str(text), JOB_LOG_MARK))
-        trace_line("job %016" PRIx64 ": %s", o->id, text);
+    /* The trace appears in crash reports, which must not contain keys or values. */
+    trace_line("job %016" PRIx64 ": %.*s", o->id, (int)strcspn(text, ":"), text);
 }
 
 static void log_phase(struct owned_job *o)
