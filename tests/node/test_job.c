@@ -279,6 +279,19 @@ static void expect_hundred_rows(struct cluster *c, const char *name, int count)
     buf_deinit(&reply), buf_deinit(&want);
 }
 
+/* Nodes of version 0.10 store their rows unsorted, so only the whole result can be put in order. */
+TEST(a_lua_result_from_before_cluster_version_7_is_a_single_page)
+{
+    struct cluster c;
+    cluster_init_held(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    submit_hundred_rows(k, "j", NULL);
+    client_check(k, "JOB WAIT j", "$4\r\ndone\r\n");
+    expect_text(k, "JOB RESULT j CURSOR 0 COUNT 3", "rows\r\n*100\r\n");
+    expect_hundred_rows(&c, "j", 100);
+    cluster_deinit(&c);
+}
+
 TEST(pages_return_every_row_once_in_key_order)
 {
     struct cluster c;

@@ -40,8 +40,9 @@ struct job_request {
     uint8_t op;
     uint64_t id;
     struct buf name;
-    bool query; /* the job is a built-in query, whose result rows have several cells */
-    bool polls; /* polls group 0 again at poll_at */
+    bool query;  /* the job is a built-in query, whose result rows have several cells */
+    bool legacy; /* nodes of version 0.10 may have run the job (job/spec.h) */
+    bool polls;  /* polls group 0 again at poll_at */
     uint64_t poll_at, began;
     uint64_t until; /* the deadline of JOB WAIT */
     /* State for fetching a result. */
@@ -109,6 +110,13 @@ static void finish_with_error(struct job_request *c, const char *text)
 {
     struct reply out = reply_of(c);
     reply_error(&out, text);
+    finish(c);
+}
+
+static void finish_with_failure(struct job_request *c, struct bytes why)
+{
+    struct reply out = reply_of(c);
+    reply_errorf(&out, "JOBFAILED %.*s", (int)why.size, (const char *)why.data);
     finish(c);
 }
 
@@ -263,6 +271,10 @@ static void on_result_fetched(void *ctx, struct gathered *result)
 {
     struct job_request *c = ctx;
     c->gather = NULL;
+    /* Version 0.10 deletes the rows of a job whose INTO failed. */
+    if (result->error && c->legacy && c->error.size &&
+        bytes_starts_with(bytes_str(result->error), "ERR"))
+        return finish_with_failure(c, buf_bytes(&c->error));
     if (result->error) return finish_with_error(c, result->error);
     buf_move(&c->pairs, &result->pairs);
     buf_clear(&c->cursor);
@@ -270,6 +282,14 @@ static void on_result_fetched(void *ctx, struct gathered *result)
     c->format_work.work = (struct io_work){
         .run = format_result, .done = on_result_formatted, .ctx = c, .client_waiting = true};
     budget_work_submit(c->node, &c->format_work);
+}
+
+/* Version 0.10 does not sort the output of a Lua reduce task, so pages cannot be merged in key
+ * order. Such a result is a single page, if it fits in one reply. */
+static bool is_single_page(const struct job_request *c)
+{
+    return c->legacy && !c->query && bytes_equal(buf_bytes(&c->cursor), BYTES("0")) &&
+           gather_result_bytes(c->gather) <= node_size_limit(c->node, RESULT_BYTES_MAX);
 }
 
 /* Starts to fetch the result for the oldest waiting request. Results are large, so only one is
@@ -287,7 +307,7 @@ static void fetch_next_result(struct node *n)
     first->fetching = true;
     struct gather_options options = {
         .rows_max = UINT64_MAX, .bytes_max = SIZE_MAX, .done = on_result_fetched, .ctx = first};
-    if (first->page_rows) {
+    if (first->page_rows && !is_single_page(first)) {
         options.by_key = !first->query;
         options.rows_max = first->page_rows;
         options.bytes_max = node_size_limit(n, PAGE_BYTES_MAX);
@@ -339,13 +359,13 @@ static void handle_result(struct job_request *c, const struct job_rows *rows,
 {
     struct reply out = reply_of(c);
     c->query = spec->kind == JOB_KIND_QUERY;
+    c->legacy = spec->legacy;
     if (job_keeps_result(spec, h->phase, h->reduces_done == h->reduces)) {
         if (!c->page_rows || bytes_equal(buf_bytes(&c->cursor), BYTES("0")))
             buf_append_bytes(&c->error, h->error);
         fetch_result(c, rows->record, h);
     } else if (h->phase == JOB_FAILED) {
-        reply_errorf(&out, "JOBFAILED %.*s", (int)h->error.size, (const char *)h->error.data);
-        finish(c);
+        finish_with_failure(c, h->error);
     } else if (h->phase == JOB_CANCELLED) {
         finish_with_error(c, "JOBFAILED the job was cancelled");
     } else if (h->phase != JOB_DONE) {
