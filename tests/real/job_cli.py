@@ -149,7 +149,7 @@ def a_sample_shows_each_call_writes_nothing_and_obeys_permissions(env):
     with c.any().conn() as k:
         k.pipeline([("SELECT", 3), ("JSON.SET", "a:doc", "$", '{"size": 9, "none": null, "tags": []}'), ("HSET", "a:hash", "f", "v"),
                     ("RPUSH", "a:list", "x", "y"), ("SADD", "a:set", "m"), ("ZADD", "a:zset", 1.5, "m"), ("XADD", "a:stream", "1-1", "f", "v"),
-                    ("SET", "b:secret", "hidden"), ("ACL", "SETUSER", "a", "on", ">p", "~a:*", "+@read", "+@connection")])
+                    ("SET", "b:secret", "hidden"), ("ACL", "SETUSER", "a", "on", ">p", "~a:*", "+@read", "+@connection", "+job")])
     source = os.path.join(env.dir, "copy.lua")
     with open(source, "w", encoding="ascii") as out:
         out.write("function map(key, value, emit, kind)\n  if ARGS.fail then error(ARGS.fail) end\n  log(kind)\n  emit(key, {value})\nend\n"
@@ -165,9 +165,14 @@ def a_sample_shows_each_call_writes_nothing_and_obeys_permissions(env):
     done = job(c, "run", f"{EXAMPLES}/maintainers.lua", "--db", "3", "--match", "a:doc", "--arg", "min=8", "--sample", "1")
     expect(done.stdout.endswith('(none)  {"count":1,"mean":9}\n'), done.stdout)
     expect("check --match" in job(c, "run", source, "--sample", "1", status=1).stderr, "an empty sample is not explained")
-    done = subprocess.run([c.synod, "job", "run", source, "--db", "3", "--sample", "10", "--at", f"{c.any().host}:{c.any().port}"],
-                          env={**os.environ, "SYNOD_USER": "a", "SYNOD_PASSWORD": "p"}, capture_output=True, text=True, timeout=60)
+
+    def as_user(*args):
+        return subprocess.run([c.synod, "job", "run", source, "--db", "3", *args, "--at", f"{c.any().host}:{c.any().port}"],
+                              env={**os.environ, "SYNOD_USER": "a", "SYNOD_PASSWORD": "p"}, capture_output=True, text=True, timeout=60)
+    done = as_user("--sample", "10")
     expect("result for 6 keys" in done.stdout and "secret" not in done.stdout, done.stdout, done.stderr)
+    done = as_user("--match", "a:*")
+    expect(done.returncode == 1 and "pass a --name" in done.stderr, done.stderr)
 
 
 @scenario(limit=180)

@@ -35,6 +35,13 @@ int job_run_submit(struct retry_client *client, const struct job_args *w)
     const struct client_reply *r =
         retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, w->count, w->arg);
     if (r && r->type == CLIENT_BULK) return EXIT_DONE;
+    bool name_is_generated = w->name[0];
+    if (name_is_generated && client_reply_failed(r, "NOPERM") &&
+        memmem(r->text.data, r->text.size, w->name, strlen(w->name)))
+        return cli_fail("your user may not submit a job named '%s' in this database, because a "
+                        "job's name is checked like a key; pass a --name within your key "
+                        "patterns, and check --db",
+                        w->name);
     return job_run_report_error(r, w->name);
 }
 
