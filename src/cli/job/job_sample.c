@@ -162,7 +162,7 @@ static int run(struct sample *s, struct bytes records, uint32_t count)
     if (!count)
         return cli_fail(
             "no key that you may read matches in database %u; check --match, --type and "
-            "--db",
+            "--db. A node with --redirect moved has only a part of the keys",
             s->spec->db);
     if (!run_reduce(s)) return EXIT_FAILED;
     printf("result for %u %s%s (nothing was written):\n", count,
