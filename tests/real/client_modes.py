@@ -64,6 +64,11 @@ def each_port_shows_the_mode_that_its_clients_need(env):
         expect(s.do("SENTINEL", "FAILOVER", "mymaster").startswith("NOPERM"))
         for command in (("GET", "k"), ("MULTI",), ("IDEMPOTENT", "t", "SET", "k", 1), ("EVAL", "return 1", 0), ("PUBLISH", "c", "m")):
             expect("on the Sentinel port" in s.do(*command), command)
+        expect(s.do("CLIENT", "SETNAME", "web") == s.do("CLIENT", "SETINFO", "lib-ver", "1") == b"OK")
+        expect(s.do("CLIENT", "GETNAME") == b"web" and s.do("ACL", "WHOAMI") == b"app" and s.do("CLIENT", "ID") > 0)
+        s.do("AUTH", "other")
+        for command in (("CONFIG", "RESET", "maxmemory"), ("SLOWLOG", "RESET")):  # RESET itself is allowed
+            expect("on the Sentinel port" in str(s.do(*command)), command)
         s.do("PSUBSCRIBE", "*")
         listeners.append(s)
     expect(b"# Sentinel" not in admin.do("INFO", "everything"))

@@ -62,13 +62,14 @@ static bool admits_on_sentinel_port(const struct command *cmd, struct reply *out
         "client|setinfo", "client|setname", "command",        "echo",         "hello",
         "info",           "ping",           "psubscribe",     "punsubscribe", "quit",
         "reset",          "role",           "sentinel",       "subscribe",    "unsubscribe"};
+    char name[COMMAND_NAME_MAX];
+    command_full_name(cmd, name);
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (!strcmp(cmd->name, names[i]) || (cmd->parent && !strcmp(cmd->parent, names[i])))
-            return true;
+        if (!strcmp(name, names[i]) || (cmd->parent && !strcmp(cmd->parent, names[i]))) return true;
     reply_errorf(out,
                  "ERR unknown command '%s' on the Sentinel port; send it to the client port, which "
                  "SENTINEL GET-MASTER-ADDR-BY-NAME returns",
-                 cmd->name);
+                 name);
     return false;
 }
 
