@@ -13,7 +13,7 @@ import sys
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
 from clock import Clock
-from harness import Err, Skip, expect, main, run, scenario, until
+from harness import Err, Skip, expect, free_ports, main, run, scenario, until
 
 CHECKS = {"tolerance", "disk", "backup", "passwords", "tls", "clocks", "sync", "errors", "hot-keys"}
 MACHINE = ["--skip", "sync", "--skip", "disk"]  # these depend on the machine that runs the test
@@ -94,6 +94,14 @@ def doctor_reports_open_ports_and_never_passes_what_it_may_not_see(env):
     expect(not as_user("doctor", "PASSWORD").checks("unchecked"), as_user("doctor", "PASSWORD").text)
     expect(c.execute("ACL", "SETUSER", "default", "-@all", "+ping") == b"OK")
     expect(as_user("admin").find("ok", "passwords"), "a default user without rights counts as open")
+
+
+@scenario(backends=("epoll",))
+def doctor_draws_no_conclusions_from_a_sentinel_port(env):
+    c, port = env.cluster(nodes=1, groups=1, log_mib=8), free_ports(1)
+    c.nodes[0].extra = ["--sentinel-port", str(port)]
+    report = Report(env, c.up().nodes, shift=port - c.nodes[0].port)
+    expect(report.checks("unchecked") == CHECKS and all("a Sentinel port" in f["detail"] for f in report.findings), report.text)
 
 
 @scenario(heavy=True)

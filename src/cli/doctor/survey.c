@@ -142,6 +142,18 @@ static void note_failure(struct visit *v, int p, const char *error)
     note_missing(v->node, p, (int)v->end, silent ? late : error);
 }
 
+static void node_clear(struct survey_node *n)
+{
+    for (int p = 0; p < SURVEY_PARTS; p++) json_decref(n->part[p]), n->part[p] = NULL;
+}
+
+static void node_reject(struct survey_node *n, const char *reason)
+{
+    node_clear(n);
+    n->contact = CONTACT_REJECTED;
+    note_missing(n, 0, SURVEY_PARTS, reason);
+}
+
 static void *visit_run(void *ctx)
 {
     struct visit *v = ctx;
@@ -167,6 +179,9 @@ static void *visit_run(void *ctx)
         store_reply(n, p, r);
     }
     client_free(c);
+    /* The INFO of a Sentinel port lacks most fields, which the checks would take for zeros. */
+    if (strcmp(survey_text(n->part[PART_INFO], "redis_mode"), "sentinel") == 0)
+        node_reject(n, "this is a Sentinel port; give the node's client port to --at");
     return NULL;
 }
 
@@ -176,11 +191,6 @@ static struct survey_node *node_new(int64_t id, const char *address)
     n->id = id;
     snprintf(n->address, sizeof n->address, "%s", address);
     return n;
-}
-
-static void node_clear(struct survey_node *n)
-{
-    for (int p = 0; p < SURVEY_PARTS; p++) json_decref(n->part[p]), n->part[p] = NULL;
 }
 
 static void node_free(struct survey_node *n)
@@ -317,10 +327,8 @@ static struct survey_node *take_seed(struct survey *s, const struct survey_node 
 
 static void reject_other_cluster(const struct survey *s, struct survey_node *n)
 {
-    if (!n->part[PART_STATUS] || is_member(s, n, n->id)) return;
-    node_clear(n);
-    n->contact = CONTACT_REJECTED;
-    note_missing(n, 0, SURVEY_PARTS, "another node answers at its address");
+    if (n->part[PART_STATUS] && !is_member(s, n, n->id))
+        node_reject(n, "another node answers at its address");
 }
 
 /* Replaces the seeds by the members that the viewer lists, and visits those that are new. */
