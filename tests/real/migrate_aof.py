@@ -119,6 +119,7 @@ def parts_and_damaged_directories_are_refused(env, kind):
             (lambda: append(incr, bytes(8)), "", "is corrupt at byte"), (torn_before_the_last_file, "", "another file follows"),
             (lambda: append(manifest, b"file x se"), "", "not a valid line"),
             (lambda: append(manifest, b"file ../conf seq 2 type i\n"), "", "not a valid line"),
+            (lambda: ((copy / manifest).unlink(), os.mkfifo(copy / manifest)), "", "not a regular file"),
             (lambda: append("other.manifest", b""), "", "several AOF manifests")):
         shutil.copytree(good, copy)
         if damage:

@@ -202,6 +202,9 @@ static bool add_files_of_type(struct aof *a, const char *manifest, FILE *in, cha
 
 static bool read_manifest(struct aof *a, const char *path)
 {
+    struct stat s;
+    if (stat(path, &s) == 0 && !S_ISREG(s.st_mode)) /* Opening a pipe would block. */
+        return FAIL("cannot read %s: it is not a regular file", path);
     FILE *in = fopen(path, "re");
     if (!in) return FAIL("cannot read %s: %s", path, strerror(errno));
     bool good = add_files_of_type(a, path, in, 'b') && add_files_of_type(a, path, in, 'i');
