@@ -3,6 +3,7 @@
 
 Usage: incidents.py SYNOD
 """
+import contextlib
 import json
 import os
 import pathlib
@@ -49,6 +50,25 @@ def a_clean_stop_is_recorded_and_a_damaged_file_does_not_stop_the_node(env):
         c.wait_ready()
         expect(kinds(node, "events").count("start") == 1 and report(node)["error"] == "")
         expect(os.path.getsize(f"{node.dir}/history") == 8 << 20)
+
+
+@scenario(backends=ONCE)
+def a_failed_disk_write_is_recorded_once_with_its_cause(env):
+    c = env.cluster(nodes=1, groups=1, log_mib=8)
+    node = c.nodes[0]
+    node.extra = ["--fault", "write-eio-after=100"]
+    c.up()
+    with contextlib.suppress(OSError, EOFError), node.conn() as k:
+        while k.do("INCR", "a"):
+            pass
+    expect(node.ended() == 1)
+    node.extra = []
+    for _ in range(2):
+        node.start()
+        c.wait_ready()
+        causes = [e["text"] for e in report(node)["events"] if e["kind"] == "fatal"]
+        expect(len(causes) == 1 and "nput/output error" in causes[0], printed(env, node))
+        node.kill()
 
 
 @scenario(backends=ONCE, heavy=True, limit=180)

@@ -4,6 +4,7 @@
 #include "base/crash.h"
 #include "base/mem.h"
 #include "cli/backup/restore_dir.h"
+#include "cli/clock.h"
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
@@ -11,6 +12,7 @@
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "host/host.h"
+#include "node/core/event_log.h"
 #include "node/core/setting_table.h"
 #include "node/node.h"
 #include "ring/parameters.h"
@@ -19,6 +21,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <jemalloc/jemalloc.h>
+#include <limits.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -100,6 +103,19 @@ static void log_line(void *ctx, enum log_level level, const char *message)
     buf_deinit(&line);
 }
 
+/* Writes EVENT_LOG_FATAL_FILE unless it exists, because a crash loop must not replace its first
+ * cause. The disk may be that cause. Errors are therefore ignored, there is no fsync, and SIGALRM
+ * ends the process if the write hangs. */
+static void leave_reason(const struct security *g, const char *why)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/" EVENT_LOG_FATAL_FILE, g->options->data_dir);
+    alarm(2);
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd >= 0) dprintf(fd, "%lld %s", (long long)clock_wall_ms(), why), close(fd);
+    alarm(0);
+}
+
 /* Logs the reason and exits at once. No cleanup is needed, because every acknowledged write is
  * already on disk. */
 static void fatal(void *ctx, const char *why)
@@ -109,6 +125,7 @@ static void fatal(void *ctx, const char *why)
     logger_escape(&escaped, why);
     fprintf(stderr, "synod: %.*s\n", (int)escaped.size, (const char *)escaped.data);
     fflush(NULL);
+    leave_reason(ctx, why);
     _exit(EXIT_FAILED);
 }
 
@@ -131,6 +148,7 @@ static void reexec(void)
 static void restart(void *ctx, const char *why)
 {
     log_line(ctx, LOG_LEVEL_WARN, why);
+    leave_reason(ctx, why);
     reexec();
     fatal(ctx, "this node could not restart itself; start it again manually");
 }

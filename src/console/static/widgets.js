@@ -22,8 +22,8 @@ export const muted = (...text) => h("span.muted", null, text);
 export const nodeName = (id) => h(`span.node.${colourOf(id)}`, null, `Node ${id}`);
 export const nodeLink = (id, range) => h("a.quiet", { href: address("node", { id, ...range }) }, nodeName(id));
 
-const EVENT_TONES = { outage: "bad", crash: "bad", disk: "warn", node: "warn", network: "warn", clock: "warn",
-  backup: "warn", move: "busy", resize: "busy" };
+const EVENT_TONES = { outage: "bad", crash: "bad", fatal: "bad", disk: "warn", node: "warn", network: "warn",
+  clock: "warn", backup: "warn", move: "busy", resize: "busy" };
 
 // One item of an ol.events. `origin` is an optional element that names the recording node.
 export function eventItem(key, timeMs, { kind, text }, origin) {

@@ -11,6 +11,9 @@
 #include "redis/protocol/reply.h"
 
 #define EVENT_LOG_ENTRIES 256
+/* A node that ends on a fatal error cannot record an event any more. The server leaves the Unix
+ * time in ms, a space and the reason in this file of the data directory, for the next run. */
+#define EVENT_LOG_FATAL_FILE "last-error"
 
 struct logged_event {
     int64_t at_ms, group, node;

@@ -10,6 +10,7 @@
 
 #include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define POLL_EVERY      (1000 * MS)
 #define INTERVAL        (10000 * MS)
@@ -29,6 +30,8 @@ struct file_work {
     struct history_query query;
     struct history_context context;
     bool is_open;
+    bool is_first, has_fatal_file;
+    char fatal[512]; /* the contents of EVENT_LOG_FATAL_FILE */
 };
 
 struct history {
@@ -199,6 +202,17 @@ static void note_clock_jump(struct history *h)
                   jump_ms > 0 ? "forward" : "back", (jump_ms > 0 ? jump_ms : -jump_ms) / 1000);
 }
 
+/* Returns false if the previous run has left no reason for its end. */
+static bool note_fatal_error(struct history *h)
+{
+    char text[sizeof h->work.fatal + 32], *reason;
+    int64_t at_ms = strtoll(h->work.fatal, &reason, 10);
+    if (at_ms <= 0 || *reason != ' ') return false;
+    snprintf(text, sizeof text, "this node stopped itself:%s", reason);
+    history_event_put(records_of(h, HISTORY_EVENTS), at_ms, "fatal", text);
+    return true;
+}
+
 static void note_start(struct history *h, struct history_stamp previous)
 {
     int64_t started_ms = wall_ms_at(h->node, h->node->lifecycle.started_at);
@@ -206,7 +220,7 @@ static void note_start(struct history *h, struct history_stamp previous)
     if (previous.written_ms)
         add_gap(h, previous.stopping ? HISTORY_STOPPED : HISTORY_CRASHED, previous.written_ms,
                 started_ms);
-    if (previous.written_ms && !previous.stopping)
+    if (!note_fatal_error(h) && previous.written_ms && !previous.stopping)
         history_event_put(events, previous.written_ms, "crash",
                           "this node's last record before an unclean stop; if the node ended "
                           "itself, its log has the reason");
@@ -227,6 +241,16 @@ static void note_stop(struct history *h)
 
 /* ---- work on the file ---- */
 
+static void read_fatal_file(struct io *io, struct file_work *w)
+{
+    struct io_file *file;
+    w->has_fatal_file = io_file_open(io, EVENT_LOG_FATAL_FILE, 0, &file) == 0;
+    if (!w->has_fatal_file) return;
+    int64_t size = io_file_read_blocking(io, file, w->fatal, sizeof w->fatal - 1, 0);
+    w->fatal[size > 0 ? size : 0] = 0;
+    io_file_close(io, file);
+}
+
 static void work_run(void *ctx)
 {
     struct history *h = ctx;
@@ -238,6 +262,10 @@ static void work_run(void *ctx)
         w->is_open = !w->context.error;
         if (w->is_open) w->context.error = history_file_sync(h->file, w->stamp);
     }
+    if (w->is_first)
+        read_fatal_file(h->node->io, w);
+    else if (w->has_fatal_file && w->syncs && !w->context.error) /* its event is durable now */
+        w->has_fatal_file = false, (void)io_file_remove(h->node->io, EVENT_LOG_FATAL_FILE);
     if (w->has_query) history_report(h->file, &w->query.range, &w->context, &w->report);
 }
 
@@ -304,6 +332,7 @@ static void work_start(struct history *h)
     if (w->running || (h->start_noted && !h->sync_due && !h->queries)) return;
     w->work = (struct io_work){work_run, work_done, h};
     w->running = true;
+    w->is_first = !h->start_noted;
     w->syncs = h->sync_due || !h->start_noted;
     w->may_create = w->syncs && !w->is_open && has_space_for_file(n);
     w->stamp = (struct history_stamp){n->wall_ms, h->stop_noted && h->start_noted};

@@ -156,8 +156,8 @@ static void put_period_text(const struct period *d, struct buf *out)
 {
     switch (d->condition) {
     case HISTORY_CRASHED:
-        return buf_printf(out, "the node was down after a crash, a kill or a power loss; the "
-                               "start is the time of its last record");
+        return buf_printf(out, "the node was down after a crash, a kill, a fatal error or a power "
+                               "loss; the start is the time of its last record");
     case HISTORY_STOPPED: return buf_printf(out, "the node was down after a clean shutdown");
     case HISTORY_PAUSED:
         return buf_printf(out, "the node did not run, because it was suspended or blocked");
