@@ -120,6 +120,7 @@ def parts_and_damaged_directories_are_refused(env, kind):
             (lambda: append(manifest, b"file x se"), "", "not a valid line"),
             (lambda: append(manifest, b"file ../conf seq 2 type i\n"), "", "not a valid line"),
             (lambda: ((copy / manifest).unlink(), os.mkfifo(copy / manifest)), "", "not a regular file"),
+            (lambda: os.truncate(copy / base, 0), "", "is empty or is not a dump"),
             (lambda: append("other.manifest", b""), "", "several AOF manifests")):
         shutil.copytree(good, copy)
         if damage:

@@ -141,6 +141,9 @@ static bool add_file(struct aof *a, const char *path)
     f->content = bytes_of(data, (size_t)s.st_size);
     f->is_dump = a->count == 1 && (bytes_starts_with(f->content, "REDIS") ||
                                    bytes_starts_with(f->content, "VALKEY"));
+    /* An empty file would otherwise pass as a base without commands. */
+    if (!f->is_dump && matches(path, "*.base.rdb"))
+        return FAIL("%s is empty or is not a dump; copy it again", path);
     if (f->is_dump) {
         struct bytes head = bytes_of(data, s.st_size < HEAD_BYTES ? (size_t)s.st_size : HEAD_BYTES);
         a->server = contains(head, "valkey-ver") ? APPLIER_SERVER_VALKEY : APPLIER_SERVER_OTHER;
