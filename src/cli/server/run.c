@@ -103,15 +103,15 @@ static void log_line(void *ctx, enum log_level level, const char *message)
     buf_deinit(&line);
 }
 
+static char reason_path[PATH_MAX]; /* Is set before any part of the server starts. */
+
 /* Writes EVENT_LOG_FATAL_FILE unless it exists, because a crash loop must not replace its first
  * cause. The disk may be that cause. Errors are therefore ignored, there is no fsync, and SIGALRM
  * ends the process if the write hangs. */
-static void leave_reason(const struct security *g, const char *why)
+static void leave_reason(const char *why)
 {
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/" EVENT_LOG_FATAL_FILE, g->options->data_dir);
     alarm(2);
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    int fd = open(reason_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd >= 0) dprintf(fd, "%lld %s", (long long)clock_wall_ms(), why), close(fd);
     alarm(0);
 }
@@ -125,7 +125,7 @@ static void fatal(void *ctx, const char *why)
     logger_escape(&escaped, why);
     fprintf(stderr, "synod: %.*s\n", (int)escaped.size, (const char *)escaped.data);
     fflush(NULL);
-    leave_reason(ctx, why);
+    leave_reason(why);
     _exit(EXIT_FAILED);
 }
 
@@ -148,7 +148,7 @@ static void reexec(void)
 static void restart(void *ctx, const char *why)
 {
     log_line(ctx, LOG_LEVEL_WARN, why);
-    leave_reason(ctx, why);
+    leave_reason(why);
     reexec();
     fatal(ctx, "this node could not restart itself; start it again manually");
 }
@@ -373,6 +373,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                                  [SERVER_IO_EPOLL] = HOST_EPOLL};
     char path[4096];
 
+    snprintf(reason_path, sizeof reason_path, "%s/" EVENT_LOG_FATAL_FILE, o->data_dir);
     /* With huge pages, a partly filled buffer takes up to 2 MiB more than its contents. */
     if (memory < NODE_SMALL_BUDGET)
         (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
