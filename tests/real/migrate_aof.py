@@ -145,6 +145,11 @@ def acknowledged_writes_behind_an_open_multi_fail_the_import(env, kind):
     expect("before another MULTI" in imports(env, node, server.dir / "appendonlydir", status=1))
     expect(node.do("EXISTS", "before", "after", "x", "y") == 4)
 
+    server.kill()
+    manifest = next((server.dir / "appendonlydir").glob("*.manifest"))
+    manifest.write_text(manifest.read_text().splitlines(True)[0])
+    expect("lists no incremental file" in imports(env, node, manifest.parent))
+
 
 def keys_that_synod_cannot_store_are_named_and_left_out(env, kind):
     node = env.cluster(nodes=1, groups=1).up().nodes[0]

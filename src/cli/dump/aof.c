@@ -210,8 +210,15 @@ static bool read_manifest(struct aof *a, const char *path)
         return FAIL("cannot read %s: it is not a regular file", path);
     FILE *in = fopen(path, "re");
     if (!in) return FAIL("cannot read %s: %s", path, strerror(errno));
-    bool good = add_files_of_type(a, path, in, 'b') && add_files_of_type(a, path, in, 'i');
+    bool good = add_files_of_type(a, path, in, 'b');
+    size_t bases = a->count;
+    good = good && add_files_of_type(a, path, in, 'i');
     fclose(in);
+    if (good && bases && a->count == bases)
+        fprintf(stderr,
+                "warning: %s lists no incremental file, so only the base is imported; if the "
+                "server had AOF on, copy the manifest again\n",
+                path);
     return good && (a->count || FAIL("%s lists no files; copy it again", path));
 }
 
