@@ -301,7 +301,7 @@ static void on_coordinator_run(struct serial_history *h, const struct node_evalu
     if (!r) return on_deletions(h, e); /* a step of DELMATCH whose keys a split has separated */
     t = txn_get(h, e->txn);
     struct serial_event *event = t->session ? t->session : evaluation_new(h, r, e);
-    event->txn = t;
+    r->txn = event->txn = t;
     if (r->kind != SERIAL_BEGIN) return;
     struct serial_run run = {serial_fingerprint(e->command, e->args), circumstances_of(e)};
     buf_append(&event->runs, &run, sizeof run);

@@ -422,8 +422,10 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     c->switch_node |= p->cut_off; /* the node's close may not have arrived yet */
     on_send(w, c, c->current);    /* the connection may have closed before the request was sent */
     if (how == OUTCOME_REJECTED && raw.size) reply_error_bytes(&(struct reply){&error, 2}, raw);
-    /* The run may end between such a reply and the decision of its transaction. */
-    bool is_late = w->final && !p->final_read && r->writes && how == OUTCOME_DONE;
+    /* The run may end between such a reply and the decision of its transaction. A read shares that
+     * decision if it is in a batch with writes. */
+    bool needs_decision = r->writes || (r->txn && r->txn->wrote);
+    bool is_late = w->final && !p->final_read && needs_decision && how == OUTCOME_DONE;
     serial_attempt_end(w->history, p->attempt[c->current], is_late ? OUTCOME_UNKNOWN : how,
                        error.size ? buf_bytes(&error) : raw);
     buf_deinit(&error);
