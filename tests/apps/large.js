@@ -10,7 +10,7 @@ const Redis = require('ioredis');
 const [call, port, size, prefix] = process.argv.slice(2), count = Number(size);
 const connection = { host: '127.0.0.1', port: Number(port) }, options = { connection, prefix };
 const numbers = [...Array(count).keys()];
-const fail = error => { console.error(error); process.exit(1); };
+const fail = error => { console.error(error.stack); process.exit(1); }; // its other fields hold the whole script
 
 async function timed(action) {
   const began = Date.now();
