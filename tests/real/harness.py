@@ -669,11 +669,12 @@ class Load(ThreadGroup):
                             time.sleep(0.1)
                             value = c.do("GET", self.key(t, i))
                         expect(value == self.value, f"acknowledged {self.key(t, i)} reads", repr(value)[:80])
+                floor = self.floor[t]  # the load may still be running
                 value = c.do("GET", f"{self.tag}:r{t}")
                 expect(not isinstance(value, Err), value)
                 value = int(value or 0)
-                expect(self.floor[t] <= value <= self.sent[t],
-                       f"register of thread {t} reads {value}; {self.floor[t]} was acknowledged, {self.sent[t]} sent")
+                expect(floor <= value <= self.sent[t],
+                       f"register of thread {t} reads {value}; {floor} was acknowledged, {self.sent[t]} sent")
 
 
 # ---- scenarios ----
