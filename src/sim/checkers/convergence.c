@@ -322,6 +322,14 @@ static bool waits_for_down_node(const struct convergence *t, const struct ring_g
     return false;
 }
 
+/* A merge begins with a move of the right group to the nodes of the left one. */
+static bool merge_waits_for_down_node(const struct convergence *t, const struct ring_group *left)
+{
+    struct ring_row right;
+    return left->merge_id && node_ring_row(t->map, RING_ROW_GROUP, left->merge_id, &right) &&
+           !right.group.sealed && waits_for_down_node(t, &right.group);
+}
+
 static bool group_converged(struct convergence *t, uint32_t g)
 {
     struct ring_row row;
@@ -331,7 +339,7 @@ static bool group_converged(struct convergence *t, uint32_t g)
     const struct ring_group *r = &row.group;
     if (ring_is_merged_away(r)) return true;
     bool waits = waits_for_down_node(t, r);
-    if (ring_group_is_changing(r) && !waits)
+    if (ring_group_is_changing(r) && !waits && !merge_waits_for_down_node(t, r))
         return NOT_CONVERGED(t,
                              "group %u is still changing (state %u, %u move targets, split child "
                              "%u, merging in group %u, merge state %u, sealed at %" PRIu64 ")",
