@@ -252,9 +252,10 @@ TEST(a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips)
     client_check(client_open(&c, EAST), "MSET a 1 b 2 c 3 d 4", "+OK\r\n");
     for (uint32_t node = EAST; node <= WEST; node += 2) {
         struct client *k = client_open(&c, node);
+        /* Only partitions that have rows are read. */
         client_sendf(k,
-                     "JOB SUBMIT j%u MAP LUA 'function map(key, value, emit) emit(key, 1) end' "
-                     "REDUCE SUM PARTITIONS 20\r\nJOB WAIT j%u",
+                     "JOB SUBMIT j%u MAP LUA 'function map(key, value, emit) for i = 1, 60 do "
+                     "emit(i, 1) end end' REDUCE SUM PARTITIONS 20\r\nJOB WAIT j%u",
                      node, node);
         double job_ms = await_replies(k, 2);
         EXPECT_BYTES(buf_bytes(&reply), "$4\r\ndone\r\n");
@@ -262,7 +263,7 @@ TEST(a_job_succeeds_from_every_zone_and_its_result_takes_few_round_trips)
         double result_ms = await_replies(k, 1);
         printf("%-8s a job takes %.0f ms, and its result %.0f ms\n", c.zone[node], job_ms,
                result_ms);
-        assert_true(bytes_starts_with(buf_bytes(&reply), "*4\r\n$4\r\nrows\r\n*4\r\n"));
+        assert_true(bytes_starts_with(buf_bytes(&reply), "*4\r\n$4\r\nrows\r\n*60\r\n"));
         assert_true(result_ms < 6 * EAST_WEST_MS);
     }
     stop();
