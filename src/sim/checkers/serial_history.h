@@ -60,7 +60,7 @@ struct serial_request {
     struct serial_step step[SERIAL_STEPS_MAX];
     uint32_t steps;
     bool writes, has_token;
-    const struct serial_txn *txn; /* of its latest evaluation at a coordinator, or NULL */
+    const struct serial_txn *txn;  /* of its latest evaluation at a coordinator, or NULL */
     struct serial_attempt *latest; /* NULL until it is sent */
     /* Set by the replay: the request has been executed with its token, and got this reply. */
     bool completed;
