@@ -294,6 +294,7 @@ TEST(no_election_takes_place_in_ten_minutes_at_a_round_trip_time_of_600_ms)
     uint32_t elections = 0;
     char key[16];
     start(THREE_REPLICAS, 600);
+    cluster_run(&c, 30000); /* the balancer's last steps can be further apart than start() waits */
     struct client *k = client_open(&c, CENTRAL);
     for (uint32_t g = 0; g < GROUPS; g++) ballot[g] = view(WEST, g).promised;
     for (uint64_t began = world_now(c.w), i = 0; ms_since(began) < 600000; i++) {
