@@ -446,7 +446,7 @@ TEST(a_transaction_keeps_its_locks_once_prepare_is_sent)
     cluster_deinit(&c);
 }
 
-/* ---- splits ---- */
+/* ---- splits and planned leader changes ---- */
 
 static bool group_exists(struct cluster *c, uint32_t group)
 {
@@ -481,6 +481,40 @@ TEST(an_idle_transaction_delays_a_split_by_ten_seconds_at_most)
     expect_reply_with(other, ":");
     cluster_run(&c, 12000);
     assert_true(group_exists(&c, 4));
+    check_aborted(idle, "COMMIT");
+    cluster_deinit(&c);
+}
+
+/* Returns the node that is then preferred as the leader of the key a. */
+static uint32_t prefer_other_leader(struct client *k)
+{
+    uint32_t other = cluster_other(k->cluster, 3);
+    client_sendf(k, "SYNOD GROUP TRANSFER 3 %u", other + 1);
+    client_expect(k, OK);
+    return other;
+}
+
+TEST(a_transfer_to_the_preferred_leader_waits_only_for_older_transactions)
+{
+    struct cluster c;
+    struct client *other = start(&c), *older = begin_with(&c, 1, "SET a 2", OK);
+    uint32_t preferred = prefer_other_leader(other);
+    cluster_run(&c, 3000);
+    struct client *younger = begin_with(&c, 1, "SET {a}other 2", OK);
+    client_check(older, "COMMIT", OK);
+    cluster_run(&c, 1000);
+    assert_int_equal(cluster_leader(&c, 3), preferred);
+    check_aborted(younger, "COMMIT");
+    cluster_deinit(&c);
+}
+
+TEST(an_idle_transaction_delays_a_transfer_by_ten_seconds_at_most)
+{
+    struct cluster c;
+    struct client *other = start(&c), *idle = begin_with(&c, 1, "SET a 2", OK);
+    uint32_t preferred = prefer_other_leader(other);
+    cluster_run(&c, 12000);
+    assert_int_equal(cluster_leader(&c, 3), preferred);
     check_aborted(idle, "COMMIT");
     cluster_deinit(&c);
 }

@@ -193,6 +193,7 @@ void health_rebalance_leaders(struct node *n)
         if (paxos_match(g->px, to) + 64 + paxos_transit_entries_max(g->px, to) <
             paxos_chosen(g->px))
             continue;
+        if (!MUTANT(rebalance_aborts_transactions) && txn_delays_planned_change(g)) continue;
         group_hand_over(g, to);
         transferred++;
     }

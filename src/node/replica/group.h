@@ -121,8 +121,8 @@ enum replica_health {
     REPLICA_LOST     /* suspect, and unable to apply further log entries */
 };
 
-/* A pending split or merge of the group's hash slot range, which waits for older transactions to
- * finish first (txn_drain_for_reshape). */
+/* A pending split, merge or transfer to the preferred leader, which waits for older transactions to
+ * finish first (txn_delays_planned_change). */
 struct reshape_wait {
     uint64_t age;                 /* comparable to a transaction's age; 0: nothing waits */
     uint64_t since, requested_at; /* times of the first and the latest call */

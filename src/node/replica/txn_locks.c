@@ -19,7 +19,7 @@
 #define SEARCH_PAUSE       (20 * MS)    /* two ticks of expiry and eviction */
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
 #define COMMIT_STUCK_AFTER (1000 * MS)  /* a commit takes a few log writes */
-#define RESHAPE_LAPSE      (2000 * MS)  /* a split or merge idle for this long was cancelled */
+#define RESHAPE_LAPSE      (2000 * MS)  /* a planned change idle this long was cancelled */
 
 struct txn_id txn_new_id(struct node *n)
 {
@@ -288,8 +288,8 @@ bool txn_drain(struct group *g)
     return !g->locks.owners || MUTANT(txn_split_ignores_prepared);
 }
 
-/* A transaction that one split aborts keeps its age, so every later split waits for it. */
-bool txn_drain_for_reshape(struct group *g)
+/* A transaction that one change aborts keeps its age, so every later change waits for it. */
+bool txn_delays_planned_change(struct group *g)
 {
     struct node *n = g->node;
     struct reshape_wait *w = &g->reshape;
@@ -300,8 +300,13 @@ bool txn_drain_for_reshape(struct group *g)
     w->requested_at = n->now;
     bool waits = n->now - w->since < RESHAPE_WAIT_MAX && !MUTANT(lock_split_first);
     for (const struct lock_owner *o = g->locks.first; o && waits; o = o->next)
-        if (o->state == LOCK_OPEN && o->start < w->age) return false;
-    return txn_drain(g);
+        if (o->state == LOCK_OPEN && o->start < w->age) return true;
+    return false;
+}
+
+bool txn_drain_for_reshape(struct group *g)
+{
+    return !txn_delays_planned_change(g) && txn_drain(g);
 }
 
 void txn_drain_end(struct group *g)
