@@ -269,9 +269,9 @@ static struct step best_step(struct plan *pl, uint16_t subject, consider_fn *con
 {
     const struct shares_zone *z = &pl->zone[pl->zone_of[subject]];
     struct step best = {.outcome = {PLAN_WORSE, 0, 0}};
-    if (pl->active_zones != pl->in->options.replicas)
-        try_partners(pl, subject, 0, pl->place_count, consider, &best);
-    if (best.outcome.verdict != PLAN_GOOD && pl->zone_count > 1)
+    bool stays_in_zone = pl->zone_count == 1 || pl->active_zones == pl->in->options.replicas;
+    if (!stays_in_zone) try_partners(pl, subject, 0, pl->place_count, consider, &best);
+    if (best.outcome.verdict != PLAN_GOOD)
         try_partners(pl, subject, z->first, z->end, consider, &best);
     return best;
 }

@@ -824,6 +824,31 @@ TEST(a_joining_node_gets_its_share_and_nothing_else_moves)
     }
 }
 
+static void check_join(uint8_t replicas, size_t zones, size_t nodes, uint16_t joining_zone)
+{
+    struct world *w = world_new(nodes, 250, replicas);
+    for (size_t i = 0; i < nodes; i++) w->node[i].zone = (uint16_t)(i % zones);
+    w->node[nodes].zone = joining_zone;
+    plan(w);
+    adopt(w);
+    w->in.node_count++;
+    plan_and_check(w);
+    if (w->sum.imbalance_after > 50)
+        fail_msg("%u replicas, %zu nodes in %zu zones, one joins zone %u: imbalance %u", replicas,
+                 nodes, zones, joining_zone, (unsigned)w->sum.imbalance_after);
+    free(w);
+}
+
+TEST(a_joining_node_gets_its_share_with_any_number_of_replicas_and_zones)
+{
+    for (uint8_t replicas = 1; replicas <= 5; replicas++)
+        for (size_t zones = 1; zones <= 5; zones++)
+            for (size_t nodes = zones; nodes <= 10; nodes++) {
+                check_join(replicas, zones, nodes, 0);
+                check_join(replicas, zones, nodes, (uint16_t)zones);
+            }
+}
+
 TEST(only_the_replicas_of_a_draining_or_dead_node_move)
 {
     static const uint8_t ways[] = {PLACEMENT_DRAINING, PLACEMENT_DEAD};
