@@ -386,6 +386,41 @@ TEST(a_merge_is_cancelled_while_a_member_is_down)
     cluster_deinit(&c);
 }
 
+/* Group i is on the nodes i, i + 1 and i + 2, so a merge of group 1 first moves group 2 to node 1.
+ * Kills that node during the move. Returns true if the merge then waited for it. */
+static bool merge_until_destination_is_dead(uint64_t kill_after_ms)
+{
+    struct cluster c;
+    cluster_init(&c, 5, 5, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 2);
+    fill(k, 0, 20);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 10000", "+OK\r\n");
+    client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n");
+    cluster_run(&c, kill_after_ms);
+    cluster_kill(&c, 1);
+    cluster_run(&c, 8000);
+    bool waited = row_of(&c, 2, 1).merge_id;
+    expect_all(k, 20);
+    cluster_run(&c, 10000);
+    for (uint32_t group = 1; group <= 2; group++) {
+        struct ring_group row = row_of(&c, 2, group);
+        if (row.state != RING_GROUP_SERVING) continue;
+        assert_false(ring_group_is_changing(&row));
+        assert_true(row.config.count == 3 && paxos_config_member(&row.config, 2) < 0);
+    }
+    expect_all(k, 20);
+    cluster_deinit(&c);
+    return waited;
+}
+
+TEST(a_merge_that_waits_for_a_down_node_ends_when_the_node_is_dead)
+{
+    bool waited = false;
+    for (uint64_t ms = 0; ms < 240; ms += 30) waited |= merge_until_destination_is_dead(ms);
+    assert_true(waited);
+}
+
 /* A member that is down from the seal onwards misses the merge, and the log may no longer have
  * those entries. It drops its replica of the absorbed group and catches up by snapshot. */
 /* Node 3's replica of group 1 has the same slots before and after its snapshot. */
