@@ -15,8 +15,10 @@ static struct tls_context *context(void)
     char error[256];
     if (!x && !system("openssl req -x509 -newkey ed25519 -noenc -subj /CN=node -addext "
                       "extendedKeyUsage=serverAuth -keyout - > " PEM))
-        x = tls_context_new(&(struct host_tls){PEM, PEM, PEM, .certs_name_users = true}, error,
-                            sizeof error);
+        x = tls_context_new(
+            &(struct host_tls){
+                .cert_file = PEM, .key_file = PEM, .ca_file = PEM, .certs_name_users = true},
+            error, sizeof error);
     if (!x) abort();
     return x;
 }

@@ -2,6 +2,7 @@
  * dialect and options, and the rest is the query. A rejected query must have an error text, and a
  * match must not depend on whether scores are computed. */
 #include "redis/search/match.h"
+#include "redis/search/search_run.h"
 #include "ring/slot.h"
 
 #include <math.h>
@@ -34,7 +35,9 @@ static void check_match(struct view *v, const struct schema *s, struct query *q,
 {
     double *idf = calloc(q->word_count + 1, sizeof *idf);
     for (uint32_t i = 0; i < q->word_count; i++) idf[i] = match_idf(10, i % 11);
-    struct matcher m = {v, s, q, NULL, 4};
+    struct search_run run = {.search.view = v};
+    struct matcher m = {
+        .search = &run.search, .view = v, .schema = s, .query = q, .average_length = 4};
     bool matches = match_record(&m, BYTES("k"), record);
     m.idf = idf;
     if (match_record(&m, BYTES("k"), record) != matches || isnan(m.score) || m.score < 0) abort();
