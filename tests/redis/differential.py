@@ -29,7 +29,8 @@ from references import Error, Peer, encode
 
 AT_ONCE = 50  # Commands per pipeline. Waiting for each reply would cost a context switch each time.
 # These change a stream but not its entries. A BITFIELD that overflows may still extend its string.
-CHANGE_HIDDEN_BY_REDIS = b"XACK XACKDEL XAUTOCLAIM XCFGSET XCLAIM XDELEX XGROUP XIDMPRECORD XNACK XREADGROUP XSETID BITFIELD".split()
+# PFDEBUG may convert a string to the dense encoding.
+CHANGE_HIDDEN_BY_REDIS = b"XACK XACKDEL XAUTOCLAIM XCFGSET XCLAIM XDELEX XGROUP XIDMPRECORD XNACK XREADGROUP XSETID BITFIELD PFDEBUG".split()
 # An LTRIM may keep all items, an HSETEX may have a past time, and synod's PFCOUNT stores nothing.
 CHANGE_INVENTED_BY_REDIS = b"LTRIM HSETEX PFCOUNT".split()
 PIPE_BYTES = 32 << 10  # Half the capacity of a pipe.
