@@ -386,6 +386,69 @@ TEST(a_merge_is_cancelled_while_a_member_is_down)
     cluster_deinit(&c);
 }
 
+static uint32_t merges_started_in(struct cluster *c, uint32_t node, uint64_t ms)
+{
+    uint32_t started = 0;
+    for (; ms; ms--) {
+        bool was_merging = row_of(c, node, 1).merge_id;
+        cluster_run(c, 1);
+        started += !was_merging && row_of(c, node, 1).merge_id;
+    }
+    return started;
+}
+
+TEST(an_automatic_merge_does_not_start_while_a_member_is_down)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 3);
+    await_booted(&c);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 10000);
+    client_check(client_open(&c, 0), "SYNOD SET merge-keys 100", "+OK\r\n");
+    assert_int_equal(merges_started_in(&c, 0, 15000), 0);
+    cluster_start(&c, 2);
+    await_merged(&c);
+    cluster_deinit(&c);
+}
+
+/* That member could not store the seal, so group 2 would be stopped in vain. */
+TEST(no_merge_stops_a_group_while_the_disk_of_a_member_is_full)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    world_disk(c.w, 2)->taken = (uint64_t)io_disk_free_bytes(world_io(c.w, 2));
+    cluster_run(&c, 10000);
+    client_check(k, "SYNOD SET merge-keys 100", "+OK\r\n");
+    assert_int_equal(merges_started_in(&c, 0, 5000), 0);
+    client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n");
+    for (int i = 0; i < 30; i++, cluster_run(&c, 100)) {
+        uint64_t began = world_now(c.w);
+        client_check(k, "GET a", "$-1\r\n"); /* slot 15495 */
+        assert_true(world_now(c.w) - began < 100 * MILLISECOND);
+    }
+    world_disk(c.w, 2)->taken = 0;
+    cluster_run(&c, 20000);
+    await_merged(&c);
+    cluster_deinit(&c);
+}
+
+/* The slow member stays reachable, but cannot store the seal in time. */
+TEST(a_cancelled_automatic_merge_is_not_repeated_at_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 3);
+    await_booted(&c);
+    struct client *k = client_open(&c, 0);
+    fill(k, 0, 20);
+    world_disk(c.w, 2)->write_ns = 1500 * MILLISECOND;
+    cluster_run(&c, 10000);
+    client_check(k, "SYNOD SET merge-keys 100", "+OK\r\n");
+    assert_int_equal(merges_started_in(&c, 0, 20000), 2);
+    cluster_deinit(&c);
+}
+
 /* Group i is on the nodes i, i + 1 and i + 2, so a merge of group 1 first moves group 2 to node 1.
  * Kills that node during the move. Returns true if the merge then waited for it. */
 static bool merge_until_destination_is_dead(uint64_t kill_after_ms)

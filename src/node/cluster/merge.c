@@ -2,8 +2,9 @@
  *
  * The right group's leader seals its group, waits until all members have the seal on disk, and
  * reports the seal's log position to group 0. Until then it may cancel the merge, and it does so if
- * a member is unreachable. After the report, the left group's leader merges with a single log
- * entry. Every node that applies the entry already has the data, so only replica records change.
+ * a member is unreachable or its disk is full. After the report, the left group's leader merges
+ * with a single log entry. Every node that applies the entry already has the data, so only replica
+ * records change.
  *
  * A sealed group reopens only if group 0 permits it in a reply to the same leader term that sent
  * the request. A long-delayed reply could otherwise predate a merge that another leader has started
@@ -37,12 +38,14 @@ static void on_seal_reply(void *ctx, struct parsed_reply result)
         reply_is_integer(result, 1) && g->leading && g->term == g->reconcile.meta_request_term;
 }
 
-static bool all_live(const struct group *g)
+bool merge_members_are_ready(struct node *n, const struct paxos_config *config)
 {
-    for (int i = 0; i < g->config.count; i++)
-        if (g->config.member[i].role == PAXOS_LEARNER ||
-            !group_member_is_reachable(g, g->config.member[i].node))
-            return false;
+    for (const struct paxos_member *m = config->member; m < config->member + config->count; m++) {
+        if (m->role == PAXOS_LEARNER || !node_is_reachable(n, m->node)) return false;
+        bool full = m->node == n->identity.node ? n->cluster.health.disk_full.unhealthy
+                                                : node_peer(n, m->node)->report.disk_full;
+        if (full && !MUTANT(merge_ignores_full_disk)) return false;
+    }
     return true;
 }
 
@@ -89,7 +92,7 @@ static void reconcile_seal(struct group *g)
     for (uint32_t i = 0; i < g->node->group_count && !left; i++)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
     /* a sealed group serves again only with the help of group 0 */
-    bool may = left && all_live(g) && group_leader_node(left) &&
+    bool may = left && merge_members_are_ready(g->node, &g->config) && group_leader_node(left) &&
                group_leader_is_reachable(g->node->group[0]) &&
                ring_same_nodes(&left->row.config, &g->config);
     if (may && (g->reconcile.reshape_position || txn_drain_for_reshape(g)))

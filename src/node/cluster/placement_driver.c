@@ -21,6 +21,7 @@
 #define MOVES_PER_NODE_MAX 2           /* concurrent moves that one node sends or receives */
 #define TOLERANCE          50          /* thousandths of a node's fair share */
 #define COMMAND_ARGS_MAX   (3 + PAXOS_MEMBERS_MAX)
+#define MERGE_RETRY_AFTER  (10000 * MS)
 
 struct group_report { /* the last report of a group's leader */
     uint64_t keys, load;
@@ -34,7 +35,9 @@ struct placement_driver {
     uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
     struct group_report *reports;               /* by group position */
-    uint64_t remove_at; /* the earliest time for the next removal of a replaced node */
+    uint64_t remove_at;     /* the earliest time for the next removal of a replaced node */
+    uint64_t merge_at;      /* when request_merge last requested a merge */
+    uint32_t merge_absorbs; /* the group that it was to remove; 0: none */
     uint32_t report_count;
     uint32_t next_group; /* see placement_limits.first_group */
     struct layout_state layout;
@@ -471,20 +474,30 @@ static bool are_small(struct node *n, uint32_t left, uint32_t right)
            (!n->ring.split_ops || load <= n->ring.split_ops / 2);
 }
 
+/* A merge that is cancelled may have stopped its group for two seconds, so the next one waits. */
+static bool merge_was_just_cancelled(const struct placement_driver *d)
+{
+    const struct group *g = d->merge_absorbs ? group_find(d->node, d->merge_absorbs) : NULL;
+    return g && g->row.state == RING_GROUP_SERVING && !g->row.merging &&
+           d->node->now < d->merge_at + MERGE_RETRY_AFTER && !MUTANT(merge_retried_at_once);
+}
+
 /* Merges only small neighbours that are on the same nodes, so that no data has to move. An
  * automatic layout would split them again. */
 static bool request_merge(struct placement_driver *d)
 {
     struct node *n = d->node;
-    if (n->ring.layout.automatic) return false;
+    if (n->ring.layout.automatic || merge_was_just_cancelled(d)) return false;
     for (uint32_t i = 1; i < n->group_count && n->ring.merge_keys; i++) {
         const struct ring_group *left = &n->group[i]->row;
         if (ring_group_is_changing(left) || left->slot_hi == SLOT_COUNT) continue;
         uint32_t next = n->slot_group[left->slot_hi];
         const struct ring_group *right = &group_of(n, next)->row;
         if (ring_group_is_changing(right) || right->slot_lo != left->slot_hi ||
-            !ring_same_nodes(&left->config, &right->config) || !are_small(n, left->id, next))
+            !ring_same_nodes(&left->config, &right->config) || !are_small(n, left->id, next) ||
+            !merge_members_are_ready(n, &left->config))
             continue;
+        d->merge_at = n->now, d->merge_absorbs = next;
         send_command(d, "MERGE", (uint64_t[]){left->id}, 1);
         return true;
     }
