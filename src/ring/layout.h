@@ -82,7 +82,7 @@ struct layout_group {
     uint64_t voters; /* bit set of the nodes that could lead it */
     bool moving;     /* its members are changing */
     bool resizing;   /* it takes part in a split or a merge */
-    bool healthy;    /* all its members are on nodes that are reachable and not draining */
+    bool healthy; /* all its members are on nodes that are reachable, not draining and not full */
 };
 
 struct layout_input {

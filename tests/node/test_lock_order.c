@@ -508,6 +508,23 @@ TEST(a_transfer_to_the_preferred_leader_waits_only_for_older_transactions)
     cluster_deinit(&c);
 }
 
+TEST(a_move_of_the_leaders_replica_waits_for_an_older_transaction)
+{
+    struct cluster c;
+    cluster_init(&c, 4, 4, 3); /* group 3 has no replica on node 2 */
+    cluster_run(&c, 3000);
+    uint32_t leader = cluster_leader(&c, 3);
+    struct client *other = client_open(&c, 0), *older = begin_with(&c, 1, "SET a 2", OK);
+    client_check(other, "SYNOD SET moves-max 0", OK);
+    client_sendf(other, "SYNOD GROUP MOVE 3 %u 3", leader + 1);
+    client_expect(other, OK);
+    cluster_run(&c, 4000);
+    client_check(older, "COMMIT", OK);
+    cluster_run(&c, 2000);
+    assert_int_not_equal(cluster_leader(&c, 3), leader);
+    cluster_deinit(&c);
+}
+
 TEST(an_idle_transaction_delays_a_transfer_by_ten_seconds_at_most)
 {
     struct cluster c;

@@ -386,13 +386,24 @@ TEST(a_merge_is_cancelled_while_a_member_is_down)
     cluster_deinit(&c);
 }
 
-static uint32_t merges_started_in(struct cluster *c, uint32_t node, uint64_t ms)
+/* Returns a bit set of the groups that are to be absorbed. */
+static unsigned merging_groups(struct cluster *c)
 {
-    uint32_t started = 0;
+    unsigned groups = 0;
+    struct ring_row row;
+    for (uint32_t id = 0; id < 5; id++)
+        if (node_ring_row(c->member[0].node, RING_ROW_GROUP, id, &row) && row.group.merging)
+            groups |= 1u << id;
+    return groups;
+}
+
+static int merges_started_in(struct cluster *c, uint64_t ms)
+{
+    int started = 0;
     for (; ms; ms--) {
-        bool was_merging = row_of(c, node, 1).merge_id;
+        unsigned before = merging_groups(c);
         cluster_run(c, 1);
-        started += !was_merging && row_of(c, node, 1).merge_id;
+        started += __builtin_popcount(merging_groups(c) & ~before);
     }
     return started;
 }
@@ -405,7 +416,7 @@ TEST(an_automatic_merge_does_not_start_while_a_member_is_down)
     cluster_kill(&c, 2);
     cluster_run(&c, 10000);
     client_check(client_open(&c, 0), "SYNOD SET merge-keys 100", "+OK\r\n");
-    assert_int_equal(merges_started_in(&c, 0, 15000), 0);
+    assert_int_equal(merges_started_in(&c, 15000), 0);
     cluster_start(&c, 2);
     await_merged(&c);
     cluster_deinit(&c);
@@ -421,7 +432,7 @@ TEST(no_merge_stops_a_group_while_the_disk_of_a_member_is_full)
     world_disk(c.w, 2)->taken = (uint64_t)io_disk_free_bytes(world_io(c.w, 2));
     cluster_run(&c, 10000);
     client_check(k, "SYNOD SET merge-keys 100", "+OK\r\n");
-    assert_int_equal(merges_started_in(&c, 0, 5000), 0);
+    assert_int_equal(merges_started_in(&c, 5000), 0);
     client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n");
     for (int i = 0; i < 30; i++, cluster_run(&c, 100)) {
         uint64_t began = world_now(c.w);
@@ -438,14 +449,14 @@ TEST(no_merge_stops_a_group_while_the_disk_of_a_member_is_full)
 TEST(a_cancelled_automatic_merge_is_not_repeated_at_once)
 {
     struct cluster c;
-    cluster_init(&c, 3, 3, 3);
+    cluster_init(&c, 3, 5, 3);
     await_booted(&c);
     struct client *k = client_open(&c, 0);
     fill(k, 0, 20);
     world_disk(c.w, 2)->write_ns = 1500 * MILLISECOND;
     cluster_run(&c, 10000);
     client_check(k, "SYNOD SET merge-keys 100", "+OK\r\n");
-    assert_int_equal(merges_started_in(&c, 0, 20000), 2);
+    assert_in_range(merges_started_in(&c, 20000), 1, 2);
     cluster_deinit(&c);
 }
 

@@ -54,7 +54,8 @@ static int parse_change(struct change *change, int argc, char **argv)
     const struct option settings[] = {
         {"replicas", OPTION_NUMBER, value, 1, 5, .value = "N",
          .help = "The number of replicas per group, as far as there are enough nodes. Default: the "
-                 "value of --replicas at bootstrap."},
+                 "value of --replicas at bootstrap, or 3 if one or two initial nodes held every "
+                 "group."},
         {"survive", OPTION_TEXT, &change->text, .value = "node|zone",
          .help =
              "With zone, every group keeps a majority of its voters outside of any one zone, and "

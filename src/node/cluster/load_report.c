@@ -285,7 +285,7 @@ static struct layout_group describe_group(struct group *g)
         const struct ring_node *row = node_row(g->node, m->node);
         uint8_t zone = zone_preference(&g->node->ring.zones, row);
         bool healthy = row->state == RING_NODE_SERVING && node_is_reachable(g->node, m->node);
-        out.healthy &= healthy;
+        out.healthy &= healthy && !node_disk_is_full(g->node, m->node);
         if (m->role != PAXOS_VOTER) continue;
         if (healthy && zone > best_zone) best_zone = zone, out.voters = 0;
         if (zone >= best_zone) out.voters |= node_bit(m->node);

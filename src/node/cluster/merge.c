@@ -42,9 +42,7 @@ bool merge_members_are_ready(struct node *n, const struct paxos_config *config)
 {
     for (const struct paxos_member *m = config->member; m < config->member + config->count; m++) {
         if (m->role == PAXOS_LEARNER || !node_is_reachable(n, m->node)) return false;
-        bool full = m->node == n->identity.node ? n->cluster.health.disk_full.unhealthy
-                                                : node_peer(n, m->node)->report.disk_full;
-        if (full && !MUTANT(merge_ignores_full_disk)) return false;
+        if (node_disk_is_full(n, m->node) && !MUTANT(merge_ignores_full_disk)) return false;
     }
     return true;
 }

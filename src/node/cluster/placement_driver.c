@@ -36,7 +36,7 @@ struct placement_driver {
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
     struct group_report *reports;               /* by group position */
     uint64_t remove_at;     /* the earliest time for the next removal of a replaced node */
-    uint64_t merge_at;      /* when request_merge last requested a merge */
+    uint64_t merge_at;      /* when the last merge of request_merge was seen in progress */
     uint32_t merge_absorbs; /* the group that it was to remove; 0: none */
     uint32_t report_count;
     uint32_t next_group; /* see placement_limits.first_group */
@@ -474,12 +474,14 @@ static bool are_small(struct node *n, uint32_t left, uint32_t right)
            (!n->ring.split_ops || load <= n->ring.split_ops / 2);
 }
 
-/* A merge that is cancelled may have stopped its group for two seconds, so the next one waits. */
-static bool merge_was_just_cancelled(const struct placement_driver *d)
+/* Merges run one at a time. One that is cancelled may have stopped its group for two seconds, so a
+ * pause follows it. */
+static bool waits_for_last_merge(struct placement_driver *d)
 {
     const struct group *g = d->merge_absorbs ? group_find(d->node, d->merge_absorbs) : NULL;
-    return g && g->row.state == RING_GROUP_SERVING && !g->row.merging &&
-           d->node->now < d->merge_at + MERGE_RETRY_AFTER && !MUTANT(merge_retried_at_once);
+    if (!g || g->row.state != RING_GROUP_SERVING) return false;
+    if (g->row.merging) d->merge_at = d->node->now;
+    return d->node->now < d->merge_at + MERGE_RETRY_AFTER && !MUTANT(merge_retried_at_once);
 }
 
 /* Merges only small neighbours that are on the same nodes, so that no data has to move. An
@@ -487,7 +489,7 @@ static bool merge_was_just_cancelled(const struct placement_driver *d)
 static bool request_merge(struct placement_driver *d)
 {
     struct node *n = d->node;
-    if (n->ring.layout.automatic || merge_was_just_cancelled(d)) return false;
+    if (n->ring.layout.automatic || waits_for_last_merge(d)) return false;
     for (uint32_t i = 1; i < n->group_count && n->ring.merge_keys; i++) {
         const struct ring_group *left = &n->group[i]->row;
         if (ring_group_is_changing(left) || left->slot_hi == SLOT_COUNT) continue;

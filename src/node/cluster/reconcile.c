@@ -216,7 +216,8 @@ static void hand_over_to_target(struct group *g)
         int zone = zone_preference(&g->node->ring.zones, node_row(g->node, m->node));
         if (zone > best_zone) best = m->replica, best_zone = zone;
     }
-    if (best) group_hand_over(g, best);
+    if (best && (MUTANT(move_aborts_transactions) || !txn_delays_planned_change(g)))
+        group_hand_over(g, best);
 }
 
 static bool may_change(const struct group *g)

@@ -87,6 +87,13 @@ bool node_has_peers(const struct node *n)
     return nodes > 1;
 }
 
+bool node_disk_is_full(const struct node *n, uint16_t id)
+{
+    if (id == n->identity.node) return n->cluster.health.disk_full.unhealthy;
+    const struct peer *p = node_peer(n, id);
+    return p && p->report.disk_full;
+}
+
 bool peer_accepts_leadership(const struct node *n, uint16_t other)
 {
     const struct peer *p = node_peer(n, other);

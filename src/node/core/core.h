@@ -302,6 +302,8 @@ static inline bool node_is_silent(const struct node *n, uint16_t id)
 }
 /* Returns true for this node, and for a connected peer that is not silent. */
 bool node_is_reachable(struct node *n, uint16_t id);
+/* Returns true if node `id`, which may be this one, last reported a full disk. */
+bool node_disk_is_full(const struct node *n, uint16_t id);
 /* Returns the id of the node that has taken over the address of dead node `id`, or 0 if there is
  * none. */
 uint16_t node_replacement(const struct node *n, uint16_t id);

@@ -121,7 +121,7 @@ enum replica_health {
     REPLICA_LOST     /* suspect, and unable to apply further log entries */
 };
 
-/* A pending split, merge or transfer to the preferred leader, which waits for older transactions to
+/* A pending split, merge or planned leader transfer, which waits for older transactions to
  * finish first (txn_delays_planned_change). */
 struct reshape_wait {
     uint64_t age;                 /* comparable to a transaction's age; 0: nothing waits */

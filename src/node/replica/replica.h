@@ -482,7 +482,7 @@ bool txn_allowed_when_sealed(const struct group *g, const struct command *cmd);
  * commit), and delays new ones for 500 ms. Returns true if no transaction holds locks in the group
  * any more. */
 bool txn_drain(struct group *g);
-/* Returns true if a split, a merge or a transfer to the preferred leader must wait, because it
+/* Returns true if a split, a merge or a planned leader transfer must wait, because it
  * would abort a transaction that began before the first call. Call it at least every 2 s until it
  * returns false, which takes at most 10 s. The group keeps accepting transactions meanwhile. */
 bool txn_delays_planned_change(struct group *g);

@@ -66,8 +66,7 @@ static const char *node_state(struct node *n, uint16_t id)
     bool here = id == n->identity.node;
     if (here ? n->cluster.health.slow_wal.unhealthy : node_peer(n, id)->report.slow_wal)
         return "slow";
-    if (here ? n->cluster.health.disk_full.unhealthy : node_peer(n, id)->report.disk_full)
-        return "full";
+    if (node_disk_is_full(n, id)) return "full";
     return (here ? n->cluster.health.partitioned.unhealthy : node_peer(n, id)->report.partitioned)
                ? "partitioned"
                : "up";
