@@ -201,9 +201,6 @@ void map_log_layout(struct node *n, const struct layout_input *in, const struct 
  * not show the merge yet, reports it to the metadata group (group 0) and returns true. Followers
  * may call it too. */
 bool merge_report(struct group *g);
-/* Returns true if every member votes, is reachable from this node and has free disk space. A merge
- * is cancelled otherwise, because all members must store its seal. */
-bool merge_members_are_ready(struct node *n, const struct paxos_config *config);
 /* Takes the next step of a requested merge of two replication groups with adjacent hash slots. Runs
  * on the leader of each of the two groups. */
 void merge_reconcile(struct group *g);

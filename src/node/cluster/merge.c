@@ -38,15 +38,6 @@ static void on_seal_reply(void *ctx, struct parsed_reply result)
         reply_is_integer(result, 1) && g->leading && g->term == g->reconcile.meta_request_term;
 }
 
-bool merge_members_are_ready(struct node *n, const struct paxos_config *config)
-{
-    for (const struct paxos_member *m = config->member; m < config->member + config->count; m++) {
-        if (m->role == PAXOS_LEARNER || !node_is_reachable(n, m->node)) return false;
-        if (node_disk_is_full(n, m->node) && !MUTANT(merge_ignores_full_disk)) return false;
-    }
-    return true;
-}
-
 static uint64_t flushed_by(struct group *g, const struct paxos_member *m)
 {
     const struct group_peer *gp = group_peer(g, m->node);
@@ -90,7 +81,7 @@ static void reconcile_seal(struct group *g)
     for (uint32_t i = 0; i < g->node->group_count && !left; i++)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
     /* a sealed group serves again only with the help of group 0 */
-    bool may = left && merge_members_are_ready(g->node, &g->config) && group_leader_node(left) &&
+    bool may = left && group_members_can_merge(g->node, &g->config) && group_leader_node(left) &&
                group_leader_is_reachable(g->node->group[0]) &&
                ring_same_nodes(&left->row.config, &g->config);
     if (may && (g->reconcile.reshape_position || txn_drain_for_reshape(g)))

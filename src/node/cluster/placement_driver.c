@@ -497,7 +497,7 @@ static bool request_merge(struct placement_driver *d)
         const struct ring_group *right = &group_of(n, next)->row;
         if (ring_group_is_changing(right) || right->slot_lo != left->slot_hi ||
             !ring_same_nodes(&left->config, &right->config) || !are_small(n, left->id, next) ||
-            !merge_members_are_ready(n, &left->config))
+            !group_members_can_merge(n, &left->config))
             continue;
         d->merge_at = n->now, d->merge_absorbs = next;
         send_command(d, "MERGE", (uint64_t[]){left->id}, 1);

@@ -203,6 +203,15 @@ bool group_member_is_reachable(const struct group *g, uint16_t node)
     return node == g->node->identity.node || node_is_reachable(g->node, node);
 }
 
+bool group_members_can_merge(struct node *n, const struct paxos_config *config)
+{
+    for (const struct paxos_member *m = config->member; m < config->member + config->count; m++) {
+        if (m->role == PAXOS_LEARNER || !node_is_reachable(n, m->node)) return false;
+        if (node_disk_is_full(n, m->node) && !MUTANT(merge_ignores_full_disk)) return false;
+    }
+    return true;
+}
+
 bool group_has_majority(const struct group *g)
 {
     int margin = 0;

@@ -261,6 +261,9 @@ uint16_t group_preferred_leader(const struct group *g); /* the node that should 
 /* Leader: records that this follower can catch up only by a snapshot. */
 void group_peer_needs_snapshot(struct group *g, struct group_peer *gp);
 bool group_member_is_reachable(const struct group *g, uint16_t node);
+/* Returns true if every member votes, is reachable from this node and has free disk space. A merge
+ * is cancelled otherwise, because all members must store its seal. */
+bool group_members_can_merge(struct node *n, const struct paxos_config *config);
 /* Returns true if this node can reach a majority of the group's voting replicas. */
 bool group_has_majority(const struct group *g);
 /* Returns true if Redis Cluster clients see this node as the master of the group's slots. */
