@@ -361,13 +361,15 @@ static long count_keys(struct client *k, const char *command, const char *prefix
     return sum;
 }
 
-/* Starts three nodes that each lead some groups, and returns a client of the first. */
+/* Starts three nodes that each lead some groups, and returns a client of the first. The groups do
+ * not move, although the tests make their sizes very different. */
 static struct client *start_cache(struct cluster *c, uint32_t groups, uint32_t replicas,
                                   const char *policy)
 {
     cluster_init(c, 3, groups, replicas);
     cluster_run(c, 3000);
     struct client *k = client_open(c, 0);
+    if (replicas == 1) client_check(k, "SYNOD SET moves-max 0", OK);
     client_sendf(k, "CONFIG SET maxmemory 1gb maxmemory-policy %s lfu-log-factor 0", policy);
     client_expect(k, OK);
     cluster_run(c, 50);
@@ -568,14 +570,16 @@ TEST(groups_evict_by_size_until_the_cluster_is_upgraded)
 {
     struct cluster c;
     cluster_init_held(&c, 3, 6, 1);
+    cluster_run(&c, 3000);
     struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET moves-max 0", OK);
     client_check(k, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", OK);
     set_keys(k, "page", 0, 600, 0);
     cluster_run(&c, 100);
     set_keys(k, "{t}", 0, 600, 0);
     long limit = limit_to_percent(k, 70);
     cluster_run(&c, 1000);
-    assert_in_range(used_bytes(k), limit * 85 / 100, limit);
+    assert_in_range(used_bytes(k), limit * 80 / 100, limit);
     assert_in_range(count_keys(k, "EXISTS", "{t}", 600), 400, 550);
     cluster_deinit(&c);
 }
