@@ -508,20 +508,40 @@ TEST(a_transfer_to_the_preferred_leader_waits_only_for_older_transactions)
     cluster_deinit(&c);
 }
 
+/* Opens a transaction on the key a, and then requests a move of the replica that leads its group.
+ * Returns the transaction's client, and stores the leader's node in `leader`. */
+static struct client *begin_before_move(struct cluster *c, uint32_t *leader)
+{
+    cluster_init(c, 4, 4, 3); /* group 3 has no replica on node 2, whose id is 3 */
+    cluster_run(c, 3000);
+    *leader = cluster_leader(c, 3);
+    struct client *other = client_open(c, 0), *older = begin_with(c, 1, "SET a 2", OK);
+    client_check(other, "SYNOD SET moves-max 0", OK);
+    client_sendf(other, "SYNOD GROUP MOVE 3 %u 3", *leader + 1);
+    client_expect(other, OK);
+    return older;
+}
+
 TEST(a_move_of_the_leaders_replica_waits_for_an_older_transaction)
 {
     struct cluster c;
-    cluster_init(&c, 4, 4, 3); /* group 3 has no replica on node 2 */
-    cluster_run(&c, 3000);
-    uint32_t leader = cluster_leader(&c, 3);
-    struct client *other = client_open(&c, 0), *older = begin_with(&c, 1, "SET a 2", OK);
-    client_check(other, "SYNOD SET moves-max 0", OK);
-    client_sendf(other, "SYNOD GROUP MOVE 3 %u 3", leader + 1);
-    client_expect(other, OK);
+    uint32_t leader;
+    struct client *older = begin_before_move(&c, &leader);
     cluster_run(&c, 4000);
     client_check(older, "COMMIT", OK);
     cluster_run(&c, 2000);
     assert_int_not_equal(cluster_leader(&c, 3), leader);
+    cluster_deinit(&c);
+}
+
+TEST(an_idle_transaction_delays_a_move_by_ten_seconds_at_most)
+{
+    struct cluster c;
+    uint32_t leader;
+    struct client *idle = begin_before_move(&c, &leader);
+    cluster_run(&c, 12000);
+    assert_int_not_equal(cluster_leader(&c, 3), leader);
+    check_aborted(idle, "COMMIT");
     cluster_deinit(&c);
 }
 
