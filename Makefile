@@ -1,21 +1,24 @@
 # Entry point for building and testing; Meson and Ninja do the work. `make help` lists the targets,
 # with the descriptions that follow "##" below.
 #
-# VARIANT selects the build: release (the default, in build/), debug (ASan and UBSan, in
-# build-debug/) or tsan (ThreadSanitizer, in build-tsan/). CC and WERROR take effect at the first
-# build of a variant. WERROR=true turns warnings into errors, as in CI. It is off by default,
-# because a newer compiler may have new warnings.
+# VARIANT selects the build: release (the default, in build/), edit (quick to compile, with the
+# planted bugs, in build-edit/), debug (ASan and UBSan, in build-debug/) or tsan (ThreadSanitizer,
+# in build-tsan/). CC and WERROR take effect at the first build of a variant. WERROR=true turns
+# warnings into errors, as in CI. It is off by default, because a newer compiler may have new
+# warnings.
 
 VARIANT ?= release
 BUILD_release = build
+BUILD_edit    = build-edit
 BUILD_debug   = build-debug
 BUILD_tsan    = build-tsan
 SETUP_release = --buildtype=release -Ddebug=true
+SETUP_edit    = --buildtype=plain -Ddebug=false -Dc_args='-O1 -g1 -DSYNOD_MUTANTS' -Dcpp_args='-O1 -g1'
 SETUP_debug   = --buildtype=debug -Db_sanitize=address,undefined -Db_lundef=false
 SETUP_tsan    = --buildtype=debug -Db_sanitize=thread -Db_lundef=false
 BUILD = $(BUILD_$(VARIANT))
 ifeq ($(BUILD),)
-$(error VARIANT is one of release, debug, tsan)
+$(error VARIANT is one of release, edit, debug, tsan)
 endif
 
 WERROR    ?= false

@@ -19,6 +19,12 @@ if host_machine.cpu_family() != 'x86_64'
   add_project_arguments('-fsigned-char', '-ffp-contract=off', language: 'c')
 endif
 
+# A hundred test programs contain the whole node, and lld links each in a third of the time.
+use_lld = not meson.is_cross_build() and cc.has_link_argument('-fuse-ld=lld')
+if use_lld
+  add_project_link_arguments('-fuse-ld=lld', language: ['c', 'cpp'])
+endif
+
 # Link-time optimization, for the synod program of a release build. Only the small libraries
 # below the commands take part (lto_args). With src/redis too, gcc took four times as long, and the
 # commands needed more instructions than without link-time optimization.
@@ -31,6 +37,7 @@ if (get_option('buildtype') == 'release' and get_option('b_sanitize') == 'none' 
     cc.links('int main(void) { return 0; }', args: ['-flto=auto', '-ffat-lto-objects'], name: 'LTO'))
   lto_args = ['-flto', '-ffat-lto-objects']
   lto_link_args = ['-flto', '-flto=auto'] # Only the first form overrides -fno-lto.
+  lto_link_args += use_lld ? ['-fuse-ld=bfd'] : [] # lld cannot read gcc's intermediate code.
   add_project_link_arguments('-fno-lto', language: ['c', 'cpp'])
 endif
 
