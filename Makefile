@@ -171,12 +171,8 @@ soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
 soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
 
-# Builds the commit in tests/previous_version/commit from the Git history, and upgrades from it.
-upgrade-test: program ## Test a rolling upgrade from the previous release
-	set -e; commit=$$(cut -c1-12 tests/previous_version/commit); before=build/before-$$commit; \
-	test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
-	$(MAKE) -C $$before program VARIANT=release; \
-	tests/real/upgrade.py $(SYNOD) --before $$before/build/synod
+upgrade-test: program ## Test a rolling upgrade, from the program BEFORE if it is set
+	tests/real/upgrade.py $(SYNOD) --long $(if $(BEFORE),--before $(BEFORE))
 
 canary: deps ## Check that the tests detect each deliberately planted bug
 	tools/canary

@@ -27,7 +27,7 @@ struct archive {
     uint64_t cluster;         /* names the folder, as 16 hexadecimal digits */
     struct master_keys *keys; /* NULL if there are none */
     /* The id of the master key with which a writer signs. If it is 0, a writer signs as the last
-     * index was signed, or not at all. Signatures need cluster version 7. */
+     * index was signed, or not at all. */
     uint64_t signing_key;
     /* With `keys`, plans and verification reject an unsigned index unless it precedes the signed
      * ones and describes nothing after this Unix time. */

@@ -97,7 +97,7 @@ enum archive_result envelope_check_trust(const struct archive *a, const char *na
     return archive_error(
         error, ARCHIVE_REFUSED,
         "backup object %s of %s is not signed with a master key, so it may be forged; if the "
-        "cluster turned encryption on or reached cluster version 7 only later, give that time with "
+        "cluster turned encryption on only later, give that time with "
         "--trust-unsigned-until",
         name, archive_time_text(newest_ms, time));
 }

@@ -229,10 +229,10 @@ static const struct plan_cut *cut_of(const struct replay *r, uint16_t slot)
     return c < r->cut_end && c->slot_lo <= slot ? c : NULL;
 }
 
-static bool entry_applies_to(void *ctx, uint16_t slot)
+static bool entry_applies_to(struct replay *r, uint16_t slot)
 {
-    const struct plan_cut *c = cut_of(ctx, slot);
-    return c && cut_has_entry(ctx, c);
+    const struct plan_cut *c = cut_of(r, slot);
+    return c && cut_has_entry(r, c);
 }
 
 /* ---- bases ---- */
@@ -267,16 +267,6 @@ static void replay_base(struct replay *r)
 
 /* ---- the log ---- */
 
-/* A WIPE deletes every row of the group. The entry writes the cluster map and the scripts again
- * afterwards. Only synod 0.10 writes such entries. */
-static void wipe(struct replay *r)
-{
-    replay_txns_wipe(&r->txns, entry_applies_to, r);
-    for (const struct plan_cut *c = r->cut; c < r->cut_end && r->batch; c++)
-        for (uint16_t slot = c->slot_lo; slot < c->slot_hi && cut_has_entry(r, c); slot++)
-            replay_batch_wipe(r->batch, slot);
-}
-
 static void clear(struct replay *r, const struct effect *e)
 {
     for (const struct plan_cut *c = r->cut; c < r->cut_end && r->batch; c++) {
@@ -297,7 +287,6 @@ static bool apply_entry(struct replay *r, struct bytes value)
     r->result->entries++;
     struct reader effects = reader_of(entry.effects);
     while ((more = effects_next(&effects, &e)) == 1) {
-        if (e.op == EFFECT_WIPE) wipe(r);
         if (e.op == EFFECT_CLEAR) clear(r, &e);
         if (e.op > EFFECT_TRASH) continue;
         if (!key_is_valid(e.key)) break;

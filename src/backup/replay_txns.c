@@ -76,15 +76,6 @@ static struct replay_txn **list_rows(const struct replay_txns *t, size_t *count)
     return (struct replay_txn **)(void *)list.data;
 }
 
-void replay_txns_wipe(struct replay_txns *t, bool (*is_wiped)(void *ctx, uint16_t slot), void *ctx)
-{
-    size_t count;
-    struct replay_txn **row = list_rows(t, &count);
-    for (size_t i = 0; i < count; i++)
-        if (is_wiped(ctx, be16_get(row[i]->key.data))) replay_txns_del(t, row[i]->key);
-    mem_free(row);
-}
-
 void replay_txns_deinit(struct replay_txns *t)
 {
     size_t count;

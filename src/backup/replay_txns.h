@@ -34,8 +34,6 @@ bool replay_txns_put(struct replay_txns *t, struct bytes key, struct bytes value
 void replay_txns_del(struct replay_txns *t, struct bytes key);
 /* Returns NULL if the set lacks the row. */
 struct replay_txn *replay_txns_find(const struct replay_txns *t, struct bytes key);
-/* Deletes the rows of the slots for which `is_wiped` returns true. */
-void replay_txns_wipe(struct replay_txns *t, bool (*is_wiped)(void *ctx, uint16_t slot), void *ctx);
 void replay_txns_deinit(struct replay_txns *t);
 
 /* Decides all transactions, and returns their rows, ordered by transaction and slot. The caller

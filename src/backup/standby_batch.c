@@ -69,8 +69,8 @@ static void fail_malformed(struct standby_builder *b, const char *subject)
 
 static void fail_partial_flush(struct standby_builder *b)
 {
-    fail(b, "the primary has flushed only some slots, as it does below cluster version 7; make a "
-            "new standby with `synod restore --standby`");
+    fail(b, "the primary has flushed only some slots; make a new standby with `synod restore "
+            "--standby`");
 }
 
 const char *standby_builder_error(const struct standby_builder *b)
@@ -283,7 +283,6 @@ static void take_effects(struct standby_builder *b, const struct source *s)
         size_t at = (size_t)(r.at - s->effects.data);
         bool repeated = at <= s->repeated_bytes;
         int slot = covered_slot(b, s, &e);
-        if (e.op == EFFECT_WIPE) fail_partial_flush(b);
         if (e.op == EFFECT_CLEAR && repeated) repeat_clear(b, &written, e.dbs);
         if (e.op == EFFECT_CLEAR && !repeated)
             put_clear(b, e.slot > s->slot_lo ? e.slot : s->slot_lo,

@@ -27,8 +27,8 @@ struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max)
     a->query = spec->query;
     a->match = spec->match;
     a->memory_max = memory_max;
-    a->reads_strings_as_json = !spec->legacy && (job_field_is_path(spec->query.field) ||
-                                                 job_field_is_path(spec->query.by_field));
+    a->reads_strings_as_json =
+        job_field_is_path(spec->query.field) || job_field_is_path(spec->query.by_field);
     struct bytes *keep[] = {&a->query.field, &a->query.by_field, &a->query.argument, &a->match};
     size_t size = 1;
     for (size_t i = 0; i < 4; i++) size += keep[i]->size;

@@ -49,9 +49,8 @@
 #define JOB_PUBLISH_TRIES 8 /* Retries of a publication that failed for a transient reason. */
 /* Delay before a job retries a failed step: creating its database snapshot, saving its state,
  * committing its result or deleting its temporary data. */
-#define JOB_BACKOFF_MS       500
-#define JOB_ERROR_MAX        600
-#define JOB_LEGACY_ERROR_MAX 200 /* Nodes below cluster version 7 reject a longer error. */
+#define JOB_BACKOFF_MS 500
+#define JOB_ERROR_MAX  600
 /* A task gets a backup execution on another node if it runs this many times longer than the median
  * task. */
 #define JOB_SPECULATE_MULT 3

@@ -13,9 +13,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define NEEDS_UPGRADE                                                                              \
-    "is available once all nodes are upgraded to cluster version 7; submit the job again then"
-
 enum phase { IDLE, MAPPING, COMBINING, REDUCING };
 
 struct lua_task {
@@ -153,8 +150,6 @@ static struct bytes take_value(struct lua_task *t, lua_State *l, int at)
     /* Lua's allocator does not count the buffer, and a table can refer to one string many times. */
     size_t table_max = t->heap.max / 2 < SORTER_VALUE_MAX ? t->heap.max / 2 : SORTER_VALUE_MAX;
     if (lua_isnil(l, at)) luaL_error(l, "emit was given a nil for a value");
-    if (t->o.spec->legacy && (lua_istable(l, at) || lua_islightuserdata(l, at)))
-        luaL_error(l, "emitting a table " NEEDS_UPGRADE);
     lua_value_put(l, at, t->phase == REDUCING, table_max, to);
     return buf_bytes(to);
 }
@@ -217,7 +212,7 @@ static int emit(lua_State *l)
     lua_settop(l, 2);
     trace(t, l, "  emit(", 2, ")");
     t->checks_returns = false;
-    if (!t->o.spec->legacy) keep_all_digits(l, 1);
+    keep_all_digits(l, 1);
     struct bytes key = take_key(l, 1), value = take_value(t, l, 2);
     if (t->phase == COMBINING && !bytes_equal(key, t->key))
         return luaL_error(l, "combine may only emit the key that it was called with");
@@ -237,7 +232,7 @@ static int next_value(lua_State *l)
     struct bytes value;
     if (lua_tonumber(l, lua_upvalueindex(2)) != (lua_Number)t->group) return 0;
     /* Only a `for` loop passes arguments to its iterator. */
-    if (t->values_ended && lua_gettop(l) && !t->o.spec->legacy)
+    if (t->values_ended && lua_gettop(l))
         return luaL_error(l, "the values of a key can be read only once; compute everything in one "
                              "loop");
     int r = groups_value(t->groups, &value);
@@ -522,29 +517,9 @@ static void seed(struct lua_task *t)
     lua_pop(t->l, 1);
 }
 
-static int reject_global(lua_State *l)
-{
-    static const char *const newer[] = {"ARGS", "cjson", "cmsgpack", "emit", "log", "print"};
-    for (size_t i = 0; lua_isstring(l, 2) && i < sizeof newer / sizeof *newer; i++)
-        if (strcmp(lua_tostring(l, 2), newer[i]) == 0)
-            return luaL_error(l, "the global %s " NEEDS_UPGRADE, newer[i]);
-    return 0;
-}
-
-/* Older nodes lack the newer globals, so a legacy job must not be able to use them on any node. */
-static void set_legacy_globals(lua_State *l)
-{
-    lua_pushnil(l), lua_setglobal(l, "cjson");
-    lua_pushnil(l), lua_setglobal(l, "cmsgpack");
-    lua_createtable(l, 0, 1);
-    lua_pushcfunction(l, reject_global), lua_setfield(l, -2, "__index");
-    (void)lua_setmetatable(l, LUA_GLOBALSINDEX);
-}
-
 static void set_globals(struct lua_task *t, lua_State *l)
 {
     const struct job_spec *s = t->o.spec;
-    if (s->legacy) return set_legacy_globals(l);
     push_ref(l, t->emit), lua_setglobal(l, "emit");
     lua_pushlightuserdata(l, t);
     lua_pushcclosure(l, log_line, 1);
@@ -587,7 +562,7 @@ struct lua_task *lua_task_new(const struct lua_task_options *o)
     t->o = *o;
     if (!o->trace)
         (void)snprintf(t->where, sizeof t->where, " (task %u, attempt %u)", o->task, o->attempt);
-    t->checks_returns = !o->spec->legacy;
+    t->checks_returns = true;
     t->map = t->combine = t->reduce = LUA_NOREF;
     t->heap.max = o->memory_max / 2;
     t->l = lua_sandbox_new(&t->heap);

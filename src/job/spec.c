@@ -408,19 +408,8 @@ bool job_field_is_path(struct bytes field)
            bytes_starts_with(field, "$[");
 }
 
-const char *job_spec_newer_clause(const struct job_spec *s)
-{
-    if (s->db) return "a job outside database 0";
-    if (s->arguments) return "a job with ARG";
-    if (s->type > RECORD_STREAM) return "a job over streams or JSON documents";
-    if (job_field_is_path(s->query.field) || job_field_is_path(s->query.by_field))
-        return "a query with a JSON path";
-    return NULL;
-}
-
 bool job_spec_matches(const struct job_spec *s, struct bytes key, uint8_t type)
 {
-    if (s->legacy && type >= RECORD_STREAM) return false;
     if (s->type && s->type != type + 1) return false;
     return bytes_glob(s->match, key, false) ||
            (s->query.op == JOB_OP_JOIN && bytes_glob(s->query.argument, key, false));

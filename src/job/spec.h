@@ -35,8 +35,6 @@
 #define JOB_DATABASES          64
 #define JOB_ARGUMENTS_MAX      16
 #define JOB_ARGUMENT_BYTES_MAX (32u << 10) /* of a value; a name may have JOB_NAME_MAX bytes */
-/* The cluster version that adds version 2 of the specification (see `legacy` below). */
-#define JOB_SPEC_CLUSTER_VERSION 7
 /* Maximum size of an encoded specification, in bytes. */
 #define JOB_SPEC_MAX (4u * 1024 * 1024)
 
@@ -112,10 +110,6 @@ struct job_spec {
     uint64_t snapshot;
     struct job_limits limits;
 
-    /* True if the job was submitted below JOB_SPEC_CLUSTER_VERSION. Older nodes may run its tasks,
-     * so every node must treat it as they do. It has none of the fields below, skips streams and
-     * JSON documents, knows no JSON paths, and its Lua code cannot emit tables or log. */
-    bool legacy;
     uint8_t db;  /* The database that the job reads, and that INTO writes. */
     bool has_db; /* The parser found a DB clause. Not encoded. */
     uint8_t arguments;
@@ -136,21 +130,15 @@ bool job_spec_submit(const struct bytes *args, size_t count, struct job_spec *ou
 bool job_spec_run(const struct bytes *args, size_t count, struct job_spec *out,
                   struct job_spec_error *error);
 
-/* Appends the serialized specification to `out`: a version byte (1 if `legacy`, otherwise 2), then
+/* Appends the serialized specification to `out`: a version byte, then
  * all fields in declaration order, with numbers as varints and strings prefixed by their length. */
 void job_spec_encode(const struct job_spec *s, struct buf *out);
 /* Decodes the output of job_spec_encode(). Returns false if the data is corrupt, has an unknown
  * version, or exceeds the limits that the parser enforces. */
 bool job_spec_decode(struct bytes data, struct job_spec *out);
-/* Returns true if two encoded specifications come from the same command, even if the cluster
- * version rose between them. */
-bool job_spec_same(struct bytes a, struct bytes b);
 
 /* Returns true if the argument of FIELD or BY is a JSON path: $ alone, or followed by . or [. */
 bool job_field_is_path(struct bytes field);
-/* If the job cannot run as a legacy job, returns a phrase such as "a job with ARG". Otherwise
- * returns NULL. */
-const char *job_spec_newer_clause(const struct job_spec *s);
 
 /* Returns true if the key is part of the job's input, according to the job's filters on data type
  * (TYPE) and key pattern (MATCH, and a JOIN query's second pattern). `type` is the key's enum

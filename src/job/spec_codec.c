@@ -1,7 +1,7 @@
 #include "job/spec.h"
 #include "job/records.h"
 
-enum { SPEC_VERSION_LEGACY = 1, SPEC_VERSION };
+#define SPEC_VERSION 2
 
 static void put_double(struct buf *out, double v)
 {
@@ -33,7 +33,7 @@ static void limits_put(const struct job_limits *l, struct buf *out)
 
 void job_spec_encode(const struct job_spec *s, struct buf *out)
 {
-    buf_u8(out, s->legacy ? SPEC_VERSION_LEGACY : SPEC_VERSION);
+    buf_u8(out, SPEC_VERSION);
     buf_blob(out, s->name);
     buf_u8(out, s->kind);
     query_put(&s->query, out);
@@ -50,7 +50,6 @@ void job_spec_encode(const struct job_spec *s, struct buf *out)
     buf_varint(out, s->tasks);
     buf_varint(out, s->snapshot);
     limits_put(&s->limits, out);
-    if (s->legacy) return;
     buf_u8(out, s->db);
     buf_u8(out, s->arguments);
     for (uint32_t i = 0; i < s->arguments; i++) {
@@ -89,9 +88,8 @@ static void query_get(struct reader *r, struct job_query *q)
     if (q->op == JOB_OP_GROUP && (q->by == JOB_BY_NOTHING || !q->group_op)) r->bad = true;
 }
 
-static void version_2_get(struct reader *r, struct job_spec *s)
+static void arguments_get(struct reader *r, struct job_spec *s)
 {
-    s->db = below(r, JOB_DATABASES);
     s->arguments = below(r, JOB_ARGUMENTS_MAX + 1);
     for (uint32_t i = 0; i < s->arguments; i++) {
         s->argument[i].name = blob(r, JOB_NAME_MAX);
@@ -103,8 +101,8 @@ bool job_spec_decode(struct bytes data, struct job_spec *s)
 {
     struct reader r = reader_of(data);
     uint8_t version = reader_u8(&r);
-    *s = (struct job_spec){.legacy = version == SPEC_VERSION_LEGACY};
-    if (data.size > JOB_SPEC_MAX || (version != SPEC_VERSION && !s->legacy)) return false;
+    *s = (struct job_spec){0};
+    if (data.size > JOB_SPEC_MAX || version != SPEC_VERSION) return false;
     s->name = blob(&r, JOB_NAME_MAX);
     s->kind = below(&r, JOB_KIND_TASKS + 1);
     query_get(&r, &s->query);
@@ -125,25 +123,8 @@ bool job_spec_decode(struct bytes data, struct job_spec *s)
     s->limits.memory = reader_bounded(&r, INT64_MAX);
     s->limits.spill = reader_bounded(&r, INT64_MAX);
     s->limits.output = reader_bounded(&r, INT64_MAX);
-    if (!s->legacy) version_2_get(&r, s);
+    s->db = below(&r, JOB_DATABASES);
+    arguments_get(&r, s);
     return !r.bad && reader_remaining(&r) == 0 &&
            (s->kind == JOB_KIND_QUERY) == (s->query.op != JOB_OP_NONE);
-}
-
-static bool put_as_current(struct bytes data, struct buf *out)
-{
-    struct job_spec s;
-    if (!job_spec_decode(data, &s)) return false;
-    s.legacy = false;
-    job_spec_encode(&s, out);
-    return true;
-}
-
-bool job_spec_same(struct bytes a, struct bytes b)
-{
-    struct buf x = {0}, y = {0};
-    bool same =
-        put_as_current(a, &x) && put_as_current(b, &y) && bytes_equal(buf_bytes(&x), buf_bytes(&y));
-    buf_deinit(&x), buf_deinit(&y);
-    return same;
 }

@@ -10,7 +10,7 @@
 
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2 };
-/* Flags of the settings row, from cluster version 7. Each announces an optional record. */
+/* Flags of the settings row. Each announces an optional record. */
 enum { SETTINGS_ZONES = 1 };
 
 static void put_be(struct buf *out, uint64_t v, int size)
@@ -215,11 +215,11 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     if (!reader_remaining(r)) return;
     s->cluster_version = reader_u8(r);
     r->bad |= !s->cluster_version;
+    /* The rest has an unknown format. The caller rejects the version with an error of its own. */
+    if (s->cluster_version < CLUSTER_VERSION_MIN) return (void)reader_take(r, reader_remaining(r));
     uint16_t flags = reader_u16(r);
-    if (!reader_remaining(r)) return; /* an old version, for which the caller has its own error */
     layout_get(r, &s->layout);
-    if (s->cluster_version >= RING_ZONES_CLUSTER_VERSION && flags & SETTINGS_ZONES)
-        zones_get(r, &s->zones);
+    if (flags & SETTINGS_ZONES) zones_get(r, &s->zones);
     if (!reader_remaining(r)) return;
     s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     s->sentinel.epoch = reader_bounded(r, INT64_MAX);
@@ -227,8 +227,7 @@ static void settings_get(struct reader *r, struct ring_settings *s)
         s->backup_id = reader_u64(r);
         if (reader_remaining(r)) {
             s->has_feeds = reader_bounded(r, 1);
-            if (s->cluster_version >= RING_CUSTODY_CLUSTER_VERSION && reader_remaining(r))
-                ring_custody_decode(r, &s->custody);
+            if (reader_remaining(r)) ring_custody_decode(r, &s->custody);
             r->bad |= !s->has_feeds && !s->custody.revision;
         }
         r->bad |= !s->backup_id && (!s->has_feeds || s->custody.revision);

@@ -31,9 +31,13 @@
 /* The cluster version lets different releases run together during a rolling upgrade. A new wire,
  * log or disk format is used only once the cluster version has reached the version that introduced
  * the format. The cluster version rises when every node reports support for the higher version, and
- * it never falls. docs/internals/formats.md lists the features of each version. */
-#define CLUSTER_VERSION     7 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN 6 /* the lowest; older data, peers and backups are rejected */
+ * it never falls.
+ *
+ * Until a release is published, a format changes without a compatible path: raise both numbers by
+ * two. The higher version adds only SYNOD VERSION-GATE, with which tests exercise the mechanism
+ * (docs/internals/formats.md). */
+#define CLUSTER_VERSION     9 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN 8 /* the lowest; older data, peers and backups are rejected */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -128,8 +132,7 @@ struct ring_sentinel {
     uint64_t epoch;  /* the number of changes */
 };
 
-#define RING_ZONES_CLUSTER_VERSION 7
-#define RING_LEADER_ZONES_MAX      5
+#define RING_LEADER_ZONES_MAX 5
 
 /* The settings `survive` and `leader-zones` (zones.h). All zeros are the defaults. */
 struct ring_zones {
@@ -140,9 +143,8 @@ struct ring_zones {
     char leaders[RING_LEADER_ZONES_MAX][RING_ZONE_BYTES];
 };
 
-#define RING_CUSTODY_CLUSTER_VERSION 7
-#define RING_CUSTODY_WRITERS         8
-#define RING_CUSTODY_KEYS            16
+#define RING_CUSTODY_WRITERS 8
+#define RING_CUSTODY_KEYS    16
 
 /* The cluster's own record of its backup archive (node/features/backup/custody.c). All members have
  * 64 bits, so memcmp can compare two records. Unused elements are 0, and times are Unix ms. */

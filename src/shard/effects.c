@@ -28,11 +28,6 @@ void effects_trash(struct buf *out, struct bytes prefix)
     buf_blob(out, prefix);
 }
 
-void effects_wipe(struct buf *out)
-{
-    buf_u8(out, EFFECT_WIPE);
-}
-
 void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs)
 {
     buf_u8(out, EFFECT_CLEAR);
@@ -44,7 +39,7 @@ void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t
 void effects_count_change(struct buf *out, struct key_count change)
 {
     uint8_t *start = buf_reserve(out, 4 + 2 * 10), *at = start;
-    *at++ = EFFECT_COUNT_BYTES, *at++ = change.db;
+    *at++ = EFFECT_COUNT, *at++ = change.db;
     *at++ = (uint8_t)change.slot, *at++ = (uint8_t)(change.slot >> 8);
     at = varint_write(varint_write(at, zigzag_encode(change.keys)), zigzag_encode(change.bytes));
     out->size += (size_t)(at - start);
@@ -110,15 +105,12 @@ static bool read_mode(struct reader *r, struct effect *e)
     return !r->bad && e->slot < SLOT_COUNT && effect_mode(e).objid_max <= INT64_MAX;
 }
 
-/* Reads the fields of any effect that changes counts. Returns false if they are out of range. */
 static inline bool read_count(struct reader *r, struct effect *e)
 {
-    uint8_t op = e->op;
-    if (op != EFFECT_COUNT) e->db = reader_u8(r);
+    e->db = reader_u8(r);
     e->slot = reader_u16(r);
-    e->op = EFFECT_COUNT;
-    if (op != EFFECT_RECOUNT) e->delta = zigzag_decode(reader_varint(r));
-    if (op >= EFFECT_COUNT_BYTES) e->bytes = zigzag_decode(reader_varint(r));
+    e->delta = zigzag_decode(reader_varint(r));
+    e->bytes = zigzag_decode(reader_varint(r));
     return e->slot < SLOT_COUNT && e->db < KEYS_DATABASES;
 }
 
@@ -144,12 +136,8 @@ int effects_next(struct reader *r, struct effect *e)
         break;
     case EFFECT_DEL:
     case EFFECT_TRASH: e->key = reader_blob(r); break;
-    case EFFECT_WIPE: break;
     case EFFECT_CLEAR: return read_clear(r, e) && !r->bad ? 1 : -1;
     case EFFECT_COUNT:
-    case EFFECT_COUNT_IN:
-    case EFFECT_COUNT_BYTES:
-    case EFFECT_RECOUNT:
         if (!read_count(r, e)) return -1;
         break;
     case EFFECT_SPLIT:

@@ -9,10 +9,9 @@
  *   PUT          key blob, value blob
  *   DEL          key blob
  *   TRASH        prefix blob              all keys with this prefix are garbage
- *   WIPE         nothing                  deletes all data of the group; only synod 0.10 writes it
  *   CLEAR        lo:2, hi:2, dbs:8        deletes the keys of a bit set of databases; [lo, hi) are
  *                                         the group's slots
- *   COUNT_BYTES  db:1, slot:2, and zigzag varints for the changes in keys and in live bytes
+ *   COUNT        db:1, slot:2, and zigzag varints for the changes in keys and in live bytes
  *   SPLIT        group:4, at:2, config blob
  *   SEAL         on:1                     stops or resumes service before a merge
  *   MERGE        group:4, sealed:8
@@ -20,12 +19,6 @@
  *   NOTE         key blob, value blob     never in a log entry (redis/encoding/change.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
  *   MODE         slot:2, epoch:4, objid_max:8, now_ms:8       see struct group_mode
- *
- * Release 0.10 also writes three short forms of COUNT_BYTES, which are only decoded:
- *
- *   COUNT        slot:2, zigzag varint         a change in keys, in database 0
- *   COUNT_IN     db:1, then as COUNT           the same in another database
- *   RECOUNT      db:1, slot:2, zigzag varint   a change in live bytes
  *
  * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only
  * effect of their entry. A SPLIT carries the new group's configuration, because a replica may
@@ -43,21 +36,16 @@ enum effect_op {
     EFFECT_PUT = 1,
     EFFECT_DEL,
     EFFECT_TRASH,
-    EFFECT_WIPE,
-    EFFECT_COUNT, /* All four opcodes that change counts are decoded as this one. */
-    EFFECT_SPLIT,
+    EFFECT_SPLIT = 6,
     EFFECT_SEAL,
     EFFECT_DB_SNAPSHOT = 9,
-    EFFECT_COUNT_IN,
-    EFFECT_MERGE,
-    EFFECT_COUNT_BYTES,
-    EFFECT_RECOUNT,
-    EFFECT_FOLLOW,
+    EFFECT_MERGE = 11,
+    EFFECT_COUNT,
+    EFFECT_FOLLOW = 14,
     EFFECT_CLEAR,
     EFFECT_MODE = 20,
     EFFECT_NOTE = 32
 };
-#define EFFECT_CLEAR_VERSION 7
 
 struct effect {
     uint8_t op;
@@ -80,7 +68,7 @@ struct effect {
 };
 
 /* The contents of a MODE effect, with which a standby's transaction changes all groups at once
- * (redis/internal/standby.h). It needs cluster version 7. */
+ * (redis/internal/standby.h). */
 struct group_mode {
     uint16_t slot;         /* any slot of the group */
     uint32_t follow_epoch; /* replaces the group's, even if it is lower */
@@ -96,7 +84,6 @@ void effects_put(struct buf *out, struct bytes key, struct bytes value);
 void effects_del(struct buf *out, struct bytes key);
 void effects_note(struct buf *out, struct bytes key, struct bytes value);
 void effects_trash(struct buf *out, struct bytes prefix);
-void effects_wipe(struct buf *out);
 void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs);
 void effects_count_change(struct buf *out, struct key_count change);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);

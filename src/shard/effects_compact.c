@@ -52,7 +52,7 @@ void effects_compact(struct bytes effects, struct buf *out)
     struct effect e;
     for (const uint8_t *from = r.at; effects_next(&r, &e) == 1; from = r.at) {
         struct kept effect = {bytes_of(from, (size_t)(r.at - from)), e.key};
-        bool barrier = e.op == EFFECT_WIPE || e.op == EFFECT_CLEAR || e.op == EFFECT_TRASH;
+        bool barrier = e.op == EFFECT_CLEAR || e.op == EFFECT_TRASH;
         if (barrier && !MUTANT(compaction_across_wipe)) {
             map_deinit(&c.by_key);
             c.by_key = (struct map){0};

@@ -12,7 +12,7 @@
 
 /* Appends to `out` the encoded effects (shard/effects.h) with the same result as `effects`, which
  * must be well-formed and must not point into `out`. The last put or delete of each collection row
- * and meta row takes the place of the first. Writes are never combined across a wipe, a clear or a
+ * and meta row takes the place of the first. Writes are never combined across a clear or a
  * prefix deletion. All other effects stay as they are, because replicas act on each of them. */
 void effects_compact(struct bytes effects, struct buf *out);
 

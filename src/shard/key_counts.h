@@ -77,7 +77,7 @@ static inline int64_t key_counts_bytes(const struct key_counts *t, uint8_t db)
     return bytes > 0 ? bytes : 0;
 }
 /* Returns true if the group ever had keys in a database other than 0, or an idempotency token
- * (view_prevent_wipe). */
+ * (view_mark_mixed). */
 static inline bool key_counts_is_mixed(const struct key_counts *t)
 {
     return t->dbs > 1;

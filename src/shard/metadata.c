@@ -187,11 +187,12 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
                  "cannot read the replica metadata from the storage engine; check the disk, or "
                  "move this data directory away and join the node again as a new node");
     else if (version && version < RECORD_VERSION_MIN)
-        snprintf(error, error_size,
-                 "group %u: the replica metadata was written by an older version of synod that "
-                 "this version cannot read; run the older version, or move this data directory "
-                 "away and join the node again as a new node",
-                 group);
+        snprintf(
+            error, error_size,
+            "group %u: the replica metadata was written by an older version of synod that "
+            "this version cannot read; run `synod export` with the older version, and load the "
+            "dump into a new cluster with `synod import`",
+            group);
     else
         snprintf(error, error_size,
                  "group %u: the replica metadata in the storage engine is damaged; move this data "

@@ -233,7 +233,6 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
         break;
     case EFFECT_DEL: layers_del(s->layers, position, e->key); break;
     case EFFECT_TRASH: layers_trash(s->layers, position, e->key); break;
-    case EFFECT_WIPE: layers_wipe(s->layers, position); break;
     case EFFECT_CLEAR: layers_clear(s->layers, position, e->dbs); break;
     default: break;
     }
@@ -242,9 +241,9 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
 static void count_effect(struct shard *s, uint64_t position, const struct effect *e,
                          bool was_pending)
 {
-    if (e->op == EFFECT_WIPE || e->op == EFFECT_CLEAR) {
+    if (e->op == EFFECT_CLEAR) {
         s->wiped = position;
-        key_counts_wipe(&s->key_counts, e->op == EFFECT_WIPE ? UINT64_MAX : e->dbs, was_pending);
+        key_counts_wipe(&s->key_counts, e->dbs, was_pending);
         s->keys = 0;
         for (uint8_t db = 0; db < s->key_counts.dbs; db++) s->keys += s->key_counts.db[db].keys;
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {

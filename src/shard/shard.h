@@ -67,7 +67,7 @@ struct shard {
     /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
      * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;
-    /* Log position of the last WIPE or CLEAR that was applied since this replica
+    /* Log position of the last CLEAR that was applied since this replica
      * was opened. */
     uint64_t wiped;
     uint64_t objid_base;
@@ -217,7 +217,7 @@ void shard_checksum_adopt(struct shard *s, uint64_t origin, uint64_t delta);
 bool shard_value_merges(struct bytes value, uint32_t *group, uint64_t *sealed);
 /* Returns true if a log entry that merges `group` into this group can be applied as soon as the
  * local replica of `group` is closed. That replica must exist and be flushed up to log position
- * `sealed`, where its group stopped serving. This replica must have no unflushed WIPE or CLEAR.
+ * `sealed`, where its group stopped serving. This replica must have no unflushed CLEAR.
  * Reads from the disk. */
 bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed);
 

@@ -490,7 +490,7 @@ void view_count(struct view *v, struct key_count change)
 
 /* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
  * (shard/key_counts.h). */
-void view_prevent_wipe(struct view *v, uint16_t slot)
+void view_mark_mixed(struct view *v, uint16_t slot)
 {
     ASSERT(!v->structural);
     effects_count_change(&v->effects, (struct key_count){slot, KEYS_DATABASES - 1});

@@ -146,7 +146,7 @@ struct view_leader {
     uint64_t leadership;   /* Uniquely identifies the current leader term. */
     uint32_t group;
     /* The Unix time of the commit clock (node/core/commit_clock.h), for the commands that need it:
-     * PREPARE and those of change feeds. It is 0 below TXN_TIME_CLUSTER_VERSION. */
+     * PREPARE and those of change feeds. */
     int64_t commit_ms;
 };
 
@@ -520,7 +520,7 @@ void view_note(struct view *v, struct bytes row, struct bytes value);
 void view_trash(struct view *v, struct bytes prefix);
 /* Deletes the keys of a bit set of databases, with their elements, in the group that has the slots
  * [slot_lo, slot_hi). Reads nothing. A view that spans several groups must clear each of them
- * before its next read. Needs EFFECT_CLEAR_VERSION. */
+ * before its next read. */
 void view_clear(struct view *v, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs);
 /* Splits the replication group in two: the hash slots from `at` on become the new group `group`,
  * whose id must never have been used. This must be the command's only write. Aborts the command
@@ -545,9 +545,8 @@ void view_set_mode(struct view *v, const struct group_mode *mode);
 /* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
  * change of nothing only marks the database as written. */
 void view_count(struct view *v, struct key_count change);
-/* Permanently marks the group that owns `slot` as mixed. A leader that runs synod 0.10 then does
- * not erase all of the group's data for FLUSHDB. */
-void view_prevent_wipe(struct view *v, uint16_t slot);
+/* Permanently marks the group that owns `slot` as `mixed`. */
+void view_mark_mixed(struct view *v, uint16_t slot);
 /* Returns an unused id for a new collection or long string. The id is part of the storage keys of
  * all its elements or pieces. */
 uint64_t view_new_objid(struct view *v);

@@ -94,11 +94,10 @@ bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
 }
 
 /* A link's jitter is as large as its latency, whereas the limit of a freeze follows only the lowest
- * round-trip time. Routes between zones have no jitter, but the previous release cannot cross them
- * within a freeze. */
+ * round-trip time. Routes between zones have no jitter. */
 bool sim_expects_snapshots(const struct sim *s)
 {
-    return (sim_has(s, SIM_WITH_UPGRADE) ? s->latency_ns : s->link_ns) <= 10 * MILLISECOND;
+    return s->link_ns <= 10 * MILLISECOND;
 }
 
 void sim_add_setting(struct sim *s, const char *name, const char *value)
@@ -159,7 +158,7 @@ static bool all_nodes_are_active(const struct sim *s)
     return true;
 }
 
-/* Restarts one node that still runs the previous release. A run without faults waits for the
+/* Restarts one node that still offers only CLUSTER_VERSION_MIN. A run without faults waits for the
  * previous node to return, as a careful operator does. */
 static void continue_upgrade(void *ctx)
 {
@@ -167,7 +166,7 @@ static void continue_upgrade(void *ctx)
     const struct node *newest = members_newest_map(s);
     if (newest && node_cluster_version(newest) == CLUSTER_VERSION)
         return (void)SIM_COUNT(s, upgrades);
-    if (s->faults_ended && !s->standby) return; /* a standby needs the new version */
+    if (s->faults_ended) return;
     world_after(s->w, UPGRADE_STEP_INTERVAL, continue_upgrade, s);
     for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.cluster_version_max = 0;
     if (s->fault_free && !all_nodes_are_active(s)) return;

@@ -196,21 +196,11 @@ bool standby_is_stranded(struct standby_run *t)
     return stranded;
 }
 
-/* A standby needs the new cluster version, which waits for a node that never returns. */
-static bool upgrade_is_stuck(const struct sim *s)
-{
-    const struct node *n = members_newest_map(s);
-    for (const struct member *m = s->member; m < s->member + s->nodes; m++)
-        if (m->damaged && m->state != MEMBER_UP)
-            return n && node_cluster_version(n) < CLUSTER_VERSION;
-    return false;
-}
-
 static bool has_standby_if_possible(struct sim *s, char *missing, size_t size)
 {
     bool exceeds_log_limit =
         backup_workload_has_small_limit(s->backup) && s->standby->load_halvings == HALVINGS_MAX;
-    return has_standby(s, missing, size) || upgrade_is_stuck(s) || exceeds_log_limit;
+    return has_standby(s, missing, size) || exceeds_log_limit;
 }
 
 static bool promotions_done(struct sim *s, char *missing, size_t size)
@@ -341,7 +331,6 @@ static void end_faults(struct run *r)
 {
     struct standby_run *t = &r->shared;
     struct sim *first = t->site[0];
-    /* An isolated node would delay the upgrade for which a standby may be waiting. */
     sim_end_faults(first, t->plan == PLAN_NO_PROMOTION && t->site[1]);
     faulty_store_heal(backup_workload_store(first->backup));
     world_after(first->w, LOAD_PERIOD, reduce_excess_load, t);

@@ -36,8 +36,8 @@ struct state {
     uint64_t objid[KEYS]; /* 0 for a long string whose id the replay must choose. */
     uint64_t staged_id[KEYS];
     uint32_t staged[KEYS]; /* A long string that was written in advance for the key, or 0. */
-    uint32_t system;       /* A row of the cluster map, which a wipe keeps. */
-    uint32_t job;          /* A row of a job, which a wipe deletes. */
+    uint32_t system;       /* A row of the cluster map. */
+    uint32_t job;          /* A row of a job. */
 };
 
 struct entry {
@@ -167,19 +167,16 @@ static void delete_rows(struct world *w, struct bytes lo, struct bytes hi)
     buf_deinit(&keys);
 }
 
-static void apply(struct world *w, const struct group *g, const struct effect *e)
+static void apply(struct world *w, const struct effect *e)
 {
-    struct buf lo = {0}, hi = {0};
+    struct buf hi = {0};
     if (e->op == EFFECT_PUT) memtable_put(w->rows, 1, e->key, e->value);
     if (e->op == EFFECT_DEL) memtable_del(w->rows, 1, e->key);
     if (e->op == EFFECT_TRASH) {
         buf_append_bytes(&hi, e->key), buf_u8(&hi, 0xff);
         delete_rows(w, e->key, buf_bytes(&hi));
-    } else if (e->op == EFFECT_WIPE) {
-        keys_slot(&lo, first_slot(w, g)), keys_slot(&hi, (uint16_t)(g->end * UNIT_SLOTS));
-        delete_rows(w, buf_bytes(&lo), buf_bytes(&hi));
     }
-    buf_deinit(&lo), buf_deinit(&hi);
+    buf_deinit(&hi);
 }
 
 /* Appends an entry to the group's log, and frees `effects`. */
@@ -190,8 +187,7 @@ static void propose(struct world *w, struct group *g, struct buf *effects)
     *entry = (struct entry){.ts = ++w->ts};
     entry_value_put_header(&entry->value, commit_ts_ms(w->ts), w->ts);
     buf_append_bytes(&entry->value, buf_bytes(effects));
-    for (struct reader r = reader_of(buf_bytes(effects)); effects_next(&r, &e) == 1;)
-        apply(w, g, &e);
+    for (struct reader r = reader_of(buf_bytes(effects)); effects_next(&r, &e) == 1;) apply(w, &e);
     buf_deinit(effects);
 }
 
@@ -348,23 +344,6 @@ static void write_internal(struct world *w)
     propose(w, w->group, &effects);
 }
 
-/* The FLUSHALL of synod 0.10. One entry has a write, the wipe, and another write. */
-static void wipe(struct world *w, struct group *g)
-{
-    struct buf effects = {0};
-    unsigned first = (unsigned)(g - w->group);
-    if (g->txn_rows) return;
-    put_applied_write(w, &effects, first + UNITS, 1);
-    effects_wipe(&effects);
-    for (unsigned key = 0; key < KEYS; key++)
-        if (group_of(w, unit_of(key)) == g)
-            w->objid[key] = w->staged_id[key] = model_write(w, key, 0);
-    if (!first) w->now.job = 0;
-    if (!first && w->now.system) put_internal(&effects, KEYS_SYSTEM, &w->now.system);
-    put_applied_write(w, &effects, first, model_write(w, first, next_value(w, first)));
-    propose(w, g, &effects);
-}
-
 static void log_restart(struct world *w, struct group *g)
 {
     g->first_ts = w->ts;
@@ -498,7 +477,7 @@ static void flush_finish(struct world *w, struct group *g)
         w->staged_id[key] = staged_id, w->objid[key] = 0;
     }
     for (struct reader r = reader_of(buf_bytes(&deletions)); effects_next(&r, &e) == 1;)
-        apply(w, g, &e);
+        apply(w, &e);
     buf_deinit(&deletions);
     put_clear(w, g, &effects);
     flush_write_row(w, g, g == w->group ? TXN_DECIDED : 0, &effects);
@@ -535,7 +514,6 @@ static void step(struct world *w)
     if (choice < 25) return write_key(w, below(w, KEYS));
     if (choice < 60) return txn_step(w, &w->txn[below(w, 2) ? 0 : below(w, TXNS)]);
     if (choice < 63) return write_internal(w);
-    if (choice < 69) return wipe(w, g);
     if (choice < 70) return flush_begin(w);
     if (choice < 81) return split_or_merge(w, 1 + below(w, UNITS - 1));
     if (choice < 89) return ship_group(w, g);

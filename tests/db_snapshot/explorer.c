@@ -27,11 +27,10 @@
  * - If it contains q but not p, then 7 has found q.
  *
  *   explorer [--actors 12T34567] [--changes N] [--losses N] [--doubles N] [--runouts N]
- *            [--crashes N] [--attempts N] [--old GROUPS] [--max-states N]
+ *            [--crashes N] [--attempts N] [--max-states N]
  *
  * The options bound the leader changes, lost requests, duplicated requests, expired reservations,
- * crashes and snapshot attempts. --old is a bit set of the groups whose leaders behave as in synod
- * 0.10: they are frozen from FREEZE on, and acknowledge SNAP once it is chosen.
+ * crashes and snapshot attempts.
  *
  * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage or
  * too many states. */
@@ -126,7 +125,7 @@ _Static_assert(sizeof(struct world) % 8 == 0, "worlds are stored as 64-bit words
 
 static struct world world, *w = &world;
 static uint32_t changes_max = 1, losses_max = 1, doubles_max = 1, runouts_max = 1, crashes_max = 1,
-                attempts_max = 2, old_groups;
+                attempts_max = 2;
 static bool on[SNAPSHOT + 1], narrate;
 static const char *violation;
 
@@ -624,12 +623,10 @@ static bool may_leave(const struct request *a)
 {
     struct group *x = &w->group[a->group];
     struct freeze h = x->freeze;
-    bool old = old_groups >> a->group & 1;
     if (a->stage != HELD) return false;
-    if (a->kind == SNAP && a->term == x->term && !old)
+    if (a->kind == SNAP && a->term == x->term)
         return freeze_may_acknowledge(a->place, x->proposed + 1u);
     if (a->place) return false;
-    if (old && h.snapshot_id) freeze_begin(&h);
     return a->kind >= FREEZE || a->term != x->term ||
            !freeze_delays_reply(&h, 1, is_client_read(a));
 }
@@ -862,8 +859,7 @@ int main(int argc, char **argv)
         uint32_t *value;
     } bounds[] = {{"--changes", &changes_max}, {"--losses", &losses_max},
                   {"--doubles", &doubles_max}, {"--runouts", &runouts_max},
-                  {"--crashes", &crashes_max}, {"--attempts", &attempts_max},
-                  {"--old", &old_groups}};
+                  {"--crashes", &crashes_max}, {"--attempts", &attempts_max}};
     take_actors("12");
     for (int i = 1; i + 1 < argc; i += 2) {
         const char *a = argv[i], *v = argv[i + 1];

@@ -10,8 +10,7 @@ foreach name, args : {
     'two attempts': ['--actors', '1', '--attempts', '2', '--losses', '1', '--doubles', '0', '--changes', '0', '--runouts', '1', '--crashes', '0'],
     'a transaction': ['--actors', 'T3', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '1'],
     'a transaction that is read': ['--actors', 'T45', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '0', '--crashes', '0'],
-    'a read at a follower': ['--actors', '67', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '0'],
-    'an old leader': ['--actors', '12', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '0', '--old', '2']}
+    'a read at a follower': ['--actors', '67', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '0']}
   test('db_snapshot explorer ' + name, db_snapshot_explorer, args: args, suite: 'explorer', timeout: 300)
 endforeach
 test('db_snapshot mutants', find_program('mutants.sh'), args: db_snapshot_explorer, suite: 'explorer', timeout: 300)

@@ -1677,7 +1677,7 @@ TEST(damaged_messages_are_rejected_or_decoded_within_bounds)
 {
     struct log_offer offer = {{1, 9, 2, {3, 4}, 5}, 1, true, true};
     struct log_task task = {offer.end, offer.end};
-    struct backup_message m = {.poll = {.status.error = "a\nb", .has_custody = true}}, decoded;
+    struct backup_message m = {.poll = {.status.error = "a\nb"}}, decoded;
     struct buf in = {0}, again = {0};
     buf_append(&m.poll.cursors, &offer.end, sizeof offer.end);
     buf_append(&m.report.offers, &offer, sizeof offer);

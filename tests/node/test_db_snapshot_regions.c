@@ -391,23 +391,20 @@ TEST(the_splits_of_a_snapshot_list_near_nodes_first_and_unreachable_ones_last)
 
 /* ---- rolling upgrades ---- */
 
-/* Nodes of synod 0.10 know neither SNAPSHOT-ATTEMPT nor a longer freeze. */
-TEST(the_clients_node_coordinates_until_the_cluster_version_is_raised)
+TEST(the_leader_of_group_0_coordinates_and_allows_for_the_distance)
 {
-    for (int held = 0; held < 2; held++) {
-        struct cluster c;
-        char line[64];
-        (held ? cluster_init_held : cluster_init)(&c, 3, 4, 3);
-        for (uint32_t i = 0; i < 3; i++) move_away(&c, i, 20);
-        cluster_run(&c, 5000);
-        uint32_t node = cluster_other(&c, 0), leader = cluster_leader(&c, 0);
-        struct client *k = client_open(&c, node);
-        struct snapshot s = create(k);
-        (void)snprintf(line, sizeof line, "SNAPSHOT INFO %s", s.id);
-        assert_int_equal(field(k, line, "coordinator"), (held ? node : leader) + 1);
-        assert_int_equal(group_find(c.member[leader].node, 0)->freeze.extra_ms, held ? 0 : 40);
-        cluster_deinit(&c);
-    }
+    struct cluster c;
+    char line[64];
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t i = 0; i < 3; i++) move_away(&c, i, 20);
+    cluster_run(&c, 5000);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    struct snapshot s = create(k);
+    (void)snprintf(line, sizeof line, "SNAPSHOT INFO %s", s.id);
+    assert_int_equal(field(k, line, "coordinator"), leader + 1);
+    assert_int_equal(group_find(c.member[leader].node, 0)->freeze.extra_ms, 40);
+    cluster_deinit(&c);
 }
 
 TEST_MAIN

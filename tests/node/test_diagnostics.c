@@ -141,23 +141,21 @@ TEST(a_burst_of_one_command_leaves_the_others_in_the_slow_log)
 }
 
 /* The simulator's computing times are the estimates of the view. */
-TEST(the_slow_log_has_the_computing_time_of_a_remote_leader_unless_nodes_are_older)
+TEST(the_slow_log_has_the_computing_time_of_a_remote_leader)
 {
     static const char idle[] = "lcs\r\n$5\r\ncount\r\n:1\r\n$10\r\ncompute-us\r\n:0\r\n";
-    for (int held = 0; held < 2; held++) {
-        struct cluster c;
-        (held ? cluster_init_held : cluster_init)(&c, 3, 1, 3);
-        struct client *k = client_open(&c, cluster_other(&c, 0));
-        client_check(k, "CONFIG SET slowlog-log-slower-than 0", OK);
-        client_check(k, "SETRANGE a 399 x", ":400\r\n");
-        client_sendf(k, "SET b 1\r\nLCS a a LEN"); /* a read behind a write is forwarded */
-        client_expect(k, OK ":400\r\n");
-        assert_true(reply_has(k, "SYNOD GATHER SLOW", "lcs\r\n"));
-        assert_int_equal(reply_has(k, "SYNOD GATHER SLOW", idle), held);
-        assert_true(reply_has(k, "SYNOD GATHER SLOW",
-                              "set\r\n$5\r\ncount\r\n:1\r\n$10\r\ncompute-us\r\n:0\r\n"));
-        cluster_deinit(&c);
-    }
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    client_check(k, "CONFIG SET slowlog-log-slower-than 0", OK);
+    client_check(k, "SETRANGE a 399 x", ":400\r\n");
+    client_sendf(k, "SET b 1\r\nLCS a a LEN"); /* a read behind a write is forwarded */
+    client_expect(k, OK ":400\r\n");
+    assert_true(reply_has(k, "SYNOD GATHER SLOW", "lcs\r\n"));
+    assert_false(reply_has(k, "SYNOD GATHER SLOW", idle));
+    assert_true(reply_has(k, "SYNOD GATHER SLOW",
+                          "set\r\n$5\r\ncount\r\n:1\r\n$10\r\ncompute-us\r\n:0\r\n"));
+    cluster_deinit(&c);
 }
 
 TEST_MAIN

@@ -565,25 +565,6 @@ TEST(other_groups_evict_in_place_of_a_group_that_is_down)
     cluster_deinit(&c);
 }
 
-/* Nodes of the previous version do not understand rankings. */
-TEST(groups_evict_by_size_until_the_cluster_is_upgraded)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 6, 1);
-    cluster_run(&c, 3000);
-    struct client *k = client_open(&c, 0);
-    client_check(k, "SYNOD SET moves-max 0", OK);
-    client_check(k, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", OK);
-    set_keys(k, "page", 0, 600, 0);
-    cluster_run(&c, 100);
-    set_keys(k, "{t}", 0, 600, 0);
-    long limit = limit_to_percent(k, 70);
-    cluster_run(&c, 1000);
-    assert_in_range(used_bytes(k), limit * 80 / 100, limit);
-    assert_in_range(count_keys(k, "EXISTS", "{t}", 600), 400, 550);
-    cluster_deinit(&c);
-}
-
 /* ---- writers ---- */
 
 #define SLOW_LOOP             "for i = 1, 3000000 do end "

@@ -234,16 +234,4 @@ TEST(groups_with_a_witness_merge_after_a_flush)
     cluster_deinit(&c);
 }
 
-TEST(flushes_work_at_the_previous_cluster_version)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 4, 3);
-    struct client *k = client_open(&c, 0);
-    client_check(k, FILL "\r\nFLUSHDB\r\nDBSIZE", OK OK ZERO);
-    client_check(k, FILL "\r\nMULTI\r\nFLUSHDB\r\nEXEC\r\nDBSIZE", OK OK QUEUED "*1\r\n" OK ZERO);
-    client_check(k, FILL "\r\nMOVE a 9\r\nFLUSHALL\r\nDBSIZE\r\nSELECT 9\r\nDBSIZE",
-                 OK ":1\r\n" OK ZERO OK ZERO);
-    cluster_deinit(&c);
-}
-
 TEST_MAIN

@@ -697,19 +697,6 @@ TEST(a_flush_of_database_0_drops_all_indexes)
     tear_down(&f);
 }
 
-/* A node that has not yet learned of cluster version 7 sends such a flush to each group. */
-TEST(a_flush_of_one_group_leaves_its_catalog)
-{
-    struct fixture f;
-    set_up(&f, 1, GROUPS, 0);
-    client_check(f.k, CREATE, OK);
-    check(&f);
-    router_send(f.n, 0, &(struct router_command){"flushall"});
-    cluster_run(&f.c, 100);
-    expect_reply(&f, "FT._LIST", "ix");
-    tear_down(&f);
-}
-
 /* The memtable's flush deletes the rows of the earlier ids. */
 TEST(an_index_that_is_created_after_a_flush_has_a_new_id)
 {

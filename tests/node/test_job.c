@@ -175,33 +175,6 @@ TEST(endless_logging_leaves_room_for_the_events_of_the_job)
     cluster_deinit(&c);
 }
 
-TEST(the_newer_features_of_jobs_wait_for_cluster_version_7)
-{
-    static const char *const rejected[] = {"JOB RUN COUNT DB 1", "JOB RUN COUNT TYPE stream",
-                                           "JOB RUN SUM FIELD $.a",
-                                           "JOB SUBMIT j MAP LUA x ARG a 1"};
-    static const char *const failing[] = {"emit(1, {})", "log(1)", "cjson.encode(1)"};
-    struct cluster c;
-    char source[100], line[100];
-    cluster_init_held(&c, 3, 1, 3);
-    struct client *k = client_open(&c, 0);
-    client_check(k, "XADD s 1-1 a b\r\nSET k 1", "$3\r\n1-1\r\n+OK\r\n");
-    for (size_t i = 0; i < sizeof rejected / sizeof *rejected; i++)
-        expect_text(k, rejected[i], "once all nodes are upgraded");
-    for (size_t i = 0; i < sizeof failing / sizeof *failing; i++) {
-        char name[2] = {(char)('a' + i)};
-        (void)snprintf(source, sizeof source, "function task(i, n, emit) %s end", failing[i]);
-        submit_lua(k, (const char *[]){"JOB", "SUBMIT", name, "TASKS", "1", "LUA", source, "REDUCE",
-                                       "COUNT", NULL});
-        (void)snprintf(line, sizeof line, "JOB WAIT %s", name);
-        client_check(k, line, "$6\r\nfailed\r\n");
-        (void)snprintf(line, sizeof line, "JOB RESULT %s", name);
-        expect_text(k, line, "once all nodes are upgraded");
-    }
-    expect_one(k, "JOB RUN COUNT", "count", 1); /* Older nodes skip streams. */
-    cluster_deinit(&c);
-}
-
 TEST(a_job_in_lua_is_submitted_waited_for_and_read)
 {
     struct cluster c;
@@ -277,19 +250,6 @@ static void expect_hundred_rows(struct cluster *c, const char *name, int count)
         assert_int_equal(strcmp(cursor, "0") == 0, end == 200);
     }
     buf_deinit(&reply), buf_deinit(&want);
-}
-
-/* Nodes of version 0.10 store their rows unsorted, so only the whole result can be put in order. */
-TEST(a_lua_result_from_before_cluster_version_7_is_a_single_page)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
-    struct client *k = client_open(&c, 0);
-    submit_hundred_rows(k, "j", NULL);
-    client_check(k, "JOB WAIT j", "$4\r\ndone\r\n");
-    expect_text(k, "JOB RESULT j CURSOR 0 COUNT 3", "rows\r\n*100\r\n");
-    expect_hundred_rows(&c, "j", 100);
-    cluster_deinit(&c);
 }
 
 TEST(pages_return_every_row_once_in_key_order)

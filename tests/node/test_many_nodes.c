@@ -18,12 +18,11 @@ static uint32_t many_nodes(void)
 }
 
 /* Starts the initial nodes, with three replicas, and lets the remaining nodes join. */
-static void start(struct cluster *c, uint32_t nodes, uint32_t groups, bool held)
+static void start(struct cluster *c, uint32_t nodes, uint32_t groups)
 {
     cluster_prepare(c, nodes < INITIAL_MAX ? nodes : INITIAL_MAX, groups, 3);
     for (uint32_t i = 0; i < c->nodes; i++) {
         c->member[i].config.wal_segment_bytes = 256u << 10;
-        c->member[i].config.hold_cluster_version = held;
         cluster_start(c, i);
     }
     cluster_settle(c);
@@ -36,7 +35,7 @@ static void start(struct cluster *c, uint32_t nodes, uint32_t groups, bool held)
 #define OTHER 7
 static void start_with_one_group(struct cluster *c)
 {
-    start(c, 8, 1, false);
+    start(c, 8, 1);
 }
 
 static bool reaches(struct cluster *c, uint32_t from, uint32_t to)
@@ -87,7 +86,7 @@ static uint32_t nodes_that_lead(struct cluster *c)
 TEST(groups_are_split_until_every_node_leads_one)
 {
     struct cluster c;
-    start(&c, many_nodes(), 0, false);
+    start(&c, many_nodes(), 0);
     struct client *k = client_open(&c, 0);
     client_check(k, "MSET a 1 b 2 c 3", "+OK\r\n");
     for (int s = 0; s < 180 && nodes_that_lead(&c) < c.nodes; s++) cluster_run(&c, 1000);
@@ -103,11 +102,11 @@ TEST(groups_are_split_until_every_node_leads_one)
 TEST(idle_nodes_send_hardly_more_frames_in_a_large_cluster_than_in_one_of_seven)
 {
     struct cluster c;
-    start(&c, 7, 16, false);
+    start(&c, 7, 16);
     uint64_t small = idle_frames_per_node(&c);
     assert_true(small >= 6 * 40); /* every pair has frequent heartbeats */
     cluster_deinit(&c);
-    start(&c, many_nodes(), 16, false);
+    start(&c, many_nodes(), 16);
     cluster_run(&c, 8000); /* replicas move to the new nodes */
     assert_in_range(idle_frames_per_node(&c), 1, small * 3 / 2);
     run_without_suspicion(&c, 1000);
@@ -124,14 +123,6 @@ TEST(the_round_trip_time_is_measured_between_nodes_with_slow_heartbeats)
     struct node *n = c.member[FAR].node;
     assert_true(node_peer(n, OTHER + 1)->heartbeats.relaxed);
     assert_int_equal(node_rtt(n, OTHER + 1) / MS, 80);
-    cluster_deinit(&c);
-}
-
-TEST(heartbeats_stay_frequent_until_all_nodes_are_upgraded)
-{
-    struct cluster c;
-    start(&c, 8, 1, true);
-    assert_true(idle_frames_per_node(&c) >= 7 * 40);
     cluster_deinit(&c);
 }
 

@@ -183,11 +183,6 @@ TEST(a_blocked_client_is_served_before_the_next_command_of_the_pusher)
     struct cluster c;
     push_and_pop(begin(&c, 4, true));
     cluster_deinit(&c);
-    cluster_init_held(&c, 3, 4, 3); /* its leaders cannot report blocked clients */
-    struct client *k = client_open(&c, 0);
-    client_check(k, "CONFIG SET ordered-pipelines yes", OK);
-    push_and_pop(k);
-    cluster_deinit(&c);
 }
 
 /* ---- O3 ---- */

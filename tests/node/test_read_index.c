@@ -112,19 +112,12 @@ TEST(a_pipeline_with_a_write_is_forwarded_without_a_wait)
     rig_deinit(&r);
 }
 
-TEST(the_setting_and_an_older_cluster_version_switch_it_off)
+TEST(the_setting_switches_it_off)
 {
     struct rig r;
     rig_init(&r, 3, 1);
     client_check(r.reader, "CONFIG SET read-index no", OK);
     client_check(r.reader, "GET k", NIL);
-    assert_int_equal(follower(&r)->stats.read_index_rounds, 0);
-    rig_deinit(&r);
-
-    r = (struct rig){0};
-    cluster_init_held(&r.c, 3, 1, 3);
-    r.follower = cluster_other(&r.c, 0);
-    client_check(client_open(&r.c, r.follower), "GET k", NIL);
     assert_int_equal(follower(&r)->stats.read_index_rounds, 0);
     rig_deinit(&r);
 }

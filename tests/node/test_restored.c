@@ -308,7 +308,8 @@ static void a_backup_of_an_unsupported_cluster_version_is_refused(void **state)
         bool prepared = restored_prepare(e, &(struct restored_point){.cluster = 7},
                                          &(struct restored_summary){0}, error, sizeof error);
         assert_int_equal(prepared, version == CLUSTER_VERSION_MIN);
-        assert_true(prepared || strstr(error, "restore it with synod 0.10"));
+        assert_true(prepared ||
+                    strstr(error, "`synod export` there, and load the dump with `synod import`"));
         buf_deinit(&key), buf_deinit(&value);
         engine_close(e);
         engine_mem_disk_free(disk);

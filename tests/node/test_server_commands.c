@@ -401,36 +401,6 @@ TEST(acl_rules_for_unsupported_commands_are_kept)
     cluster_deinit(&c);
 }
 
-struct older_names {
-    struct users *users;
-    unsigned count;
-};
-
-static void count_older_name(void *ctx, const struct command *cmd)
-{
-    struct older_names *names = ctx;
-    char rule[1 + COMMAND_NAME_MAX] = "-";
-    struct user u;
-    struct buf error = {0};
-    (void)command_children(cmd, count_older_name, names);
-    command_full_name(cmd, rule + 1);
-    user_init(&u, names->users, 9, BYTES("u"));
-    assert_true(user_apply(&u, bytes_str(rule), &error));
-    names->count += u.selector->cluster_version <= 6;
-    user_deinit(&u);
-}
-
-/* If this fails after a command was added, list it in rule_cluster_version (redis/acl/user.c). */
-TEST(the_names_that_version_6_can_parse_never_change)
-{
-    struct cluster c;
-    cluster_init(&c, 1, 1, 1);
-    struct older_names names = {c.member[0].node->access.users};
-    (void)command_children(NULL, count_older_name, &names);
-    assert_int_equal(names.count, 489);
-    cluster_deinit(&c);
-}
-
 TEST(info_counts_clients_that_subscribe_or_watch)
 {
     struct cluster c;

@@ -280,8 +280,6 @@ TEST(entries_that_the_standby_cannot_apply_are_rejected_with_a_remedy)
     struct buf effects = {0}, key = {0}, value = {0};
     effects_clear(&effects, 0, 100, 1);
     expect_rejected(&effects, "flushed only some slots");
-    effects_wipe(&effects);
-    expect_rejected(&effects, "flushed only some slots");
     buf_u8(&effects, 99);
     expect_rejected(&effects, "upgrade the standby");
 

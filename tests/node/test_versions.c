@@ -1,10 +1,9 @@
-/* The cluster version, and compatibility with frames of the previous release, which
+/* The cluster version, and compatibility with the frames of the oldest supported version, which
  * tests/real/upgrade.py recorded. */
 #include "cluster.h"
 #include "internal_requests.h"
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
-#include "redis/command/admission.h"
 #include "ring/ring.h"
 
 static uint8_t cluster_version_at(struct cluster *c, uint32_t node)
@@ -37,19 +36,28 @@ TEST(the_version_rises_only_when_every_node_supports_it)
     cluster_deinit(&c);
 }
 
-TEST(a_command_is_rejected_below_its_cluster_version)
+static void expect_start(struct client *k, const char *line, const char *start)
 {
-    struct command newer = *command_named("get");
-    struct cmd_args a = {(struct bytes[]){BYTES("get"), BYTES("k")}, 2};
-    struct buf text = {0};
-    struct reply out = {&text, .version = 2};
-    newer.cluster_version = CLUSTER_VERSION;
-    assert_true(
-        admission_check(&(struct admission){.cluster_version = CLUSTER_VERSION}, &newer, &a, &out));
-    assert_false(admission_check(&(struct admission){.cluster_version = CLUSTER_VERSION - 1},
-                                 &newer, &a, &out));
-    assert_true(bytes_starts_with(buf_bytes(&text), "-ERR 'get' is available once all nodes"));
-    buf_deinit(&text);
+    struct buf reply = {0};
+    client_sendf(k, "%s", line);
+    assert_true(bytes_starts_with(client_reply(k, &reply), start));
+    buf_deinit(&reply);
+}
+
+TEST(a_command_and_acl_rules_that_name_it_wait_for_its_cluster_version)
+{
+    static const char rule[] = "ACL SETUSER u +synod|version-gate";
+    struct cluster c;
+    cluster_init_held(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    expect_start(k, "SYNOD VERSION-GATE", "-ERR 'version-gate' is available once all nodes");
+    expect_start(k, rule, "-ERR a rule names a command that needs cluster version");
+    client_check(k, "ACL SETUSER u +synod|status", "+OK\r\n");
+    for (uint32_t i = 0; i < 3; i++) restart(&c, i, false);
+    k = client_open(&c, 0);
+    client_check(k, "SYNOD VERSION-GATE", "+OK\r\n");
+    client_check(k, rule, "+OK\r\n");
+    cluster_deinit(&c);
 }
 
 TEST(holding_the_cluster_version_does_not_lower_a_version_already_reached)
@@ -83,7 +91,9 @@ TEST(a_new_cluster_has_the_newest_version_from_the_start)
 
 /* ---- versions below CLUSTER_VERSION_MIN ---- */
 
-#define REMEDY "first run synod 0.10 on all nodes, without --hold-cluster-version"
+#define REMEDY                                                                                     \
+    "`synod export` with it, and load the dump into a new cluster of this release with `synod "    \
+    "import`"
 
 TEST(a_node_does_not_start_on_data_of_an_unsupported_version)
 {

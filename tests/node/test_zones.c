@@ -400,12 +400,11 @@ TEST(with_auto_the_leaders_leave_a_distant_zone_and_follow_lasting_load)
     cluster_deinit(&c);
 }
 
-TEST(the_settings_wait_for_the_upgrade_of_all_nodes)
+TEST(nodes_without_a_zone_report_none)
 {
     struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
+    cluster_init(&c, 3, 1, 3);
     cluster_run(&c, 1500);
-    expect(&c, 0, "SYNOD SET leader-zones default", "-REFUSED *cluster version 7*");
     expect(&c, 0, "SYNOD STATUS", "*all nodes are in one zone*");
     assert_false(replies(&c, 0, "HELLO 3", "*availability*", false));
     assert_false(replies(&c, 0, "CLUSTER SLOTS", "*availability*", false));

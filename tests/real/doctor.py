@@ -144,16 +144,6 @@ def doctor_names_the_node_with_the_wrong_clock(env):
                  == [([2], "behind"), ([3], "ahead")], env, c.nodes[:1])
 
 
-@scenario(heavy=True)
-def doctor_checks_what_it_can_on_older_nodes(env):
-    if not env.options.before:
-        raise Skip("the previous version was not given (--before)")
-    c = env.cluster(groups=1, log_mib=8)
-    c.synod = env.options.before
-    report = until_report("the old cluster is checked", lambda r: r.status == 4, env, c.up().nodes[:1])
-    expect(report.checks("unchecked") == {"disk", "sync", "passwords", "tls"} and "tolerance" in report.checks("ok"), report.text)
-
-
 def plant_markers(k, mark):
     """Sends the marker through every place in which a node could remember a client's text."""
     for command in (

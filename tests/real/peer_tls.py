@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""TLS between nodes with the cluster secret as the key, and the end of the plaintext handshake.
+"""TLS between nodes with the cluster secret as the key, and the rejection of a plaintext handshake.
 
 Usage: peer_tls.py SYNOD
 """
@@ -32,12 +32,8 @@ def peer_address(n, host="127.0.0.1"):
     return host, n.port + 10000
 
 
-def cluster_version(n):
-    return int(n.do("INFO", "server").split(b"\ncluster_version:")[1].split()[0])
-
-
 def answers_the_plaintext_handshake(n):
-    """Sends the challenge with which an earlier release begins."""
+    """Sends the challenge with which that handshake begins."""
     xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
     xxh3.restype, xxh3.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
     challenge = os.urandom(32)
@@ -51,7 +47,7 @@ def answers_the_plaintext_handshake(n):
 
 class Proxy:
     """Forwards connections from `address` to `target`. While `rejects_tls` is set, it closes TLS
-    connections as an earlier release does.
+    connections at once.
     """
 
     def __init__(self, env, address, target, rejects_tls=False):
@@ -89,9 +85,9 @@ class Proxy:
         return sum(first not in (TLS, b"") for first in list(self.open.values()))
 
 
-def join_behind_proxy(env, c, **kwargs):
+def join_behind_proxy(env, c):
     n = c.newcomer(c.nodes[0])
-    proxy = Proxy(env, peer_address(n, "127.0.0.2"), peer_address(n), **kwargs)
+    proxy = Proxy(env, peer_address(n, "127.0.0.2"), peer_address(n))
     n.extra = ["--announce", f"127.0.0.2:{n.port}"]
     c.joined(n.start())
     return n, proxy
@@ -106,7 +102,7 @@ def the_plaintext_handshake_is_refused_also_after_a_restart_and_without_a_map(en
     ring = pathlib.Path(n.dir, "ring")
     until(30, "the node has saved a cluster map", ring.exists)
     expect(not answers_the_plaintext_handshake(n))
-    until(20, "the node logs the reason", lambda: "plaintext handshake of an earlier release" in n.log_text())
+    until(20, "the node logs the reason", lambda: "uses a plaintext handshake" in n.log_text())
     c.kill_all()
     expect(not answers_the_plaintext_handshake(n.start()), "accepted after a restart")
     n.kill()
@@ -117,7 +113,7 @@ def the_plaintext_handshake_is_refused_also_after_a_restart_and_without_a_map(en
 @scenario(backends=("epoll",))
 def a_node_does_not_fall_back_to_plaintext_also_after_a_restart(env):
     c = with_secret(env, nodes=1, spares=1).up()
-    stopped, n = c.nodes[0], c.joined(c.newcomer().start())  # a join saves the cluster version
+    stopped, n = c.nodes[0], c.joined(c.newcomer().start())
     stopped.kill()
     proxy = Proxy(env, peer_address(stopped), peer_address(n), rejects_tls=True)
     until(30, "the node redials", lambda: len(proxy.ended) >= 3)
@@ -127,29 +123,6 @@ def a_node_does_not_fall_back_to_plaintext_also_after_a_restart(env):
     until(30, "the node redials after a restart", lambda: len(proxy.ended) >= count + 4)
     expect(set(proxy.ended) <= {TLS, b""} and not proxy.plaintext_count(), proxy.ended)
     until(20, "the node logs the reason", lambda: "does not accept TLS with the cluster secret" in n.log_text())
-
-
-@scenario(limit=120)
-def plaintext_connections_serve_until_the_cluster_version_rises(env):
-    c = with_secret(env, nodes=1, spares=2)
-    holder = c.nodes[0].start("--hold-cluster-version")
-    c.wait_ready()
-    until(30, "the held cluster accepts the plaintext handshake", lambda: answers_the_plaintext_handshake(holder))
-    earlier, proxy = join_behind_proxy(env, c, rejects_tls=True)
-    last = c.newcomer()
-    last.start_args = ["--join", "%s:%d" % peer_address(earlier, "127.0.0.2")]
-    c.joined(last.start())
-    expect(c.execute("SET", "k", "v", node=earlier) == b"OK")
-    until(30, "both peers have fallen back", lambda: proxy.plaintext_count() == 2)
-
-    holder.kill()
-    holder.start()
-    until(60, "the cluster version rises", lambda: cluster_version(holder) >= 7)
-    until(20, "the plaintext connections are closed", lambda: proxy.plaintext_count() == 0)
-    proxy.rejects_tls = False
-    until(30, "all nodes have the new version", lambda: all(cluster_version(n) >= 7 for n in c.nodes))
-    expect(not any(answers_the_plaintext_handshake(n) for n in c.nodes))
-    expect(c.execute("GET", "k", node=earlier) == b"v")
 
 
 @scenario(limit=120, backends=("epoll",))

@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """Compatibility between versions.
 
-Usage: upgrade.py SYNOD [--before OLDER [--only recorded]]
+Usage: upgrade.py SYNOD [--before OLDER] [--only recorded]
 
-By default, reads a data directory that the previous version wrote (tests/previous_version). With
-that version's binary, as in `make upgrade-test`, a loaded cluster is upgraded node by node, rolled
-back, and upgraded permanently. The features must work throughout, and afterwards on the old data.
-`--only recorded` regenerates the recorded files and frames after the previous version has changed.
-tests/previous_version/unsupported.tar.xz is a data directory from before cluster version 1.
+tests/previous_version has a data directory and frames of the oldest supported cluster version, so
+these tests notice a format that changes without a new version. `--only recorded` writes them again.
+The archives named unsupported-N are data directories of older versions.
+
+A loaded cluster is also upgraded node by node, rolled back, and upgraded permanently. The features
+must work throughout, and afterwards on the old data. Without --before, SYNOD with
+--hold-cluster-version takes the place of the previous release.
 """
 import os
 import re
@@ -21,7 +23,6 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Load, Skip, expect, main, run, scenario, until
 
 BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../previous_version")
-OLD_VERSION = 6
 MANY = [str(i) for i in range(300)]
 SAMPLES = [  # (write command, read command, expected reply); # is replaced by a tag
     (["SET", "#s", "ab" * 40000], ["GETRANGE", "#s", 79990, -1], b"ababababab"),
@@ -64,8 +65,8 @@ def read(node, *tags, samples=SAMPLES):
             expect(reply == right, tag, args, reply)
 
 
-def cluster_version(node):
-    return int(re.search(rb"cluster_version:(\d+)", node.do("INFO", "server"))[1])
+def is_upgraded(node):
+    return node.do("SYNOD", "VERSION-GATE") == b"OK"
 
 
 def do(node, *args):
@@ -159,7 +160,7 @@ def expect_old_data_is_restored(env, n, target, tags):
     point = re.search(rb"backup_last_point_ms:(\d+)", do(n, "INFO", "backup"))[1].decode()
     do(n, "FLUSHALL")
     run([env.synod, "restore", "--from", target, "--to", point, "--at", at], check=True)
-    read(n, *tags, samples=[s for s in SAMPLES if s[0][0] != "IDEMPOTENT"])  # synod 0.10 flushes tokens too
+    read(n, *tags)
 
 
 def has_its_share(node):
@@ -168,11 +169,16 @@ def has_its_share(node):
     return node.id in leaders or len(leaders) < len(node.cluster.nodes)
 
 
+def previous_release(env):
+    """Returns its program and the options for it."""
+    return (os.path.abspath(env.options.before), []) if env.options.before else (env.synod, ["--hold-cluster-version"])
+
+
 def older(env, **kwargs):
-    if not env.options.before:
-        raise Skip("make upgrade-test builds the previous version")
     c = env.cluster(**kwargs)
-    c.synod = os.path.abspath(env.options.before)
+    c.synod, options = previous_release(env)
+    for n in c.nodes:
+        n.extra = options
     return c
 
 
@@ -186,7 +192,7 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
     done = tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed"))
     expect(set(done) <= {1, 2}, "a token is kept for a day, after which its request runs once more; got", done)
     read(n, "flushed", "logged", samples=lasting)
-    until(10, "the cluster version rises", lambda: cluster_version(n) > OLD_VERSION)
+    until(10, "the cluster version rises", lambda: is_upgraded(n))
     c.restart_all()
     read(n, "flushed", "logged", samples=lasting)
     expect(done == tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed")))
@@ -194,35 +200,38 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
 
 @scenario(backends=("epoll",))
 def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
-    n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
-    with tarfile.open(os.path.join(BEFORE, "unsupported.tar.xz")) as data:
-        data.extractall(n.dir)
-    for options in ([], ["--hold-cluster-version"]):
-        done = run([*n.command(), *options], timeout=60)
-        expect(done.returncode == 1 and "first run synod 0.10 on all nodes" in done.stderr, done.returncode, done.stderr)
+    for version in (0, 6, 7):
+        n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
+        with tarfile.open(os.path.join(BEFORE, f"unsupported-{version}.tar.xz")) as data:
+            data.extractall(n.dir)
+        for options in ([], ["--hold-cluster-version"]):
+            done = run([*n.command(), *options], timeout=60)
+            expect(done.returncode == 1 and "`synod export`" in done.stderr and "`synod import`" in done.stderr, version, done.stderr)
 
 
-@scenario(limit=300, backends=("epoll",))
+@scenario(limit=300, backends=("epoll",), heavy=True)
 def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     c = older(env)
     c.security_args = ["--secret-file", c.secret_file()]
     c.up()
-    old, tags = c.synod, []
+    tags = []
+    for n in c.nodes:
+        n.extra = []
 
     def restart(n, *args):
         n.signal(signal.SIGTERM)
         expect(n.ended() == 0, n.log_text()[-300:])
-        n.start(*args, *(["--backup-target", target] if c.synod == env.synod else []))
+        n.start(*args, "--backup-target", target)
 
     target = os.path.join(env.dir, "backups")
     os.mkdir(target)
     fill_database(c.any(), 4), fill_database(c.any(), 6)
     do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
     with Load(c.nodes, pause=0.002) as load:
-        for c.synod, args in ((env.synod, ["--hold-cluster-version"]), (old, []), (env.synod, [])):
+        for c.synod, args in ((env.synod, ["--hold-cluster-version"]), previous_release(env), (env.synod, [])):
             for n in c.nodes:
                 load.wait_progress(1000)
-                expect(all(cluster_version(other) == OLD_VERSION for other in c.nodes), "the cluster version rose too early")
+                expect(not any(is_upgraded(other) for other in c.nodes), "the cluster version rose too early")
                 restart(n, *args)
                 c.wait_ready()
                 until(30, "the node leads a group again", lambda n=n: has_its_share(n) and c.leaders_stable())
@@ -232,7 +241,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                 expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
                 for other in c.nodes:
                     read(other, *tags)
-        until(10, "the cluster version rises", lambda: all(cluster_version(n) > OLD_VERSION for n in c.nodes))
+        until(10, "the cluster version rises", lambda: all(is_upgraded(n) for n in c.nodes))
     load.check(c.any())
     expect_messages_between_all_nodes(c, "upgraded")
     expect_follow_mode_works(c)
@@ -240,14 +249,10 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
-    c.synod = old
-    restart(n)
-    # An old release cannot read the version in a cluster map that has newer fields. Its peers then
-    # reject it, unless it stops earlier at a newer format in its own WAL or applied record.
-    reasons = ["upgraded beyond", "cannot be applied", "applied record is damaged", "storage engine is damaged"]
-    rejected_by_peers = "plaintext handshake of an earlier release"
-    until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons) or
-          any(rejected_by_peers in other.log_text() for other in c.others(n)))
+    c.synod, options = previous_release(env)
+    restart(n, *options)
+    if env.options.before:
+        until(15, "the older version logs why it is rejected", lambda: "needs a higher cluster version" in n.log_text())
     n.kill()
     c.synod = env.synod
     n.start("--backup-target", target)
@@ -311,7 +316,7 @@ def the_files_and_frames_of_the_previous_version_are_recorded(env):
         data.add(n.dir, ".", filter=plain)
     other = c.up().newcomer()
     threading.Thread(target=proxy, args=(other.port + 10000, frames), daemon=True).start()
-    c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
+    c.joined(other.start("--hold-cluster-version", "--announce", f"127.0.0.2:{other.port}"))
     until(30, "the new node leads a group", lambda: any(g["leader"] == other.id for g in n.status()["groups"]) and c.leaders_stable())
     write(n, "sent")
     read(n, "sent", "logged")

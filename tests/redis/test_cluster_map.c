@@ -465,7 +465,7 @@ TEST(every_change_raises_the_epoch_by_one_and_marks_the_rows_it_changed)
     assert_int_equal(group_of(&w, 0).epoch, before + 1);
     assert_int_equal(group_of(&w, 2).epoch, before + 1);
     assert_int_equal(group_of(&w, 1).epoch, 1);
-    EXPECT_RUN(&w, "synod set grace-ms 5000", "OK");
+    EXPECT_RUN(&w, "synod set dead-node-timeout-ms 5000", "OK");
     assert_int_equal(epoch(&w), before + 2);
     EXPECT_RUN(&w, "synod set split-ops 9000", "OK");
     assert_int_equal(row_of(&w, RING_ROW_SETTINGS, 0).settings.split_ops, 9000);

@@ -92,19 +92,4 @@ TEST(every_type_is_restored_from_its_dump_as_the_same_type)
     }
 }
 
-TEST(restore_creates_no_type_that_older_nodes_lack)
-{
-    WORLD(w);
-    struct buf dump = buf_copy(BYTES("\7\x81\x45\xe2\x52\x38\xdf\x91\x2c\3\5\2{}\0")),
-               decoded = {0};
-    dump_put_footer(&dump);
-    struct bytes args[] = {BYTES("restore"), BYTES("copy"), BYTES("0"),
-                           world_restore_payload(&w, buf_bytes(&dump), &decoded)};
-    w.cluster_version = 6;
-    assert_non_null(strstr(world_run_args(&w, args, 4), "Bad data format"));
-    EXPECT_RUN(&w, "type copy", "none");
-    buf_deinit(&dump), buf_deinit(&decoded);
-    world_deinit(&w);
-}
-
 TEST_MAIN

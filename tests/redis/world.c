@@ -15,11 +15,7 @@
 
 void world_init(struct world *w)
 {
-    *w = (struct world){.now_ms = 1700000000000,
-                        .seed = 1,
-                        .position = 1,
-                        .version = 2,
-                        .cluster_version = UINT8_MAX};
+    *w = (struct world){.now_ms = 1700000000000, .seed = 1, .position = 1, .version = 2};
     w->keys_of_slot = mem_zalloc(SLOT_COUNT * sizeof *w->keys_of_slot);
     view_init(&w->view);
 }
@@ -241,7 +237,6 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
     w->view.user = w->user;
-    w->view.cluster_version = w->cluster_version;
     w->view.events = w->events;
     if (w->events) w->view.audience = &audience;
     set_limits(&w->view, &w->limits, out);

@@ -43,7 +43,6 @@ struct world {
     uint8_t version;               /* RESP version: 2 (the default) or 3. */
     struct script_runner *scripts; /* NULL (the default) disables scripts. */
     const struct user *user;       /* The ACL user. NULL (the default) has all permissions. */
-    uint8_t cluster_version;       /* The highest version by default. */
     struct world_limits limits;    /* A command that exceeds these returns WORLD_REFUSED. */
     uint32_t events;     /* Keyspace notifications (redis/command/notify.h); off by default. */
     struct buf messages; /* The notifications of the last command (redis/command/message.h). */

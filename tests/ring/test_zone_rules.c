@@ -457,7 +457,8 @@ TEST(a_lost_zone_is_replaced_but_a_list_is_never_changed)
 
 TEST(the_settings_and_the_round_trip_times_survive_encoding)
 {
-    struct ring_row row = {RING_ROW_SETTINGS, .settings = {.cluster_version = 7}}, back;
+    struct ring_row row = {RING_ROW_SETTINGS, .settings = {.cluster_version = CLUSTER_VERSION}},
+                    back;
     struct layout_report sent = {.rtt_us = {[1] = 80, [NODE_POSITIONS] = 1000000}}, got;
     struct buf bytes = {0};
     row.settings.zones = (struct ring_zones){true, true, 12345, {"east", "central"}};

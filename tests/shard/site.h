@@ -61,12 +61,29 @@ static inline void site_child_created(void *ctx, struct shard *parent, const str
     assert_int_equal(s->shard[r->group]->slot_hi, r->slot_hi);
 }
 
+static inline uint64_t site_class_of(struct bytes key)
+{
+    (void)key;
+    return 1;
+}
+
+static inline bool site_owns(struct bytes key, struct bytes value,
+                             uint8_t prefix[CLEAR_PREFIX_BYTES])
+{
+    (void)key, (void)value, (void)prefix;
+    return false;
+}
+
+/* A CLEAR deletes every row. */
+static const struct clear_scheme site_scheme = {site_class_of, site_owns};
+
 static inline struct shard *site_open_shard(struct site *s, uint32_t group)
 {
     assert_null(s->shard[group]);
     return s->shard[group] = shard_new(&(struct shard_options){.io = &s->pool.io,
                                                                .engine = s->engine,
                                                                .cache = s->cache,
+                                                               .scheme = &site_scheme,
                                                                .group = group,
                                                                .witness = s->witness,
                                                                .flushed = site_flushed,
@@ -210,7 +227,7 @@ static inline void site_wipe(struct shard *s)
 {
     struct buf v = {0};
     value_begin(&v);
-    effects_wipe(&v);
+    effects_clear(&v, s->slot_lo, s->slot_hi, UINT64_MAX);
     site_apply(s, buf_bytes(&v));
     buf_deinit(&v);
 }

@@ -31,7 +31,7 @@ static void random_effect(struct prng *random, struct buf *out, uint32_t value)
     uint64_t dice = prng_below(random, 40);
     row_key(&key, (unsigned)prng_below(random, ROWS));
     if (dice == 0) {
-        effects_wipe(out);
+        effects_clear(out, 0, 8, UINT64_MAX);
     } else if (dice == 1) {
         keys_sub(&key, 7, value % 2, (struct bytes){0});
         effects_trash(out, buf_bytes(&key));
@@ -60,7 +60,7 @@ static void model_apply(struct model *m, const struct effect *e, struct bytes en
         struct bytes key = buf_bytes(&m->key[row]);
         bool under =
             key.size >= e->key.size && bytes_compare(bytes_of(key.data, e->key.size), e->key) == 0;
-        if (e->op == EFFECT_WIPE || e->op == EFFECT_TRASH) {
+        if (e->op == EFFECT_CLEAR || e->op == EFFECT_TRASH) {
             m->written[row] = false;
             if (under) m->value[row] = 0;
         } else if (bytes_compare(key, e->key) == 0) {
@@ -105,22 +105,6 @@ TEST(compacted_effects_have_the_same_result_and_no_repeated_writes)
         buf_deinit(&all), buf_deinit(&kept), buf_deinit(&before.others), buf_deinit(&after.others);
     }
     assert_true(removed > 1000);
-}
-
-TEST(the_short_forms_of_a_count_are_decoded)
-{
-    static const uint8_t bytes[] = {
-        EFFECT_COUNT, 7, 0, 2, EFFECT_COUNT_IN, 3, 8, 0, 1, EFFECT_RECOUNT, 4, 9, 0, 100};
-    static const struct key_count expected[] = {{7, 0, 1, 0}, {8, 3, -1, 0}, {9, 4, 0, 50}};
-    struct reader r = reader_of(bytes_of(bytes, sizeof bytes));
-    struct effect e;
-    for (const struct key_count *c = expected; c < expected + 3; c++) {
-        assert_int_equal(effects_next(&r, &e), 1);
-        assert_int_equal(e.op, EFFECT_COUNT);
-        assert_true(e.slot == c->slot && e.db == c->db && e.delta == c->keys &&
-                    e.bytes == c->bytes);
-    }
-    assert_int_equal(effects_next(&r, &e), 0);
 }
 
 TEST_MAIN

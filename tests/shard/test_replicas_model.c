@@ -146,7 +146,7 @@ static void write_some(struct model *m, struct group *g, struct buf *v)
             (uint16_t)(g->slot_lo + prng_below(&m->r, (uint64_t)(g->slot_hi - g->slot_lo)));
         uint64_t dice = prng_below(&m->r, 40);
         if (dice == 0) {
-            effects_wipe(v);
+            effects_clear(v, g->slot_lo, g->slot_hi, UINT64_MAX);
             for (uint16_t s = g->slot_lo; s < g->slot_hi; s++)
                 memset(m->value[s], 0, sizeof m->value[s]);
         } else if (dice < 4) {

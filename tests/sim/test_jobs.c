@@ -41,7 +41,6 @@ TEST(the_expected_result_of_each_job_kind_is_computed)
         const char *rows;
     } is[] = {
         {{.kind = JOBS_COUNT}, "count=8 "},
-        {{.kind = JOBS_COUNT, .legacy = true}, "count=5 "},
         {{.kind = JOBS_PATH}, "count=1 "},
         {{.kind = JOBS_TABLES},
          "string={\"n\":4,\"size\":[75]} hash={\"n\":1,\"size\":[6]} "

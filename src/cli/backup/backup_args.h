@@ -27,8 +27,8 @@ struct backup_args {
              "Amazon S3."},                                                                        \
     {"trust-unsigned-until", OPTION_TEXT, &(args).trust_until, .value = "TIME",                    \
      .help = "With a master key, accept the part of the backup up to this time although the key "  \
-             "does not authenticate it. Give the time at which the cluster turned encryption on "  \
-             "or reached cluster version 7, whichever was later. Default: none."}
+             "does not authenticate it. Give the time at which the cluster turned encryption on. " \
+             "Default: none."}
 /* clang-format on */
 
 /* An open archive. It owns the store, the keys and the catalog. {0} is closed. */

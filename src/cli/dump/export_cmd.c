@@ -169,7 +169,6 @@ static bool may_continue(void *ctx)
     return false;
 }
 
-/* A cluster that is being upgraded rejects the command, but has no indexes either. */
 static bool save_indexes(struct export *e)
 {
     const struct client_reply *r = retry_client_call(
@@ -177,8 +176,7 @@ static bool save_indexes(struct export *e)
     if (!r) return false;
     if (r->type != CLIENT_ERROR)
         return e->has_indexes = r->text.size, dump_file_more(&e->exporter.file, r->text);
-    if (!client_reply_failed(r, "ERR unknown command") &&
-        !memmem(r->text.data, r->text.size, "cluster version", 15))
+    if (!client_reply_failed(r, "ERR unknown command"))
         fprintf(stderr, "warning: the dump lacks the definitions of any indexes: %.*s\n",
                 (int)r->text.size, (const char *)r->text.data);
     return true;

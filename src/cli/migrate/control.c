@@ -114,7 +114,7 @@ bool control_status(struct control *c, struct control_status *status)
     if (!r || control_parse_status(r, status)) return r != NULL;
     struct bytes why = r->type == CLIENT_ERROR ? r->text : BYTES("the reply is malformed");
     (void)cli_fail("cannot read the state of follow mode: %.*s; a migration needs a synod cluster "
-                   "of version 0.10 or later, and a user with the @admin permission",
+                   "and a user with the @admin permission",
                    (int)why.size, why.data);
     return false;
 }

@@ -12,12 +12,11 @@
 #include "node/core/rtt.h"
 #include "base/mutant.h"
 
-#define RELAXED_CLUSTER_VERSION 7
-#define SMALL_PEERS_MAX         6 /* a node with at most this many peers never relaxes */
-#define NEED_LASTS_TIMEOUTS     4 /* a need ends after this many election timeouts without renewal */
-#define RELAXED_REPLY_EVERY     4 /* one in this many relaxed heartbeats gets a reply, for the RTT */
-#define LATENESS_MIN            (2 * MS) /* the timers of two idle nodes may add up to this */
-#define LATENESS_FACTOR         12       /* a loaded round trip waits for several loop iterations */
+#define SMALL_PEERS_MAX     6 /* a node with at most this many peers never relaxes */
+#define NEED_LASTS_TIMEOUTS 4 /* a need ends after this many election timeouts without renewal */
+#define RELAXED_REPLY_EVERY 4 /* one in this many relaxed heartbeats gets a reply, for the RTT */
+#define LATENESS_MIN        (2 * MS) /* the timers of two idle nodes may add up to this */
+#define LATENESS_FACTOR     12       /* a loaded round trip waits for several loop iterations */
 
 /* The targets of a move count, so that the rate rises before the new replica exists. */
 static uint64_t nodes_of(const struct group *g)
@@ -36,9 +35,7 @@ static uint64_t neighbours(const struct node *n)
     uint64_t set = 0;
     uint32_t peers = 0;
     NODE_FOR_EACH (n, i) peers += node_peer(n, i) != NULL;
-    if (peers <= SMALL_PEERS_MAX || !n->ring.epoch ||
-        (n->ring.cluster_version < RELAXED_CLUSTER_VERSION && !MUTANT(heartbeats_relax_early)))
-        return UINT64_MAX;
+    if (peers <= SMALL_PEERS_MAX || !n->ring.epoch) return UINT64_MAX;
     for (uint32_t i = 0; i < n->group_count && !MUTANT(neighbours_relax); i++) {
         uint64_t nodes = nodes_of(n->group[i]);
         if (nodes & node_bit(n->identity.node)) set |= nodes;

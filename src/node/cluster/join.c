@@ -161,8 +161,8 @@ static void joining_closed(void *ctx, struct io_conn *c, int error)
 {
     struct joining *j = ctx;
     node_begin_event(j->node);
-    j->conn = peer_tls_fall_back(j->node, c, error, &j->auth);
-    if (j->conn) return;
+    (void)c;
+    j->conn = NULL;
     if (error == IO_PSK_REJECTED)
         node_fatal(j->node, "the cluster does not let this node join: ERR " TEXT_SECRET_MISMATCH);
     else if (error == -EPROTO)

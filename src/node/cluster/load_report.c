@@ -192,7 +192,6 @@ static void measure_rtts(struct node *n, struct layout_report *own, bool wanted)
 
 static bool reports_rtts(const struct node *n)
 {
-    if (n->ring.cluster_version < RING_ZONES_CLUSTER_VERSION) return false;
     const char *own_zone = node_zone(n, n->identity.node);
     NODE_FOR_EACH (n, i)
         if (node_is_member(n, i) &&

@@ -65,10 +65,10 @@ bool ring_check_version(const struct node *n, char *error, size_t error_size)
         MUTANT(old_cluster_version_accepted))
         return true;
     snprintf(error, error_size,
-             "the cluster has version %u, but this release needs version %d or later; first run "
-             "synod 0.10 on all nodes, without --hold-cluster-version, until INFO shows "
-             "cluster_version:%d",
-             n->ring.cluster_version, CLUSTER_VERSION_MIN, CLUSTER_VERSION_MIN);
+             "the cluster has version %u, but this release needs version %d or later; nothing was "
+             "changed; start the earlier release again, run `synod export` with it, and load the "
+             "dump into a new cluster of this release with `synod import`",
+             n->ring.cluster_version, CLUSTER_VERSION_MIN);
     return false;
 }
 

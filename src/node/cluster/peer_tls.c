@@ -8,22 +8,6 @@ static bool is_enabled(const struct node *n)
     return n->config.bind.peer && bytes_starts_with(bytes_str(n->config.bind.peer), IO_PSK);
 }
 
-static bool has_met_earlier_release(const struct node *n)
-{
-    NODE_FOR_EACH (n, i) {
-        const struct peer *p = node_peer(n, i);
-        if (p && p->incarnation && p->cluster_version < PEER_TLS_CLUSTER_VERSION) return true;
-    }
-    return MUTANT(peer_trusts_missing_map);
-}
-
-static bool allows_plaintext(const struct node *n, bool outgoing)
-{
-    if (outgoing ? MUTANT(peer_dials_plaintext) : MUTANT(peer_accepts_plaintext)) return true;
-    if (n->ring.epoch) return n->ring.cluster_version < PEER_TLS_CLUSTER_VERSION;
-    return outgoing || has_met_earlier_release(n);
-}
-
 static void begin_handshake(struct node *n, struct io_conn *c, struct peer_auth *auth,
                             bool outgoing)
 {
@@ -41,33 +25,18 @@ void peer_tls_accept(struct node *n, struct io_conn *c, struct peer_auth *auth)
         begin_handshake(n, c, auth, false);
 }
 
-static struct io_conn *connect_with_handshake(struct node *n, const char *address,
-                                              const struct io_handler *h, void *ctx,
-                                              struct peer_auth *auth)
-{
-    struct io_conn *c = io_connect(n->io, address, h, ctx);
-    if (c) begin_handshake(n, c, auth, true);
-    return c;
-}
-
 struct io_conn *peer_tls_connect(struct node *n, const char *address, const struct io_handler *h,
                                  void *ctx, struct peer_auth *auth)
 {
     char with_prefix[sizeof IO_PSK + RING_ADDRESS_BYTES];
-    if (!is_enabled(n)) return connect_with_handshake(n, address, h, ctx, auth);
+    if (!is_enabled(n)) {
+        struct io_conn *c = io_connect(n->io, address, h, ctx);
+        if (c) begin_handshake(n, c, auth, true);
+        return c;
+    }
     snprintf(with_prefix, sizeof with_prefix, IO_PSK "%s", address);
     *auth = (struct peer_auth){.state = PEER_AUTH_DONE, .dials = true};
     return io_connect(n->io, with_prefix, h, ctx);
-}
-
-struct io_conn *peer_tls_fall_back(struct node *n, const struct io_conn *closed, int error,
-                                   struct peer_auth *auth)
-{
-    bool tried_tls = is_enabled(n) && !auth->secret.size;
-    if (!tried_tls || error != IO_PSK_UNSUPPORTED || !allows_plaintext(n, true)) return NULL;
-    struct io_conn *c = connect_with_handshake(n, closed->peer, closed->handler, closed->ctx, auth);
-    if (c) io_conn_set_user(c, closed->user);
-    return c;
 }
 
 bool peer_tls_protects(const struct node *n, const struct io_conn *c)
@@ -75,15 +44,14 @@ bool peer_tls_protects(const struct node *n, const struct io_conn *c)
     return c->tls && is_enabled(n);
 }
 
-bool peer_tls_forbids(const struct node *n, const struct io_conn *c, bool outgoing)
+bool peer_tls_forbids(const struct node *n, const struct io_conn *c)
 {
-    return !c->tls && is_enabled(n) && !allows_plaintext(n, outgoing);
+    return !c->tls && is_enabled(n) && !MUTANT(peer_accepts_plaintext);
 }
 
-void peer_tls_put_receiver(const struct node *n, struct io_conn *c, const struct peer_auth *auth,
-                           uint16_t receiver)
+void peer_tls_put_receiver(const struct node *n, struct io_conn *c, uint16_t receiver)
 {
-    if (!is_enabled(n) || auth->secret.size) return;
+    if (!is_enabled(n)) return;
     struct buf *out = io_conn_out(c);
     size_t begun = wire_begin(out, WIRE_AUTH);
     buf_u16(out, receiver);

@@ -590,7 +590,6 @@ static bool choose_leader_zones(struct placement_driver *d)
     struct zone_table zones;
     struct layout_input in;
     struct zone_choice c;
-    if (n->ring.cluster_version < RING_ZONES_CLUSTER_VERSION) return false;
     node_zones(n, &zones);
     load_report_describe_nodes(n, &in);
     if (!zone_choose_leaders(&in, &zones, &d->zone_choice, &c)) return false;

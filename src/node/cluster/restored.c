@@ -123,7 +123,7 @@ static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
     if (kind == KEYS_SUB && key.size >= KEYS_SUB_HEAD) survey_objid(s, be64_get(key.data + 3));
     if (kind == KEYS_STAGED && key.size >= KEYS_EXPIRY_HEAD + 8)
         survey_objid(s, be64_get(key.data + KEYS_EXPIRY_HEAD));
-    if (kind == KEYS_IDEMPOTENCY) /* as in view_prevent_wipe, so that FLUSHDB keeps the token */
+    if (kind == KEYS_IDEMPOTENCY) /* as in view_mark_mixed */
         key_counts_add(&s->counts, (struct key_count){be16_get(key.data), KEYS_DATABASES - 1},
                        false);
     return true;
@@ -200,14 +200,9 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
     } else if (good && s.cluster_version < CLUSTER_VERSION_MIN) {
         snprintf(error, error_size,
                  "the backup had cluster version %u at that time, but this release needs version "
-                 "%d or later; choose a later time, or restore it with synod 0.10 and then upgrade",
+                 "%d or later; restore it with the release that wrote it, run `synod export` "
+                 "there, and load the dump with `synod import`",
                  s.cluster_version, CLUSTER_VERSION_MIN);
-        good = false;
-    } else if (good && s.is_standby && s.cluster_version < STANDBY_CLUSTER_VERSION) {
-        snprintf(error, error_size,
-                 "the backup had cluster version %u at that time, but a standby needs version %d; "
-                 "upgrade all nodes of the primary, and choose a later time",
-                 s.cluster_version, STANDBY_CLUSTER_VERSION);
         good = false;
     }
     s.fingerprint |= 1;

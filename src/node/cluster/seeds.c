@@ -180,8 +180,8 @@ static void probe_closed(void *ctx, struct io_conn *c, int error)
 {
     struct probe *p = ctx;
     node_begin_event(p->seeds->node);
-    p->conn = peer_tls_fall_back(p->seeds->node, c, error, &p->auth);
-    if (p->conn) return;
+    (void)c;
+    p->conn = NULL;
     if (error == IO_PSK_REJECTED)
         probe_end(p, "rejects this node: " TEXT_SECRET_MISMATCH);
     else

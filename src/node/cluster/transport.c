@@ -437,14 +437,12 @@ static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, str
     return size;
 }
 
-/* Sends no REFUSE, because an earlier release would report it as a wrong secret. */
 static void warn_of_plaintext(struct node *n, const struct io_conn *c)
 {
     if (!handshake_may_warn(n)) return;
     node_log(n, LOG_LEVEL_WARN,
-             "rejected the peer connection with %s: it uses the plaintext handshake of an earlier "
-             "release, and this node requires TLS with the cluster secret; upgrade that node, or "
-             "find out which process has that address",
+             "rejected the peer connection with %s: it uses a plaintext handshake, and this "
+             "node requires TLS with the cluster secret; find out which process has that address",
              c->peer);
 }
 
@@ -458,7 +456,7 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
     struct wire_hello h;
     /* A node without a secret starts with another frame, and is rejected for that reason below. */
     bool claims_secret = type == WIRE_AUTH || auth->state == PEER_AUTH_DONE;
-    if (claims_secret && peer_tls_forbids(n, c, dialled != NULL)) {
+    if (claims_secret && peer_tls_forbids(n, c)) {
         warn_of_plaintext(n, c);
     } else if (type == WIRE_AUTH && !dialled && peer_tls_protects(n, c)) {
         return handshake_on_receiver(n, c, payload);
@@ -685,11 +683,6 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
 {
     struct peer *p = ctx;
     node_begin_event(p->node);
-    p->out = peer_tls_fall_back(p->node, c, error, &p->auth);
-    if (p->out) {
-        p->dial_at = p->node->now + PEER_CONNECT_NS;
-        return;
-    }
     if (error == IO_PSK_REJECTED) peer_warn(p, TEXT_SECRET_MISMATCH, c->peer);
     if (error == IO_PSK_UNSUPPORTED)
         peer_warn(p,
@@ -746,7 +739,7 @@ static void dial(struct peer *p)
     }
     io_conn_set_user(p->out, p);
     p->dial_at = n->now + PEER_CONNECT_NS;
-    peer_tls_put_receiver(n, p->out, &p->auth, p->id);
+    peer_tls_put_receiver(n, p->out, p->id);
     if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
 }
 
@@ -876,14 +869,6 @@ static bool is_replaced_leader(const struct peer *p)
     return g && group_leader_is_reachable(g) && !MUTANT(replaced_leader_awaited);
 }
 
-/* A third party may have taken over a plaintext connection before the cluster version rose. */
-static void close_forbidden_conns(struct peer *p)
-{
-    if (MUTANT(peer_keeps_plaintext)) return;
-    if (p->in && peer_tls_forbids(p->node, p->in, false)) in_disconnect(p);
-    if (p->out_ready && peer_tls_forbids(p->node, p->out, true)) peer_disconnect(p);
-}
-
 /* Returns true if another node now has this peer's address. Each HELLO sent there would close that
  * node's connection (seed 700442). */
 static bool is_address_reused(const struct node *n, const struct peer *p)
@@ -917,7 +902,6 @@ void peers_tick(struct node *n)
             io_conn_close(p->out, false);
             out_down(p);
         }
-        close_forbidden_conns(p);
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
         if (p->out_ready && (outdated || n->now > silence_deadline(p) || is_replaced_leader(p)))

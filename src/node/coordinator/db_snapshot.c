@@ -136,8 +136,7 @@ static void start_attempt(struct snapshot_creation *c)
     struct router_command attempt = {"synod|snapshot-attempt", arg, 2, on_attempt_done, c};
     attempt.timeout_ns = db_snapshot_attempt_timeout(n) + node_cluster_allowance(n);
     c->in_flight++;
-    if (node_cluster_version(n) >= DB_SNAPSHOT_DISTANT_VERSION &&
-        group_leader_is_reachable(group_of(n, 0)))
+    if (group_leader_is_reachable(group_of(n, 0)))
         router_send(n, 0, &attempt);
     else
         db_snapshot_attempt_begin(router_new_local(n, &attempt));

@@ -41,15 +41,10 @@ struct step_request {
 
 /* ---- time limits ---- */
 
-static bool allows_distance(const struct node *n)
-{
-    return node_cluster_version(n) >= DB_SNAPSHOT_DISTANT_VERSION;
-}
-
 /* A freeze lasts one round trip, and another if a SNAP must wait for space in the Paxos window. */
 static uint16_t extra_ms_of(const struct node *n)
 {
-    uint64_t ms = allows_distance(n) ? node_cluster_allowance(n) / MS : 0;
+    uint64_t ms = node_cluster_allowance(n) / MS;
     return (uint16_t)(ms < FREEZE_EXTRA_MAX_MS ? ms : FREEZE_EXTRA_MAX_MS);
 }
 

@@ -359,8 +359,7 @@ static void send_decide(struct transaction *t, uint32_t i, struct bytes id)
     struct buf time = {0};
     if (!t->commit_ms) t->commit_ms = commit_ts_ms(t->node->commit_clock.latest);
     buf_u64(&time, (uint64_t)t->commit_ms);
-    send(t, i, "synod|decide", (struct bytes[]){id, buf_bytes(&time)},
-         node_cluster_version(t->node) >= TXN_TIME_CLUSTER_VERSION ? 2 : 1);
+    send(t, i, "synod|decide", (struct bytes[]){id, buf_bytes(&time)}, 2);
     buf_deinit(&time);
 }
 
@@ -389,8 +388,7 @@ static void send_part(struct transaction *t, uint32_t i)
         break;
     case TXN_FX_APPLY:
         send(t, i, t->allowed_on_full_disk ? "synod|apply-free" : "synod|apply",
-             (struct bytes[]){d, buf_bytes(&number), buf_bytes(&p->effects), buf_bytes(&p->items)},
-             4);
+             (struct bytes[]){d, buf_bytes(&number), buf_bytes(&p->effects)}, 3);
         break;
     case TXN_FX_QUERY_PREPARED: send(t, i, "synod|prepared", &d, 1); break;
     case TXN_FX_RESOLVE: send(t, i, "synod|resolve", &d, 1); break;

@@ -331,7 +331,7 @@ void transaction_open_view(struct transaction *t);
  * new one. */
 void transaction_prepare_view(struct transaction *t, struct view *v);
 /* Returns the argument of lookahead_enable for a run on `v`. */
-bool transaction_may_look_ahead(const struct transaction *t, const struct view *v);
+bool transaction_may_look_ahead(const struct transaction *t);
 /* Sets the time at which the next run on `v` takes place. */
 void transaction_set_view_time(const struct transaction *t, struct view *v);
 /* Sets the state of follow mode in a view. Call it after node_prepare_view. */

@@ -48,8 +48,6 @@
 /* locks are guessed only after a script has used this many keys */
 #define GUESS_AFTER  4
 #define GUESS_FACTOR 16u /* guessed locks per key used (script/key_discovery.c) */
-/* the cluster version from which a write set does not begin with its databases */
-#define DATABASES_UNLISTED_VERSION 7
 
 static bool locks_all_keys_exclusively(const struct transaction *t)
 {
@@ -92,17 +90,6 @@ static void effect_copy(struct buf *out, const struct effect *e)
     }
 }
 
-/* A leader of cluster version 6 needs the list of the written databases for WATCH. */
-static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
-{
-    struct key_count mark = {.slot = slot};
-    if (v->dbs_written == 1 || v->cluster_version >= DATABASES_UNLISTED_VERSION) return;
-    for (uint64_t dbs = v->dbs_written; dbs; dbs &= dbs - 1) {
-        mark.db = (uint8_t)__builtin_ctzll(dbs);
-        effects_count_change(out, mark);
-    }
-}
-
 /* Gives each effect to the participant that has its slot. Returns false if there is none, because
  * the transaction must not commit without that write. Change feeds report each member of a batch
  * separately, so they need the superseded writes too. */
@@ -125,7 +112,6 @@ static bool split_effects(struct transaction *t, const struct view *v)
         at = slot;
         if (i == t->parts && MUTANT(txn_drops_moved_write)) continue;
         if (i == t->parts) return false;
-        if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
         if (t->part[i].last_member != member)
             effects_note(&t->part[i].effects, BYTES(""), bytes_of(&member, 1));
         t->part[i].last_member = member;
@@ -501,10 +487,9 @@ void transaction_set_view_time(const struct transaction *t, struct view *v)
 }
 
 /* Guessed rows must leave room for those that are really read. */
-bool transaction_may_look_ahead(const struct transaction *t, const struct view *v)
+bool transaction_may_look_ahead(const struct transaction *t)
 {
-    return v->cluster_version >= TXN_MORE_ROWS_CLUSTER_VERSION &&
-           remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX);
+    return remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX);
 }
 
 void transaction_prepare_view(struct transaction *t, struct view *v)
@@ -523,7 +508,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->scripts = script_engine_runner(t->node->scripts.engine);
     node_prepare_view(t->node, t->r->user_id, v);
     transaction_prepare_follow(t, v);
-    lookahead_enable(v, transaction_may_look_ahead(t, v));
+    lookahead_enable(v, transaction_may_look_ahead(t));
     v->db = t->r->db;
     v->touch = touch;
     v->at_coordinator = v->watches_unchanged = true;

@@ -164,7 +164,7 @@ static void on_miss(struct view *v)
         return view_refuse(v, VIEW_CROSS_GROUP);
     suspend(s, v, RUN_MISSED);
     eval->needs_locks = false;
-    lookahead_enable(v, transaction_may_look_ahead(s->t, v));
+    lookahead_enable(v, transaction_may_look_ahead(s->t));
     (void)view_work(v, WAIT_WORK_NS);
 }
 

@@ -11,7 +11,6 @@
  * which is kept in `sum`. The request then only polls that feed, and never repeats its change. */
 #include "node/frontend/server_commands.h"
 #include "node/core/rtt.h"
-#include "redis/feed/catalog.h"
 
 #define RETRY_DELAY_NS      (20 * MS)
 #define STEP_TIMEOUT_MIN_NS (500 * MS)
@@ -22,14 +21,6 @@ static void finish(struct request *r)
     request_done(r);
 }
 
-/* Below FEED_AWAIT_CLUSTER_VERSION, a TRYAGAIN of a feed command may follow a change. */
-static bool may_hide_change(const struct request *r, struct parsed_reply got)
-{
-    return got.status == REPLY_STATUS_TRYAGAIN &&
-           node_cluster_version(r->node) < FEED_AWAIT_CLUSTER_VERSION &&
-           bytes_starts_with(bytes_str(r->frontend.setting_command), "synod|feed-");
-}
-
 static void on_reply(void *ctx, struct parsed_reply got)
 {
     struct request *r = ctx;
@@ -38,7 +29,7 @@ static void on_reply(void *ctx, struct parsed_reply got)
     r->fanout.cursor = (uint64_t)epoch.number;
     r->frontend.retry_at = r->node->now + RETRY_DELAY_NS;
     list_push(&r->node->frontend.setting_changes, &r->link);
-    r->fanout.changed |= got.type == REPLY_TYPE_INTEGER || may_hide_change(r, got);
+    r->fanout.changed |= got.type == REPLY_TYPE_INTEGER;
     if (done) {
         buf_append_bytes(&r->reply, got.bytes);
     } else if (got.type == REPLY_TYPE_INTEGER) {

@@ -248,7 +248,6 @@ static void execute_local(struct client *c, const struct command *cmd, const str
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool queues, struct reply *out)
 {
-    struct node *n = c->node;
     c->last_command = cmd;
     if (c->tracker && !queues) {
         struct cmd_args rest;
@@ -265,7 +264,7 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         dispatch_publish(c, cmd, a);
     } else if (cmd->fanout == CMD_FANOUT_SCATTER) {
         dispatch_search(c, cmd, a);
-    } else if (cmd->fanout && scan_txn_is_required(cmd, node_cluster_version(n))) {
+    } else if (scan_txn_is_required(cmd)) {
         txn_begin(c, cmd, a, false);
     } else if (cmd->fanout != CMD_FANOUT_NONE) {
         request_fanout(c, cmd, a);

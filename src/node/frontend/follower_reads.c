@@ -404,7 +404,6 @@ static bool is_enabled_for(const struct client *c)
 {
     const struct node *n = c->node;
     return setting_number(n, SETTING_READ_INDEX) && !n->config.redirect &&
-           node_cluster_version(n) >= READ_INDEX_CLUSTER_VERSION &&
            !n->frontend.shutdown.stopping && !c->readonly && !c->tracker && !c->follow_epoch &&
            (!c->read_index.had_unknown || MUTANT(read_index_after_unknown));
 }

@@ -241,7 +241,7 @@ struct info_module {
     int version;
 };
 /* Returns the *count modules of Redis that are built in, for MODULE LIST and INFO. */
-const struct info_module *info_modules(const struct node *n, size_t *count);
+const struct info_module *info_modules(size_t *count);
 /* Returns the resident memory of the process in bytes, or 0 if it is unknown. */
 uint64_t info_memory_bytes(struct node *n);
 

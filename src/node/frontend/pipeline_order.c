@@ -42,7 +42,6 @@ static bool needs_own_route(const struct client *c, const struct command *cmd,
 bool pipeline_order_may_promote(const struct client *c, const struct command *cmd,
                                 const struct cmd_args *a)
 {
-    if (node_cluster_version(c->node) < TXN_AWAITED_CLUSTER_VERSION) return false;
     bool on_keys = cmd->kind == CMD_IS_BATCH || (cmd->first && !cmd->parent);
     return on_keys && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching &&
            !needs_own_route(c, cmd, a) && !publish_order_applies(c->node, cmd, a);

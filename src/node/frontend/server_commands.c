@@ -145,7 +145,7 @@ static void local_auth(struct local_context *l)
 static void local_module_list(struct local_context *l)
 {
     size_t count;
-    const struct info_module *modules = info_modules(l->n, &count);
+    const struct info_module *modules = info_modules(&count);
     reply_array(l->out, count);
     for (size_t i = 0; i < count; i++) {
         reply_map(l->out, 4);
@@ -653,6 +653,7 @@ static const struct local_handler server_handlers[] = {
     {"synod|rebuild", local_synod_rebuild},
     {"synod|plan", local_synod_plan},
     {"synod|status", local_synod_status},
+    {"synod|version-gate", local_ok},
     {"txn|list", local_txn_list},
     {"txn|status", local_txn_status},
     {"command|count", local_command_family},

@@ -12,9 +12,8 @@
 
 #include "node/replica/replica.h"
 
-#define READ_INDEX_CLUSTER_VERSION 7
-#define READ_INDEX_FILTER_BITS     4096
-#define READ_INDEX_ARGS            3 /* after the command's name */
+#define READ_INDEX_FILTER_BITS 4096
+#define READ_INDEX_ARGS        3 /* after the command's name */
 
 struct read_index {
     uint64_t applied;  /* the leader's applied position */

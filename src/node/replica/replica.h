@@ -85,8 +85,7 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
  * It is never earlier than the timestamps in the group's log. */
 int64_t group_time_ms(struct group *g);
 /* Returns the Unix time of the node's commit clock. The group's next entry, and everything that a
- * later message of this node causes, will have at least this time. Returns 0 below
- * TXN_TIME_CLUSTER_VERSION. */
+ * later message of this node causes, will have at least this time. */
 int64_t group_commit_ms(struct group *g);
 /* Returns the conditions (the barrier) that must hold before the reply to a just-executed command
  * may be sent. `seen_position` is the last log index that the command depends on. Also schedules
@@ -481,10 +480,6 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
 bool txn_term_begin(struct group *g);
 void txn_term_end(struct group *g);
 bool txn_allowed_when_sealed(const struct group *g, const struct command *cmd);
-/* Clears the group of transactions: aborts those that have not yet prepared (phase one of two-phase
- * commit), and delays new ones for 500 ms. Returns true if no transaction holds locks in the group
- * any more. */
-bool txn_drain(struct group *g);
 /* Returns true if a split, a merge or a planned leader transfer must wait, because it
  * would abort a transaction that began before the first call. Call it at least every 2 s until it
  * returns false, which takes at most 10 s. The group keeps accepting transactions meanwhile. */

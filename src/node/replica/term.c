@@ -119,7 +119,6 @@ int64_t group_time_ms(struct group *g)
 int64_t group_commit_ms(struct group *g)
 {
     struct node *n = g->node;
-    if (node_cluster_version(n) < TXN_TIME_CLUSTER_VERSION) return 0;
     return commit_ts_ms(commit_clock_issue(&n->commit_clock, n->wall_ms, n->now));
 }
 

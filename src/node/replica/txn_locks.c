@@ -209,8 +209,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     }
     if (g->locks.newest > g->node->replicas.txn_clock)
         g->node->replicas.txn_clock = g->locks.newest;
-    bool only_counts = cmd->fanout && node_cluster_version(g->node) < EFFECT_CLEAR_VERSION;
-    if (cmd->flags & CMD_SCANS_KEYSPACE || only_counts) return may_scan(g, arrived_at);
+    if (cmd->flags & CMD_SCANS_KEYSPACE) return may_scan(g, arrived_at);
     bool may = admits_in_order(g, cmd, a, claim);
     if (may) group_mark_active(g);
     if (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5])) {
@@ -223,7 +222,6 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
         if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
         may |= late; /* the evaluation reports the abort to the coordinator */
     }
-    if (!may && cmd->fanout != CMD_FANOUT_NONE) (void)txn_drain(g); /* FLUSHALL needs all keys */
     return may;
 }
 
@@ -272,9 +270,9 @@ static bool has_stuck_commit(const struct group *g)
     return false;
 }
 
-/* Unprepared transactions are aborted, because they may be waiting for one that the pause
- * blocks. */
-bool txn_drain(struct group *g)
+/* Delays new transactions for 500 ms. Aborts the unprepared ones, because they may be waiting for
+ * one that the pause blocks. Returns true if no transaction holds locks in the group any more. */
+static bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
     if (has_stuck_commit(g)) return false;

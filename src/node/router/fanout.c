@@ -53,7 +53,7 @@ static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
 static bool belongs_to_other_master(const struct request *parent, uint32_t group)
 {
     const struct node *n = parent->node;
-    return n->config.redirect && !parent->writes && !group_master_is_local(group_of(n, group));
+    return n->config.redirect && !group_master_is_local(group_of(n, group));
 }
 
 /* Children cover slot ranges, not groups, because groups may split and merge meanwhile. */
@@ -64,12 +64,11 @@ static void fanout_slots(struct request *parent, uint16_t slot_lo, uint16_t slot
         uint32_t group = n->slot_group[slot_lo];
         end = range_end(n, slot_lo, slot_hi);
         if (belongs_to_other_master(parent, group)) continue;
-        if (parent->writes && parent->client) client_note_write(parent->client, group);
         (void)fanout_child(parent, group, slot_lo, end);
     }
 }
 
-/* Extends the child of a read to all slots of its group, which the leader demands. */
+/* Extends the child to all slots of its group, which the leader demands. */
 static void widen(struct request *child)
 {
     const struct node *n = child->node;
@@ -85,7 +84,7 @@ void fanout_adjust(struct request *child)
     uint16_t end = range_end(child->node, child->slot, child->slot_hi), rest = child->slot_hi;
     child->slot_hi = end;
     fanout_slots(child->parent, end, rest);
-    if (!child->writes) widen(child);
+    widen(child);
 }
 
 static void fanout_all_slots(struct request *parent)
@@ -169,7 +168,7 @@ static void scan_add(struct request *p, struct parsed_reply got)
     if (p->reply.size >= PAGE_BYTES) p->fanout.items = 0;
 }
 
-/* ---- DELMATCH and FLUSHDB ---- */
+/* ---- DELMATCH ---- */
 
 static void delete_send(struct request *p, const char *name, struct bytes *v, uint32_t count,
                         uint16_t slot)
@@ -188,7 +187,7 @@ static void delete_scan(struct request *p)
     struct bytes v[] = {{0},
                         bytes_of(cursor, reply_format_i64(cursor, (int64_t)p->fanout.cursor)),
                         BYTES("MATCH"),
-                        p->command->fanout == CMD_FANOUT_DELETE ? p->args.v[1] : BYTES("*"),
+                        p->args.v[1],
                         BYTES("COUNT"),
                         BYTES("500")};
     delete_send(p, "scan", v, 6, (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
@@ -199,26 +198,6 @@ static void delete_begin(struct request *p)
     p->fanout.deletes = true;
     buf_clear(&p->reply);
     delete_scan(p);
-}
-
-/* A flush comes here only below EFFECT_CLEAR_VERSION. A leader that runs synod 0.10 may wipe its
- * group. Any other replies with an integer (redis/command/scan_txn.c). */
-static void flush_begin(struct request *p)
-{
-    if (!database_flush_parse(&p->args, &(struct reply){&p->reply, p->version}))
-        request_done(p);
-    else if (p->db)
-        delete_begin(p);
-    else
-        fanout_slots(p, 0, SLOT_COUNT);
-}
-
-/* Deletes a database page by page, because a group could not be wiped. */
-static void flush_next(struct request *p)
-{
-    p->db = (uint8_t)__builtin_ctzll(p->fanout.dbs);
-    p->fanout.dbs &= p->fanout.dbs - 1;
-    delete_begin(p);
 }
 
 /* Handles the reply to a SCAN, or to the UNLINK of its keys. */
@@ -265,8 +244,6 @@ void request_fanout(struct client *c, const struct command *cmd, const struct cm
         scan_begin(r);
     } else if (cmd->fanout == CMD_FANOUT_DELETE) {
         delete_begin(r);
-    } else if (cmd->fanout == CMD_FANOUT_FLUSH) {
-        flush_begin(r);
     } else if (cmd->fanout == CMD_FANOUT_ANY) {
         r->fanout.cursor = prng_below(&n->random, SLOT_COUNT);
         fanout_next_group(r);
@@ -306,8 +283,6 @@ static void parent_finish(struct request *p)
     switch (p->command->fanout) {
     case CMD_FANOUT_DELETE:
     case CMD_FANOUT_SUM: reply_i64(&out, p->fanout.sum); break;
-    case CMD_FANOUT_FLUSH:
-    case CMD_FANOUT_OK: reply_ok(&out); break;
     case CMD_FANOUT_CONCAT:
         reply_array(&out, (size_t)p->fanout.sum);
         buf_append_bytes(&combined, buf_bytes(&p->reply));
@@ -340,23 +315,17 @@ static void parent_add(struct request *p, struct bytes reply)
         p->fanout.failed = true;
     } else if (p->wait.replicas) { /* the minimum over all groups */
         if (got.number < p->fanout.sum) p->fanout.sum = got.number;
-    } else if (how == CMD_FANOUT_OK) {
-        p->fanout.dbs |= (uint64_t)got.number;
-    } else if (how == CMD_FANOUT_FLUSH) {
-        p->fanout.dbs |= got.number > 0;
     } else {
         p->fanout.sum += got.number;
         if (got.type == REPLY_TYPE_ARRAY) buf_append_bytes(&p->reply, got.bytes);
     }
 }
 
-/* A group that cannot be wiped replies to a flush with an integer, and changes nothing. */
 static bool may_have_deleted(const struct request *child)
 {
     struct parsed_reply got = request_outcome(child);
-    if (!child->writes) return false;
-    if (got.type == REPLY_TYPE_INTEGER) return child->parent->fanout.deletes && got.number > 0;
-    return got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
+    bool deleted = got.type == REPLY_TYPE_INTEGER && got.number > 0;
+    return child->writes && (deleted || got.status == REPLY_STATUS_UNKNOWN);
 }
 
 void fanout_child_done(struct request *parent, struct request *child)
@@ -375,8 +344,6 @@ void fanout_child_done(struct request *parent, struct request *child)
         scan_next(parent);
     else if (parent->fanout.deletes && !parent->fanout.failed && parent->fanout.cursor)
         delete_scan(parent);
-    else if (parent->fanout.dbs && !parent->fanout.failed)
-        flush_next(parent);
     else
         parent_finish(parent);
 }

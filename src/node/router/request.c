@@ -335,8 +335,7 @@ static void keep_outcome_unknown(struct request *r)
 static uint32_t reported_compute_us(const struct request *r)
 {
     uint64_t us = r->charge.compute_ns / 1000;
-    if (us < COMPUTE_US_MIN || node_cluster_version(r->node) < WIRE_COMPUTE_CLUSTER_VERSION)
-        return 0;
+    if (us < COMPUTE_US_MIN) return 0;
     return us < UINT32_MAX ? (uint32_t)us : UINT32_MAX;
 }
 

@@ -120,7 +120,6 @@ struct request_fanout {
     uint32_t children;
     int64_t sum;
     uint64_t items;
-    uint64_t dbs;    /* a flush: the bit set of the databases to delete page by page */
     uint64_t cursor; /* SCAN: the position to continue from */
 };
 

@@ -190,7 +190,6 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_varint(out, h->groups);
     bool has_sentinel = h->sentinel_port[0] || h->sentinel_port[1];
     if (h->colocation.size || has_sentinel) buf_blob(out, h->colocation);
-    /* A HELLO precedes the agreement on a version. Earlier releases ignore these bytes. */
     if (has_sentinel) buf_u16(out, h->sentinel_port[0]), buf_u16(out, h->sentinel_port[1]);
     wire_end(out, begun);
 }

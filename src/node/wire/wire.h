@@ -53,7 +53,7 @@ enum wire_type {
     WIRE_SEED,   /* reply to PROBE */
     WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c) */
     WIRE_BACKUP, /* a message of node/features/backup/message.h */
-    WIRE_ROLE,   /* a report of node/features/standby/promotion.h; since cluster version 7 */
+    WIRE_ROLE,   /* a report of node/features/standby/promotion.h */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -86,7 +86,7 @@ struct wire_hello {
 struct wire_heartbeat {
     struct lease_heartbeat lease;
     uint64_t wal_synced; /* the position up to which the sender's WAL is durable */
-    /* The sender needs no lease and no frequent heartbeats; since cluster version 7. */
+    /* The sender needs no lease and no frequent heartbeats. */
     bool relaxed;
 };
 
@@ -184,7 +184,6 @@ struct wire_reply {
     /* The time that the sender spent on evaluating the command; 0 if it is not reported. */
     uint32_t compute_us;
 };
-#define WIRE_COMPUTE_CLUSTER_VERSION 7 /* the first that allows wire_reply.compute_us */
 
 struct wire_join { /* a new node's disk id, properties and addresses */
     uint64_t disk;

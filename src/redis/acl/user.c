@@ -8,6 +8,7 @@
 #include "shard/key_layout.h"
 
 #include <ctype.h>
+#include <stdio.h>
 
 #define SYNTAX        "Syntax error"
 #define UNKNOWN       "Unknown command or category name in ACL"
@@ -104,8 +105,8 @@ static bool has_first_arg(const char *rule)
 /* Returns true if the rule names a command or category that Redis or Valkey has and synod lacks.
  * Such rules are kept, so that ACL files written for those servers load, and take effect if a later
  * release adds the command. Redis allows DEBUG with any first argument, so "+debug|x" is accepted.
- * "-debug|x" is not, because a mistyped prohibition must remain an error. Release 0.10 stores
- * rules for any subcommand of MODULE, and a stored rule that fails to parse disables its user. */
+ * "-debug|x" is not, because a mistyped prohibition must remain an error.
+ * Rules for any subcommand of MODULE are accepted too. */
 static bool is_unsupported(const char *rule)
 {
     if (rule[1] == '@') return unsupported_category(bytes_str(rule + 2));
@@ -114,21 +115,15 @@ static bool is_unsupported(const char *rule)
            bytes_glob(BYTES("?module|?*"), bytes_str(rule), false);
 }
 
-static bool is_listed(const char *name, const char *const *patterns)
-{
-    while (*patterns && !bytes_glob(bytes_str(*patterns), bytes_str(name), false)) patterns++;
-    return *patterns;
-}
-
 /* Returns the lowest cluster version at which all nodes can parse a valid command rule, or 0 if
- * every supported version can. */
+ * every supported version can. A rule with a first argument needs the version of its command. */
 static uint8_t rule_cluster_version(const char *rule)
 {
-    /* Add each new row of the command table to the last list. The patterns must also cover rules
-     * with a first argument, which an older node accepts only for a command that it has. */
-    static const char *const added_in_7[] = {"synod|history", "synod|standby", "@search", "ft.*",
-                                             "@json",         "json.*",        NULL};
-    return is_listed(rule + 1, added_in_7) ? 7 : 0;
+    char name[COMMAND_NAME_MAX];
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(rule + 1, "|"), rule + 1);
+    const struct command *c = command_named(rule + 1);
+    if (!c) c = command_named(name);
+    return c ? c->cluster_version : 0;
 }
 
 /* Applies a rule that allows a command only with one first argument, such as +select|0 or

@@ -149,10 +149,8 @@ enum cmd_fanout {
     /* For SCAN: the command starts at the replication group that holds the cursor's hash slot, and
      * continues through the following groups until COUNT keys have been visited. */
     CMD_FANOUT_CURSOR,
-    CMD_FANOUT_DELETE, /* DELMATCH: runs a SCAN page by page, and deletes the keys of each page. */
-    /* For FLUSHDB: runs as one transaction. Below EFFECT_CLEAR_VERSION, the keys are scanned and
-     * deleted page by page. */
-    CMD_FANOUT_FLUSH,
+    CMD_FANOUT_DELETE,  /* DELMATCH: runs a SCAN page by page, and deletes the keys of each page. */
+    CMD_FANOUT_FLUSH,   /* FLUSHDB: always runs as one transaction. */
     CMD_FANOUT_SWAP,    /* SWAPDB: always runs as one transaction (redis/command/scan_txn.h). */
     CMD_FANOUT_SCATTER, /* FT.*: the command itself queries the groups (redis/search/scatter.h). */
 };

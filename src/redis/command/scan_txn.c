@@ -14,7 +14,6 @@
 #define PAGE_NS_MAX  8000000    /* a page ends here even if the next key is still far away */
 #define WORK_MAX     100000000  /* nanoseconds for one page, with any pattern */
 #define FOUND_MAX    (8u << 20) /* bytes of pages that one command may read */
-#define FLUSH_MAX    50000      /* keys per flush below EFFECT_CLEAR_VERSION */
 #define SWAP_MAX     20000      /* keys per SWAPDB, during which no group accepts writes */
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
@@ -34,9 +33,8 @@ struct found {
     struct buf keys;
     uint64_t count, visited;
     uint64_t last, next; /* cursors of the last key visited, and of the next page */
-    bool mixed;
-    bool records;   /* the keys come with their meta records */
-    uint8_t clears; /* for a flush, the flags of its pages */
+    bool records;        /* the keys come with their meta records */
+    uint8_t clears;      /* for a flush, the flags of its pages */
 };
 
 static void put_record(struct buf *out, const struct object *o)
@@ -119,8 +117,8 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
     if (counts ? cursor != first : cursor < first || cursor >= f.next)
         return view_refuse(v, VIEW_CROSS_GROUP), false;
     if (counts || scan_slots_within(v, cursor, v->slot_hi, fill_page, &f, page_ns, &f.next)) {
-        buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited),
-            buf_u8(&page, v->mixed);
+        buf_u64(&page, f.next);
+        buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited);
         buf_append_bytes(&page, buf_bytes(&f.keys));
         if (scan_txn_page_clears(key))
             buf_u32(&page, v->follow.epoch), buf_u64(&page, v->objids.next);
@@ -177,7 +175,8 @@ static bool open_page(struct found *f, struct reader *keys)
     (void)view_get(f->view, buf_bytes(&key), &page);
     buf_deinit(&key);
     *keys = reader_of(page);
-    f->next = reader_u64(keys), f->visited += reader_u64(keys), f->mixed |= reader_u8(keys);
+    f->next = reader_u64(keys);
+    f->visited += reader_u64(keys);
     return f->next > from && f->next <= CURSOR_END;
 }
 
@@ -299,30 +298,6 @@ static void lock_found(const struct found *f)
     for (struct object o; found_next(f->view, &r, &o);) (void)view_touch(f->view, o.key, true);
 }
 
-static void flush_by_key(struct found *f, bool all, struct reply *out)
-{
-    struct view *v = f->view;
-    uint64_t count[KEYS_DATABASES] = {0}; /* running total of keys at the end of each database */
-    uint8_t own = v->db;
-    for (v->db = 0; v->db < v->databases; v->db++) {
-        bool may_have = all ? !v->db || f->mixed || v->dbs_written >> v->db & 1 : v->db == own;
-        if (may_have && !read_all(f, out)) return;
-        count[v->db] = f->count;
-    }
-    if (f->count > FLUSH_MAX) return reply_error(out, ERR_MANY);
-    struct reader r = reader_of(buf_bytes(&f->keys));
-    struct object o;
-    lock_found(f);
-    v->db = 0;
-    for (uint64_t i = 0; !v->missed && found_next(v, &r, &o); i++) {
-        while (i >= count[v->db]) v->db++;
-        if (!o.type) o.type = OBJECT_STRING; /* the key has expired but is still stored */
-        object_delete(v, &o);
-    }
-    buf_clear(&v->event_facts); /* a flush emits no keyspace notifications */
-    reply_ok(out);
-}
-
 static uint64_t flushed_databases(const struct view *v, bool all)
 {
     return all ? UINT64_MAX : 1ull << v->db;
@@ -333,7 +308,6 @@ static void flush(struct found *f, bool all, struct reply *out)
 {
     struct view *v = f->view;
     struct reader none;
-    if (v->cluster_version < EFFECT_CLEAR_VERSION) return flush_by_key(f, all, out);
     f->clears = SCAN_TXN_PAGE_CLEARS | (all ? SCAN_TXN_PAGE_ALL : 0);
     f->options.has_pattern = false;
     while (open_page(f, &none)) continue;
@@ -358,27 +332,14 @@ bool scan_txn_lock_groups(struct view *v, struct buf *groups)
     return !v->missed;
 }
 
-/* The catalog of search indexes may change only in all groups at once. */
-static bool would_drop_indexes_alone(struct view *v)
-{
-    struct catalog c;
-    return !v->db && v->slot_hi - v->slot_lo < SLOT_COUNT && !MUTANT(flush_splits_catalog) &&
-           (!catalog_read_local(v, &c) || c.entries.size);
-}
-
-/* A leader gets a flush as a command of its own from a node that sees an older cluster version
- * (node/router/fanout.c). If the leader cannot clear the group either, it replies with the bit set
- * of the databases whose keys that node must delete page by page. */
+/* The node sends every flush to a coordinator. Any other view clears just its own slots. */
 static void flush_command(const char *name, struct view *v, const struct cmd_args *a,
                           struct reply *out)
 {
     const struct command *c = command_named(name);
-    bool all = c->fanout == CMD_FANOUT_OK;
     if (v->at_coordinator) return scan_txn_run(c, v, a, out);
     if (!database_flush_parse(a, out)) return;
-    if (v->cluster_version < EFFECT_CLEAR_VERSION || would_drop_indexes_alone(v))
-        return reply_i64(out, all && v->mixed ? -1 : 1);
-    view_clear(v, v->slot_lo, v->slot_hi, flushed_databases(v, all));
+    view_clear(v, v->slot_lo, v->slot_hi, flushed_databases(v, c->fanout == CMD_FANOUT_OK));
     reply_ok(out);
 }
 
@@ -454,13 +415,6 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     exchange(f, db, in_first);
     buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */
     reply_ok(out);
-}
-
-bool scan_txn_is_required(const struct command *c, uint8_t cluster_version)
-{
-    bool flushes = c->fanout == CMD_FANOUT_OK || c->fanout == CMD_FANOUT_FLUSH;
-    return c->fanout == CMD_FANOUT_SWAP ||
-           (flushes && cluster_version >= EFFECT_CLEAR_VERSION && !MUTANT(flush_group_by_group));
 }
 
 void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -10,18 +10,18 @@
  * many bytes:
  *
  *   key:   slot:2, KEYS_PAGE, db:1, cursor:8, [pattern (blob), [1:1]]
- *   value: next cursor:8, keys visited:8, mixed:1, and for each matching key:
+ *   value: next cursor:8, keys visited:8, and for each matching key:
  *          key (blob), type:1, expire_ms:8, objid:8
  *
  * If the page's key ends with 1, each unexpired key has the bit 0x40 in its type, and ends with the
  * value of its meta record (blob).
  *
  * The page starts at the cursor (redis/command/scan.h). Without a pattern, it holds only the
- * group's key count. `mixed` is set if the group may hold data outside database 0.
+ * group's key count.
  *
  * A flush reads no keys. It requests each group's count with SCAN_TXN_PAGE_CLEARS in `db`, which
  * locks the group exclusively (LOCK_CLEAR) and returns its slots. It then writes one CLEAR for each
- * group. Below EFFECT_CLEAR_VERSION, it lists and deletes the keys instead. Such a page ends with
+ * group. Such a page ends with
  * the group's follow epoch:4 and its next object id:8. */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_TXN_H
 #define SYNOD_REDIS_COMMAND_SCAN_TXN_H
@@ -39,8 +39,12 @@ static inline bool scan_txn_accepts(const struct command *c)
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
 }
 /* Returns true if a command on the whole key space is a transaction even outside MULTI. */
-bool scan_txn_is_required(const struct command *c, uint8_t cluster_version);
-/* Implements FLUSHALL and FLUSHDB. Outside a transaction, they affect only the view's group. */
+static inline bool scan_txn_is_required(const struct command *c)
+{
+    return c->fanout == CMD_FANOUT_SWAP || c->fanout == CMD_FANOUT_OK ||
+           c->fanout == CMD_FANOUT_FLUSH;
+}
+/* Implements FLUSHALL and FLUSHDB. */
 cmd_fn scan_txn_flushall, scan_txn_flushdb;
 /* Runs a command on the whole key space (KEYS, SCAN, FLUSHALL and so on) inside a script or MULTI.
  * This is possible only at the coordinator of a transaction across replication groups. Anywhere
@@ -54,7 +58,7 @@ struct locked_group {
     uint64_t objid_next;
 };
 /* Locks all groups as FLUSHALL does, and appends a struct locked_group for each to `groups`. Needs
- * a coordinator and EFFECT_CLEAR_VERSION. Returns false after a cache miss. */
+ * a coordinator. Returns false after a cache miss. */
 bool scan_txn_lock_groups(struct view *v, struct buf *groups);
 /* Implements SWAPDB. Only meta records move, so the size of a collection does not matter. */
 void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out);

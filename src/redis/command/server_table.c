@@ -592,7 +592,7 @@ const struct command local_commands[] = {
     SUB("history", "synod", -2, CMD_ADMIN | CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
         "cluster", "synod 0.11", "O(N) where N is the length of the time range",
         "Returns a node's metrics, outages and events of up to a week ago as JSON",
-        "[FROM time-ms] [TO time-ms] [STEP milliseconds] [NODE id]", .cluster_version = 7),
+        "[FROM time-ms] [TO time-ms] [STEP milliseconds] [NODE id]"),
     SUB("hot", "synod", 2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.9", "O(1)",
         "Returns the busiest keys of the groups that this node leads, each with its database and "
         "estimated recent command count",
@@ -607,11 +607,14 @@ const struct command local_commands[] = {
         "Returns the cluster's role and lag, or performs one step of `synod standby promote`",
         "<STATUS | YIELD revision id target endpoint | RESUME revision | RELEASE revision | "
         "PROMOTE revision last-ms objid | FOLLOW revision first-ms | FORCE revision | MARKED "
-        "revision>",
-        .cluster_version = 7),
+        "revision>"),
     SUB("status", "synod", -2, CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of groups",
         "Returns the nodes, groups, leaders, replication lag and disk use as JSON", "[group]"),
+    SUB("version-gate", "synod", 2, CMD_LOADING, "cluster", "synod 0.12", "O(1)",
+        "Replies OK if the cluster has the highest version of this release; it exists to test "
+        "rolling upgrades",
+        "", .cluster_version = CLUSTER_VERSION),
     LOCAL("time", 1, CMD_SCRIPT_OK | CMD_LOADING | CMD_FAST, "server", "2.6.0", "O(1)",
           "Returns the time of this node in seconds and microseconds", "", .kind = CMD_IS_TIME),
     LOCAL("trace", -2, CMD_NOBEGIN | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.1",

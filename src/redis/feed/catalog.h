@@ -18,9 +18,6 @@
 #define FEED_NAME_MAX    64  /* bytes */
 #define FEED_PATTERN_MAX 256 /* bytes */
 
-/* From this cluster version, a change of the catalog is sent once and then awaited. */
-#define FEED_AWAIT_CLUSTER_VERSION 7
-
 #define ERR_FEED_UNKNOWN "NOFEED there is no such feed; FEED LIST shows all feeds"
 
 enum feed_state {

@@ -58,11 +58,10 @@ static void reply_done(struct edit *e)
 }
 
 /* The sender must now wait with FEED-AWAIT. A repeated FEED-CREATE or FEED-DROP could undo the
- * command of another client, but older nodes know no other way to wait. */
+ * command of another client. */
 static void reply_in_progress(struct edit *e, uint64_t id)
 {
-    if (e->map.settings.cluster_version >= FEED_AWAIT_CLUSTER_VERSION &&
-        !MUTANT(feed_change_repeated))
+    if (!MUTANT(feed_change_repeated))
         reply_i64(e->map.out, (int64_t)id);
     else
         reply_error(e->map.out, ERR_IN_PROGRESS);

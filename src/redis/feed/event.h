@@ -53,7 +53,6 @@ enum feed_event_kind {
      * the row's time and rest.written_ms. The row is no entry, but suppresses those markers. */
     FEED_EVENT_NO_CUT,
 };
-#define FEED_NO_CUT_CLUSTER_VERSION 7
 
 struct feed_event {
     uint8_t kind;

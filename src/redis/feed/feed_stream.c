@@ -1,7 +1,7 @@
 /* A feed's settings are a second entry in map 1 of its stream (redis/encoding/stream_rows.h), under
  * the key "feed": id, databases, max_entries, max_bytes, and the retained bytes and markers as
  * LEB128 numbers, followed by the pattern as a blob, and the time of creation as a LEB128 number.
- * A node of version 0.10 ignores that time, and removes it when it appends. */
+ */
 #include "redis/feed/feed_stream.h"
 #include "base/assert.h"
 #include "base/mutant.h"

@@ -1,6 +1,5 @@
 /* The value of a progress row is the time of the last marker (8 bytes), and then for each range:
- * its end slot:2, entry:8, index:4 and complete_ms:8. From cluster version 7, no_cut_ms:8
- * may follow. */
+ * its end slot:2, entry:8, index:4 and complete_ms:8. no_cut_ms:8 may follow. */
 #include "redis/feed/sink.h"
 #include "base/assert.h"
 #include "base/mutant.h"

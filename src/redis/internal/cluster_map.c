@@ -379,8 +379,7 @@ static void map_custody(struct view *v, const struct cmd_args *a, struct reply *
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id)) return;
     struct reader in = reader_of(a->count == 5 ? a->v[4] : BYTES(""));
     ring_custody_decode(&in, &custody);
-    if (c.settings.cluster_version < RING_CUSTODY_CLUSTER_VERSION || id <= 0 || in.bad)
-        return reply_error(out, ERR_SYNTAX);
+    if (id <= 0 || in.bad) return reply_error(out, ERR_SYNTAX);
     bool is_next = custody.revision == c.settings.custody.revision + 1;
     if (is_next) {
         c.settings.backup_id = (uint64_t)id;
@@ -710,10 +709,9 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     bool replicas = arg_is(a, 2, "replicas") && value >= 1 && value <= 5;
     if (replicas && !zones_check_replicas(&c, (uint32_t)value)) return;
-    if (replicas) c.settings.replicas = (uint32_t)value;
-    /* `synod set` of release 0.10 sends the name grace-ms. */
-    else if ((arg_is(a, 2, "dead-node-timeout-ms") || arg_is(a, 2, "grace-ms")) && value >= 1000 &&
-             value <= 86400000)
+    if (replicas)
+        c.settings.replicas = (uint32_t)value;
+    else if (arg_is(a, 2, "dead-node-timeout-ms") && value >= 1000 && value <= 86400000)
         c.settings.dead_node_timeout_ms = (uint32_t)value;
     else if (arg_is(a, 2, "moves-max") && value >= 0 && value <= RING_GROUPS_MAX)
         c.settings.moves_max = (uint32_t)value;
@@ -778,7 +776,7 @@ const struct command ring_commands[] = {
     {"read-index", "synod", 5, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY | CMD_GROUP, 0, 0, 0,
      CMD_FANOUT_NONE, cmd_read_index, "cluster", "synod 0.11", "O(N) for N reported reads",
      "Returns the log position from which a follower may serve reads", "",
-     .kind = CMD_IS_READ_INDEX, .cluster_version = 7},
+     .kind = CMD_IS_READ_INDEX},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
            "<replicas | dead-node-timeout-ms | moves-max | split-keys | split-ops | "
            "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent | survive | "

@@ -164,12 +164,7 @@ bool map_set_zones(struct map_change *c, const struct cmd_args *a)
     bool survive = arg_is(a, 2, "survive");
     if (!survive && !arg_is(a, 2, "leader-zones")) return false;
     if (!read_zones(c, &rows)) return true;
-    if (c->settings.cluster_version < RING_ZONES_CLUSTER_VERSION)
-        reply_errorf(c->out,
-                     "REFUSED this setting needs cluster version %d; finish the upgrade of all "
-                     "nodes first",
-                     RING_ZONES_CLUSTER_VERSION);
-    else if (rows.unregistered)
+    if (rows.unregistered)
         reply_errorf(c->out, "TRYAGAIN node %u has not reported its zone yet; retry in a second",
                      rows.unregistered);
     else if (survive ? set_survive(c, &rows.table, a) : set_leader_zones(c, &rows.table, a))
@@ -184,9 +179,7 @@ void map_leader_zones(struct view *v, const struct cmd_args *a, struct reply *ou
     struct ring_node n;
     int64_t moves, id;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &moves)) return;
-    if (a->count > 4 + RING_LEADER_ZONES_MAX ||
-        c.settings.cluster_version < RING_ZONES_CLUSTER_VERSION)
-        return reply_error(out, ERR_SYNTAX);
+    if (a->count > 4 + RING_LEADER_ZONES_MAX) return reply_error(out, ERR_SYNTAX);
     if (z->listed) return reply_ok(out); /* the operator has made a choice in the meantime */
     *z = (struct ring_zones){z->survive_zone, .moved_ms = moves ? v->now_ms : 0};
     for (uint32_t i = 4; i < a->count; i++) {

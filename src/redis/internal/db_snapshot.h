@@ -45,9 +45,6 @@
 #include "txn/db_snapshot.h"
 #include "txn/freeze.h"
 
-/* The cluster version that adds SNAPSHOT-ATTEMPT and extra_ms. */
-#define DB_SNAPSHOT_DISTANT_VERSION 7
-
 #define DB_SNAPSHOTS_MAX       32
 #define DB_SNAPSHOT_TTL_MAX_MS (24 * 3600 * 1000ull)
 /* While a database snapshot is created, each replication group reports its prepared and decided

@@ -54,7 +54,7 @@ static void reply_name_taken(struct view *v, uint64_t job, const struct cmd_args
 {
     struct bytes spec;
     if (job_get(v, 'd', job, &spec) == VIEW_MISS) return;
-    if (job_spec_same(spec, a->v[4]))
+    if (bytes_equal(spec, a->v[4]))
         reply_job(out, job);
     else
         reply_errorf(out,
@@ -94,12 +94,9 @@ static uint64_t random_job_id(struct view *v)
     return v->missed ? 0 : job;
 }
 
-/* The submitting node may not know yet that the cluster version has risen. Its job must not be a
- * legacy job then, because it would skip the JSON documents that other nodes already accept. */
-static void put_spec(struct view *v, uint64_t job, struct job_spec *spec)
+static void put_spec(struct view *v, uint64_t job, const struct job_spec *spec)
 {
     struct buf row = {0};
-    spec->legacy &= v->cluster_version < JOB_SPEC_CLUSTER_VERSION;
     job_spec_encode(spec, &row);
     job_put(v, 'd', job, buf_bytes(&row));
     if (spec->db) job_put(v, 'b', job, bytes_of(&spec->db, 1));

@@ -250,8 +250,7 @@ static void search_waiter(void *ctx, enum lock_mode mode, struct bytes key)
 static uint64_t lock_flags(const struct view *v, struct bytes items)
 {
     struct waiter_search s = {v->leader.waits, false};
-    if (s.waits && s.waits->count && v->cluster_version >= TXN_AWAITED_CLUSTER_VERSION)
-        locks_items(items, search_waiter, &s);
+    if (s.waits && s.waits->count) locks_items(items, search_waiter, &s);
     return (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) | (s.found ? TXN_LOCK_AWAITED : 0) |
            (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0);
 }
@@ -830,9 +829,9 @@ bool txn_is_flush(const struct command *c, const struct cmd_args *a)
     }
 
 const struct command txn_commands[] = {
-    TXN("apply", 6, CMD_WRITE | CMD_DENYOOM, txn_apply,
+    TXN("apply", 5, CMD_WRITE | CMD_DENYOOM, txn_apply,
         "Commits a transaction that writes only to this group"),
-    TXN("apply-free", 6, CMD_WRITE, txn_apply, "Like APPLY, but allowed on a full disk"),
+    TXN("apply-free", 5, CMD_WRITE, txn_apply, "Like APPLY, but allowed on a full disk"),
     TXN("decide", -3, CMD_WRITE, txn_decide, "Commits a prepared transaction at its primary group"),
     TXN("finish", 4, CMD_WRITE, txn_finish,
         "Applies or discards the prepared writes of a transaction", .kind = CMD_IS_FINISH),

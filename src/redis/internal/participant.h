@@ -21,9 +21,8 @@
  *       copy of the request gets TXNLOST.
  *   STAGE txn token ...
  *       Writes part of a large copy (redis/internal/staged_copy.h).
- *   APPLY txn token effects items
- *       Commits in one phase, if this is the only group that writes. Only leaders of cluster
- *       version 6 read the lock items.
+ *   APPLY txn token effects
+ *       Commits in one phase, if this is the only group that writes.
  *   PREPARE txn token record
  *       Stores the record. From now on, only the primary's decision can end the transaction.
  *   DECIDE txn [time:8]
@@ -75,13 +74,8 @@
 #define TXN_LOCK_FOLLOWING (1ull << 63)
 /* Set there too if that mode has the flag FOLLOW_STANDBY. */
 #define TXN_LOCK_STANDBY (1ull << 61)
-/* Set there if a client is blocked on one of the request's keys, from the given cluster version. */
-#define TXN_LOCK_AWAITED            (1ull << 62)
-#define TXN_AWAITED_CLUSTER_VERSION 7
-/* The cluster version from which a leader returns the further rows of a LOCK. */
-#define TXN_MORE_ROWS_CLUSTER_VERSION 7
-/* The cluster version from which transactions have commit times, and feeds use the commit clock. */
-#define TXN_TIME_CLUSTER_VERSION 7
+/* Set there if a client is blocked on one of the request's keys. */
+#define TXN_LOCK_AWAITED (1ull << 62)
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
 /* Limits the number of object ids that one transaction allocates for new collections and long

@@ -196,9 +196,7 @@ bool standby_request_apply(struct view *v, const struct standby_request *r, stru
     struct buf before = {0}, after = {0};
     if (!map_change_begin(&map, v, out) || !standby_state_read(v, &s, out)) return false;
     standby_state_encode(&s, &before);
-    const char *error = map.settings.cluster_version < STANDBY_CLUSTER_VERSION
-                            ? "ERR a standby needs cluster version 7; upgrade all nodes first"
-                        : r->action == STANDBY_PAUSE ? request_pause(v, &s)
+    const char *error = r->action == STANDBY_PAUSE ? request_pause(v, &s)
                         : r->action == STANDBY_FOLLOW
                             ? request_follow(r, map.settings.has_feeds, &s)
                         : r->action == STANDBY_END ? request_end(r, &s)

@@ -32,9 +32,8 @@
 
 #include "redis/command/command.h"
 
-#define STANDBY_CLUSTER_VERSION 7
-#define STANDBY_SOURCE_MAX      1024 /* bytes, with the NUL */
-#define STANDBY_ENDPOINT_MAX    256
+#define STANDBY_SOURCE_MAX   1024 /* bytes, with the NUL */
+#define STANDBY_ENDPOINT_MAX 256
 
 /* No group allocates an object id from here on (SHARD_OBJID_POSITION_MAX). A standby gives these
  * ids to the new objects of transactions in doubt. */

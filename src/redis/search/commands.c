@@ -6,7 +6,7 @@
 #define SEARCH(name, arity, flags, function, complexity, summary, syntax)                          \
     {                                                                                              \
         name, NULL, arity, CMD_SCANS_KEYSPACE | (flags), 0, 0, 0, CMD_FANOUT_SCATTER, function,    \
-            "search", "synod 0.11", complexity, summary, syntax, .cluster_version = 7,             \
+            "search", "synod 0.11", complexity, summary, syntax,                                   \
     }
 
 const struct command search_commands[] = {

@@ -134,8 +134,6 @@ static bool replay_command(struct view *v, struct bytes key, struct bytes comman
     for (uint32_t i = 0; i < a.count; i++) a.v[i] = reader_blob(&r);
     const struct command *c = find_restore_command(&a);
     if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
-    /* Older nodes could not read a value of a newer type. */
-    if (c->cluster_version > v->cluster_version && !MUTANT(restore_ignores_version)) return false;
     a.v[c->first] = key;
     c->fn(v, &a, &(struct reply){&reply_bytes, 2});
     bool good = !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';

@@ -44,7 +44,7 @@ void json_call_end(struct json_call *c);
         __VA_ARGS__;                                                                               \
         json_call_end(c);                                                                          \
     }
-#define JSON_ROW .group = "json", .since = "synod 0.11", .cluster_version = 7
+#define JSON_ROW .group = "json", .since = "synod 0.11"
 #define JSON_KEY .first = 1, .last = 1, .step = 1, JSON_ROW
 
 /* Returns the argument `i`, or the legacy path of the root if there are too few arguments. */

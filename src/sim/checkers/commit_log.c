@@ -65,8 +65,7 @@ static int64_t groups_ahead_ms(const struct sim *s)
 }
 
 /* A group's time advances by at least 15/16 of its leader's monotonic clock, so a clock that is
- * more than 1/15 too fast takes it ahead of all wall clocks. The upgrade of a feed passes that time
- * on to the commit clock. */
+ * more than 1/15 too fast takes it ahead of all wall clocks. */
 static void observe_drift(struct sim *s, const struct node *n)
 {
     struct commit_log *l = s->commit_log;
@@ -78,8 +77,6 @@ static void observe_drift(struct sim *s, const struct node *n)
         int64_t ms = g->leadership.time_ms + passed - passed / VIEW_CATCH_UP_DIVISOR;
         l->drifted_ms = later(l->drifted_ms, ms - commit_log_true_ms(s));
     }
-    if (sim_has(s, SIM_WITH_FEEDS) && sim_has(s, SIM_WITH_UPGRADE))
-        l->ahead_ms = later(l->ahead_ms, l->drifted_ms);
 }
 
 void commit_log_observe_clock(struct sim *s, uint32_t host)

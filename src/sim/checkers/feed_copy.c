@@ -107,7 +107,6 @@ static struct event event_of(struct bytes fields)
 static bool check_cut(struct feed_copy *c, struct feed_key *k, const struct event *e)
 {
     bool snapshot = is(e->op, "snapshot");
-    if (!c->has_cuts) return true;
     if (snapshot && is(e->fields, "changed")) {
         k->part_ms = e->time_ms, k->part_shows_ms = k->time_ms;
         return true;

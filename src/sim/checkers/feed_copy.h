@@ -57,7 +57,6 @@ struct feed_copy {
     /* The writes from this serial number on were sent after FEED CREATE had returned. */
     uint32_t first_serial;
     bool complete;   /* the initial data has ended, or the feed began before the first write */
-    bool has_cuts;   /* F6 and F7 apply, because the cluster version has not been below 7 */
     bool overflowed; /* the feed has reported that it stopped */
     int64_t marker_ms, newest_event_ms;
     struct feed_key key[FEED_SIM_DBS][FEED_SIM_KEYS];

@@ -197,10 +197,10 @@ static void add_table(const struct jobs_records *records, struct bytes key, stru
     (void)jobs_rows_add(rows, key, bytes_str(text));
 }
 
-/* The source of JOBS_WORDS and JOBS_FAILING skips the same keys as a legacy job. */
+/* The source of JOBS_WORDS and JOBS_FAILING skips streams and JSON documents. */
 static bool is_skipped(const struct jobs_plan *p, const struct record *r)
 {
-    return (p->legacy || p->kind == JOBS_WORDS || p->kind == JOBS_FAILING) &&
+    return (p->kind == JOBS_WORDS || p->kind == JOBS_FAILING) &&
            (is_document(r) || bytes_equal(r->type, BYTES("stream")));
 }
 

@@ -34,18 +34,13 @@ struct jobs_plan {
     enum jobs_kind kind;
     uint32_t tasks;      /* number of tasks, for JOBS_TASKS */
     char failing_letter; /* first letter of the keys that raise an error, for JOBS_FAILING */
-    uint8_t db;          /* the database, for the kinds that need cluster version 7 */
-    bool legacy;         /* the job was submitted below cluster version 7, and skips streams */
+    uint8_t db;          /* the database, for JOBS_PATH and JOBS_TABLES */
     char number[12];     /* buffer for the task count or database that jobs_plan_args formats */
     char source[800];    /* buffer for the Lua source that jobs_plan_args generates */
 };
 /* Builds the arguments that follow the job name in the JOB SUBMIT command for the test job `p`.
  * Stores them in `word` and returns their number. The strings are borrowed from `p`. */
 uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX]);
-static inline bool jobs_needs_version_7(enum jobs_kind kind)
-{
-    return kind == JOBS_PATH || kind == JOBS_TABLES;
-}
 static inline bool jobs_is_lua(const struct jobs_plan *p)
 {
     return p->kind >= JOBS_BANK;

@@ -121,7 +121,8 @@ struct serial_event {
     struct buf key;
     uint8_t db;
     bool whole_key, evicted;
-    /* If slot_hi is not 0, a flush in an upgrade has removed all keys of these slots instead. */
+    /* If slot_hi is not 0, a flush of another workload has removed all keys of these slots instead.
+     */
     uint16_t slot_lo, slot_hi;
 };
 

@@ -162,8 +162,7 @@ bool zones_leaders_follow_load(struct sim *s, char *why, size_t size)
     const struct regions *r = s->regions;
     const struct member *busy = NULL;
     bool distant = false;
-    if (!r || !map || map->ring.zones.listed || node_cluster_version(map) < CLUSTER_VERSION)
-        return true;
+    if (!r || !map || map->ring.zones.listed) return true;
     for (const struct member *m = s->member; m < s->member + s->nodes; m++)
         if (r->busy_hosts >> m->host & 1 && may_lead(m) && !m->isolated) busy = m;
     for (const struct member *m = s->member; busy && m < s->member + s->nodes; m++) {
@@ -240,10 +239,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     bool agrees = reply_find(raw, safe ? "zone_loss_survived:1" : "zone_loss_survived:0").data;
     if (!agrees && (safe || !damaged_node_runs(s))) return;
     safe ? SIM_COUNT(s, zone_status_safe) : SIM_COUNT(s, zone_status_at_risk);
-    if (node_cluster_version(members_newest_map(s)) == CLUSTER_VERSION)
-        k->step = TAKE_SNAPSHOT;
-    else /* the previous version's freeze fails over distance, after many attempts */
-        k->host++;
+    k->step = TAKE_SNAPSHOT;
 }
 
 /* A setting is refused while the cluster lacks the nodes for it. */

@@ -357,8 +357,7 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
     struct consumer *r = &w->consumer[c->id];
     switch (r->step) {
     case STEP_CREATE:
-        r->copy = (struct feed_copy){&w->traces, w->traces.count, .complete = !r->snapshot,
-                                     .has_cuts = !sim_has(w->readers.s, SIM_WITH_UPGRADE)};
+        r->copy = (struct feed_copy){&w->traces, w->traces.count, .complete = !r->snapshot};
         w->writing |= !r->snapshot;
         return r->by_group ? STEP_CREATE_GROUP : STEP_READ;
     case STEP_READ:

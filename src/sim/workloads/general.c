@@ -191,11 +191,9 @@ static void add_interactive(struct general *w, struct serial_request *r)
 }
 
 /* Returns true if the command, sent alone, may run group by group. */
-static bool has_steps(const struct general *w, const struct command *c)
+static bool has_steps(const struct command *c)
 {
-    bool flushes = c->fanout == CMD_FANOUT_OK || c->fanout == CMD_FANOUT_FLUSH;
-    return flushes ? sim_has(w->pool.s, SIM_WITH_UPGRADE)
-                   : c->fanout && c->fanout != CMD_FANOUT_SWAP && c->fanout != CMD_FANOUT_SCATTER;
+    return c->fanout && c->fanout != CMD_FANOUT_SCATTER && !scan_txn_is_required(c);
 }
 
 static struct serial_request *request_generate(struct general *w, enum serial_kind kind)
@@ -205,7 +203,7 @@ static struct serial_request *request_generate(struct general *w, enum serial_ki
         if (kind == SERIAL_BEGIN) add_interactive(w, r);
         for (uint32_t n = kind == SERIAL_MULTI ? draw(w, 1, 4) : kind == SERIAL_SINGLE; n; n--)
             add_command(w, r);
-        if (kind == SERIAL_SINGLE && has_steps(w, r->step[0].command)) r->kind = SERIAL_KEYSPACE;
+        if (kind == SERIAL_SINGLE && has_steps(r->step[0].command)) r->kind = SERIAL_KEYSPACE;
         r->has_token =
             r->writes && (kind == SERIAL_BEGIN || declares_key(r)) && chance(w, w->tokens);
         if (serial_request_register(w->history, r)) return r;
@@ -460,7 +458,7 @@ static const struct client_ops ops_table = {
 static bool may_flush_all(const struct sim *s)
 {
     return sim_omits_workloads(s) && !s->follow && !s->snapshots && !s->caches && !s->jobs &&
-           !s->backup && !sim_has(s, SIM_WITH_UPGRADE);
+           !s->backup;
 }
 
 bool general_flushes_all(const struct general *w)

@@ -84,22 +84,14 @@ static void tracked_job_reset(struct tracked_job *e)
     *e = (struct tracked_job){.bank = bank};
 }
 
-static bool has_version_7(const struct job_workload *k)
-{
-    const struct node *newest = members_newest_map(k->pool.s);
-    return newest && node_cluster_version(newest) >= JOB_SPEC_CLUSTER_VERSION;
-}
-
 static void draw_plan(struct job_workload *k, uint8_t db, struct tracked_job *e)
 {
     static const enum jobs_kind own[] = {JOBS_BANK, JOBS_BANK, JOBS_SUM, JOBS_TASKS, JOBS_WORDS};
     struct jobs_plan *p = &e->plan;
     p->kind = e->uses_client_snapshot ? (enum jobs_kind)job_workload_draw(k, 0, JOBS_KINDS - 2)
                                       : own[job_workload_draw(k, 0, sizeof own / sizeof *own - 1)];
-    if (jobs_needs_version_7(p->kind) && !has_version_7(k)) p->kind = JOBS_WORDS;
     if (db) p->kind = job_workload_draw(k, 0, 2) ? JOBS_TABLES : JOBS_PATH;
     p->db = db;
-    e->planned_before_upgrade = !has_version_7(k);
     p->tasks = (uint32_t)job_workload_draw(k, 1, 7);
     p->failing_letter = "acrhlx"[job_workload_draw(k, 0, 5)];
     bool lua = e->uses_client_snapshot ? p->kind >= JOBS_WORDS : p->kind == JOBS_TASKS;
@@ -124,7 +116,7 @@ static void round_begin(struct job_workload *k, struct job_client *w)
     w->at = w->splits = w->split_at = w->tries = 0;
     w->drops_early = given && job_workload_draw(k, 0, 7) == 0;
     /* The general workload's database has keys of every type. */
-    w->db = given && has_version_7(k) && !job_workload_draw(k, 0, 2) ? SIM_GENERAL_DB : 0;
+    w->db = given && !job_workload_draw(k, 0, 2) ? SIM_GENERAL_DB : 0;
     w->dropped = w->read = false;
     buf_clear(&w->records.blobs);
     for (uint32_t i = 0; i < w->jobs; i++) {

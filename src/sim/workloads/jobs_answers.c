@@ -175,30 +175,13 @@ static bool check_bank(struct job_workload *k, struct tracked_job *e, const stru
     return bank_snapshot_verify(bank, e->bank, why, size);
 }
 
-/* Returns true if the job may have been submitted below cluster version 7, and `rows` is its result
- * in that case. */
-static bool is_legacy_result(const struct job_client *w, const struct tracked_job *e,
-                             const struct jobs_rows *rows)
-{
-    struct jobs_plan plan = e->plan;
-    struct jobs_rows expected = {0};
-    char why[400];
-    if (!e->planned_before_upgrade) return false;
-    plan.legacy = true;
-    bool equal = jobs_expected(&plan, &w->records, &expected) &&
-                 jobs_rows_equal(rows, &expected, why, sizeof why);
-    jobs_rows_deinit(&expected);
-    return equal;
-}
-
 static bool take_rows(struct job_workload *k, struct job_client *w, struct tracked_job *e,
                       struct bytes raw)
 {
     struct bytes part[4];
     char why[400];
     bool good = reply_items(raw, part, 4) && read_rows(part[1], &e->rows);
-    if (good && e->known && !jobs_rows_equal(&e->rows, &e->expected, why, sizeof why) &&
-        !is_legacy_result(w, e, &e->rows))
+    if (good && e->known && !jobs_rows_equal(&e->rows, &e->expected, why, sizeof why))
         job_workload_fail(k, e->name, why);
     if (good && !e->uses_client_snapshot && !check_bank(k, e, &e->rows, why, sizeof why))
         job_workload_fail(k, e->name, why);

@@ -49,10 +49,9 @@ struct tracked_job { /* A client's record of one job that it submits. */
      * `uses_client_snapshot` is true if the job reads a database snapshot that the client
      * created. */
     bool into, uses_client_snapshot;
-    bool sent;                   /* JOB SUBMIT was sent, so the job may exist */
-    bool after_faults;           /* the job was submitted after the fault phase */
-    bool planned_before_upgrade; /* the cluster was below version 7 when the round began */
-    bool cancelled;              /* a client sent JOB CANCEL */
+    bool sent;         /* JOB SUBMIT was sent, so the job may exist */
+    bool after_faults; /* the job was submitted after the fault phase */
+    bool cancelled;    /* a client sent JOB CANCEL */
     /* True if a JOB SUBMIT command for this job had an unknown outcome. That command may still
      * arrive late and create the job again. */
     bool submit_unresolved;

@@ -209,10 +209,9 @@ static void put_read(struct ledger *l, struct sim_client *c, struct request *q)
     sim_client_put_end(c);
 }
 
-/* A flush is atomic only from cluster version 7 on. */
 static bool may_flush(const struct standby_run *r)
 {
-    return r->plan == PLAN_NO_PROMOTION && !sim_has(r->site[0], SIM_WITH_UPGRADE);
+    return r->plan == PLAN_NO_PROMOTION;
 }
 
 static bool next_request(void *ctx, struct sim_client *c)

@@ -59,7 +59,7 @@ int64_t backup_point_age_ms(const struct node *n);
  * off. */
 int64_t backup_request_full(struct node *n);
 /* Makes the cluster leave its archive as it is, and start a new one in another folder. The request
- * does not survive a restart of this node. Needs RING_CUSTODY_CLUSTER_VERSION. */
+ * does not survive a restart of this node. */
 void backup_request_fork(struct node *n);
 /* Appends the ids of the master keys that the kept restore points need, separated by commas. */
 void backup_put_keys(const struct node *n, struct buf *out);

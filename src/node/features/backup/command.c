@@ -76,9 +76,6 @@ static void fork_backup(struct local_context *l)
     if (s->state != BACKUP_FAILING)
         return reply_error(l->out, "ERR the backup is not failing, so it needs no new folder; for "
                                    "a new full backup, use SYNOD BACKUP CREATE");
-    if (l->n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION)
-        return reply_error(l->out, "ERR a backup cannot fork until all nodes are upgraded (see "
-                                   "INFO server)");
     if (!s->coordinator) return reply_errorf(l->out, "ERR the backup cannot fork: %s", s->error);
     backup_request_fork(l->n);
     reply_ok(l->out);

@@ -211,15 +211,13 @@ static void describe(struct backup_coordinator *c, struct backup_status *s)
 static void send_polls(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
-    struct backup_message m = {
-        .type = BACKUP_POLL,
-        .owner = c->owner,
-        .number = c->round.poll_number = ++c->last_number,
-        .poll = {.ballot = n->group[0]->leadership.ballot,
-                 .index = c->claimed ? c->view.status.last_index : 0,
-                 .has_custody = n->ring.cluster_version >= RING_CUSTODY_CLUSTER_VERSION,
-                 .key = c->polled_key = n->ring.custody.key,
-                 .cursors = c->view.cursors}};
+    struct backup_message m = {.type = BACKUP_POLL,
+                               .owner = c->owner,
+                               .number = c->round.poll_number = ++c->last_number,
+                               .poll = {.ballot = n->group[0]->leadership.ballot,
+                                        .index = c->claimed ? c->view.status.last_index : 0,
+                                        .key = c->polled_key = n->ring.custody.key,
+                                        .cursors = c->view.cursors}};
     describe(c, &m.poll.status);
     NODE_FOR_EACH (n, id)
         if (node_is_member(n, id)) backup_send(c->backup, id, &m);

@@ -138,11 +138,8 @@ enum custody_verdict custody_decide(struct backup_coordinator *c)
     struct node *n = c->backup->node;
     struct ring_custody next = n->ring.custody;
     uint64_t newest = catalog_status(c->index.catalog).owner;
-    if (n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION || MUTANT(backup_any_writer))
-        return CUSTODY_OURS;
+    if (MUTANT(backup_any_writer)) return CUSTODY_OURS;
     if (!find_writer(&next, c->owner)) {
-        if (!next.writer[0].id && newest) /* from before the upgrade */
-            next.writer[0] = (struct ring_writer){newest, c->election.ballot - 1};
         add_writer(&next, c, newest);
         propose(c->backup, n->ring.backup_id, next);
         return CUSTODY_WAIT;
@@ -150,12 +147,6 @@ enum custody_verdict custody_decide(struct backup_coordinator *c)
     if (!newest || newest == c->owner) return CUSTODY_OURS;
     const struct ring_writer *writer = find_writer(&next, newest);
     return writer && !archive_is_ahead(c, writer) ? CUSTODY_OURS : confirm_foreign(c);
-}
-
-static void update_writers(const struct backup_coordinator *c, struct ring_custody *r)
-{
-    if (c->claimed && !find_writer(r, c->owner)) add_writer(r, c, 0); /* from before the upgrade */
-    end_terms(r, c->backup->node->group[0], c->election);
 }
 
 /* A copy of the disks may run without a target until its log is longer than the original's. */
@@ -277,10 +268,9 @@ bool custody_tick(struct backup_coordinator *c)
     struct node *n = c->backup->node;
     const struct ring_custody *now = &n->ring.custody;
     struct ring_custody next = *now;
-    if (n->ring.cluster_version < RING_CUSTODY_CLUSTER_VERSION) return true;
     if (now->damage.count > c->check.damage.count) c->check.damage = now->damage;
     next.damage = c->check.damage;
-    update_writers(c, &next);
+    end_terms(&next, n->group[0], c->election);
     update_keys(c, &next);
     if (memcmp(&next, now, sizeof next) != 0) propose(c->backup, n->ring.backup_id, next);
     if (next.key != now->key) return false;

@@ -1,7 +1,5 @@
 #include "node/features/backup/message.h"
 
-#define POLL_WITH_CUSTODY 6 /* the type on the wire */
-
 /* ---- encoding ---- */
 
 static void put_cursor(struct buf *out, const struct log_cursor *c)
@@ -43,14 +41,12 @@ static void put_poll(struct buf *out, const struct backup_poll *p)
     buf_varint(out, p->ballot);
     buf_varint(out, p->index);
     put_status(out, &p->status);
-    if (p->has_custody) {
-        buf_u64(out, p->key);
-        buf_varint(out, p->status.fenced);
-        buf_varint(out, p->status.damaged);
-        buf_varint(out, p->status.damages);
-        buf_varint(out, (uint64_t)p->status.checked_ms);
-        buf_varint(out, (uint64_t)p->status.oldest_ms);
-    }
+    buf_u64(out, p->key);
+    buf_varint(out, p->status.fenced);
+    buf_varint(out, p->status.damaged);
+    buf_varint(out, p->status.damages);
+    buf_varint(out, (uint64_t)p->status.checked_ms);
+    buf_varint(out, (uint64_t)p->status.oldest_ms);
     for (size_t i = 0; i < ARRAY_COUNT(p->cursors, struct log_cursor); i++)
         put_cursor(out, &ARRAY_AT(p->cursors, struct log_cursor)[i]);
 }
@@ -92,7 +88,7 @@ static void put_result(struct buf *out, const struct backup_result *r)
 
 void backup_message_encode(const struct backup_message *m, struct buf *out)
 {
-    buf_u8(out, m->type == BACKUP_POLL && m->poll.has_custody ? POLL_WITH_CUSTODY : m->type);
+    buf_u8(out, m->type);
     buf_u64(out, m->owner);
     buf_varint(out, m->number);
     switch ((enum backup_message_type)m->type) {
@@ -164,14 +160,12 @@ static void get_poll(struct reader *r, struct backup_poll *p)
     p->ballot = reader_varint(r);
     p->index = reader_varint(r);
     get_status(r, &p->status);
-    if (p->has_custody) {
-        p->key = reader_u64(r);
-        p->status.fenced = reader_bounded(r, 1);
-        p->status.damaged = reader_bounded(r, 1);
-        p->status.damages = reader_varint(r);
-        p->status.checked_ms = (int64_t)reader_bounded(r, INT64_MAX);
-        p->status.oldest_ms = (int64_t)reader_bounded(r, INT64_MAX);
-    }
+    p->key = reader_u64(r);
+    p->status.fenced = reader_bounded(r, 1);
+    p->status.damaged = reader_bounded(r, 1);
+    p->status.damages = reader_varint(r);
+    p->status.checked_ms = (int64_t)reader_bounded(r, INT64_MAX);
+    p->status.oldest_ms = (int64_t)reader_bounded(r, INT64_MAX);
     for (size_t i = 0; has_next(r, i, SLOT_COUNT); i++) {
         struct log_cursor cursor = get_cursor(r);
         buf_append(&p->cursors, &cursor, sizeof cursor);
@@ -221,8 +215,6 @@ bool backup_message_decode(struct bytes in, struct backup_message *m)
 {
     struct reader r = reader_of(in);
     *m = (struct backup_message){.type = reader_u8(&r)};
-    m->poll.has_custody = m->type == POLL_WITH_CUSTODY;
-    if (m->poll.has_custody) m->type = BACKUP_POLL;
     m->owner = reader_u64(&r);
     m->number = reader_varint(&r);
     switch (m->type) {

@@ -42,9 +42,6 @@ struct backup_poll {
     paxos_ballot ballot; /* with which the coordinator leads group 0 */
     uint64_t index;      /* an index that the coordinator owns; 0 if it has none yet */
     struct backup_status status;
-    /* Without this flag, which needs RING_CUSTODY_CLUSTER_VERSION, `key` and the fields of the
-     * status after `error` are not sent. */
-    bool has_custody;
     uint64_t key;       /* see struct ring_custody */
     struct buf cursors; /* struct log_cursor: the archive's progress, ascending over all slots */
 };

@@ -54,8 +54,8 @@ struct archive backup_archive(const struct node *n, uint64_t cluster)
         .store = n->config.backup_store,
         .cluster = cluster,
         .keys = keyring ? keyring_master_keys(keyring) : NULL,
-        .signing_key = n->ring.custody.key, /* 0 before cluster version 7 */
-        .trusted_until_ms = INT64_MAX,      /* a node restores nothing */
+        .signing_key = n->ring.custody.key,
+        .trusted_until_ms = INT64_MAX, /* a node restores nothing */
     };
 }
 

@@ -20,7 +20,7 @@
  *   row = group varint, slot_lo:2, slot_hi:2, exhausted databases (a bit set, varint), dbs:1, and a
  *         varint with the live bytes of each database below `dbs`
  *
- * From cluster version 7, `dbs` may have the flag ROW_HAS_RANKINGS. The row then ends with the
+ * `dbs` may have the flag ROW_HAS_RANKINGS. The row then ends with the
  * sender's Unix time in ms as a varint, and a blob from evict_put_rankings. */
 #include "node/groups/groups.h"
 #include "base/mem.h"
@@ -34,8 +34,7 @@
 #include "shard/access_table.h"
 #include "shard/effects.h"
 
-#define RANKINGS_CLUSTER_VERSION 7
-#define ROW_HAS_RANKINGS         0x80
+#define ROW_HAS_RANKINGS 0x80
 
 #define SHARED_POOL     KEYS_DATABASES
 #define SLACK_PERCENT   6 /* how far writers may push a pool above its limit */
@@ -269,11 +268,6 @@ static void put_row(struct buf *out, const struct usage *u, int64_t wall_ms)
     if (u->rankings.size) buf_varint(out, (uint64_t)wall_ms), buf_blob(out, u->rankings);
 }
 
-static bool compares_groups(const struct node *n)
-{
-    return node_cluster_version(n) >= RANKINGS_CLUSTER_VERSION && !MUTANT(evicts_by_size);
-}
-
 static void send_report(struct node *n, struct data_limits *l)
 {
     struct buf rows = {0}, rankings = {0};
@@ -283,7 +277,7 @@ static void send_report(struct node *n, struct data_limits *l)
         if (!group_serves(n->group[i]) || !n->group[i]->shard) continue;
         struct usage u = local_usage(n->group[i], bytes);
         buf_clear(&rankings);
-        if (compares_groups(n)) evict_put_rankings(n->group[i], &rankings);
+        evict_put_rankings(n->group[i], &rankings);
         u.rankings = buf_bytes(&rankings);
         if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u, n->wall_ms);
     }
@@ -490,7 +484,7 @@ static struct contender contender_of(struct data_limits *l, const struct group *
     /* Without rankings, each group evicts in proportion to its size. */
     const struct pool *p = &l->pool[l->pool_of[__builtin_ctzll(order->dbs)]];
     bool is_stuck = p->stuck_rounds >= STUCK_ROUNDS && !MUTANT(eviction_stays_stuck);
-    if (!compares_groups(g->node) || is_stuck) c.ranking.eligible = 0;
+    if (is_stuck || MUTANT(evicts_by_size)) c.ranking.eligible = 0;
     return c;
 }
 

@@ -156,8 +156,7 @@ static bool take_functions(struct dump *d, struct parsed_reply got)
 {
     rdb_put_header(&d->out, RDB_FOR_REDIS, SYNOD_VERSION);
     rdb_put_functions(&d->out, got.bytes);
-    bool has_indexes = command_named("ft._list")->cluster_version <= node_cluster_version(d->node);
-    d->step = !d->has_keys ? STEP_END : has_indexes ? STEP_INDEXES : STEP_CREATE;
+    d->step = d->has_keys ? STEP_INDEXES : STEP_END;
     return got.type == REPLY_TYPE_STRING;
 }
 

@@ -138,21 +138,10 @@ static bool has_dropped(const struct feed_outbox *o)
     return false;
 }
 
-/* The group's time may be ahead of the commit clock, so the change of clocks raises the latter. */
-int64_t feed_outbox_commit_ms(struct feed_outbox *o)
-{
-    struct node *n = o->node;
-    bool used_group_time = o->uses_group_time;
-    o->uses_group_time = node_cluster_version(n) < TXN_TIME_CLUSTER_VERSION;
-    if (used_group_time && !o->uses_group_time)
-        commit_clock_observe(&n->commit_clock, commit_ts_first(group_time_ms(o->group)), n->now);
-    return group_commit_ms(o->group);
-}
-
 void feed_outbox_prepare_view(const struct group *g, const struct command *cmd, struct view *v)
 {
     struct feed_outbox *o = feed_outbox_of(g);
-    if (cmd->flags & CMD_INTERNAL) v->leader.commit_ms = feed_outbox_commit_ms(o);
+    if (cmd->flags & CMD_INTERNAL) v->leader.commit_ms = group_commit_ms(o->group);
     v->feed.deletes_dropped = cmd->kind == CMD_IS_CATALOG && has_dropped(o);
     bool needs_dbs = cmd->kind == CMD_IS_BACKFILL;
     for (uint8_t db = 0; needs_dbs && db < KEYS_DATABASES; db++) {
@@ -240,8 +229,8 @@ static void derive_events(struct feed_outbox *o, struct view *v, enum derive_mod
     uint32_t recording = 0, full = 0;
     b->feeds = 0;
     b->wall_ms = o->node->wall_ms;
-    b->time_ms = v->changes.txn_ms ? v->changes.txn_ms : feed_outbox_commit_ms(o);
-    if (!b->time_ms || MUTANT(feed_uses_group_time)) b->time_ms = v->now_ms;
+    b->time_ms = v->changes.txn_ms ? v->changes.txn_ms : group_commit_ms(o->group);
+    if (MUTANT(feed_uses_group_time)) b->time_ms = v->now_ms;
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_recording(q)) continue;
         b->feed[b->feeds++] = q->feed;

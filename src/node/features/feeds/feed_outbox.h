@@ -97,7 +97,6 @@ struct feed_outbox {
     struct feed_mark mark; /* the newest */
     int64_t next_mark_ms;  /* a mark that waits for prepared transactions; 0: none */
     uint64_t next_mark_at;
-    bool uses_group_time; /* the cluster version was below TXN_TIME_CLUSTER_VERSION */
     struct feed_driver driver;
 };
 
@@ -134,8 +133,6 @@ void feed_outbox_written(struct group *g, struct bytes effects);
 
 /* ---- for the relay and the driver ---- */
 
-/* Returns group_commit_ms. While that is 0, events and marks use the group's time instead. */
-int64_t feed_outbox_commit_ms(struct feed_outbox *o);
 /* Returns true if the queues are complete. Otherwise retries a load that has failed. */
 bool feed_outbox_is_loaded(struct feed_outbox *o);
 /* Ends a reference. Returns false if the outbox is closed; it may then have been freed. */

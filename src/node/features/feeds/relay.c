@@ -37,8 +37,8 @@ static void mark_tick(struct feed_outbox *o)
 {
     struct group *g = o->group;
     struct shard *s = g->shard;
-    int64_t group_ms = group_time_ms(g), commit_ms = feed_outbox_commit_ms(o);
-    int64_t now_ms = commit_ms ? commit_ms : group_ms, passed_ms = now_ms % MARK_INTERVAL_MS;
+    int64_t group_ms = group_time_ms(g), now_ms = group_commit_ms(g);
+    int64_t passed_ms = now_ms % MARK_INTERVAL_MS;
     group_schedule_tick(g, o->node->now + (uint64_t)(MARK_INTERVAL_MS - passed_ms) * MS);
     if (!o->next_mark_ms && now_ms - passed_ms > o->mark.ms) {
         o->next_mark_ms = now_ms - passed_ms;
@@ -95,8 +95,7 @@ static void delete_rows(void *ctx, struct view *v)
         struct bytes key = row_key(q, i, space);
         if (feed_queue_at(q, i)->kind == FEED_EVENT_PARTIAL &&
             view_get(v, key, &value) == VIEW_FOUND && feed_event_decode(value, &e)) {
-            if (node_cluster_version(q->outbox->node) >= FEED_NO_CUT_CLUSTER_VERSION)
-                e.rest.written_ms = written_since(q, i);
+            e.rest.written_ms = written_since(q, i);
             feed_note_snapshot(v, e.row, q->id, e.rest);
         }
         view_del(v, key);

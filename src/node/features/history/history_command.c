@@ -1,5 +1,5 @@
 /* SYNOD HISTORY (history.h). The history of another node is requested with notices of the client
- * bus, which need no leader. They are sent only from cluster version 7, like the command:
+ * bus, which need no leader. The notices are:
  *
  *   query   id:8 | from_ms:8 | step_ms:8 | steps:4
  *   reply   id:8 | the report, or nothing if the node has rejected the query */

@@ -40,9 +40,8 @@ struct job_request {
     uint8_t op;
     uint64_t id;
     struct buf name;
-    bool query;  /* the job is a built-in query, whose result rows have several cells */
-    bool legacy; /* nodes of version 0.10 may have run the job (job/spec.h) */
-    bool polls;  /* polls group 0 again at poll_at */
+    bool query; /* the job is a built-in query, whose result rows have several cells */
+    bool polls; /* polls group 0 again at poll_at */
     uint64_t poll_at, began;
     uint64_t until; /* the deadline of JOB WAIT */
     /* State for fetching a result. */
@@ -61,9 +60,7 @@ static const char *const phase_name[] = {
     [JOB_COMMITTING] = "committing", [JOB_CANCELLED] = "cancelled",
 };
 
-/* Returns the value of the field "state". It equals "phase", except that it keeps the old name of
- * the snapshot phase, because the CLI of the previous release rejects a state that it does not
- * know. */
+/* Returns the value of the field "state". It equals "phase", except for the snapshot phase. */
 static const char *state_name(uint8_t phase)
 {
     return phase == JOB_SNAPSHOT ? "cut" : phase_name[phase];
@@ -271,10 +268,6 @@ static void on_result_fetched(void *ctx, struct gathered *result)
 {
     struct job_request *c = ctx;
     c->gather = NULL;
-    /* Version 0.10 deletes the rows of a job whose INTO failed. */
-    if (result->error && c->legacy && c->error.size &&
-        bytes_starts_with(bytes_str(result->error), "ERR"))
-        return finish_with_failure(c, buf_bytes(&c->error));
     if (result->error) return finish_with_error(c, result->error);
     buf_move(&c->pairs, &result->pairs);
     buf_clear(&c->cursor);
@@ -282,14 +275,6 @@ static void on_result_fetched(void *ctx, struct gathered *result)
     c->format_work.work = (struct io_work){
         .run = format_result, .done = on_result_formatted, .ctx = c, .client_waiting = true};
     budget_work_submit(c->node, &c->format_work);
-}
-
-/* Version 0.10 does not sort the output of a Lua reduce task, so pages cannot be merged in key
- * order. Such a result is a single page, if it fits in one reply. */
-static bool is_single_page(const struct job_request *c)
-{
-    return c->legacy && !c->query && bytes_equal(buf_bytes(&c->cursor), BYTES("0")) &&
-           gather_result_bytes(c->gather) <= node_size_limit(c->node, RESULT_BYTES_MAX);
 }
 
 /* Starts to fetch the result for the oldest waiting request. Results are large, so only one is
@@ -307,7 +292,7 @@ static void fetch_next_result(struct node *n)
     first->fetching = true;
     struct gather_options options = {
         .rows_max = UINT64_MAX, .bytes_max = SIZE_MAX, .done = on_result_fetched, .ctx = first};
-    if (first->page_rows && !is_single_page(first)) {
+    if (first->page_rows) {
         options.by_key = !first->query;
         options.rows_max = first->page_rows;
         options.bytes_max = node_size_limit(n, PAGE_BYTES_MAX);
@@ -359,7 +344,6 @@ static void handle_result(struct job_request *c, const struct job_rows *rows,
 {
     struct reply out = reply_of(c);
     c->query = spec->kind == JOB_KIND_QUERY;
-    c->legacy = spec->legacy;
     if (job_keeps_result(spec, h->phase, h->reduces_done == h->reduces)) {
         if (!c->page_rows || bytes_equal(buf_bytes(&c->cursor), BYTES("0")))
             buf_append_bytes(&c->error, h->error);
@@ -632,20 +616,13 @@ static struct job_request *job_request_new(struct client *client, const struct c
  * cannot. Returns false after writing an error. */
 static bool complete_spec(const struct client *client, struct job_spec *spec, struct reply *out)
 {
-    uint8_t version = node_cluster_version(client->node), databases = node_databases(client->node);
+    uint8_t databases = node_databases(client->node);
     struct buf error = {0};
     bool valid = false;
     if (!spec->has_db) spec->db = client->db;
-    spec->legacy = version < JOB_SPEC_CLUSTER_VERSION;
     if (spec->db >= databases)
         reply_errorf(out, "ERR DB index is out of range: the highest is %d (--databases)",
                      databases - 1);
-    else if (spec->legacy && job_spec_newer_clause(spec))
-        reply_errorf(
-            out,
-            "ERR %s is available once all nodes are upgraded: it needs cluster version %u, "
-            "and the cluster is at version %u (see INFO server)",
-            job_spec_newer_clause(spec), JOB_SPEC_CLUSTER_VERSION, version);
     else if (!aggregate_check_paths(&spec->query, &error))
         reply_errorf(out, "ERR FIELD or BY is not a valid JSON path, such as $.a.b: %.*s",
                      (int)error.size, (const char *)error.data);

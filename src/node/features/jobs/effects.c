@@ -88,9 +88,7 @@ void owned_fence(struct owned_job *o)
 
 void owned_announce_publication(struct owned_job *o)
 {
-    if (o->state.publishing && o->result_is_large &&
-        node_cluster_version(o->node) >= JOB_PUBLISHING_CLUSTER_VERSION)
-        broadcast(o, JOB_MSG_PUBLISHING);
+    if (o->state.publishing && o->result_is_large) broadcast(o, JOB_MSG_PUBLISHING);
 }
 
 /* ---- database snapshot ---- */

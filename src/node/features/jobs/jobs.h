@@ -74,7 +74,6 @@ enum job_msg_type {
      * because a leader applies its share of the keys in one step. */
     JOB_MSG_PUBLISHING,
 };
-#define JOB_PUBLISHING_CLUSTER_VERSION 7
 
 enum job_report_status {
     /* Status in a task's report, sent once per second: the task is still running, and has processed
@@ -135,7 +134,7 @@ struct job_msg {
      * that output. */
     struct job_attempt winner;
     struct bytes text;
-    struct bytes log; /* All lines that the attempt has logged. A legacy job (spec.h) has none. */
+    struct bytes log; /* All lines that the attempt has logged. */
 
     /* Fields used by the messages that request (FETCH) and deliver (PIECE) a map task's output. In
      * these messages `task`, `epoch` and `number` identify the map task's execution, and `offset`

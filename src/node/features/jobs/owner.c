@@ -204,7 +204,6 @@ static void collect(void *ctx, const struct job_effect *fx)
 void owned_step(struct owned_job *o, struct job_event ev)
 {
     ev.now_ms = (int64_t)(o->node->now / MS);
-    if (o->spec.legacy && ev.text.size > JOB_LEGACY_ERROR_MAX) ev.text.size = JOB_LEGACY_ERROR_MAX;
     job_step(&o->state, &ev, collect, o);
     log_phase(o);
     if (o->executing) return;

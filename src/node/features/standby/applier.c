@@ -607,8 +607,7 @@ static void send_next(struct applier *a)
 static struct applier *follow_leadership(struct node *n, const struct group *g)
 {
     struct applier *a = applier_of(n);
-    bool leading = n->lifecycle.active && g && g->leading && g->shard && !g->broken &&
-                   node_cluster_version(n) >= STANDBY_CLUSTER_VERSION;
+    bool leading = n->lifecycle.active && g && g->leading && g->shard && !g->broken;
     if (!a && !leading) return NULL;
     if (!a) a = standby_of(n)->applier = mem_zalloc(sizeof *a), a->node = n;
     if (leading != a->leading || (leading && g->leadership.ballot != a->ballot)) {

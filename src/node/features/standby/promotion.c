@@ -335,7 +335,6 @@ void promotion_tick(struct node *n)
     struct role_leader *l = leader_of(n);
     promotion_update_copy(n);
     if (!n->lifecycle.active || !n->group_count || !n->group[0]->leading ||
-        node_cluster_version(n) < STANDBY_CLUSTER_VERSION ||
         !(n->ring.backup_id || follow_local_epoch(n)))
         return;
     if (l->term != n->group[0]->term) {

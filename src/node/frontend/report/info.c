@@ -346,17 +346,18 @@ static void info_cpu(struct node *n, struct buf *out)
 
 /* Clients test for these modules before they use JSON or search. The versions are those of Redis
  * Stack 7.4, which matches REDIS_VERSION. */
-const struct info_module *info_modules(const struct node *n, size_t *count)
+const struct info_module *info_modules(size_t *count)
 {
     static const struct info_module modules[] = {{"ReJSON", 20809}, {"search", 21020}};
-    *count = node_cluster_version(n) >= 7 ? sizeof modules / sizeof *modules : 0;
+    *count = sizeof modules / sizeof *modules;
     return modules;
 }
 
 static void info_module_lines(struct node *n, struct buf *out)
 {
     size_t count;
-    const struct info_module *modules = info_modules(n, &count);
+    (void)n;
+    const struct info_module *modules = info_modules(&count);
     for (size_t i = 0; i < count; i++)
         buf_printf(out, "module:name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]\r\n",
                    modules[i].name, modules[i].version);
