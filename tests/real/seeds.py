@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Real processes that all start with the same --seeds. Nothing here depends on the I/O backend."""
+import json
 import os
 import pathlib
 import shutil
@@ -55,6 +56,18 @@ def lose_disk(node):
 def expect_alive_but_not_ready(node):
     found = [http_status(node, path) for path in ("/healthz", "/readyz", "/safe-to-stop")]
     expect(found == [200, 503, 503], "the probes of a waiting node return", found)
+
+
+@scenario(backends=ONE_BACKEND)
+def a_new_cluster_reports_no_crash(env):
+    c = seeded(env, 2, 2).up()
+    for n in c.nodes:
+        def history(n=n):
+            report = json.loads(n.do("SYNOD", "HISTORY"))
+            return any("restarts as node" in e["text"] for e in report["events"]) and report
+        report = until(30, "the history has the restart", history)
+        kinds = {entry["kind"] for entry in report["events"] + report["periods"]}
+        expect(not kinds & {"crash", "crashed", "fatal"}, kinds)
 
 
 @scenario(limit=180, backends=ONE_BACKEND)

@@ -24,7 +24,7 @@ static bool stays_in_place(const char *name)
 {
     return name[0] == '.' || strcmp(name, IDENTITY) == 0 || strcmp(name, "LOCK") == 0 ||
            strcmp(name, "lost+found") == 0 || strcmp(name, KEYRING_FILE) == 0 ||
-           strcmp(name, NODE_HISTORY_FILE) == 0 || strcmp(name, EVENT_LOG_FATAL_FILE) == 0 ||
+           strcmp(name, NODE_HISTORY_FILE) == 0 || strcmp(name, EVENT_LOG_EXIT_FILE) == 0 ||
            strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0;
 }
 

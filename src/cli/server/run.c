@@ -105,14 +105,29 @@ static void log_line(void *ctx, enum log_level level, const char *message)
 
 static char reason_path[PATH_MAX]; /* Is set before any part of the server starts. */
 
-/* Writes EVENT_LOG_FATAL_FILE unless it exists, because a crash loop must not replace its first
- * cause. The disk may be that cause. Errors are therefore ignored, there is no fsync, and SIGALRM
- * ends the process if the write hangs. */
-static void leave_reason(const char *why)
+static bool has_earlier_error(void)
+{
+    char kind[16] = "";
+    FILE *f = fopen(reason_path, "re");
+    if (!f) return false;
+    bool found = fscanf(f, "%*s %15s", kind) == 1 && strcmp(kind, EVENT_LOG_FATAL) == 0;
+    fclose(f);
+    return found;
+}
+
+/* Writes EVENT_LOG_EXIT_FILE unless it holds an error, because a crash loop must not replace its
+ * first cause. The disk may be that cause. Errors are therefore ignored, there is no fsync, and
+ * SIGALRM ends the process if the write hangs. */
+static void leave_reason(const char *kind, const char *why)
 {
     alarm(2);
-    int fd = open(reason_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd >= 0) dprintf(fd, "%lld %s", (long long)clock_wall_ms(), why), close(fd);
+    int fd = has_earlier_error()
+                 ? -1
+                 : open(reason_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd >= 0) {
+        dprintf(fd, "%lld %s %s", (long long)clock_wall_ms(), kind, why);
+        close(fd);
+    }
     alarm(0);
 }
 
@@ -125,7 +140,7 @@ static void fatal(void *ctx, const char *why)
     logger_escape(&escaped, why);
     fprintf(stderr, "synod: %.*s\n", (int)escaped.size, (const char *)escaped.data);
     fflush(NULL);
-    leave_reason(why);
+    leave_reason(EVENT_LOG_FATAL, why);
     _exit(EXIT_FAILED);
 }
 
@@ -148,7 +163,7 @@ static void reexec(void)
 static void restart(void *ctx, const char *why)
 {
     log_line(ctx, LOG_LEVEL_WARN, why);
-    leave_reason(why);
+    leave_reason(EVENT_LOG_RESTART, why);
     reexec();
     fatal(ctx, "this node could not restart itself; start it again manually");
 }
@@ -373,7 +388,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                                  [SERVER_IO_EPOLL] = HOST_EPOLL};
     char path[4096];
 
-    snprintf(reason_path, sizeof reason_path, "%s/" EVENT_LOG_FATAL_FILE, o->data_dir);
+    snprintf(reason_path, sizeof reason_path, "%s/" EVENT_LOG_EXIT_FILE, o->data_dir);
     /* With huge pages, a partly filled buffer takes up to 2 MiB more than its contents. */
     if (memory < NODE_SMALL_BUDGET)
         (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);

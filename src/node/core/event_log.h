@@ -11,9 +11,12 @@
 #include "redis/protocol/reply.h"
 
 #define EVENT_LOG_ENTRIES 256
-/* A node that ends on a fatal error cannot record an event any more. The server leaves the Unix
- * time in ms, a space and the reason in this file of the data directory, for the next run. */
-#define EVENT_LOG_FATAL_FILE "last-error"
+/* A node that ends on a fatal error, or restarts itself, cannot record an event any more. The
+ * server leaves this file in the data directory for the next run. It holds the Unix time in ms, one
+ * of the two kinds and the reason, separated by spaces. */
+#define EVENT_LOG_EXIT_FILE "last-exit"
+#define EVENT_LOG_FATAL     "fatal"
+#define EVENT_LOG_RESTART   "restart"
 
 struct logged_event {
     int64_t at_ms, group, node;

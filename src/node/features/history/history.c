@@ -6,6 +6,7 @@
  * shortens the week. */
 #include "node/features/history/history.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "node/core/event_log.h"
 
 #include <ctype.h>
@@ -30,8 +31,8 @@ struct file_work {
     struct history_query query;
     struct history_context context;
     bool is_open;
-    bool is_first, has_fatal_file;
-    char fatal[512]; /* the contents of EVENT_LOG_FATAL_FILE */
+    bool is_first, has_exit_file;
+    char exit[512]; /* the contents of EVENT_LOG_EXIT_FILE */
 };
 
 struct history {
@@ -202,29 +203,46 @@ static void note_clock_jump(struct history *h)
                   jump_ms > 0 ? "forward" : "back", (jump_ms > 0 ? jump_ms : -jump_ms) / 1000);
 }
 
-/* Returns false if the previous run has left no reason for its end. */
-static bool note_fatal_error(struct history *h)
+/* Returns the reason that the previous run has left for an exit of this kind, or NULL. */
+static const char *exit_reason(const struct history *h, const char *kind, int64_t *at_ms)
 {
-    char text[sizeof h->work.fatal + 32], *reason;
-    int64_t at_ms = strtoll(h->work.fatal, &reason, 10);
-    if (at_ms <= 0 || *reason != ' ') return false;
-    snprintf(text, sizeof text, "this node stopped itself:%s", reason);
-    history_event_put(records_of(h, HISTORY_EVENTS), at_ms, "fatal", text);
-    return true;
+    char *rest;
+    *at_ms = strtoll(h->work.exit, &rest, 10);
+    bool matches = *at_ms > 0 && *rest == ' ' && bytes_starts_with(bytes_str(rest + 1), kind);
+    return matches ? rest + 1 + strlen(kind) : NULL;
+}
+
+/* Records how the previous run has ended, and the gap since then. */
+static void note_previous_exit(struct history *h, struct history_stamp previous, int64_t started_ms)
+{
+    char text[sizeof h->work.exit + 32];
+    struct buf *events = records_of(h, HISTORY_EVENTS);
+    int64_t at_ms;
+    const char *reason = exit_reason(h, EVENT_LOG_RESTART, &at_ms);
+    if (reason && !MUTANT(restart_counts_as_crash)) {
+        snprintf(text, sizeof text, "this node restarted itself:%s", reason);
+        history_event_put(events, at_ms, "stop", text);
+        return add_gap(h, HISTORY_STOPPED, at_ms, started_ms);
+    }
+    if (previous.written_ms)
+        add_gap(h, previous.stopping ? HISTORY_STOPPED : HISTORY_CRASHED, previous.written_ms,
+                started_ms);
+    if ((reason = exit_reason(h, EVENT_LOG_FATAL, &at_ms))) {
+        snprintf(text, sizeof text, "this node stopped itself:%s", reason);
+        history_event_put(events, at_ms, "fatal", text);
+    } else if (previous.written_ms && !previous.stopping) {
+        history_event_put(events, previous.written_ms, "crash",
+                          "this node's last record before an unclean stop; if the node ended "
+                          "itself, its log has the reason");
+    }
 }
 
 static void note_start(struct history *h, struct history_stamp previous)
 {
     int64_t started_ms = wall_ms_at(h->node, h->node->lifecycle.started_at);
-    struct buf *events = records_of(h, HISTORY_EVENTS);
-    if (previous.written_ms)
-        add_gap(h, previous.stopping ? HISTORY_STOPPED : HISTORY_CRASHED, previous.written_ms,
-                started_ms);
-    if (!note_fatal_error(h) && previous.written_ms && !previous.stopping)
-        history_event_put(events, previous.written_ms, "crash",
-                          "this node's last record before an unclean stop; if the node ended "
-                          "itself, its log has the reason");
-    history_event_put(events, started_ms, "start", "this node started, version " SYNOD_VERSION);
+    note_previous_exit(h, previous, started_ms);
+    history_event_put(records_of(h, HISTORY_EVENTS), started_ms, "start",
+                      "this node started, version " SYNOD_VERSION);
     h->start_noted = h->sync_due = true;
 }
 
@@ -241,13 +259,13 @@ static void note_stop(struct history *h)
 
 /* ---- work on the file ---- */
 
-static void read_fatal_file(struct io *io, struct file_work *w)
+static void read_exit_file(struct io *io, struct file_work *w)
 {
     struct io_file *file;
-    w->has_fatal_file = io_file_open(io, EVENT_LOG_FATAL_FILE, 0, &file) == 0;
-    if (!w->has_fatal_file) return;
-    int64_t size = io_file_read_blocking(io, file, w->fatal, sizeof w->fatal - 1, 0);
-    w->fatal[size > 0 ? size : 0] = 0;
+    w->has_exit_file = io_file_open(io, EVENT_LOG_EXIT_FILE, 0, &file) == 0;
+    if (!w->has_exit_file) return;
+    int64_t size = io_file_read_blocking(io, file, w->exit, sizeof w->exit - 1, 0);
+    w->exit[size > 0 ? size : 0] = 0;
     io_file_close(io, file);
 }
 
@@ -263,9 +281,9 @@ static void work_run(void *ctx)
         if (w->is_open) w->context.error = history_file_sync(h->file, w->stamp);
     }
     if (w->is_first)
-        read_fatal_file(h->node->io, w);
-    else if (w->has_fatal_file && w->syncs && !w->context.error) /* its event is durable now */
-        w->has_fatal_file = false, (void)io_file_remove(h->node->io, EVENT_LOG_FATAL_FILE);
+        read_exit_file(h->node->io, w);
+    else if (w->has_exit_file && w->syncs && !w->context.error) /* its event is durable now */
+        w->has_exit_file = false, (void)io_file_remove(h->node->io, EVENT_LOG_EXIT_FILE);
     if (w->has_query) history_report(h->file, &w->query.range, &w->context, &w->report);
 }
 
