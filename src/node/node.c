@@ -399,6 +399,7 @@ void node_free(struct node *n)
     placement_driver_free(n);
     load_report_free(n);
     txn_gc_free(n);
+    map_deinit(&n->coordinator.txn_by_seq);
     ring_free(n);
     mem_free(n->slot_group);
     mem_free(n->replicas.marks.item);

@@ -90,6 +90,11 @@ struct lock_owner {
     /* The transaction is prepared (two-phase commit) or about to be, so readers of the keys that it
      * writes must wait. */
     bool committing;
+    /* For the caller's recovery: the owner has no coordinator because it is a command of this
+     * leader, its coordinator has reported that the attempt has ended, and the time of the next
+     * query for that. */
+    bool is_local, has_ended;
+    uint64_t query_at;
     struct bytes record; /* If prepared or decided: a copy of its transaction record. */
     struct lock_attachment *attachment; /* NULL at first */
     struct lock *locks;

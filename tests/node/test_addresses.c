@@ -70,4 +70,24 @@ TEST(one_node_changes_its_address_without_any_reconfiguration)
     cluster_deinit(&c);
 }
 
+/* A frozen process accepts connections, and never answers them. */
+TEST(a_frozen_node_does_not_keep_the_other_two_apart)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 2000);
+    world_pause(c.w, 2, 1000 * 1000000000ull);
+    for (int i = 0; i < 12; i++) {
+        cluster_kill(&c, 1);
+        cluster_run(&c, 3000);
+        cluster_start(&c, 1);
+        uint64_t since = world_now(c.w);
+        struct client *k = client_open(&c, 1);
+        client_check(k, "SET k v", "+OK\r\n");
+        assert_in_range((world_now(c.w) - since) / 1000000, 0, 1500);
+        client_close(k);
+    }
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

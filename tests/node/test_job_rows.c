@@ -214,7 +214,7 @@ TEST(a_record_update_waits_for_a_publication_but_other_jobs_do_not)
     expect_record(&c, node, job + 1, (struct record_fields){1, 1, JOB_MAP, false}, "$-1\r\n");
     struct client *k = client_open(&c, node);
     client_check(k, "SCRIPT EXISTS x", "*1\r\n:0\r\n");
-    cluster_run(&c, 1000);
+    cluster_run(&c, 200); /* the leader soon finds that no coordinator runs this transaction */
     assert_int_equal(a.times, 0);
     txn_put_id(&text, id);
     put(&finish, buf_bytes(&text)), put_number(&finish, 0);

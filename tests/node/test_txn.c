@@ -798,3 +798,35 @@ TEST(a_malformed_prepare_leaves_its_transaction_open)
     buf_deinit(&id), buf_deinit(&lock), buf_deinit(&got);
     cluster_deinit(&c);
 }
+
+/* Takes a lock for a transaction that no longer runs on the node, as a LOCK does that arrives after
+ * its FINISH. */
+static void lock_late(struct cluster *c, uint32_t node, const char *key)
+{
+    struct buf id = {0}, items = {0}, got = {0};
+    struct bytes zero = BYTES("\0\0\0\0\0\0\0\0");
+    txn_put_id(&id, internal_txn_id(c->member[node].node, 1u << 30));
+    locks_put_item(&items, LOCK_EXCLUSIVE, bytes_str(key));
+    struct bytes v[8] = {buf_bytes(&id), zero, zero, [7] = buf_bytes(&items)};
+    send_to_group_0(c, "synod|lock", (struct cmd_args){v, 8}, &got);
+    assert_int_equal(internal_txn_count(c->member[cluster_leader(c, 0)].node, 0), 2);
+    buf_deinit(&id), buf_deinit(&items), buf_deinit(&got);
+}
+
+TEST(a_leader_releases_the_locks_of_an_ended_transaction_but_not_those_of_an_idle_one)
+{
+    for (uint32_t coordinator = 0; coordinator < 3; coordinator++) {
+        struct cluster c;
+        cluster_init(&c, 3, 1, 3);
+        struct client *idle = client_open(&c, coordinator), *writer = client_open(&c, 1);
+        client_check(idle, "BEGIN TIMEOUT 60000", "+OK\r\n");
+        client_check(idle, "SET b 1", "+OK\r\n");
+        lock_late(&c, coordinator, "a");
+        uint64_t since = world_now(c.w);
+        client_check(writer, "SET a 1", "+OK\r\n");
+        assert_in_range((world_now(c.w) - since) / 1000000, 100, 1000);
+        cluster_run(&c, 20000);
+        client_check(idle, "COMMIT", "+OK\r\n");
+        cluster_deinit(&c);
+    }
+}

@@ -4,6 +4,7 @@
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
+#include "node/coordinator/coordinator.h"
 #include "node/core/feature.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
@@ -159,6 +160,7 @@ static void send_removed(struct node *n, struct io_conn *c, const struct wire_he
     wire_put_text(out, WIRE_REFUSE, text);
 }
 
+static struct peer *peer_alloc(struct node *n, uint16_t id);
 static struct peer *peer_new(struct node *n, uint16_t id);
 static void peer_free(struct peer *p);
 
@@ -404,6 +406,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         return true;
     case WIRE_LOAD:
         if (!load_report_on_frame(p, payload)) break;
+        return true;
+    case WIRE_TXN:
+        if (!txn_recover_on_frame(p, payload)) break;
         return true;
     case WIRE_CLOCK:
         if (!on_clock(n, payload)) break;
@@ -702,36 +707,9 @@ static void out_drained(void *ctx, struct io_conn *c)
 static const struct io_handler peer_out_handler = {
     .opened = out_opened, .data = out_data, .drained = out_drained, .closed = out_closed};
 
-/* Picks a random address from --seeds, --initial-cluster or --join, other than this node's own.
- * Returns false if there is none. */
-static bool pick_seed_address(struct node *n, char *out, size_t size)
-{
-    const char *list = n->config.initial_cluster ? n->config.initial_cluster : n->config.join;
-    if (!list) list = n->config.seeds.list;
-    uint32_t count = 0;
-    for (const char *at = list; at && *at; at += *at == ',') {
-        size_t length = strcspn(at, ",");
-        bool own = length == strlen(n->advertised.peer) && !memcmp(at, n->advertised.peer, length);
-        if (!own && length < size && io_random(n->io) % ++count == 0)
-            copy_text(out, size, bytes_of(at, length));
-        at += length;
-    }
-    return count > 0;
-}
-
-/* A node that reaches no peer may have been offline while all the others changed their addresses.
- * It therefore also tries the addresses from its command line. The node found there exchanges ids
- * and current addresses with it. */
-static void dial(struct peer *p)
+static void dial(struct peer *p, const char *address)
 {
     struct node *n = p->node;
-    char address[sizeof p->address];
-    bool isolated = true;
-    NODE_FOR_EACH (n, i)
-        if (node_peer(n, i) && (node_peer(n, i)->out_ready || node_peer(n, i)->in))
-            isolated = false;
-    if (!isolated || io_random(n->io) % 2 || !pick_seed_address(n, address, sizeof address))
-        copy_text(address, sizeof address, bytes_str(p->address));
     p->out = peer_tls_connect(n, address, &peer_out_handler, p, &p->auth);
     if (!p->out) {
         out_down(p);
@@ -741,6 +719,79 @@ static void dial(struct peer *p)
     p->dial_at = n->now + PEER_CONNECT_NS;
     peer_tls_put_receiver(n, p->out, p->id);
     if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
+}
+
+static void close_if_overdue(struct peer *p)
+{
+    bool extends = peer_is_in_handshake(p) && !MUTANT(handshake_timeout_short);
+    uint64_t deadline = p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
+    if (!p->out || p->out_ready || !node_due(p->node, deadline)) return;
+    io_conn_close(p->out, false);
+    out_down(p);
+}
+
+static bool may_dial(struct peer *p)
+{
+    /* HELLO must carry only durable information */
+    return !p->out && node_due(p->node, p->dial_at) && rollback_records_durable(p->node);
+}
+
+static bool is_known_address(const struct node *n, struct bytes address)
+{
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && bytes_equal(address, bytes_str(node_peer(n, i)->address)))
+            return true;
+    return bytes_equal(address, bytes_str(n->advertised.peer));
+}
+
+/* Picks a random address from --seeds, --initial-cluster or --join that neither this node nor a
+ * peer is known to have. Returns false if there is none. */
+static bool pick_seed_address(struct node *n, char *out, size_t size)
+{
+    const char *list = n->config.initial_cluster ? n->config.initial_cluster : n->config.join;
+    if (!list) list = n->config.seeds.list;
+    uint32_t count = 0;
+    for (const char *at = list; at && *at; at += *at == ',') {
+        struct bytes address = bytes_of(at, strcspn(at, ","));
+        if (!is_known_address(n, address) && address.size < size && io_random(n->io) % ++count == 0)
+            copy_text(out, size, address);
+        at += address.size;
+    }
+    return count > 0;
+}
+
+/* Returns a random peer if this node has peers but no connection to any. Otherwise returns NULL. */
+static struct peer *pick_peer_if_isolated(struct node *n)
+{
+    struct peer *picked = NULL;
+    uint32_t count = 0;
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && (node_peer(n, i)->out_ready || node_peer(n, i)->in)) return NULL;
+    NODE_FOR_EACH (n, i)
+        if (node_peer(n, i) && io_random(n->io) % ++count == 0) picked = node_peer(n, i);
+    return picked;
+}
+
+static const char *address_to_dial(const struct peer *p)
+{
+    const struct peer *other = MUTANT(dial_detours) ? pick_peer_if_isolated(p->node) : NULL;
+    return other ? other->address : p->address;
+}
+
+/* A node that reaches no peer may have been offline while all the others changed their addresses.
+ * It therefore also dials the addresses from its command line, and exchanges ids and current
+ * addresses with the node that it finds there. That takes a connection of its own, because a frozen
+ * process accepts a connection and holds it for seconds. The connection ends after HELLO, because
+ * its struct peer is not in the node's table. */
+static void discover_addresses(struct node *n)
+{
+    if (!n->transport.discovery) n->transport.discovery = peer_alloc(n, 0);
+    struct peer *d = n->transport.discovery;
+    close_if_overdue(d);
+    const struct peer *expected = d->out ? NULL : pick_peer_if_isolated(n);
+    if (!expected || !may_dial(d) || !pick_seed_address(n, d->address, sizeof d->address)) return;
+    d->id = expected->id;
+    dial(d, d->address);
 }
 
 /* ---- periodic work ---- */
@@ -839,12 +890,6 @@ static void peer_disconnect(struct peer *p)
     out_down(p);
 }
 
-static uint64_t connect_deadline(const struct peer *p)
-{
-    bool extends = peer_is_in_handshake(p) && !MUTANT(handshake_timeout_short);
-    return p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
-}
-
 /* The peer sends nothing until it has finished a handshake like this node's, and it may have to
  * start that handshake again. */
 static uint64_t silence_deadline(const struct peer *p)
@@ -898,18 +943,14 @@ void peers_tick(struct node *n)
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
-        if (p->out && !p->out_ready && node_due(n, connect_deadline(p))) {
-            io_conn_close(p->out, false);
-            out_down(p);
-        }
+        close_if_overdue(p);
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
         if (p->out_ready && (outdated || n->now > silence_deadline(p) || is_replaced_leader(p)))
             peer_disconnect(p);
-        bool may = !p->out && node_due(n, p->dial_at) &&
-                   rollback_records_durable(n); /* HELLO must carry only durable information */
-        if (p->address[0] && may && !is_address_reused(n, p)) dial(p);
+        if (may_dial(p) && p->address[0] && !is_address_reused(n, p)) dial(p, address_to_dial(p));
     }
+    discover_addresses(n);
     heartbeats_tick(n, state);
     if (state) send_states(n);
     if (n->now >= n->transport.state_at) n->transport.state_at = n->now + STATE_INTERVAL;
@@ -946,15 +987,20 @@ bool peers_changed(struct node *n)
 
 /* ---- peer lifecycle ---- */
 
-static void peer_release(struct peer *p)
+static void peer_dealloc(struct peer *p)
 {
     map_deinit(&p->watch.leads);
-    p->node->nodes.peer[node_position(p->id)] = NULL;
-    node_table_link(p->node);
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < sizeof of / sizeof *of; i++) buf_deinit(of[i]);
     chunker_reset(&p->out_chunker), chunker_reset(&p->in_chunker);
     mem_free(p);
+}
+
+static void peer_release(struct peer *p)
+{
+    p->node->nodes.peer[node_position(p->id)] = NULL;
+    node_table_link(p->node);
+    peer_dealloc(p);
 }
 
 static void peer_free(struct peer *p)
@@ -967,13 +1013,19 @@ static void peer_free(struct peer *p)
     peer_release(p);
 }
 
-static struct peer *peer_new(struct node *n, uint16_t id)
+static struct peer *peer_alloc(struct node *n, uint16_t id)
 {
     struct peer *p = mem_zalloc(sizeof *p);
     p->node = n;
     p->id = id;
     list_init(&p->forwarded);
     chunker_init(&p->out_chunker), chunker_init(&p->in_chunker);
+    return p;
+}
+
+static struct peer *peer_new(struct node *n, uint16_t id)
+{
+    struct peer *p = peer_alloc(n, id);
     ASSERT(!n->nodes.peer[node_position(id)]);
     n->nodes.peer[node_position(id)] = p;
     node_table_link(n);
@@ -1039,6 +1091,9 @@ void peers_start(struct node *n)
 
 void peers_free(struct node *n)
 {
+    struct peer *d = n->transport.discovery;
+    if (d && d->out) io_conn_close(d->out, false);
+    if (d) peer_dealloc(d);
     for (int i = 1; i <= NODE_POSITIONS; i++) {
         struct peer *p = n->nodes.peer[i];
         if (!p) continue;

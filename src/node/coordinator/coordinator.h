@@ -93,6 +93,8 @@ void txn_from_request(struct request *r);
  * started to commit, and are long-running or at least 100 ms old. They change no data. Returns the
  * number aborted. */
 uint32_t txn_kill_scripts(struct node *n);
+/* Returns true if this node coordinates the attempt `id`, and may still send requests for it. */
+bool txn_is_running(const struct node *n, struct txn_id id);
 /* Returns true if the request's transaction has not started yet, because it is queued on this node
  * behind other transactions that write the same keys (txn_queue.h). */
 bool txn_is_queued(const struct request *r);
@@ -142,6 +144,8 @@ void txn_list(struct node *n, struct reply *out);
  * Releases their locks, or, if a transaction is already prepared or decided in two-phase commit,
  * starts the recovery that finishes it. */
 void txn_recover_tick(struct group *g);
+/* Handles a WIRE_TXN frame. Returns false if it is malformed. */
+bool txn_recover_on_frame(struct peer *p, struct bytes payload);
 /* Returns true if transaction `o` is prepared (two-phase commit) in this group and may need
  * recovery, because its coordinator has failed or it began more than 3 s ago. */
 bool txn_is_in_doubt(struct group *g, const struct lock_owner *o);

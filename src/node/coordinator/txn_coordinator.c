@@ -52,6 +52,7 @@ static void transaction_free(struct transaction *t)
         buf_deinit(&p->search_items);
     }
     list_remove(&t->link);
+    (void)map_remove(&t->node->coordinator.txn_by_seq, t->id.seq);
     txn_batch_detach(t);
     txn_queue_leave(t);
     if (t->trace) txn_trace_end(t);
@@ -101,6 +102,7 @@ struct transaction *transaction_new(struct node *n, struct request *r)
     t->rows = remote_rows_new();
     t->seed = prng_u64(&n->random);
     list_push(&n->coordinator.txns, &t->link);
+    map_put(&n->coordinator.txn_by_seq, t->id.seq, t);
     return t;
 }
 
@@ -874,6 +876,12 @@ void txn_from_request(struct request *r)
     struct transaction *t = begin_with(r, traced);
     if (deadline < t->deadline && !MUTANT(returned_script_restarts_deadline))
         t->deadline = deadline;
+}
+
+bool txn_is_running(const struct node *n, struct txn_id id)
+{
+    const struct transaction *t = map_get(&n->coordinator.txn_by_seq, id.seq);
+    return t && txn_equal(t->id, id) && !t->over;
 }
 
 bool txn_is_queued(const struct request *r)

@@ -1,15 +1,25 @@
 /* Recovers transactions whose coordinator has failed or stalled. The leaders of the participating
  * groups query each other and then commit or abort (docs/internals/two-phase-commit.md).
  *
+ * Any message that releases a lock can be lost, and a LOCK can arrive after its FINISH. A leader
+ * therefore queries the coordinator of each idle lock owner, in a WIRE_TXN frame:
+ *
+ *   ended:1 | group:4 | the transaction's id:16
+ *
+ * The coordinator returns the frame with `ended` set if it no longer runs that attempt.
+ *
  * A group that was merged away is not queried. It was sealed first, and a seal requires that no
  * transaction is prepared or decided there. */
 #include "node/coordinator/coordinator.h"
 #include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
+#include "node/core/peer.h"
 #include "redis/internal/participant.h"
 
-#define LOST_AFTER (300 * MS) /* wait before recovery if the coordinator is lost */
+#define LOST_AFTER  (300 * MS) /* wait before recovery if the coordinator is lost */
+#define QUERY_EVERY (400 * MS) /* the coordinator of an idle owner is queried this often */
 /* for unprepared locks; exceeds the coordinator's own deadline */
 #define OPEN_TIMEOUT   (15000 * MS)
 #define IN_DOUBT_AFTER (3000 * MS) /* wait before recovery if the coordinator is alive */
@@ -252,13 +262,55 @@ static uint64_t in_doubt_after(const struct node *n)
     return IN_DOUBT_AFTER + node_txn_allowance(n);
 }
 
+static void send_frame(struct node *n, uint16_t to, bool ended, uint32_t group, struct txn_id id)
+{
+    struct buf *out = peer_out(n, to);
+    if (!out) return; /* the leader repeats its query */
+    size_t begun = wire_begin(out, WIRE_TXN);
+    buf_u8(out, ended);
+    buf_u32(out, group);
+    txn_put_id(out, id);
+    wire_end(out, begun);
+}
+
+bool txn_recover_on_frame(struct peer *p, struct bytes payload)
+{
+    struct node *n = p->node;
+    struct reader r = reader_of(payload);
+    struct txn_id id;
+    bool ended = reader_u8(&r);
+    uint32_t group = reader_u32(&r);
+    if (r.bad || !txn_get_id(reader_take(&r, reader_remaining(&r)), &id)) return false;
+    if (!ended) {
+        if (!txn_is_running(n, id)) send_frame(n, p->id, true, group, id);
+        return true;
+    }
+    struct group *g = group_find(n, group);
+    struct lock_owner *o = g && g->leading ? locks_find(&g->locks, id) : NULL;
+    if (o) o->has_ended = true;
+    return true;
+}
+
+static void query_coordinator(struct group *g, struct lock_owner *o)
+{
+    struct node *n = g->node;
+    if (o->is_local || o->has_ended || n->now < o->query_at || MUTANT(ended_txn_keeps_locks))
+        return;
+    o->query_at = n->now + QUERY_EVERY;
+    if (txn_node(o->id) == n->identity.node)
+        o->has_ended = !txn_is_running(n, o->id);
+    else
+        send_frame(n, txn_node(o->id), false, g->id, o->id);
+}
+
 static void owner_tick(struct group *g, struct lock_owner *o)
 {
     struct node *n = g->node;
     uint64_t age = n->now - o->at;
     if (!group_due(g, o->at + LOST_AFTER + 2 * paxos_quorum_rtt(g->px, n->now))) return;
     group_schedule_tick(g, n->now + 5 * TICK);
-    bool lost = txn_coordinator_is_lost(n, o->id);
+    query_coordinator(g, o);
+    bool lost = o->has_ended || txn_coordinator_is_lost(n, o->id);
     switch (o->state) {
     case LOCK_OPEN:
         if (!lost && age < OPEN_TIMEOUT + node_fetch_allowance(n)) break;

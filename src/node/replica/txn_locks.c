@@ -156,6 +156,7 @@ bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct
     struct lock_request request = {id, age, items, .acquires = true};
     if (!lock_order_admits_locks(g, &request, claim)) return false;
     if (locks_take(&g->locks, id, age, items, g->node->now) == LOCKS_WAIT) return false;
+    locks_find(&g->locks, id)->is_local = true;
     lock_order_granted(claim);
     return true;
 }

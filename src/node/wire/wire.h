@@ -43,17 +43,16 @@ enum wire_type {
     WIRE_JOB,      /* a job_msg (node/features/jobs/jobs.h) */
     WIRE_CHUNK,    /* part of a large frame: position and bytes (node/wire/chunking.h) */
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
-    WIRE_PUBSUB, /* subscriptions and messages (frontend/pubsub/pubsub_bus.c); since cluster version
-                    1 */
-    WIRE_LOAD,   /* the sender's load and data size (ring/layout.h) */
-    WIRE_CLIENTS, /* about client connections (frontend/client_bus.c) */
-    WIRE_USAGE,  /* live bytes and used keys (features/eviction/data_limit.c); since cluster version
-                    4 */
-    WIRE_PROBE,  /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
-    WIRE_SEED,   /* reply to PROBE */
-    WIRE_CLOCK,  /* commit_ts:8, the sender's commit clock (core/peer.c) */
-    WIRE_BACKUP, /* a message of node/features/backup/message.h */
-    WIRE_ROLE,   /* a report of node/features/standby/promotion.h */
+    WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub/pubsub_bus.c) */
+    WIRE_LOAD,     /* the sender's load and data size (ring/layout.h) */
+    WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c) */
+    WIRE_USAGE,    /* live bytes and used keys (features/eviction/data_limit.c) */
+    WIRE_PROBE,    /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
+    WIRE_SEED,     /* reply to PROBE */
+    WIRE_CLOCK,    /* commit_ts:8, the sender's commit clock (core/peer.c) */
+    WIRE_BACKUP,   /* a message of node/features/backup/message.h */
+    WIRE_ROLE,     /* a report of node/features/standby/promotion.h */
+    WIRE_TXN,      /* whether a transaction has ended (coordinator/txn_recover.c) */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

@@ -5,6 +5,7 @@
 #include "node/groups/groups.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
+#include "sim/checkers/promptness.h"
 #include "sim/standby.h"
 #include "sim/workloads/client.h"
 
@@ -30,6 +31,7 @@ struct progress {
     struct sim *s;
     struct client_pool pool;
     struct probe probe[PROBE_KINDS];
+    struct promptness promptness;
     uint64_t keys_used;
     uint64_t faultless_at; /* the last time at which no fault was active */
 };
@@ -161,6 +163,7 @@ static void sample(void *ctx)
             m->fetch_allowance_ns = node_fetch_allowance(m->node);
     }
     check_readiness(s);
+    promptness_sample(&p->promptness, s);
     if (!majority_sees_fault(s)) p->faultless_at = world_now(s->w);
     for (enum probe_kind kind = 0; kind < p->pool.count; kind++) {
         if (p->probe[kind].active)
