@@ -139,6 +139,9 @@ struct sim_options {
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \
     X(colocation)                                                                                  \
+    /* runs in which the general workload sends FLUSHALL beside a feature */ \
+    X(flushall_with_backup) X(flushall_with_snapshots) X(flushall_with_jobs) \
+    X(flushall_with_eviction) \
     /* rolling upgrades that raised the cluster version */                                         \
     X(upgrades)                                                                                    \
     /* starts of nodes with encryption; restarts that turned it on, or changed the master key */   \

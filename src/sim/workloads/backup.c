@@ -11,6 +11,7 @@
 #include "sim/standby.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
+#include "sim/workloads/general.h"
 
 #include <inttypes.h>
 
@@ -159,7 +160,7 @@ static void check_pair(struct sim *s, const struct counter_pair *p, struct engin
                  "restore point %" PRId64 " has half a transaction: %s is %" PRId64
                  " and %s is %" PRId64,
                  point_ms, p->key[0], first, p->key[1], second);
-    if (first < acked || first > sent)
+    if ((first < acked && !general_flushes_all(s->general)) || first > sent)
         sim_fail(s, SIM_BACKUP,
                  "restore point %" PRId64 " has %" PRId64 " increments of %s, but %" PRId64
                  " were acknowledged and %" PRId64 " were sent before it",

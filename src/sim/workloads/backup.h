@@ -6,7 +6,7 @@
  *
  * W1. A client's counters are equal at every restore point.
  * W2. A restore point includes the transactions that were acknowledged before it, and none that was
- *     sent after it, up to the largest error of any node's clock.
+ *     sent after it, up to the largest error of any node's clock. FLUSHALL may reset the counters.
  * W3. The archive has no gap, unless the log limit is small, a disk has lost data, a nearly full
  *     disk needed the log's space (docs/internals/backup.md), or a node has exited while it was
  *     removing a replica that was moved or merged away. A loss of data or of a replica's log

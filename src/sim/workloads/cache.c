@@ -4,6 +4,7 @@
 #include "sim/checkers/serial_history.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
+#include "sim/workloads/general.h"
 
 #include <stdlib.h>
 
@@ -140,7 +141,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     case SENT_INFO: on_info(w, c, raw); break;
     case SENT_KEPT_WRITE: w->written[key] = true; break;
     case SENT_KEPT_READ:
-        if (reply_parse(raw).number != 1)
+        if (reply_parse(raw).number != 1 && !general_flushes_all(w->pool.s->general))
             sim_fail(w->pool.s, SIM_ATOMICITY, "database %u (%s) has lost the key kept:%u",
                      w->pool.db, w->policy, key);
         break;

@@ -6,7 +6,8 @@
  * The checks, which report SIM_ATOMICITY unless noted:
  * - A leader evicts only a key whose database has a policy, that has an expiry if the policy is
  *   volatile-*, and that no transaction has locked. This check runs in every seed.
- * - A client always finds a key that it has written and that is not eligible for eviction.
+ * - A client always finds a key that it has written and that is not eligible for eviction,
+ *   unless the run has FLUSHALL.
  * - After the faults and the writes have ended, the first database returns to its limit
  *   (SIM_LIVENESS).
  *

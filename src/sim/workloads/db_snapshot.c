@@ -3,6 +3,7 @@
 #include "sim/workloads/bank.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
+#include "sim/workloads/general.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -121,6 +122,7 @@ static bool next_request(void *ctx, struct sim_client *c)
 {
     struct snapshot_workload *k = ctx;
     if (k->quiet) return false;
+    if (c->id && general_flushes_all(k->pool.s->general)) return false; /* it would reset a chain */
     if (c->id == 0)
         put_snapshot_request(k, c);
     else

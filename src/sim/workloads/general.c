@@ -454,11 +454,20 @@ static const struct client_ops ops_table = {
     "general client",        'G', next_request, on_result, accepts_error, .on_send = on_send,
     SIM_INDEX_READS(general)};
 
-/* FLUSHALL deletes the keys of the other workloads too. Only the registers can do without them. */
+/* FLUSHALL deletes the keys of the other workloads too. Those of the optional features allow for
+ * that (general_flushes_all), except the migration, which must be the only writer. */
 static bool may_flush_all(const struct sim *s)
 {
-    return sim_omits_workloads(s) && !s->follow && !s->snapshots && !s->caches && !s->jobs &&
-           !s->backup;
+    return sim_omits_workloads(s) && !s->follow;
+}
+
+static void count_flush_all(struct sim *s)
+{
+    struct sim_cover *cover = &s->result->cover;
+    cover->flushall_with_backup = s->backup != NULL;
+    cover->flushall_with_snapshots = s->snapshots != NULL;
+    cover->flushall_with_jobs = s->jobs != NULL;
+    cover->flushall_with_eviction = s->caches != NULL;
 }
 
 bool general_flushes_all(const struct general *w)
@@ -482,6 +491,7 @@ struct general *general_new(struct sim *s)
     if (w->focus == FOCUS_EXPIRY) w->begins += 30;
     if (w->focus == FOCUS_PIPELINES) w->pipelines += 30, w->multis /= 4;
     w->flushes_all = w->focus == FOCUS_KEYSPACE && may_flush_all(s);
+    if (w->flushes_all) count_flush_all(s);
     if (s->caches) w->policy = policies[draw(w, 0, 2)];
     grammar_init(&w->grammar, (struct bytes){0}, is_data_command);
     if (sim_has(s, SIM_WITH_SEARCH)) w->documents = draw(w, 70, 95), w->multis += 10;

@@ -1,5 +1,6 @@
 /* Checks the replies that a job client receives and chooses its next request. */
 #include "sim/workloads/jobs_internal.h"
+#include "sim/workloads/general.h"
 
 static bool text_is(struct bytes t, const char *word)
 {
@@ -299,6 +300,8 @@ static bool take_keys(struct job_workload *k, struct job_client *w, struct bytes
     struct bytes *item = mem_alloc((e->expected.count + 1) * sizeof *item);
     bool good = reply_items(raw, item, e->expected.count), done = e->state == TRACKED_DONE;
     char why[200];
+    if (good && e->expected.count && general_flushes_all(k->pool.s->general))
+        done &= reply_parse(item[0]).type != REPLY_TYPE_NIL; /* a flush removes all of them */
     for (uint32_t i = 0; good && i < e->expected.count; i++) {
         const struct jobs_row *row = &e->expected.row[i];
         struct parsed_reply v = reply_parse(item[i]);

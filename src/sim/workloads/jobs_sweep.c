@@ -1,6 +1,7 @@
 /* The final cleanup of the job workload. It cancels the running jobs and forgets all jobs.
  * Afterwards nothing may remain except the output keys of jobs that succeeded. */
 #include "sim/workloads/jobs_internal.h"
+#include "sim/workloads/general.h"
 #include "node/features/jobs/jobs.h"
 
 #define TTL_JOBS (600 * 1000) /* in ms; a snapshot with a longer TTL was created by a job */
@@ -154,7 +155,8 @@ static bool take_published(struct job_workload *k, struct bytes raw)
     for (uint32_t i = 0; i < k->outputs; i++) {
         const struct job_output_keys *b = &k->output[i];
         bool all = b->found == b->rows.count;
-        if (!b->known || all || (!b->must_exist && !b->found)) continue;
+        bool must_exist = b->must_exist && !general_flushes_all(k->pool.s->general);
+        if (!b->known || all || (!must_exist && !b->found)) continue;
         snprintf(why, sizeof why, "only %u of %u output keys exist", b->found, b->rows.count);
         job_workload_fail(k, b->prefix, why);
     }
