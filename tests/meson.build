@@ -1,5 +1,8 @@
 # cmocka 2 deprecates some macros for which cmocka 1 has no replacement.
-cmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: '-Wno-deprecated-declarations')
+cmocka_args = ['-Wno-deprecated-declarations']
+# The tests' own code takes longer to optimize than to run.
+cmocka_args += get_option('buildtype') == 'release' ? ['-O1', '-g1'] : []
+cmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: cmocka_args)
 test_inc = include_directories('.')
 
 subdir('base')

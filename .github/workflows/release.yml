@@ -37,10 +37,10 @@ jobs:
         run: test "v$(build/synod version | cut -d' ' -f2)" = "$GITHUB_REF_NAME"
       - name: Test the tarball on Debian 12 and 13
         if: matrix.debian == 12
-        run: make dist-test
+        run: make test SUITE=dist
       - name: Build and test the arm64 tarball
         if: matrix.debian == 12
-        run: make arm64-test
+        run: make test SUITE=arm64
       - uses: actions/upload-artifact@v4
         if: matrix.debian == 12
         with:

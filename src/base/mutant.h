@@ -1,4 +1,4 @@
-/* Mutants: planted bugs that verify that the tests can detect bugs (`make canary`).
+/* Mutants: planted bugs that verify that the tests can detect bugs (`make test SUITE=canary`).
  *
  * MUTANT(name) wraps a single decision, as in `if (MUTANT(skip_sync_wait) || rule)`. In normal
  * builds it is the constant 0 and costs nothing. In builds with SYNOD_MUTANTS it is true if the

@@ -23,7 +23,7 @@ paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', include_
 paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep, cmocka])
 
-# Exhaustive at the bounds of docs/internals/paxos.md. Only `make test-full` runs the suite
+# Exhaustive at the bounds of docs/internals/paxos.md. Only `make test SUITE=full` runs the suite
 # explorer-full.
 test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer-full', timeout: 900)
 test('paxos explorer crash', paxos_explorer, args: ['--dups', '0', '--fetches', '0'], suite: 'explorer', timeout: 300)

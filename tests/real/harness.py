@@ -31,7 +31,7 @@ if IO_THREADS := os.environ.pop("SYNOD_TEST_IO_THREADS", None):
     os.environ.update(SYNOD_IO_THREADS=IO_THREADS, SYNOD_FAULT="move-one-in=64")
 
 SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/verify
-FULL = bool(os.environ.get("SYNOD_TEST_FULL"))  # set by `make test-full`
+FULL = bool(os.environ.get("SYNOD_TEST_FULL"))  # set by `make test SUITE=full`
 SKIPPED = 77
 BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU
 BACKENDS = ("uring", "epoll")
@@ -682,13 +682,14 @@ class Load(ThreadGroup):
 SCENARIOS = []
 
 
-def scenario(limit=60, backends=BACKENDS, needs_server=True, heavy=False):
+def scenario(limit=60, backends=BACKENDS, needs_server=True, slow=False, heavy=False):
     """Registers a scenario. `limit` is the time in seconds after which it counts as hung, or None.
-    A scenario that needs no server runs only once. A `heavy` one runs only in `make test-full`, with
-    --long, or if --only selects it.
+    A scenario that needs no server runs only once. `make test` leaves out the `slow` ones, which take
+    over 10 s or check response times and which `make verify` runs, and the `heavy` ones. Both kinds
+    run in `make test SUITE=full`, with --long, or if --only selects them.
     """
     def register(fn):
-        SCENARIOS.append((fn, limit, backends if needs_server else ("",), heavy))
+        SCENARIOS.append((fn, limit, backends if needs_server else ("",), "heavy" if heavy else "slow" if slow else ""))
         return fn
     return register
 
@@ -793,8 +794,8 @@ def options_parse(description):
     parser.add_argument("--one-backend", action="store_true", help="run each scenario on one backend, chosen by its name and the seed, "
                         "unless SYNOD_TEST_FULL is set")
     parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
-    parser.add_argument("--at-once", action="store_true", help="run both backends in parallel")
-    parser.add_argument("--long", action="store_true", help="run the longer variants, for make soak")
+    parser.add_argument("--slow", action="store_true", help="run only the slow scenarios")
+    parser.add_argument("--long", action="store_true", help="run the longer variants")
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
     parser.add_argument("--only", help="run only the scenarios whose name contains this text")
     parser.add_argument("--keep", action="store_true", help="keep the directories of failed scenarios")
@@ -854,25 +855,6 @@ def where(error):
     return "".join(f"      {os.path.basename(f.filename)}:{f.lineno} {f.line}\n" for f in frames[-3:])
 
 
-def run_in_parallel(backends):
-    """Runs one process per backend in parallel. This is for tests that mostly wait but must not
-    share the machine with other tests.
-    """
-    runs = []
-    for io in backends:
-        output = tempfile.TemporaryFile("w+", errors="replace")
-        runs.append((output, subprocess.Popen([sys.executable, *sys.argv, "--io", io], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
-                                              preexec_fn=die_with_parent)))
-    results = set()
-    for output, process in runs:
-        results.add(process.wait())
-        output.seek(0)
-        print(output.read(), end="", flush=True)
-    if results == {SKIPPED}:
-        return SKIPPED
-    return 0 if results <= {0, SKIPPED} else 1
-
-
 def backend_for(name, seed):
     """Returns one backend for a scenario. The choice varies between scenarios and between seeds."""
     return BACKENDS[hashlib.sha256(f"{name} {seed}".encode()).digest()[0] % len(BACKENDS)]
@@ -882,24 +864,24 @@ def main(description=None):
     options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
     signal.signal(signal.SIGALRM, on_timeout)
     backends = BACKENDS if options.io == "both" else (options.io,)
-    if options.at_once and options.io == "both":
-        return run_in_parallel(backends)
+    if options.slow and not any(tier == "slow" for *_, tier in SCENARIOS):
+        return SKIPPED
     forbidden = None
     if "uring" in backends or options.one_backend:
         good, output = uring_works(options.synod)
         forbidden = None if good else output
     one_backend = options.one_backend and not forbidden and not FULL
     results = []
-    for fn, limit, supported, heavy in SCENARIOS:
-        if options.only and options.only not in fn.__name__:
+    for fn, limit, supported, tier in SCENARIOS:
+        if options.only and options.only not in fn.__name__ or options.slow and tier != "slow":
             continue
-        if heavy and not (FULL or options.long or options.only):
-            print(f"skip {fn.__name__}: make test-full runs it", flush=True)
+        if tier and not (FULL or options.long or options.only or options.slow):
+            print(f"skip {fn.__name__}: make {'verify' if tier == 'slow' else 'test SUITE=full'} runs it", flush=True)
             continue
         if one_backend and len(supported) > 1:
             supported = (backend_for(fn.__name__, options.seed),)
         for io in supported:
-            if io in BACKENDS and io not in backends or not io and options.at_once and options.io != BACKENDS[0]:
+            if io in BACKENDS and io not in backends:
                 continue
             if io == "uring" and forbidden:
                 print(f"skip {fn.__name__} (uring): io_uring does not work here: {forbidden}")

@@ -124,23 +124,25 @@ if is_variable('synod')
     hiredis_client = executable('hiredis-client', '../clients/hiredis_client.c', dependencies: [hiredis])
     real_tests += {'clients': real_tests['clients'] + ['--hiredis', hiredis_client]}
   endif
-  # The tests mostly wait, so several run in parallel. Those in `alone` check response times that a
-  # busy machine may miss.
+  # The tests mostly wait, so several run in parallel. The slow scenarios of those in `alone` check
+  # response times that a busy machine may miss.
   alone = ['faults', 'memory', 'partitions']
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # started first
-  # These run on both I/O backends. The others do so only in `make test-full`.
-  both_backends = ['cluster', 'tls', 'faults']
+  # These run on both I/O backends. The others do so only in `make test SUITE=full`.
+  both_backends = ['cluster', 'tls']
   foreach name, more : real_tests
     backends = name in both_backends or '--io' in more ? [] : ['--one-backend']
-    test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700, is_parallel: name not in alone,
-      priority: (name in longest).to_int() - (name in alone).to_int(), args: [files(name + '.py'), synod, more, backends, name in alone ? ['--at-once'] : []])
-    # The long variant, for `tools/run-tests build slow`.
-    test('long-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 3600, is_parallel: false,
+    test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700,
+      priority: (name in longest).to_int(), args: [files(name + '.py'), synod, more, backends])
+    test('slow-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 2700, is_parallel: name not in alone,
+      args: [files(name + '.py'), synod, more, backends, '--slow'])
+    # The long variant, for `tools/run-tests build long`.
+    test('long-' + name.replace('_', '-'), python3, suite: 'long', timeout: 3600, is_parallel: false,
       args: [files(name + '.py'), synod, more, '--long'])
   endforeach
 
-  # The tests above fix their number of groups. `make test-default-layout` repeats these on the
+  # The tests above fix their number of groups. `make test SUITE=default-layout` repeats these on the
   # default layout, which has one group. A text selects scenarios by name.
   default_layout = {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '', 'dumps': '', 'jobs': '', 'job_cli': '',
     'jobs_hostile': '', 'tls': 'large_values', 'transactions': 'large_and_expired', 'memory': 'a_node_stays'}

@@ -8,7 +8,7 @@ constant, so every resource must level off. Clients connect and vanish, and node
 restarted, because a restart would hide a leak. Encryption, backup, a change feed, a search index and eviction are on throughout.
 
 The run fails if memory, disk space, open files, CPU per operation or latency trend upward, if an acknowledged write is lost, or if one of
-those features fails its check. Without --minutes only the trend detector is tested, which is what `make test` does; `make soak-real` runs the soak."""
+those features fails its check. Without --minutes only the trend detector is tested, which is what `make test` does; `make test SUITE=soak-real` runs the soak."""
 import itertools
 import math
 import os
@@ -416,7 +416,7 @@ def report(samples):
 @scenario(limit=None, backends=("auto",))
 def resources_level_off_under_a_constant_amount_of_live_data(env):
     if not env.options.minutes:
-        raise Skip("make soak-real runs it")
+        raise Skip("make test SUITE=soak-real runs it")
     key, target = os.path.join(env.dir, "master.key"), os.path.join(env.dir, "backup")
     cluster = start_cluster(env, key, target)
     workload = Workload(cluster.nodes)

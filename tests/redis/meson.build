@@ -19,7 +19,7 @@ test('redis_differential', find_program('python3'), args: [files('differential.p
 test('redis_options', find_program('python3'), args: [files('options.py'), redis_drive], suite: 'unit', timeout: 300)
 # Every command against every type and encoding, in each key position.
 test('redis_matrix', find_program('python3'), args: [files('matrix.py'), redis_drive], suite: 'unit', timeout: 300)
-# COMMAND against Redis 8.8 and Valkey 9.1. Skipped unless `make compat` has installed them.
+# COMMAND against Redis 8.8 and Valkey 9.1. Skipped unless `make test SUITE=compat` has installed them.
 test('redis_command_info', find_program('python3'), args: [files('command_info.py'), redis_drive], suite: 'unit')
 
 # Prints docs/reference/commands.md; with its path as argument, checks that it is up to date.

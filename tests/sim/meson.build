@@ -1,7 +1,7 @@
 test('world', executable('test_world', 'test_world.c', include_directories: test_inc, dependencies: [sim_world_dep, cmocka]),
   suite: 'unit')
 
-# SIM_SEEDS sets the number of seeds (default 100). Some seeds run twice to check that the
+# SIM_SEEDS sets the number of seeds (default 25). Some seeds run twice to check that the
 # simulation is deterministic.
 test('sim', find_program('run-seeds'), args: [synod_sim], suite: 'sim', timeout: 1200, priority: 1)
 

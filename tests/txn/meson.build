@@ -3,7 +3,7 @@ txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'exp
   files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c', '../../src/shard/lock_table.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
-# Only `make test-full` runs the largest searches.
+# Only `make test SUITE=full` runs the largest searches.
 txn_largest = ['one', 'read and written', 'two interactive', 'search and transaction', 'search passes BEGIN',
   'search and commands with faults']
 

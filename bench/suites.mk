@@ -1,0 +1,31 @@
+# The suites of `make bench SUITE=name`, for the Makefile. Each is a target bench-NAME.
+
+# More options for bench/multi_key, such as --redis, --kvrocks and --earlier.
+MULTI_KEY ?=
+
+bench-default: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvrocks and etcd (needs micromamba)
+	tools/deps --test
+	bench/peers --synod $(SYNOD)
+	bench/scale --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
+	bench/run --synod $(SYNOD)
+	bench/ring --synod $(SYNOD)
+	bench/jobs --synod $(SYNOD)
+	bench/one_group --synod $(SYNOD)
+	bench/pipeline_order --synod $(SYNOD)
+	bench/search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
+	bench/multi_key --synod $(SYNOD) --node-modules $(BUILD)/tests/real/apps $(MULTI_KEY)
+
+bench-small: program ## Check the disk and memory of --profile small with 1 GB of data and under overload
+	bench/small.py $(SYNOD) --value-bytes 1000
+	bench/small.py $(SYNOD) --value-bytes 100
+	bench/small_overload.py $(SYNOD)
+
+bench-backup: program ## Measure the cost of backup and encryption, and the speed of a restore
+	bench/backup --synod $(SYNOD)
+
+bench-migrate: program ## Measure the first copy of a live migration, and its lag under load
+	tools/deps --test
+	bench/migrate --synod $(SYNOD)
+
+bench-spark: program $(BUILD)/spark ## Compare the CPU time of a job with PySpark (needs micromamba)
+	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/spark --synod $(SYNOD)

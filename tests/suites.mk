@@ -1,0 +1,139 @@
+# The suites of `make test SUITE=name`, for the Makefile. Each is a target test-NAME.
+
+SEEDS        ?= 5000
+SOAK_HOURS   ?= 8
+SOAK_MINUTES ?= 60
+FUZZ_SECONDS ?= 60
+
+test-default: all ## Run the tests that every change must pass (the default)
+	@tools/run-tests $(BUILD)
+
+test-quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
+	@tools/run-tests --quick $(BUILD)
+
+test-slow: all ## Run the slow scenarios with real processes, as `make verify` does
+	@tools/run-tests $(BUILD) slow
+
+test-full: all ## Also run the largest explorations, more seeds, heavy scenarios and both I/O backends
+	@tools/run-tests --full $(BUILD)
+
+test-default-layout: all ## Run the client, application, large-value and job tests with one group
+	@tools/run-tests $(BUILD) default-layout
+
+HOST_TESTS = $(patsubst tests/host/test_%.c,tests/host/test_host_%,$(wildcard tests/host/test_*.c))
+test-threads: all ## Run the host tests under ThreadSanitizer, and the real-process tests, with I/O threads
+	@$(MAKE) --no-print-directory VARIANT=tsan $(BUILD_tsan)/build.ninja
+	ninja -C $(BUILD_tsan) $(HOST_TESTS)
+	set -e; for test in $(HOST_TESTS); do SYNOD_TEST_IO_THREADS=4 $(BUILD_tsan)/$$test; done
+	SYNOD_TEST_IO_THREADS=4 tools/run-tests $(BUILD) real
+
+test-sim: simulator ## Run SEEDS simulator seeds (default: 5000)
+	$(BUILD)/synod-sim --seeds $(SEEDS)
+
+test-soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
+	$(BUILD)/synod-sim --soak-hours $(SOAK_HOURS)
+
+test-soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
+	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
+
+test-canary: deps ## Check that the tests detect each deliberately planted bug
+	tools/canary
+
+test-fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
+	tools/fuzz $(FUZZ_SECONDS)
+
+test-compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 and Valkey 9.1
+	@ninja -C $(BUILD) synod tests/redis/redis_drive
+	@tools/compat $(BUILD)
+
+test-apps: program ## Test libraries such as Sidekiq, BullMQ and LangGraph during a failover
+	@tools/deps --apps
+	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
+	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
+	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
+	/usr/bin/python3 tests/real/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
+
+test-console: program ## Test the web console in Chromium
+	@tools/deps --console
+	mkdir -p $(BUILD)/tests/console
+	cp tests/console/* $(BUILD)/tests/console
+	npm ci --prefix $(BUILD)/tests/console --no-audit --no-fund --ignore-scripts
+	node $(BUILD)/tests/console/browser.js $(SYNOD)
+
+test-helm: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs root and micromamba)
+	@tools/deps --helm
+	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" tests/real/helm.py $(SYNOD) --io epoll
+
+$(BUILD)/kubernetes: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
+	    kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
+
+BACKUP_TEST = PATH="$$PATH:$(CURDIR)/$(BUILD)/s3-servers/bin" /usr/bin/python3
+test-backup: program $(BUILD)/s3-servers ## Test backups against MinIO and SeaweedFS (needs micromamba)
+	@ninja -C $(BUILD) tests/backup/test_object_store tests/backup/object_drive
+	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
+	$(BACKUP_TEST) tests/real/encryption.py $(SYNOD) --long --only backups
+	$(BACKUP_TEST) tests/real/backup_cli.py $(SYNOD) --long --io epoll
+	$(BACKUP_TEST) tests/real/partial_restore.py $(SYNOD) --long
+	$(BACKUP_TEST) tests/real/standby.py $(SYNOD) --only minio
+	$(BACKUP_TEST) tests/real/restore_long.py $(SYNOD) --long --io epoll
+
+$(BUILD)/s3-servers: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
+	    minio-server=2025.01.20.14.49.07 seaweedfs=4.18
+
+test-feed: program simulator ## Test change feeds in the simulator, and on real processes that fail
+	$(BUILD)/synod-sim --mode feed --seeds 200 --require 'feed_*'
+	/usr/bin/python3 tests/real/feeds.py $(SYNOD) --long
+	/usr/bin/python3 tests/real/feed_tools.py $(SYNOD) --io epoll
+	/usr/bin/python3 tests/real/feed_commands.py $(SYNOD) --io epoll
+
+# Runs each tests/real/migrate*.py, also after one of them has failed.
+test-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 and Kvrocks (needs micromamba)
+	@tools/deps --apps
+	set -e; SYNOD_REFERENCES=$$(tools/references); export SYNOD_REFERENCES; status=0; \
+	SYNOD_KVROCKS=$$(tools/references --kvrocks); export SYNOD_KVROCKS; \
+	for test in tests/real/migrate*.py; do \
+	    /usr/bin/python3 $$test $(SYNOD) --long --io epoll \
+	        --node-modules $(BUILD)/tests/real/apps || status=1; \
+	done; exit $$status
+
+SPARK = $(abspath $(BUILD))/spark
+# pip builds inside the folder that it installs, so it gets a copy.
+test-spark: program $(BUILD)/spark ## Test the Python package with PySpark (needs micromamba)
+	rm -rf $(SPARK)/package && cp -r python $(SPARK)/package
+	$(SPARK)/bin/pip install -q --root-user-action ignore --no-index --no-deps \
+	    --no-build-isolation --force-reinstall $(SPARK)/package
+	$(SPARK)/bin/python tests/real/python_package.py $(SYNOD) --io epoll
+	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python tests/real/spark_source.py $(SYNOD) --io epoll
+
+$(BUILD)/spark: | $(BUILD)/build.ninja
+	micromamba create -y -q -p $(SPARK) -c conda-forge \
+	    python=3.12 pyspark=4.1.2 openjdk=21 redis-py=7.4.0 dask-core pip setuptools
+
+test-upgrade: program ## Test a rolling upgrade, from the program BEFORE if it is set
+	tests/real/upgrade.py $(SYNOD) --long $(if $(BEFORE),--before $(BEFORE))
+
+test-deb: deb ## Install the Debian package in three containers and test it (needs root)
+	@tools/deps --deb-test
+	tests/real/package.sh $(BUILD)/synod.deb
+
+DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
+test-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (needs root)
+	@tools/deps --dist-test
+	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
+
+test-container: dist $(BUILD)/debian/bookworm ## Build the image and run the Compose file (needs root)
+	@tools/deps --container-test
+	tests/real/container.py $(BUILD)/dist $(BUILD)/debian/bookworm
+
+$(DEBIAN_ROOTS):
+	@tools/deps --dist-test
+	@tools/debian-root $@
+
+test-arm64: program dist-arm64 $(ARM64)/machine ## Run the arm64 tarball in QEMU beside x86-64 nodes (needs root)
+	@tools/deps --arm64-test
+	tests/real/arm64.py $(SYNOD) --arm64 $(ARM64)
+
+$(ARM64)/machine:
+	tools/sysroot $@ linux-image-cloud-arm64 busybox-static libc6
