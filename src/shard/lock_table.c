@@ -491,13 +491,15 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
             bool reader = has_priority(k->owner, request);
             ASSERT(k->owner->state == LOCK_OPEN);
             readers += reader;
-            reader &&MUTANT(lock_reader_not_aborted) ? release_all(l, k->owner)
-                                                     : locks_drop(l, k->owner);
+            if (reader && MUTANT(lock_reader_not_aborted))
+                release_all(l, k->owner);
+            else
+                locks_abort(l, k->owner, reader ? LOCK_LOSS_IDLE_READER : LOCK_LOSS_CONFLICT);
         }
     }
     for (struct lock_owner *o = l->first, *next; o && involves_many(l, use); o = next) {
         next = o->next;
-        if (group_conflict(o, use, request)) locks_drop(l, o);
+        if (group_conflict(o, use, request)) locks_abort(l, o, LOCK_LOSS_CONFLICT);
     }
     return readers;
 }
@@ -607,6 +609,35 @@ void locks_drop(struct lock_table *l, struct lock_owner *o)
     mem_free(o);
 }
 
+#define LOSSES_MAX 1024u
+/* Each leader term starts its tokens at a random number, and issues far fewer than this. */
+#define TERM_TOKENS_MAX (1ull << 48)
+
+struct lock_losses { /* a ring buffer */
+    uint64_t token[LOSSES_MAX];
+    uint8_t why[LOSSES_MAX];
+    uint32_t next;
+};
+
+void locks_abort(struct lock_table *l, struct lock_owner *o, enum lock_loss why)
+{
+    if (o->active_at && !MUTANT(abort_cause_forgotten)) {
+        if (!l->losses) l->losses = mem_zalloc(sizeof *l->losses);
+        uint32_t i = l->losses->next++ % LOSSES_MAX;
+        l->losses->token[i] = o->token;
+        l->losses->why[i] = (uint8_t)why;
+    }
+    locks_drop(l, o);
+}
+
+enum lock_loss locks_loss(const struct lock_table *l, uint64_t token)
+{
+    if (!token || l->tokens - token >= TERM_TOKENS_MAX) return LOCK_LOSS_OTHER_TERM;
+    for (uint32_t i = 0; l->losses && i < LOSSES_MAX; i++)
+        if (l->losses->token[i] == token) return l->losses->why[i];
+    return LOCK_LOSS_UNRECORDED;
+}
+
 static bool has_bypassed(const struct lock_owner *searcher, const struct lock_owner *writer)
 {
     return writer->bypassed && searcher->searches && searcher != writer &&
@@ -621,7 +652,7 @@ void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
         next = other->next;
         if (!has_bypassed(o, other) && !has_bypassed(other, o)) continue;
         ASSERT(!other->committing);
-        locks_drop(l, other);
+        locks_abort(l, other, LOCK_LOSS_SEARCH);
     }
 }
 
@@ -733,6 +764,7 @@ void locks_clear(struct lock_table *l)
     while (l->first) locks_drop(l, l->first);
     map_deinit(&l->ids);
     mem_free(l->bucket);
+    mem_free(l->losses);
     *l = (struct lock_table){.tokens = l->tokens};
 }
 

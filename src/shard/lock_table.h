@@ -102,6 +102,19 @@ struct lock_owner {
     struct lock_owner *hash_next;       /* The next owner whose id has the same hash. */
 };
 
+/* The reason why an open owner has lost its locks. */
+enum lock_loss {
+    LOCK_LOSS_OTHER_TERM, /* this table has not granted them in the current leader term */
+    LOCK_LOSS_UNRECORDED,
+    LOCK_LOSS_CONFLICT,
+    LOCK_LOSS_IDLE_READER,
+    LOCK_LOSS_SEARCH,
+    LOCK_LOSS_FLUSH,
+    LOCK_LOSS_SNAPSHOT,
+    LOCK_LOSS_RESHAPE,
+    LOCK_LOSS_SILENCE, /* the coordinator has stopped refreshing them */
+};
+
 struct lock_table {
     struct lock_owner *first, *last; /* The list of all owners. */
     struct map ids;                  /* Maps the hash of a transaction id to its owner. */
@@ -116,6 +129,7 @@ struct lock_table {
     uint32_t mask;
     uint64_t newest; /* The latest start time of any request so far. The caller may raise it. */
     uint64_t tokens; /* The last token issued. */
+    struct lock_losses *losses; /* Recent calls of locks_abort; NULL before the first. */
 };
 
 /* A zeroed struct lock_table is an empty table. */
@@ -230,6 +244,11 @@ void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
 void locks_release_prefixes(struct lock_table *l, struct lock_owner *o);
 /* Releases all locks of a transaction, removes it from the lock table and frees its entry `o`. */
 void locks_drop(struct lock_table *l, struct lock_owner *o);
+/* Like locks_drop, for an open owner whose coordinator has not asked for it. The table remembers
+ * the reason for the latest 1,024 interactive transactions, whose clients receive it. */
+void locks_abort(struct lock_table *l, struct lock_owner *o, enum lock_loss why);
+/* Returns why the table has no open owner with this token. */
+enum lock_loss locks_loss(const struct lock_table *l, uint64_t token);
 
 /* Returns true if a command outside any cross-group transaction must wait for a transaction's lock
  * before it reads (LOCK_SHARED) or writes (LOCK_EXCLUSIVE) the key. A read waits only for

@@ -19,6 +19,7 @@ foreach name : [
   'auth',
   'backup',
   'batch',
+  'begin_rule',
   'blocked',
   'chunking',
   'client_bus',

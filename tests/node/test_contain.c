@@ -53,6 +53,13 @@ static void rig_start(struct rig *r, const char *faulty, bool offload)
     cluster_run(&r->c, 5000); /* leaderships have stopped moving */
 }
 
+static void expect_aborted(struct client *k, int replies)
+{
+    struct buf reply = {0};
+    while (replies--) assert_true(bytes_starts_with(client_reply(k, &reply), "-TXNABORT "));
+    buf_deinit(&reply);
+}
+
 TEST(a_failed_command_aborts_its_request_and_changes_nothing)
 {
     static const char *const requests[][3] = {
@@ -65,8 +72,7 @@ TEST(a_failed_command_aborts_its_request_and_changes_nothing)
          OK QUEUED QUEUED INTERNAL},
         {"keys", "MULTI\r\nSET b 1\r\nKEYS *\r\nEXEC", OK QUEUED QUEUED INTERNAL},
         {"keys", "KEYS *", INTERNAL},
-        {"append", "BEGIN\r\nSET b 1\r\nAPPEND a x\r\nSET b 2\r\nCOMMIT",
-         OK OK INTERNAL INTERNAL INTERNAL},
+        {"append", "BEGIN\r\nSET b 1\r\nAPPEND a x\r\nSET b 2\r\nCOMMIT", OK OK INTERNAL},
         {"append", "EVAL \"redis.call('set','a',1) redis.pcall('append','a','x') return 1\" 1 a",
          INTERNAL},
         {"append",
@@ -84,6 +90,7 @@ TEST(a_failed_command_aborts_its_request_and_changes_nothing)
                 r.faulty = requests[i][0];
                 r.reported = "";
                 client_check(k, requests[i][1], requests[i][2]);
+                if (strstr(requests[i][1], "COMMIT")) expect_aborted(k, 2);
                 assert_string_equal(r.reported, r.faulty);
                 /* Nothing was written, no lock is left, and the script engine works. */
                 client_check(k, "DEL a b\r\nEVAL \"return 7\" 1 a", ":0\r\n:7\r\n");

@@ -427,10 +427,11 @@ TEST(the_last_of_many_keys_is_watched_too)
  * transaction. */
 TEST(flushdb_deletes_keys_and_keeps_tokens)
 {
-    static const char *const requests[][2] = {
-        {"IDEMPOTENT t INCR a", ":1\r\n"},
-        {"IDEMPOTENT t MSET a 1 b 1", "+OK\r\n"},
-        {"BEGIN\r\nSET a 1\r\nIDEMPOTENT t COMMIT", "+OK\r\n+OK\r\n+OK\r\n"}};
+    static const char *const requests[][3] = {{"IDEMPOTENT t INCR a", ":1\r\n", ":1\r\n"},
+                                              {"IDEMPOTENT t MSET a 1 b 1", "+OK\r\n", "+OK\r\n"},
+                                              {"BEGIN\r\nSET a 1\r\nIDEMPOTENT t COMMIT",
+                                               "+OK\r\n+OK\r\n+OK\r\n",
+                                               "+OK\r\n+OK\r\n+REPEATED\r\n"}};
     for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
         struct cluster c;
         cluster_init(&c, 3, 4, 3);
@@ -439,7 +440,7 @@ TEST(flushdb_deletes_keys_and_keeps_tokens)
         for (int restart = 0; restart < 2; restart++) {
             client_check(k, "MSET c 1 d 1\r\nFLUSHDB\r\nDBSIZE", "+OK\r\n+OK\r\n:0\r\n");
             client_check(k, "MULTI\r\nFLUSHDB\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n+OK\r\n");
-            client_check(k, requests[i][0], requests[i][1]);
+            client_check(k, requests[i][0], requests[i][2]);
             client_check(k, "DBSIZE", ":0\r\n");
             for (uint32_t n = 0; n < 3; n++) cluster_kill(&c, n);
             for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
@@ -447,7 +448,7 @@ TEST(flushdb_deletes_keys_and_keeps_tokens)
             k = client_open(&c, 0);
         }
         client_check(k, "FLUSHALL", "+OK\r\n");
-        client_check(k, requests[i][0], requests[i][1]);
+        client_check(k, requests[i][0], requests[i][2]);
         client_check(k, "EXISTS a", ":0\r\n");
         cluster_deinit(&c);
     }
@@ -477,7 +478,7 @@ TEST(a_commit_keeps_its_token_if_its_first_command_declares_no_key)
         client_check(k, "BEGIN", "+OK\r\n");
         client_check(k, "EVAL \"redis.call('INCR', 'a') return 0\" 0", ":0\r\n");
         client_check(k, rest[i], i ? "+OK\r\n" : "+PONG\r\n");
-        client_check(k, "IDEMPOTENT t COMMIT", "+OK\r\n");
+        client_check(k, "IDEMPOTENT t COMMIT", i ? "+REPEATED\r\n" : "+OK\r\n");
         client_check(k, "MGET a b c", "*3\r\n$1\r\n1\r\n$-1\r\n$-1\r\n");
     }
     cluster_deinit(&c);
@@ -490,7 +491,7 @@ TEST(a_commit_keeps_its_token_if_its_write_commands_changed_nothing)
     struct client *k = client_open(&c, 0);
     client_check(k, "BEGIN\r\nDEL a\r\nIDEMPOTENT t COMMIT", "+OK\r\n:0\r\n+OK\r\n");
     client_check(k, "SET a 1", "+OK\r\n");
-    client_check(k, "BEGIN\r\nDEL a\r\nIDEMPOTENT t COMMIT", "+OK\r\n:1\r\n+OK\r\n");
+    client_check(k, "BEGIN\r\nDEL a\r\nIDEMPOTENT t COMMIT", "+OK\r\n:1\r\n+REPEATED\r\n");
     client_check(k, "EXISTS a", ":1\r\n");
     cluster_deinit(&c);
 }
@@ -502,7 +503,8 @@ TEST(a_transaction_that_only_publishes_keeps_its_token)
     struct client *k = client_open(&c, 0), *listener = client_open(&c, 1);
     client_check(listener, "SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
     for (int i = 0; i < 2; i++) {
-        client_check(k, "BEGIN\r\nPUBLISH c 1\r\nIDEMPOTENT t COMMIT", "+OK\r\n:1\r\n+OK\r\n");
+        client_check(k, "BEGIN\r\nPUBLISH c 1\r\nIDEMPOTENT t COMMIT", "+OK\r\n:1\r\n");
+        client_expect(k, i ? "+REPEATED\r\n" : "+OK\r\n");
         client_check(k, "MULTI\r\nEXISTS a\r\nPUBLISH c 2\r\nIDEMPOTENT u EXEC",
                      "+OK\r\n" QUEUED QUEUED "*2\r\n:0\r\n:1\r\n");
     }

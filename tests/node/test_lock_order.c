@@ -427,7 +427,8 @@ TEST(a_begin_that_waits_for_a_stopped_group_is_aborted_with_the_reason)
     outage_begin(&c, &o);
     client_sendf(k, "SET %s 1", o.stopped);
     check_within(client_open(&c, o.survivor), line, OK, 1600);
-    expect_reply_with(k, "-TXNABORT a group of this transaction did not reply");
+    expect_reply_with(
+        k, "-TXNABORT the transaction was aborted because a group of its keys did not reply");
     cluster_deinit(&c);
 }
 

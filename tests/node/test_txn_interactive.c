@@ -102,10 +102,8 @@ TEST(misused_transaction_commands_get_specific_errors)
         {"BEGIN RETRY 1", "-ERR RETRY needs the number from a TXNABORT error of the last two "
                           "hours; omit RETRY to start a new transaction\r\n"},
         {"BEGIN READ ONLY TIMEOUT 500", "+OK\r\n"},
-        {"BEGIN", "-ERR BEGIN calls can not be nested: COMMIT or ROLLBACK first\r\n"},
         {"SET a 1",
          "-ERR 'set' is a write command, but the transaction was started with BEGIN READ ONLY\r\n"},
-        {"MULTI", "-ERR multi is not allowed between BEGIN and COMMIT\r\n"},
         {"WATCH a", "-ERR watch is not allowed between BEGIN and COMMIT\r\n"},
         {"FLUSHALL", "-ERR 'flushall' is not allowed inside a transaction, because it has no key; "
                      "send it outside the transaction\r\n"},
@@ -308,7 +306,7 @@ TEST(a_commit_with_a_token_is_executed_once)
                      "-ERR idempotent is not allowed between BEGIN and COMMIT\r\n");
         client_check(k, "IDEMPOTENT t INCR a",
                      "-ERR idempotent is not allowed between BEGIN and COMMIT\r\n");
-        client_check(k, "IDEMPOTENT t COMMIT", "+OK\r\n");
+        client_check(k, "IDEMPOTENT t COMMIT", n ? "+REPEATED\r\n" : "+OK\r\n");
         client_check(k, "MGET a b", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
         client_check(k, "IDEMPOTENT t INCR a",
                      "-ERR this IDEMPOTENT token was already used for a different request; nothing "

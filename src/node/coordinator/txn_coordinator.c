@@ -66,6 +66,7 @@ static void transaction_free(struct transaction *t)
         buf_deinit(&t->copy.staged);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX; i++) buf_deinit(&t->interactive.token_rows[i]);
+    buf_deinit(&t->interactive.cause);
     transaction_free_items(t);
     if (t->view) view_deinit(t->view);
     mem_free(t->view);
@@ -132,6 +133,7 @@ static uint8_t event_for_error(struct transaction *t, struct parsed_reply result
         lost || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_TRYAGAIN;
     if (lost || result.status == REPLY_STATUS_TXNLOST)
         txn_batch_report(t, (struct batch_event){lost ? BATCH_LOST_REPLY : BATCH_LOST_LOCKS});
+    txn_session_note_error(t, result);
     if (lost) return TXN_EV_LOST;
     if (!t->retryable) keep_error(t, result.bytes);
     return result.status == REPLY_STATUS_TRYAGAIN || result.status == REPLY_STATUS_CLUSTERDOWN
@@ -456,7 +458,7 @@ void transaction_reply(struct transaction *t)
 
 static void fail_with_error(struct transaction *t, const char *text)
 {
-    if (t->interactive.session) txn_session_aborted(t->interactive.session, text);
+    if (t->interactive.session) txn_session_aborted(t->interactive.session, bytes_str(text));
     if (!t->r) return;
     buf_clear(&t->reply);
     reply_error(&(struct reply){&t->reply, t->r->version}, text);
@@ -557,13 +559,7 @@ static void on_aborted(struct transaction *t)
     if (t->error.size)
         buf_append_bytes(&text, buf_bytes(&t->error));
     else if (t->view)
-        buf_printf(&text,
-                   "TXNABORT the transaction was aborted by a lock conflict, by a writer that "
-                   "needed keys which it had only read, by a leader change, by a snapshot, or by "
-                   "its timeout; "
-                   "nothing was changed; to keep its priority, start over with BEGIN RETRY %" PRIu64
-                   " and resend its commands",
-                   t->start);
+        txn_session_put_abort(t, &text);
     else
         buf_printf(&text, "%s", explain_timeout(t));
     buf_u8(&text, 0);
@@ -596,11 +592,8 @@ void txn_publish_turn(struct node *n)
 void transaction_reject(struct transaction *t)
 {
     if (txn_batch_dissolve(t)) return transaction_retry(t);
-    if (t->interactive.session) {
-        buf_append_bytes(&t->error, reply_parse(buf_bytes(&t->reply)).bytes);
-        buf_u8(&t->error, 0);
-        txn_session_aborted(t->interactive.session, (const char *)t->error.data);
-    }
+    if (t->interactive.session)
+        txn_session_aborted(t->interactive.session, reply_parse(buf_bytes(&t->reply)).bytes);
     t->r->failure.refused = true;
     transaction_reply(t);
     transaction_event(t, TXN_EV_REJECTED, 0);
@@ -617,6 +610,7 @@ void transaction_retry(struct transaction *t)
 {
     /* An interactive transaction cannot be retried, because its client has already seen replies. */
     if (t->view || t->node->now >= t->deadline) {
+        txn_session_note_cause(t, CAUSE_ROUTE);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
         return;
     }
@@ -789,6 +783,20 @@ static void begin_if_admitted(struct transaction *t)
         transaction_begin(t);
 }
 
+static void give_up_late(struct transaction *t)
+{
+    const char *wait = !t->r                             ? ""
+                       : lacks_leader(t)                 ? " while it waited for a leader"
+                       : t->machine.phase == TXN_LOCKING ? " while it waited for a lock"
+                                                         : "";
+    if (t->interactive.session && t->node->now > t->deadline)
+        txn_session_note_cause(t, "it exceeded its TIMEOUT of %" PRIu64 " ms%s",
+                               (uint64_t)((t->deadline - t->began_at) / MS), wait);
+    else
+        txn_session_note_cause(t, "one of its commands timed out after 10 s%s", wait);
+    transaction_event(t, TXN_EV_GIVE_UP, 0);
+}
+
 static void transaction_tick(struct timer *a)
 {
     struct transaction *t = LIST_OF(a, struct transaction, timer);
@@ -807,7 +815,7 @@ static void transaction_tick(struct timer *a)
             (t->eval.at_leader.group || txn_pipeline_admit(t)))
             begin_if_admitted(t);
     } else if (late && !t->over && (early || t->resend_at || t->machine.phase == TXN_VOTING)) {
-        transaction_event(t, TXN_EV_GIVE_UP, 0);
+        give_up_late(t);
     } else if (t->resend_at && n->now >= t->resend_at) {
         resend_pending(t);
     } else if (t->view) {
@@ -936,8 +944,7 @@ void txn_free_all(struct node *n)
         t->r = NULL;
         if (t->interactive.session)
             txn_session_aborted(t->interactive.session,
-                                "CLUSTERDOWN the node is shutting down, so the transaction was "
-                                "aborted; retry on another node");
+                                BYTES("CLUSTERDOWN the node is shutting down"));
         if (t->trace) txn_trace_drop(t);
         txn_queue_leave(t);
         transaction_free_if_over(t);

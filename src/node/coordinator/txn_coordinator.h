@@ -148,6 +148,7 @@ struct txn_copy {
 };
 
 #define TXN_TOKEN_ROWS_MAX 2
+#define CAUSE_ROUTE        "a group of its keys has a new leader, or was split or merged"
 
 /* The state that connects an interactive transaction (opened by BEGIN) to its client
  * (txn_interactive.c). */
@@ -158,6 +159,7 @@ struct txn_interactive {
     /* the current command is waiting for the client's earlier commands to finish */
     bool command_waiting;
     uint64_t wait_until, keepalive_at;
+    struct buf cause; /* the latest reason to abort it (txn_session_note_cause); empty: none */
     /* A command has been answered, so all later ones run at the same time, t->view->now_ms. */
     bool time_fixed;
     /* The number of keys that were locked when the last command ended, and the Unix time in ms by
@@ -166,6 +168,7 @@ struct txn_interactive {
     int64_t locked_ms;
     /* The storage keys of the token of IDEMPOTENT COMMIT. The unused ones are empty and last. */
     struct buf token_rows[TXN_TOKEN_ROWS_MAX];
+    bool stores_token; /* otherwise COMMIT only checks the token, because nothing could write */
 };
 
 /* The pub/sub messages of a transaction (txn_publish.c). */
@@ -495,11 +498,20 @@ void txn_gc_schedule(struct node *n, uint32_t group, struct txn_id id);
 
 /* Returns the client that owns the interactive transaction (txn_interactive.c). */
 const struct client *txn_session_client(const struct session *s);
-/* Marks an interactive transaction as aborted by the server. The error text `why` is copied, and
- * the client's commands receive it until COMMIT or ROLLBACK. */
-void txn_session_aborted(struct session *s, const char *why);
+/* Marks an interactive transaction as aborted by the server, with the error text `error`. The
+ * client's commands receive a TXNABORT error with that cause until COMMIT or ROLLBACK. */
+void txn_session_aborted(struct session *s, struct bytes error);
+/* Records why an interactive transaction is about to be aborted, as a clause that can follow
+ * "because". Does nothing for other transactions. */
+void txn_session_note_cause(struct transaction *t, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Does the same for a participant's error reply. */
+void txn_session_note_error(struct transaction *t, struct parsed_reply error);
+/* Appends the text of an interactive transaction's TXNABORT error, with the recorded cause. */
+void txn_session_put_abort(const struct transaction *t, struct buf *out);
 /* Sends the reply of an interactive transaction's command, which is in t->reply. Aborts the
- * transaction instead if data that it has read expired before it had locked all its keys. */
+ * transaction if the server has rejected the command, or if data that it has read expired before it
+ * had locked all its keys. */
 void txn_session_reply(struct transaction *t);
 /* For an interactive transaction: starts the waiting command once the client's earlier commands
  * have finished. While the transaction is idle, periodically confirms that its locks are still

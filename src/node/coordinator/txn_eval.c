@@ -437,6 +437,7 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     if (t->view || t->undeclared_keys) transaction_put_all_items(t);
     if (!split_effects(t, v)) {
         t->retryable = true;
+        txn_session_note_cause(t, CAUSE_ROUTE);
         return transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
     buf_append_bytes(&t->publishing.messages, buf_bytes(&v->messages));
@@ -531,12 +532,12 @@ void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
         v->refused = VIEW_REPLY_TOO_LARGE;
 }
 
-/* Undoes the writes of an interactive transaction's current command. */
-static void undo_command(struct transaction *t, bool will_rerun)
+/* Undoes an interactive transaction's current command, so that it can run again. */
+static void undo_command(struct transaction *t)
 {
     if (!t->view) return;
     view_rewind(t->view, t->eval.mark);
-    if (will_rerun) t->view->random = t->eval.random;
+    t->view->random = t->eval.random;
 }
 
 /* The last attempt leaves time for the command's own error, which tells more than a timeout. */
@@ -556,18 +557,19 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
     if (v->refused == VIEW_NOT_READY) return wait_for_derived_data(t, v);
     if (v->refused) {
         reply_refused(t, v);
-        /* also aborts an interactive transaction */
-        if (v->refused == VIEW_INTERNAL_ERROR) return transaction_reject(t);
-        undo_command(t, false);
-        return t->view ? txn_session_reply(t) : transaction_reject(t);
+        if (t->view && MUTANT(begin_survives_refusal)) {
+            undo_command(t);
+            return transaction_reply(t);
+        }
+        return transaction_reject(t); /* also aborts an interactive transaction */
     }
     if (txn_pipeline_may_wake(t, t) ||
         (t->batching.promoted && v->missed && t->fetches >= PROMOTED_FETCHES_MAX))
         return transaction_reject(t);
-    if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
+    if (v->missed) return undo_command(t), transaction_fetch_missing(t, v);
     if (!txn_growth_admit_run(t, v, t->eval.mark.effects)) return transaction_retry(t);
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
-    if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
+    if (more != UINT32_MAX) return undo_command(t), transaction_lock_more(t, more);
     hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
     txn_report_run(t, t->r, v);
     if (t->view) return txn_session_reply(t);
@@ -654,7 +656,7 @@ static void evaluate(struct transaction *t, bool bounded)
     if (lookahead_needs_thread(t, v)) t->eval.long_running = true;
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v, false);
     if (t->batching.promoted) return transaction_reject(t);
-    undo_command(t, true);
+    undo_command(t);
     t->eval.long_running = true;
     script_is_contained_in(t->r->command, &t->r->args) ? evaluate_script(t)
                                                        : transaction_offload(t);
@@ -663,7 +665,7 @@ static void evaluate(struct transaction *t, bool bounded)
 void transaction_offload_done(struct transaction *t, struct view *v)
 {
     if (v->refused != VIEW_LOCKED) return on_evaluated(t, v, false);
-    undo_command(t, true);
+    undo_command(t);
     evaluate(t, false); /* run on the event loop up to the keys that are not locked */
 }
 
@@ -706,6 +708,7 @@ static void commit(struct transaction *t)
         /* A repetition discards its writes. It still commits as a read, because the entry that has
          * stored the token may not be chosen yet (G6). */
         if (done == VIEW_FOUND) view_rewind(v, (struct view_mark){0});
+        if (done == VIEW_ABSENT && !t->interactive.stores_token) view_rewind(v, before);
         transaction_start_commit(t, v);
     }
 }

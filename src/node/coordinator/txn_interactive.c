@@ -7,9 +7,13 @@
  *
  * All commands run at the time of the first one, so that no key expires between two of them.
  *
- * The server may abort the transaction, because an older transaction needs its keys, a leader
- * changes, or it times out. The connection then rejects commands until COMMIT or ROLLBACK, so that
- * the rest of a pipeline does not run outside the transaction. */
+ * The rule (guarantee G3): if COMMIT replies OK, every reply inside the transaction was true, and
+ * every command that did not fail by its own fault was applied. No command that follows BEGIN runs
+ * outside the transaction. A client may pipeline COMMIT, so it cannot enforce that itself.
+ *
+ * Every BEGIN therefore gives the connection a session, even if it is rejected. The session lasts
+ * until COMMIT, ROLLBACK or RESET. The server aborts its transaction if it rejects a command, if
+ * the locks are lost, or at the timeout. An aborted session rejects all commands on keys. */
 #include "base/mem.h"
 #include "node/core/settings.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -19,6 +23,7 @@
 #include "shard/key_layout.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -28,6 +33,9 @@
 #define CONFIRM_AFTER   (500 * MS) /* half the time after which a leader considers a reader idle */
 #define SAVEPOINTS_MAX  1000u
 #define NAME_MAX_SIZE   64u
+#define QUOTE_BYTES_MAX 200u /* of an error that another error names as its cause */
+/* An aborted session that its client has ignored for this long loses its connection. */
+#define IGNORED_MAX (30000 * MS)
 
 struct savepoint {
     struct bytes name;
@@ -42,7 +50,8 @@ struct session {
     bool begins_keyless; /* its first command declared no key */
     bool keyed;          /* a command had keys, and `slot` is the slot of the first one */
     uint16_t slot;
-    char *abort_error; /* the error for further commands after an abort */
+    struct buf abort_error; /* the error for further commands after an abort */
+    uint64_t rejected_at;   /* when a command first received that error; 0: never */
     struct savepoint *savepoint;
     uint32_t savepoints;
 };
@@ -62,7 +71,7 @@ static void session_detach(struct client *c)
     if (s->t) s->t->interactive.session = NULL;
     savepoints_truncate(s, 0);
     mem_free(s->savepoint);
-    mem_free(s->abort_error);
+    buf_deinit(&s->abort_error);
     mem_free(s);
     c->session = NULL;
 }
@@ -81,13 +90,168 @@ const struct client *txn_session_client(const struct session *s)
     return s->client;
 }
 
-void txn_session_aborted(struct session *s, const char *why)
+static struct session *session_new(struct client *c)
 {
-    s->t->interactive.session = NULL;
-    s->t = NULL;
-    mem_free(s->abort_error);
-    s->abort_error = mem_strdup(why);
+    if (c->session) session_detach(c);
+    c->session = mem_zalloc(sizeof *c->session);
+    c->session->client = c;
+    return c->session;
 }
+
+/* ---- aborts ---- */
+
+static int quoted_size(struct bytes error)
+{
+    return (int)(error.size < QUOTE_BYTES_MAX ? error.size : QUOTE_BYTES_MAX);
+}
+
+void txn_session_note_cause(struct transaction *t, const char *format, ...)
+{
+    char cause[QUOTE_BYTES_MAX + 100];
+    va_list args;
+    if (!t->view) return;
+    va_start(args, format);
+    (void)vsnprintf(cause, sizeof cause, format, args);
+    va_end(args);
+    buf_clear(&t->interactive.cause);
+    buf_append_bytes(&t->interactive.cause, bytes_str(cause));
+}
+
+void txn_session_note_error(struct transaction *t, struct parsed_reply error)
+{
+    struct bytes text = error.bytes;
+    const uint8_t *end = text.size ? memchr(text.data, ';', text.size) : NULL;
+    if (end) text.size = (size_t)(end - text.data);
+    size_t code = strlen("TXNLOST ");
+    if (error.status == REPLY_STATUS_TXNLOST && text.size > code)
+        txn_session_note_cause(t, "%.*s", (int)(text.size - code), (const char *)text.data + code);
+    else if (error.status == REPLY_STATUS_UNKNOWN)
+        txn_session_note_cause(t, "the leader of a group of its keys was lost or did not reply");
+    else
+        txn_session_note_cause(t, "a group of its keys rejected a request (%.*s)",
+                               quoted_size(text), (const char *)text.data);
+}
+
+void txn_session_put_abort(const struct transaction *t, struct buf *out)
+{
+    struct bytes cause = buf_bytes(&t->interactive.cause);
+    if (!cause.size) cause = BYTES(CAUSE_ROUTE);
+    buf_printf(
+        out,
+        "TXNABORT the transaction was aborted because %.*s; nothing was changed; to keep its "
+        "priority, start over with BEGIN RETRY %" PRIu64 " and resend its commands",
+        (int)cause.size, (const char *)cause.data, t->start);
+}
+
+void txn_session_aborted(struct session *s, struct bytes error)
+{
+    struct transaction *t = s->t;
+    if (bytes_starts_with(error, "TXNABORT ")) {
+        buf_append_bytes(&s->abort_error, error);
+    } else {
+        txn_session_note_cause(t, "one of its commands was rejected (%.*s)", quoted_size(error),
+                               (const char *)error.data);
+        txn_session_put_abort(t, &s->abort_error);
+    }
+    t->interactive.session = NULL;
+    s->t = NULL;
+}
+
+/* Aborts the transaction between two commands. */
+static void session_abort(struct session *s, struct bytes error)
+{
+    struct transaction *t = s->t;
+    if (!t) return;
+    ASSERT(!t->r);
+    t->node->stats.txn_aborted++;
+    txn_session_aborted(s, error);
+    transaction_event(t, TXN_EV_REJECTED, 0);
+}
+
+/* Returns true if the error of a command that has run is due to the server's state or limits. Any
+ * other error is the command's own fault, because it follows from its arguments and the data. */
+static bool is_refusal(struct bytes error)
+{
+    static const char *const prefixes[] = {"OOM ",
+                                           "TRYAGAIN ",
+                                           "CLUSTERDOWN ",
+                                           "IOERR ",
+                                           "LOADING ",
+                                           "READONLY ",
+                                           "MASTERDOWN ",
+                                           "NOPERM ",
+                                           "ERR ACL failure in script",
+                                           "ERR the script ran for more than",
+                                           "ERR SAVEPOINT limit"};
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_refusal);
+    return false;
+}
+
+static bool is_named(const struct command *cmd, const char *name)
+{
+    return cmd && cmd == command_named(name);
+}
+
+void txn_session_on_error(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                          struct bytes reply, bool refused)
+{
+    struct session *s = c->session;
+    bool begins = cmd && cmd->flags & CMD_NOMULTI && is_named(cmd, "begin");
+    if (!s && !begins) return;
+    struct bytes error = reply_parse(reply).bytes;
+    if (begins && !(s && s->t)) {
+        if (MUTANT(rejected_begin_autocommits)) return;
+        buf_printf(&session_new(c)->abort_error,
+                   "TXNABORT the transaction did not start because BEGIN was rejected (%.*s); "
+                   "nothing was changed",
+                   quoted_size(error), (const char *)error.data);
+    } else if (is_named(cmd, "commit") || (is_named(cmd, "rollback") && a->count == 1)) {
+        /* The client's next commands do not belong to this transaction. */
+        if (!MUTANT(rejected_commit_stays_open)) txn_session_free(c);
+    } else if (begins || is_named(cmd, "multi")) {
+        /* The client is unaware of the open transaction, which a pool's previous user may have
+         * left half done. The client's COMMIT must not apply it. */
+        if (!MUTANT(nested_begin_continues)) session_abort(s, error);
+    } else if ((refused && !MUTANT(begin_survives_refusal)) || is_refusal(error)) {
+        session_abort(s, error);
+    }
+}
+
+static void reply_aborted(const struct session *s, const char *advice, struct reply *out)
+{
+    reply_errorf(out, "%.*s%s", (int)s->abort_error.size, (const char *)s->abort_error.data,
+                 advice);
+}
+
+#define ADVICE_ROLLBACK "; this connection rejects commands until ROLLBACK"
+
+bool txn_session_fails_health_check(const struct client *c, struct reply *out)
+{
+    if (c->session->t || MUTANT(aborted_begin_passes_ping)) return false;
+    reply_aborted(c->session, ADVICE_ROLLBACK, out);
+    return true;
+}
+
+/* Most pools keep a connection that returns errors, so the node closes it in the end. It must not
+ * do so before the client has learned of the abort, because libraries reconnect silently, and the
+ * rest of the transaction would then run outside it. */
+static bool reply_if_aborted(struct client *c, struct reply *out)
+{
+    struct session *s = c->session;
+    uint64_t now = c->node->now;
+    if (s->t) return false;
+    if (!s->rejected_at && c->reply_mode == CLIENT_REPLY_ON) s->rejected_at = now;
+    bool closes =
+        s->rejected_at && now - s->rejected_at > IGNORED_MAX && !MUTANT(aborted_begin_stays_open);
+    reply_aborted(
+        s, closes ? "; closing the connection, because no ROLLBACK came for 30 s" : ADVICE_ROLLBACK,
+        out);
+    c->closing |= closes;
+    return true;
+}
+
+/* ---- BEGIN ---- */
 
 struct options {
     bool read_only;
@@ -100,11 +264,15 @@ static bool is_word(struct bytes b, const char *word)
     return b.size == strlen(word) && strncasecmp((const char *)b.data, word, b.size) == 0;
 }
 
-/* Returns true if the age given with BEGIN RETRY lies within the last two hours. */
-static bool age_is_valid(struct node *n, int64_t age)
+/* Returns the age to use for the number given with BEGIN RETRY, or 0 if it is older than two hours.
+ * The number may come from a node whose clock is ahead. It is lowered to this node's present,
+ * because a client could otherwise advance the ages of all later transactions (txn_age). */
+static uint64_t age_of_retry(struct node *n, int64_t number)
 {
-    uint64_t now = txn_age(n), most = (uint64_t)2 * TXN_SESSION_TIMEOUT_MS_MAX << 20;
-    return age > 0 && (uint64_t)age <= now && now - (uint64_t)age <= most;
+    uint64_t now = txn_age(n);
+    if (number <= 0 || txn_age_ms(n, (uint64_t)number) > 2 * TXN_SESSION_TIMEOUT_MS_MAX) return 0;
+    if ((uint64_t)number <= now) return (uint64_t)number;
+    return MUTANT(retry_rejects_later_clock) ? 0 : now;
 }
 
 static bool parse_begin(struct node *n, const struct cmd_args *a, struct options *o,
@@ -125,12 +293,12 @@ static bool parse_begin(struct node *n, const struct cmd_args *a, struct options
             }
             o->timeout_ms = v;
         } else if (more && is_word(a->v[i], "retry")) {
-            if (!bytes_to_i64(a->v[i + 1], &v) || !age_is_valid(n, v)) {
+            o->start = bytes_to_i64(a->v[i + 1], &v) ? age_of_retry(n, v) : 0;
+            if (!o->start) {
                 reply_error(out, "ERR RETRY needs the number from a TXNABORT error of the last two "
                                  "hours; omit RETRY to start a new transaction");
                 return false;
             }
-            o->start = (uint64_t)v;
         } else {
             reply_error(out, "ERR syntax: BEGIN [READ ONLY] [TIMEOUT ms] [RETRY number]");
             return false;
@@ -148,10 +316,8 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
         return;
     }
     if (!parse_begin(n, a, &o, out)) return;
-    if (c->session) session_detach(c);
-    struct session *s = c->session = mem_zalloc(sizeof *s);
+    struct session *s = session_new(c);
     struct transaction *t = s->t = transaction_new(n, NULL);
-    s->client = c;
     s->read_only = o.read_only;
     t->interactive.session = s;
     t->start = o.start ? o.start : txn_age(n);
@@ -166,13 +332,6 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
 
 /* ---- commands ---- */
 
-static bool reply_if_aborted(struct client *c, struct reply *out)
-{
-    if (c->session->t) return false;
-    reply_error(out, c->session->abort_error);
-    return true;
-}
-
 /* Takes the command's locks and then evaluates it (txn_eval.c). COMMIT locks the record of its
  * idempotency token. A command also confirms the locks in groups that have not been contacted
  * recently. Those leaders then know that the client is active, and a reader that was aborted while
@@ -183,6 +342,7 @@ static void command_start(struct transaction *t)
     uint64_t now = t->node->now;
     bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
     t->round++;
+    buf_clear(&t->interactive.cause);
     transaction_reset_evaluation(t);
     map_deinit(&t->missed);
     if (t->r->command->fn)
@@ -198,19 +358,16 @@ static void command_start(struct transaction *t)
 void txn_session_reply(struct transaction *t)
 {
     struct txn_interactive *x = &t->interactive;
-    char error[256];
+    struct parsed_reply reply = reply_parse(buf_bytes(&t->reply));
+    if (reply.type == REPLY_TYPE_ERROR && is_refusal(reply.bytes)) return transaction_reject(t);
     if (x->items_locked != t->items) x->locked_ms = t->now_ms;
     x->items_locked = t->items;
     x->time_fixed = !MUTANT(begin_sees_expiry);
     if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired))
         return transaction_reply(t);
-    snprintf(error, sizeof error,
-             "TXNABORT a key or hash field of this transaction expired before all its keys were "
-             "locked; nothing was changed; to keep its priority, start over with BEGIN RETRY "
-             "%" PRIu64 " and resend its commands",
-             t->start);
-    t->node->stats.txn_aborted++;
-    transaction_reject_with(t, error);
+    txn_session_note_cause(
+        t, "one of its keys or hash fields expired before all its keys were locked");
+    transaction_event(t, TXN_EV_GIVE_UP, 0);
 }
 
 /* The command starts when the client's earlier commands have finished (txn_session_tick). */
@@ -278,8 +435,10 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
 static void on_keepalive_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    if (result.status == REPLY_STATUS_TXNLOST && transaction_idle(t))
+    if (result.status == REPLY_STATUS_TXNLOST && transaction_idle(t)) {
+        txn_session_note_error(t, result);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
+    }
     t->in_flight--;
     transaction_free_if_over(t);
 }
@@ -317,12 +476,16 @@ void txn_session_commit(struct client *c, const struct command *cmd, const struc
 {
     struct session *s = c->session;
     if (reply_if_no_session(c, "COMMIT", out)) return;
-    if (!reply_if_aborted(c, out)) {
+    if (!s->t) {
+        reply_aborted(s, "", out);
+    } else {
         struct transaction *t = s->t;
         struct request *r = session_request(c, cmd, a);
         bool stores = MUTANT(commit_token_needs_write) ? view_wrote(t->view) : s->may_change;
-        if (token.size && stores) place_token(s, token);
-        r->writes = view_wrote(t->view) || t->interactive.token_rows[0].size;
+        /* A repetition may only read, because it finds what the first attempt has written. */
+        if (token.size && (stores || !MUTANT(reading_commit_ignores_token))) place_token(s, token);
+        t->interactive.stores_token = stores;
+        r->writes = view_wrote(t->view) || (stores && token.size);
         t->deadline = c->node->now + REQUEST_DEADLINE;
         txn_growth_note_commit(t);
     }

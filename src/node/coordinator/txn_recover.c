@@ -314,7 +314,7 @@ static void owner_tick(struct group *g, struct lock_owner *o)
     switch (o->state) {
     case LOCK_OPEN:
         if (!lost && age < OPEN_TIMEOUT + node_fetch_allowance(n)) break;
-        locks_drop(&g->locks, o);
+        locks_abort(&g->locks, o, LOCK_LOSS_SILENCE);
         group_signal(g, WAIT_LOCK);
         break;
     case LOCK_PREPARED:

@@ -13,8 +13,6 @@
 #include "node/core/rtt.h"
 #include "redis/search/scatter_page.h"
 
-#include <inttypes.h>
-
 #define STALL_TIMEOUT (250 * MS)  /* for a first attempt; four times as long after each stall */
 #define STALLS_MAX    3           /* by then the timeout exceeds the deadline */
 #define PROBE_TIMEOUT (1000 * MS) /* longer than a failover */
@@ -112,12 +110,7 @@ static void on_probe_reply(void *ctx, struct parsed_reply result)
     t->stall.probes--;
     if (result.status != REPLY_STATUS_OK && may_stall(t)) {
         t->node->stats.txn_stalled++;
-        buf_clear(&t->error);
-        buf_printf(&t->error,
-                   "TXNABORT a group of this transaction did not reply for 1 s, so its locks in "
-                   "other groups were released; nothing was changed; to keep its priority, start "
-                   "over with BEGIN RETRY %" PRIu64 " and resend its commands",
-                   t->start);
+        txn_session_note_cause(t, "a group of its keys did not reply for 1 s");
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
     t->in_flight--;

@@ -257,6 +257,8 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
     if (queues) {
         if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
     } else if (cmd->flags & CMD_LOCAL) {
+        if (c->session && cmd->kind == CMD_IS_ECHO && txn_session_fails_health_check(c, out))
+            return;
         execute_local(c, cmd, a, out);
     } else if (c->session) {
         txn_session_command(c, cmd, a, out);
@@ -326,6 +328,31 @@ static inline bool finish(struct client *c, uint32_t answers, size_t before)
     return true;
 }
 
+/* Returns true if a node would admit the command after BEGIN, whatever its state and the user. */
+static bool is_valid_after_begin(const struct client *c, const struct command *cmd,
+                                 const struct cmd_args *a)
+{
+    struct buf error = {0};
+    struct admission ideal = {.source = ADMISSION_BEGIN,
+                              .read_only = txn_session_is_read_only(c),
+                              .cluster_version = CLUSTER_VERSION};
+    bool valid = admission_check(&ideal, cmd, a, &(struct reply){&error, 2});
+    buf_deinit(&error);
+    return valid;
+}
+
+/* Reports the error that starts at the offset `before` to the client's BEGIN transaction. */
+static __attribute__((noinline)) void note_error(struct client *c, const struct command *cmd,
+                                                 const struct cmd_args *a, bool ran, size_t before)
+{
+    struct cmd_args rest;
+    if (multi_count(c) >= 0) return;
+    const struct command *inner = command_unwrap(cmd, a, &rest);
+    struct bytes reply = bytes_of(c->replies.buf.data + before, c->replies.buf.size - before);
+    txn_session_on_error(c, inner, &rest, reply,
+                         c->session && !ran && is_valid_after_begin(c, cmd, a));
+}
+
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
@@ -355,6 +382,8 @@ static bool dispatch(struct client *c, const struct command *cmd)
         script_reset_lookup(c);
         multi_mark_failed(c);
     }
+    if (c->replies.buf.size > before && c->replies.buf.data[before] == '-')
+        note_error(c, cmd, &a, how == RESOLVE_READY, before);
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
     return finish(c, answers, before);

@@ -96,7 +96,7 @@ static bool abort_interactive(struct group *g, uint64_t dbs)
     for (struct lock_owner *o = g->locks.first, *next; o; o = next) {
         next = o->next;
         if (is_interactive(o) && o->read_dbs & dbs && !MUTANT(flush_waits_for_idle_client))
-            locks_drop(&g->locks, o);
+            locks_abort(&g->locks, o, LOCK_LOSS_FLUSH);
     }
     if (g->locks.owners == owners) return false;
     group_signal(g, WAIT_LOCK);
@@ -282,7 +282,7 @@ static bool txn_drain(struct group *g)
     group_mark_active(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;
-        if (o->state == LOCK_OPEN) locks_drop(&g->locks, o);
+        if (o->state == LOCK_OPEN) locks_abort(&g->locks, o, LOCK_LOSS_RESHAPE);
     }
     return !g->locks.owners || MUTANT(txn_split_ignores_prepared);
 }

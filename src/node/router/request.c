@@ -1070,7 +1070,7 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     if (r->lock.cancelled) {
-        request_error(r, TXN_LOST);
+        request_error(r, "TXNLOST it ended while it waited for a lock; retry the transaction");
         return;
     }
     if (r->slot_hi && !r->origin.node) fanout_adjust(r);

@@ -262,6 +262,8 @@ enum view_result idempotency_commit(struct view *v, struct bytes row, struct rep
     enum view_result found = completion_get(v, row, &stored);
     if (found == VIEW_FOUND && !completion_matches(&stored, v, hash))
         reply_error(out, ERR_TOKEN_REUSED);
+    else if (found == VIEW_FOUND && !MUTANT(repeated_commit_replies_ok))
+        reply_simple(out, IDEMPOTENCY_REPEATED);
     else if (found != VIEW_MISS)
         reply_ok(out);
     if (found == VIEW_ABSENT && !MUTANT(idempotency_not_stored)) {

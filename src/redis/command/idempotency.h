@@ -29,6 +29,9 @@
  * reply is larger is rejected and changes nothing. */
 #define IDEMPOTENCY_REPLY_MAX (64u << 10)
 #define IDEMPOTENCY_TTL_MS    (24 * 3600 * 1000)
+/* The status reply to a repeated COMMIT. It is not OK, because the commands of the repetition ran
+ * again, and their replies describe writes that are discarded. */
+#define IDEMPOTENCY_REPEATED "REPEATED"
 
 /* For "SYNOD ONCE token command..." (the internal form of a request with an idempotency token),
  * returns the wrapped command and sets `request` to its arguments, which are a slice of `a`.
@@ -52,8 +55,8 @@ void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out
 void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Checks and stores the idempotency token of a COMMIT, after the transaction's commands have run.
  * `row` is the storage key of the token's record. Returns:
- * - VIEW_FOUND: the token was used before. The reply is OK, or an error if the token belongs to
- *   another request.
+ * - VIEW_FOUND: the token was used before. The reply is IDEMPOTENCY_REPEATED, or an error if the
+ *   token belongs to another request.
  * - VIEW_ABSENT: the token is new. The reply is OK, and is stored.
  * - VIEW_MISS: the record must first be loaded from disk, and there is no reply. */
 enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out);

@@ -175,7 +175,8 @@ static bool order_transactions(struct lock_table *l, int64_t now_ms)
         bool validated = o->committing && !MUTANT(db_snapshot_ignores_validated);
         next = o->next;
         o->snapshot_ms = now_ms;
-        if (o->state == LOCK_OPEN && (validated || may_revive(o, now_ms))) locks_drop(l, o);
+        if (o->state == LOCK_OPEN && (validated || may_revive(o, now_ms)))
+            locks_abort(l, o, LOCK_LOSS_SNAPSHOT);
     }
     return true;
 }

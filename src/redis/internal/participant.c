@@ -277,6 +277,25 @@ static void note_databases(struct lock_owner *o, const struct view *v, const str
         o->read_dbs |= 1ull << v->db;
 }
 
+static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
+{
+    static const char *const causes[] = {
+        [LOCK_LOSS_OTHER_TERM] = "a group of its keys has a new leader, or was split or merged",
+        [LOCK_LOSS_UNRECORDED] = "it lost its locks in a group, whose leader has no record of why",
+        [LOCK_LOSS_CONFLICT] = "it lost a lock conflict with an older transaction or command",
+        [LOCK_LOSS_IDLE_READER] =
+            "it was idle while a writer waited for a key that it had only read",
+        [LOCK_LOSS_SEARCH] = "it conflicted with a search of an index that covers its keys",
+        [LOCK_LOSS_FLUSH] = "a database that it had used was being flushed",
+        [LOCK_LOSS_SNAPSHOT] = "a snapshot was created that it could no longer precede",
+        [LOCK_LOSS_RESHAPE] = "a group of its keys was being split or merged",
+        [LOCK_LOSS_SILENCE] = "a group's leader lost contact with the client's node",
+    };
+    const struct lock_table *l = v->leader.locks;
+    reply_errorf(out, "TXNLOST %s; retry the transaction",
+                 causes[l ? locks_loss(l, token) : LOCK_LOSS_OTHER_TERM]);
+}
+
 /* A page that takes no lock needs one that the transaction has held since its earlier request. */
 static bool has_lock_for(const struct lock_owner *o, uint64_t token, struct bytes row)
 {
@@ -291,7 +310,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     uint64_t token = number_of(a->v[4]);
     struct buf payload = {0};
     struct reading r = {v, &payload, false};
-    if (!has_lock_for(o, token, a->v[5])) return reply_error(out, TXN_LOST);
+    if (!has_lock_for(o, token, a->v[5])) return reply_lost(v, token, out);
     if (!locks_items_valid(a->v[9])) return reply_error(out, ERR_BAD);
     if (follow_is_loading(v)) locks_items(a->v[9], refuse_key_lock, v);
     if (v->refused) return;
@@ -323,7 +342,7 @@ void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
     if (open_owner_of(v, a))
         reply_ok(out);
     else
-        reply_error(out, TXN_LOST);
+        reply_lost(v, number_of(a->v[3]), out);
 }
 
 /* A missing owner may have been released by an earlier copy of this request, but it may also have
@@ -339,7 +358,7 @@ void txn_release(struct view *v, const struct cmd_args *a, struct reply *out)
 static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!open_owner_of(v, a))
-        reply_error(out, TXN_LOST);
+        reply_lost(v, number_of(a->v[3]), out);
     else if (!staged_copy_write_rows(v, a->v[4], a->v[5], a->v[6], out))
         reply_error(out, ERR_BAD);
 }
@@ -383,7 +402,7 @@ static bool follow_permits_commit(struct view *v, struct bytes effects)
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!open_owner_of(v, a)) {
-        reply_error(out, TXN_LOST);
+        reply_lost(v, number_of(a->v[3]), out);
         return;
     }
     if (!write_set_valid(a->v[4]) || !slots_fit(v, a->v[4])) {
@@ -413,7 +432,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct txn_record r;
     if (!open_owner_of(v, a)) {
-        reply_error(out, TXN_LOST);
+        reply_lost(v, number_of(a->v[3]), out);
         return;
     }
     if (!prepared_record_get(a->v[4], &r) || !slots_fit(v, r.effects)) {

@@ -53,8 +53,8 @@
  * a `lo`, further storage keys may follow the 8 bytes of `reverse` as blobs. They are hints
  * (shard/lookahead.h): their rows follow the first result for as long as the reply is small.
  *
- * The error TXNLOST means that the leader has no locks with this token, because an older
- * transaction wounded this one or because the leader has changed.
+ * The error TXNLOST means that the leader has no locks with this token, for example because an
+ * older transaction wounded this one. Its text up to the first semicolon states the cause.
  *
  * A record is state:1 ('P' or 'D'), start:8, primary:4, the number of groups that prepare (LEB128),
  * and group:4 for each of them, including the primary. A 'P' record continues with the lock items
@@ -67,9 +67,6 @@
 #include "ring/slot.h"
 #include "shard/lock_table.h"
 
-#define TXN_LOST                                                                                   \
-    "TXNLOST the transaction lost its locks in this group to an older transaction or a leader "    \
-    "change; retry the transaction"
 /* Set in the now_ms of a reply to SYNOD LOCK if the group is in follow mode. */
 #define TXN_LOCK_FOLLOWING (1ull << 63)
 /* Set there too if that mode has the flag FOLLOW_STANDBY. */
