@@ -50,6 +50,7 @@ node_sources = files(
   'groups/inspect.c',
   'groups/scrub.c',
   'groups/shadow.c',
+  'router/abandon.c',
   'router/client_queue.c',
   'router/fanout.c',
   'router/flow_control.c',

@@ -15,6 +15,7 @@ cluster_dep = declare_dependency(link_with: cluster_lib, include_directories: te
   compile_args: '-DPREVIOUS_VERSION_DIR="@0@"'.format(meson.project_source_root() / 'tests/previous_version'))
 
 foreach name : [
+  'abandon',
   'addresses',
   'auth',
   'backup',

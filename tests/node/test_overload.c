@@ -438,7 +438,7 @@ TEST(a_request_that_waited_long_in_the_queue_is_dropped_if_its_client_has_left)
     client_check(holder, "COMMIT", OK);
     client_expect(first, ":1\r\n");
     client_expect(last, ":2\r\n");
-    expect_error(impatient[0], "-TRYAGAIN overloaded");
+    expect_error(impatient[0], "-TRYAGAIN the client has disconnected");
     cluster_deinit(&c);
 }
 

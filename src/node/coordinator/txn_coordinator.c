@@ -541,6 +541,10 @@ static void on_aborted(struct transaction *t)
         t->stall.stalled = false;
         t->retryable = true;
     }
+    if (t->r && t->r->abandoned) {
+        n->stats.txn_aborted++;
+        return fail_with_error(t, ERR_CLIENT_DISCONNECTED);
+    }
     /* an earlier copy of this request may have made the write */
     if (t->watch_failed && t->r->command->kind == CMD_IS_ONCE) {
         start_retry(t)->nil = true;
@@ -552,7 +556,7 @@ static void on_aborted(struct transaction *t)
         transaction_reply(t);
         return;
     }
-    if (!t->view && t->retryable && n->now < t->deadline && !t->r->abandoned) {
+    if (!t->view && t->retryable && n->now < t->deadline) {
         start_retry(t);
         return;
     }
@@ -711,8 +715,7 @@ void transaction_begin(struct transaction *t)
     t->r->fanout.begun = true;
     if (t->r->abandoned) {
         t->over = true;
-        transaction_reply(t);
-        return;
+        return fail_with_error(t, ERR_CLIENT_DISCONNECTED);
     }
     transaction_plan(t);
     if (t->eval.at_leader.group && !transaction_may_begin_at_leader(t)) return;

@@ -16,7 +16,6 @@
 #define BLOCKED_AFTER          (250 * MS) /* time spent waiting for a lock */
 #define PASS_ON_AFTER          (1000 * MS) /* without progress: a key that may be free changes owner */
 #define STALLED_AFTER          (3000 * MS) /* without progress: the cause is a lock, not the load */
-#define ABANDONED_AFTER        (1000 * MS) /* in the queue: a closed connection is a client's timeout */
 /* A rejection is sent no sooner than this fraction of the longest wait after the request arrived.
  * Clients that retry at once would otherwise spend the node's CPU on rejections. */
 #define REFUSAL_DELAY_DIVISOR 3u
@@ -412,15 +411,6 @@ static enum txn_admission refusal_of(const struct queue_entry *e)
     return stalled ? TXN_ADMIT_LOCKED : TXN_ADMIT_OVERLOAD;
 }
 
-/* Serving clients that have timed out would take all capacity from those that still wait. A client
- * that has only half-closed its connection receives the rejection. */
-static bool is_abandoned(const struct transaction *t)
-{
-    const struct client *c = t->r->client;
-    return t->queued->arrival && c && c->conn->ended &&
-           t->node->now - t->began_at > ABANDONED_AFTER;
-}
-
 enum txn_admission txn_queue_admit(struct transaction *t)
 {
     struct node *n = t->node;
@@ -436,7 +426,6 @@ enum txn_admission txn_queue_admit(struct transaction *t)
         transaction_tick_at(t, refuse_at);
         return TXN_ADMIT_WAIT;
     case ENTRY_READY:
-        if (is_abandoned(t)) return TXN_ADMIT_OVERLOAD;
         /* Its age counts from here, or it would wound the running transactions of other nodes. */
         if (e->arrival && !e->reentered) t->start = txn_age(n);
         e->state = ENTRY_RUNNING;
@@ -513,7 +502,7 @@ void txn_queue_offer_waiters(struct transaction *t,
             struct queue_entry *waiter = LIST_OF(l, struct queue_entry, link);
             next = l->next;
             if (!visits--) return;
-            if (is_abandoned(waiter->t) || has_other_blocked_key(waiter, t)) continue;
+            if (waiter->t->r->abandoned || has_other_blocked_key(waiter, t)) continue;
             if (!offer(t, waiter->t)) return;
         }
     }

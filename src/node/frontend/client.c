@@ -239,6 +239,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
 static void client_destroy(struct client *c)
 {
     struct node *n = c->node;
+    if (!c->conn->ended && !n->lifecycle.dead) abandon_if_timed_out(c);
     request_client_gone(n, c);
     auth_end(c);
     list_remove(&c->monitor);
@@ -410,12 +411,13 @@ static void client_drained(void *ctx, struct io_conn *conn)
 }
 
 /* The client has closed or half-closed its connection; TCP does not show which. As in Redis, its
- * commands run and get replies up to the first one that blocks. */
+ * commands run and get replies up to the first one that blocks, unless it has timed out. */
 static void client_ended(void *ctx, struct io_conn *conn)
 {
     struct client *c = conn->user;
     node_begin_event(ctx);
     if (!c) return;
+    abandon_if_timed_out(c);
     if (!MUTANT(pop_for_closed_client)) blocked_client_ended(c);
     client_update_pause(c);
 }

@@ -119,6 +119,10 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
+    if (c->requests.abandoned && !(cmd->flags & CMD_READONLY)) {
+        reply_error(out, ERR_CLIENT_DISCONNECTED);
+        return false;
+    }
     if (!budget_applies_to(cmd) || budget_available(n)) return true;
     n->stats.refused_memory++;
     reply_error(out, ERR_MEMORY_BUDGET);

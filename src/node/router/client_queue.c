@@ -249,6 +249,7 @@ void client_requeue_lost(struct client *c)
             r->keyed = a->slot >= 0;
             r->slot = (uint16_t)a->slot;
             r->sent = true;
+            r->abandoned = c->requests.abandoned && r->writes;
             node_mark_replies_ready(n);
             c->requests.epoch = 0; /* later commands must not overtake it */
             request_evaluated(r);

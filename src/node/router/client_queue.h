@@ -101,6 +101,7 @@ struct client_requests {
     /* the node's count of leader changes when its oldest unfinished request was created */
     uint64_t epoch;
     uint64_t progress_at; /* when one of the requests was last executed */
+    bool abandoned; /* the client has timed out, so none of its writes may start (abandon.c) */
 };
 
 /* The state of the setting ordered-pipelines for one client (frontend/pipeline_order.h). */

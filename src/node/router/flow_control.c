@@ -20,7 +20,7 @@
 
 /* ---- at the forwarding node ---- */
 
-static void send_credit(const struct request *r, uint64_t id, size_t credit)
+static void send_credit(const struct request *r, uint64_t id, uint64_t credit)
 {
     struct peer *p = node_peer(r->node, r->forward.to);
     if (!r->forward.mapped || !p || !p->out_ready) return;
@@ -83,6 +83,11 @@ void credit_cancel(struct request *r, bool all)
     send_credit(r, all ? 0 : r->id, 0);
 }
 
+void credit_abandon(struct request *r)
+{
+    send_credit(r, 0, WIRE_CREDIT_ABANDON);
+}
+
 /* The client and the group are no longer known. */
 void credit_refuse(struct peer *p, uint64_t id)
 {
@@ -122,7 +127,7 @@ void credit_request(struct request *r)
  * lose the item. */
 static void discard_reply(struct request *r)
 {
-    r->abandoned = !r->writes || r->command->blocks_on;
+    r->abandoned |= !r->writes || r->command->blocks_on;
     r->credit.bytes = REPLY_MAX;
     r->credit.awaited = false;
     key_wait_end(r);
@@ -145,6 +150,16 @@ static struct request *awaiting_credit(struct peer *p, uint64_t id)
     return NULL;
 }
 
+/* The forwarding node may repeat the message for each command, so a repetition must be cheap. */
+static void abandon_queue(struct request *head)
+{
+    if (head->abandoned || MUTANT(write_outlives_client_at_leader)) return;
+    head->abandoned = true;
+    for (struct list *l = head->order.followers.next; l != &head->order.followers; l = l->next)
+        LIST_OF(l, struct request, link)->abandoned = true;
+    request_wake(head);
+}
+
 void credit_received(struct peer *p, const struct wire_command *w)
 {
     struct node *n = p->node;
@@ -152,6 +167,7 @@ void credit_received(struct peer *p, const struct wire_command *w)
     if (r && w->id && w->id != r->origin.id) r = NULL;
     if (!r && w->id && !w->client && !w->reply_credit) r = awaiting_credit(p, w->id);
     if (!r) return;
+    if (w->reply_credit == WIRE_CREDIT_ABANDON) return abandon_queue(r);
     if (w->reply_credit) {
         r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
         r->credit.awaited = false;

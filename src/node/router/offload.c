@@ -379,7 +379,7 @@ static void done(void *ctx)
     request_set_state(r, REQUEST_WAITING);
     r->charge.compute_ns += a->job.cpu_ns;
     if (r->abandoned) {
-        request_free(r);
+        request_drop(r);
         return;
     }
     if (a->failed && rebuild_on_read_error(g)) { /* another replica is about to lead */

@@ -458,12 +458,16 @@ void request_fail(struct request *r, enum wire_status status)
     end_with_status(r, status, status == WIRE_UNKNOWN ? ERR_OUTCOME_UNKNOWN : ERR_LEADER_CHANGED);
 }
 
-/* Frees a request that is `abandoned` and was not evaluated. A node that cancelled a blocking
- * command gets a status, because it keeps a half-closed connection open until it knows whether an
- * item was taken. */
-static void request_drop(struct request *r)
+/* The requester gets a reply, because it may keep a half-closed connection open until it knows
+ * whether the command has run. */
+void request_drop(struct request *r)
 {
-    r->origin.node && r->command->blocks_on ? request_fail(r, WIRE_NOT_DONE) : request_free(r);
+    if (r->client)
+        request_error(r, ERR_CLIENT_DISCONNECTED);
+    else if (r->origin.node)
+        request_fail(r, WIRE_NOT_DONE);
+    else
+        request_free(r);
 }
 
 /* ---- evaluating ---- */
@@ -574,7 +578,7 @@ void request_become_cross_group(struct request *r)
     }
     script_note_cross_group(r->node, r->command, &r->args, true);
     if (r->abandoned) {
-        request_free(r);
+        request_drop(r);
     } else if (later_command_started(r)) {
         r->forward.cross_group = true;
         requeue(r);
@@ -1018,7 +1022,7 @@ static bool may_span_groups(const struct request *r)
 static bool may_resend_together(const struct request *r)
 {
     return r->sent && !may_span_groups(r) && !r->order.after_replies && !r->command->blocks_on &&
-           !r->trace.enabled && !r->offload.long_running;
+           !r->trace.enabled && !r->offload.long_running && !r->abandoned;
 }
 
 /* Returns true if the next command of the request's client cannot overtake it in its group, and
@@ -1386,7 +1390,7 @@ static void conn_lost(struct list *requests, const struct io_conn *conn)
         next = l->next;
         if (r->origin.conn != conn) continue;
         r->origin.conn = NULL;
-        r->abandoned = !survives_its_connection(r);
+        r->abandoned |= !survives_its_connection(r);
         key_wait_end(r);
         request_wake(r);
     }

@@ -47,7 +47,7 @@ struct request {
     uint64_t id;
     uint8_t state;       /* enum request_state */
     uint8_t wait_reason; /* enum wait_reason, in state WAITING */
-    bool abandoned;      /* the requester has disconnected: discard the reply */
+    bool abandoned;      /* the requester has disconnected, so the command must not start */
     /* the request was forwarded or executed, so later commands of its client may have run */
     bool sent;
     bool parked;         /* in node->router.parked */
@@ -139,6 +139,8 @@ void request_set_deadline(struct request *r, uint64_t deadline);
 void request_renew_deadline(struct request *r, const struct client *c);
 void request_check_deadlines(struct timer *timer);
 void request_client_gone(struct node *n, struct client *c);
+/* Ends a request that is `abandoned` and has had no effect. May free it. */
+void request_drop(struct request *r);
 void request_free(struct request *r);
 void request_free_all(struct node *n);
 #define ERR_LEADER_CHANGED                                                                         \
@@ -241,6 +243,11 @@ void request_cancel_locks(struct group *g, struct txn_id id);
  * request gets the status code. */
 void request_fail(struct request *r, enum wire_status status);
 
+/* ---- abandon.c ---- */
+/* Call when the client's connection ends. If one of its commands has been waiting for a second,
+ * rejects all its writes that have not run yet, also at other nodes. */
+void abandon_if_timed_out(struct client *c);
+
 /* ---- staged_write.c ---- */
 /* Returns the command's string argument that is too large for one log entry, or empty bytes if
  * there is none. */
@@ -302,6 +309,9 @@ void credit_release(struct request *r);
 /* Notifies the leader to which the request was forwarded that its reply is no longer wanted. With
  * `all`, that also applies to the same client's later requests in the group. */
 void credit_cancel(struct request *r, bool all);
+/* Makes that leader return all commands of the request's client that it has not executed yet in the
+ * request's group. */
+void credit_abandon(struct request *r);
 /* Answers a leader that needs credit for request `id`, which this node has already given up. The
  * request, and its client's later ones, would otherwise wait at the leader for ever. */
 void credit_refuse(struct peer *p, uint64_t id);

@@ -149,9 +149,13 @@ struct wire_command {
     /* The arguments of a command that is forwarded to another node. An entry without arguments is a
      * flow control message instead: it allows the waiting command `id` to send a reply of
      * `reply_credit` bytes. A credit of 0 cancels that command's reply; with id 0 it cancels all of
-     * the client's replies. */
+     * the client's replies. See also WIRE_CREDIT_ABANDON. */
     struct cmd_args args;
 };
+
+/* As the credit of a flow control message: the client has timed out, so the leader returns all its
+ * waiting commands for the group with WIRE_NOT_DONE. */
+#define WIRE_CREDIT_ABANDON UINT64_MAX
 
 enum wire_status {
     WIRE_DONE, /* executed; `reply` is the reply for the client */

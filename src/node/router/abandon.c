@@ -1,0 +1,64 @@
+/* Rejects the writes of a client that has timed out (guarantee G5).
+ *
+ * A client library that times out closes its connection and sends the command again on a new one.
+ * If the first copy kept waiting, both would run. TCP does not show whether a client has timed out,
+ * or has only sent its last command and closed or half-closed the connection. The node decides by
+ * how long the client's commands had been waiting at the moment when the connection ended.
+ *
+ * A rejected write gets an error reply, which a half-closed client can read. A write that a leader
+ * has evaluated, or that has started to commit, goes on and gets its true reply. */
+#include "node/router/request.h"
+#include "node/core/rtt.h"
+
+#define TIMED_OUT_AFTER (1000 * MS) /* go-redis and Jedis time out after 2 to 5 s */
+
+/* Returns true for an unfinished command on keys. A blocking command has its own rules
+ * (frontend/blocked.c), and commands such as WAIT or JOB RUN are slow by design. */
+static bool is_cancellable(const struct request *r)
+{
+    if (r->state == REQUEST_DONE || (r->command->blocks_on && !r->client->session)) return false;
+    return r->owner.transaction || r->group != UINT32_MAX;
+}
+
+/* Returns since when the command has been waiting, or UINT64_MAX if it is not. The wait for its
+ * turn in a pipeline does not count while that pipeline makes progress. */
+static uint64_t waiting_since(struct client *c, const struct queued_reply *entry)
+{
+    const struct request *r = entry->request;
+    if (!r) {
+        bool waits =
+            entry->evaluated_command && barrier_state(c->node, &entry->barrier) != BARRIER_READY;
+        return waits ? entry->began : UINT64_MAX;
+    }
+    if (!is_cancellable(r)) return UINT64_MAX;
+    bool takes_turns =
+        r->owner.transaction || (r->state == REQUEST_WAITING && r->wait_reason == WAIT_PIPELINE);
+    return takes_turns && c->requests.progress_at > entry->began ? c->requests.progress_at
+                                                                 : entry->began;
+}
+
+static bool has_timed_out(struct client *c)
+{
+    struct node *n = c->node;
+    if (client_is_slow_reader(c)) return false; /* the commands wait for the client itself */
+    /* The next command has not been dispatched, because of CLIENT PAUSE or missing script code. */
+    uint64_t since = c->stalled ? c->active_at : UINT64_MAX;
+    for (uint32_t i = 0; i < c->replies.count; i++) {
+        uint64_t own = waiting_since(c, client_reply_at(c, i));
+        if (own < since) since = own;
+    }
+    if (MUTANT(close_cancels_fresh_write)) return since != UINT64_MAX;
+    return since < n->now && n->now - since >= TIMED_OUT_AFTER + node_txn_allowance(n);
+}
+
+void abandon_if_timed_out(struct client *c)
+{
+    if (c->requests.abandoned || !has_timed_out(c) || MUTANT(write_outlives_client)) return;
+    c->requests.abandoned = true;
+    for (uint32_t i = 0; i < c->replies.count; i++) {
+        struct request *r = client_reply_at(c, i)->request;
+        if (!r || !is_cancellable(r) || !r->writes) continue;
+        r->abandoned = true;
+        r->state == REQUEST_FORWARDED ? credit_abandon(r) : request_wake(r);
+    }
+}
