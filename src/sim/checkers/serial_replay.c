@@ -1,6 +1,7 @@
 /* Replays a recorded history on the sequential model, and checks the rules of serial_history.h. */
 #include "sim/checkers/serial_history.h"
 
+#include "redis/command/idempotency.h"
 #include "redis/encoding/object.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -262,13 +263,13 @@ static void check_watch(struct replay *p, const struct serial_attempt *a,
     if (problem) fail(p, a, problem);
 }
 
-/* The commands of a repeated BEGIN transaction run again, and only its COMMIT does nothing. */
+/* The commands of a repeated BEGIN transaction run again, so only its COMMIT shows it. */
 static bool is_reply_to(const struct replay *p, const struct serial_attempt *a,
                         const struct serial_event *e)
 {
     if (!a || a->outcome == OUTCOME_UNKNOWN || a->ended < e->moment) return false;
     if (a->request->kind == SERIAL_BEGIN && a->request->completed)
-        return a->outcome == OUTCOME_DONE;
+        return bytes_equal(buf_bytes(&a->reply), BYTES("+" IDEMPOTENCY_REPEATED "\r\n"));
     return bytes_equal(buf_bytes(&a->reply), buf_bytes(&p->reply));
 }
 
@@ -480,23 +481,11 @@ static void check_keyspace(struct replay *p, const struct serial_attempt *a)
 
 /* ---- replies ---- */
 
-/* A coordinator reports no evaluation of a command after BEGIN that it rejects. */
-static bool has_only_rejected_commands(const struct serial_attempt *a)
-{
-    const struct serial_request *r = a->request;
-    struct bytes got[SERIAL_STEPS_MAX];
-    bool rejected = r->kind == SERIAL_BEGIN && reply_items(buf_bytes(&a->reply), got, r->steps);
-    for (uint32_t i = 0; rejected && i < r->steps; i++)
-        rejected = !r->step[i].command->fn || reply_find(got[i], "nothing was changed").data;
-    return rejected;
-}
-
 /* Returns true if the client's node may send this reply without an evaluation: a watched key
  * has changed, the request exceeds a limit, or its arguments are invalid regardless of the data. */
 static bool is_early_reply(struct replay *p, struct serial_attempt *a)
 {
     struct bytes reply = buf_bytes(&a->reply);
-    if (has_only_rejected_commands(a)) return true;
     if (!reply_is_error(reply))
         return is_watched(a) && !a->request->has_token && bytes_equal(reply, BYTES("*-1\r\n"));
     if (reply_find(reply, "nothing was changed").data) return true;

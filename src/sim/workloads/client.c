@@ -265,7 +265,7 @@ static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
     c->replies_received++;
     if (c->replies_received < request_end(c))
         (c->interactive ? sim_client_continue_interactive : sim_client_continue_multi)(c, raw);
-    else if (v.type != REPLY_TYPE_ERROR && c->interactive)
+    else if (c->interactive && bytes_equal(raw, BYTES("+OK\r\n")))
         sim_client_committed(c);
     else if (v.type != REPLY_TYPE_ERROR)
         sim_client_ended(c, OUTCOME_DONE, raw);

@@ -91,7 +91,7 @@ struct client_ops {
     bool (*next_request)(void *ctx, struct sim_client *c);
     /* Called with the outcome of the client's request number c->current, in sending order. If the
      * request succeeded, `raw` is the RESP reply to its last command, or for an interactive
-     * transaction an array of the replies between BEGIN and COMMIT. */
+     * transaction whose COMMIT replied OK an array of the replies between BEGIN and COMMIT. */
     void (*on_result)(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw);
     /* Called for an error reply that is not one of the errors that the simulated clients expect
      * under faults. Returns true to treat the error as the request's normal result. If the callback

@@ -6,7 +6,9 @@
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/workloads/documents.h"
+#include "sim/workloads/feed.h"
 #include "sim/workloads/general_copies.h"
+#include "sim/workloads/general_retries.h"
 #include "sim/workloads/grammar.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/reply.h"
@@ -49,6 +51,7 @@ struct general {
     struct client_pool pool;
     struct serial_history *history;
     struct general_copies *copies;
+    struct general_retries *retries;
     struct grammar grammar;
     struct pipeline pipeline[POOL_CLIENTS_MAX];
     struct serial_request *with_token[TOKENS_KEPT];
@@ -285,6 +288,7 @@ static void put_interactive(struct general *w, struct sim_client *c)
 {
     struct serial_request *r = request_choose(w, SERIAL_BEGIN);
     put_request(w, c, r);
+    if (!w->pool.s->fault_free && chance(w, 5)) sim_client_hang_up_soon(c);
     if (!chance(w, 40)) return;
     c->pause_after = draw(w, 1, r->steps + 1);
     c->pause_ns = draw(w, 1, 300) * MILLISECOND;
@@ -505,6 +509,8 @@ struct general *general_new(struct sim *s)
     if (s->standby) w->pool.think_ns += 40 * MILLISECOND; /* as in registers_new */
     if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
     w->copies = general_copies_new(w->history);
+    if (!w->flushes_all && !feeds_flush_all(s->feeds) && !s->standby)
+        w->retries = general_retries_new(s);
     return w;
 }
 
@@ -513,6 +519,7 @@ void general_free(struct general *w)
     if (!w) return;
     client_pool_deinit(&w->pool);
     general_copies_free(w->copies);
+    general_retries_free(w->retries);
     grammar_deinit(&w->grammar);
     serial_history_free(w->history);
     mem_free(w);
@@ -524,6 +531,7 @@ void general_stop_requests(struct general *w)
     w->quiet = true;
     w->quiet_at = world_now(w->pool.s->w);
     general_copies_stop_requests(w->copies);
+    general_retries_stop_requests(w->retries);
     client_pool_extend_timeout(&w->pool);
 }
 
@@ -539,6 +547,10 @@ uint64_t general_backlog_ns(const struct general *w)
 
 bool general_made_progress(const struct general *w, char *missing, size_t size)
 {
+    if (w && w->final && !general_retries_finish(w->retries)) {
+        snprintf(missing, size, "the retrying clients have not read their lists");
+        return false;
+    }
     if (!w || !w->final || (!w->unread && general_copies_drain(w->copies))) return true;
     snprintf(missing, size, "the general workload has not read its feed, or %d keys",
              __builtin_popcountll(w->unread));
