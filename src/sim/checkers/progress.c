@@ -70,10 +70,10 @@ static bool any_group_is_lost(struct sim *s, uint32_t hosts)
     return false;
 }
 
-/* G4: a standby's step has all keys, like a flush. */
-static bool step_is_in_doubt(struct sim *s, const struct probe *probe)
+/* G4: a flush, or a standby's step, has all keys while another of its groups lacks a majority. */
+static bool flush_is_in_doubt(struct sim *s, const struct probe *probe)
 {
-    for (uint32_t i = 0; sim_may_be_standby(s) && i < s->nodes; i++) {
+    for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
         if (!(probe->hosts >> i & 1) || !node_is_active(n)) continue;
         for (int k = 0; k < 2; k++)
@@ -89,7 +89,7 @@ static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum pr
            majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 0)) &&
            (kind != PROBE_TWO ||
             majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 1))) &&
-           !step_is_in_doubt(s, probe);
+           !flush_is_in_doubt(s, probe);
 }
 
 /* Draws the slots and the receiving node, and looks for a majority that includes that node. It
