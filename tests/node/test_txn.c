@@ -7,6 +7,7 @@
 #include "node/core/core.h"
 #include "redis/encoding/fields.h"
 #include "redis/internal/participant.h"
+#include "shard/effects.h"
 #include "ring/ring.h"
 
 /* Keys a, b, c and d are in slots 15495, 3300, 7365 and 11298, in four different groups. */
@@ -796,6 +797,23 @@ TEST(a_malformed_prepare_leaves_its_transaction_open)
     assert_true(txn_state_get(buf_bytes(&got), &state));
     assert_int_equal(state.state, LOCK_OPEN);
     buf_deinit(&id), buf_deinit(&lock), buf_deinit(&got);
+    cluster_deinit(&c);
+}
+
+/* The flush has read the group's slots before the group absorbed its neighbour. */
+TEST(a_flush_with_outdated_slots_is_aborted_so_that_it_runs_again)
+{
+    struct cluster c;
+    struct buf id = {0}, lock = {0}, effects = {0}, got = {0};
+    cluster_init(&c, 1, 1, 1);
+    txn_put_id(&id, internal_txn_id(c.member[0].node, 1000));
+    effects_clear(&effects, 0, 8192, 1);
+    struct bytes zero = BYTES("\0\0\0\0\0\0\0\0"), v[8] = {buf_bytes(&id), zero, zero};
+    send_to_group_0(&c, "synod|lock", (struct cmd_args){v, 8}, &lock);
+    v[1] = bytes_of(lock.data, 8), v[2] = buf_bytes(&effects);
+    send_to_group_0(&c, "synod|apply", (struct cmd_args){v, 3}, &got);
+    assert_true(bytes_starts_with(buf_bytes(&got), "TXNLOST a group of its keys was merged"));
+    buf_deinit(&id), buf_deinit(&lock), buf_deinit(&effects), buf_deinit(&got);
     cluster_deinit(&c);
 }
 

@@ -20,6 +20,10 @@
 #include "shard/remote_rows.h"
 #include "shard/wait_table.h"
 
+#define ERR_OTHER_SLOTS                                                                            \
+    (MUTANT(flush_fails_after_merge)                                                               \
+         ? ERR_BAD                                                                                 \
+         : "TXNLOST a group of its keys was merged; retry the transaction")
 #define ERR_BAD                                                                                    \
     "ERR malformed internal two-phase commit request from another node; this is a bug in synod"
 #define REPLY_BYTES_MAX (8u << 20) /* stop adding rows at this size; the last one may exceed it */
@@ -373,9 +377,9 @@ static bool writes_only_job_rows(struct bytes effects)
     return true;
 }
 
-/* The coordinator has read the group's slots under its lock, so they cannot have changed. A commit
- * cannot be refused, so the rows are checked too: those of a standby's step have no locks of their
- * own that would prove their group. */
+/* A group keeps its locks when it absorbs its neighbour, so its slots may have changed since the
+ * coordinator read them. A commit cannot be refused, so the rows are checked too: those of a
+ * standby's step have no locks of their own that would prove their group. */
 static bool slots_fit(const struct view *v, struct bytes effects)
 {
     struct effect e;
@@ -405,10 +409,8 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_lost(v, number_of(a->v[3]), out);
         return;
     }
-    if (!write_set_valid(a->v[4]) || !slots_fit(v, a->v[4])) {
-        reply_error(out, ERR_BAD);
-        return;
-    }
+    if (!write_set_valid(a->v[4])) return reply_error(out, ERR_BAD);
+    if (!slots_fit(v, a->v[4])) return reply_error(out, ERR_OTHER_SLOTS);
     if (!follow_permits_commit(v, a->v[4])) return;
     (void)write_set_apply(v, a->v[4]);
     reply_ok(out);
@@ -435,10 +437,8 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_lost(v, number_of(a->v[3]), out);
         return;
     }
-    if (!prepared_record_get(a->v[4], &r) || !slots_fit(v, r.effects)) {
-        reply_error(out, ERR_BAD);
-        return;
-    }
+    if (!prepared_record_get(a->v[4], &r)) return reply_error(out, ERR_BAD);
+    if (!slots_fit(v, r.effects)) return reply_error(out, ERR_OTHER_SLOTS);
     if (!follow_permits_commit(v, r.effects)) return;
     /* The commit cannot be refused, and also writes derived rows. The leader measures them
      * (txn_preview_commit), but a further change feed, for example, may begin meanwhile. */
