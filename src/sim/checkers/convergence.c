@@ -178,17 +178,18 @@ bool members_may_lose(struct sim *s, const struct member *m)
     return true;
 }
 
+/* The promotion of a learner may be in flight, and be chosen after the loss. */
 static bool keeps_majority_without(const struct sim *s, const struct paxos_config *c,
                                    uint32_t hosts)
 {
-    uint32_t voters = 0, lost = 0;
+    uint32_t voters = 0, lost = 0, lost_learners = 0;
     for (const struct paxos_member *p = c->member; p < c->member + c->count; p++) {
-        if (p->role == PAXOS_LEARNER) continue;
-        voters++;
+        voters += p->role != PAXOS_LEARNER;
         for (uint32_t i = 0; i < s->nodes; i++)
-            lost += hosts >> i & 1 && s->member[i].id == p->node;
+            if (hosts >> i & 1 && s->member[i].id == p->node)
+                p->role == PAXOS_LEARNER ? lost_learners++ : lost++;
     }
-    return 2 * lost < voters;
+    return 2 * lost + lost_learners < voters;
 }
 
 bool members_may_lose_all(struct sim *s, uint32_t hosts)
