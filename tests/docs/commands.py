@@ -90,7 +90,7 @@ def prepare_tree(tree, synod):
     """Fills `tree` with links to the sources and the built programs. Returns the environment."""
     for directory in ("build", "tools", "bin"):
         (tree / directory).mkdir()
-    for name in ("Makefile", "examples", "tools/quiet"):
+    for name in ("Makefile", "bench", "tests", "examples", "tools/quiet"):
         (tree / name).symlink_to(ROOT / name)
     for name in ("synod", "synod-demo"):
         (tree / "build" / name).symlink_to(synod.with_name(name))

@@ -93,7 +93,6 @@ def remote_hosts_are_rejected_without_a_password_or_secret(env):
 
 
 if __name__ == "__main__":
-    options = options_parse(__doc__)  # report usage errors before entering the namespace
-    if not options.at_once or options.io != "both":  # otherwise each child process enters its own
-        move_into_a_namespace()
+    options_parse(__doc__)  # report usage errors before entering the namespace
+    move_into_a_namespace()
     sys.exit(main())

@@ -44,7 +44,7 @@ def redis_cli_runs_basic_commands(env):
     expect("redis_version" in cli(a, "info", "server"))
 
 
-@scenario()
+@scenario(slow=True)
 def redis_cli_pipes_scans_and_measures(env):
     tool("redis-cli")
     c = env.cluster().up()
@@ -70,7 +70,7 @@ def redis_cli_pipes_scans_and_measures(env):
         expect(done.returncode == 0 and text in done.stdout and "WRONG" not in done.stdout, args, done.stdout[-400:], done.stderr[-400:])
 
 
-@scenario()
+@scenario(slow=True)
 def redis_benchmark_runs_its_tests(env):
     tool("redis-benchmark")
     c = env.cluster().up()
@@ -256,7 +256,7 @@ def npm_client(env, program, package, node=20):
     program_passes(["env", f"CLIENT={package}", "node", program, *ports(c)], cwd=where)
 
 
-@scenario(limit=270)
+@scenario(limit=270, slow=True)
 def ioredis_6_works_plain_pipelined_and_clustered(env):
     npm_client(env, "ioredis.js", "ioredis")
 
@@ -271,7 +271,7 @@ def node_redis_6_works_in_resp2_and_resp3_and_clustered(env):
     npm_client(env, "node-redis.js", "redis")
 
 
-@scenario(limit=270)
+@scenario(limit=270, slow=True)
 def node_redis_5_works_in_resp2_and_resp3_and_clustered(env):
     npm_client(env, "node-redis.js", "redis-5", node=18)
 

@@ -253,7 +253,7 @@ def cluster_clients_survive_membership_changes_with_forwarding(env):
     run_membership_changes(env, "forward")
 
 
-@scenario(limit=150)
+@scenario(limit=150, slow=True)
 def cluster_clients_survive_membership_changes_with_redirects(env):
     run_membership_changes(env, "moved")
 

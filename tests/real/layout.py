@@ -150,7 +150,7 @@ def grow_and_shrink(env, c):
           f"the slowest operation took {max(k.slowest for k in clients):.2f} s", flush=True)
 
 
-@scenario(limit=240, backends=("epoll",))
+@scenario(limit=240, backends=("epoll",), slow=True)
 def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
     """An overloaded machine can stop a leader for long enough to cause a failover, in which a write
     may fail. A failed run is therefore repeated if a node has missed its heartbeats.
@@ -166,7 +166,7 @@ def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
             c.destroy()
 
 
-@scenario(backends=("epoll",))
+@scenario(backends=("epoll",), slow=True)
 def rocksdb_reports_the_size_that_causes_a_split(env):
     c = env.cluster(nodes=1, groups="auto")
     n = c.nodes[0]

@@ -52,7 +52,7 @@ def closing_error(s):
         return b""
 
 
-@scenario(limit=240)
+@scenario(limit=240, slow=True)
 def a_node_stays_within_its_memory_budget(env):
     c = env.cluster(groups=4, log_mib=64)
     for n in c.nodes:
@@ -111,7 +111,7 @@ def peak(node):
         return int(status.read().split("VmHWM:")[1].split()[0]) // 1024
 
 
-@scenario(backends=("epoll",), limit=240)
+@scenario(backends=("epoll",), limit=240, slow=True)
 def a_full_value_cache_returns_its_memory_before_commands_are_rejected(env):
     c = env.cluster(nodes=1, groups=1, log_mib=64)
     node = c.nodes[0]

@@ -93,7 +93,7 @@ def if_stable(groups):
     return groups if all(g["leader"] and len(g["replicas"]) == 3 for g in groups) else None
 
 
-@scenario(limit=180)
+@scenario(limit=180, slow=True)
 def only_the_majority_finishes_a_move_during_a_partition(env):
     """With four nodes and three replicas per group, one node is isolated while replicas move to and
     from it. It cannot change the configuration. The majority continues, and the cluster converges
@@ -208,20 +208,20 @@ def numbers(nodes):
     return [n.number for n in nodes]
 
 
-@scenario(limit=120)
+@scenario(limit=120, slow=True)
 def transfers_stay_atomic_while_the_main_leader_is_isolated(env):
     def cut(victim, rest):
         return apart([victim.number], numbers(rest)), rest
     run_bank_with_partitions(env, lead, cut, cut)
 
 
-@scenario(limit=120)
+@scenario(limit=120, slow=True)
 def transfers_stay_atomic_while_the_main_leader_cannot_send_or_cannot_receive(env):
     run_bank_with_partitions(env, lead, lambda victim, rest: (one_way([victim.number], numbers(rest)), rest),
                              lambda victim, rest: (one_way(numbers(rest), [victim.number]), rest))
 
 
-@scenario(limit=120)
+@scenario(limit=120, slow=True)
 def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(env):
     """Both nodes can reach the third, so leadership moves there and all clients are served."""
     def cut(victim, rest):
@@ -230,7 +230,6 @@ def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(
 
 
 if __name__ == "__main__":
-    options = options_parse(__doc__)  # report usage errors before entering the namespace
-    if not options.at_once or options.io != "both":  # otherwise each child process enters its own
-        move_into_a_namespace()
+    options_parse(__doc__)  # report usage errors before entering the namespace
+    move_into_a_namespace()
     sys.exit(main())

@@ -76,7 +76,7 @@ def a_witness_stays_small(env):
     expect(c.execute("GET", "large:699", node=w) == value)
 
 
-@scenario(limit=180, backends=("epoll",))
+@scenario(limit=180, backends=("epoll",), slow=True)
 def the_witness_preserves_the_writes_of_a_lost_disk(env):
     """Node 2 is down while node 1 and the witness acknowledge writes. Then node 1 loses its disk
     and node 2 returns.
