@@ -4,7 +4,7 @@ is killed and a group moves.
 
 Usage: apps.py SYNOD [--node-modules DIR] [--long]
 
-The default is Sidekiq, and BullMQ under a prefix that no colocation rule covers. `make test SUITE=full`
+The default is Sidekiq. --slow runs BullMQ under a prefix that no colocation rule covers. The full suite
 adds Celery. --long runs all libraries, as `make test SUITE=apps` does. It also makes library calls that touch
 thousands of keys in one script or transaction, with 1 and 16 groups.
 """
