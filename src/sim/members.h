@@ -17,8 +17,9 @@
 #include "sim/sim.h"
 #include "sim/world/world.h"
 
-#define SIM_NODES_MAX  11 /* maximum number of hosts that can run a node */
-#define SIM_GROUPS_MAX 128
+#define SIM_NODES_MAX   11 /* maximum number of hosts that can run a node */
+#define SIM_GROUPS_MAX  128
+#define RESET_STORM_PPM 100000 /* the share of writes that reset a connection in such a fault */
 
 struct sim;
 

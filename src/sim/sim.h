@@ -139,9 +139,11 @@ struct sim_options {
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \
     X(colocation)                                                                                  \
-    /* runs in which the general workload sends FLUSHALL beside a feature */ \
-    X(flushall_with_backup) X(flushall_with_snapshots) X(flushall_with_jobs) \
-    X(flushall_with_eviction) \
+    /* runs in which the general workload sends FLUSHALL beside a feature */                       \
+    X(flushall_with_backup) X(flushall_with_snapshots) X(flushall_with_jobs)                       \
+    X(flushall_with_eviction)                                                                      \
+    /* bursts of connection resets on one link, and long pauses with a restart of another node */  \
+    X(reset_storm) X(frozen_node)                                                                  \
     /* rolling upgrades that raised the cluster version */                                         \
     X(upgrades)                                                                                    \
     /* starts of nodes with encryption; restarts that turned it on, or changed the master key */   \
@@ -165,7 +167,7 @@ struct sim_options {
     /* counters of changes of the number of groups */                                              \
     X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
     X(layout_merges_reversed) X(layout_drivers_changed)                                            \
-    /* counters of batches of transactions (checkers/batch_cases.h), first those of a            \
+    /* counters of batches of transactions (checkers/batch_cases.h), first those of a              \
      * coordinator's death and of a participant's leader change in each step */                    \
     X(batch_death_lock) X(batch_death_execute) X(batch_death_validate) X(batch_death_commit)       \
     X(batch_death_reply) X(batch_failover_lock) X(batch_failover_execute)                          \
@@ -180,9 +182,9 @@ struct sim_options {
     X(paused_scripts) X(paused_script_waits) X(paused_script_yields) X(paused_script_death)        \
     X(paused_script_failover) X(killed_scripts)                                                    \
     /* counters of the backup workload, its store's faults and the checked restore points */       \
-    X(backup_runs) X(store_outages) X(store_slow) X(store_unreliable)           \
+    X(backup_runs) X(store_outages) X(store_slow) X(store_unreliable)                              \
     X(backup_gaps) X(backup_prunes) X(backup_verifies) X(restores) X(restores_timed)               \
-    X(store_damage) X(store_intruder) X(backup_repairs) X(backup_forks) \
+    X(store_damage) X(store_intruder) X(backup_repairs) X(backup_forks)                            \
     X(restored_commits) X(restored_aborts)                                                         \
     /* counters of the mode standby */                                                             \
     X(standby_runs) X(standby_reads) X(standby_comparisons) X(standby_flushes) X(standby_loading)  \

@@ -10,7 +10,7 @@ static bool link_is_degraded(struct sim *s, uint32_t from, uint32_t to)
     const struct world_link *l = world_link(s->w, from, to);
     uint64_t normal_ns = from < s->nodes && to < s->nodes ? s->link_ns : 50 * MICROSECOND;
     return l->latency_ns != normal_ns || l->jitter_ns != normal_ns || l->drop_ppm || l->delay_ppm ||
-           regions_route_is_degraded(s, from, to);
+           l->reset_ppm >= RESET_STORM_PPM || regions_route_is_degraded(s, from, to);
 }
 
 static bool link_is_healthy(struct sim *s, uint32_t from, uint32_t to)

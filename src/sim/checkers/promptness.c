@@ -31,7 +31,7 @@ static void check_connection(struct promptness *k, struct sim *s, uint32_t from,
 {
     const struct peer *p = healthy_peer(s, from, to);
     uint64_t now = world_now(s->w), *since = &k->apart_since[from][to];
-    if (!p || p->out_ready)
+    if (!p || p->out_ready || world_link(s->w, from, to)->refuse_ppm)
         *since = 0;
     else if (!*since)
         *since = now;

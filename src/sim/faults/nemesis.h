@@ -52,6 +52,8 @@ enum fault {
     FAULT_RTT_JUMP,
     FAULT_THIN_ROUTE,
     FAULT_FREEZE,
+    FAULT_RESET_STORM,
+    FAULT_FROZEN_NODE,
     FAULTS,
 };
 
