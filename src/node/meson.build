@@ -98,6 +98,7 @@ node_sources = files(
   'cluster/disk_rollback.c',
   'cluster/handshake.c',
   'cluster/health.c',
+  'cluster/clock_sync.c',
   'cluster/heartbeat.c',
   'cluster/join.c',
   'cluster/load_report.c',

@@ -261,7 +261,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     expiry_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
-    clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
+    clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io), n->config.timing.drift_ppm);
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
     n->replicas.key_uses = mem_alloc(sizeof *n->replicas.key_uses);
@@ -326,6 +326,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
         bootstrap_finish(n);
     io->client = (struct io_client){loop_iterate, n};
     n->lifecycle.started = true;
+    n->lifecycle.listening_at = io_now(io);
     return n;
 fail:
     node_free(n);

@@ -83,6 +83,7 @@ struct paxos {
     int8_t self;  /* this replica's index in the configuration; -1 if not a member */
     uint8_t role; /* enum paxos_role */
     bool started;
+    bool defers_campaign; /* see paxos_defer_campaign */
     /* True while a snapshot is replacing the replica's state. No committed log entry is delivered
      * for applying meanwhile. */
     bool installing;

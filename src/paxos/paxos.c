@@ -249,6 +249,11 @@ static uint64_t first_campaign(struct step_ctx *t)
     return t->now + timeout + paxos_random(t, timeout);
 }
 
+void paxos_defer_campaign(struct paxos *px)
+{
+    px->defers_campaign = true;
+}
+
 void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_base,
                  const struct paxos_sink *sink)
 {
@@ -266,10 +271,11 @@ void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_b
 
     px->config_switched = false;
     if (!paxos_is_voter(px)) config_remind(&t, px->opt.election_timeout_ns);
-    if (paxos_is_sole_voter(px) && paxos_may_lead(px))
-        election_prepare(&t); /* this replica is a quorum by itself */
+    bool is_quorum = paxos_is_sole_voter(px) && paxos_may_lead(px);
+    if (is_quorum && !px->defers_campaign)
+        election_prepare(&t);
     else
-        px->campaign_at = first_campaign(&t);
+        px->campaign_at = is_quorum ? now : first_campaign(&t);
     paxos_check(px);
 }
 

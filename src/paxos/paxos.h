@@ -413,6 +413,8 @@ void paxos_restore_chosen(struct paxos *px, uint64_t chosen);
 /* During crash recovery, delivers to the caller the replayed log entries that are known to be
  * committed. It may be called repeatedly to keep few entries in memory. */
 void paxos_restore_emit(struct paxos *px, const struct paxos_sink *sink);
+/* Makes a replica that is a quorum by itself campaign at its first tick, and not in paxos_start. */
+void paxos_defer_campaign(struct paxos *px);
 /* Ends crash recovery and starts this replica's participation in its group. Its log writes get
  * sequence numbers from lsn_base + 1. */
 void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_base,

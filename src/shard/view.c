@@ -12,8 +12,6 @@
 
 #include <stdlib.h>
 
-#define TIME_AHEAD_MS_MAX 3000 /* CLOCK_SKEW_MAX_MS in node/core/clock.h */
-
 /* Including superseded writes, the effects may be this many times effects_max. */
 #define EFFECTS_SPARE 4
 #define INDEX_FROM    8 /* Up to this many writes are searched linearly. */
@@ -56,7 +54,7 @@ static void writes_clear(struct view *v)
 
 int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
 {
-    bool is_ahead = wall_ms > 0 && now_ms - wall_ms > TIME_AHEAD_MS_MAX;
+    bool is_ahead = wall_ms > 0 && now_ms - wall_ms > VIEW_TIME_AHEAD_MS_MAX;
     return is_ahead && !MUTANT(expiry_ignores_time_ahead) ? wall_ms : now_ms;
 }
 

@@ -565,8 +565,11 @@ static inline int64_t view_expiry_ms(const struct view *v)
 /* A group's time, now_ms, never goes back, because expired keys must stay expired. After the clocks
  * were ahead, it loses one part in this many until the time of day has caught up. */
 #define VIEW_CATCH_UP_DIVISOR 16
-/* Returns the time of day as clients know it. That is now_ms, unless now_ms is further ahead of the
- * node's clock than G15 (docs/concepts/guarantees.md) allows. */
+/* Good clocks never differ by this much, so a group's time that is further ahead of the node's time
+ * shows that the clocks were wrong. */
+#define VIEW_TIME_AHEAD_MS_MAX 3000
+/* Returns the time of day as clients know it. That is now_ms, unless now_ms is more than
+ * VIEW_TIME_AHEAD_MS_MAX ahead of the node's time. */
 int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms);
 static inline int64_t view_unix_ms(const struct view *v)
 {

@@ -1,6 +1,7 @@
 /* Implements the test harness of cluster.h. */
 #include "cluster.h"
 
+#include "node/groups/groups.h"
 #include "backup/catalog.h"
 #include "backup/replay.h"
 #include "base/mem.h"
@@ -377,6 +378,28 @@ void cluster_resign(struct cluster *c, uint32_t node)
     world_enter(c->w, node);
     node_resign(c->member[node].node);
     world_leave(c->w, node);
+}
+
+void cluster_skew_clock(struct cluster *c, uint32_t node, int64_t ms)
+{
+    struct node *n = c->member[node].node;
+    world_wall_jump(c->w, node, ms);
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
+        if (!p) continue;
+        p->clock.range.low_ms += ms;
+        p->clock.range.high_ms += ms;
+        p->clock_due_at = UINT64_MAX;
+    }
+    n->clock.allowed.low_ms += ms;
+    n->clock.allowed.high_ms += ms;
+}
+
+void cluster_advance_group_time(struct cluster *c, uint32_t group, int64_t ms)
+{
+    struct group *g = group_find(c->member[cluster_leader(c, group)].node, group);
+    g->leadership.time_ms = group_time_ms(g) + ms;
+    g->leadership.time_at = g->node->now;
 }
 
 uint32_t cluster_other(struct cluster *c, uint32_t group)

@@ -113,6 +113,11 @@ void cluster_settle(struct cluster *c);
 uint32_t cluster_leader(struct cluster *c, uint32_t group);
 /* Makes the node transfer all its leaderships to other nodes. */
 void cluster_resign(struct cluster *c, uint32_t node);
+/* Moves the node's clock by `ms`, at most CLOCK_STEP_MS, and keeps the node from noticing until it
+ * reconnects. Real nodes have such an error if their round trips are too slow to reveal it. */
+void cluster_skew_clock(struct cluster *c, uint32_t node, int64_t ms);
+/* Puts the group's time `ms` ahead at its leader. Its replicas learn that from its next entry. */
+void cluster_advance_group_time(struct cluster *c, uint32_t group, int64_t ms);
 /* Returns a running node that does not lead the group, or the leader if no other node is
  * running. */
 uint32_t cluster_other(struct cluster *c, uint32_t group);

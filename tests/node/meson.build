@@ -94,6 +94,7 @@ foreach name : [
   'value_cache',
   'versions',
   'writes',
+  'wrong_clocks',
 ]
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', dependencies: cluster_dep),
     suite: 'unit', timeout: 180)

@@ -11,7 +11,7 @@
 TEST(a_clock_jump_is_accepted_only_after_it_has_persisted)
 {
     struct clock c;
-    clock_init(&c, 1000, 500000);
+    clock_init(&c, 1000, 500000, 0);
     assert_int_equal(clock_read(&c, 1500, 500600), 500600); /* a small correction */
     assert_int_equal(clock_read(&c, 2000, 500000 + HOUR_MS), 501100);
     assert_int_equal(clock_read(&c, 3000, 502000), 502000); /* the clock jumps back */
@@ -21,25 +21,64 @@ TEST(a_clock_jump_is_accepted_only_after_it_has_persisted)
     assert_int_equal(clock_read(&c, 4000 + CLOCK_JUMP_CONFIRM_MS, wrong), wrong);
 }
 
-TEST(a_majority_bounds_a_clock_on_either_side)
+#define UNKNOWN INT64_MIN
+
+/* Returns a clock with the offset `own_ms` that has measured its peers' offsets at the time 0. */
+static struct clock compared(int64_t own_ms, const int64_t *peer_ms, uint32_t count)
 {
     struct clock c;
-    int64_t offset[4] = {100, 200};
-    for (int sign = -1; sign <= 1; sign += 2) {
-        clock_init(&c, 0, sign * HOUR_MS);
-        offset[0] = 100, offset[1] = 200;
-        clock_update_median(&c, offset, 2);
-        int64_t between = sign > 0 ? 200 : 100;
-        assert_int_equal(clock_read(&c, 50, 50 + sign * HOUR_MS),
-                         50 + between + sign * CLOCK_SKEW_MAX_MS);
+    struct peer_clock peer[4] = {0};
+    const struct peer_clock *all[4];
+    clock_init(&c, 0, own_ms, 0);
+    for (uint32_t i = 0; i < count; i++) {
+        if (peer_ms[i] != UNKNOWN)
+            clock_measure(&c, &peer[i], (struct clock_reading){peer_ms[i]}, 0, 0);
+        all[i] = &peer[i];
     }
-    offset[0] = 100; /* with two clocks, the earlier one counts */
-    clock_update_median(&c, offset, 1);
-    assert_int_equal(clock_read(&c, 50, 50 + HOUR_MS), 50 + 100 + CLOCK_SKEW_MAX_MS);
-    clock_init(&c, 0, 0);
-    offset[0] = HOUR_MS;
-    clock_update_median(&c, offset, 1);
-    assert_int_equal(clock_read(&c, 50, 50), 50);
+    clock_compare(&c, all, count, 0);
+    return c;
+}
+
+TEST(a_node_uses_the_median_of_the_known_clocks_and_knows_whether_others_could_move_it)
+{
+    static const struct {
+        int64_t own_ms, time_ms;
+        bool confirmed;
+        uint32_t count;
+        int64_t peer_ms[4];
+    } cases[] = {
+        {500, 500, true, 0},
+        {HOUR_MS, 200, true, 2, {100, 200}},
+        {-HOUR_MS, 100, true, 2, {100, 200}},
+        {150, 150, true, 2, {100, HOUR_MS}},
+        {HOUR_MS, 100, true, 1, {100}}, /* of two clocks, the earlier one counts */
+        {100, 100, true, 1, {HOUR_MS}},
+        {HOUR_MS, HOUR_MS, false, 2, {UNKNOWN, UNKNOWN}},
+        {HOUR_MS, 100, false, 2, {100, UNKNOWN}},
+        {100, 100, true, 2, {105, UNKNOWN}},
+        {HOUR_MS, 300, true, 4, {100, HOUR_MS, 200, 300}},
+        {HOUR_MS, HOUR_MS, false, 4, {100, HOUR_MS, UNKNOWN, UNKNOWN}},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct clock c = compared(cases[i].own_ms, cases[i].peer_ms, cases[i].count);
+        assert_int_equal(clock_read(&c, 0, cases[i].own_ms), cases[i].time_ms);
+        assert_int_equal(c.trust == CLOCK_CONFIRMED, cases[i].confirmed);
+    }
+}
+
+TEST(a_delayed_reading_neither_moves_a_good_clock_nor_frees_a_wrong_one)
+{
+    struct clock c;
+    struct peer_clock peer = {0};
+    const struct peer_clock *all[] = {&peer, &peer};
+    clock_init(&c, 0, 0, 0);
+    clock_measure(&c, &peer, (struct clock_reading){1}, 0, 5000);
+    clock_compare(&c, all, 2, 5000);
+    assert_int_equal(clock_read(&c, 5000, 5000), 5000);
+    clock_measure(&c, &peer, (struct clock_reading){5000}, 5000, 5001);
+    clock_measure(&c, &peer, (struct clock_reading){9000}, 6000, 9000);
+    clock_compare(&c, all, 2, 9000);
+    assert_in_range(clock_read(&c, 9000, 9900), 8999, 9001);
 }
 
 static void set_keys(struct client *k, int from)

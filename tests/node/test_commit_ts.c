@@ -79,16 +79,16 @@ TEST(successive_writes_of_a_client_never_go_back_in_time)
 {
     struct cluster c;
     cluster_init(&c, 3, 6, 1);
-    world_wall_jump(c.w, 0, 900), world_wall_jump(c.w, 1, -900);
+    cluster_skew_clock(&c, 0, 900);
     struct client *k = client_open(&c, 2);
-    int64_t previous_ms = 0;
+    int64_t previous_ms = 0, first_ms = true_ms(&c);
     for (int i = 0; i < 80; i++) {
         if (i == 40) cluster_kill(&c, 1), cluster_start(&c, 1), cluster_settle(&c);
         int64_t ms = commit_ts_ms(write_key(&c, k, 2, i));
         assert_true(ms >= previous_ms);
         previous_ms = ms;
     }
-    assert_true(previous_ms > true_ms(&c));
+    assert_true(previous_ms > first_ms + 800);
     cluster_deinit(&c);
 }
 
@@ -109,7 +109,7 @@ TEST(timestamps_increase_across_a_restart_with_an_earlier_clock)
     cluster_deinit(&c);
 }
 
-TEST(one_wrong_clock_moves_timestamps_by_no_more_than_the_tolerated_skew)
+TEST(one_wrong_clock_moves_timestamps_by_no_more_than_a_round_trip)
 {
     for (int sign = -1; sign <= 1; sign += 2) {
         struct cluster c;
@@ -121,7 +121,7 @@ TEST(one_wrong_clock_moves_timestamps_by_no_more_than_the_tolerated_skew)
         struct client *k = client_open(&c, 0);
         for (int i = 0; i < 40; i++) {
             int64_t ms = commit_ts_ms(write_key(&c, k, 0, i));
-            assert_true(llabs(ms - true_ms(&c)) < CLOCK_SKEW_MAX_MS + 100);
+            assert_true(llabs(ms - true_ms(&c)) < 20);
         }
         cluster_deinit(&c);
     }

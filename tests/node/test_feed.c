@@ -710,7 +710,7 @@ TEST(a_transaction_has_one_time_that_no_later_write_precedes_although_the_clocks
         struct fixture f;
         char line[32];
         set_up(&f, 3, GROUPS, "FEED CREATE f MATCH *");
-        world_wall_jump(f.c.w, fast, 900);
+        cluster_skew_clock(&f.c, fast, 900);
         cluster_run(&f.c, 1000);
         run(&f, "MSET {a} 1 {c} 1;INCR {a};INCR {c};MSET {a} 3 {c} 3");
         for (size_t i = 0; i < 4; i++) {

@@ -330,8 +330,8 @@ static struct client *expire_by_one_clock(struct cluster *c)
 {
     cluster_init(c, GROUPS, GROUPS, 1);
     struct client *k = create_index(c);
-    world_wall_jump(c->w, cluster_leader(c, 3), 60); /* {a} is in group 3 */
     cluster_run(c, 1000);
+    cluster_advance_group_time(c, 3, 70); /* {a} is in group 3 */
     long long at_ms = c->member[cluster_leader(c, 0)].node->wall_ms + 200;
     client_sendf(k, "PEXPIREAT d:{a} %lld\r\nPEXPIREAT d:{b} %lld", at_ms, at_ms);
     client_expect(k, ":1\r\n:1\r\n");

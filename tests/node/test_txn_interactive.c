@@ -415,8 +415,7 @@ TEST(data_that_was_seen_as_expired_stays_deleted_after_rollback_to)
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     uint32_t ahead = cluster_other(&c, 3);
-    world_wall_jump(c.w, ahead, 900);
-    cluster_run(&c, 70000); /* a jump takes effect after a minute */
+    cluster_skew_clock(&c, ahead, 900);
     assert_int_not_equal(cluster_leader(&c, 3), ahead);
     struct client *k = client_open(&c, ahead);
     client_check(k, "SET a 1 PX 500", "+OK\r\n");

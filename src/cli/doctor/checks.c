@@ -331,7 +331,7 @@ static void check_clocks(struct report *r)
         bool differs =
             llabs(skew_ms) - n->info_error_ms - median->info_error_ms > CLOCK_SKEW_MS_MAX;
         if (!differs) skew_ms = corrected_ms; /* the node may see nodes that the survey does not */
-        if (skew_ms)
+        if (llabs(skew_ms) > CLOCK_SKEW_MS_MAX)
             report_add(r, SEVERITY_WARNING, n, CLOCK_FIX, NULL,
                        "the clock is %.1f s %s the cluster's", (double)llabs(skew_ms) / 1000,
                        skew_ms > 0 ? "ahead of" : "behind");

@@ -264,6 +264,16 @@ bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wir
 void heartbeats_tick(struct node *n, bool with_state);
 void heartbeat_on_frame(struct peer *p, struct bytes payload);
 
+/* ---- the peers' clocks (clock_sync.c) ---- */
+/* Starts a measurement of the peer's clock, unless the peer is disconnected. */
+void clock_sync_request(struct peer *p);
+/* Starts the measurements that are due. `with_state` is true if STATE frames follow at once. */
+void clock_sync_tick(struct node *n, bool with_state);
+/* These handle a TIME frame from p->in and a TIME_REPLY from p->out. They return false if the frame
+ * is malformed. */
+bool clock_sync_on_request(struct peer *p, struct bytes payload);
+bool clock_sync_on_reply(struct peer *p, struct bytes payload);
+
 /* ---- connections to the other nodes (transport.c) ---- */
 #define TEXT_VERSION_TOO_OLD                                                                       \
     "the cluster needs a higher cluster version than the rejected node offers; start that node "   \

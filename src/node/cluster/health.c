@@ -22,6 +22,7 @@
 #define REBALANCE_EVERY          (250 * MS) /* interval between batches of leadership transfers */
 #define REBALANCE_GROUPS_MAX     8
 #define REBALANCE_DELAY          (1000 * MS) /* after a node connects or a leader term begins */
+#define CLOCK_WARNING_MS         1000
 #define MEASURE_EVERY            (1000 * MS)
 #define SLOW_FACTOR              10   /* a slow WAL takes this many times the peers' median */
 #define SLOW_WRITE_US_MIN        4000 /* a write latency up to this is never slow */
@@ -132,21 +133,20 @@ static void check_disk_space(struct node *n)
                  : "this node's disk has free space again; it accepts leaderships again");
 }
 
-/* A wrong clock does not stop the node from leading, because the peers' clocks bound its time
+/* A wrong clock does not stop the node from leading, because it uses the cluster's time
  * (clock.h). */
 static void check_clock(struct node *n)
 {
     struct health *h = &n->cluster.health;
-    int64_t offset_ms = clock_correction_ms(&n->clock);
-    if (!condition_update(&h->clock_skewed, offset_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER))
-        return;
+    int64_t offset_ms = clock_correction_ms(&n->clock, (int64_t)(n->now / MS));
+    bool skewed = llabs(offset_ms) >= CLOCK_WARNING_MS;
+    if (!condition_update(&h->clock_skewed, skewed, n->now, CLOCK_AFTER, CLOCK_AFTER)) return;
     if (h->clock_skewed.unhealthy)
         node_log_event(
             n, LOG_LEVEL_WARN, "clock",
             "this node's clock is %lld s %s the majority of the cluster; using cluster time "
             "instead; check NTP",
-            (long long)(llabs(offset_ms) + CLOCK_SKEW_MAX_MS) / 1000,
-            offset_ms > 0 ? "ahead of" : "behind");
+            (llabs(offset_ms) + 500) / 1000, offset_ms > 0 ? "ahead of" : "behind");
     else
         node_log_event(n, LOG_LEVEL_INFO, "clock",
                        "this node's clock agrees with the majority of the cluster again");

@@ -30,28 +30,6 @@ static uint64_t disk_of(const struct node *n, uint16_t id)
     return id <= n->identity.node_count ? n->identity.disks[id] : 0;
 }
 
-/* ---- clocks ---- */
-
-static int64_t boot_ms(const struct node *n)
-{
-    return (int64_t)(n->now / MS);
-}
-
-/* Every peer seen since this process started counts, because the clock of an unreachable node keeps
- * running. */
-static void record_peer_clock(struct peer *p, int64_t wall_ms)
-{
-    struct node *n = p->node;
-    int64_t offset[NODE_POSITIONS + 1];
-    uint32_t count = 0;
-    p->clock_ms = wall_ms - boot_ms(n);
-    p->clock_known = true;
-    NODE_FOR_EACH (n, i)
-        if (node_peer(n, i) && node_peer(n, i)->clock_known)
-            offset[count++] = node_peer(n, i)->clock_ms;
-    clock_update_median(&n->clock, offset, count);
-}
-
 static bool on_clock(struct node *n, struct bytes payload)
 {
     struct reader r = reader_of(payload);
@@ -77,7 +55,6 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                        .sentinel_port = {n->config.sentinel_port[0], n->config.sentinel_port[1]},
                        .incarnation = n->identity.incarnation,
                        .receiver_disk = disk_of(n, to),
-                       .wall_ms = clock_local(&n->clock, boot_ms(n)),
                        .colocation = bytes_str(n->identity.colocation.text),
                        .peer = bytes_str(n->advertised.peer),
                        .client = bytes_str(n->advertised.client),
@@ -274,7 +251,6 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     if (h->receiver_disk == n->identity.disk) p->knows_my_disk = true;
     p->incarnation = h->incarnation;
     p->cluster_version = h->cluster_version;
-    record_peer_clock(p, h->wall_ms);
     if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
     copy_text(p->client, sizeof p->client, h->client);
     memcpy(p->sentinel_port, h->sentinel_port, sizeof p->sentinel_port);
@@ -292,7 +268,6 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     wire_get_report(&r, &p->report);
     p->report_at = n->now;
     if (p->report.complete) p->full_state_at = n->now;
-    record_peer_clock(p, p->report.wall_ms);
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
         p->state_valid_at = p->report.echo;
     ring_on_peer_epoch(p, p->report.epoch);
@@ -413,6 +388,12 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_CLOCK:
         if (!on_clock(n, payload)) break;
         return true;
+    case WIRE_TIME:
+        if (c != p->in || !clock_sync_on_request(p, payload)) break;
+        return true;
+    case WIRE_TIME_REPLY:
+        if (c != p->out || !clock_sync_on_reply(p, payload)) break;
+        return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;
         return true;
@@ -527,6 +508,7 @@ static void finish_handshake(struct peer *p)
         p->out_ready = true;
         p->up_since = p->last_received_at = n->now;
         p->state_sent_at = 0;
+        clock_sync_request(p);
         node_send_state_now(n);
         p->backoff = 0;
         for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
@@ -952,6 +934,7 @@ void peers_tick(struct node *n)
     }
     discover_addresses(n);
     heartbeats_tick(n, state);
+    clock_sync_tick(n, state);
     if (state) send_states(n);
     if (n->now >= n->transport.state_at) n->transport.state_at = n->now + STATE_INTERVAL;
 }

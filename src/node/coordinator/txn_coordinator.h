@@ -229,7 +229,9 @@ struct transaction {
      * the record that detects a resent IDEMPOTENT request (txn_row_key); empty if there is none. */
     struct buf token;
     struct remote_rows *rows;
-    int64_t now_ms; /* the latest Unix time that this node or a participant has reported */
+    /* The latest Unix time that a participant, or this node with a trusted clock, has reported; 0
+     * if there is none yet. */
+    int64_t now_ms;
     /* An odd follow epoch, with FOLLOW_STANDBY if that applies, if a group was in follow mode
      * during this attempt or an earlier one; otherwise 0. */
     uint32_t following;

@@ -481,7 +481,7 @@ void transaction_prepare_follow(const struct transaction *t, struct view *v)
 void transaction_set_view_time(const struct transaction *t, struct view *v)
 {
     if (t->interactive.time_fixed) return;
-    v->now_ms = t->now_ms;
+    v->now_ms = t->now_ms ? t->now_ms : t->node->wall_ms;
     v->wall_ms = t->node->wall_ms;
     v->lifetime.until_ms = INT64_MAX;
     v->lifetime.tracked = t->view || t->eval.script;
@@ -713,11 +713,19 @@ static void commit(struct transaction *t)
     }
 }
 
+/* An unconfirmed clock may be far ahead, so only the participants' times count then. */
+static void advance_time(struct transaction *t)
+{
+    const struct node *n = t->node;
+    bool trusted = n->clock.trust != CLOCK_UNCONFIRMED || MUTANT(txn_uses_unchecked_clock);
+    if (trusted && n->wall_ms > t->now_ms && !t->eval.keeps_time) t->now_ms = n->wall_ms;
+}
+
 void transaction_evaluate(struct transaction *t)
 {
     if (transaction_script_is_paused(t)) return transaction_script_run(t);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
-    if (t->node->wall_ms > t->now_ms && !t->eval.keeps_time) t->now_ms = t->node->wall_ms;
+    advance_time(t);
     if (txn_batch_is_running(t))
         txn_batch_continue(t);
     else if (t->view && !t->r->command->fn)

@@ -324,7 +324,6 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
     t->deadline = n->now + (uint64_t)o.timeout_ms * MS;
     t->begun = t->allowed_on_full_disk = true;
     t->interactive.keepalive_at = n->now + KEEPALIVE_EVERY;
-    t->now_ms = n->wall_ms;
     txn_init_interactive(&t->machine);
     transaction_open_view(t);
     reply_ok(out);
@@ -362,7 +361,7 @@ void txn_session_reply(struct transaction *t)
     if (reply.type == REPLY_TYPE_ERROR && is_refusal(reply.bytes)) return transaction_reject(t);
     if (x->items_locked != t->items) x->locked_ms = t->now_ms;
     x->items_locked = t->items;
-    x->time_fixed = !MUTANT(begin_sees_expiry);
+    x->time_fixed = t->now_ms && !MUTANT(begin_sees_expiry);
     if (t->view->lifetime.until_ms >= x->locked_ms || MUTANT(begin_revives_expired))
         return transaction_reply(t);
     txn_session_note_cause(

@@ -1,9 +1,23 @@
 #include "node/core/clock.h"
+#include "base/assert.h"
 #include "base/mutant.h"
+#include "base/node_id.h"
 
-void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms)
+#include <stdlib.h>
+
+#define UNBOUNDED_MS (INT64_MAX / 2)
+#define ROUNDING_MS  2  /* of the readings in one measurement */
+#define AGREEMENT_MS 10 /* good clocks may differ by this much and still confirm each other */
+/* A range stops widening at this age. The clock of a node that is down for long thus keeps its
+ * vote, which is better than letting a wrong clock among the others go uncorrected. */
+#define WIDENING_AGE_MS_MAX 5000
+
+void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm)
 {
-    *c = (struct clock){.offset_ms = wall_ms - boot_ms};
+    *c = (struct clock){.offset_ms = wall_ms - boot_ms,
+                        .drift_ppm = drift_ppm,
+                        .allowed = {-UNBOUNDED_MS, UNBOUNDED_MS, boot_ms},
+                        .likely = {-UNBOUNDED_MS, UNBOUNDED_MS, boot_ms}};
 }
 
 static bool near(int64_t a, int64_t b)
@@ -28,30 +42,129 @@ static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
     c->jumped = false;
 }
 
-int64_t clock_correction_ms(const struct clock *c)
+/* Returns the range at a later time. It grows with the possible drift of the monotonic time. */
+static struct clock_range widen(const struct clock *c, struct clock_range r, int64_t boot_ms)
 {
-    int64_t ahead_ms = c->offset_ms - c->median_offset_ms;
-    if (!c->has_median || MUTANT(wall_clock)) return 0;
-    if (ahead_ms > CLOCK_SKEW_MAX_MS) return ahead_ms - CLOCK_SKEW_MAX_MS;
-    return ahead_ms < -CLOCK_SKEW_MAX_MS ? ahead_ms + CLOCK_SKEW_MAX_MS : 0;
+    int64_t age_ms = boot_ms > r.at_ms ? boot_ms - r.at_ms : 0;
+    if (age_ms > WIDENING_AGE_MS_MAX) age_ms = WIDENING_AGE_MS_MAX;
+    int64_t drift_ms = (age_ms * c->drift_ppm + 999999) / 1000000;
+    return (struct clock_range){r.low_ms - drift_ms, r.high_ms + drift_ms, boot_ms};
+}
+
+static int64_t excess_ms(int64_t offset_ms, struct clock_range r)
+{
+    if (offset_ms > r.high_ms) return offset_ms - r.high_ms;
+    return offset_ms < r.low_ms ? offset_ms - r.low_ms : 0;
+}
+
+/* The correction grows gradually, so that the time does not jump at the edge of the range. */
+int64_t clock_correction_ms(const struct clock *c, int64_t boot_ms)
+{
+    int64_t proven_ms = excess_ms(c->offset_ms, widen(c, c->allowed, boot_ms));
+    if (!proven_ms || MUTANT(wall_clock)) return 0;
+    if (MUTANT(clock_tolerates_seconds))
+        return excess_ms(proven_ms, (struct clock_range){-3000, 3000});
+    int64_t likely_ms = excess_ms(c->offset_ms, c->likely);
+    return llabs(likely_ms) < llabs(2 * proven_ms) ? likely_ms : 2 * proven_ms;
 }
 
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
 {
     update_offset(c, boot_ms, wall_ms - boot_ms);
-    return boot_ms + c->offset_ms - clock_correction_ms(c);
+    return boot_ms + c->offset_ms - clock_correction_ms(c, boot_ms);
 }
 
-void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count)
+struct clock_reading clock_report(const struct clock *c, int64_t boot_ms)
 {
-    c->has_median = count > 0;
-    if (!count) return;
-    offset_ms[count++] = c->offset_ms;
-    for (uint32_t i = 1; i < count; i++) { /* insertion sort: a few dozen nodes at most */
-        int64_t v = offset_ms[i];
-        uint32_t at = i;
-        for (; at && offset_ms[at - 1] > v; at--) offset_ms[at] = offset_ms[at - 1];
-        offset_ms[at] = v;
+    return (struct clock_reading){boot_ms + c->offset_ms, clock_correction_ms(c, boot_ms),
+                                  c->trust == CLOCK_CONFIRMED};
+}
+
+/* The earlier range narrows the new one, so a delayed reply loses no precision. If the two do not
+ * overlap, the peer's clock has been set. */
+void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_reading reading,
+                   int64_t sent_ms, int64_t boot_ms)
+{
+    struct clock_range earlier = widen(c, peer->range, boot_ms);
+    struct clock_range r = {reading.local_ms - boot_ms - ROUNDING_MS,
+                            reading.local_ms - sent_ms + ROUNDING_MS, sent_ms};
+    r = widen(c, r, boot_ms);
+    if (peer->known && earlier.low_ms <= r.high_ms && r.low_ms <= earlier.high_ms) {
+        if (earlier.low_ms > r.low_ms) r.low_ms = earlier.low_ms;
+        if (earlier.high_ms < r.high_ms) r.high_ms = earlier.high_ms;
     }
-    c->median_offset_ms = offset_ms[(count - 1) / 2];
+    *peer = (struct peer_clock){true, r, reading};
+}
+
+static struct clock_range center_of(struct clock_range r)
+{
+    int64_t ms = r.low_ms + (r.high_ms - r.low_ms) / 2;
+    return (struct clock_range){ms, ms, r.at_ms};
+}
+
+/* The bounds of the known clocks. Each array is sorted by itself. */
+struct bounds {
+    int64_t low_ms[NODE_POSITIONS + 1], high_ms[NODE_POSITIONS + 1];
+    uint32_t count;
+};
+
+static void insert_sorted(int64_t *values, uint32_t count, int64_t value)
+{
+    for (; count && values[count - 1] > value; count--) values[count] = values[count - 1];
+    values[count] = value;
+}
+
+static void bounds_add(struct bounds *b, struct clock_range r)
+{
+    insert_sorted(b->low_ms, b->count, r.low_ms);
+    insert_sorted(b->high_ms, b->count, r.high_ms);
+    b->count++;
+}
+
+/* The median of the peers' clocks and one more clock is that clock, limited to the two middle
+ * values of the peers. The result therefore stays right if the local clock is set. */
+static struct clock_range middle_of(const struct bounds *peers, int64_t boot_ms)
+{
+    uint32_t at = peers->count / 2;
+    return (struct clock_range){at ? peers->low_ms[at - 1] : -UNBOUNDED_MS,
+                                peers->count ? peers->high_ms[at] : UNBOUNDED_MS, boot_ms};
+}
+
+/* Returns true if the median of `nodes` clocks is the same, whatever the unknown ones show. */
+static bool is_certain(const struct bounds *known, uint32_t nodes)
+{
+    uint32_t at = (nodes - 1) / 2, unknown = nodes - known->count;
+    return unknown <= at && known->low_ms[at] <= known->high_ms[at - unknown] + AGREEMENT_MS;
+}
+
+/* A node that reaches only a part of the majority cannot compute the median itself. */
+static void adopt_confirmed(struct clock *c, const struct peer_clock *const *peers, uint32_t count)
+{
+    const struct peer_clock *newest = NULL;
+    for (uint32_t i = 0; i < count; i++)
+        if (peers[i]->latest.confirmed && (!newest || peers[i]->range.at_ms > newest->range.at_ms))
+            newest = peers[i];
+    if (!newest || MUTANT(clock_not_adopted)) return;
+    c->trust = CLOCK_ADOPTED;
+    c->allowed = newest->range;
+    c->allowed.low_ms -= newest->latest.correction_ms;
+    c->allowed.high_ms -= newest->latest.correction_ms;
+    c->likely = center_of(c->allowed);
+}
+
+void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint32_t count,
+                   int64_t boot_ms)
+{
+    struct bounds known = {.count = 0}, centers = {.count = 0};
+    ASSERT(count <= NODE_POSITIONS);
+    for (uint32_t i = 0; i < count; i++) {
+        if (!peers[i]->known) continue;
+        bounds_add(&known, widen(c, peers[i]->range, boot_ms));
+        bounds_add(&centers, center_of(peers[i]->range));
+    }
+    c->allowed = middle_of(&known, boot_ms);
+    c->likely = middle_of(&centers, boot_ms);
+    bounds_add(&known, (struct clock_range){c->offset_ms, c->offset_ms, boot_ms});
+    c->trust = is_certain(&known, count + 1) ? CLOCK_CONFIRMED : CLOCK_UNCONFIRMED;
+    if (c->trust == CLOCK_UNCONFIRMED) adopt_confirmed(c, peers, count);
 }

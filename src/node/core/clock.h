@@ -3,12 +3,16 @@
  *
  * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
  *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS.
- * - The time stays within CLOCK_SKEW_MAX_MS of the median of all nodes' clocks. With an even number
- *   of nodes the earlier middle value is used, because expiring late does less harm than expiring
- *   early.
+ * - The time is the median of all nodes' clocks. With an even number of nodes the earlier middle
+ *   value is used, because expiring late does less harm than expiring early.
+ *
+ * A round trip measures a peer's clock only to within a range (Cristian, "Probabilistic clock
+ * synchronization", 1989), so the median is a range too. A clock within that range is not
+ * corrected, however slow the network. A clock far outside it is replaced by the best estimate of
+ * the median.
  *
  * A clock is stored as an offset in ms: wall-clock time minus this machine's time since boot. The
- * module does no I/O and has no global state. */
+ * module does no I/O and has no global state. cluster/clock_sync.c exchanges the readings. */
 #ifndef SYNOD_NODE_CORE_CLOCK_H
 #define SYNOD_NODE_CORE_CLOCK_H
 
@@ -17,33 +21,58 @@
 
 #define CLOCK_STEP_MS         1000  /* smaller changes are drift or NTP corrections, not jumps */
 #define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that persists this long is accepted */
-#define CLOCK_SKEW_MAX_MS     3000
+
+/* An offset lay between these bounds at the time since boot `at_ms`. */
+struct clock_range {
+    int64_t low_ms, high_ms, at_ms;
+};
+
+enum clock_trust {
+    CLOCK_UNCONFIRMED, /* the clocks that are unknown could move the median */
+    CLOCK_ADOPTED,     /* so they could, but this is the time of a peer that has CLOCK_CONFIRMED */
+    CLOCK_CONFIRMED,
+};
 
 struct clock {
     int64_t offset_ms;      /* the accepted offset */
     int64_t jump_offset_ms; /* the system clock's offset since an unconfirmed jump */
     int64_t jumped_at_ms;   /* time since boot of that jump */
     bool jumped;
-    bool has_median;          /* at least one other node's clock is known */
-    int64_t median_offset_ms; /* the median offset of all nodes */
+    uint32_t drift_ppm;
+    struct clock_range allowed; /* an offset in this range may be the median */
+    struct clock_range likely;  /* the same if each peer's clock is in the middle of its range */
+    enum clock_trust trust;
 };
 
-void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms);
-/* Returns the time to use for expiry, in Unix ms. `boot_ms` is the monotonic time since boot, and
- * `wall_ms` is the system clock's reading. */
+/* The state of a node's clock, as it is sent to a peer. */
+struct clock_reading {
+    int64_t local_ms;      /* the node's own clock, in Unix ms */
+    int64_t correction_ms; /* by how much that is ahead of the time that the node uses */
+    bool confirmed;
+};
+
+/* This node's knowledge of a peer's clock. All zeros means that it has not been measured. */
+struct peer_clock {
+    bool known;
+    struct clock_range range;
+    struct clock_reading latest;
+};
+
+/* `boot_ms` is the monotonic time since boot, and `wall_ms` is the system clock's reading.
+ * `drift_ppm` bounds the error in the rate of the monotonic time. */
+void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm);
+/* Returns the time to use for expiry, in Unix ms. */
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
-/* Returns the time that this node reports to its peers, in Unix ms: its own clock, not corrected by
- * the cluster's median. */
-static inline int64_t clock_local(const struct clock *c, int64_t boot_ms)
-{
-    return boot_ms + c->offset_ms;
-}
-/* Returns by how many ms the local clock is ahead of (positive) or behind (negative) the allowed
- * range around the median of all nodes' clocks; 0 if it is within the range. */
-int64_t clock_correction_ms(const struct clock *c);
-/* Recomputes the median of all nodes' clocks, which limits how wrong this node's time can be.
- * `offset_ms` has the other nodes' clocks, each as its wall-clock time minus this machine's time
- * since boot. The array is sorted in place and must have space for count + 1 elements. */
-void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count);
+/* Returns by how many ms the local clock is ahead of (positive) or behind (negative) the time that
+ * clock_read returns. */
+int64_t clock_correction_ms(const struct clock *c, int64_t boot_ms);
+struct clock_reading clock_report(const struct clock *c, int64_t boot_ms);
+/* Records a reading that the peer took between `sent_ms` and `boot_ms`, both times since boot. */
+void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_reading reading,
+                   int64_t sent_ms, int64_t boot_ms);
+/* Recomputes the median and the trust in it. `peers` has the clocks of all `count` other nodes,
+ * measured or not; at most NODE_POSITIONS. */
+void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint32_t count,
+                   int64_t boot_ms);
 
 #endif

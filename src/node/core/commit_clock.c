@@ -1,13 +1,12 @@
 #include "node/core/commit_clock.h"
 #include "base/mutant.h"
-#include "node/core/clock.h"
 #include "shard/entry.h"
 #include "shard/view.h"
 
 #define HALF_SPEED_MS_NS 2000000 /* real time per ms of a clock that is ahead */
 /* Groups and nodes adopt each other's times. Without this margin, their rounding errors would add
  * up, and the wall clock would never catch up. */
-#define EXPIRY_STEP_MS_MIN 100
+#define EXPIRY_STEP_MS_MIN 10
 
 static int64_t extrapolated_ms(const struct commit_clock *c, uint64_t now_ns)
 {
@@ -32,7 +31,7 @@ void commit_clock_observe_expiry(struct commit_clock *c, int64_t ms, uint64_t no
 int64_t commit_clock_expiry_ms(const struct commit_clock *c, int64_t wall_ms, uint64_t now_ns)
 {
     int64_t ms = extrapolated_expiry_ms(c, now_ns);
-    return ms - wall_ms > CLOCK_SKEW_MAX_MS && !MUTANT(group_time_lags_others) ? ms : wall_ms;
+    return ms > wall_ms && !MUTANT(group_time_lags_others) ? ms : wall_ms;
 }
 
 void commit_clock_observe(struct commit_clock *c, uint64_t commit_ts, uint64_t now_ns)

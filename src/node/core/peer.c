@@ -13,9 +13,9 @@ bool peer_is_in_handshake(const struct peer *p)
 
 bool peer_may_connect_soon(const struct peer *p)
 {
-    uint64_t uptime = p->node->now - p->node->lifecycle.started_at;
     bool answers = p->out && p->out->connected && !p->heartbeat_sent_at;
-    return uptime < PEER_CONNECT_NS + (answers ? PEER_HANDSHAKE_NS : 0);
+    uint64_t wait_ns = PEER_CONNECT_NS + (answers ? PEER_HANDSHAKE_NS : 0);
+    return p->node->now < p->node->lifecycle.listening_at + wait_ns;
 }
 
 struct buf *peer_out(struct node *n, uint16_t to)

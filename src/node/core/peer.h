@@ -9,6 +9,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "node/core/clock.h"
 #include "node/node.h"
 #include "node/wire/chunking.h"
 #include "node/wire/peer_auth.h"
@@ -74,8 +75,8 @@ struct peer {
     uint8_t cluster_version; /* highest version that it supports, from its last HELLO */
     uint64_t wal_synced;     /* last reported durable end of its WAL */
     uint64_t warned_at;
-    bool clock_known;          /* clock_ms has been set since its HELLO */
-    int64_t clock_ms;          /* offset of its clock (clock.h) */
+    struct peer_clock clock;
+    uint64_t clock_due_at;     /* earliest time of the next measurement of its clock */
     struct wire_report report; /* its latest report, received at report_at */
     uint64_t report_at;
     struct peer_watch watch;

@@ -488,6 +488,18 @@ void group_end_iteration(struct group *g)
     }
 }
 
+/* A leader's wrong time would expire keys for good. A node that has just started therefore gives
+ * its peers the time to connect and to correct its clock. */
+static bool awaits_clocks(const struct node *n)
+{
+    if (n->clock.trust != CLOCK_UNCONFIRMED || MUTANT(leads_with_unchecked_clock)) return false;
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        if (p && !p->clock.known && peer_may_connect_soon(p)) return true;
+    }
+    return false;
+}
+
 /* Limits concurrent elections. If thousands of groups lost their leader and all campaigned at once,
  * the elections would time out repeatedly. A few extra ones may start in each tick, because the
  * running ones may belong to groups that have no quorum. */
@@ -496,6 +508,7 @@ static bool may_campaign(struct group *g)
     struct node *n = g->node;
     /* it will not start a new election */
     if (paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return true;
+    if (awaits_clocks(n)) return false;
     if (n->replicas.campaigning >= n->config.timing.campaigns_max &&
         n->replicas.campaigns_started >= (n->config.timing.campaigns_max + 7) / 8)
         return false;

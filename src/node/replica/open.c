@@ -156,6 +156,7 @@ void group_start(struct group *g)
     struct node *n = g->node;
     group_window_fit(g, NULL);
     group_mark_active(g);
+    if (n->clock.trust == CLOCK_UNCONFIRMED && node_has_peers(n)) paxos_defer_campaign(g->px);
     paxos_start(g->px, io_now(n->io), io_random(n->io), 0, &(struct paxos_sink){group_emit, g});
     g->retention.chosen_durable = paxos_chosen(g->px);
     group_config_changed(g);

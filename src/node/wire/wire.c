@@ -181,7 +181,6 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     for (int i = 0; i < IDENTITY_INCARNATIONS; i++) buf_u64(out, h->history.id[i]);
     buf_u64(out, h->wal_end);
     buf_u64(out, h->receiver_disk);
-    buf_u64(out, (uint64_t)h->wall_ms);
     buf_blob(out, h->peer);
     buf_blob(out, h->client);
     buf_blob(out, h->http);
@@ -204,7 +203,6 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     for (int i = 0; i < IDENTITY_INCARNATIONS; i++) h->history.id[i] = reader_u64(&r);
     h->wal_end = reader_u64(&r);
     h->receiver_disk = reader_u64(&r);
-    h->wall_ms = (int64_t)reader_u64(&r);
     h->peer = reader_blob(&r);
     h->client = reader_blob(&r);
     h->http = reader_blob(&r);
@@ -274,27 +272,11 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
-    const uint64_t v[] = {r->leads,
-                          r->keys,
-                          r->disk_bytes,
-                          r->wal_bytes,
-                          r->disk_free_bytes,
-                          r->memory_bytes,
-                          r->ops_per_s,
-                          r->uptime_s,
-                          r->uring,
-                          r->epoch,
-                          r->echo,
-                          r->write_us,
-                          r->slow_wal,
-                          r->complete,
-                          r->partitioned,
-                          r->reachable_nodes,
-                          r->workers,
-                          r->tasks,
-                          r->pins,
-                          unfit,
-                          (uint64_t)r->wall_ms};
+    const uint64_t v[] = {r->leads,           r->keys,         r->disk_bytes,  r->wal_bytes,
+                          r->disk_free_bytes, r->memory_bytes, r->ops_per_s,   r->uptime_s,
+                          r->uring,           r->epoch,        r->echo,        r->write_us,
+                          r->slow_wal,        r->complete,     r->partitioned, r->reachable_nodes,
+                          r->workers,         r->tasks,        r->pins,        unfit};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
@@ -321,7 +303,6 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->disk_full = unfit & 1;
     r->stopping = unfit & 2;
     r->catching_up = unfit & 4;
-    r->wall_ms = (int64_t)reader_varint(in);
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
 }

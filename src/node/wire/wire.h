@@ -53,6 +53,8 @@ enum wire_type {
     WIRE_BACKUP,   /* a message of node/features/backup/message.h */
     WIRE_ROLE,     /* a report of node/features/standby/promotion.h */
     WIRE_TXN,      /* whether a transaction has ended (coordinator/txn_recover.c) */
+    WIRE_TIME,     /* requests a reading of the receiver's clock (cluster/clock_sync.c) */
+    WIRE_TIME_REPLY,
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -76,7 +78,6 @@ struct wire_hello {
     /* The number of groups with which the sender bootstraps the cluster; 0: unknown. */
     uint32_t groups;
     uint64_t receiver_disk; /* the receiver's disk id as the sender has recorded it; 0: not yet */
-    int64_t wall_ms;        /* the sender's uncorrected Unix time (node/core/clock.h) */
     struct bytes peer, client, http, zone; /* the sender's addresses and zone */
     struct bytes colocation;   /* the sender's rules, as in colocation.text (ring/colocation.h) */
     uint16_t sentinel_port[2]; /* as in struct node_config */
@@ -99,7 +100,6 @@ struct wire_report {
      * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
     bool catching_up;         /* it fails stop_check_caught_up */
-    int64_t wall_ms;          /* the sender's uncorrected Unix time */
     uint64_t reachable_nodes; /* not counting the sender */
     bool complete;            /* the frame has a row for every replica of the sender */
     uint64_t write_us;        /* recent duration of its WAL writes */

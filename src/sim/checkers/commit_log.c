@@ -87,7 +87,7 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     observe_drift(s, n);
     int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
     int64_t shift_ms = groups_ahead_ms(s) - ahead_ms;
-    if (shift_ms > CLOCK_SKEW_MAX_MS && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
+    if (shift_ms > VIEW_TIME_AHEAD_MS_MAX && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
     if (n->commit_clock.latest == l->clock_seen[host]) return; /* it issued no timestamp */
     l->clock_seen[host] = n->commit_clock.latest;
     int64_t skipped_ms = sim_may_be_standby(s); /* a change of the role begins a new millisecond */

@@ -20,8 +20,8 @@
  *   row = group varint, slot_lo:2, slot_hi:2, exhausted databases (a bit set, varint), dbs:1, and a
  *         varint with the live bytes of each database below `dbs`
  *
- * `dbs` may have the flag ROW_HAS_RANKINGS. The row then ends with the
- * sender's Unix time in ms as a varint, and a blob from evict_put_rankings. */
+ * `dbs` may have the flag ROW_HAS_RANKINGS. The row then ends with a blob from evict_put_rankings.
+ */
 #include "node/groups/groups.h"
 #include "base/mem.h"
 #include "node/core/peer.h"
@@ -56,8 +56,7 @@ struct usage {
     uint64_t at;        /* when it was sent or received; 0: there is no report */
     int64_t *bytes;     /* by database; has `dbs` elements */
     uint32_t group;
-    struct bytes rankings;   /* from evict_put_rankings; owned if the report is stored */
-    int64_t clock_offset_ms; /* this node's clock minus the sender's */
+    struct bytes rankings; /* from evict_put_rankings; owned if the report is stored */
 };
 
 /* What this node knows about one group. */
@@ -258,14 +257,14 @@ static struct usage known_usage(struct data_limits *l, const struct group *g,
     return reported ? *u : (struct usage){0};
 }
 
-static void put_row(struct buf *out, const struct usage *u, int64_t wall_ms)
+static void put_row(struct buf *out, const struct usage *u)
 {
     buf_varint(out, u->group);
     buf_u16(out, u->slot_lo), buf_u16(out, u->slot_hi);
     buf_varint(out, u->exhausted);
     buf_u8(out, u->dbs | (u->rankings.size ? ROW_HAS_RANKINGS : 0));
     for (uint8_t db = 0; db < u->dbs; db++) buf_varint(out, (uint64_t)u->bytes[db]);
-    if (u->rankings.size) buf_varint(out, (uint64_t)wall_ms), buf_blob(out, u->rankings);
+    if (u->rankings.size) buf_blob(out, u->rankings);
 }
 
 static void send_report(struct node *n, struct data_limits *l)
@@ -279,7 +278,7 @@ static void send_report(struct node *n, struct data_limits *l)
         buf_clear(&rankings);
         evict_put_rankings(n->group[i], &rankings);
         u.rankings = buf_bytes(&rankings);
-        if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u, n->wall_ms);
+        if (usage_store(usage_of(l, n->group[i]), &u) || all) put_row(&rows, &u);
     }
     NODE_FOR_EACH (n, i) {
         if (!rows.size && !n->replicas.key_uses->hints.size) break;
@@ -313,11 +312,10 @@ static bool next_ranking(struct reader *r, struct reported_ranking *out)
     return !r->bad;
 }
 
-static bool read_rankings(const struct node *n, struct reader *r, struct usage *u)
+static bool read_rankings(struct reader *r, struct usage *u)
 {
     struct reported_ranking ranking;
     uint32_t count = 0;
-    u->clock_offset_ms = n->wall_ms - (int64_t)reader_bounded(r, INT64_MAX / 2);
     u->rankings = reader_blob(r);
     struct reader all = reader_of(u->rankings);
     while (count <= KEYS_DATABASES && next_ranking(&all, &ranking)) count++;
@@ -338,7 +336,7 @@ static bool read_row(struct node *n, struct reader *r)
         uint64_t number = reader_varint(r);
         bytes[db] = (int64_t)(number < GROUP_BYTES_MAX ? number : GROUP_BYTES_MAX);
     }
-    if (flagged_dbs & ROW_HAS_RANKINGS && !read_rankings(n, r, &u)) return false;
+    if (flagged_dbs & ROW_HAS_RANKINGS && !read_rankings(r, &u)) return false;
     const struct group *g = r->bad ? NULL : group_find(n, group);
     if (g) (void)usage_store(usage_of(limits_of(n), g), &u);
     return !r->bad;
@@ -457,9 +455,6 @@ static bool find_ranking(const struct usage *u, const struct evict_order *order,
     struct reported_ranking found;
     for (struct reader r = reader_of(u->rankings); next_ranking(&r, &found);) {
         if (found.dbs != order->dbs || found.policy != order->policy) continue;
-        for (int i = 0; i < RANKING_BANDS && eviction_uses_accesses(order->policy); i++)
-            if (found.ranking.rank[i] < RANK_COLDEST && !MUTANT(ranking_ignores_clocks))
-                found.ranking.rank[i] -= (uint64_t)u->clock_offset_ms;
         out->ranking = found.ranking;
         out->stalled = found.stalled;
         return true;

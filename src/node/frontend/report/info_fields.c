@@ -77,8 +77,8 @@ const struct info_field info_fields[] = {
     {"io_threaded_writes_processed", INFO_COUNTER, INFO_NO_UNIT,
      "Batches of replies passed to I/O threads.", .metric = "synod_io_threaded_writes_total"},
     {"clock_offset_ms", INFO_GAUGE, INFO_MS,
-     "How far the local clock is ahead of (positive) or behind (negative) the allowed range around "
-     "the cluster's median time; 0 within the range.",
+     "How far the local clock is ahead of (positive) or behind (negative) the cluster's time, "
+     "which the node uses instead.",
      .metric = "synod_clock_offset_seconds"},
     {"data_time_ahead_ms", INFO_GAUGE, INFO_MS,
      "How far the times of expiry and of restore points are ahead of the clock, because the clocks "

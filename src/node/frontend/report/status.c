@@ -31,7 +31,6 @@ void status_report(struct node *n, struct wire_report *r)
     r->disk_full = n->cluster.health.disk_full.unhealthy;
     r->stopping = n->frontend.shutdown.stopping;
     r->catching_up = !stop_check_caught_up(n, &(struct stop_verdict){0});
-    r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
     r->reachable_nodes = n->cluster.health.reachable_nodes;
     FEATURE_FOR_EACH (n, f)
         if (f->fill_report) f->fill_report(n, r);

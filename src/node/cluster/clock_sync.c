@@ -1,0 +1,84 @@
+/* Measures the peers' clocks, from which the node takes its time (core/clock.h).
+ *
+ * A TIME frame is the first that a node sends on its connection to a peer, and the reply returns on
+ * the same connection. A node therefore knows a peer's clock before it gets any reply to a command.
+ * Further measurements follow at growing intervals, and then travel with the STATE frames. */
+#include "node/cluster/cluster.h"
+
+#define FIRST_INTERVAL (20 * MS)
+
+static int64_t boot_ms(const struct node *n)
+{
+    return (int64_t)(n->now / MS);
+}
+
+/* An unreachable node counts with its last measurement, because its clock keeps running. */
+static void compare_clocks(struct node *n)
+{
+    const struct peer_clock *clocks[NODE_POSITIONS];
+    uint32_t count = 0;
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        if (p && !p->removed && !node_replacement(n, i)) clocks[count++] = &p->clock;
+    }
+    clock_compare(&n->clock, clocks, count, boot_ms(n));
+    n->wall_ms = boot_ms(n) + n->clock.offset_ms - clock_correction_ms(&n->clock, boot_ms(n));
+}
+
+void clock_sync_request(struct peer *p)
+{
+    struct node *n = p->node;
+    struct buf *out = peer_out(n, p->id);
+    if (!out) return;
+    uint64_t interval = n->now - p->up_since + FIRST_INTERVAL;
+    p->clock_due_at = n->now + (interval < STATE_INTERVAL / 2 ? interval : STATE_INTERVAL / 2);
+    size_t begun = wire_begin(out, WIRE_TIME);
+    buf_u64(out, n->now);
+    wire_end(out, begun);
+}
+
+void clock_sync_tick(struct node *n, bool with_state)
+{
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
+        if (p && n->now >= p->clock_due_at && (with_state || n->now < p->up_since + STATE_INTERVAL))
+            clock_sync_request(p);
+    }
+    if (with_state) compare_clocks(n);
+}
+
+bool clock_sync_on_request(struct peer *p, struct bytes payload)
+{
+    struct clock_reading reading = clock_report(&p->node->clock, boot_ms(p->node));
+    if (payload.size != 8) return false;
+    if (io_conn_backlog(p->in) > IO_OUT_HIGH) return true; /* the reply would be too late */
+    size_t begun = wire_begin(&p->in_frames, WIRE_TIME_REPLY);
+    buf_append_bytes(&p->in_frames, payload);
+    buf_u64(&p->in_frames, (uint64_t)reading.local_ms);
+    buf_u64(&p->in_frames, (uint64_t)reading.correction_ms);
+    buf_u8(&p->in_frames, reading.confirmed);
+    wire_end(&p->in_frames, begun);
+    return true;
+}
+
+/* The bound keeps sums of such values from overflowing. */
+static int64_t read_ms(struct reader *r)
+{
+    int64_t ms = (int64_t)reader_u64(r);
+    r->bad |= ms < -INT64_MAX / 16 || ms > INT64_MAX / 16;
+    return ms;
+}
+
+bool clock_sync_on_reply(struct peer *p, struct bytes payload)
+{
+    struct node *n = p->node;
+    struct reader r = reader_of(payload);
+    uint64_t sent_at = reader_u64(&r);
+    struct clock_reading reading = {.local_ms = read_ms(&r)};
+    reading.correction_ms = read_ms(&r);
+    reading.confirmed = reader_u8(&r);
+    if (r.bad || sent_at > n->now) return false;
+    clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
+    compare_clocks(n);
+    return true;
+}

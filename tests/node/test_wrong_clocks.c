@@ -1,0 +1,180 @@
+/* G15: while most clocks are good, no wrong clock makes data expire early, whichever node has it.
+ * With four groups, the hash tags b, c, d and a are in the groups 0 to 3. */
+#include "cluster.h"
+
+#define YEAR_MS (365 * 24 * 3600000ll)
+#define OK      "+OK\r\n"
+#define GROUPS  4
+
+static const int64_t errors_ms[] = {300, -300, 2500, -2500, 60000, -60000, YEAR_MS, -YEAR_MS};
+
+static long long true_ms(const struct cluster *c)
+{
+    return WORLD_EPOCH_MS + (long long)(world_now(c->w) / MILLISECOND);
+}
+
+static void restart_with_error(struct cluster *c, uint32_t node, int64_t error_ms)
+{
+    cluster_kill(c, node);
+    world_wall_jump(c->w, node, error_ms);
+    cluster_start(c, node);
+}
+
+/* Gives each group a key with a relative expiry time, one with an absolute one, and a hash field.
+ */
+static void set_locks(struct client *k, int ms)
+{
+    for (char tag = 'a'; tag <= 'd'; tag++) {
+        client_sendf(k, "SET {%c}r 1 PX %d", tag, ms);
+        client_sendf(k, "SET {%c}a 1 PXAT %lld", tag, true_ms(k->cluster) + ms);
+        client_sendf(k, "HSETEX {%c}h PX %d FIELDS 1 f 1", tag, ms);
+    }
+    for (int i = 0; i < GROUPS; i++) client_expect(k, OK OK ":1\r\n");
+}
+
+/* Reads all locks in one transaction, which runs at the latest of its nodes' times. */
+static void expect_locks(struct client *k, bool held)
+{
+    client_check(k,
+                 "EVAL \"local n = 0 for t in ('abcd'):gmatch('.') do t = '{' .. t .. '}' n = n + "
+                 "redis.call('exists', t .. 'r', t .. 'a') + redis.call('hexists', t .. 'h', 'f') "
+                 "end return n\" 2 {a}r {b}r",
+                 held ? ":12\r\n" : ":0\r\n");
+}
+
+static uint32_t count_led_by(struct cluster *c, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t g = 0; g < GROUPS; g++) count += cluster_leader(c, g) == node;
+    return count;
+}
+
+static void await_leadership(struct cluster *c, uint32_t node)
+{
+    for (int i = 0; i < 600 && !count_led_by(c, node); i++) cluster_run(c, 100);
+    assert_true(count_led_by(c, node));
+    cluster_settle(c);
+}
+
+TEST(a_lock_lasts_although_one_clock_is_wrong)
+{
+    for (size_t i = 0; i < sizeof errors_ms / sizeof *errors_ms; i++) {
+        struct cluster c;
+        cluster_init(&c, 3, GROUPS, 3);
+        restart_with_error(&c, 2, errors_ms[i]);
+        await_leadership(&c, 2);
+        struct client *good = client_open(&c, 0), *wrong = client_open(&c, 2);
+        set_locks(wrong, 1000);
+        cluster_run(&c, 900);
+        expect_locks(good, true);
+        expect_locks(wrong, true);
+        cluster_run(&c, 150);
+        expect_locks(good, false);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_lock_outlasts_the_failure_of_a_leader_whose_clock_is_behind)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    restart_with_error(&c, 2, -2500);
+    await_leadership(&c, 2);
+    cluster_run(&c, 3000);
+    struct client *k = client_open(&c, 0);
+    long long until_ms = true_ms(&c) + 5000;
+    set_locks(k, 5000);
+    cluster_kill(&c, 2);
+    cluster_settle(&c);
+    cluster_run(&c, (uint64_t)(until_ms - 100 - true_ms(&c)));
+    expect_locks(k, true);
+    cluster_deinit(&c);
+}
+
+TEST(two_clocks_of_five_that_step_ahead_expire_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 5, GROUPS, 3);
+    struct client *k = client_open(&c, cluster_leader(&c, 0));
+    set_locks(k, 800);
+    world_wall_jump(c.w, cluster_leader(&c, 0), 900);
+    world_wall_jump(c.w, cluster_other(&c, 0), 900);
+    for (int i = 0; i < 6; i++) {
+        expect_locks(k, true);
+        cluster_run(&c, 100);
+    }
+    cluster_deinit(&c);
+}
+
+/* A group with one replica needs no vote, so its node could lead before it has any connection. */
+TEST(a_restarted_node_does_not_lead_by_its_own_clock)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 1);
+    uint32_t node = cluster_leader(&c, 1);
+    struct client *k = client_open(&c, (node + 1) % 3);
+    client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
+    set_locks(k, 60000);
+    cluster_isolate(&c, node, true);
+    restart_with_error(&c, node, YEAR_MS);
+    cluster_run(&c, 900);
+    cluster_isolate(&c, node, false);
+    cluster_settle(&c);
+    expect_locks(k, true);
+    client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_reaches_one_good_clock_adopts_its_time)
+{
+    for (int sign = -1; sign <= 1; sign += 2) {
+        struct cluster c;
+        cluster_init(&c, 3, GROUPS, 1);
+        world_block(c.w, 1, 2, true);
+        world_block(c.w, 2, 1, true);
+        restart_with_error(&c, 2, sign * YEAR_MS);
+        cluster_run(&c, 5000);
+        assert_true(count_led_by(&c, 2));
+        struct client *k = client_open(&c, 0);
+        set_locks(k, 1000);
+        cluster_run(&c, 900);
+        expect_locks(k, true);
+        cluster_run(&c, 150);
+        expect_locks(k, false);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_transaction_ignores_the_clock_of_a_node_that_was_alone)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    client_check(client_open(&c, 0), "SET a 1 EX 600", OK);
+    cluster_isolate(&c, 2, true);
+    restart_with_error(&c, 2, YEAR_MS);
+    cluster_run(&c, 3000);
+    struct client *k = client_open(&c, 2);
+    client_check(k, "BEGIN\r\nEVAL \"return 1\" 0", OK ":1\r\n");
+    cluster_isolate(&c, 2, false);
+    cluster_run(&c, 3000);
+    client_check(k, "GET a\r\nCOMMIT", "$1\r\n1\r\n" OK);
+    cluster_deinit(&c);
+}
+
+TEST(a_good_clock_is_not_corrected_between_distant_nodes)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init_zones(&c, "a,b,c", 1, 3, 400);
+    cluster_run(&c, 5000);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct client *k = client_open(&c, i);
+        client_sendf(k, "INFO server");
+        struct bytes info = client_reply(k, &reply);
+        assert_non_null(memmem(info.data, info.size, "clock_offset_ms:0\r", 18));
+    }
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
