@@ -275,6 +275,8 @@ struct view_lifetime {
     /* The evaluation has found a key or field expired and could not delete it. It is set even if
      * `tracked` is not. */
     bool kept_expired;
+    /* That data stays expired only if its group's log reaches this time (view_note_kept); or 0. */
+    int64_t log_ms;
 };
 
 struct view {
@@ -586,6 +588,15 @@ static inline void view_note_lifetime(struct view *v, int64_t ms)
 static inline bool view_is_following(const struct view *v)
 {
     return v->follow.epoch % 2;
+}
+/* Records that the reply treats stored data as expired without deleting it. `expire_ms` is the last
+ * millisecond in which the data was live. The caller of the evaluation then logs a later time, so
+ * that no leader with a slower clock shows the data again. A migration's source may revive data. */
+static inline void view_note_kept(struct view *v, int64_t expire_ms)
+{
+    v->lifetime.kept_expired = true;
+    if (!view_is_following(v) && expire_ms >= v->lifetime.log_ms)
+        v->lifetime.log_ms = expire_ms + 1;
 }
 static inline int64_t view_keys(const struct view *v)
 {

@@ -85,6 +85,7 @@ foreach name : [
   'standby',
   'standby_batch',
   'standby_targets',
+  'stays_expired',
   'stop_check',
   'trace',
   'tracking',

@@ -314,6 +314,16 @@ static void offload_behind_write(struct cluster *c, struct client *k, const char
     g->node->config.inline_read_ns = UINT64_MAX;
 }
 
+/* The leader learns in one loop iteration that the earlier write and these commands are chosen. */
+static void commit_together(struct cluster *c, struct client *k, const char *line,
+                            const char *reply)
+{
+    client_sendf(k, "%s", line);
+    cluster_run(c, 5);
+    world_pause(c->w, cluster_leader(c, 3), 60 * MILLISECOND);
+    client_expect(k, reply);
+}
+
 TEST(an_offloaded_read_does_not_see_expired_data_together_with_a_later_write)
 {
     struct cluster c;
@@ -328,8 +338,7 @@ TEST(an_offloaded_read_does_not_see_expired_data_together_with_a_later_write)
     offload_behind_write(&c, k, "MGET a {a}later");
     client_sendf(holder, "BEGIN\r\nGET a");
     cluster_run(&c, 5);
-    client_check(writer, "GET a", "$-1\r\n");
-    client_check(writer, "SET {a}later 1", OK);
+    commit_together(&c, writer, "GET a\r\nSET {a}later 1", "$-1\r\n" OK);
     client_expect(k, "*2\r\n$-1\r\n$1\r\n1\r\n");
 
     /* The writer deletes only the first of many expired fields. */
@@ -339,7 +348,7 @@ TEST(an_offloaded_read_does_not_see_expired_data_together_with_a_later_write)
     buf_u8(&line, 0);
     client_check(k, (const char *)line.data, ":1\r\n");
     offload_behind_write(&c, k, "HMGET {a}h f199 later");
-    client_check(writer, "HGET {a}h f199\r\nHSET {a}h later 1", "$-1\r\n:1\r\n");
+    commit_together(&c, writer, "HGET {a}h f199\r\nHSET {a}h later 1", "$-1\r\n:1\r\n");
     client_expect(k, "*2\r\n$-1\r\n$1\r\n1\r\n");
     buf_deinit(&line);
     cluster_deinit(&c);

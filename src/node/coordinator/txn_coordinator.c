@@ -370,7 +370,9 @@ static void send_decide(struct transaction *t, uint32_t i, struct bytes id)
 static void send_part(struct transaction *t, uint32_t i)
 {
     struct txn_participant *p = &t->part[i];
-    struct buf id = {0}, number = {0}, record = {0};
+    struct buf id = {0}, number = {0}, record = {0}, time = {0};
+    uint32_t has_time = t->log_ms > 0;
+    if (has_time) buf_u64(&time, (uint64_t)t->log_ms);
     txn_put_id(&id, t->id);
     struct bytes d = buf_bytes(&id);
     buf_u64(&number, p->token);
@@ -383,16 +385,19 @@ static void send_part(struct transaction *t, uint32_t i)
         send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2);
         break;
     case TXN_FX_RELEASE:
-        send(t, i, "synod|release", (struct bytes[]){d, buf_bytes(&number)}, 2);
+        send(t, i, "synod|release", (struct bytes[]){d, buf_bytes(&number), buf_bytes(&time)},
+             2 + has_time);
         break;
     case TXN_FX_PREPARE:
         put_record(t, i, &record);
         send(t, i, t->allowed_on_full_disk ? "synod|prepare-free" : "synod|prepare",
-             (struct bytes[]){d, buf_bytes(&number), buf_bytes(&record)}, 3);
+             (struct bytes[]){d, buf_bytes(&number), buf_bytes(&record), buf_bytes(&time)},
+             3 + has_time);
         break;
     case TXN_FX_APPLY:
         send(t, i, t->allowed_on_full_disk ? "synod|apply-free" : "synod|apply",
-             (struct bytes[]){d, buf_bytes(&number), buf_bytes(&p->effects)}, 3);
+             (struct bytes[]){d, buf_bytes(&number), buf_bytes(&p->effects), buf_bytes(&time)},
+             3 + has_time);
         break;
     case TXN_FX_QUERY_PREPARED: send(t, i, "synod|prepared", &d, 1); break;
     case TXN_FX_RESOLVE: send(t, i, "synod|resolve", &d, 1); break;
@@ -400,7 +405,7 @@ static void send_part(struct transaction *t, uint32_t i)
     case TXN_FX_FINISH: send_finish(t, i, ++p->request_seq, p->commit); break;
     default: ASSERT(!"not an effect for a participant");
     }
-    buf_deinit(&id), buf_deinit(&number), buf_deinit(&record);
+    buf_deinit(&id), buf_deinit(&number), buf_deinit(&record), buf_deinit(&time);
 }
 
 /* ---- replies to the client ---- */

@@ -244,6 +244,7 @@ struct transaction {
     struct buf reply, error;
     struct txn_publishing publishing;
     uint32_t expired; /* number of expired keys that the transaction's writes delete */
+    int64_t log_ms;   /* view_lifetime.log_ms of the evaluation that is being committed */
     struct txn_copy copy;
     struct txn_trace *trace; /* NULL unless the client requested TRACE output */
     /* The following fields are for an interactive transaction, which BEGIN opens and whose commands

@@ -443,6 +443,7 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     buf_append_bytes(&t->publishing.messages, buf_bytes(&v->messages));
     txn_batch_each(t, transaction_collect_messages, t);
     t->expired = v->counts.expired;
+    t->log_ms = v->lifetime.log_ms;
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else

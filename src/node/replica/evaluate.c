@@ -126,15 +126,16 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     v->counts.expired = m->view->counts.expired;
 }
 
-/* Returns the Unix time in ms of a search if the group's log has not reached it, and otherwise 0.
- */
-static int64_t unlogged_search_time_ms(const struct group *g, const struct command *cmd,
-                                       const struct cmd_args *a, const struct view *v)
+/* Returns the Unix time in ms that the group's log must reach, because the command or its
+ * transaction has treated stored data as expired; 0 if there is none. */
+static int64_t time_to_log_ms(const struct command *cmd, const struct cmd_args *a,
+                              const struct view *v)
 {
     const struct bytes *page = scatter_page_of(cmd, a);
-    if (page ? !scatter_page_is_locked(*page) : cmd->fanout != CMD_FANOUT_SCATTER) return 0;
-    int64_t time_ms = page ? scatter_page_time_ms(*page) : v->now_ms;
-    return g->shard->entry_ms >= time_ms || MUTANT(search_time_not_kept) ? 0 : time_ms;
+    if (!page && cmd->fanout != CMD_FANOUT_SCATTER)
+        return txn_is_group_command(cmd) ? txn_log_time_ms(cmd, a) : v->lifetime.log_ms;
+    if (MUTANT(search_time_not_kept) || (page && !scatter_page_is_locked(*page))) return 0;
+    return page ? scatter_page_time_ms(*page) : v->now_ms;
 }
 
 static bool can_log_time(struct group *g, int64_t time_ms)
@@ -142,23 +143,23 @@ static bool can_log_time(struct group *g, int64_t time_ms)
     return group_can_write(g) && shard_can_mark_time(g->shard, time_ms);
 }
 
-bool replica_keep_search_time(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                              const struct view *v, uint64_t *position)
+bool replica_log_time(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                      const struct view *v, uint64_t *position)
 {
-    int64_t time_ms = unlogged_search_time_ms(g, cmd, a, v);
-    if (!time_ms) return true;
+    int64_t time_ms = time_to_log_ms(cmd, a, v);
+    if (time_ms <= g->shard->entry_ms) return true;
     if (!can_log_time(g, time_ms)) return MUTANT(search_time_skipped);
     (void)shard_mark_time(g->shard, time_ms);
     *position = group_barrier(g, g->shard->next, true).position;
     return true;
 }
 
-/* Makes a search wait if replica_keep_search_time would fail after it. */
-static void check_search_time(const struct evaluation *r, struct view *v)
+/* Makes the command wait if replica_log_time would fail after it. */
+static void check_log_time(const struct evaluation *r, struct view *v)
 {
-    int64_t time_ms = unlogged_search_time_ms(r->group, r->command, r->args, v);
-    if (time_ms && !v->missed && !can_log_time(r->group, time_ms) && !MUTANT(search_time_skipped))
-        view_refuse(v, VIEW_RETRY_LATER);
+    int64_t time_ms = time_to_log_ms(r->command, r->args, v);
+    if (time_ms <= r->group->shard->entry_ms || v->missed || MUTANT(search_time_skipped)) return;
+    if (!can_log_time(r->group, time_ms)) view_refuse(v, VIEW_RETRY_LATER);
 }
 
 /* Runs the command, and adds its duration to the requester's computing time. Commands that are
@@ -213,7 +214,9 @@ static void run_command(void *ctx, struct view *v)
     else
         run_timed(r, v);
     follow_check_writes(v, r->command, r->args);
-    if (v->lifetime.kept_expired && r->at_leader) check_search_time(r, v);
+    if (r->command->flags & CMD_GROUP && txn_log_time_ms(r->command, r->args))
+        v->lifetime.kept_expired = true;
+    if (v->lifetime.kept_expired && r->at_leader) check_log_time(r, v);
     staged_string_close(v);
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
@@ -285,7 +288,8 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
     if (v->refused == VIEW_DELAYED) return EVAL_RETRY_LATER;
     if (v->refused == VIEW_RETRY_LATER &&
-        (cmd->fn == db_snapshot_cmd_resume || scatter_page_of(cmd, run->args)))
+        (cmd->fn == db_snapshot_cmd_resume || scatter_page_of(cmd, run->args) ||
+         v->lifetime.kept_expired))
         return EVAL_RETRY_LATER;
     if (v->refused == VIEW_CROSS_GROUP && cmd->fn == db_snapshot_cmd_attempt)
         return EVAL_CROSS_GROUP;
@@ -393,8 +397,8 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
     const struct command *cmd = run->command;
     if (g->node->config.callbacks.on_evaluation) report_command(run, reply_at, seed);
     notify_watchers(run, position, watchers);
-    if (g->node->view.lifetime.kept_expired) /* succeeds because of check_search_time */
-        (void)replica_keep_search_time(g, cmd, run->args, &g->node->view, &position);
+    if (g->node->view.lifetime.kept_expired) /* succeeds because of check_log_time */
+        (void)replica_log_time(g, cmd, run->args, &g->node->view, &position);
     if (txn_is_group_command(cmd)) position = txn_after_evaluate(g, cmd, run->args, position);
     return cmd->flags & CMD_INTERNAL ? end_internal_command(run, reply_at, position) : position;
 }

@@ -402,12 +402,12 @@ size_t replica_reply_bytes_needed(struct view *v, size_t before);
 /* Returns true if the command is a read that can run on a background thread without locking its
  * keys. */
 bool replica_is_offloadable_read(const struct command *cmd);
-/* Call if the evaluation `v` has left out expired data without deleting it. If it is a search,
- * logs its time, so that no leader shows that data again (G9). It then raises *position to the
- * log position that the reply depends on. Returns false if the group cannot write now, in which
- * case the search must not reply. */
-bool replica_keep_search_time(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                              const struct view *v, uint64_t *position);
+/* Call if the evaluation `v` has left out expired data without deleting it. Logs a time at which
+ * that data has expired, so that no leader shows it again (G9), and raises *position to the log
+ * position that the reply depends on. Returns false if the group cannot write now, in which case
+ * the command must not reply. */
+bool replica_log_time(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                      const struct view *v, uint64_t *position);
 /* Returns the estimated CPU time in ns that the command may use on the event loop before it is
  * moved to a background thread or, for a script, to its own stack; UINT64_MAX if it cannot be
  * moved. */

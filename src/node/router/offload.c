@@ -294,13 +294,13 @@ static bool delete_expired(struct offload *a)
 }
 
 /* Returns false if this node no longer leads the group, or if the group cannot write now. */
-static bool keep_search_time(struct offload *a)
+static bool log_time(struct offload *a)
 {
     struct request *r = a->r;
     struct group *g = group_of(r->node, r->group);
     if (!a->view.lifetime.kept_expired) return true;
     return a->term == g->term && g->leading &&
-           replica_keep_search_time(g, r->command, &r->args, &a->view, &a->barrier.position);
+           replica_log_time(g, r->command, &r->args, &a->view, &a->barrier.position);
 }
 
 static void keep_search_pin(struct offload *a, struct group *g)
@@ -350,7 +350,7 @@ static void finish(struct offload *a, struct group *g)
     buf_clear(&r->reply);
     if (a->job.over_budget || a->failed || a->view.refused) {
         reply_failure(a);
-    } else if (!delete_expired(a) || !keep_search_time(a)) {
+    } else if (!delete_expired(a) || !log_time(a)) {
         offload_free(r);
         group_signal(g, WAIT_ANY_REASON); /* retry */
         return;
@@ -541,7 +541,7 @@ static bool catch_up_with_search(const struct offload *a, struct group *g)
     uint64_t position;
     return !searcher_of(r, g) || group_time_ms(g) >= scatter_page_time_ms(r->args.v[5]) ||
            MUTANT(search_unlocks_behind) ||
-           replica_keep_search_time(g, r->command, &r->args, &a->view, &position);
+           replica_log_time(g, r->command, &r->args, &a->view, &position);
 }
 
 bool offload_step(struct request *r, struct group *g)

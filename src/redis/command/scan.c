@@ -200,6 +200,14 @@ static bool slot_is_here(const struct view *v, uint64_t slot, struct reply *out)
     return false;
 }
 
+/* Returns true if a reply may name the key. A key that the user may not read has no name. */
+static bool is_listed(struct view *v, const struct object *o)
+{
+    bool expired = o->type == OBJECT_NONE && o->key.data;
+    if (expired && !MUTANT(scan_time_not_logged)) view_note_kept(v, o->expire_ms);
+    return o->type != OBJECT_NONE;
+}
+
 /* ---- SCAN ---- */
 
 struct scan {
@@ -223,7 +231,7 @@ static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
     }
     s->visited++;
     s->cursor = cursor;
-    bool wanted = o->type != OBJECT_NONE && (!s->options->has_type || o->type == s->options->type);
+    bool wanted = is_listed(s->view, o) && (!s->options->has_type || o->type == s->options->type);
     if (wanted && scan_matches(s->view, s->options, o->key)) {
         reply_bulk(&s->items, o->key);
         s->count++;
@@ -273,7 +281,7 @@ static bool list_one(void *ctx, uint64_t cursor, const struct object *o)
     struct listing *l = ctx;
     (void)cursor;
     if (l->count == l->limit) return false;
-    if ((o->type != OBJECT_NONE || (l->all && o->key.data)) &&
+    if ((l->all ? o->key.data != NULL : is_listed(l->view, o)) &&
         scan_matches(l->view, &l->options, o->key)) {
         reply_bulk(&l->items, o->key);
         l->count++;
@@ -406,7 +414,7 @@ static bool sample_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct sample *s = ctx;
     if (cursor >= s->end || s->seen == SAMPLE) return false;
-    if (o->type == OBJECT_NONE) return true;
+    if (!is_listed(s->view, o)) return true;
     s->seen++;
     if (prng_below(&s->view->random, s->seen) == 0) {
         buf_clear(&s->chosen);

@@ -224,11 +224,14 @@ static bool read_all(struct found *f, struct reply *out)
  * Appends those with an index in [from, to) to the reply. */
 static size_t reply_visible(const struct found *f, size_t from, size_t to, struct reply *out)
 {
-    const struct view *v = f->view;
+    struct view *v = f->view;
     size_t count = 0;
     struct reader r = reader_of(buf_bytes(&f->keys));
     for (struct object o; !v->missed && found_next(v, &r, &o);) {
-        if (!is_live(v, &o)) continue;
+        if (!is_live(v, &o)) {
+            if (!MUTANT(txn_scan_time_not_logged)) view_note_kept(v, o.expire_ms);
+            continue;
+        }
         if (f->options.has_type && o.type != f->options.type) continue;
         if (v->user && !user_may_read(v->user, v->db, o.key)) continue;
         if (count >= from && count < to) reply_bulk(out, o.key);

@@ -562,7 +562,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
 
 void fields_sweep(struct view *v, struct bytes key)
 {
-    if (sweep(v, key, SWEEP_ON_ACCESS)) v->lifetime.kept_expired = true;
+    if (sweep(v, key, SWEEP_ON_ACCESS)) view_note_kept(v, v->now_ms - 1);
 }
 
 bool fields_sweep_row(struct view *v, struct bytes row)

@@ -129,6 +129,13 @@ static struct lock_owner *open_owner_of(struct view *v, const struct cmd_args *a
     return open_owner(v->leader.locks, id_of(a), number_of(a->v[3]));
 }
 
+int64_t txn_log_time_ms(const struct command *c, const struct cmd_args *a)
+{
+    bool carries = c->fn == txn_release || c->fn == txn_prepare || c->fn == txn_apply;
+    struct reader r = reader_of(a->v[a->count - 1]);
+    return carries && a->count > (uint32_t)-c->arity ? time_get(&r) : 0;
+}
+
 static void row_key(const struct view *v, struct txn_id id, struct buf *out)
 {
     keys_txn(out, v->slot_lo, id.coordinator, id.seq);
@@ -290,6 +297,7 @@ static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
         [LOCK_LOSS_IDLE_READER] =
             "it was idle while a writer waited for a key that it had only read",
         [LOCK_LOSS_SEARCH] = "it conflicted with a search of an index that covers its keys",
+        [LOCK_LOSS_SCAN] = "a scan of all keys found that data which it had read had expired",
         [LOCK_LOSS_FLUSH] = "a database that it had used was being flushed",
         [LOCK_LOSS_SNAPSHOT] = "a snapshot was created that it could no longer precede",
         [LOCK_LOSS_RESHAPE] = "a group of its keys was being split or merged",
@@ -758,6 +766,18 @@ struct lock_owner *txn_search_owner(const struct lock_table *l, const struct cmd
     return unlocks ? open_owner(l, id_of(lock), number_of(lock->v[4])) : NULL;
 }
 
+/* A scan has reported the data that expired before `time_ms` as gone. An interactive transaction
+ * that has read such data could extend its life, because its own time stands still. */
+static void abort_revivers(struct lock_table *l, const struct lock_owner *scanner, int64_t time_ms)
+{
+    for (struct lock_owner *o = l->first, *next; o; o = next) {
+        next = o->next;
+        bool interactive = o != scanner && o->state == LOCK_OPEN && !o->committing && o->active_at;
+        if (interactive && o->live_until_ms < time_ms && !MUTANT(txn_scan_omits_extended))
+            locks_abort(l, o, LOCK_LOSS_SCAN);
+    }
+}
+
 /* Changes the owner's state as the command requires. May free the owner. */
 static void update_owner(struct lock_table *l, struct lock_owner *o, const struct command *c,
                          const struct cmd_args *a, uint64_t now)
@@ -766,6 +786,7 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     struct buf record = {0};
     bool commits = c->fn == txn_validate || c->fn == txn_prepare || c->fn == txn_apply;
     if (commits && open_owner(l, o->id, number_of(a->v[3]))) locks_abort_bypassing(l, o);
+    if (o->scans && txn_log_time_ms(c, a)) abort_revivers(l, o, txn_log_time_ms(c, a));
     if (c->fn == txn_stage) {
         o->at = now;
     } else if (c->fn == txn_lock) {
@@ -848,9 +869,9 @@ bool txn_is_flush(const struct command *c, const struct cmd_args *a)
     }
 
 const struct command txn_commands[] = {
-    TXN("apply", 5, CMD_WRITE | CMD_DENYOOM, txn_apply,
+    TXN("apply", -5, CMD_WRITE | CMD_DENYOOM, txn_apply,
         "Commits a transaction that writes only to this group"),
-    TXN("apply-free", 5, CMD_WRITE, txn_apply, "Like APPLY, but allowed on a full disk"),
+    TXN("apply-free", -5, CMD_WRITE, txn_apply, "Like APPLY, but allowed on a full disk"),
     TXN("decide", -3, CMD_WRITE, txn_decide, "Commits a prepared transaction at its primary group"),
     TXN("finish", 4, CMD_WRITE, txn_finish,
         "Applies or discards the prepared writes of a transaction", .kind = CMD_IS_FINISH),
@@ -860,12 +881,12 @@ const struct command txn_commands[] = {
         .kind = CMD_IS_HOLDS),
     TXN("lock", 10, CMD_READONLY, txn_lock, "Locks keys for a transaction and reads them",
         .kind = CMD_IS_LOCK),
-    TXN("prepare", 5, CMD_WRITE | CMD_DENYOOM, txn_prepare,
+    TXN("prepare", -5, CMD_WRITE | CMD_DENYOOM, txn_prepare,
         "Prepares this group's writes of a transaction"),
-    TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "Like PREPARE, but allowed on a full disk"),
+    TXN("prepare-free", -5, CMD_WRITE, txn_prepare, "Like PREPARE, but allowed on a full disk"),
     TXN("prepared", 3, CMD_READONLY, txn_prepared,
         "Returns whether a transaction is prepared, and prevents a later prepare if it is not"),
-    TXN("release", 4, CMD_READONLY, txn_release,
+    TXN("release", -4, CMD_READONLY, txn_release,
         "Checks that a transaction still holds its locks, and releases them"),
     TXN("resolve", 3, CMD_WRITE, txn_resolve,
         "Returns the decision on a transaction, and aborts it if it is undecided",

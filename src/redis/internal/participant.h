@@ -16,14 +16,14 @@
  *       TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY and TXN_LOCK_AWAITED.
  *   HOLDS txn token
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
- *   RELEASE txn token
+ *   RELEASE txn token [time:8]
  *       Validates the locks like HOLDS and releases them, in a group that was only read. A second
  *       copy of the request gets TXNLOST.
  *   STAGE txn token ...
  *       Writes part of a large copy (redis/internal/staged_copy.h).
- *   APPLY txn token effects
+ *   APPLY txn token effects [time:8]
  *       Commits in one phase, if this is the only group that writes.
- *   PREPARE txn token record
+ *   PREPARE txn token record [time:8]
  *       Stores the record. From now on, only the primary's decision can end the transaction.
  *   DECIDE txn [time:8]
  *       Commits at the primary, which must be prepared. Replies 1, or 0 if it is not.
@@ -41,6 +41,9 @@
  *       Deletes decisions at the primary once all participants have them. The ids are one argument.
  *   STATE txn
  *       Replies with an encoded struct txn_state, or nil if the transaction is unknown here.
+ *
+ * RELEASE, APPLY and PREPARE have a time if the transaction has treated stored data as expired
+ * without deleting it (view_note_kept). The leader raises the group's time to it.
  *
  * The replies 1 and 2 also carry the time of the group's record; see struct txn_answer.
  *
@@ -219,6 +222,8 @@ struct bytes txn_announced_effects(const struct command *c, const struct cmd_arg
                                    struct bytes effects);
 /* Returns true for the PREPARE or APPLY of a transaction that has FLUSHALL or FLUSHDB. */
 bool txn_is_flush(const struct command *c, const struct cmd_args *a);
+/* Returns the Unix time in ms that a RELEASE, APPLY or PREPARE carries, and otherwise 0. */
+int64_t txn_log_time_ms(const struct command *c, const struct cmd_args *a);
 
 /* The handlers of the internal two-phase commit commands at a participant's leader: SYNOD LOCK,
  * HOLDS (txn_validate), RELEASE, APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and
