@@ -66,6 +66,32 @@ TEST(readonly_reads_count_as_hits_and_misses)
     cluster_deinit(&c);
 }
 
+/* The write leaves the meta row of the large hash alone, so the reply to WATCH does not depend on
+ * it.
+ */
+TEST(a_read_after_watch_sees_every_earlier_write)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0), follower = cluster_other(&c, 0);
+    struct client *writer = client_open(&c, leader), *k = client_open(&c, follower);
+    for (int i = 0; i < 100; i++) client_sendf(writer, "HSET h %d %0100d", i, 0);
+    for (int i = 0; i < 100; i++) client_expect(writer, ":1\r\n");
+    client_check(writer, "HSET h n 0", ":1\r\n");
+    cluster_run(&c, 1000);
+    client_check(k, "READONLY\r\nHGET h n", "+OK\r\n$1\r\n0\r\n");
+    assert_int_equal(read_at_replicas(k), 1);
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 20 * MILLISECOND;
+    client_sendf(writer, "HSET h n 1");
+    cluster_run(&c, 2);
+    client_check(k, "WATCH h\r\nHGET h n", "+OK\r\n$1\r\n1\r\n");
+    client_check(k, "UNWATCH", "+OK\r\n");
+    cluster_run(&c, 1000);
+    client_check(k, "HGET h n", "$1\r\n1\r\n");
+    assert_int_equal(read_at_replicas(k), 2);
+    cluster_deinit(&c);
+}
+
 TEST(a_readonly_client_reads_its_own_writes)
 {
     struct cluster c;

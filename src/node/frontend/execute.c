@@ -137,6 +137,8 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     size_t before = c->replies.buf.size;
     bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
                group_has_slot(g, slot);
+    /* EXEC detects only the writes after WATCH, so a read must see all earlier ones. */
+    if (may && c->watch_count && !MUTANT(readonly_ignores_watch)) return false;
     uint32_t lag_max_ms = c->follower_reads.lag_max_ms, age_ms;
     if (may && c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
         lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;

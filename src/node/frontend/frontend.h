@@ -274,8 +274,6 @@ uint8_t multi_database(const struct client *c);
 void multi_free(struct client *c);
 /* Returns the number of commands queued since MULTI, or -1 if the client is not inside MULTI. */
 int64_t multi_count(const struct client *c);
-/* Returns the number of keys that the client watches. A key counts each time it is named. */
-uint32_t multi_watch_count(const struct client *c);
 /* Queues a command for EXEC and replies QUEUED. If the transaction would exceed its size limits,
  * replies with an error and makes EXEC fail. */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,

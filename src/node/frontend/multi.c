@@ -32,7 +32,6 @@ struct multi {
     /* the queued commands, encoded as in redis/command/multi.h, each preceded by its length */
     struct buf items;
     struct buf watches; /* the `watches` argument of SYNOD EXEC */
-    uint32_t watch_count;
     /* The replies of the commands that ran when they were queued (admission_runs_when_queued), in
      * order, each preceded by its length. */
     struct buf early;
@@ -65,6 +64,7 @@ bool multi_is_active(const struct client *c)
 void multi_free(struct client *c)
 {
     if (!c->multi) return;
+    c->watch_count = 0;
     buf_deinit(&c->multi->items);
     buf_deinit(&c->multi->watches);
     buf_deinit(&c->multi->early);
@@ -77,11 +77,6 @@ void multi_free(struct client *c)
 int64_t multi_count(const struct client *c)
 {
     return c->multi && c->multi->active ? (int64_t)c->multi->count + c->multi->tail_count : -1;
-}
-
-uint32_t multi_watch_count(const struct client *c)
-{
-    return c->multi && c->multi->watches.size ? c->multi->watch_count : 0;
 }
 
 /* ---- queueing ---- */
@@ -201,6 +196,7 @@ bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct r
 {
     if (a->count == 1) return false;
     if (c->multi) multi_reset(c->multi);
+    c->watch_count = 0;
     reply_error(out, "EXECABORT Transaction discarded because of: wrong number of arguments for "
                      "'exec' command");
     return true;
@@ -224,12 +220,14 @@ void multi_discard(struct client *c, struct reply *out)
         return;
     }
     multi_reset(c->multi);
+    c->watch_count = 0;
     reply_ok(out);
 }
 
 void multi_unwatch(struct client *c, struct reply *out)
 {
     if (c->multi) buf_deinit(&c->multi->watches);
+    c->watch_count = 0;
     reply_ok(out);
 }
 
@@ -433,6 +431,7 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
 {
     struct multi *m = c->multi;
     if (!m || !m->active) return reply_error(out, "ERR EXEC without MULTI");
+    c->watch_count = 0;
     if (!may_exec(c, traced || token.size, out)) return multi_reset(m);
     /* a copy, because a local command in the transaction may free the original */
     struct multi whole = *m;
@@ -543,7 +542,7 @@ void multi_on_watch_reply(struct request *r)
     struct parsed_reply got = request_outcome(r), watch;
     if (got.status != REPLY_STATUS_OK) return;
     struct multi *m = multi_of(r->client);
-    m->watch_count = multi_watch_count(r->client) + r->args.count - 2;
+    r->client->watch_count += r->args.count - 2;
     while (reply_parse_next(&got, &watch)) buf_append_bytes(&m->watches, watch.bytes);
     buf_clear(&r->reply);
     reply_ok(&(struct reply){&r->reply, r->version});

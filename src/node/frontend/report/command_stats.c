@@ -328,7 +328,7 @@ void client_put_info(struct client *c, struct buf *out)
                (unsigned long long)((n->now - c->active_at) / (1000 * MS)), client_flags_of(c).text,
                c->labels.follows_redirects ? "r" : "", c->db, subscriber_count(c, TOPIC_CHANNEL),
                subscriber_count(c, TOPIC_PATTERN), subscriber_count(c, TOPIC_SHARD),
-               (long long)multi_count(c), multi_watch_count(c));
+               (long long)multi_count(c), c->watch_count);
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=%s redir=%lld resp=%u lib-name=",

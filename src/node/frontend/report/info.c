@@ -87,7 +87,7 @@ static void info_clients(struct node *n, struct buf *out)
     for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
         const struct client *c = LIST_OF(l, struct client, link);
         subscribed += c->subscriber != NULL;
-        watching += multi_watch_count(c) > 0;
+        watching += c->watch_count > 0;
     }
     buf_printf(out, "pubsub_clients:%u\r\nwatching_clients:%u\r\n", subscribed, watching);
     const struct tracking *t = n->frontend.tracking;
