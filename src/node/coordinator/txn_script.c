@@ -497,7 +497,9 @@ bool transaction_may_begin_at_leader(struct transaction *t)
 
 bool transaction_reply_has_credit(struct transaction *t, const struct view *v)
 {
-    size_t size = t->reply.size + v->messages.size;
+    /* This node publishes the messages of a write itself. Only tracked keys join that reply. */
+    bool has_messages = !view_wrote(v) || v->reports_reads;
+    size_t size = t->reply.size + (has_messages ? v->messages.size : 0);
     if (size > REPLY_MAX) size = REPLY_MAX;
     if (size <= credit_available(t->r)) return true;
     struct request *r = give_back(t);

@@ -67,6 +67,11 @@ bool message_stamp_next(struct reader *r, struct message_stamp *s)
     return !r->bad;
 }
 
+size_t messages_bytes_max(const struct view *v)
+{
+    return v->at_coordinator && v->events ? 2 * MESSAGES_BYTES_MAX : MESSAGES_BYTES_MAX;
+}
+
 static void publish(struct view *v, uint8_t kind, const struct cmd_args *a, struct reply *out)
 {
     if (a->v[1].size > COMMAND_KEY_MAX)
@@ -74,7 +79,7 @@ static void publish(struct view *v, uint8_t kind, const struct cmd_args *a, stru
     if (kind == TOPIC_CHANNEL && bytes_equal(a->v[1], BYTES("+switch-master")))
         return reply_error(out, "ERR only the server may publish to +switch-master, because "
                                 "Sentinel clients connect to the address in that message");
-    if (v->messages.size + a->v[1].size + a->v[2].size > MESSAGES_BYTES_MAX)
+    if (v->messages.size + a->v[1].size + a->v[2].size > messages_bytes_max(v))
         return reply_error(out, "ERR one command, script or transaction may publish at most 16 "
                                 "MiB; publish smaller or fewer messages");
     message_put(&v->messages, &(struct message){kind, a->v[1], a->v[2]});

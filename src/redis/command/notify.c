@@ -35,13 +35,23 @@ void notify_format_flags(uint32_t events, struct buf *out)
         if (events & bit_of(*l)) buf_u8(out, (uint8_t)*l);
 }
 
+/* A transaction's writes become visible long after its evaluation, so a client may still subscribe
+ * and read the old value. Its events are therefore recorded without subscribers too. */
+static bool is_wanted(struct view *v, struct bytes channel)
+{
+    if (v->at_coordinator && v->messages.size < MESSAGES_BYTES_MAX &&
+        !MUTANT(events_need_early_subscriber))
+        return true;
+    return v->messages.size < messages_bytes_max(v) &&
+           v->audience->count(v->audience, v, TOPIC_CHANNEL, channel);
+}
+
 static void publish(struct view *v, const char *space, struct bytes name, struct bytes message)
 {
     struct buf channel = {0};
     buf_printf(&channel, "__%s@%u__:", space, v->db);
     buf_append_bytes(&channel, name);
-    if (v->messages.size < MESSAGES_BYTES_MAX &&
-        v->audience->count(v->audience, v, TOPIC_CHANNEL, buf_bytes(&channel)))
+    if (is_wanted(v, buf_bytes(&channel)))
         message_put(&v->messages, &(struct message){TOPIC_CHANNEL, buf_bytes(&channel), message});
     buf_deinit(&channel);
 }

@@ -43,7 +43,7 @@ void notify_format_flags(uint32_t events, struct buf *out);
 bool notify_may_receive(const struct user *u, const struct message *n);
 
 /* Publishes the keyspace notification `name` for a key at once, if its event class is enabled and
- * it has subscribers. `class` is a letter of `notify-keyspace-events`. */
+ * it may have subscribers at the commit. `class` is a letter of `notify-keyspace-events`. */
 void notify_publish(struct view *v, char class, const char *name, struct bytes key);
 /* Publishes the notification `name` for a hash at once, and the subkey notifications for its
  * fields. `fields` holds their names, each preceded by its length. Does nothing if it is empty. */
