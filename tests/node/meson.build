@@ -87,6 +87,7 @@ foreach name : [
   'standby_targets',
   'stays_expired',
   'stop_check',
+  'subscribe',
   'trace',
   'tracking',
   'txn',

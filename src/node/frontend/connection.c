@@ -24,22 +24,28 @@ void client_close_async(struct client *c, const char *why)
     timer_set(&c->node->timers, &c->node->loop.tick_timer, 0);
 }
 
-void client_push_or_close(struct client *c, struct bytes push)
+bool client_admit_push(struct client *c, size_t held_bytes, size_t bytes)
 {
     struct node *n = c->node;
-    size_t behind = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at;
-    struct multi_tail *tail = c->exec_tail;
-    if (c->closing) return;
-    if (tail) behind += tail->pushes.size;
-    if (behind + push.size > IO_OUT_LOW) {
-        budget_charge(n, push.size);
+    size_t behind = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at + held_bytes;
+    if (c->closing) return false;
+    if (behind + bytes > IO_OUT_LOW) {
+        budget_charge(n, bytes);
         if (behind > SUBSCRIBER_BACKLOG_BYTES_MAX || !budget_available(n)) {
             n->stats.slow_clients_closed++;
-            return client_close_async(c, "it does not read its pushed messages fast enough, and "
-                                         "the output backlog exceeds the limit");
+            client_close_async(c, "it does not read its pushed messages fast enough, and "
+                                  "the output backlog exceeds the limit");
+            return false;
         }
     }
-    n->stats.net_out += push.size;
+    n->stats.net_out += bytes;
+    return true;
+}
+
+void client_push_or_close(struct client *c, struct bytes push)
+{
+    struct multi_tail *tail = c->exec_tail;
+    if (!client_admit_push(c, tail ? tail->pushes.size : 0, push.size)) return;
     if (!tail) return client_push(c, push);
     if (!tail->pushes.size) tail->pushes_version = c->version;
     buf_append_bytes(&tail->pushes, push);

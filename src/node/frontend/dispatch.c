@@ -77,7 +77,7 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
-    struct admission admission = {.subscribed = c->subscriber && c->version == 2,
+    struct admission admission = {.subscribed = c->version == 2 && subscriber_is_active(c),
                                   .cluster_version = node_cluster_version(n),
                                   .unauthenticated = c->needs_auth,
                                   .unjoined = !n->group_count,
@@ -151,6 +151,13 @@ static bool must_read_first(struct client *c)
     return unread > UNREAD_MAX && !budget_available(c->node) && pause_client(c);
 }
 
+/* Returns true if only subscription commands of the client are unfinished. They have taken effect
+ * on this node, and their replies wait for the other nodes. */
+static bool awaits_confirmations(const struct client *c)
+{
+    return c->pipeline_blocker && pubsub_changes_subscriptions(c->pipeline_blocker->command);
+}
+
 /* Returns true if the command must wait until the client's earlier commands have their replies
  * (client_flush_replies). Blocking and CMD_FENCE commands send their own requests to groups, which
  * could otherwise overtake those commands. */
@@ -161,7 +168,7 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
         c->requests.count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
     bool runs_early = c->requests.count && admission_runs_when_queued(cmd) && multi_count(c) >= 0;
     bool fence = cmd->flags & CMD_FENCE && !(cmd->kind == CMD_IS_FOLLOW && multi_count(c) >= 0);
-    c->fenced = blocks || runs_early || (fence && c->replies.count);
+    c->fenced = blocks || runs_early || (fence && c->replies.count && !awaits_confirmations(c));
     return c->fenced;
 }
 
@@ -176,9 +183,13 @@ static bool only_prepares_exec(const struct client *c, const struct command *cmd
 }
 
 /* Returns true if the command may be dispatched while earlier cross-group requests of the client
- * are unfinished: it is another such request, or only prepares one. */
+ * are unfinished: it is another such request, or only prepares one. Subscription commands are
+ * passed by their like, and by the PING with which libraries check a subscriber's connection. */
 static bool may_pass(struct client *c, const struct command *cmd, struct cmd_args *a, bool exec)
 {
+    if (awaits_confirmations(c))
+        return pubsub_changes_subscriptions(cmd) ||
+               (cmd->kind == CMD_IS_ECHO && subscriber_is_active(c));
     if (only_prepares_exec(c, cmd, exec)) return true;
     if (cmd->kind == CMD_IS_EXEC) return multi_may_batch(c);
     if (cmd->flags & (CMD_LOCAL | CMD_PUBLISH) || cmd->fanout != CMD_FANOUT_NONE) return false;

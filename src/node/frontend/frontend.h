@@ -147,6 +147,9 @@ void client_close_async(struct client *c, const char *why);
 /* Sends a push message to the client. Closes the client instead if it has too much unread
  * output. */
 void client_push_or_close(struct client *c, struct bytes push);
+/* Counts a push message of `bytes` that the caller will send, beside `held_bytes` that it is
+ * holding back. Returns false, and closes the client, if it has too much unread output. */
+bool client_admit_push(struct client *c, size_t held_bytes, size_t bytes);
 extern const struct io_handler client_handler;
 /* The same for the Sentinel ports. Their clients see the node as a Redis Sentinel, without data. */
 extern const struct io_handler sentinel_port_handler;

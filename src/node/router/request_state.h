@@ -114,8 +114,8 @@ struct request_fanout {
     bool deletes;  /* it deletes keys page by page */
     bool changed;  /* a step has, or may have, taken effect, so only UNKNOWN may report a failure */
     bool overlaps; /* a merge has made the children's ranges overlap, so the read starts again */
-    /* The request is a cross-group transaction that, as its client's pipeline blocker, does not
-     * stop the parser yet (coordinator/txn_pipeline.c). */
+    /* As its client's pipeline blocker, the request does not stop the parser yet. It is a
+     * cross-group transaction (coordinator/txn_pipeline.c) or a subscription command. */
     bool passable;
     uint32_t children;
     int64_t sum;

@@ -64,7 +64,8 @@ static void deliver_to(void *ctx, struct topic *t)
     bool pattern = t->kind == TOPIC_PATTERN;
     if (bytes_equal(t->name, BYTES("*")) && !sentinel_of(e->n)->reported.used) return;
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
-        struct client *c = LIST_OF(l, struct subscription, topic_link)->client;
+        struct subscription *s = LIST_OF(l, struct subscription, topic_link);
+        struct client *c = s->client;
         struct reply out = {&text, c->version};
         buf_clear(&payload), buf_clear(&text);
         e->put_payload(e, c, &payload);
@@ -73,7 +74,7 @@ static void deliver_to(void *ctx, struct topic *t)
         if (pattern) reply_bulk(&out, t->name);
         reply_bulk_str(&out, e->channel);
         reply_bulk(&out, buf_bytes(&payload));
-        client_push_or_close(c, buf_bytes(&text));
+        subscription_push(s, buf_bytes(&text));
     }
     buf_deinit(&payload), buf_deinit(&text);
 }

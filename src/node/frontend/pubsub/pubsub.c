@@ -5,7 +5,8 @@
 
 #define PATTERN_MAX 1024u /* bytes; every message is matched against every pattern */
 /* per command; after a reconnection, client libraries resubscribe to everything in one command */
-#define NAMES_MAX 100000u
+#define NAMES_MAX     100000u
+#define PIPELINED_MAX 1024u /* unconfirmed commands of a client; then its further ones wait */
 
 /* Appends the confirmation for one topic. `name` is NULL if there was no subscription to end. */
 static void confirm(const struct local_context *l, struct request *r, const struct bytes *name)
@@ -19,11 +20,13 @@ static void confirm(const struct local_context *l, struct request *r, const stru
                                                              subscriber_count(l->c, TOPIC_PATTERN));
 }
 
-/* Returns the request that carries the confirmations. CLIENT REPLY does not suppress it. */
+/* Returns the request that carries the confirmations. CLIENT REPLY does not suppress it. Further
+ * subscription commands may pass it (dispatch.c). */
 static struct request *confirmation_request(struct local_context *l)
 {
     struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
     client_reply_at(l->c, l->c->replies.count - 1)->silent = false;
+    r->fanout.passable = l->c->requests.count < PIPELINED_MAX && !MUTANT(subscribe_blocks_pipeline);
     return r;
 }
 
@@ -38,11 +41,11 @@ static void subscribe(struct local_context *l)
                 l->out, "ERR '%s' accepts at most %u names per command, each of at most %u bytes",
                 l->cmd->name, NAMES_MAX, limit);
     struct request *r = confirmation_request(l);
-    l->c->pushes_after = r->seq + 1; /* no message overtakes the confirmations */
     for (uint32_t i = 1; i < l->a->count; i++) {
-        subscriber_add(l->c, kind, l->a->v[i]);
+        subscriber_add(l->c, kind, l->a->v[i], r->seq);
         confirm(l, r, &l->a->v[i]);
     }
+    client_charge_bytes(l->c, r, r->reply.size);
 }
 
 /* The messages that were published before precede the confirmations (finish_synced_requests). */
@@ -51,15 +54,16 @@ static void unsubscribe(struct local_context *l)
     uint8_t kind = (uint8_t)l->handler->variant;
     struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
-        subscriber_remove(l->c, topic_find(l->n->pubsub.bus, kind, l->a->v[i]));
+        subscriber_remove(l->c, topic_find(l->n->pubsub.bus, kind, l->a->v[i]), r->seq);
         confirm(l, r, &l->a->v[i]);
     }
     for (struct topic *t; l->a->count == 1 && (t = subscriber_first(l->c, kind));) {
-        subscriber_remove(l->c, t);
+        subscriber_remove(l->c, t, r->seq);
         confirm(l, r, &t->name);
     }
     if (!r->reply.size) confirm(l, r, NULL);
-    if (MUTANT(messages_unsubscribed_early)) subscriber_finish_leaving(l->c);
+    client_charge_bytes(l->c, r, r->reply.size);
+    if (MUTANT(messages_unsubscribed_early)) subscriber_finish_leaving(l->c, r->seq);
 }
 
 /* Returns the number of subscribers of a topic, or 0 if the user may not see it. With --redirect

@@ -392,12 +392,13 @@ static void deliver_to(void *ctx, struct topic *t)
     reply_bulk(&out, d->message.channel);
     reply_bulk(&out, d->message.payload);
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
-        struct client *c = LIST_OF(l, struct subscription, topic_link)->client;
+        struct subscription *s = LIST_OF(l, struct subscription, topic_link);
+        struct client *c = s->client;
         if (c->labels.on_sentinel_port) continue; /* it receives only Sentinel's events */
         /* RESP2 and RESP3 differ only in the first byte */
         d->text.data[0] = c->version == 3 ? '>' : '*';
         if (!c->user_id || notify_may_receive(c->user, &d->message))
-            client_push_or_close(c, buf_bytes(&d->text));
+            subscription_push(s, buf_bytes(&d->text));
     }
     d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
 }
@@ -458,14 +459,9 @@ static bool all_acked(struct node *n, uint64_t round)
 
 static void finish_request(struct request *r)
 {
-    if (r->client) subscriber_finish_leaving(r->client);
+    if (r->client) subscriber_finish_leaving(r->client, r->seq);
     request_release_parent(r);
     request_done(r);
-}
-
-static bool is_leaving(const struct client *c)
-{
-    return c && c->subscriber && !list_empty(&c->subscriber->leaving);
 }
 
 /* A peer acknowledges an UNSUBSCRIBE after all the messages for which it has counted the client.
@@ -476,7 +472,7 @@ static void finish_synced_requests(struct node *n)
     while (!list_empty(&bus->awaiting_round)) {
         struct request *r = LIST_OF(bus->awaiting_round.next, struct request, link);
         if (!all_acked(n, r->fanout.cursor) && !node_due(n, r->deadline)) break;
-        if (!is_leaving(r->client)) {
+        if (!r->client || !subscriber_is_leaving(r->client, r->seq)) {
             finish_request(r);
             continue;
         }

@@ -44,15 +44,22 @@ struct subscription {
     struct list topic_link, subscriber_link;
     struct topic *topic;
     struct client *client;
+    /* The client's replies are numbered. Its messages follow the reply `begin_seq`, which confirms
+     * it. Once it is leaving, they follow no later reply than `last_seq`, and precede `end_seq`. */
+    uint64_t begin_seq, last_seq, end_seq;
+    bool leaving;
 };
 
 /* The subscriptions of one client. */
 struct subscriber {
-    struct map by_topic; /* topic id -> struct subscription */
+    struct map by_topic; /* topic id -> struct subscription, which may be leaving */
     struct list subscriptions[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
     /* Ended subscriptions that still receive the messages which were published before. */
     struct list leaving;
+    /* The numbers of three replies: to the latest subscription command, to the one before it, and
+     * the one that the latest message follows. */
+    uint64_t command_seq, previous_seq, message_seq;
 };
 
 /* The progress of a resumable search for the subscribed channels and patterns that match one
@@ -155,13 +162,22 @@ void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes nam
  * its subscriber count remains to be sent to the peers. */
 void topic_free_if_unused(struct pubsub_bus *p, struct topic *t);
 /* Subscribes the client to a channel, shard channel or pattern. Does nothing if it is already
- * subscribed. */
-void subscriber_add(struct client *c, uint8_t kind, struct bytes name);
+ * subscribed. `seq` is the number of the reply that confirms the command. */
+void subscriber_add(struct client *c, uint8_t kind, struct bytes name, uint64_t seq);
 /* Unsubscribes the client from the channel or pattern `t`, which may be NULL. The client is no
  * longer counted, but receives the messages that reach this node until subscriber_finish_leaving.
  */
-void subscriber_remove(struct client *c, const struct topic *t);
-void subscriber_finish_leaving(struct client *c);
+void subscriber_remove(struct client *c, const struct topic *t, uint64_t seq);
+/* Returns true if a subscription that was ended by the command of reply `seq`, or by an earlier
+ * one, is still leaving. */
+bool subscriber_is_leaving(const struct client *c, uint64_t seq);
+void subscriber_finish_leaving(struct client *c, uint64_t seq);
+/* Sends an encoded message between the confirmations that begin and end the subscription. Closes
+ * the client instead if it has too much unread output. */
+void subscription_push(struct subscription *s, struct bytes push);
+/* Returns one of the client's subscriptions, and a leaving one only if there is no other. The
+ * client must have a `subscriber`. */
+struct subscription *subscriber_any(const struct client *c);
 /* Returns the client's oldest subscription of the given kind (channel, shard channel or pattern),
  * or NULL if it has none. */
 struct topic *subscriber_first(const struct client *c, uint8_t kind);
@@ -170,6 +186,18 @@ void subscriber_free(struct client *c);
 static inline uint32_t subscriber_count(const struct client *c, uint8_t kind)
 {
     return c->subscriber ? c->subscriber->count[kind] : 0;
+}
+
+/* Returns true if the client has a subscription that it has not ended. */
+static inline bool subscriber_is_active(const struct client *c)
+{
+    return subscriber_count(c, TOPIC_CHANNEL) || subscriber_count(c, TOPIC_SHARD) ||
+           subscriber_count(c, TOPIC_PATTERN);
+}
+/* Returns true for SUBSCRIBE, UNSUBSCRIBE and their pattern and shard variants. */
+static inline bool pubsub_changes_subscriptions(const struct command *cmd)
+{
+    return cmd->flags & CMD_SUBSCRIBED_OK && cmd->flags & CMD_FENCE;
 }
 
 /* ---- message_order.c ---- */

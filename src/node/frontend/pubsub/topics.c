@@ -1,6 +1,6 @@
 /* The table of pub/sub topics. It holds each subscription of this node's clients, and only the
  * number of subscribers for other nodes. */
-#include "node/frontend/pubsub/pubsub_bus.h"
+#include "node/frontend/frontend.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
@@ -92,58 +92,118 @@ static void add_local_count(struct client *c, struct topic *t, uint32_t delta)
     if (list_empty(&t->changed)) list_push(&p->changed, &t->changed);
 }
 
-void subscriber_add(struct client *c, uint8_t kind, struct bytes name)
+static void note_command(struct subscriber *all, uint64_t seq)
+{
+    if (all->command_seq == seq) return;
+    all->previous_seq = all->command_seq;
+    all->command_seq = seq;
+}
+
+static struct subscriber *subscriber_new(uint64_t seq)
+{
+    struct subscriber *all = mem_zalloc(sizeof *all);
+    for (int i = 0; i < TOPIC_KINDS; i++) list_init(&all->subscriptions[i]);
+    list_init(&all->leaving);
+    all->command_seq = all->message_seq = seq;
+    return all;
+}
+
+/* A leaving subscription is taken over, because the client would otherwise get messages twice. */
+void subscriber_add(struct client *c, uint8_t kind, struct bytes name, uint64_t seq)
 {
     struct topic *t = topic_of(c->node->pubsub.bus, kind, name);
-    if (!c->subscriber) {
-        c->subscriber = mem_zalloc(sizeof *c->subscriber);
-        for (int i = 0; i < TOPIC_KINDS; i++) list_init(&c->subscriber->subscriptions[i]);
-        list_init(&c->subscriber->leaving);
+    if (!c->subscriber) c->subscriber = subscriber_new(seq);
+    struct subscription *s = map_get(&c->subscriber->by_topic, t->id);
+    note_command(c->subscriber, seq);
+    if (s && !s->leaving) return;
+    if (s) {
+        list_remove(&s->subscriber_link);
+    } else {
+        s = mem_alloc(sizeof *s);
+        *s = (struct subscription){.topic = t, .client = c};
+        list_push(&t->subscriptions, &s->topic_link);
+        map_put(&c->subscriber->by_topic, t->id, s);
     }
-    if (map_get(&c->subscriber->by_topic, t->id)) return;
-    struct subscription *s = mem_alloc(sizeof *s);
-    *s = (struct subscription){.topic = t, .client = c};
-    list_push(&t->subscriptions, &s->topic_link);
+    s->leaving = false;
+    s->begin_seq = seq;
     list_push(&c->subscriber->subscriptions[kind], &s->subscriber_link);
-    map_put(&c->subscriber->by_topic, t->id, s);
     add_local_count(c, t, 1);
 }
 
-void subscriber_remove(struct client *c, const struct topic *t)
+void subscriber_remove(struct client *c, const struct topic *t, uint64_t seq)
 {
-    struct subscription *s =
-        c->subscriber && t ? map_remove(&c->subscriber->by_topic, t->id) : NULL;
-    if (!s) return;
+    struct subscription *s = c->subscriber && t ? map_get(&c->subscriber->by_topic, t->id) : NULL;
+    if (!s || s->leaving) return;
+    note_command(c->subscriber, seq);
+    s->leaving = true;
+    s->last_seq = c->subscriber->previous_seq;
+    s->end_seq = seq;
     add_local_count(c, s->topic, -1u);
     list_remove(&s->subscriber_link);
     list_push(&c->subscriber->leaving, &s->subscriber_link);
 }
 
-void subscriber_finish_leaving(struct client *c)
+static struct subscription *first_of(const struct list *subscriptions)
 {
-    if (!c->subscriber) return;
-    for (struct list *l; (l = list_pop(&c->subscriber->leaving));) {
-        struct subscription *s = LIST_OF(l, struct subscription, subscriber_link);
+    return LIST_OF(subscriptions->next, struct subscription, subscriber_link);
+}
+
+bool subscriber_is_leaving(const struct client *c, uint64_t seq)
+{
+    const struct subscriber *all = c->subscriber;
+    return all && !list_empty(&all->leaving) && first_of(&all->leaving)->end_seq <= seq;
+}
+
+void subscriber_finish_leaving(struct client *c, uint64_t seq)
+{
+    while (subscriber_is_leaving(c, seq)) {
+        struct subscription *s = first_of(&c->subscriber->leaving);
+        (void)map_remove(&c->subscriber->by_topic, s->topic->id);
+        list_remove(&s->subscriber_link);
         list_remove(&s->topic_link);
         topic_free_if_unused(c->node->pubsub.bus, s->topic);
         mem_free(s);
     }
-    if (c->subscriber->by_topic.count) return;
+    if (!c->subscriber || c->subscriber->by_topic.count) return;
     map_deinit(&c->subscriber->by_topic);
     mem_free(c->subscriber);
     c->subscriber = NULL;
 }
 
+/* A message that must follow an unsent confirmation is appended to that reply. It takes the first
+ * place that keeps the messages in order, because a pipelined UNSUBSCRIBE may follow. */
+void subscription_push(struct subscription *s, struct bytes push)
+{
+    struct client *c = s->client;
+    struct subscriber *all = c->subscriber;
+    uint64_t seq = s->begin_seq > all->message_seq ? s->begin_seq : all->message_seq;
+    all->message_seq = seq;
+    if (s->leaving && seq > s->last_seq) seq = s->last_seq;
+    if (seq < c->replies.seq || c->exec_tail || c->replies.seq < c->pushes_after)
+        return client_push_or_close(c, push);
+    struct request *r = client_reply_at(c, (uint32_t)(seq - c->replies.seq))->request;
+    if (!client_admit_push(c, c->requests.bytes, push.size)) return;
+    buf_append_bytes(&r->reply, push);
+    client_charge_bytes(c, r, push.size);
+}
+
+struct subscription *subscriber_any(const struct client *c)
+{
+    for (int kind = 0; kind < TOPIC_KINDS; kind++)
+        if (c->subscriber->count[kind]) return first_of(&c->subscriber->subscriptions[kind]);
+    return first_of(&c->subscriber->leaving);
+}
+
 struct topic *subscriber_first(const struct client *c, uint8_t kind)
 {
     if (!subscriber_count(c, kind)) return NULL;
-    return LIST_OF(c->subscriber->subscriptions[kind].next, struct subscription, subscriber_link)
-        ->topic;
+    return first_of(&c->subscriber->subscriptions[kind])->topic;
 }
 
 void subscriber_free(struct client *c)
 {
     for (uint8_t kind = 0; kind < TOPIC_KINDS; kind++)
-        while (subscriber_count(c, kind)) subscriber_remove(c, subscriber_first(c, kind));
-    subscriber_finish_leaving(c);
+        while (subscriber_count(c, kind))
+            subscriber_remove(c, subscriber_first(c, kind), UINT64_MAX);
+    subscriber_finish_leaving(c, UINT64_MAX);
 }

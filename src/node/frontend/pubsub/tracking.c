@@ -43,7 +43,10 @@ void tracking_push(struct client *to, bool redirected, uint32_t count, struct by
     reply_bulk_str(&out, to->version == 2 ? "__redis__:invalidate" : "invalidate");
     count ? reply_array(&out, count) : reply_nil(&out);
     buf_append_bytes(&text, keys);
-    client_push_or_close(to, buf_bytes(&text));
+    if (to->version == 2)
+        subscription_push(subscriber_any(to), buf_bytes(&text));
+    else
+        client_push_or_close(to, buf_bytes(&text));
     buf_deinit(&text);
 }
 
