@@ -42,6 +42,8 @@ static const struct {
                               MODE(REGIONS))},
     [SIM_WITH_ORDER] = {"ordered-pipelines", 5, 0, FOCUSED},
     [SIM_WITH_SEARCH] = {"search", 3, MODE(SEARCH), FOCUSED},
+    [SIM_WITH_EVENTS] = {"events", 4, 0, FOCUSED | MODE(STANDBY)},
+    [SIM_WITH_WRONG_CLOCKS] = {"wrong-clocks", 4, MODE(CLOCKS), RESTRICTED | MODE(STANDBY)},
 };
 
 const char *sim_feature_name(enum sim_feature feature)

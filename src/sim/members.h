@@ -225,6 +225,7 @@ struct sim {
     uint32_t serving_host[SIM_GROUPS_MAX];
     struct history history;
     struct nemesis *nemesis;
+    struct wrong_clocks *wrong_clocks;
     struct registers *registers;
     struct client_pool *pools; /* all client pools, linked by client_pool.next */
     struct progress *progress;
@@ -243,6 +244,9 @@ struct sim {
     struct follow_workload *follow;
     struct feeds *feeds;
     struct readers *readers;
+    struct lifetimes *lifetimes;
+    struct awaiting *awaiting;
+    struct optimists *optimists;
     struct visibility_workload *visibility;
     struct pubsub_workload *pubsub;
     struct overload_workload *overload;

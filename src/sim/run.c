@@ -6,6 +6,7 @@
 #include "sim/checkers/index_rows.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
+#include "sim/faults/wrong_clocks.h"
 #include "sim/members.h"
 #include "sim/regions.h"
 #include "sim/standby.h"
@@ -15,6 +16,7 @@
 #include "node/wire/wire.h"
 #include "ring/layout.h"
 #include "sim/workloads/append.h"
+#include "sim/workloads/awaiting.h"
 #include "sim/workloads/backup.h"
 #include "sim/workloads/bank.h"
 #include "sim/workloads/cache.h"
@@ -24,6 +26,8 @@
 #include "sim/workloads/feed.h"
 #include "sim/workloads/general.h"
 #include "sim/workloads/jobs.h"
+#include "sim/workloads/lifetimes.h"
+#include "sim/workloads/optimists.h"
 #include "sim/workloads/queue.h"
 #include "sim/workloads/readers.h"
 #include "sim/workloads/visibility.h"
@@ -474,6 +478,9 @@ void sim_stop_requests(struct sim *s)
     caches_stop_requests(s->caches);
     feeds_stop_requests(s->feeds);
     readers_stop_requests(s->readers);
+    lifetimes_stop_requests(s->lifetimes);
+    awaiting_stop_requests(s->awaiting);
+    optimists_stop_requests(s->optimists);
     pubsub_workload_stop_requests(s->pubsub);
     overload_stop_requests(s->overload);
     visibility_stop_requests(s->visibility);
@@ -561,6 +568,16 @@ static void cover_world(struct sim *s)
     s->result->virtual_ms = world_now(s->w) / MILLISECOND;
 }
 
+/* These small workloads accompany the general one in all its modes. */
+static void companions_new(struct sim *s)
+{
+    bool flushes_all = feeds_flush_all(s->feeds) || general_flushes_all(s->general);
+    s->awaiting = awaiting_new(s);
+    if (flushes_all) return;
+    s->lifetimes = lifetimes_new(s);
+    s->optimists = optimists_new(s);
+}
+
 static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
 {
     s->registers = registers_new(s);
@@ -572,6 +589,7 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_BACKUP)) s->backup = backup_workload_new(s);
     if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS || s->site) return;
     if (s->options.mode != SIM_BATCHES) s->general = general_new(s);
+    if (s->general && !s->standby) companions_new(s);
     if (sim_omits_workloads(s) || s->standby) return;
     s->append = append_new(s);
     if (s->options.mode == SIM_BATCHES) return;
@@ -597,6 +615,9 @@ static void workloads_free(struct sim *s)
     follow_workload_free(s->follow);
     feeds_free(s->feeds);
     readers_free(s->readers);
+    lifetimes_free(s->lifetimes);
+    awaiting_free(s->awaiting);
+    optimists_free(s->optimists);
     pubsub_workload_free(s->pubsub);
     overload_free(s->overload);
     visibility_free(s->visibility);
@@ -663,6 +684,7 @@ uint64_t sim_start(struct sim *s)
 {
     uint64_t fault_phase_ns = fault_phase_ms(s) * MILLISECOND;
     features_start(s, fault_phase_ns);
+    s->wrong_clocks = wrong_clocks_new(s);
     workloads_new(s, fault_phase_ns);
     regions_start(s);
     s->progress = progress_new(s);
@@ -698,6 +720,7 @@ void sim_free(struct sim *s)
     s->result->hash = world_hash(s->w);
     world_free(s->w);
     nemesis_free(s->nemesis);
+    wrong_clocks_free(s->wrong_clocks);
     history_deinit(&s->history);
     changed_keys_deinit(&s->changed_keys);
     agreement_deinit(&s->agreement);

@@ -84,14 +84,16 @@ enum sim_feature {
     SIM_WITH_FOLLOW,
     SIM_WITH_JOBS,
     SIM_WITH_SNAPSHOTS,
-    SIM_WITH_LAYOUT,    /* the cluster chooses its number of groups */
-    SIM_WITH_RESHAPE,   /* the operator splits and merges groups in quick succession */
-    SIM_WITH_ELASTIC,   /* nodes join and leave, and the operator sends all kinds of commands */
-    SIM_WITH_UPGRADE,   /* the nodes restart one by one, to upgrade from CLUSTER_VERSION_MIN */
-    SIM_WITH_PROFILES,  /* the nodes have different sizes and limits */
-    SIM_WITH_NO_FAULTS, /* see sim.fault_free */
-    SIM_WITH_ORDER,     /* the setting ordered-pipelines */
-    SIM_WITH_SEARCH,    /* the general workload has search indexes (workloads/documents.h) */
+    SIM_WITH_LAYOUT,       /* the cluster chooses its number of groups */
+    SIM_WITH_RESHAPE,      /* the operator splits and merges groups in quick succession */
+    SIM_WITH_ELASTIC,      /* nodes join and leave, and the operator sends all kinds of commands */
+    SIM_WITH_UPGRADE,      /* the nodes restart one by one, to upgrade from CLUSTER_VERSION_MIN */
+    SIM_WITH_PROFILES,     /* the nodes have different sizes and limits */
+    SIM_WITH_NO_FAULTS,    /* see sim.fault_free */
+    SIM_WITH_ORDER,        /* the setting ordered-pipelines */
+    SIM_WITH_SEARCH,       /* the general workload has search indexes (workloads/documents.h) */
+    SIM_WITH_EVENTS,       /* keyspace notifications (workloads/awaiting.h) */
+    SIM_WITH_WRONG_CLOCKS, /* a minority has them from the start (faults/wrong_clocks.h) */
     SIM_FEATURES
 };
 const char *sim_feature_name(enum sim_feature feature);
@@ -220,7 +222,8 @@ struct sim_options {
     X(invalidated) X(overload_runs) X(overload_done) X(overload_rejected) X(queue_runs)            \
     X(queue_pushed) X(queue_popped) X(queue_unknown) X(queue_lost) X(reader_runs)                  \
     X(readers_committed) X(readers_overlapped) X(idle_readers_aborted) X(writes_beside_readers)    \
-    X(writes_past_idle_readers)                                                                    \
+    X(writes_past_idle_readers) X(wrong_clocks) X(lifetime_runs) X(lifetimes_checked)              \
+    X(general_events) X(events_awaited) X(optimistic_commits)                                      \
     X(db_snapshot_runs) X(db_snapshots) X(db_snapshots_read) X(db_snapshots_failed)                \
     X(db_snapshots_unread) X(causal_chain_ops) X(job_runs) X(jobs) X(jobs_ended) X(jobs_checked)   \
     X(jobs_into) X(jobs_failed) X(jobs_cancelled) X(jobs_duplicated) X(jobs_unread)

@@ -58,6 +58,15 @@ void sim_client_put(struct sim_client *c, const char *name, const char *key, con
     sim_client_put_end(c);
 }
 
+void sim_client_put_words(struct sim_client *c, const char *const *words)
+{
+    uint32_t count = 0;
+    while (words[count]) count++;
+    sim_client_put_head(c, count);
+    for (uint32_t i = 0; i < count; i++) sim_client_put_arg(c, words[i]);
+    sim_client_put_end(c);
+}
+
 void sim_client_begin(struct sim_client *c, const char *request_name)
 {
     ASSERT(!c->request_name);

@@ -168,6 +168,9 @@ void sim_client_hang_up_soon(struct sim_client *c);
 void sim_client_begin_interactive(struct sim_client *c, const char *request_name);
 /* Appends a command with up to two arguments to the request. Pass NULL for unused arguments. */
 void sim_client_put(struct sim_client *c, const char *name, const char *key, const char *value);
+/* Appends a command whose words end with NULL. SIM_PUT takes the words as its arguments. */
+void sim_client_put_words(struct sim_client *c, const char *const *words);
+#define SIM_PUT(c, ...) sim_client_put_words(c, (const char *const[]){__VA_ARGS__, NULL})
 /* Starts a command with `args` elements, including its name. Add each with sim_client_put_arg, and
  * finish the command with sim_client_put_end. */
 void sim_client_put_head(struct sim_client *c, uint32_t args);

@@ -154,6 +154,11 @@ void world_wall_jump(struct world *w, uint32_t host, int64_t ms)
     w->host[host]->wall_offset_ms += ms;
 }
 
+int64_t world_wall_error_ms(const struct world *w, uint32_t host)
+{
+    return w->host[host]->wall_offset_ms;
+}
+
 uint64_t host_stall(struct host *h)
 {
     struct world *w = h->w;

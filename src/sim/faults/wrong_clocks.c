@@ -1,0 +1,158 @@
+#include "sim/faults/wrong_clocks.h"
+
+#include "node/core/core.h"
+#include "sim/checkers/majority.h"
+
+#define OBSERVE_INTERVAL (5 * MILLISECOND)
+/* The other initial nodes may follow the first by this much. Without faults, a later one is only
+ * waiting to dial again, and its peers can already measure its clock. */
+#define BOOTSTRAP_TIME      (500 * MILLISECOND)
+#define BOOTSTRAP_TIME_CALM (2 * SECOND)
+#define CONTACT_TIME        (2 * SECOND) /* a node has measured its peers' clocks by then */
+#define ROUNDING_MS         20
+
+struct wrong_clocks {
+    struct sim *s;
+    uint32_t wrong;    /* the hosts whose clocks have ever been wrong */
+    uint32_t members;  /* the hosts that the newest cluster map lists */
+    uint32_t majority; /* of all its nodes, including those whose hosts have been wiped */
+    uint64_t joined; /* the nodes that have learned their ids; no peer knows the clocks of others */
+    uint64_t bootstrapped_at; /* when the first node became active; 0 before that */
+    bool in_doubt;
+    struct {
+        uint32_t start_count;
+        uint64_t contact_ns; /* for how long it has reached a good majority without a gap */
+    } host[SIM_NODES_MAX];
+};
+
+static bool is_active(const struct member *m)
+{
+    return m->state == MEMBER_UP && node_is_active(m->node);
+}
+
+/* Call it when a good majority may be out of some node's reach. */
+static void doubt(struct wrong_clocks *c)
+{
+    uint64_t bootstrap_ns = c->s->fault_free ? BOOTSTRAP_TIME_CALM : BOOTSTRAP_TIME;
+    bool bootstrapped =
+        c->bootstrapped_at && world_now(c->s->w) > c->bootstrapped_at + bootstrap_ns;
+    c->in_doubt |= c->wrong && bootstrapped;
+}
+
+/* The nodes must measure again if a clock that they know has left the cluster. */
+static void observe_members(struct wrong_clocks *c)
+{
+    const struct sim *s = c->s;
+    const struct node *map = members_newest_map(s);
+    uint32_t members = 0, nodes = 0;
+    if (!map) return;
+    NODE_FOR_EACH (map, id) {
+        if (!node_is_member(map, id)) continue;
+        for (uint32_t i = 0; i < s->nodes; i++) {
+            if (s->member[i].id != id) continue;
+            members |= 1u << i;
+            c->joined |= node_bit(id);
+        }
+        nodes += (c->joined & node_bit(id)) != 0;
+    }
+    for (uint32_t i = 0; i < s->nodes && c->members & ~members; i++) c->host[i].contact_ns = 0;
+    c->members = members;
+    c->majority = nodes / 2 + 1;
+}
+
+static bool has_good_majority(const struct wrong_clocks *c, uint32_t hosts)
+{
+    return (uint32_t)__builtin_popcount(hosts & c->members & ~c->wrong) >= c->majority;
+}
+
+static bool reaches_good_majority(const struct wrong_clocks *c, uint32_t host)
+{
+    uint32_t up = 0;
+    for (uint32_t i = 0; i < c->s->nodes; i++) up |= (uint32_t)is_active(&c->s->member[i]) << i;
+    return has_good_majority(c, up) &&
+           majority_is_connected(c->s, (up & c->members & ~c->wrong) | 1u << host);
+}
+
+/* A node remembers the clocks that it has measured, so only its first contact matters. */
+static void observe_host(struct wrong_clocks *c, uint32_t host)
+{
+    const struct member *m = &c->s->member[host];
+    uint64_t *contact_ns = &c->host[host].contact_ns;
+    if (c->host[host].start_count != m->start_count) *contact_ns = 0;
+    c->host[host].start_count = m->start_count;
+    if (!is_active(m) || *contact_ns >= CONTACT_TIME) return;
+    if (!c->bootstrapped_at) c->bootstrapped_at = world_now(c->s->w);
+    if (reaches_good_majority(c, host)) {
+        *contact_ns += OBSERVE_INTERVAL;
+        return;
+    }
+    *contact_ns = 0;
+    doubt(c);
+}
+
+static void observe(void *ctx)
+{
+    struct wrong_clocks *c = ctx;
+    struct sim *s = c->s;
+    for (uint32_t i = 0; i < s->nodes; i++)
+        c->wrong |= (uint32_t)(world_wall_error_ms(s->w, i) != 0) << i;
+    observe_members(c);
+    if (!has_good_majority(c, UINT32_MAX)) doubt(c);
+    for (uint32_t i = 0; i < s->nodes; i++) observe_host(c, i);
+    if (c->in_doubt)
+        world_log(s->w, s->clients_host, "wrong clocks may decide the time from now on");
+    else
+        world_after(s->w, OBSERVE_INTERVAL, observe, c);
+}
+
+/* Faults can leave a wrong clock in charge. An error of a year would then expire the idempotency
+ * tokens on which the workloads rely, so it occurs only in runs without faults. */
+static void set_wrong_clocks(struct sim *s)
+{
+    static const int64_t errors_ms[] = {300, 800, 2500, 2500, 60000, 3600000, 365 * 86400000ll};
+    struct prng random;
+    prng_init(&random, hash_mix(s->options.seed ^ 0x636c6f636b73));
+    uint64_t kinds = sizeof errors_ms / sizeof *errors_ms - !s->fault_free;
+    uint32_t first = (uint32_t)prng_below(&random, s->initial_nodes);
+    for (uint32_t i = 0; i < (s->initial_nodes - 1) / 2; i++) {
+        uint32_t host = (first + i) % s->initial_nodes;
+        int64_t ms = errors_ms[prng_below(&random, kinds)];
+        if (prng_below(&random, 2)) ms = -ms;
+        world_wall_jump(s->w, host, ms);
+        world_log(s->w, host, "the clock is wrong by %+lld ms", (long long)ms);
+        SIM_COUNT(s, wrong_clocks);
+    }
+}
+
+struct wrong_clocks *wrong_clocks_new(struct sim *s)
+{
+    struct wrong_clocks *c = mem_zalloc(sizeof *c);
+    c->s = s;
+    c->members = (1u << s->initial_nodes) - 1;
+    c->majority = s->initial_nodes / 2 + 1;
+    if (sim_has(s, SIM_WITH_WRONG_CLOCKS)) set_wrong_clocks(s);
+    world_after(s->w, OBSERVE_INTERVAL, observe, c);
+    return c;
+}
+
+void wrong_clocks_free(struct wrong_clocks *c)
+{
+    mem_free(c);
+}
+
+bool wrong_clocks_are_outvoted(const struct wrong_clocks *c)
+{
+    return !c->in_doubt;
+}
+
+/* A message takes up to twice the latency. The drift of the monotonic clocks counts as an error of
+ * the good clocks. It adds up between two measurements, which faults may prevent for the whole run.
+ */
+int64_t wrong_clocks_tolerance_ms(const struct wrong_clocks *c)
+{
+    const struct sim *s = c->s;
+    uint64_t unmeasured_ms = (s->fault_free ? SECOND : world_now(s->w)) / MILLISECOND;
+    uint64_t ppm = (uint64_t)s->drift_ppm + s->knobs.timing.drift_ppm;
+    uint64_t round_trip_ms = c->wrong ? 4 * s->latency_ns / MILLISECOND : 0;
+    return (int64_t)(ROUNDING_MS + round_trip_ms + unmeasured_ms * ppm / 1000000);
+}
