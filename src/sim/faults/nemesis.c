@@ -501,25 +501,6 @@ static void inject_reset_storm(struct nemesis *n)
     l->reset_ppm = RESET_STORM_PPM;
 }
 
-static void restart_beside_frozen_node(struct task *t)
-{
-    struct member *m = &t->n->s->member[t->a];
-    if (t->n->s->faults_ended || m->state != MEMBER_UP) return;
-    member_kill(m, WORLD_EXIT);
-    nemesis_restart(t->n, m, draw_ms(t->n, 200, 800));
-}
-
-/* Pauses a node for longer than a handshake may take. Its port accepts connections meanwhile.
- * Another node restarts once the connections to the paused one have timed out. */
-static void inject_frozen_node(struct nemesis *n)
-{
-    struct member *frozen = any_up(n), *other = any_up(n);
-    if (!frozen || frozen == other) return;
-    SIM_COUNT(n->s, frozen_node);
-    world_pause(n->s->w, frozen->host, 7 * SECOND);
-    nemesis_after(n, 2 * SECOND, restart_beside_frozen_node, other->host, 0, 0);
-}
-
 static void inject_reset(struct nemesis *n)
 {
     SIM_COUNT(n->s, reset);
@@ -820,8 +801,6 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_THIN_ROUTE] = {"thin-route", FAMILY_ZONES, 400000, 4000, 3, inject_thin_route},
     [FAULT_FREEZE] = {"freeze", FAMILY_ZONES, 600000, 1500, 3, inject_freeze_fault},
     [FAULT_RESET_STORM] = {"reset-storm", FAMILY_NET, 250000, 4000, 2, inject_reset_storm},
-    [FAULT_FROZEN_NODE] = {"frozen-node", FAMILY_CRASH | FAMILY_CLOCK, 200000, 8000, 3,
-                           inject_frozen_node},
 };
 
 static void schedule_fire(void *ctx)

@@ -53,7 +53,6 @@ enum fault {
     FAULT_THIN_ROUTE,
     FAULT_FREEZE,
     FAULT_RESET_STORM,
-    FAULT_FROZEN_NODE,
     FAULTS,
 };
 

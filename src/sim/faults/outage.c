@@ -1,7 +1,7 @@
 /* A partition that outlasts the bound of the progress check (checkers/progress.h). Other faults are
  * too short and too frequent for that check to fail, so none begins during this one. If possible,
  * the partition takes the majority from one group while another group keeps it, and begins while a
- * transaction of both groups commits. */
+ * transaction of both groups commits. Sometimes the nodes are frozen instead of cut off. */
 #include "sim/checkers/majority.h"
 #include "sim/checkers/progress.h"
 #include "sim/faults/nemesis.h"
@@ -47,18 +47,41 @@ static void outage_ends(struct task *t)
     t->n->outage.active = false;
 }
 
+static void restart_beside_frozen_nodes(struct task *t)
+{
+    struct member *m = &t->n->s->member[t->a];
+    if (t->n->s->faults_ended || m->state != MEMBER_UP) return;
+    member_kill(m, WORLD_EXIT);
+    nemesis_restart(t->n, m, draw_ms(t->n, 200, 800));
+}
+
+/* A frozen node's port accepts connections. Another node restarts meanwhile. */
+static void freeze(struct nemesis *n, uint32_t hosts, uint64_t time)
+{
+    struct sim *s = n->s;
+    uint32_t other = (uint32_t)draw(n, 0, s->initial_nodes - 1);
+    SIM_COUNT(s, frozen_node);
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (hosts >> i & 1) world_pause(s->w, i, time);
+    if (hosts >> other & 1) other = (other + 1) % s->initial_nodes;
+    if (s->options.mode != SIM_CLOCKS)
+        nemesis_after(n, OVERTIME, restart_beside_frozen_nodes, other, 0, 0);
+}
+
 static void outage_begin(struct nemesis *n, uint64_t groups)
 {
-    enum { BOTH_WAYS, OUTGOING, INCOMING };
+    enum { BOTH_WAYS, OUTGOING, INCOMING, FROZEN };
     struct sim *s = n->s;
     uint32_t cut = draw_cut(n, groups), how = draw(n, 0, 1) ? BOTH_WAYS : (uint32_t)draw(n, 1, 2);
+    if (s->options.mode != SIM_NETWORK && !draw(n, 0, 2)) how = FROZEN;
     uint64_t time = progress_bound_ns(s) + OVERTIME;
     n->outage = (struct lasting_outage){.active = cut != 0};
     if (!cut) return;
     SIM_COUNT(s, lasting_outage);
     world_log(s->w, s->clients_host, "fault: lasting outage of kind %u, mask %x, for %u ms", how,
               cut, (unsigned)(time / MILLISECOND));
-    for (uint32_t i = 0; i < s->nodes; i++)
+    if (how == FROZEN) freeze(n, cut, time);
+    for (uint32_t i = 0; i < s->nodes && how != FROZEN; i++)
         for (uint32_t j = 0; j < s->nodes; j++) {
             if (!(cut >> i & 1) || cut >> j & 1) continue;
             if (how != INCOMING) nemesis_block_link_for(n, i, j, time);
