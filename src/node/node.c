@@ -411,6 +411,7 @@ void node_free(struct node *n)
     expiry_free(n);
     access_table_deinit(n->replicas.key_uses), mem_free(n->replicas.key_uses);
     shadows_free(n);
+    expiry_stats_free(n);
     auth_deinit(n);
     settings_free(n);
     timer_heap_deinit(&n->timers);

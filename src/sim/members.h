@@ -247,6 +247,7 @@ struct sim {
     struct lifetimes *lifetimes;
     struct awaiting *awaiting;
     struct optimists *optimists;
+    struct monitor_workload *monitor;
     struct visibility_workload *visibility;
     struct pubsub_workload *pubsub;
     struct overload_workload *overload;

@@ -28,6 +28,7 @@
 #include "sim/workloads/jobs.h"
 #include "sim/workloads/lifetimes.h"
 #include "sim/workloads/optimists.h"
+#include "sim/workloads/monitor.h"
 #include "sim/workloads/queue.h"
 #include "sim/workloads/readers.h"
 #include "sim/workloads/visibility.h"
@@ -481,6 +482,7 @@ void sim_stop_requests(struct sim *s)
     lifetimes_stop_requests(s->lifetimes);
     awaiting_stop_requests(s->awaiting);
     optimists_stop_requests(s->optimists);
+    monitor_workload_stop_requests(s->monitor);
     pubsub_workload_stop_requests(s->pubsub);
     overload_stop_requests(s->overload);
     visibility_stop_requests(s->visibility);
@@ -590,6 +592,7 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     if (s->options.mode == SIM_FOLLOW || s->options.mode == SIM_FEEDS || s->site) return;
     if (s->options.mode != SIM_BATCHES) s->general = general_new(s);
     if (s->general && !s->standby) companions_new(s);
+    if (s->general && !s->standby) s->monitor = monitor_workload_new(s);
     if (sim_omits_workloads(s) || s->standby) return;
     s->append = append_new(s);
     if (s->options.mode == SIM_BATCHES) return;
@@ -618,6 +621,7 @@ static void workloads_free(struct sim *s)
     lifetimes_free(s->lifetimes);
     awaiting_free(s->awaiting);
     optimists_free(s->optimists);
+    monitor_workload_free(s->monitor);
     pubsub_workload_free(s->pubsub);
     overload_free(s->overload);
     visibility_free(s->visibility);

@@ -192,6 +192,8 @@ struct sim_options {
     X(standby_runs) X(standby_reads) X(standby_comparisons) X(standby_flushes) X(standby_loading)  \
     X(standby_stranded) X(standby_planned) X(standby_failbacks) X(standby_abandoned)               \
     X(standby_forced) X(standby_promotion_crashes) X(standby_backlogs) X(standby_enlarged)         \
+    /* counters of the monitor workload */                                                         \
+    X(info_polls) X(info_estimates) X(info_range_reads)                                            \
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \

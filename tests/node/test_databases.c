@@ -2,6 +2,8 @@
  * in the first and key a in the second. */
 #include "cluster.h"
 
+#include <stdlib.h>
+
 #define OK     "+OK\r\n"
 #define NIL    "$-1\r\n"
 #define ONE(c) "$1\r\n" c "\r\n"
@@ -225,6 +227,73 @@ TEST(info_reports_the_number_of_keys_with_an_expiry)
     }
     buf_u8(&reply, 0);
     assert_non_null(strstr((char *)reply.data, "db2:keys=4,expires=1,avg_ttl=99"));
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* Counts the range reads of node 0. */
+static struct {
+    struct world *w;
+    struct engine_ops ops;
+    const struct engine_ops *inner;
+    uint32_t on_event_loop, in_pool;
+} ranges;
+
+static void count_range(void)
+{
+    ++*(world_runs_work(ranges.w, 0) ? &ranges.in_pool : &ranges.on_event_loop);
+}
+
+static enum engine_result counting_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
+                                            bool reverse, bool block, struct engine_iter **out)
+{
+    count_range();
+    return ranges.inner->iter_new(e, lo, hi, reverse, block, out);
+}
+
+static enum engine_result counting_scan_new(struct engine *e, const struct engine_snapshot *at,
+                                            struct bytes lo, struct bytes hi,
+                                            struct engine_iter **out)
+{
+    count_range();
+    return ranges.inner->scan_new(e, at, lo, hi, out);
+}
+
+static void count_ranges(struct cluster *c)
+{
+    ranges.w = c->w;
+    ranges.inner = c->member[0].engine->ops;
+    ranges.ops = *ranges.inner;
+    ranges.ops.iter_new = counting_iter_new;
+    ranges.ops.scan_new = counting_scan_new;
+    c->member[0].engine->ops = &ranges.ops;
+}
+
+TEST(info_samples_a_small_and_a_large_database_with_few_reads_off_the_event_loop)
+{
+    enum { KEYS = 8000 };
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < KEYS; i++) client_sendf(k, "SET key:%d 1 %s", i, i % 4 ? "" : "EX 1000");
+    for (int i = 0; i < KEYS; i++) client_expect(k, OK);
+    client_check(k, "SELECT 1\r\nSET queue 1 EX 100", OK OK);
+    cluster_run(&c, 12000); /* the expiry sweep and the estimate of garbage read ranges too */
+
+    count_ranges(&c);
+    expect_reply_with(k, "INFO", "db1:keys=1,");
+    cluster_run(&c, 500);
+    client_sendf(k, "INFO keyspace");
+    (void)client_reply(k, &reply);
+
+    assert_int_equal(ranges.on_event_loop, 0);
+    assert_in_range(ranges.in_pool, 2, 1100);
+    buf_u8(&reply, 0);
+    assert_non_null(strstr((char *)reply.data, "db1:keys=1,expires=1,avg_ttl=8"));
+    const char *large = "db0:keys=8000,expires=", *at = strstr((char *)reply.data, large);
+    assert_non_null(at);
+    assert_in_range(strtol(at + strlen(large), NULL, 10), KEYS / 5, KEYS * 3 / 10);
     buf_deinit(&reply);
     cluster_deinit(&c);
 }

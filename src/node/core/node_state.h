@@ -234,14 +234,4 @@ struct command_stats {            /* since startup or CONFIG RESETSTAT (command_
     struct slot_samples slots;
 };
 
-/* Estimate, from a sample, of how many keys of one database have a TTL
- * (frontend/report/expiry_stats.c). */
-struct expiry_stats {
-    double share, ttl_ms;           /* fraction of keys with a TTL, and their mean TTL */
-    double keys, expiring, ttl_sum; /* sums over the groups' replies in the current round */
-    uint32_t pending;               /* samples that the current round still needs */
-    uint64_t next_at;
-    struct node *node;
-};
-
 #endif

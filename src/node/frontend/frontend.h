@@ -129,10 +129,14 @@ void blocked_client_ended(struct client *c);
 bool blocked_is_abandoned(const struct request *r);
 
 /* ---- expiry_stats.c ---- */
+struct expiry_stats {
+    double share, ttl_ms; /* the fraction of keys with a TTL, and their mean TTL */
+};
 /* Returns the latest estimate of the share of keys in database `db` that have an expiry, and of
  * their mean TTL. If the estimate is old, starts a new sample, whose result a later call
  * returns. */
-const struct expiry_stats *expiry_stats_get(struct node *n, int db);
+struct expiry_stats expiry_stats_get(struct node *n, int db);
+void expiry_stats_free(struct node *n); /* Call it after the pool has stopped. */
 
 /* ---- client.c, connection.c ---- */
 struct address {

@@ -366,38 +366,6 @@ void scan_cmd_getkeysinslot(struct view *v, const struct cmd_args *a, struct rep
     list_reply(v, &l, slot, (uint16_t)(slot + 1), out);
 }
 
-#define EXPIRY_SAMPLE_KEYS 128
-
-struct expiry_sample {
-    int64_t now_ms, seen, expiring;
-    double ttl_ms;
-};
-
-static bool expiry_sample_one(void *ctx, uint64_t cursor, const struct object *o)
-{
-    struct expiry_sample *s = ctx;
-    (void)cursor;
-    s->expiring += o->expire_ms >= 0;
-    if (o->expire_ms > s->now_ms) s->ttl_ms += (double)(o->expire_ms - s->now_ms);
-    return ++s->seen < EXPIRY_SAMPLE_KEYS;
-}
-
-/* SYNOD CENSUS slot: samples this group's keys, starting at `slot`. Replies with four integers: the
- * keys in the group, the keys sampled, the sampled keys that have an expiry, and their mean TTL in
- * milliseconds. */
-void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    struct expiry_sample s = {v->now_ms};
-    uint16_t slot;
-    if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
-    if (scan_slots(v, scan_slot_cursor(slot), v->slot_hi, expiry_sample_one, &s) &&
-        s.seen < EXPIRY_SAMPLE_KEYS)
-        (void)scan_slots(v, scan_slot_cursor(v->slot_lo), slot, expiry_sample_one, &s);
-    reply_array(out, 4);
-    reply_i64(out, view_keys(v)), reply_i64(out, s.seen), reply_i64(out, s.expiring);
-    reply_i64(out, s.expiring ? (int64_t)(s.ttl_ms / (double)s.expiring) : 0);
-}
-
 /* ---- RANDOMKEY ---- */
 
 #define SAMPLE 16 /* keys to choose from; this evens out the gaps between hashes */

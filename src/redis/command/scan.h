@@ -90,7 +90,6 @@ bool scan_reads_all(const struct view *v);
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out);
-void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out);

@@ -543,9 +543,6 @@ const struct command keys_commands[] = {
      .summary = "Atomically exchanges the keys of two databases, if they have at most 20,000 keys "
                 "together",
      .syntax = "index1 index2"},
-    {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,
-     .fn = scan_cmd_expiry_sample, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
-     .summary = "Samples keys and reports how many of them have an expiry", .syntax = ""},
     {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_touch, .since = "3.2.1",
      .complexity = "O(N) where N is the number of keys",
      .summary = "Marks keys as used, for eviction, and returns how many of them exist",

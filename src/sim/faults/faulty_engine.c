@@ -3,6 +3,7 @@
 #include "redis/search/anchor.h"
 #include "shard/key_layout.h"
 #include "sim/members.h"
+#include "sim/workloads/monitor.h"
 
 #include <errno.h>
 
@@ -51,6 +52,7 @@ static enum engine_result faulty_engine_iter_new(struct engine *e, struct bytes 
 {
     struct faulty_engine *h = faulty_engine_of(e);
     struct engine_iter *inner = NULL;
+    monitor_workload_check_read(h->s->monitor, h->m->host, lo, hi);
     enum engine_result r = h->inner->ops->iter_new(h->inner, lo, hi, reverse, block, &inner);
     h->s->result->cover.cache_misses += r == ENGINE_MISS;
     /* Only searches read ranges of postings and codes. */
@@ -67,6 +69,7 @@ static enum engine_result faulty_engine_scan_new(struct engine *e, const struct 
 {
     struct faulty_engine *h = faulty_engine_of(e);
     struct engine_iter *inner = NULL;
+    monitor_workload_check_read(h->s->monitor, h->m->host, lo, hi);
     enum engine_result r = h->inner->ops->scan_new(h->inner, at, lo, hi, &inner);
     *out = iter_wrap(h, inner);
     return r;

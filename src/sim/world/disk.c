@@ -363,6 +363,11 @@ void world_delay_work(struct world *w, uint32_t host, uint64_t duration)
     w->host[host]->work_delay_ns += duration;
 }
 
+bool world_runs_work(const struct world *w, uint32_t host)
+{
+    return w->host[host]->runs_work;
+}
+
 static void work_returns(void *ctx)
 {
     struct job *j = ctx;
@@ -396,7 +401,9 @@ static void job_runs(void *ctx)
         uint64_t skew = h->skew;
         h->work_delay_ns = 0;
         world_enter(w, h->id);
+        h->runs_work = true;
         j->of.work->run(j->of.work->ctx);
+        h->runs_work = false;
         /* The event loop goes on between a read and its callback, so a write may overtake it. */
         if (j->of.work->read && prng_chance(&w->random, 250000))
             h->work_delay_ns += prng_below(&w->random, 5 * MILLISECOND);

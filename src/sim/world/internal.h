@@ -38,6 +38,7 @@ struct host {
     /* The time, in ns, that simulated CPU stalls have added during the host's current event loop
      * iteration. The host is ahead of the simulation's global time by this much. */
     uint64_t skew;
+    bool runs_work;
     uint64_t work_delay_ns; /* of the running pool work (world_delay_work) */
     struct event *next_iteration;
 

@@ -174,6 +174,8 @@ void world_disk_resume(struct world *w, uint32_t host);
 bool world_write_failed(struct world *w, uint32_t host);
 /* Call it from a host's pool work, to delay that work's completion as a blocking call would. */
 void world_delay_work(struct world *w, uint32_t host, uint64_t duration);
+/* Returns true if the caller runs in pool work of this host, and not on its event loop. */
+bool world_runs_work(const struct world *w, uint32_t host);
 struct world_cpu *world_cpu(struct world *w, uint32_t host);
 /* Suspends the host's program for `duration` ns. Its sockets and disk keep working. */
 void world_pause(struct world *w, uint32_t host, uint64_t duration);

@@ -390,8 +390,8 @@ static void info_keyspace(struct node *n, struct buf *out)
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (keys[db])
             buf_printf(out, "db%d:keys=%lld,expires=%.0f,avg_ttl=%.0f\r\n", db, (long long)keys[db],
-                       expiry_stats_get(n, db)->share * (double)keys[db],
-                       expiry_stats_get(n, db)->ttl_ms);
+                       expiry_stats_get(n, db).share * (double)keys[db],
+                       expiry_stats_get(n, db).ttl_ms);
 }
 
 /* Reports the database snapshots that this node coordinated, how long the groups that it leads were

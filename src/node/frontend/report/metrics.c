@@ -69,7 +69,7 @@ static void put_groups(struct node *n, struct buf *out)
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (!db || keys[db])
             buf_printf(out, "redis_db_keys_expiring{db=\"db%d\"} %.0f\n", db,
-                       keys[db] ? expiry_stats_get(n, db)->share * (double)keys[db] : 0);
+                       keys[db] ? expiry_stats_get(n, db).share * (double)keys[db] : 0);
 }
 
 void metrics_put(struct node *n, struct buf *out)
