@@ -136,7 +136,7 @@ struct engine_rocks_options {
     /* Encrypts all new files, unless it is NULL (rocks_crypt.hh). Borrowed. A store that was once
      * opened with a keyring cannot be opened without it. */
     struct keyring *keyring;
-    bool small_reserve; /* Halves the file that reserves space for opening on a full disk. */
+    bool small_reserve; /* Makes the file smaller that reserves space for a full disk. */
     /* Minimum time between background searches for deleted or overwritten data to compact
      * (rocks_reclaim.h). 0 disables these searches, the merges of rocks_merge.h and the rewriting
      * of unencrypted files, and leaves compaction entirely to RocksDB. */

@@ -16,9 +16,8 @@
  *
  * On a full disk, RocksDB tolerates a failed write of any file except its manifest. A failed
  * manifest write stops the store, and aborts the process in builds with assertions. A batch is
- * therefore rejected if it would leave no space for the manifest. PATH/reserve is a placeholder
- * file that is deleted to open a store on a full disk, and is recreated when there is space
- * again. */
+ * therefore rejected if it would leave no space for the manifest. If another program takes that
+ * space, the manifest grows into the reserve (rocks_fs.h). */
 #include "store/engine.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
@@ -27,6 +26,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -45,8 +45,9 @@
 #define SCAN_READAHEAD_BYTES (1u << 20)
 #define SCAN_YIELD_ROWS      512u /* Rows between yields: about 300 microseconds. */
 #define READ_TIER_CACHE      1    /* rocksdb::kBlockCacheTier */
-#define RESERVE_FILE         "reserve"
-#define RESERVE_BYTES        (16u << 20)
+#define RESERVE_BYTES        (32u << 20)
+#define RESERVE_SMALL_BYTES  (12u << 20)
+#define RESERVE_KEPT_DIVISOR 4 /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
 /* A larger store has the full reserve for compaction anyway (node/groups/flush.c). */
@@ -422,35 +423,13 @@ static uint64_t disk_free_bytes(const char *path)
     return (uint64_t)st.f_bavail * st.f_frsize;
 }
 
-static void reserve_name(const struct engine_rocks *r, struct buf *name)
-{
-    buf_printf(name, "%s/" RESERVE_FILE, r->path);
-    buf_u8(name, 0);
-}
-
-static void reserve_release(const struct engine_rocks *r)
-{
-    struct buf name = {0};
-    if (disk_free_bytes(r->path) >= RESERVE_BYTES) return;
-    reserve_name(r, &name);
-    (void)unlink((const char *)name.data);
-    buf_deinit(&name);
-}
-
-/* Creates the reserve file if there is enough space. File systems without fallocate get none. */
+/* Grows the reserve if there is plenty of space, or at least the part for essential files. */
 static void reserve_create(const struct engine_rocks *r)
 {
-    struct buf name = {0};
-    struct stat st;
-    reserve_name(r, &name);
-    if (stat((const char *)name.data, &st) != 0 &&
-        disk_free_bytes(r->path) >= 4ull * r->reserve_bytes) {
-        int fd = open((const char *)name.data, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-        if (fd >= 0 && fallocate(fd, 0, 0, r->reserve_bytes) != 0)
-            (void)unlink((const char *)name.data);
-        if (fd >= 0) (void)close(fd);
-    }
-    buf_deinit(&name);
+    uint64_t affordable = disk_free_bytes(r->path) / 4;
+    uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
+    if (affordable >= kept)
+        rocks_fs_grow_reserve(r->fs, affordable >= r->reserve_bytes ? r->reserve_bytes : kept);
 }
 
 /* Returns how many bytes a compaction may write. Returns 0 while a file is damaged, because a
@@ -683,6 +662,9 @@ static int rocks_ingest(struct engine *e, struct engine_source *source)
     pthread_rwlock_rdlock(&r->ingest_lock);
     int error = r->needs_reopen ? -EAGAIN : ingest_batch(r, source);
     pthread_rwlock_unlock(&r->ingest_lock);
+    /* The next attempt may succeed with this space, unless another program takes it. */
+    uint64_t kept = MUTANT(flush_frees_whole_reserve) ? 0 : r->reserve_bytes / RESERVE_KEPT_DIVISOR;
+    if (error == -ENOSPC) rocks_fs_shrink_reserve(r->fs, kept);
     return error;
 }
 
@@ -785,9 +767,9 @@ static uint64_t rocks_wipe_bytes(struct engine *e)
     struct engine_rocks *r = rocks_of(e);
     uint64_t bytes = rocks_disk_bytes(e);
     pthread_mutex_lock(&r->lock);
-    if (r->key_bytes < bytes) bytes = r->key_bytes;
+    uint64_t key_bytes = r->key_bytes < bytes ? r->key_bytes : bytes;
     pthread_mutex_unlock(&r->lock);
-    return bytes + (bytes < MANIFEST_RESERVE_BYTES ? bytes : MANIFEST_RESERVE_BYTES);
+    return key_bytes + (bytes < MANIFEST_RESERVE_BYTES ? bytes : MANIFEST_RESERVE_BYTES);
 }
 
 static uint64_t rocks_plain_bytes(struct engine *e)
@@ -1058,7 +1040,6 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
     buf_printf(&ingest, "%s/" INGEST_DIR, r->path);
     buf_u8(&ingest, 0);
     int failed = dir_make(r->path);
-    if (!failed) reserve_release(r);
     if (!failed) failed = dir_make((const char *)ingest.data);
     if (failed) {
         open_error(r->path, strerror(-failed), error, error_size);
@@ -1136,7 +1117,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     pthread_rwlock_init(&r->ingest_lock, NULL);
     r->encrypts = options->keyring != NULL;
     r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
-    r->reserve_bytes = options->small_reserve ? MANIFEST_RESERVE_BYTES : RESERVE_BYTES;
+    r->reserve_bytes = options->small_reserve ? RESERVE_SMALL_BYTES : RESERVE_BYTES;
     rocks_options(r, options->cache_bytes);
     if (options->reclaim_pause_ms)
         rocksdb_options_set_level0_file_num_compaction_trigger(r->options, LEVEL0_FILES_MAX);

@@ -1,16 +1,20 @@
 #include "store/rocks_fs.h"
 #include "store/rocks_crypt.hh"
 
+#include <fcntl.h>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
 #include <rocksdb/options.h>
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/utilities/debug.h>
 #include <rocksdb/utilities/ldb_cmd.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
+#include <cstdio>
 #include <cstring>
+#include <ctime>
 #include <memory>
 #include <string>
 
@@ -39,6 +43,51 @@ IOStatus status_of(const std::string &file, int error)
                            : IOStatus::IOError(file, strerror(error));
 }
 
+const char RESERVE_FILE[] = "/reserve";
+const uint64_t RESERVE_STEP_BYTES = 16u << 10;
+
+uint64_t file_bytes(const std::string &file)
+{
+    struct stat st;
+    return stat(file.c_str(), &st) == 0 ? (uint64_t)st.st_size : 0;
+}
+
+/* Writes RocksDB's LOG file, and drops the lines that do not fit on the disk. RocksDB's own logger
+ * fails an assertion at the first line after a failed write. */
+class LossyLogger : public rocksdb::Logger
+{
+  public:
+    explicit LossyLogger(const std::string &file)
+        : fd(open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0644))
+    {
+    }
+    ~LossyLogger() override
+    {
+        if (fd >= 0) (void)close(fd);
+    }
+    using Logger::Logv;
+    void Logv(const char *format, va_list args) override
+    {
+        char line[2048];
+        struct tm utc;
+        time_t now = time(nullptr);
+        size_t size = strftime(line, sizeof line, "%FT%TZ ", gmtime_r(&now, &utc));
+        (void)vsnprintf(line + size, sizeof line - size, format, args);
+        size = strlen(line);
+        line[size++] = '\n';
+        ssize_t written = write(fd, line, size);
+        if (written > 0) bytes += (size_t)written;
+    }
+    size_t GetLogFileSize() const override
+    {
+        return bytes;
+    }
+
+  private:
+    const int fd;
+    std::atomic<size_t> bytes{0};
+};
+
 class Guard : public rocksdb::FileSystemWrapper
 {
   public:
@@ -47,8 +96,8 @@ class Guard : public rocksdb::FileSystemWrapper
     Guard(const char *path, void (*on_fatal)(void *ctx, const char *why), void *on_fatal_ctx,
           struct rocks_fs_plan *tests)
         : FileSystemWrapper(rocksdb::FileSystem::Default()), path_size(strlen(path)),
-          ingest(std::string(path) + "/" INGEST_DIR "/"), fatal(on_fatal), ctx(on_fatal_ctx),
-          plan(tests)
+          ingest(std::string(path) + "/" INGEST_DIR "/"), reserve(std::string(path) + RESERVE_FILE),
+          fatal(on_fatal), ctx(on_fatal_ctx), plan(tests)
     {
     }
 
@@ -66,6 +115,24 @@ class Guard : public rocksdb::FileSystemWrapper
         IOStatus s = injected_fault(kind, file);
         if (s.ok()) s = call();
         return s.ok() || s.IsNotSupported() || is_harmless(file, s) ? s : stop(file, s);
+    }
+
+    /* Repeats a call that needs about `bytes` of disk space for an essential file, and frees that
+     * much of the reserve each time that it finds the disk full. */
+    template <class Call> IOStatus with_reserve(uint64_t bytes, Call call)
+    {
+        for (;;) {
+            IOStatus s = call();
+            uint64_t left = s.IsNoSpace() ? file_bytes(reserve) : 0;
+            uint64_t step = bytes + RESERVE_STEP_BYTES;
+            if (!left || truncate(reserve.c_str(), (off_t)(left > step ? left - step : 0)) != 0)
+                return s;
+        }
+    }
+
+    bool may_use_reserve(const std::string &file) const
+    {
+        return !is_harmless(file, IOStatus::NoSpace());
     }
 
     template <class Call> IOStatus read(const std::string &file, size_t size, Call call)
@@ -90,6 +157,13 @@ class Guard : public rocksdb::FileSystemWrapper
                                  IODebugContext *d) override;
     IOStatus NewDirectory(const std::string &f, const IOOptions &o,
                           std::unique_ptr<rocksdb::FSDirectory> *r, IODebugContext *d) override;
+
+    IOStatus NewLogger(const std::string &f, const IOOptions &, std::shared_ptr<rocksdb::Logger> *r,
+                       IODebugContext *) override
+    {
+        *r = std::make_shared<LossyLogger>(f);
+        return IOStatus::OK();
+    }
 
     IOStatus RenameFile(const std::string &from, const std::string &to, const IOOptions &o,
                         IODebugContext *d) override
@@ -132,7 +206,7 @@ class Guard : public rocksdb::FileSystemWrapper
 
   private:
     const size_t path_size; /* Length of the store's directory path. */
-    const std::string ingest;
+    const std::string ingest, reserve;
     void (*const fatal)(void *ctx, const char *why);
     void *const ctx;
     struct rocks_fs_plan *const plan;
@@ -177,17 +251,24 @@ class GuardedWritableFile : public rocksdb::FSWritableFileOwnerWrapper
   public:
     GuardedWritableFile(Guard *g, const std::string &f,
                         std::unique_ptr<rocksdb::FSWritableFile> &&file)
-        : FSWritableFileOwnerWrapper(std::move(file)), guard(g), name(f)
+        : FSWritableFileOwnerWrapper(std::move(file)), guard(g), name(f),
+          may_use_reserve(g->may_use_reserve(f))
     {
     }
     IOStatus Append(const Slice &data, const IOOptions &o, IODebugContext *d) override
     {
-        return guard->change(ROCKS_FS_WRITE, name, [&] { return target()->Append(data, o, d); });
+        return guard->change(ROCKS_FS_WRITE, name, [&] {
+            allocate(data.size(), o, d);
+            return target()->Append(data, o, d);
+        });
     }
     IOStatus Append(const Slice &data, const IOOptions &o, const rocksdb::DataVerificationInfo &v,
                     IODebugContext *d) override
     {
-        return guard->change(ROCKS_FS_WRITE, name, [&] { return target()->Append(data, o, v, d); });
+        return guard->change(ROCKS_FS_WRITE, name, [&] {
+            allocate(data.size(), o, d);
+            return target()->Append(data, o, v, d);
+        });
     }
     IOStatus PositionedAppend(const Slice &data, uint64_t at, const IOOptions &o,
                               IODebugContext *d) override
@@ -232,6 +313,17 @@ class GuardedWritableFile : public rocksdb::FSWritableFileOwnerWrapper
   private:
     Guard *guard;
     std::string name;
+    bool may_use_reserve;
+
+    /* An append cannot be repeated, because it may have written a part. If the allocation fails or
+     * is not supported, the append reports the full disk. */
+    void allocate(size_t bytes, const IOOptions &o, IODebugContext *d)
+    {
+        if (!may_use_reserve || !bytes) return;
+        uint64_t at = target()->GetFileSize(o, d);
+        guard->with_reserve(bytes, [&] { return target()->Allocate(at, bytes, o, d); })
+            .PermitUncheckedError();
+    }
 };
 
 /* An SST that RocksDB updates in place during ingestion, to assign its sequence number. */
@@ -309,8 +401,9 @@ IOStatus Guard::NewWritableFile(const std::string &f, const FileOptions &o,
                                 std::unique_ptr<rocksdb::FSWritableFile> *r, IODebugContext *d)
 {
     std::unique_ptr<rocksdb::FSWritableFile> file;
-    IOStatus s =
-        change(ROCKS_FS_CREATE, f, [&] { return target()->NewWritableFile(f, o, &file, d); });
+    auto create = [&] { return target()->NewWritableFile(f, o, &file, d); };
+    IOStatus s = change(ROCKS_FS_CREATE, f,
+                        [&] { return may_use_reserve(f) ? with_reserve(0, create) : create(); });
     if (s.ok()) r->reset(new GuardedWritableFile(this, f, std::move(file)));
     return s;
 }
@@ -476,6 +569,22 @@ bool rocks_fs_find_plain_files(struct rocks_fs *fs, char *why, size_t why_size)
     IOStatus s = fs->encrypted ? fs->encrypted->find_plain_files(fs->path) : IOStatus::OK();
     if (!s.ok()) snprintf(why, why_size, "%s", s.ToString().c_str());
     return s.ok();
+}
+
+void rocks_fs_grow_reserve(struct rocks_fs *fs, uint64_t bytes)
+{
+    std::string file = fs->path + RESERVE_FILE;
+    uint64_t had = file_bytes(file);
+    int fd = had < bytes ? open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600) : -1;
+    if (fd < 0) return;
+    if (fallocate(fd, 0, 0, (off_t)bytes) != 0) (void)!ftruncate(fd, (off_t)had);
+    (void)close(fd);
+}
+
+void rocks_fs_shrink_reserve(struct rocks_fs *fs, uint64_t bytes)
+{
+    std::string file = fs->path + RESERVE_FILE;
+    if (file_bytes(file) > bytes) (void)!truncate(file.c_str(), (off_t)bytes);
 }
 
 uint64_t rocks_fs_plain_bytes(struct rocks_fs *fs)

@@ -16,6 +16,10 @@
  * with a wrong key range and never find the other keys. Files are therefore verified before
  * ingestion.
  *
+ * The file PATH/reserve holds disk space for the essential files other than SSTs. On a full disk,
+ * the wrapper frees only as much of it as one write needs, and allocates that space at once. The
+ * store can therefore be opened even while another program takes all space that becomes free.
+ *
  * Threading: any thread. */
 #ifndef SYNOD_STORE_ROCKS_FS_H
 #define SYNOD_STORE_ROCKS_FS_H
@@ -63,6 +67,10 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
                               void (*fatal)(void *ctx, const char *why), void *ctx,
                               struct rocks_fs_plan *plan);
 void rocks_fs_free(struct rocks_fs *fs); /* Call only after the store is closed. */
+/* These functions enlarge the reserve to at least `bytes`, or reduce it to at most `bytes`. They
+ * ignore errors, so a file system without fallocate has no reserve. */
+void rocks_fs_grow_reserve(struct rocks_fs *fs, uint64_t bytes);
+void rocks_fs_shrink_reserve(struct rocks_fs *fs, uint64_t bytes);
 /* Returns the RocksDB environment that routes file access through this wrapper, for
  * rocksdb_options_set_env. It is valid as long as the wrapper. */
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs);
