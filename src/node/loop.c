@@ -9,6 +9,7 @@
 #include "node/loop.h"
 #include "base/mem.h"
 #include "node/replica/leader_hooks.h"
+#include "node/replica/disk_space.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)
@@ -39,6 +40,7 @@ void group_on_timer(struct timer *a)
     handoffs_tick(g);
     if (!g->px || g->broken) return;
     group_paxos_tick(g);
+    disk_space_tick(g);
     rebuild_tick(g);
     transfer_tick(g);
     if (!g->shard) return;
@@ -78,17 +80,9 @@ void node_on_timer(struct timer *a)
     n->loop.ticked_at = n->now;
     n->replicas.campaigns_started = 0;
     n->loop.replies_ready = true; /* a queued reply may have timed out */
-    enum wal_space_state space = wal_space_state(n->wal);
-    bool full = space != WAL_SPACE_OK;
-    if (full != n->wal_status.full)
-        node_log_event(
-            n, full ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO, "disk",
-            full ? "this node's disk is nearly full: writes are rejected until there is free "
-                   "space; delete data or enlarge the disk"
-                 : "this node's disk has free space again: writes are accepted");
-    n->wal_status.full = full;
-    n->wal_status.blocked = space == WAL_SPACE_NONE;
-    if (peers_changed(n))
+    bool space_changed = n->wal_status.changed;
+    n->wal_status.changed = false;
+    if (peers_changed(n) || space_changed)
         for (uint32_t i = 0; i < n->group_count; i++)
             timer_set(&n->timers, &n->group[i]->schedule.tick_timer, n->now);
     auth_tick(n);
@@ -118,7 +112,9 @@ void node_on_timer(struct timer *a)
         if (f->tick) f->tick(n);
     group_log_tick(n);
     if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
-        if (n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)
+        /* Each probe would use up a block of the preallocated space. */
+        bool may_probe = n->wal_status.space < WAL_SPACE_RESERVE;
+        if (may_probe && n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)
             (void)wal_append(n->wal, &(struct wal_record){.type = WAL_MARKER});
         encryption_check_complete(n);
     }
@@ -196,6 +192,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);
+    disk_space_update(n);
     outboxes_turn(n);
     if (n->loop.replies_ready) release_replies(n);
     credit_grant_waiting(n);

@@ -22,6 +22,7 @@ node_sources = files(
   'replica/background.c',
   'replica/catch_up.c',
   'replica/consistency_check.c',
+  'replica/disk_space.c',
   'replica/evaluate.c',
   'replica/expire.c',
   'replica/group.c',

@@ -57,7 +57,8 @@ struct wal_options {
      * should be flushed, so that the oldest segment file can be recycled. */
     uint64_t quota_bytes;
     /* The number of WAL segment files to preallocate (normally 1), so that writing can continue
-     * when the disk fills up. */
+     * when the disk fills up. They are never deleted, because another program may take their
+     * space. */
     uint32_t spare_segments;
     /* For tests of large numbers: a new WAL starts its counters (of segment files, reopenings and
      * records) above this value. */
@@ -124,20 +125,27 @@ uint64_t wal_synced(const struct wal *l);
 /* Returns the log sequence number of the last appended record, which may not be on disk yet. */
 uint64_t wal_appended(const struct wal *l);
 
-/* How much disk space is left for the WAL, as of the end of the last event loop iteration. */
+/* How much disk space is left for the WAL, as of the end of the last event loop iteration. Each
+ * state is worse than the one before. Nodes send these numbers to each other. */
 enum wal_space_state {
     WAL_SPACE_OK,
-    /* Disk space is low, so reject client writes. No spare WAL segment file can be created, or the
-     * disk lacks the space reserved for memtable flushes and compactions. */
-    WAL_SPACE_LOW,
-    /* The disk or the last WAL segment file is almost full. The rest is reserved for the memtable
-     * flushes and WAL records that free old segments. Appends may stall until space is freed, so
-     * accept no new log entries. */
-    WAL_SPACE_NONE,
+    WAL_SPACE_LOW, /* The disk lacks the space that is reserved for compactions. */
+    /* The disk has no space for another segment, or hardly enough for the memtable flushes. The WAL
+     * can count only on its preallocated files, in which at least one segment was free. */
+    WAL_SPACE_RESERVE,
+    WAL_SPACE_SCARCE, /* Less than half a segment is left. */
+    WAL_SPACE_NONE,   /* Less than an eighth of a segment is left. */
 };
 enum wal_space_state wal_space_state(const struct wal *l);
-/* Returns true if the disk has no space for another segment, and half of the last one is used. */
-bool wal_is_near_end(const struct wal *l);
+
+/* The purposes of preallocated space, and the part of a segment that each must leave unused. */
+enum wal_use {
+    WAL_USE_CATCH_UP, /* Three quarters. */
+    WAL_USE_DATA,     /* A sixteenth. */
+    WAL_USE_ELECTION, /* A 64th, for promises. */
+};
+/* Returns true if entries of this total size fit into the preallocated files. */
+bool wal_can_store(const struct wal *l, uint64_t bytes, enum wal_use use);
 
 /* Tells the WAL how much disk space to leave for the storage engine. A segment can be recycled only
  * after its entries are flushed to the engine, so a WAL that filled the disk could never shrink.
@@ -146,17 +154,13 @@ bool wal_is_near_end(const struct wal *l);
  *
  * The WAL creates no segment that would leave less than flush_bytes plus a margin of half a
  * segment. Its state becomes WAL_SPACE_LOW if the disk lacks both amounts plus the margin, and
- * WAL_SPACE_NONE if little more than flush_bytes is free. This function queries the file system;
+ * WAL_SPACE_RESERVE if little more than flush_bytes is free. This function queries the file system;
  * call it a few times per second. */
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes);
 /* Returns the size up to which the WAL can grow without bringing the disk near WAL_SPACE_LOW, as of
  * the last wal_set_reserve that found enough space. It is at least two segments, and limits the
  * WAL like its quota. */
 uint64_t wal_room_bytes(const struct wal *l);
-/* Call when a memtable flush failed because other files have filled the disk. Deletes a
- * preallocated WAL segment file to free space for the flush, if there is one and at least a quarter
- * of the current segment is free. */
-void wal_release_spare(struct wal *l);
 
 /* Declares that the group's log entries below position `floor` are no longer needed, because they
  * are flushed to the storage engine and no lagging replica needs them. A WAL segment file without

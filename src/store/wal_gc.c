@@ -146,11 +146,10 @@ static uint64_t space_needed_for_segment(const struct wal *l, uint64_t segment)
     return segment + l->reserve + margin(l);
 }
 
-static uint32_t spares_kept(struct wal *l)
+static uint32_t spares_kept(const struct wal *l)
 {
-    bool release = l->release_spare && tail_free_bytes(l) >= l->options.segment_bytes / 4;
-    l->release_spare = false;
-    return release ? 0 : l->options.spare_segments + !l->space_low;
+    if (l->space_critical && MUTANT(full_disk_frees_spare)) return 0;
+    return l->options.spare_segments + !l->space_low;
 }
 
 /* Returns the size of the next file that the WAL will need. It exceeds the configured size if an
@@ -204,13 +203,15 @@ static void adjust_spares(struct wal *l, uint64_t now)
         spare_delete(l, unusable);
     } else if (bytes != l->options.segment_bytes) {
         if (!spare_find(l, bytes)) spare_create(l, bytes, now);
-    } else if (l->spare_count > spares_kept(l)) {
+    } else if (l->spare_count > spares_kept(l) + tail_needs_file(l)) {
         spare_delete(l, &l->spare[l->spare_count - 1]);
     } else {
         /* The next iteration checks how many spares remain. */
         bool will_be_taken = tail_needs_file(l) && l->spare_count;
         if (!will_be_taken && l->spare_count < l->options.spare_segments + tail_needs_file(l))
             spare_create(l, bytes, now);
+        else if (!will_be_taken)
+            l->create_failed = false; /* a recycled segment has ended the need */
     }
 }
 
@@ -249,29 +250,38 @@ void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_by
     l->space_critical = (uint64_t)free_bytes < flush_bytes + margin(l) / 2;
 }
 
-void wal_release_spare(struct wal *l)
-{
-    l->release_spare = true;
-}
-
 static bool has_no_next_segment(const struct wal *l)
 {
     return l->create_failed && !spare_find(l, next_file_bytes(l));
 }
 
-/* The last sixteenth of the last segment is reserved for promises and for entries that are copied
- * to the tail. Without those writes, the oldest segment could not be recycled. */
-static enum wal_space_state current_space_state(const struct wal *l)
+/* Returns the unused bytes of the segment files, less the records that wait for a file. */
+static uint64_t preallocated_bytes(const struct wal *l)
 {
-    bool no_segment = has_no_next_segment(l);
-    if (no_segment && tail_free_bytes(l) < l->options.segment_bytes / 16) return WAL_SPACE_NONE;
-    if (l->space_critical) return WAL_SPACE_NONE;
-    return no_segment || l->space_low ? WAL_SPACE_LOW : WAL_SPACE_OK;
+    uint64_t bytes = tail_free_bytes(l), queued = l->open_block ? l->open_block->size : 0;
+    for (uint32_t i = 0; i < l->spare_count; i++) bytes += l->spare[i].bytes;
+    for (uint32_t i = l->segment_count; i-- > 0 && !l->segment[i]->file;)
+        queued += l->segment[i]->end;
+    return bytes > queued ? bytes - queued : 0;
 }
 
-bool wal_is_near_end(const struct wal *l)
+static enum wal_space_state current_space_state(const struct wal *l)
 {
-    return has_no_next_segment(l) && tail_free_bytes(l) < l->options.segment_bytes / 2;
+    if (has_no_next_segment(l)) {
+        uint64_t left = tail_free_bytes(l), segment = l->options.segment_bytes;
+        if (left < segment / 8) return WAL_SPACE_NONE;
+        return left < segment / 2 ? WAL_SPACE_SCARCE : WAL_SPACE_RESERVE;
+    }
+    if (l->space_critical) return WAL_SPACE_RESERVE;
+    return l->space_low ? WAL_SPACE_LOW : WAL_SPACE_OK;
+}
+
+bool wal_can_store(const struct wal *l, uint64_t bytes, enum wal_use use)
+{
+    static const uint64_t kept_64ths[] = {
+        [WAL_USE_CATCH_UP] = 48, [WAL_USE_DATA] = 4, [WAL_USE_ELECTION] = 1};
+    uint64_t kept = l->options.segment_bytes / 64 * kept_64ths[use];
+    return preallocated_bytes(l) >= bytes + kept + IO_BLOCK;
 }
 
 enum wal_space_state wal_space_state(const struct wal *l)
@@ -363,6 +373,22 @@ static bool has_entries_in_oldest(const struct wal *l, const struct wal_group *g
     return g && g->run_count && g->run[0].sequence == l->segment[0]->sequence;
 }
 
+/* Returns true if the entries of the oldest segment should be copied to the tail, because flushes
+ * may be impossible. A small entry that was written alone takes a whole block, and its copy does
+ * not. The WAL can therefore keep recycling its preallocated segments, until half of one is filled
+ * with needed entries. */
+static bool should_compact_oldest(const struct wal *l)
+{
+    if (!has_no_next_segment(l) || MUTANT(full_wal_not_compacted)) return false;
+    uint64_t id, bytes = 0;
+    void *value;
+    for (size_t at = 0; map_next(&l->groups, &at, &id, &value);) {
+        const struct wal_group *g = value;
+        if (has_entries_in_oldest(l, g)) bytes += g->run[0].bytes + IO_BLOCK;
+    }
+    return bytes <= l->options.segment_bytes / 2 && wal_can_store(l, bytes, WAL_USE_DATA);
+}
+
 /* Appends a copy of each entry that is still the latest record of its position and is still in the
  * oldest segment. */
 static void rewrite_done(void *ctx, struct wal_read *r, const struct wal_record *records,
@@ -413,21 +439,25 @@ static void relieve_pressure(struct wal *l)
         return;
     }
     if (l->rewrite_sequence != l->segment[0]->sequence) l->rewrite_failed = false;
-    if (l->rewriting || (l->under_pressure && !l->cold_left &&
+    if (l->rewriting || (l->under_pressure && !l->cold_left && !has_no_next_segment(l) &&
                          has_entries_in_oldest(l, index_group(l, l->pressure_group))))
         return;
     size_t at = 0;
     uint64_t id;
     void *value;
     const struct wal_group *cold = NULL;
+    bool compacts = should_compact_oldest(l);
     l->under_pressure = l->cold_left = false;
     while (map_next(&l->groups, &at, &id, &value)) {
         const struct wal_group *g = value;
         if (!has_entries_in_oldest(l, g)) continue;
-        if (!l->rewrite_failed && l->space_state != WAL_SPACE_NONE && group_is_cold(l, g)) {
+        bool is_cold = l->space_state != WAL_SPACE_NONE && group_is_cold(l, g);
+        if (!l->rewrite_failed && (is_cold || compacts)) {
             if (cold) l->cold_left = true;
             cold = g;
-        } else if (!l->under_pressure) {
+        }
+        /* A flush may still succeed, and frees more than a compaction. */
+        if ((l->rewrite_failed || !is_cold) && !l->under_pressure) {
             l->under_pressure = true;
             l->pressure_group = g->id;
         }

@@ -12,10 +12,9 @@
  * L4. A retired segment is overwritten only after a durable block records an `oldest` above its
  *     sequence number, and only while no read of it is in flight.
  * L5. Writes are reported in order: `synced` never passes a block that is still in flight.
- * L6. The data that the engine has yet to flush fits into the free disk space. No segment is
- *     created and no entry is accepted that would use this space or its margin. Flushes therefore
- *     never stop for lack of space, and old segments are eventually recycled. This invariant is not
- *     checked, because other files also use the disk.
+ * L6. No segment is created that would use the disk space for the data that the engine has yet to
+ *     flush, or its margin. Flushes therefore never stop for lack of space, and old segments are
+ *     eventually recycled. This invariant is not checked, because other files also use the disk.
  * L7. With a keyring, records are appended only to encrypted segments, and a spare file contains no
  *     plaintext. A file with an encrypted header therefore has none either.
  *
@@ -173,12 +172,9 @@ struct wal {
     uint64_t retry_at;
     uint64_t erase_retry_at; /* 0 unless erasing a segment has failed recently. */
     uint64_t reserve;        /* Bytes that the engine has yet to flush (wal_set_reserve). */
-    /* True if the free disk space is less than memtable flushes and compactions need, plus a
-     * margin. */
-    uint64_t room_bytes; /* See wal_room_bytes; 0 while the free space is unknown. */
-    bool space_low;
-    bool space_critical; /* The free disk space barely covers `reserve`, or is less. */
-    bool release_spare;  /* wal_release_spare has requested the deletion of a spare segment. */
+    uint64_t room_bytes;     /* See wal_room_bytes; 0 while the free space is unknown. */
+    bool space_low;          /* The free disk space is less than flushes and compactions need. */
+    bool space_critical;     /* The free disk space barely covers `reserve`, or is less. */
     enum wal_space_state space_state;
 
     struct wal_block *open_block; /* The block that receives appends, or NULL. */

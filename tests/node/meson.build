@@ -43,6 +43,7 @@ foreach name : [
   'feed',
   'flush',
   'follow',
+  'full_disk',
   'promotion',
   'health',
   'history',

@@ -545,11 +545,12 @@ static void start_with_quota(struct fixture *t, uint64_t wal_quota_bytes)
     AWAIT(t, status(t)->state == BACKUP_RUNNING);
 }
 
-/* Lets other files fill the first node's disk, or deletes them. */
+/* Lets other files take all space of the first node's disk that is or becomes free, or deletes
+ * them. */
 static void set_disk_full(struct fixture *t, bool full)
 {
-    int64_t free_bytes = io_disk_free_bytes(world_io(t->c.w, 0));
-    world_disk(t->c.w, 0)->taken = full ? (uint64_t)free_bytes : 0;
+    struct world_disk *disk = world_disk(t->c.w, 0);
+    disk->taken = full ? disk->capacity : 0;
     AWAIT(t, node_of(t)->wal_status.full == full);
 }
 

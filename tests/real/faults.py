@@ -7,6 +7,7 @@ Usage: faults.py SYNOD [--clock SO]
 No fault may lose an acknowledged write, stop a node that should keep running, or leave a client
 without a reply.
 """
+import contextlib
 import mmap
 import os
 import random
@@ -650,6 +651,39 @@ def a_full_disk_rejects_writes_until_space_is_freed(env):
         for k in done:
             expect(conn.do("GET", k) == (None if k in deleted else value), f"{k} is wrong after a full disk and a restart")
         expect(conn.do("GET", "again") == value)
+
+
+@scenario(limit=60)
+def a_node_restarts_while_another_program_takes_all_free_space(env):
+    small = f"{env.dir}/small"
+    os.mkdir(small)
+    if run(["mount", "-t", "tmpfs", "-o", "size=100m", "synod-test", small]).returncode != 0:
+        raise Skip("a small file system cannot be mounted here")
+    env.cleanup(lambda: run(["umount", "-l", small]))
+    c = env.cluster(nodes=1, directory=f"{small}/c", log_mib=8).up()
+    n = c.nodes[0]
+
+    def take_all_space():
+        with open(f"{small}/ballast", "ab", buffering=0) as ballast, contextlib.suppress(OSError):
+            while True:
+                ballast.write(bytes(MIB))
+
+    def flush_has_failed():
+        take_all_space()
+        return "flushing the memtable failed" in n.log_text()
+
+    for i in range(3):
+        expect(n.do("SET", i, "value") == b"OK")
+    until(20, "a flush finds the disk full", flush_has_failed)
+    for i in range(2):
+        n.kill()
+        take_all_space()
+        n.start()
+        until(20, "the node serves reads", lambda: n.alive() and n.status() and n.do("GET", 2) == b"value")
+        expect(str(n.do("SET", "more", "value")).startswith("OOM"), "a write to a full disk was accepted")
+        expect(n.do("DEL", i) == 1, "a delete on a full disk failed")
+    os.unlink(f"{small}/ballast")
+    until(20, "writes are accepted after space is freed", lambda: n.do("SET", "more", "value") == b"OK")
 
 
 def fill(node, value):

@@ -596,8 +596,8 @@ TEST(a_full_disk_delays_appends_until_space_is_available)
     uint64_t next = fill_segment(&g, 1, 1);
     rig_settle(&g);
     rig_settle(&g);
-    assert_int_equal(wal_space_state(g.l), WAL_SPACE_LOW);
-    while (wal_space_state(g.l) == WAL_SPACE_LOW) {
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_RESERVE);
+    while (wal_space_state(g.l) != WAL_SPACE_NONE) {
         rig_append_entry(&g, 1, next++, 1, filler(3000));
         rig_settle(&g);
     }
@@ -629,7 +629,7 @@ TEST(on_a_full_disk_a_retired_segment_is_reused_without_new_space)
     rig_settle(&g);
     g.f.free_bytes = 0;
     uint64_t next = fill_segment(&g, 1, 1), last_of_first = next - 2;
-    while (wal_space_state(g.l) != WAL_SPACE_NONE) {
+    for (rig_settle(&g); wal_synced(g.l) == wal_appended(g.l);) {
         rig_append_entry(&g, 1, next++, 1, filler(3000));
         rig_settle(&g);
     }
@@ -665,10 +665,7 @@ TEST(the_wal_reserves_disk_space_for_memtable_flushes)
     g.f.now += WAL_RETRY_NS;
     rig_settle(&g);
     assert_true(g.f.free_bytes == 2 * SEGMENT); /* No segment was created from the reserve. */
-    assert_int_equal(wal_space_state(g.l), WAL_SPACE_LOW);
-    wal_set_reserve(g.l, 2 * SEGMENT - 1, 0);
-    rig_settle(&g);
-    assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_RESERVE);
 
     wal_set_floor(g.l, 1, next - 1); /* After a flush, the oldest segment becomes the spare. */
     wal_set_reserve(g.l, SEGMENT / 4, 0);
@@ -681,25 +678,22 @@ TEST(the_wal_reserves_disk_space_for_memtable_flushes)
     rig_deinit(&g);
 }
 
-TEST(a_spare_is_given_up_for_an_engine_that_cannot_write)
+/* Another program could take the space of a deleted spare. */
+TEST(a_full_disk_keeps_its_spare_segment)
 {
     RIG(g);
     rig_settle(&g);
     g.f.free_bytes = 0;
-    assert_int_equal(g.l->spare_count, 1);
-    wal_release_spare(g.l);
-    rig_settle(&g);
-    assert_int_equal(g.l->spare_count, 0);
-    assert_true(g.f.free_bytes == SEGMENT);
     wal_set_reserve(g.l, SEGMENT, 0);
-    rig_settle(&g);
-    assert_true(g.f.free_bytes == SEGMENT); /* The spare is not recreated immediately. */
-    assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
-    g.f.free_bytes = 3 * SEGMENT;
-    wal_set_reserve(g.l, SEGMENT, 0);
-    g.f.now += WAL_RETRY_NS;
     for (int i = 0; i < 3; i++) rig_settle(&g);
     assert_int_equal(g.l->spare_count, 1);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_RESERVE);
+    assert_true(wal_can_store(g.l, SEGMENT, WAL_USE_DATA));
+    assert_false(wal_can_store(g.l, 2 * SEGMENT, WAL_USE_ELECTION));
+
+    g.f.free_bytes = 3 * SEGMENT;
+    wal_set_reserve(g.l, SEGMENT, 0);
+    rig_settle(&g);
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     rig_deinit(&g);
 }

@@ -13,6 +13,7 @@
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 #include "node/core/rtt.h"
+#include "node/replica/disk_space.h"
 
 #include <stdio.h>
 
@@ -305,6 +306,7 @@ static void reconcile_split(struct group *g)
 {
     /* nodes without a replica find the new group only through group 0 */
     if (!group_leader_is_reachable(g->node->group[0])) return;
+    if (group_disk_is_full(g)) return; /* the new group serves only after a flush */
     /* The drain pauses transactions, so it must not begin while a feature delays the split. */
     if (g->reconcile.reshape_position || !leader_hooks_before_split(g, g->row.split_at)) return;
     if (txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);

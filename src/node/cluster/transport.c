@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "node/replica/disk_space.h"
 
 #include <stdio.h>
 
@@ -265,7 +266,9 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     struct wire_state s;
+    uint8_t wal_space = p->report.wal_space;
     wire_get_report(&r, &p->report);
+    if (p->report.wal_space != wal_space) disk_space_peer_changed(n);
     p->report_at = n->now;
     if (p->report.complete) p->full_state_at = n->now;
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)

@@ -414,7 +414,7 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
     if (reply_if_aborted(c, out)) return;
     int32_t slot = -1;
     if (!route_group(c, cmd, a, &slot, out) && slot != SLOT_CROSS_GROUP) return;
-    if (replica_rejects_disk_full(c->node, cmd, a)) {
+    if (slot >= 0 && replica_rejects_disk_full(group_at_slot(c->node, (uint16_t)slot), cmd, a)) {
         c->node->stats.refused_full++;
         reply_error(out, ERR_DISK_FULL);
         return;

@@ -4,16 +4,20 @@
 #include "node/groups/groups.h"
 
 #define CHECK_INTERVAL             (50 * MS)
+#define IDLE_CHECK_INTERVAL        (500 * MS) /* another program may fill the disk */
 #define ENGINE_SIZE_INTERVAL       (1000 * MS)
 #define COMPACTION_RESERVE_DIVISOR 4 /* 1/4 of the engine's size is kept free for compaction */
 #define COMPACTION_RESERVE_MAX     (1ull << 30) /* enough for nearly every compaction */
 #define RECLAIM_EVERY              (200 * MS)   /* on a full disk */
 #define FAILING_FOR                (5000 * MS)  /* after the time of a failed flush's retry */
+#define DELETE_ALLOWANCE_DIVISOR   4            /* of the memtables' limit */
+#define DELETE_ALLOWANCE_MIN       (1u << 20)
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
 
 /* Reserves the disk space that the engine needs regardless of client load: all memtables, plus one
  * compaction. A compaction writes its output before it deletes its input, and without compaction
- * deleted data is never freed. The deletion of all keys must fit too. */
+ * deleted data is never freed. The deletion of all keys must fit beside it, because some rows,
+ * such as a feed's stream, survive FLUSHALL and are then compacted. */
 static void reserve_disk_space(struct node *n, size_t memory)
 {
     struct engine *e = n->config.engine;
@@ -23,7 +27,7 @@ static void reserve_disk_space(struct node *n, size_t memory)
         n->storage.flush.wipe_bytes = e->ops->wipe_bytes ? e->ops->wipe_bytes(e) : 0;
     }
     uint64_t compaction = (n->storage.flush.engine_bytes + memory) / COMPACTION_RESERVE_DIVISOR;
-    if (compaction < n->storage.flush.wipe_bytes) compaction = n->storage.flush.wipe_bytes;
+    compaction += n->storage.flush.wipe_bytes;
     wal_set_reserve(n->wal, memory,
                     compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
 }
@@ -69,20 +73,25 @@ static bool has_failing_flush(const struct group *g)
     return g->shard && !g->lifecycle.dropping && retry_at && g->node->now < retry_at + FAILING_FOR;
 }
 
-/* Each deleted key takes space until it is compacted. While flushes fail, deletes free nothing, and
- * must leave the rest of the WAL and of the memory to FLUSHALL and FEED DROP, which need little. */
-static bool must_stall_deletes(const struct node *n)
+static bool flushes_find_disk_full(const struct node *n)
 {
-    bool scarce = n->storage.flush.memtables_over_limit || wal_is_near_end(n->wal);
-    for (uint32_t i = 0; n->wal_status.full && scarce && i < n->group_count; i++)
-        if (has_failing_flush(n->group[i])) return !MUTANT(deletes_use_up_wal);
+    for (uint32_t i = 0; n->wal_status.full && i < n->group_count; i++)
+        if (has_failing_flush(n->group[i])) return !MUTANT(failed_flush_stalls_deletes);
     return false;
 }
 
+/* While flushes find the disk full, no flush would end a stall, and commands that add data are
+ * rejected anyway. Each deleted key takes memory, so deletes get an allowance, however large the
+ * memtables were by then. FLUSHALL and FEED DROP need little. */
 static void update_stalls(struct node *n, size_t total)
 {
     struct flush_state *f = &n->storage.flush;
-    bool writes = must_stall(n, total), deletes = must_stall_deletes(n);
+    size_t allowance = n->config.memtable_bytes / DELETE_ALLOWANCE_DIVISOR;
+    if (allowance < DELETE_ALLOWANCE_MIN) allowance = DELETE_ALLOWANCE_MIN;
+    bool failing = flushes_find_disk_full(n);
+    if (!failing) f->bytes_before_failure = total;
+    bool writes = !failing && must_stall(n, total);
+    bool deletes = f->memtables_over_limit && total > f->bytes_before_failure + allowance;
     bool ended = (f->write_stall && !writes) || (f->delete_stall && !deletes);
     f->write_stall = writes;
     f->delete_stall = deletes;
@@ -114,7 +123,8 @@ void groups_flush_tick(struct node *n)
     bool flushing = false;
     if (n->replicas.applied_bytes == n->storage.flush.applied_bytes_at_check &&
         !n->storage.flush.memtables_over_limit && !n->storage.flush.delete_stall &&
-        !n->wal_status.full && !wal_pressure(n->wal, &oldest))
+        !n->wal_status.full && !wal_pressure(n->wal, &oldest) &&
+        n->now < n->storage.flush.check_at + IDLE_CHECK_INTERVAL)
         return; /* nothing was applied, and no work is pending */
     if (is_check_urgent(n)) n->storage.flush.check_at = n->now;
     if (!node_every(n, &n->storage.flush.check_at, CHECK_INTERVAL)) return;

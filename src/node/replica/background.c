@@ -3,14 +3,15 @@
 #include "base/mem.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
+#include "node/replica/disk_space.h"
 
 /* ---- writes ---- */
 
 bool replica_may_write(struct group *g, bool changes_keys)
 {
     if (!group_accepts_commands(g) || !group_can_write(g)) return false;
-    return !changes_keys || (!g->node->storage.flush.delete_stall &&
-                             !shard_is_following(g->shard) && !leader_hooks_delay(g, NULL, false));
+    return !changes_keys || (!group_delays_deletes(g) && !shard_is_following(g->shard) &&
+                             !leader_hooks_delay(g, NULL, false));
 }
 
 struct reply_barrier replica_end_write(struct group *g, bool changes_keys)

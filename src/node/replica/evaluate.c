@@ -18,6 +18,7 @@
 #include "node/replica/read_index.h"
 #include "redis/internal/standby.h"
 #include "shard/lookahead.h"
+#include "node/replica/disk_space.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -571,11 +572,11 @@ enum eval_result replica_index_read(struct group *g, const struct command *cmd,
     return EVAL_DONE;
 }
 
-bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
+bool replica_rejects_disk_full(const struct group *g, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    if (!n->wal_status.full) return false;
-    FEATURE_FOR_EACH (n, f)
+    if (!group_disk_is_full(g)) return false;
+    FEATURE_FOR_EACH (g->node, f)
         if (f->needs_disk_space && f->needs_disk_space(cmd, a)) return true;
     return cmd->flags & CMD_DENYOOM;
 }

@@ -9,6 +9,7 @@
 #include "node/replica/leader_hooks.h"
 #include "node/replica/background.h"
 #include "node/replica/catch_up.h"
+#include "node/replica/disk_space.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -344,7 +345,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         n->stats.bad_frames++;
         return;
     }
-    if (n->wal_status.blocked && m.entry_count) return; /* the WAL could not store the entries */
+    if (!group_has_space_for(g, &m, from)) return group_mark_active(g); /* for disk_space_tick */
     if (catch_up_absorbs(g, &m, from)) return;
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (entries[i].size == values[i].size &&
@@ -386,7 +387,7 @@ static void stamp_batch(struct group *g)
 bool group_propose_mark(struct group *g)
 {
     if (!g->leading || !node_uses_commit_ts(g->node) || !group_accepts_commands(g) ||
-        !group_can_write(g) || !shard_mark(g->shard))
+        !group_can_write(g) || group_delays_deletes(g) || !shard_mark(g->shard))
         return false;
     g->leadership.dirty = true;
     group_wake(g);

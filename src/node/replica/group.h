@@ -165,6 +165,7 @@ struct group {
     struct group_wal wal;
     struct deferred_messages deferred;
     struct group_retention retention;
+    struct group_progress progress;
     struct group_election election;
     struct group_lifecycle lifecycle;
     struct group_rebuild rebuild;

@@ -211,4 +211,11 @@ struct group_load {
     uint64_t rate;   /* per second */
 };
 
+/* Two samples of the local replica's chosen position, to recognize members that have fallen behind
+ * (disk_space.c). */
+struct group_progress {
+    uint64_t older, newer;
+    uint64_t sampled_at; /* the time of `newer` */
+};
+
 #endif

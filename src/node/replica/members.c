@@ -2,6 +2,7 @@
  * one should. */
 #include "node/replica/replica.h"
 #include "ring/zones.h"
+#include "node/replica/disk_space.h"
 
 #define SUCCESSOR_LAG_MAX                                                                          \
     64 /* log positions; a voter that lags more is not chosen for its zone                         \
@@ -168,7 +169,7 @@ void group_hand_over(struct group *g, uint16_t replica)
 bool group_can_write(struct group *g)
 {
     if (g->shard->batch.size >= g->shard->batch_max || g->node->storage.flush.write_stall ||
-        g->reconcile.draining)
+        g->reconcile.draining || group_disk_space(g) == WAL_SPACE_NONE)
         return false;
     if (g->leadership.outbox.first &&
         (g->leadership.outbox.bytes > OUTBOX_BYTES_MAX || outbox_delays_hand_over(g)))
@@ -184,7 +185,9 @@ void group_hand_over_to_best(struct group *g)
         uint16_t replica = g->config.member[i].replica;
         const struct peer *p = node_peer(g->node, g->config.member[i].node);
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (!peer_accepts_leadership(g->node, g->config.member[i].node)) continue;
+        if (!peer_accepts_leadership(g->node, g->config.member[i].node) &&
+            !disk_space_favours(g->node, g->config.member[i].node))
+            continue;
         if (gp && gp->suspect) continue;
         if (replica == g->replica || g->config.member[i].role != PAXOS_VOTER || !p ||
             !p->out_ready || !p->in)

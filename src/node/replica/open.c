@@ -60,6 +60,12 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
     return true;
 }
 
+/* When a disk fills up, the entries in flight must fit into the WAL's preallocated segment. */
+static uint32_t inflight_bytes_max(const struct node *n)
+{
+    return n->config.wal_segment_bytes < (32u << 20) ? 2u << 20 : 8u << 20;
+}
+
 bool group_open(struct group *g, const struct shard_record *r, char *error, size_t error_size)
 {
     struct node *n = g->node;
@@ -87,7 +93,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
                                     .election_timeout_ns = n->config.timing.election_ms * MS,
                                     .round_start = n->config.age.counters,
                                     .inflight_entries_max = PAXOS_INFLIGHT_MAX,
-                                    .inflight_bytes_max = 8u << 20,
+                                    .inflight_bytes_max = inflight_bytes_max(n),
                                     .retained_bytes_max = 4u << 20};
     g->px = mem_zalloc(paxos_size());
     g->window.capacity = 1;

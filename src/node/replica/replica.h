@@ -301,8 +301,8 @@ void rebuild_tick(struct group *g);
 #define REPLY_MAX      (64u << 20) /* per command and group, because a reply must fit in one frame */
 #define ERR_DATA_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 #define ERR_DISK_FULL                                                                              \
-    "OOM the disk of the group's leader is nearly full: writes are rejected, reads and deletes "   \
-    "still work; delete data or add disk space"
+    "OOM the disk of the group's leader, or of a majority of its replicas, is nearly full: "       \
+    "writes are rejected, reads and deletes still work; delete data or add disk space"
 /* The outcome of trying to execute a command at the group's leader (replica_evaluate). With any
  * result except EVAL_DONE, the command had no effect and produced no reply. */
 enum eval_result {
@@ -383,9 +383,9 @@ size_t replica_reply_max(const struct node *n, const struct command *cmd);
 /* Writes the error reply for a command that failed because the storage engine could not read its
  * data. */
 void replica_reply_io_error(struct reply *out);
-/* Returns true if the command must be rejected because it needs space and the disk is nearly
- * full. */
-bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
+/* Returns true if the command must be rejected because it needs space and the disks of the
+ * group are nearly full (disk_space.h). */
+bool replica_rejects_disk_full(const struct group *g, const struct command *cmd,
                                const struct cmd_args *a);
 /* Returns true if the command begins a change of keys for a client. Such a command may be delayed,
  * because the cluster's own work does not depend on it. */

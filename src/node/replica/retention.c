@@ -222,7 +222,6 @@ void group_flush_done(void *ctx, struct shard *s, int error)
             "because the WAL keeps it; check the disk",
             g->id, strerror(-error));
         g->retention.flush_retry_at = n->now + 1000 * MS;
-        if (error == -ENOSPC) wal_release_spare(n->wal);
         /* The flush of a clear reads rows that no client will read again. */
         if (error == -EIO && !MUTANT(failed_flush_starts_no_scrub)) n->hooks.replica->unreadable(n);
         return;

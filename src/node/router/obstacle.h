@@ -9,6 +9,7 @@
 #include "node/replica/replica.h"
 #include "node/replica/leader_hooks.h"
 #include "redis/internal/participant.h"
+#include "node/replica/disk_space.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
  * checked. */
@@ -65,13 +66,13 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     const struct command *cmd = q.command;
     if (q.time_sliced && !slice_admits(n, cmd)) return OBSTACLE_TIME_SLICE;
     if (!group_accepts_commands(g) && !txn_allowed_when_sealed(g, cmd)) return OBSTACLE_NOT_SERVING;
-    if (replica_rejects_disk_full(n, cmd, q.args)) return OBSTACLE_DISK_FULL;
+    if (replica_rejects_disk_full(g, cmd, q.args)) return OBSTACLE_DISK_FULL;
     if (q.budgeted && !budget_available(n)) return OBSTACLE_MEMORY;
     if (!group_has_slot(g, q.slot) || (q.slot_hi && !obstacle_range_fits(g, &q)))
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
-    if (n->storage.flush.delete_stall && replica_changes_keys(cmd) &&
-        cmd->fanout == CMD_FANOUT_NONE && !txn_is_flush(cmd, q.args))
+    if (group_delays_deletes(g) && replica_changes_keys(cmd) && cmd->fanout == CMD_FANOUT_NONE &&
+        !txn_is_flush(cmd, q.args))
         return OBSTACLE_LOG_FULL;
     if (n->replicas.db_limits.delayed_dbs &&
         n->replicas.db_limits.delayed_dbs & obstacle_growing_dbs(g, &q))

@@ -1,5 +1,6 @@
 /* Classifies why a waiting request timed out. Every error here means that it was not executed. */
 #include "node/router/request.h"
+#include "node/replica/disk_space.h"
 
 #define NOT_EXECUTED "; nothing was changed, send it again"
 
@@ -10,6 +11,8 @@ static const char *const texts[] = {
                      "link to its leader" NOT_EXECUTED,
     [TIMEOUT_STORAGE] = "TRYAGAIN overloaded: this command timed out because the disks of its "
                         "group do not keep up" NOT_EXECUTED,
+    [TIMEOUT_DISK_FULL] = "OOM the disks of this command's group are too full even to log deletes; "
+                          "nothing was changed; add disk space or run FLUSHALL",
     [TIMEOUT_LONG] = "TRYAGAIN this command is long-running and timed out, including its wait "
                      "behind other long commands; nothing was changed, send it again or in parts",
     [TIMEOUT_PIPELINE] = "TRYAGAIN this command timed out behind earlier commands or unread "
@@ -41,6 +44,8 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     default: break;
     }
     if (r->offload.long_running || r->staged) return TIMEOUT_LONG;
+    if (r->wait_reason == WAIT_APPLY && r->command->flags & CMD_WRITE && group_delays_deletes(g))
+        return TIMEOUT_DISK_FULL;
     if (r->wait_reason == WAIT_APPLY)
         return g->reconcile.draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
     return r->origin.node ? TIMEOUT_PIPELINE : TIMEOUT_BUSY; /* it has not been tried yet */
@@ -51,6 +56,7 @@ void timeout_count(struct node *n, enum timeout_cause cause)
     switch (cause) {
     case TIMEOUT_NO_LEADER: n->stats.refused_no_leader++; break;
     case TIMEOUT_LOCKED: n->stats.refused_locked++; break;
+    case TIMEOUT_DISK_FULL: n->stats.refused_full++; break;
     case TIMEOUT_BUSY:
     case TIMEOUT_STORAGE: n->stats.refused_overload++; break;
     default: n->stats.refused_timeout++;

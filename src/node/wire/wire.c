@@ -5,6 +5,7 @@
 #include "paxos/msg.h"
 #include "redis/protocol/resp.h"
 #include "shard/key_layout.h"
+#include "store/wal.h"
 
 #define WITH_MESSAGES 0x80 /* flags in a reply's status byte */
 #define WITH_COMPUTE  0x40
@@ -272,11 +273,27 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     /* cluster version 0 reads either bit as a full disk */
     uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
-    const uint64_t v[] = {r->leads,           r->keys,         r->disk_bytes,  r->wal_bytes,
-                          r->disk_free_bytes, r->memory_bytes, r->ops_per_s,   r->uptime_s,
-                          r->uring,           r->epoch,        r->echo,        r->write_us,
-                          r->slow_wal,        r->complete,     r->partitioned, r->reachable_nodes,
-                          r->workers,         r->tasks,        r->pins,        unfit};
+    const uint64_t v[] = {r->leads,
+                          r->keys,
+                          r->disk_bytes,
+                          r->wal_bytes,
+                          r->disk_free_bytes,
+                          r->memory_bytes,
+                          r->ops_per_s,
+                          r->uptime_s,
+                          r->uring,
+                          r->epoch,
+                          r->echo,
+                          r->write_us,
+                          r->slow_wal,
+                          r->complete,
+                          r->partitioned,
+                          r->reachable_nodes,
+                          r->workers,
+                          r->tasks,
+                          r->pins,
+                          r->wal_space,
+                          unfit};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
@@ -299,6 +316,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->workers = reader_varint(in);
     r->tasks = reader_varint(in);
     r->pins = reader_varint(in);
+    r->wal_space = (uint8_t)reader_bounded(in, WAL_SPACE_NONE);
     uint64_t unfit = reader_varint(in);
     r->disk_full = unfit & 1;
     r->stopping = unfit & 2;

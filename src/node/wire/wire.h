@@ -99,6 +99,7 @@ struct wire_report {
     /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
      * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
+    uint8_t wal_space;        /* enum wal_space_state; unlike disk_full, it changes without delay */
     bool catching_up;         /* it fails stop_check_caught_up */
     uint64_t reachable_nodes; /* not counting the sender */
     bool complete;            /* the frame has a row for every replica of the sender */

@@ -8,6 +8,7 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
+#include "node/replica/disk_space.h"
 
 #include <stdlib.h>
 
@@ -43,7 +44,7 @@ static bool exceeds_full_disk_allowance(const struct node *n, uint64_t divisor)
 {
     const struct list *all = &feed_totals_of(n)->outboxes;
     uint64_t bytes = 0;
-    if (!n->wal_status.full || MUTANT(feed_fills_full_disk)) return false;
+    if (!n->wal_status.any_full || MUTANT(feed_fills_full_disk)) return false;
     for (const struct list *i = all->next; i != all; i = i->next)
         bytes += LIST_OF(i, struct feed_outbox, link)->full_disk_bytes;
     return bytes > n->config.wal_segment_bytes / FULL_DISK_SEGMENT_DIVISOR / divisor;
@@ -271,7 +272,7 @@ static void index_row(struct feed_outbox *o, const struct feed_event_key *k, str
     struct feed_queue *q = queue_of(o, k->feed);
     struct feed_item item = item_of(k, value);
     queue_push(q, &item);
-    if (o->node->wal_status.full) o->full_disk_bytes += item.bytes;
+    if (o->group && group_disk_is_full(o->group)) o->full_disk_bytes += item.bytes;
     totals->recorded++;
     if (item.kind != FEED_EVENT_OVERFLOW) return;
     totals->overflows++;

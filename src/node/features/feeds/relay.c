@@ -6,6 +6,7 @@
 #include "node/router/router.h"
 #include "redis/feed/sink.h"
 #include "base/mem.h"
+#include "node/replica/disk_space.h"
 
 #define MARK_INTERVAL_MS  1000
 #define READ_RETRY_NS     (1000 * MS)
@@ -279,7 +280,7 @@ static void relay(struct feed_queue *q)
 
 void feed_relay_tick(struct feed_outbox *o)
 {
-    if (!o->node->wal_status.full) o->full_disk_bytes = 0;
+    if (!group_disk_is_full(o->group)) o->full_disk_bytes = 0;
     if (!feed_outbox_is_loaded(o) || !o->catalog.count) return;
     mark_tick(o);
     for (struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++)

@@ -13,6 +13,7 @@
 #include "node/replica/background.h"
 #include "redis/encoding/change.h"
 #include "shard/row_copies.h"
+#include "node/replica/disk_space.h"
 
 #define READS_MAX      2 /* for each node */
 #define NOTED_KEYS_MAX 65536
@@ -182,7 +183,7 @@ static bool finish(struct search_group *s)
     io_set_activity(s->group->node->io, "indexing keys", s->group->id);
     if (index_page_is_empty(&b->page))
         b->index->unfinished = false;
-    else if (s->group->node->wal_status.full || replica_write(s->group, &w, NULL) != SHARD_DONE)
+    else if (group_disk_is_full(s->group) || replica_write(s->group, &w, NULL) != SHARD_DONE)
         return false;
     buf_clear(&b->index->clean_from);
     buf_move(&b->index->clean_from, &b->page.clean_from);

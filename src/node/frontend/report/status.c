@@ -29,6 +29,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->slow_wal = n->cluster.health.slow_wal.unhealthy;
     r->partitioned = n->cluster.health.partitioned.unhealthy;
     r->disk_full = n->cluster.health.disk_full.unhealthy;
+    r->wal_space = n->wal_status.space;
     r->stopping = n->frontend.shutdown.stopping;
     r->catching_up = !stop_check_caught_up(n, &(struct stop_verdict){0});
     r->reachable_nodes = n->cluster.health.reachable_nodes;

@@ -1,0 +1,54 @@
+/* Keeps a group available while the disks of any of its members are full (guarantee G8).
+ *
+ * Each node reports its enum wal_space_state to the others. A leader can commit an entry only if
+ * its own WAL and those of a majority store it, so it proposes only what fits there:
+ *
+ *   WAL_SPACE_OK                everything
+ *   WAL_SPACE_LOW, _RESERVE     no command that adds data; such commands fail with -OOM
+ *   WAL_SPACE_SCARCE            no deletes of single keys either; FLUSHALL and FEED DROP still run
+ *   WAL_SPACE_NONE              only the entries of an election
+ *
+ * From WAL_SPACE_RESERVE on, a follower has only its preallocated segments. It stores entries in
+ * them only while the group has no majority with more space, and otherwise falls behind.
+ *
+ * None of this affects safety, because Paxos treats a rejected message as lost.
+ *
+ * Threading: event loop only. */
+#ifndef SYNOD_NODE_REPLICA_DISK_SPACE_H
+#define SYNOD_NODE_REPLICA_DISK_SPACE_H
+
+#include "node/replica/group.h"
+#include "store/wal.h"
+
+/* Call after each wal_end_iteration. Announces a change of this node's state. */
+void disk_space_update(struct node *n);
+/* Call when a peer has reported a state that differs from its previous one. */
+void disk_space_peer_changed(struct node *n);
+/* Call in each tick of a group that has a local replica. */
+void disk_space_tick(struct group *g);
+
+enum wal_space_state disk_space_of_members(const struct group *g);
+/* Returns the state that limits the group's log: that of its leader or of the best reachable
+ * majority, whichever is worse. */
+static inline enum wal_space_state group_disk_space(const struct group *g)
+{
+    return g->node->wal_status.any_full ? disk_space_of_members(g) : WAL_SPACE_OK;
+}
+static inline bool group_disk_is_full(const struct group *g)
+{
+    return group_disk_space(g) != WAL_SPACE_OK;
+}
+/* Returns true if deletes of single keys must wait, to leave the remaining memory and WAL space to
+ * FLUSHALL and FEED DROP. */
+static inline bool group_delays_deletes(const struct group *g)
+{
+    return g->node->storage.flush.delete_stall ||
+           (group_disk_space(g) >= WAL_SPACE_SCARCE && !MUTANT(deletes_use_up_wal));
+}
+
+/* Returns false if the local replica must ignore a message of node `from` for lack of space. */
+bool group_has_space_for(const struct group *g, const struct paxos_message *m, uint16_t from);
+/* Returns true if this node has no space for deletes, and could hand over to a peer that has. */
+bool disk_space_favours(const struct node *n, uint16_t peer);
+
+#endif

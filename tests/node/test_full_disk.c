@@ -1,0 +1,277 @@
+/* Guarantee G8 for any set of full disks. Another program takes every byte that a node frees, so no
+ * flush succeeds and the WAL has only its preallocated segments, of 1 MiB each. */
+#include "cluster.h"
+
+#include "ring/ring.h"
+
+#define OK   "+OK\r\n"
+#define KEYS 3000
+
+static void set_full(struct cluster *c, uint32_t nodes)
+{
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        struct world_disk *d = world_disk(c->w, i);
+        d->taken = nodes >> i & 1 ? d->capacity : 0;
+        engine_mem_set_full(c->member[i].disk, nodes >> i & 1);
+    }
+    cluster_run(c, 3000);
+}
+
+/* Sends `line`, and checks that a reply with this prefix arrives within `ms`. */
+static void expect_within(struct client *k, uint64_t ms, const char *line, const char *prefix)
+{
+    struct buf storage = {0};
+    uint64_t began = world_now(k->cluster->w);
+    client_sendf(k, "%s", line);
+    struct bytes r = client_reply(k, &storage);
+    if (!bytes_starts_with(r, prefix)) fail_msg("%s: %.*s", line, (int)r.size, r.data);
+    assert_in_range((world_now(k->cluster->w) - began) / 1000000, 0, ms);
+    buf_deinit(&storage);
+}
+
+static void load(struct cluster *c)
+{
+    struct client *k = client_open(c, 0);
+    for (int i = 0; i < KEYS; i++) client_sendf(k, "SET key%d v", i);
+    for (int i = 0; i < KEYS; i++) client_expect(k, OK);
+    client_close(k);
+}
+
+/* Checks the behaviour through every running node. Deletes keys from *next on. */
+static void check_service(struct cluster *c, const char *write_reply, int *next)
+{
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        if (!c->member[i].node) continue;
+        struct client *k = client_open(c, i);
+        char line[64];
+        expect_within(k, 1000, "GET key0", "$1\r\nv");
+        expect_within(k, 1000, "SET a 1", write_reply);
+        expect_within(k, 1000, "MSET a 1 b 1 c 1", write_reply);
+        snprintf(line, sizeof line, "DEL key%d", ++*next);
+        expect_within(k, 1000, line, ":1");
+        snprintf(line, sizeof line, "UNLINK key%d key%d", *next + 1, *next + 2);
+        expect_within(k, 1000, line, ":2");
+        *next += 2;
+        client_close(k);
+    }
+}
+
+static void check_flush_and_recovery(struct cluster *c)
+{
+    struct client *k = client_open(c, 0);
+    expect_within(k, 1000, "FLUSHALL", OK);
+    client_check(k, "DBSIZE", ":0\r\n");
+    set_full(c, 0);
+    expect_within(k, 1000, "MSET a 1 b 1 c 1", OK);
+}
+
+static void check_failover(struct cluster *c, uint32_t victim, uint32_t full, int *next)
+{
+    cluster_kill(c, victim);
+    cluster_run(c, 3000);
+    check_service(c, full & ~(1u << victim) ? "-OOM" : OK, next);
+    cluster_start(c, victim);
+    cluster_run(c, 3000);
+}
+
+TEST(any_set_of_full_disks_leaves_reads_and_deletes_also_after_a_crash_of_any_node)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        for (uint32_t full = 1; full < 8; full++) {
+            struct cluster c;
+            int next = 0;
+            cluster_init(&c, 3, groups, 3);
+            load(&c);
+            set_full(&c, full);
+            check_service(&c, __builtin_popcount(full) > 1 ? "-OOM" : OK, &next);
+            for (uint32_t victim = 0; victim < 3; victim++) check_failover(&c, victim, full, &next);
+            check_flush_and_recovery(&c);
+            cluster_deinit(&c);
+        }
+    }
+}
+
+static bool has_witness(struct cluster *c)
+{
+    struct ring_row row;
+    if (!node_ring_row(c->member[0].node, RING_ROW_GROUP, 0, &row)) return false;
+    int at = paxos_config_member(&row.group.config, 3);
+    return at >= 0 && row.group.config.member[at].role == PAXOS_WITNESS;
+}
+
+TEST(the_disk_of_a_witness_counts_like_any_other)
+{
+    for (uint32_t full = 1; full < 8; full++) {
+        struct cluster c;
+        int next = 0;
+        cluster_init(&c, 2, 1, 0);
+        cluster_run(&c, 2000);
+        cluster_join_witness(&c, 2, 0);
+        for (int i = 0; i < 100 && !has_witness(&c); i++) cluster_run(&c, 100);
+        assert_true(has_witness(&c));
+        load(&c);
+        set_full(&c, full);
+        check_service(&c, __builtin_popcount(full) > 1 ? "-OOM" : OK, &next);
+        check_failover(&c, cluster_leader(&c, 0), full, &next);
+        check_flush_and_recovery(&c);
+        cluster_deinit(&c);
+    }
+}
+
+/* Each write takes at least one block of the WAL, and two segments have 512. */
+TEST(a_full_follower_saves_its_preallocated_space_while_the_others_have_space)
+{
+    struct cluster c;
+    int next = 0;
+    cluster_init(&c, 3, 1, 3);
+    load(&c);
+    set_full(&c, 1);
+    struct client *k = client_open(&c, 1);
+    for (int i = 0; i < 600; i++) {
+        client_sendf(k, "SET other %0100d", i);
+        client_expect(k, OK);
+    }
+    struct node_group_view behind, ahead;
+    assert_true(node_group(c.member[0].node, 0, &behind) &&
+                node_group(c.member[1].node, 0, &ahead));
+    assert_true(behind.applied + 600 <= ahead.applied);
+
+    check_failover(&c, cluster_leader(&c, 0), 1, &next);
+    cluster_deinit(&c);
+}
+
+TEST(a_full_follower_that_is_far_behind_stops_no_deletes)
+{
+    struct cluster c;
+    int next = 0;
+    cluster_init(&c, 3, 4, 3);
+    load(&c);
+    set_full(&c, 1);
+    struct client *k = client_open(&c, 1);
+    struct buf write = {0};
+    buf_printf(&write, "*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$100000\r\n%0100000d\r\n", 0);
+    for (int i = 0; i < 40; i++) {
+        client_send(k, buf_bytes(&write));
+        client_expect(k, OK);
+    }
+    buf_deinit(&write);
+    set_full(&c, 3);
+    for (int i = 0; i < 3; i++) check_service(&c, "-OOM", &next);
+    check_flush_and_recovery(&c);
+    cluster_deinit(&c);
+}
+
+/* The first node's disk has a little free space again, but no flush and no snapshot fits there. */
+TEST(a_member_that_cannot_catch_up_does_not_count_towards_a_majority_with_space)
+{
+    struct cluster c;
+    int next = 0;
+    cluster_init_small(&c, 3, 1, 3);
+    load(&c);
+    set_full(&c, 1);
+    struct client *k = client_open(&c, 1);
+    for (int i = 0; i < 1500; i++) {
+        client_sendf(k, "SET other %01000d", i);
+        client_expect(k, OK);
+    }
+    cluster_run(&c, 4000);
+    uint32_t follower = 3 - cluster_leader(&c, 0);
+    world_disk(c.w, 0)->taken = 0;
+    world_disk(c.w, follower)->taken = world_disk(c.w, follower)->capacity;
+    cluster_run(&c, 3000);
+    check_service(&c, "-OOM", &next);
+    cluster_deinit(&c);
+}
+
+TEST(single_deletes_outnumber_the_preallocated_blocks_and_survive_a_restart)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    load(&c);
+    set_full(&c, 7);
+    struct client *k = client_open(&c, 0);
+    for (int i = 1; i < KEYS; i++) {
+        client_sendf(k, "DEL key%d", i);
+        client_expect(k, ":1\r\n");
+    }
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    client_check(client_open(&c, 0), "DBSIZE\r\nGET key0", ":1\r\n$1\r\nv\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(deletes_work_although_the_memtables_were_over_their_limit_when_the_disk_filled)
+{
+    struct cluster c;
+    int next = 0;
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.memtable_bytes = 256u << 10;
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    load(&c);
+    engine_mem_set_full(c.member[0].disk, true);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 2000; i++) {
+        client_sendf(k, "SET bulk%d %01000d", i, i);
+        if (i % 20 == 0) cluster_run(&c, 10);
+    }
+    assert_true(k->got.size < 2000 * strlen(OK)); /* the writes wait for a flush */
+    set_full(&c, 1);
+    check_service(&c, "-OOM", &next);
+    check_flush_and_recovery(&c);
+    cluster_deinit(&c);
+}
+
+TEST(an_idle_node_with_a_full_disk_keeps_its_preallocated_space)
+{
+    struct cluster c;
+    int next = 0;
+    cluster_init(&c, 1, 1, 1);
+    load(&c);
+    set_full(&c, 1);
+    cluster_run(&c, 600000);
+    check_failover(&c, 0, 1, &next);
+    check_service(&c, "-OOM", &next);
+    cluster_deinit(&c);
+}
+
+TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and_flushall)
+{
+    struct cluster c;
+    struct buf storage = {0};
+    cluster_init(&c, 3, 1, 3);
+    load(&c);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 600; i++) client_sendf(k, "SET %04000d 1", i);
+    for (int i = 0; i < 600; i++) client_expect(k, OK);
+    set_full(&c, 7);
+    struct bytes reply = BYTES(":1");
+    for (int i = 0; i < 600 && bytes_starts_with(reply, ":1"); i++) {
+        client_sendf(k, "DEL %04000d", i);
+        for (int waited = 0; !k->got.size && waited < 1200; waited++) cluster_run(&c, 10);
+        reply = client_reply(k, &storage);
+    }
+    assert_true(bytes_starts_with(reply, "-OOM"));
+
+    uint32_t leader = cluster_leader(&c, 0);
+    cluster_kill(&c, leader);
+    cluster_run(&c, 3000);
+    expect_within(client_open(&c, (leader + 1) % 3), 1000, "GET key0", "$1\r\nv");
+    cluster_start(&c, leader);
+    cluster_run(&c, 3000);
+    check_flush_and_recovery(&c);
+    buf_deinit(&storage);
+    cluster_deinit(&c);
+}
+
+TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    set_full(&c, 1);
+    client_check(client_open(&c, 0), "BEGIN\r\nSET a 1\r\nCOMMIT", OK OK OK);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
