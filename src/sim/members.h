@@ -229,6 +229,7 @@ struct sim {
     struct registers *registers;
     struct client_pool *pools; /* all client pools, linked by client_pool.next */
     struct progress *progress;
+    struct full_disks *full_disks; /* may be NULL */
     /* The optional client workloads of the simulation. Each pointer is NULL if this run's random
      * seed does not select that workload. */
     struct backup_workload *backup;
@@ -388,6 +389,14 @@ void nemesis_graceful_restart(struct nemesis *n, struct member *m);
 /* Ends all faults and restarts every stopped node whose data is not lost. Host `keep_down` stays
  * partitioned from all others; pass UINT32_MAX for none. */
 void nemesis_heal(struct nemesis *n, uint32_t keep_down);
+
+/* ---- Full disks that last until G8 has been checked (faults/full_disks.c) ---- */
+/* Call it after the workloads were created. Returns NULL if the run has no such episode, which the
+ * other functions accept. */
+struct full_disks *full_disks_new(struct sim *s);
+/* Runs the episode. Call it at the end of the fault phase. */
+void full_disks_run(struct full_disks *f);
+void full_disks_free(struct full_disks *f); /* Call it after registers_free. */
 
 /* ---- Clients that read and write single values, for the linearizability check
  * (workloads/registers.c) ---- */

@@ -692,6 +692,7 @@ uint64_t sim_start(struct sim *s)
     workloads_new(s, fault_phase_ns);
     regions_start(s);
     s->progress = progress_new(s);
+    s->full_disks = full_disks_new(s);
     schedule_starts(s);
     world_after(s->w, CHECK_INTERVAL, check_invariants, s);
     log_configuration(s);
@@ -720,6 +721,7 @@ void sim_free(struct sim *s)
     workloads_free(s);
     operator_free(s->operator);
     progress_free(s->progress);
+    full_disks_free(s->full_disks);
     regions_free(s);
     s->result->hash = world_hash(s->w);
     world_free(s->w);
@@ -738,6 +740,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     if (options->mode == SIM_STANDBY) return standby_run(options, result);
     struct sim *s = sim_new(options, result, NULL, 0);
     run_for(s, sim_start(s));
+    if (!s->stop) full_disks_run(s->full_disks);
     if (!s->stop) sim_end_faults(s, true);
     sim_finish(s);
     sim_free(s);

@@ -135,6 +135,9 @@ struct sim_options {
     /* counters of the checks of deadlines and of progress during faults (checkers/progress.h) */  \
     X(patient_clients) X(late_replies) X(lasting_outage) X(progress) X(progress_during_faults)     \
     X(progress_through_outage) X(progress_beside_lost_group)                                       \
+    /* counters of the check of G8 (faults/full_disks.c) */                                        \
+    X(full_disk_episodes) X(full_disk_reads) X(full_disk_deletes) X(full_disk_rejections)          \
+    X(full_disk_recoveries)                                                                        \
     /* counters of storage engine faults and repairs */                                            \
     X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
     /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \

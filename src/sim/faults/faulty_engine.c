@@ -122,7 +122,8 @@ static int faulty_engine_ingest(struct engine *e, struct engine_source *source)
     if (h->awaits_reopen) return -EAGAIN;
     if (h->fail_ppm && prng_chance(&h->s->random, h->fail_ppm))
         return faulty_engine_fail_fatally(h, source);
-    if (prng_chance(&h->s->random, h->full_ppm)) {
+    if (prng_chance(&h->s->random, h->full_ppm) ||
+        !io_disk_free_bytes(world_io(h->s->w, h->m->host))) {
         SIM_COUNT(h->s, ingest_full);
         return -ENOSPC;
     }

@@ -558,17 +558,24 @@ static void disk_full_ends(struct task *t)
     world_disk(t->n->s->w, t->a)->taken = 0;
 }
 
-static void inject_disk_full(struct nemesis *n)
+/* Another program takes nearly all free space once, or keeps taking all that becomes free. */
+static void fill_disk(struct nemesis *n, struct member *m)
 {
-    struct member *m = any_up(n);
-    if (!m) return;
-    SIM_COUNT(n->s, disk_full);
     struct world_disk *d = world_disk(n->s->w, m->host);
     int64_t free_bytes = io_disk_free_bytes(world_io(n->s->w, m->host));
     uint64_t leave = draw(n, 0, 1) ? 0 : draw(n, 0, 2u << 20);
     if (d->taken || free_bytes < (int64_t)leave) return;
-    d->taken = (uint64_t)free_bytes - leave + 1;
+    d->taken = !leave && draw(n, 0, 1) ? d->capacity : (uint64_t)free_bytes - leave + 1;
     nemesis_after(n, duration(n), disk_full_ends, m->host, 0, 0);
+}
+
+static void inject_disk_full(struct nemesis *n)
+{
+    struct member *first = any_up(n);
+    if (!first) return;
+    SIM_COUNT(n->s, disk_full);
+    for (struct member *m = n->s->member; m < n->s->member + n->s->nodes; m++)
+        if (m == first || (m->state == MEMBER_UP && draw(n, 0, 1))) fill_disk(n, m);
 }
 
 static void ingest_ends(struct task *t)
@@ -808,7 +815,7 @@ static void schedule_fire(void *ctx)
     struct fault_schedule *c = ctx;
     struct nemesis *n = c->n;
     if (n->s->faults_ended || n->s->stop) return;
-    if (!n->outage.active) {
+    if (!n->outage.active && !n->paused) {
         world_hash_event(n->s->w, 'N', c->fault, 0);
         world_log(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
         kinds[c->fault].inject(n);

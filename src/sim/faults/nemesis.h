@@ -109,6 +109,7 @@ struct nemesis {
     struct batch_aim aim;
     bool aims_at_freeze; /* a fault hits the next leader that freezes for a snapshot (aimed.c) */
     struct lasting_outage outage;
+    bool paused; /* no further fault begins (full_disks.c) */
 };
 
 static inline uint64_t draw(struct nemesis *n, uint64_t min, uint64_t max)
