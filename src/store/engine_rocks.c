@@ -761,7 +761,8 @@ static uint64_t rocks_disk_bytes(struct engine *e)
     return rocks_property(rocks_of(e), "rocksdb.total-sst-files-size");
 }
 
-/* A wipe writes every key once more (INV-ROCKS-1), and must leave space for the manifest. */
+/* A wipe writes every key once more (INV-ROCKS-1), and must leave space for the manifest.
+ * Space that the reserve has lent is for deletes too, and not for new data. */
 static uint64_t rocks_wipe_bytes(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
@@ -769,7 +770,8 @@ static uint64_t rocks_wipe_bytes(struct engine *e)
     pthread_mutex_lock(&r->lock);
     uint64_t key_bytes = r->key_bytes < bytes ? r->key_bytes : bytes;
     pthread_mutex_unlock(&r->lock);
-    return key_bytes + (bytes < MANIFEST_RESERVE_BYTES ? bytes : MANIFEST_RESERVE_BYTES);
+    return key_bytes + rocks_fs_lent_bytes(r->fs) +
+           (bytes < MANIFEST_RESERVE_BYTES ? bytes : MANIFEST_RESERVE_BYTES);
 }
 
 static uint64_t rocks_plain_bytes(struct engine *e)

@@ -450,6 +450,7 @@ IOStatus Guard::NewDirectory(const std::string &f, const IOOptions &o,
 } /* namespace */
 
 struct rocks_fs {
+    std::atomic<uint64_t> lent_bytes{0};
     std::string path;
     struct keyring *keyring;
     struct rocks_fs_plan *plan;
@@ -577,14 +578,24 @@ void rocks_fs_grow_reserve(struct rocks_fs *fs, uint64_t bytes)
     uint64_t had = file_bytes(file);
     int fd = had < bytes ? open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600) : -1;
     if (fd < 0) return;
-    if (fallocate(fd, 0, 0, (off_t)bytes) != 0) (void)!ftruncate(fd, (off_t)had);
+    uint64_t lent = fs->lent_bytes;
+    if (fallocate(fd, 0, 0, (off_t)bytes) == 0)
+        fs->lent_bytes = lent > bytes - had ? lent - (bytes - had) : 0;
+    else
+        (void)!ftruncate(fd, (off_t)had);
     (void)close(fd);
 }
 
 void rocks_fs_shrink_reserve(struct rocks_fs *fs, uint64_t bytes)
 {
     std::string file = fs->path + RESERVE_FILE;
-    if (file_bytes(file) > bytes) (void)!truncate(file.c_str(), (off_t)bytes);
+    uint64_t had = file_bytes(file);
+    if (had > bytes && truncate(file.c_str(), (off_t)bytes) == 0) fs->lent_bytes = had - bytes;
+}
+
+uint64_t rocks_fs_lent_bytes(struct rocks_fs *fs)
+{
+    return fs->lent_bytes;
 }
 
 uint64_t rocks_fs_plain_bytes(struct rocks_fs *fs)

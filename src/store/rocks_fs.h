@@ -71,6 +71,8 @@ void rocks_fs_free(struct rocks_fs *fs); /* Call only after the store is closed.
  * ignore errors, so a file system without fallocate has no reserve. */
 void rocks_fs_grow_reserve(struct rocks_fs *fs, uint64_t bytes);
 void rocks_fs_shrink_reserve(struct rocks_fs *fs, uint64_t bytes);
+/* Returns the bytes that rocks_fs_shrink_reserve has freed and that the reserve still lacks. */
+uint64_t rocks_fs_lent_bytes(struct rocks_fs *fs);
 /* Returns the RocksDB environment that routes file access through this wrapper, for
  * rocksdb_options_set_env. It is valid as long as the wrapper. */
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs);

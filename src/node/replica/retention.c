@@ -215,6 +215,7 @@ void group_flush_done(void *ctx, struct shard *s, int error)
     struct node *n = g->node;
     node_begin_event(n);
     group_mark_active(g);
+    n->storage.flush.engine_bytes_at = 0; /* the engine has grown, or has used its reserve */
     if (error) {
         node_log_event(
             n, LOG_LEVEL_ERROR, "disk",
@@ -229,6 +230,5 @@ void group_flush_done(void *ctx, struct shard *s, int error)
     g->retention.flush_retry_at = 0;
     if (s->sealed)
         node_send_state_now(n); /* the leader waits for the report that the seal is flushed */
-    n->storage.flush.engine_bytes_at = 0; /* the engine has grown */
     group_update_wal_floor(g);
 }
