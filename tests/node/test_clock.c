@@ -57,7 +57,9 @@ TEST(a_node_uses_the_median_of_the_known_clocks_and_knows_whether_others_could_m
         {HOUR_MS, 100, false, 2, {100, UNKNOWN}},
         {100, 100, true, 2, {105, UNKNOWN}},
         {HOUR_MS, 300, true, 4, {100, HOUR_MS, 200, 300}},
-        {HOUR_MS, HOUR_MS, false, 4, {100, HOUR_MS, UNKNOWN, UNKNOWN}},
+        {HOUR_MS, 100, false, 4, {100, HOUR_MS, UNKNOWN, UNKNOWN}}, /* two may be ahead */
+        {-HOUR_MS, 100, false, 4, {100, 200, HOUR_MS, UNKNOWN}},
+        {-HOUR_MS, 100, false, 3, {100, 200, UNKNOWN}},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct clock c = compared(cases[i].own_ms, cases[i].peer_ms, cases[i].count);

@@ -106,6 +106,23 @@ TEST(two_clocks_of_five_that_step_ahead_expire_nothing)
     cluster_deinit(&c);
 }
 
+TEST(two_clocks_of_five_that_are_ahead_expire_nothing_if_their_nodes_start_first)
+{
+    struct cluster c;
+    cluster_init(&c, 5, GROUPS, 5);
+    set_locks(client_open(&c, 0), 60000);
+    for (uint32_t i = 0; i < 5; i++) cluster_kill(&c, i);
+    world_wall_jump(c.w, 3, YEAR_MS);
+    world_wall_jump(c.w, 4, YEAR_MS);
+    for (uint32_t i = 2; i < 5; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    expect_locks(client_open(&c, 4), true);
+    for (uint32_t i = 0; i < 2; i++) cluster_start(&c, i);
+    cluster_run(&c, 3000);
+    expect_locks(client_open(&c, 0), true);
+    cluster_deinit(&c);
+}
+
 /* A group with one replica needs no vote, so its node could lead before it has any connection. */
 TEST(a_restarted_node_does_not_lead_by_its_own_clock)
 {

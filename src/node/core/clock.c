@@ -121,11 +121,19 @@ static void bounds_add(struct bounds *b, struct clock_range r)
     b->count++;
 }
 
-/* The median of the peers' clocks and one more clock is that clock, limited to the two middle
- * values of the peers. The result therefore stays right if the local clock is set. */
-static struct clock_range middle_of(const struct bounds *peers, int64_t boot_ms)
+/* Returns the position of the clock to use among the sorted `known` ones. That is their median,
+ * unless a minority of all `nodes` could have put it ahead. */
+static uint32_t position_to_use(uint32_t known, uint32_t nodes)
 {
-    uint32_t at = peers->count / 2;
+    uint32_t median = (known - 1) / 2, wrong_max = (nodes - 1) / 2;
+    uint32_t safe = known > wrong_max ? known - 1 - wrong_max : 0;
+    return median < safe || MUTANT(clock_trusts_known_median) ? median : safe;
+}
+
+/* The clock at position `at` among the peers' clocks and one more is that clock, limited to two
+ * neighbouring values of the peers. The result therefore stays right if the local clock is set. */
+static struct clock_range range_at(const struct bounds *peers, uint32_t at, int64_t boot_ms)
+{
     return (struct clock_range){at ? peers->low_ms[at - 1] : -UNBOUNDED_MS,
                                 peers->count ? peers->high_ms[at] : UNBOUNDED_MS, boot_ms};
 }
@@ -162,8 +170,9 @@ void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint3
         bounds_add(&known, widen(c, peers[i]->range, boot_ms));
         bounds_add(&centers, center_of(peers[i]->range));
     }
-    c->allowed = middle_of(&known, boot_ms);
-    c->likely = middle_of(&centers, boot_ms);
+    uint32_t at = position_to_use(known.count + 1, count + 1);
+    c->allowed = range_at(&known, at, boot_ms);
+    c->likely = range_at(&centers, at, boot_ms);
     bounds_add(&known, (struct clock_range){c->offset_ms, c->offset_ms, boot_ms});
     c->trust = is_certain(&known, count + 1) ? CLOCK_CONFIRMED : CLOCK_UNCONFIRMED;
     if (c->trust == CLOCK_UNCONFIRMED) adopt_confirmed(c, peers, count);

@@ -4,7 +4,8 @@
  * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
  *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS.
  * - The time is the median of all nodes' clocks. With an even number of nodes the earlier middle
- *   value is used, because expiring late does less harm than expiring early.
+ *   value is used, because expiring late does less harm than expiring early. For the same reason,
+ *   a node that knows only some clocks assumes that a minority of all nodes is ahead among them.
  *
  * A round trip measures a peer's clock only to within a range (Cristian, "Probabilistic clock
  * synchronization", 1989), so the median is a range too. A clock within that range is not
