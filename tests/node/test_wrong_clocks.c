@@ -2,6 +2,8 @@
  * With four groups, the hash tags b, c, d and a are in the groups 0 to 3. */
 #include "cluster.h"
 
+#include "node/core/core.h"
+
 #define YEAR_MS (365 * 24 * 3600000ll)
 #define OK      "+OK\r\n"
 #define GROUPS  4
@@ -120,6 +122,26 @@ TEST(two_clocks_of_five_that_are_ahead_expire_nothing_if_their_nodes_start_first
     for (uint32_t i = 0; i < 2; i++) cluster_start(&c, i);
     cluster_run(&c, 3000);
     expect_locks(client_open(&c, 0), true);
+    cluster_deinit(&c);
+}
+
+/* The first node has long stopped waiting for its peers when the cluster forms. */
+TEST(a_new_cluster_does_not_take_the_time_of_the_node_that_started_first)
+{
+    struct cluster c;
+    cluster_prepare(&c, 3, GROUPS, 1);
+    cluster_set_zones(&c, "a,b,c");
+    cluster_set_rtt(&c, "a", "b", 600);
+    cluster_set_rtt(&c, "a", "c", 600);
+    world_wall_jump(c.w, 0, YEAR_MS);
+    cluster_start(&c, 0);
+    cluster_run(&c, 10000);
+    for (uint32_t i = 1; i < 3; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET {a} 1 {b} 1 {c} 1 {d} 1", OK);
+    for (uint32_t i = 0; i < 3; i++)
+        assert_true(c.member[i].node->commit_clock.expiry_ms < true_ms(&c) + 1000);
     cluster_deinit(&c);
 }
 

@@ -490,13 +490,16 @@ void group_end_iteration(struct group *g)
 }
 
 /* A leader's wrong time would expire keys for good. A node that has just started therefore gives
- * its peers the time to connect and to correct its clock. */
+ * its peers the time to connect and to correct its clock. A peer that connects later gets one round
+ * trip for that. */
 static bool awaits_clocks(const struct node *n)
 {
     if (n->clock.trust != CLOCK_UNCONFIRMED || MUTANT(leads_with_unchecked_clock)) return false;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
-        if (p && !p->clock.known && peer_may_connect_soon(p)) return true;
+        if (!p || p->clock.known) continue;
+        bool is_measuring = p->out_ready && !MUTANT(leads_before_clock_reply);
+        if (is_measuring || peer_may_connect_soon(p)) return true;
     }
     return false;
 }
