@@ -93,6 +93,21 @@ TEST(a_lock_outlasts_the_failure_of_a_leader_whose_clock_is_behind)
     cluster_deinit(&c);
 }
 
+TEST(a_repaired_clock_forms_no_majority_with_the_next_wrong_one)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    restart_with_error(&c, 2, YEAR_MS);
+    await_leadership(&c, 2);
+    set_locks(client_open(&c, 0), 60000);
+    world_wall_jump(c.w, 2, -YEAR_MS);
+    cluster_run(&c, 1000);
+    restart_with_error(&c, 1, YEAR_MS);
+    await_leadership(&c, 1);
+    expect_locks(client_open(&c, 0), true);
+    cluster_deinit(&c);
+}
+
 TEST(two_clocks_of_five_that_step_ahead_expire_nothing)
 {
     struct cluster c;

@@ -25,9 +25,17 @@ static bool near(int64_t a, int64_t b)
     return a - b <= CLOCK_STEP_MS && b - a <= CLOCK_STEP_MS;
 }
 
+/* A jump to the time that the node already uses repairs a wrong clock. It must count at once,
+ * because the old offset could form a majority with the next clock that goes wrong. */
+static bool is_repair(const struct clock *c, int64_t boot_ms, int64_t offset_ms)
+{
+    return near(offset_ms, c->offset_ms - clock_correction_ms(c, boot_ms)) &&
+           !MUTANT(repaired_clock_stays_wrong);
+}
+
 static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
-    if (near(offset_ms, c->offset_ms) || MUTANT(wall_clock)) {
+    if (near(offset_ms, c->offset_ms) || is_repair(c, boot_ms, offset_ms) || MUTANT(wall_clock)) {
         c->offset_ms = offset_ms;
         c->jumped = false;
         return;

@@ -2,7 +2,7 @@
  * irreversible, so one wrong system clock must not decide it. Two rules protect it:
  *
  * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
- *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS.
+ *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS, or if it leads to the cluster's time.
  * - The time is the median of all nodes' clocks. With an even number of nodes the earlier middle
  *   value is used, because expiring late does less harm than expiring early. For the same reason,
  *   a node that knows only some clocks assumes that a minority of all nodes is ahead among them.
