@@ -90,4 +90,38 @@ TEST(a_frozen_node_does_not_keep_the_other_two_apart)
     cluster_deinit(&c);
 }
 
+TEST(a_restarted_node_waits_no_longer_for_a_frozen_node_than_for_a_dead_one)
+{
+    static const char *const commands[] = {"PUBLISH news 1", "SUBSCRIBE sport", "CLIENT LIST"};
+    struct cluster c;
+    struct client *k[3];
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 2000);
+    world_pause(c.w, 2, 1000 * 1000000000ull);
+    cluster_kill(&c, 1);
+    cluster_start(&c, 1);
+    for (int i = 0; i < 3; i++) {
+        k[i] = client_open(&c, 1);
+        client_sendf(k[i], "%s", commands[i]);
+    }
+    cluster_run(&c, 1200);
+    for (int i = 0; i < 3; i++)
+        if (!k[i]->got.size) fail_msg("%s has no reply", commands[i]);
+    cluster_deinit(&c);
+}
+
+TEST(a_restarted_node_waits_for_a_distant_node_although_it_reaches_a_majority)
+{
+    struct cluster c;
+    cluster_init_zones(&c, "east,east,west", 1, 3, 800);
+    struct client *subscriber = client_open(&c, 2);
+    client_check(subscriber, "SUBSCRIBE a", "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n");
+    cluster_run(&c, 5000);
+    cluster_kill(&c, 1);
+    cluster_start(&c, 1);
+    client_sendf(client_open(&c, 1), "PUBLISH a b");
+    client_expect(subscriber, "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

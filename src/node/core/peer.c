@@ -11,11 +11,34 @@ bool peer_is_in_handshake(const struct peer *p)
     return p->out && !p->out_ready && p->out->connected;
 }
 
+/* Returns true if this node reaches a majority, in which no node reaches more nodes than it does. A
+ * report counts once its sender has a heartbeat of this process, because it then includes this
+ * node.
+ */
+static bool reaches_all_live_nodes(struct node *n)
+{
+    uint64_t nodes = 1, reached = 0, reports = 0, most = 0;
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        nodes += p != NULL;
+        if (!p || !node_is_reachable(n, i)) continue;
+        reached++;
+        reports += p->state_valid_at >= n->lifecycle.listening_at && p->state_valid_at;
+        if (p->report.reachable_nodes > most) most = p->report.reachable_nodes;
+    }
+    return reports + 1 > nodes / 2 && most <= reached;
+}
+
+/* A frozen process accepts a connection as a distant one does. Only the other nodes can show the
+ * difference, because they reach the distant one. */
 bool peer_may_connect_soon(const struct peer *p)
 {
+    struct node *n = p->node;
+    uint64_t connected_by = n->lifecycle.listening_at + PEER_CONNECT_NS;
+    if (n->now < connected_by) return true;
     bool answers = p->out && p->out->connected && !p->heartbeat_sent_at;
-    uint64_t wait_ns = PEER_CONNECT_NS + (answers ? PEER_HANDSHAKE_NS : 0);
-    return p->node->now < p->node->lifecycle.listening_at + wait_ns;
+    if (!answers || n->now >= connected_by + PEER_HANDSHAKE_NS) return false;
+    return p->out_ready || !reaches_all_live_nodes(n) || MUTANT(start_waits_for_frozen_node);
 }
 
 struct buf *peer_out(struct node *n, uint16_t to)
