@@ -439,13 +439,19 @@ TEST(a_random_policy_treats_the_eligible_keys_of_all_groups_alike)
 {
     struct cluster c;
     struct client *k = start_cache(&c, 6, 1, "volatile-random");
-    set_keys(k, "{t}kept", 0, 3000, 0);
-    set_keys(k, "{t}", 0, 200, 1000), set_keys(k, "page", 0, 1000, 1000);
-    (void)limit_to_percent(k, 85);
-    cluster_run(&c, 1000);
-    long percent = count_keys(k, "EXISTS", "page", 1000) / 10;
-    assert_in_range(percent, 30, 70); /* at 95% of the limit, a third of the eligible keys remain */
-    assert_in_range(count_keys(k, "EXISTS", "{t}", 200) / 2, percent - 25, percent + 25);
+    set_keys(k, "{t}kept", 0, 15000, 0);
+    set_keys(k, "{t}", 0, 1000, 1000);
+    set_keys(k, "page", 0, 5000, 1000);
+    cluster_run(&c, 50);
+    long bytes = used_bytes(k);
+    for (long part = 99; part >= 85; part--) { /* one large step would overshoot at random */
+        client_sendf(k, "CONFIG SET maxmemory %ld", bytes * part / 100);
+        client_expect(k, OK);
+        cluster_run(&c, 100);
+    }
+    long percent = count_keys(k, "EXISTS", "page", 5000) / 50;
+    assert_in_range(percent, 50, 65);
+    assert_in_range(count_keys(k, "EXISTS", "{t}", 1000) / 10, percent - 15, percent + 15);
     cluster_deinit(&c);
 }
 

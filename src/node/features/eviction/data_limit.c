@@ -448,7 +448,7 @@ static uint64_t competitors_of(const struct data_limits *l, uint8_t db)
     return dbs;
 }
 
-/* Finds the reported ranking for these databases, and converts it to this node's clock. */
+/* Finds the reported ranking for these databases. */
 static bool find_ranking(const struct usage *u, const struct evict_order *order,
                          struct contender *out)
 {
