@@ -145,4 +145,28 @@ TEST(a_command_that_is_slow_by_design_does_not_cancel_the_writes_behind_it)
     cluster_deinit(&c);
 }
 
+/* Each write gets its lock 400 ms after the one before it. */
+TEST(a_slow_pipeline_that_still_gets_replies_runs_completely)
+{
+    struct cluster c;
+    struct client *holder[4];
+    cluster_init(&c, 3, 4, 3);
+    for (int i = 0; i < 4; i++) holder[i] = client_open(&c, 0);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = client_open(&c, node);
+        for (int i = 0; i < 4; i++) {
+            client_sendf(holder[i], "BEGIN\r\nSET {a}%d 0", i);
+            client_expect(holder[i], OK OK);
+        }
+        client_sendf(k, "INCR {a}0\r\nINCR {a}1\r\nINCR {a}2\r\nINCR {a}3");
+        for (int i = 0; i < 4; i++) {
+            if (i == 3) client_half_close(k);
+            cluster_run(&c, 400);
+            client_check(holder[i], "COMMIT", OK);
+        }
+        client_expect(k, ":1\r\n:1\r\n:1\r\n:1\r\n");
+    }
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -126,7 +126,7 @@ static bool send_next_reply(struct client *c)
     c->replies.head = (c->replies.head + 1) & (c->replies.capacity - 1);
     c->replies.count--;
     c->replies.seq++;
-    c->output.progress_at = c->node->now;
+    c->output.progress_at = c->replies.advanced_at = c->node->now;
     return true;
 }
 

@@ -20,8 +20,7 @@ static bool is_cancellable(const struct request *r)
     return r->owner.transaction || r->group != UINT32_MAX;
 }
 
-/* Returns since when the command has been waiting, or UINT64_MAX if it is not. The wait for its
- * turn in a pipeline does not count while that pipeline makes progress. */
+/* Returns since when the command has been waiting, or UINT64_MAX if it is not. */
 static uint64_t waiting_since(struct client *c, const struct queued_reply *entry)
 {
     const struct request *r = entry->request;
@@ -30,11 +29,7 @@ static uint64_t waiting_since(struct client *c, const struct queued_reply *entry
             entry->evaluated_command && barrier_state(c->node, &entry->barrier) != BARRIER_READY;
         return waits ? entry->began : UINT64_MAX;
     }
-    if (!is_cancellable(r)) return UINT64_MAX;
-    bool takes_turns =
-        r->owner.transaction || (r->state == REQUEST_WAITING && r->wait_reason == WAIT_PIPELINE);
-    return takes_turns && c->requests.progress_at > entry->began ? c->requests.progress_at
-                                                                 : entry->began;
+    return is_cancellable(r) ? entry->began : UINT64_MAX;
 }
 
 static bool has_timed_out(struct client *c)
@@ -48,6 +43,9 @@ static bool has_timed_out(struct client *c)
         if (own < since) since = own;
     }
     if (MUTANT(close_cancels_fresh_write)) return since != UINT64_MAX;
+    /* The wait for a turn in a pipeline does not count, whichever node holds the pipeline. */
+    if (since < c->replies.advanced_at && !MUTANT(close_cancels_slow_pipeline))
+        since = c->replies.advanced_at;
     return since < n->now && n->now - since >= TIMED_OUT_AFTER + node_txn_allowance(n);
 }
 
