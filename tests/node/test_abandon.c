@@ -169,4 +169,27 @@ TEST(a_slow_pipeline_that_still_gets_replies_runs_completely)
     cluster_deinit(&c);
 }
 
+TEST(a_write_that_a_rate_limit_has_held_for_a_second_ends_with_its_connection)
+{
+    struct cluster c;
+    struct client *k[6];
+    struct buf before = {0}, after = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *admin = client_open(&c, 0);
+    client_check(admin, "ACL SETUSER ann on >pw ~* +@all maxops=1", OK);
+    for (int i = 0; i < 6; i++) client_check(k[i] = client_open(&c, 0), "AUTH ann pw", OK);
+    for (int i = 0; i < 6; i++) client_sendf(k[i], "INCR a");
+    cluster_run(&c, 1500);
+    for (int i = 0; i < 6; i++) client_close(k[i]);
+    client_sendf(admin, "GET a");
+    struct bytes at_close = client_reply(admin, &before);
+    assert_false(bytes_equal(at_close, BYTES("$1\r\n6\r\n")));
+    cluster_run(&c, 7000);
+    client_sendf(admin, "GET a");
+    assert_true(bytes_equal(client_reply(admin, &after), at_close));
+    buf_deinit(&before);
+    buf_deinit(&after);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -376,7 +376,12 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         c->replies.request_bytes = (uint32_t)size;
         c->read_index.command_end = done + (size_t)size;
         c->order.more_input = done + (size_t)size < in.size;
-        if (!c->args.count || dispatch_command(c))
+        bool taken = !c->args.count || dispatch_command(c);
+        if (taken)
+            c->requests.held_since = 0;
+        else if (!c->requests.held_since || MUTANT(write_outlives_client_at_rate_limit))
+            c->requests.held_since = n->now;
+        if (taken)
             done += (size_t)size;
         else if (c->read_index.repeats)
             reserved_ns = INT64_MAX; /* it yields, unless it is stalled */

@@ -102,6 +102,7 @@ struct client_requests {
     /* the node's count of leader changes when its oldest unfinished request was created */
     uint64_t epoch;
     uint64_t progress_at; /* when one of the requests was last executed */
+    uint64_t held_since;  /* when the next command first had to wait for its dispatch; 0: not yet */
     bool abandoned; /* the client has timed out, so none of its writes may start (abandon.c) */
 };
 
