@@ -192,4 +192,16 @@ TEST(a_write_that_a_rate_limit_has_held_for_a_second_ends_with_its_connection)
     cluster_deinit(&c);
 }
 
+TEST(a_write_behind_a_waiting_command_on_all_keys_ends_with_its_connection)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = client_open(&c, 0);
+    for (uint32_t node = 0; node < 3; node++) {
+        client_check(holder, "SET a 1", OK);
+        assert_false(takes_effect(&c, holder, node, "DELMATCH a*\r\nINCR b", 1200, CLOSE));
+    }
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -29,7 +29,8 @@ static uint64_t waiting_since(struct client *c, const struct queued_reply *entry
             entry->evaluated_command && barrier_state(c->node, &entry->barrier) != BARRIER_READY;
         return waits ? entry->began : UINT64_MAX;
     }
-    return is_cancellable(r) ? entry->began : UINT64_MAX;
+    bool has_steps = r->command->fanout && r->fanout.children && !MUTANT(write_outlives_fanout);
+    return is_cancellable(r) || has_steps ? entry->began : UINT64_MAX;
 }
 
 static bool has_timed_out(struct client *c)

@@ -86,7 +86,7 @@ struct client_replies {
     uint64_t compute_ns;    /* the time spent on evaluating that command so far */
     /* the node's count of ended leader terms when this client's replies were last checked */
     uint64_t terms_ended;
-    uint64_t advanced_at; /* when an entry was last removed */
+    uint64_t advanced_at; /* when an entry was last removed, or a fan-out last finished a step */
     struct client_publishing publishing;
 };
 

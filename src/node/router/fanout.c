@@ -330,6 +330,7 @@ static bool may_have_deleted(const struct request *child)
 
 void fanout_child_done(struct request *parent, struct request *child)
 {
+    if (parent->client) parent->client->replies.advanced_at = parent->node->now;
     parent->fanout.changed |= may_have_deleted(child);
     parent_add(parent, buf_bytes(&child->reply));
     if (--parent->fanout.children) return;
