@@ -204,4 +204,17 @@ TEST(a_write_behind_a_waiting_command_on_all_keys_ends_with_its_connection)
     cluster_deinit(&c);
 }
 
+TEST(the_reads_behind_a_rejected_write_use_the_selected_database)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *holder = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(holder, "SET b 0\r\nBEGIN\r\nSET a 0", OK OK OK);
+    client_sendf(k, "INCR a\r\nSELECT 1\r\nGET b");
+    cluster_run(&c, 1100);
+    client_half_close(k);
+    client_expect(k, GONE OK NIL);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -119,7 +119,9 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (c->readonly && !is_fresh(c, cmd, out)) return false;
-    if (c->requests.abandoned && !(cmd->flags & CMD_READONLY)) {
+    /* The reads of a client that has timed out still run, and must use the right database. */
+    if (c->requests.abandoned && !(cmd->flags & CMD_READONLY) &&
+        (cmd->kind != CMD_IS_SELECT || MUTANT(timed_out_client_loses_select))) {
         reply_error(out, ERR_CLIENT_DISCONNECTED);
         return false;
     }
