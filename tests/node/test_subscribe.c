@@ -170,4 +170,17 @@ TEST(any_pipeline_gets_each_counted_message_once_and_between_its_confirmations)
     cluster_deinit(&c);
 }
 
+TEST(the_messages_of_a_subscription_in_multi_precede_a_pipelined_unsubscribe)
+{
+    struct cluster c;
+    cluster_init_zones(&c, "a,b,c", 1, 3, 200);
+    struct client *k = client_open(&c, 0), *publisher = client_open(&c, 0);
+    client_sendf(k, "MULTI\r\nSUBSCRIBE a\r\nEXEC\r\nUNSUBSCRIBE a\r\nGET k");
+    cluster_run(&c, 10);
+    client_sendf(publisher, "PUBLISH a 1");
+    client_expect(k, OK "+QUEUED\r\n*1\r\n" SUBSCRIBED("a", "1") MESSAGE("a", "1"));
+    client_expect(k, LEFT("a", "0") NIL);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -170,7 +170,10 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
         c->requests.count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
     bool runs_early = c->requests.count && admission_runs_when_queued(cmd) && multi_count(c) >= 0;
     bool fence = cmd->flags & CMD_FENCE && !(cmd->kind == CMD_IS_FOLLOW && multi_count(c) >= 0);
-    c->fenced = blocks || runs_early || (fence && c->replies.count && !awaits_confirmations(c));
+    /* Messages that wait at the end of the queue would follow the reply to an UNSUBSCRIBE. */
+    bool queues_pushes = c->replies.seq < c->pushes_after && !MUTANT(unsubscribe_passes_messages);
+    bool passes = awaits_confirmations(c) && !queues_pushes;
+    c->fenced = blocks || runs_early || (fence && c->replies.count && !passes);
     return c->fenced;
 }
 
