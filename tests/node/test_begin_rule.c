@@ -224,4 +224,24 @@ TEST(a_repeated_commit_does_not_confirm_its_replies)
     cluster_deinit(&c);
 }
 
+TEST(a_limit_on_size_aborts_the_transaction)
+{
+    static const char *const cases[][2] = {
+        {"SETRANGE c 40000000 x", "string exceeds"},
+        {"EVAL \"redis.call('set', ('k'):rep(70000), 1)\" 0", "key is too long"},
+        {"EVAL \"redis.call('hset', 'c', ('k'):rep(70000), 1)\" 0", "field is longer"},
+        {"EVAL \"redis.call('publish', ('k'):rep(70000), 1)\" 0", "channel name is longer"},
+        {"EVAL \"redis.call('publish', 'c', ('k'):rep(17e6))\" 0", "may publish at most"},
+        {"EVAL \"local s = ('k'):rep(2e7) return s .. s .. s .. s\" 0", "not enough memory"},
+        {"EVAL \"return ('k'):rep(1e9)\" 0", "not enough memory"},
+    };
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET a 1 b 1", OK);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        check_aborts(k, cases[i][0], cases[i][1]);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -168,6 +168,33 @@ static void session_abort(struct session *s, struct bytes error)
     transaction_event(t, TXN_EV_REJECTED, 0);
 }
 
+/* Returns true for the errors by which a command itself reports one of synod's limits on size. The
+ * limits that a view enforces abort a transaction in txn_eval.c. */
+static bool is_size_limit(struct bytes error)
+{
+    static const char *const prefixes[] = {
+        "ERR string exceeds maximum allowed size",
+        "ERR the result exceeds maximum allowed size",
+        "ERR the reply would be longer than the limit",
+        "ERR key is longer than",
+        "ERR key is too long",
+        "ERR field is longer than the limit",
+        "ERR the channel name is longer than the limit",
+        "ERR one command, script or transaction may publish",
+        "ERR cannot copy a key larger than",
+        "ERR too many input sets",
+        "ERR Insufficient memory",
+        "ERR the script is too large",
+        "ERR the arguments of redis.call are larger",
+        "ERR not enough memory",
+    };
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_size_limit);
+    /* Lua's library functions put the script's position before that text. */
+    return bytes_glob(BYTES("ERR user_*: not enough memory script: *"),
+                      bytes_of(error.data, (size_t)quoted_size(error)), false);
+}
+
 /* Returns true if the error of a command that has run is due to the server's state or limits. Any
  * other error is the command's own fault, because it follows from its arguments and the data. */
 static bool is_refusal(struct bytes error)
@@ -185,7 +212,7 @@ static bool is_refusal(struct bytes error)
                                            "ERR SAVEPOINT limit"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_refusal);
-    return false;
+    return is_size_limit(error);
 }
 
 static bool is_named(const struct command *cmd, const char *name)
