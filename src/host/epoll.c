@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
+#include "host/socket_error.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -132,8 +133,7 @@ static void host_epoll_event(struct host *h, struct conn *c, uint32_t events)
     }
     if (events & EPOLLERR) { /* reported at once, even if reading is paused */
         int error = host_epoll_socket_error(c->fd);
-        conn_broken(c, error ? error : -EIO);
-        return;
+        if (!socket_error_spares_input(error)) return conn_broken(c, error ? error : -EIO);
     }
     if (events & (EPOLLRDHUP | EPOLLHUP)) c->hung_up = true;
     if (events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP)) {
@@ -229,6 +229,7 @@ static void host_epoll_send(struct host *h, struct conn *c)
     (void)h;
     size_t left = c->sending.size - c->sent;
     ssize_t n = send(c->fd, c->sending.data + c->sent, left, MSG_NOSIGNAL);
+    if (n < 0 && socket_error_spares_input(-errno)) n = (ssize_t)left;
     if (n < 0 && errno != EAGAIN) {
         conn_broken(c, -errno);
         return;

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "host/pool.h"
+#include "host/socket_error.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -102,6 +103,7 @@ static size_t send_some(struct io_thread *t, struct io_thread_socket *s, const u
                         size_t size)
 {
     ssize_t n = send(s->fd, data, size, MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (n < 0 && socket_error_spares_input(-errno)) return size;
     if (n < 0 && errno != EAGAIN) fail(t, s, REPORT_ERROR, -errno);
     return n > 0 ? (size_t)n : 0;
 }
@@ -233,7 +235,8 @@ static void on_event(struct io_thread *t, struct io_thread_socket *s, uint32_t e
     if (events & EPOLLERR) { /* reported at once, even if the socket has stalled */
         int error = 0;
         (void)getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
-        return fail(t, s, REPORT_ERROR, error ? -error : -EIO);
+        if (!socket_error_spares_input(-error))
+            return fail(t, s, REPORT_ERROR, error ? -error : -EIO);
     }
     if (events & (EPOLLRDHUP | EPOLLHUP)) s->hung_up = true;
     if (events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP)) {

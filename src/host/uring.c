@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
+#include "host/socket_error.h"
 
 #include <errno.h>
 #include <liburing.h>
@@ -358,7 +359,9 @@ static void uring_on_send(struct conn *c, int result)
     c->ops_in_flight--;
     c->send_busy = false;
     if (result == -EINTR || result == -EAGAIN) result = 0;
-    if (result < 0)
+    if (socket_error_spares_input(result))
+        conn_sent(c, c->sending.size - c->sent);
+    else if (result < 0)
         conn_broken(c, result);
     else
         conn_sent(c, (size_t)result);

@@ -356,6 +356,45 @@ BOTH(a_peer_that_half_closes_still_receives_its_reply)
     world_end(&w);
 }
 
+static size_t take_a_byte_and_pause(void *ctx, struct io_conn *c, struct bytes in)
+{
+    struct end *e = ctx;
+    e->received++;
+    buf_u8(io_conn_out(c), in.data[0]);
+    io_conn_pause(c, e->paused = true);
+    return 1;
+}
+
+static bool resumes_until_closed(void *ctx)
+{
+    struct end *e = ctx;
+    if (e->conn && e->paused && !io_conn_backlog(e->conn)) {
+        e->paused = false;
+        io_conn_pause(e->conn, false);
+    }
+    return e->closed;
+}
+
+/* The first reply causes a reset, and each further one fails. */
+BOTH(the_input_of_a_peer_that_closes_without_reading_is_delivered_completely)
+{
+    static const struct io_handler handler = {end_opened, take_a_byte_and_pause, NULL, end_closed};
+    struct world w = {0};
+    struct end server = {0};
+    char address[32], input[100] = {0};
+    world_start(&w, backend, NULL);
+    world_listen(&w, &handler, &server, address);
+    int fd = world_socket(address);
+    assert_int_equal(send(fd, input, sizeof input, 0), sizeof input);
+    close(fd);
+
+    world_run(&w, resumes_until_closed, &server);
+
+    assert_int_equal(server.received, sizeof input);
+    assert_int_equal(server.error, 0);
+    world_end(&w);
+}
+
 BOTH(closing_with_flush_delivers_the_last_bytes_even_when_input_is_left_unread)
 {
     struct world w = {0};

@@ -638,6 +638,20 @@ TEST(a_dump_for_a_slow_reader_is_not_taken_for_a_transaction)
     cluster_deinit(&c);
 }
 
+TEST(a_dump_ends_with_its_clients_input)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "REPLCONF capa eof rdb-only 1", "+OK\r\n");
+    client_sendf(k, "SYNC");
+    client_half_close(k);
+    client_expect(k, "-ERR the client has closed its connection\r\n");
+    cluster_run(&c, 1000);
+    client_check(client_open(&c, 0), "SNAPSHOT LIST", "*0\r\n");
+    cluster_deinit(&c);
+}
+
 /* ---- expiry ---- */
 
 TEST(a_snapshot_aborts_a_transaction_that_would_revive_data_that_it_omits)

@@ -420,6 +420,10 @@ static void on_timer(struct timer *timer)
     timer_set(&n->timers, timer, n->now + CHECK_NS);
     if (d->call_id && d->step == STEP_CREATE) return; /* the reply names the snapshot to drop */
     if (c && !d->failed) check_progress(d, io_conn_backlog(c->conn));
+    /* Output to a closed connection is discarded without an error. As in Redis, a half-close
+     * therefore ends the dump too. */
+    if (c && c->conn->ended && d->step != STEP_CLOSE && !MUTANT(dump_outlives_client))
+        fail(d, BYTES("ERR the client has closed its connection"));
     if (!c || d->failed) return finish(d);
     if (d->snapshot_id && n->now >= d->renew_at) {
         d->renew_at = n->now + RENEW_NS;
