@@ -269,7 +269,7 @@ TEST(a_freeze_expires_while_its_coordinator_is_paused)
     struct client *k = client_open(&c, 0), *w = client_open(&c, 1);
     uint64_t longest = 0;
     client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
-    for (int steps = 0; steps < 30; steps += 3) {
+    for (int steps = 0; steps < 15; steps++) {
         struct snapshot s;
         char why[200];
         cluster_run(&c, 2000);
