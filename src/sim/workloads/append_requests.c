@@ -1,8 +1,8 @@
 /* Draws the requests of the list-append workload and encodes them as commands. */
 #include "sim/workloads/append_internal.h"
 
-#define OTHER_DB_OFFSET 3 /* the other workloads use the databases below this one */
-#define PIPELINE_MAX    5 /* transactions per pipeline, not counting those that go with a WATCH */
+#define OTHER_DB     5 /* shared with the ledger workload, whose keys differ */
+#define PIPELINE_MAX 5 /* transactions per pipeline, not counting those that go with a WATCH */
 /* Only small WAL segments let a script exceed the size of a log entry at little cost. */
 #define BALLAST_SEGMENT_MAX (256u << 10)
 
@@ -301,9 +301,7 @@ static void send_transaction(struct append_workload *a, struct sim_client *c,
 static void send_select(struct append_workload *a, struct sim_client *c, bool other_db)
 {
     char db[12];
-    snprintf(db, sizeof db, "%u",
-             other_db ? sim_database(a->pool.s, a->pool.db) + (uint32_t)OTHER_DB_OFFSET
-                      : a->pool.db);
+    snprintf(db, sizeof db, "%u", other_db ? OTHER_DB : a->pool.db);
     add_request(a, c, &(struct list_request){REQ_SELECT});
     sim_client_put(c, "SELECT", db, NULL);
 }

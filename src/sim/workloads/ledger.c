@@ -12,7 +12,7 @@
 
 #include <inttypes.h>
 
-#define DB             5 /* no other workload uses this database */
+#define DB             5 /* besides this workload, only append_requests.c uses it */
 #define WRITERS        2 /* the pool's other clients read */
 #define OBJECT_BYTES   2000
 #define REJECTIONS_MIN 20
