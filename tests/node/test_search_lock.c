@@ -33,6 +33,37 @@ static struct client *create_index(struct cluster *c)
     return k;
 }
 
+/* A transaction that publishes is prepared even in one group, and its decision takes 100 ms here.
+ * The search waits for the first transaction. Meanwhile the second one is acknowledged, and a plain
+ * write follows it. */
+TEST(a_search_in_one_group_sees_transactions_acknowledged_before_a_write_that_it_sees)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    cluster_settle(&c);
+    uint32_t leader = cluster_leader(&c, 0), distant = (leader + 1) % 3;
+    struct client *first = client_open(&c, distant), *second = client_open(&c, distant);
+    struct client *writer = client_open(&c, leader), *searcher = client_open(&c, leader);
+    client_check(writer, "FT.CREATE ix PREFIX 1 d: SCHEMA t TAG", OK);
+    client_sendf(first, "BEGIN\r\nSET other 1\r\nPUBLISH news x");
+    client_sendf(second, "BEGIN\r\nHSET d:1 t x\r\nPUBLISH news x");
+    for (int i = 0; i < 3; i++)
+        (void)client_reply(first, &reply), (void)client_reply(second, &reply);
+    world_link(c.w, distant, leader)->latency_ns = 100 * NS_MS;
+    client_sendf(first, "COMMIT");
+    cluster_run(&c, 50);
+    client_sendf(second, "COMMIT");
+    client_expect(first, OK);
+    client_sendf(searcher, "FT.SEARCH ix @t:{x} NOCONTENT");
+    client_expect(second, OK);
+    assert_int_equal(searcher->got.size, 0);
+    client_check(writer, "HSET d:2 t x", ":1\r\n");
+    client_expect(searcher, "*3\r\n:2\r\n$3\r\nd:1\r\n$3\r\nd:2\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 /* ---- long searches ---- */
 
 static struct cluster *slow_cluster; /* if set, each group of it computes for slow_ms */

@@ -204,20 +204,22 @@ static bool prepared_row(void *ctx, struct bytes key, struct bytes value)
 
 /* Returns true if a transaction that is prepared in the pinned state has locked the read's keys. A
  * scan has already waited for all transactions that were prepared when it arrived, and
- * after_position covers those. */
+ * after_position covers those. A search that finds any becomes a transaction (scatter.h). */
 static bool is_lock_blocked(struct offload *a)
 {
     const struct request *r = a->r;
     struct lock_table prepared = {0};
     struct buf lo = {0}, hi = {0};
-    if (a->id.seq || r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) ||
+    bool searches = r->command->fanout == CMD_FANOUT_SCATTER && !MUTANT(search_ignores_prepared);
+    if (a->id.seq || (r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) && !searches) ||
         MUTANT(offload_ignores_prepared))
         return false;
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
     (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
+    if (searches && prepared.owners) view_refuse(&a->view, VIEW_CROSS_GROUP);
     bool lock_blocked =
-        !txn_admits(&r->node->identity.colocation, &prepared, r->command, &r->args, 0);
+        !searches && !txn_admits(&r->node->identity.colocation, &prepared, r->command, &r->args, 0);
     locks_clear(&prepared);
     buf_deinit(&lo), buf_deinit(&hi);
     return lock_blocked;
@@ -247,7 +249,7 @@ static void run(void *ctx)
         (void)locks_take(&a->locks, a->id, 0, buf_bytes(&a->missing_locks), 0);
     buf_clear(&a->missing_locks);
     a->lock_blocked = is_lock_blocked(a);
-    if (a->lock_blocked || a->failed) return;
+    if (a->lock_blocked || a->failed || v->refused) return;
     command_run(r->command, v, &r->args, &out);
     if (!v->missed) view_compact(v);
     row_copies_free(&a->copies); /* the reply may wait for a long time */

@@ -117,9 +117,13 @@ static bool read_pages(struct view *v, struct buf *page, struct scatter_parts *o
     return true;
 }
 
-static bool has_all_slots(const struct view *v)
+/* A prepared transaction may have been reported as committed, and the state may lack its writes but
+ * contain later ones. Waiting for such transactions could starve a search, so it takes locks. */
+static bool can_answer_here(const struct view *v)
 {
-    return !v->at_coordinator && v->slot_lo == 0 && v->slot_hi == SLOT_COUNT;
+    if (v->at_coordinator || v->slot_lo != 0 || v->slot_hi != SLOT_COUNT) return false;
+    return !v->leader.locks || !locks_any_committing_by(v->leader.locks, UINT64_MAX) ||
+           MUTANT(search_ignores_prepared);
 }
 
 static bool answer_here(struct view *v, const struct scatter *s, struct scatter_parts *out)
@@ -136,7 +140,7 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
 {
     struct buf page = {0};
     scatter_parts_deinit(out);
-    if (has_all_slots(v)) return answer_here(v, s, out);
+    if (can_answer_here(v)) return answer_here(v, s, out);
     if (!view_require_coordinator(v)) return false;
     if (s->kind < SCATTER_SEARCH) {
         page_begin(&page, PAGE_LOCKS, s->kind);
@@ -155,7 +159,7 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
 bool scatter_get_catalog(struct view *v, struct bytes *row)
 {
     struct buf key = {0};
-    if (!has_all_slots(v) && view_require_coordinator(v)) {
+    if (!can_answer_here(v) && view_require_coordinator(v)) {
         page_begin(&key, PAGE_READS_CATALOG, SCATTER_SLOTS);
         buf_blob(&key, (struct bytes){0});
         (void)view_get(v, buf_bytes(&key), row);

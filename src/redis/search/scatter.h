@@ -1,8 +1,8 @@
 /* Lets a search command read all groups at one point in the serial order of transactions.
  *
- * If one group has all slots, a read-only command runs at its leader, and the functions below
- * compute their results there. Any other command runs as a transaction, whose coordinator sends
- * each request to all groups at once (scatter_page.h).
+ * If one group has all slots and no prepared transaction, a read-only command runs at its leader,
+ * and the functions below compute their results there. Any other command runs as a transaction,
+ * whose coordinator sends each request to all groups at once (scatter_page.h).
  * Like any read, they return false after a cache miss or a refusal. The command must then return,
  * and runs again from its start. It must repeat the same requests.
  *
