@@ -283,6 +283,7 @@ struct view {
     struct view_source source;
     int64_t now_ms;
     int64_t wall_ms; /* The node's time of day (node/core/clock.h); 0 after view_begin. */
+    bool may_lag;    /* The node doubts wall_ms, so now_ms may be far behind the time of day. */
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases; /* The number of databases; the maximum after view_begin. */
@@ -576,6 +577,12 @@ int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms);
 static inline int64_t view_unix_ms(const struct view *v)
 {
     return view_unix_ms_at(v->now_ms, v->wall_ms);
+}
+/* Returns the time from which a new relative expiry time counts. If the group's time lags, it jumps
+ * ahead once the clock is confirmed, and that must not end the lifetime. */
+static inline int64_t view_ttl_base_ms(const struct view *v)
+{
+    return v->may_lag && v->wall_ms > v->now_ms ? v->wall_ms : v->now_ms;
 }
 /* Converts a client's absolute expiry time to the time that the group will have at that moment. The
  * result is `unix_ms` unless the group's time is ahead, and is never lower. */

@@ -2,7 +2,7 @@
  * With four groups, the hash tags b, c, d and a are in the groups 0 to 3. */
 #include "cluster.h"
 
-#include "node/core/core.h"
+#include "node/groups/groups.h"
 
 #define YEAR_MS (365 * 24 * 3600000ll)
 #define OK      "+OK\r\n"
@@ -176,6 +176,78 @@ TEST(a_restarted_node_does_not_lead_by_its_own_clock)
     cluster_settle(&c);
     expect_locks(k, true);
     client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
+    cluster_deinit(&c);
+}
+
+/* Restarts the whole cluster, and first only the minority that holds most replicas of one group.
+ * Their clocks are `error_ms` ahead. That group has the hash tag c. */
+static void start_minority_first(struct cluster *c, uint32_t nodes, int64_t down_ms,
+                                 int64_t error_ms, bool *first)
+{
+    uint32_t group = 1, leader = cluster_leader(c, group);
+    memset(first, 0, nodes * sizeof *first);
+    first[leader] = true;
+    for (uint32_t i = 0, wanted = nodes / 2 - 1; wanted; i++) {
+        const struct group *g = group_of(c->member[i].node, group);
+        if (i != leader && g && g->shard) first[i] = true, wanted--;
+    }
+    for (uint32_t i = 0; i < nodes; i++) cluster_kill(c, i);
+    for (uint32_t i = 0; i < nodes; i++) world_wall_jump(c->w, i, down_ms + first[i] * error_ms);
+    for (uint32_t i = 0; i < nodes; i++)
+        if (first[i]) cluster_start(c, i);
+    cluster_run(c, 8000);
+    assert_true(first[cluster_leader(c, group)]);
+}
+
+static void start_others(struct cluster *c, uint32_t nodes, const bool *first)
+{
+    for (uint32_t i = 0; i < nodes; i++)
+        if (!first[i]) cluster_start(c, i);
+    cluster_settle(c);
+    cluster_run(c, 3000);
+}
+
+TEST(a_minority_that_leads_alone_with_clocks_far_ahead_expires_nothing)
+{
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct cluster c;
+        bool first[5];
+        cluster_init(&c, nodes, GROUPS, nodes - 2);
+        set_locks(client_open(&c, 0), 60000);
+        start_minority_first(&c, nodes, 0, nodes == 3 ? YEAR_MS : 3600000, first);
+        client_check(client_open(&c, cluster_leader(&c, 1)), "INCR {c}r", ":2\r\n");
+        start_others(&c, nodes, first);
+        expect_locks(client_open(&c, 0), true);
+        cluster_run(&c, 50000);
+        expect_locks(client_open(&c, 0), false);
+        cluster_deinit(&c);
+    }
+}
+
+/* The group's time jumps by the downtime once another node confirms the clock. */
+TEST(a_lock_that_a_lone_node_grants_after_a_long_downtime_lasts)
+{
+    struct cluster c;
+    bool first[3];
+    cluster_init(&c, 3, GROUPS, 1);
+    client_check(client_open(&c, 0), "SET {c}old 1 EX 600", OK);
+    start_minority_first(&c, 3, 3600000, 0, first);
+    struct client *k = client_open(&c, cluster_leader(&c, 1));
+    client_check(k, "MSET {c}e 1 {c}gone 1", OK);
+    client_check(k, "SET {c}r 1 EX 20", OK);
+    client_check(k, "EXPIRE {c}e 20", ":1\r\n");
+    client_check(k, "HSETEX {c}h EX 20 FIELDS 2 f 1 gone 1", ":1\r\n");
+    client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
+    client_check(k, "EXPIRE {c}gone 0", ":1\r\n");
+    client_check(k, "EXISTS {c}gone", ":0\r\n");
+    client_check(k, "HEXPIRE {c}h 0 FIELDS 1 gone", "*1\r\n:2\r\n");
+    start_others(&c, 3, first);
+    client_check(k, "EXISTS {c}old", ":0\r\n");
+    client_check(k, "EXISTS {c}r {c}e", ":2\r\n");
+    client_check(k, "HEXISTS {c}h f", ":1\r\n");
+    client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
+    cluster_run(&c, 20000);
+    client_check(k, "EXISTS {c}r {c}e", ":0\r\n");
     cluster_deinit(&c);
 }
 

@@ -82,6 +82,20 @@ int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
     return boot_ms + c->offset_ms - clock_correction_ms(c, boot_ms);
 }
 
+void clock_note_logged(struct clock *c, int64_t boot_ms, int64_t logged_ms)
+{
+    if (!logged_ms || (c->has_logged_time && logged_ms - boot_ms <= c->logged_offset_ms)) return;
+    c->logged_offset_ms = logged_ms - boot_ms;
+    c->has_logged_time = true;
+}
+
+bool clock_is_in_doubt(const struct clock *c, int64_t boot_ms)
+{
+    if (c->knows_good_clock || !c->has_logged_time || MUTANT(lone_clock_trusted)) return false;
+    int64_t offset_ms = c->offset_ms - clock_correction_ms(c, boot_ms);
+    return offset_ms - c->logged_offset_ms > CLOCK_JUMP_CONFIRM_MS;
+}
+
 struct clock_reading clock_report(const struct clock *c, int64_t boot_ms)
 {
     return (struct clock_reading){boot_ms + c->offset_ms, clock_correction_ms(c, boot_ms),
@@ -184,4 +198,5 @@ void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint3
     bounds_add(&known, (struct clock_range){c->offset_ms, c->offset_ms, boot_ms});
     c->trust = is_certain(&known, count + 1) ? CLOCK_CONFIRMED : CLOCK_UNCONFIRMED;
     if (c->trust == CLOCK_UNCONFIRMED) adopt_confirmed(c, peers, count);
+    c->knows_good_clock = c->trust != CLOCK_UNCONFIRMED || known.count > count / 2;
 }

@@ -43,6 +43,9 @@ struct clock {
     struct clock_range allowed; /* an offset in this range may be the median */
     struct clock_range likely;  /* the same if each peer's clock is in the middle of its range */
     enum clock_trust trust;
+    bool knows_good_clock; /* the known clocks are too many to be all wrong, or one is confirmed */
+    int64_t logged_offset_ms; /* the offset of the latest time that this node has found in a log */
+    bool has_logged_time;
 };
 
 /* The state of a node's clock, as it is sent to a peer. */
@@ -67,6 +70,11 @@ int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
 /* Returns by how many ms the local clock is ahead of (positive) or behind (negative) the time that
  * clock_read returns. */
 int64_t clock_correction_ms(const struct clock *c, int64_t boot_ms);
+/* Records a Unix time that the node has found in a log. The true time is not earlier. */
+void clock_note_logged(struct clock *c, int64_t boot_ms, int64_t logged_ms);
+/* Returns true if all known clocks may be wrong, and they are more than CLOCK_JUMP_CONFIRM_MS past
+ * the logged time. A long downtime and a clock that is far ahead then look the same. */
+bool clock_is_in_doubt(const struct clock *c, int64_t boot_ms);
 struct clock_reading clock_report(const struct clock *c, int64_t boot_ms);
 /* Records a reading that the peer took between `sent_ms` and `boot_ms`, both times since boot. */
 void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_reading reading,

@@ -254,6 +254,18 @@ static inline uint16_t node_slot(const struct node *n, struct bytes key)
 {
     return colocation_slot(&n->identity.colocation, key);
 }
+bool node_has_peers(const struct node *n); /* the cluster map lists more than one node */
+/* Returns true if the node's time may be far ahead. Its groups then continue from the time in their
+ * logs, because expiry is irreversible and a group's time spreads to the others. */
+static inline bool node_doubts_clock(const struct node *n)
+{
+    return clock_is_in_doubt(&n->clock, (int64_t)(n->now / MS)) && node_has_peers(n);
+}
+/* Returns the Unix time in ms that this node may put into a log, or 0 if it doubts its clock. */
+static inline int64_t node_trusted_ms(const struct node *n)
+{
+    return node_doubts_clock(n) ? 0 : n->wall_ms;
+}
 /* Prepares a command's execution context (its view): fills in the cluster settings and the ACL user
  * whose id is `user_id`. The view keeps its time of day if it has one, because that time must
  * match its now_ms, which stands still in an interactive transaction. */
@@ -261,6 +273,7 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
 {
     v->user = users_by_request_id(n->access.users, user_id);
     if (!v->wall_ms || MUTANT(begin_time_of_day_moves)) v->wall_ms = n->wall_ms;
+    v->may_lag = node_doubts_clock(n) && !MUTANT(ttl_counts_from_lagging_time);
     v->cluster_version = node_cluster_version(n);
     v->colocation = &n->identity.colocation;
     v->containment = n->config.containment;
@@ -307,7 +320,6 @@ bool node_disk_is_full(const struct node *n, uint16_t id);
 /* Returns the id of the node that has taken over the address of dead node `id`, or 0 if there is
  * none. */
 uint16_t node_replacement(const struct node *n, uint16_t id);
-bool node_has_peers(const struct node *n); /* the cluster map lists more than one node */
 /* Returns true if the node is in the cluster map and was not removed. */
 static inline bool node_is_member(const struct node *n, uint16_t id)
 {

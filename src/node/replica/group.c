@@ -181,6 +181,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (!MUTANT(commit_clock_ignores_log))
         commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
     commit_clock_observe_expiry(&n->commit_clock, g->shard->now_ms, n->now);
+    clock_note_logged(&n->clock, (int64_t)(n->now / MS), g->shard->now_ms);
     if (n->config.callbacks.on_applied)
         n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
@@ -381,7 +382,7 @@ static void stamp_batch(struct group *g)
     struct node *n = g->node;
     if (!node_uses_commit_ts(n)) return;
     entry_value_set_commit_ts(&g->shard->batch,
-                              commit_clock_issue(&n->commit_clock, n->wall_ms, n->now));
+                              commit_clock_issue(&n->commit_clock, node_trusted_ms(n), n->now));
 }
 
 bool group_propose_mark(struct group *g)

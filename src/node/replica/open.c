@@ -52,6 +52,7 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
     if (!g->shard) return false;
     commit_clock_observe(&n->commit_clock, g->shard->commit_ts, n->now);
     commit_clock_observe_expiry(&n->commit_clock, g->shard->now_ms, n->now);
+    clock_note_logged(&n->clock, (int64_t)(n->now / MS), g->shard->now_ms);
     warn_of_hidden_keys(g);
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;

@@ -108,7 +108,7 @@ int64_t group_time_ms(struct group *g)
     const struct node *n = g->node;
     int64_t passed = (int64_t)((n->now - g->leadership.time_at) / MS);
     int64_t t = g->leadership.time_ms + passed - passed / VIEW_CATCH_UP_DIVISOR;
-    int64_t lowest_ms = commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now);
+    int64_t lowest_ms = commit_clock_expiry_ms(&n->commit_clock, node_trusted_ms(n), n->now);
     if (t >= lowest_ms && t >= g->shard->now_ms) return t;
     t = lowest_ms > g->shard->now_ms ? lowest_ms : g->shard->now_ms;
     g->leadership.time_ms = t;
@@ -119,7 +119,7 @@ int64_t group_time_ms(struct group *g)
 int64_t group_commit_ms(struct group *g)
 {
     struct node *n = g->node;
-    return commit_ts_ms(commit_clock_issue(&n->commit_clock, n->wall_ms, n->now));
+    return commit_ts_ms(commit_clock_issue(&n->commit_clock, node_trusted_ms(n), n->now));
 }
 
 void group_record_proposal_result(struct group *g, const struct paxos_entry *e, bool valid)

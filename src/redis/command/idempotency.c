@@ -208,8 +208,8 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
         v->refused = VIEW_STORED_REPLY_TOO_LARGE;
     else
         completion_put(v, row,
-                       &(struct completion){(uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS), hash,
-                                            .version = out->version, .reply = reply});
+                       &(struct completion){(uint64_t)(view_ttl_base_ms(v) + IDEMPOTENCY_TTL_MS),
+                                            hash, .version = out->version, .reply = reply});
 }
 
 static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out,
@@ -268,7 +268,7 @@ enum view_result idempotency_commit(struct view *v, struct bytes row, struct rep
         reply_ok(out);
     if (found == VIEW_ABSENT && !MUTANT(idempotency_not_stored)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-        uint64_t expire_ms = (uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS);
+        uint64_t expire_ms = (uint64_t)(view_ttl_base_ms(v) + IDEMPOTENCY_TTL_MS);
         completion_put(
             v, row, &(struct completion){expire_ms, hash, .version = out->version, .reply = reply});
     }

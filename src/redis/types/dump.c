@@ -159,7 +159,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);
     int64_t expire_ms = !r->ttl       ? -1
                         : r->absolute ? view_time_from_unix(v, r->ttl)
-                                      : v->now_ms + r->ttl;
+                                      : view_ttl_base_ms(v) + r->ttl;
     uint8_t old_type = o->type;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= view_expiry_ms(v)) {
@@ -188,7 +188,7 @@ static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *
         return reply_error(out, "BUSYKEY Target key name already exists.");
     if (!bytes_to_i64(a->v[2], &r.ttl)) return reply_error(out, ERR_NOT_INTEGER);
     if (r.ttl < 0) return reply_error(out, "ERR Invalid TTL value, must be >= 0");
-    if (!r.absolute && r.ttl > INT64_MAX - v->now_ms)
+    if (!r.absolute && r.ttl > INT64_MAX - view_ttl_base_ms(v))
         return reply_errorf(out, ERR_EXPIRE, "restore");
     switch (r.payload.size ? r.payload.data[0] : RESTORE_E_SUM) {
     case RESTORE_COMMANDS: return restore(v, &r, &o, out);

@@ -77,8 +77,8 @@ static void reply_unknown(struct bytes word, struct reply *out)
 static bool parse_time(struct view *v, struct bytes text, const struct expiry *x, int64_t *ms,
                        struct reply *out)
 {
-    int64_t base = x->absolute ? 0 : v->now_ms;
     if (!bytes_to_i64(text, ms)) return reply_error(out, ERR_NOT_INTEGER), false;
+    int64_t base = x->absolute ? 0 : *ms ? view_ttl_base_ms(v) : v->now_ms;
     if (*ms < 0) return reply_error(out, "ERR invalid expire time, must be >= 0"), false;
     if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > RDB_FIELD_EXPIRY_MAX_MS - base)
         return reply_errorf(out, ERR_EXPIRE, x->command), false;

@@ -113,6 +113,7 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
 
     if (!parse_expire_options(a, &options, out)) return;
     if (!bytes_to_i64(a->v[2], &when)) return reply_error(out, ERR_NOT_INTEGER);
+    if (base_ms && when <= 0) base_ms = v->now_ms; /* it deletes the key even if the time lags */
     if (__builtin_mul_overflow(when, unit_ms, &when) ||
         __builtin_add_overflow(when, base_ms, &when))
         return reply_errorf(out, ERR_EXPIRE, name);
@@ -130,12 +131,12 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
 
 static void cmd_expire(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    expire(v, a, out, "expire", 1000, v->now_ms);
+    expire(v, a, out, "expire", 1000, view_ttl_base_ms(v));
 }
 
 static void cmd_pexpire(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    expire(v, a, out, "pexpire", 1, v->now_ms);
+    expire(v, a, out, "pexpire", 1, view_ttl_base_ms(v));
 }
 
 static void cmd_expireat(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -73,7 +73,7 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
     }
     bool seconds = o->given & (SET_EX | SET_EXAT), relative = o->given & (SET_EX | SET_PX);
     if (t <= 0 || (seconds && __builtin_mul_overflow(t, (int64_t)1000, &t)) ||
-        (relative && __builtin_add_overflow(t, v->now_ms, &t))) {
+        (relative && __builtin_add_overflow(t, view_ttl_base_ms(v), &t))) {
         reply_errorf(out, ERR_EXPIRE, command);
         return false;
     }

@@ -14,6 +14,7 @@ struct circumstances {
     uint32_t follow_epoch; /* in follow mode, expired data is hidden but not deleted */
     uint64_t work_max;     /* a command with a cursor ends its page at half of this */
     int64_t wall_ms;
+    bool may_lag;
 };
 
 /* A key as it is stored, even if it has expired. */

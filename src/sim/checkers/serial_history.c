@@ -171,7 +171,8 @@ static struct circumstances circumstances_of(const struct node_evaluation *e)
                                   e->view->cluster_version,
                                   e->view->follow.epoch,
                                   e->view->work_max,
-                                  e->view->wall_ms};
+                                  e->view->wall_ms,
+                                  e->view->may_lag};
 }
 
 static struct proposal proposal_of(const struct node_evaluation *e)
