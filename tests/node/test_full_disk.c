@@ -265,6 +265,28 @@ TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and
     cluster_deinit(&c);
 }
 
+TEST(a_pipelined_transaction_that_adds_data_on_a_full_disk_changes_nothing)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 3);
+        client_check(client_open(&c, 0), "RPUSH src a", ":1\r\n");
+        set_full(&c, 7);
+        for (uint32_t i = 0; i < 6; i++) {
+            struct buf storage = {0};
+            struct client *k = client_open(&c, i / 2);
+            client_sendf(k, "BEGIN\r\nLPOP src\r\n%s\r\nCOMMIT",
+                         i % 2 ? "RPUSH dst a" : "MSET a 1 b 1 c 1");
+            client_expect(k, OK "$1\r\na\r\n");
+            (void)client_reply(k, &storage); /* a write to several groups fails only at COMMIT */
+            assert_true(bytes_starts_with(client_reply(k, &storage), "-"));
+            client_check(k, "LLEN src\r\nDBSIZE", ":1\r\n:1\r\n");
+            buf_deinit(&storage);
+        }
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)
 {
     struct cluster c;
