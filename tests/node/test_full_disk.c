@@ -236,23 +236,31 @@ TEST(an_idle_node_with_a_full_disk_keeps_its_preallocated_space)
     cluster_deinit(&c);
 }
 
-TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and_flushall)
+/* Fills all disks, and deletes long keys until the WAL has no space for that. */
+static void exhaust_deletes(struct cluster *c)
 {
-    struct cluster c;
     struct buf storage = {0};
-    cluster_init(&c, 3, 1, 3);
-    load(&c);
-    struct client *k = client_open(&c, 0);
+    struct client *k = client_open(c, 0);
     for (int i = 0; i < 600; i++) client_sendf(k, "SET %04000d 1", i);
     for (int i = 0; i < 600; i++) client_expect(k, OK);
-    set_full(&c, 7);
+    set_full(c, 7);
     struct bytes reply = BYTES(":1");
     for (int i = 0; i < 600 && bytes_starts_with(reply, ":1"); i++) {
         client_sendf(k, "DEL %04000d", i);
-        for (int waited = 0; !k->got.size && waited < 1200; waited++) cluster_run(&c, 10);
+        for (int waited = 0; !k->got.size && waited < 1200; waited++) cluster_run(c, 10);
         reply = client_reply(k, &storage);
     }
     assert_true(bytes_starts_with(reply, "-OOM"));
+    buf_deinit(&storage);
+    client_close(k);
+}
+
+TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and_flushall)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    load(&c);
+    exhaust_deletes(&c);
 
     uint32_t leader = cluster_leader(&c, 0);
     cluster_kill(&c, leader);
@@ -261,7 +269,6 @@ TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and
     cluster_start(&c, leader);
     cluster_run(&c, 3000);
     check_flush_and_recovery(&c);
-    buf_deinit(&storage);
     cluster_deinit(&c);
 }
 
@@ -285,6 +292,23 @@ TEST(a_pipelined_transaction_that_adds_data_on_a_full_disk_changes_nothing)
         }
         cluster_deinit(&c);
     }
+}
+
+TEST(deletes_that_find_no_space_fail_at_once_and_leave_no_locks)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    load(&c);
+    exhaust_deletes(&c);
+    cluster_run(&c, 2000);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct client *k = client_open(&c, i);
+        expect_within(k, 500, "DEL key1", "-OOM");
+        expect_within(k, 500, "DEL key1 key2 key3 key4", "-OOM");
+        expect_within(k, 500, "EXISTS key1 key2 key3 key4", ":4");
+    }
+    check_flush_and_recovery(&c);
+    cluster_deinit(&c);
 }
 
 TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)

@@ -246,7 +246,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     }
     if (obstacle == OBSTACLE_DISK_FULL) {
         n->stats.refused_full++;
-        reply_error(&out, ERR_DISK_FULL);
+        reply_error(&out, group_disk_full_error(g));
         client_queue_reply(c, BARRIER_NONE, before);
         return;
     }

@@ -92,10 +92,10 @@ static void update_stalls(struct node *n, size_t total)
     if (!failing) f->bytes_before_failure = total;
     bool writes = !failing && must_stall(n, total);
     bool deletes = f->memtables_over_limit && total > f->bytes_before_failure + allowance;
-    bool ended = (f->write_stall && !writes) || (f->delete_stall && !deletes);
+    bool wakes = (f->write_stall && !writes) || f->delete_stall != deletes;
     f->write_stall = writes;
     f->delete_stall = deletes;
-    for (uint32_t i = 0; ended && i < n->group_count; i++) group_mark_active(n->group[i]);
+    for (uint32_t i = 0; wakes && i < n->group_count; i++) group_mark_active(n->group[i]);
 }
 
 /* Returns true if the memtables must be checked in this tick, regardless of CHECK_INTERVAL. Stalled

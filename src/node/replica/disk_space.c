@@ -4,6 +4,8 @@
 #include "node/replica/replica.h"
 
 #define LAG_INTERVAL (1500 * MS) /* longer than the interval between STATE frames */
+/* A flush or a compaction of the WAL ends a passing shortage within this time. */
+#define DELETES_WAIT_MAX (2000 * MS)
 
 /* ---- changes of a node's state ---- */
 
@@ -47,8 +49,16 @@ static enum wal_space_state space_of_node(const struct node *n, uint16_t id)
 void disk_space_tick(struct group *g)
 {
     struct group_progress *p = &g->progress;
-    if (g->node->now - p->sampled_at < LAG_INTERVAL) return;
-    *p = (struct group_progress){p->newer, paxos_chosen(g->px), g->node->now};
+    uint64_t now = g->node->now;
+    if (!group_delays_deletes(g))
+        p->deletes_fail_at = 0;
+    else if (!p->deletes_fail_at)
+        p->deletes_fail_at = now + DELETES_WAIT_MAX;
+    if (p->deletes_fail_at > now) group_schedule_tick(g, p->deletes_fail_at);
+    if (now - p->sampled_at < LAG_INTERVAL) return;
+    p->older = p->newer;
+    p->newer = paxos_chosen(g->px);
+    p->sampled_at = now;
 }
 
 /* Returns true if the member lacks entries that the local replica had LAG_INTERVAL ago. Its free
@@ -123,6 +133,11 @@ enum wal_space_state disk_space_of_members(const struct group *g)
     if (MUTANT(leader_ignores_full_majority) || !majority_space(g, 0, &majority)) return leader;
     if (majority == WAL_SPACE_RESERVE && has_scarce_member(g)) majority = WAL_SPACE_SCARCE;
     return majority > leader ? majority : leader;
+}
+
+const char *group_disk_full_error(const struct group *g)
+{
+    return group_rejects_deletes(g) ? ERR_LOG_FULL : ERR_DISK_FULL;
 }
 
 bool disk_space_favours(const struct node *n, uint16_t peer)

@@ -45,6 +45,14 @@ static inline bool group_delays_deletes(const struct group *g)
     return g->node->storage.flush.delete_stall ||
            (group_disk_space(g) >= WAL_SPACE_SCARCE && !MUTANT(deletes_use_up_wal));
 }
+/* Returns true if the delay has lasted so long that such deletes fail at once with -OOM. */
+static inline bool group_rejects_deletes(const struct group *g)
+{
+    uint64_t at = g->progress.deletes_fail_at;
+    return at && g->node->now >= at && group_delays_deletes(g) && !MUTANT(full_deletes_time_out);
+}
+/* Returns the error for a command that the group rejects because of a full disk. */
+const char *group_disk_full_error(const struct group *g);
 
 /* Returns false if the local replica must ignore a message of node `from` for lack of space. */
 bool group_has_space_for(const struct group *g, const struct paxos_message *m, uint16_t from);

@@ -215,7 +215,8 @@ struct group_load {
  * (disk_space.c). */
 struct group_progress {
     uint64_t older, newer;
-    uint64_t sampled_at; /* the time of `newer` */
+    uint64_t sampled_at;      /* the time of `newer` */
+    uint64_t deletes_fail_at; /* when delayed deletes begin to fail; 0 if none are delayed */
 };
 
 #endif

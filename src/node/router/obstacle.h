@@ -70,10 +70,10 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (q.budgeted && !budget_available(n)) return OBSTACLE_MEMORY;
     if (!group_has_slot(g, q.slot) || (q.slot_hi && !obstacle_range_fits(g, &q)))
         return OBSTACLE_SLOT_MOVED;
-    if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
     if (group_delays_deletes(g) && replica_changes_keys(cmd) && cmd->fanout == CMD_FANOUT_NONE &&
         !txn_is_flush(cmd, q.args))
-        return OBSTACLE_LOG_FULL;
+        return group_rejects_deletes(g) ? OBSTACLE_DISK_FULL : OBSTACLE_LOG_FULL;
+    if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
     if (n->replicas.db_limits.delayed_dbs &&
         n->replicas.db_limits.delayed_dbs & obstacle_growing_dbs(g, &q))
         return OBSTACLE_LOG_FULL;

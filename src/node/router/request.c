@@ -765,7 +765,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
     switch (obstacle) {
     case OBSTACLE_DISK_FULL:
         n->stats.refused_full++;
-        request_error(r, ERR_DISK_FULL);
+        request_error(r, group_disk_full_error(g));
         return ATTEMPT_FINISHED;
     case OBSTACLE_MEMORY:
         n->stats.refused_memory++;

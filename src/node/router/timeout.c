@@ -11,8 +11,7 @@ static const char *const texts[] = {
                      "link to its leader" NOT_EXECUTED,
     [TIMEOUT_STORAGE] = "TRYAGAIN overloaded: this command timed out because the disks of its "
                         "group do not keep up" NOT_EXECUTED,
-    [TIMEOUT_DISK_FULL] = "OOM the disks of this command's group are too full even to log deletes; "
-                          "nothing was changed; add disk space or run FLUSHALL",
+    [TIMEOUT_DISK_FULL] = ERR_LOG_FULL,
     [TIMEOUT_LONG] = "TRYAGAIN this command is long-running and timed out, including its wait "
                      "behind other long commands; nothing was changed, send it again or in parts",
     [TIMEOUT_PIPELINE] = "TRYAGAIN this command timed out behind earlier commands or unread "
