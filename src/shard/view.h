@@ -70,6 +70,7 @@ enum view_refusal {
     VIEW_BLOCKS,
     VIEW_DATA_LIMIT, /* The command may add data to a database that is full (maxmemory). */
     VIEW_DELAYED,    /* The command may add data to one of view.delayed_dbs. Retry later. */
+    VIEW_LOG_FULL,   /* A read has found expired data, and the disks have no space to log that. */
     VIEW_MEMORY,     /* The command needs more working memory than memory_max. */
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
@@ -275,6 +276,7 @@ struct view_lifetime {
     /* The evaluation has found a key or field expired and could not delete it. It is set even if
      * `tracked` is not. */
     bool kept_expired;
+    bool must_keep; /* Expired data may not be deleted now. Set by the runner. */
     /* That data stays expired only if its group's log reaches this time (view_note_kept); or 0. */
     int64_t log_ms;
 };

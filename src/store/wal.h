@@ -134,6 +134,7 @@ enum wal_space_state {
      * can count only on its preallocated files, in which at least one segment was free. */
     WAL_SPACE_RESERVE,
     WAL_SPACE_SCARCE, /* Less than half a segment is left. */
+    WAL_SPACE_LAST,   /* Less than a quarter of a segment is left. */
     WAL_SPACE_NONE,   /* Less than an eighth of a segment is left. */
 };
 enum wal_space_state wal_space_state(const struct wal *l);

@@ -311,6 +311,62 @@ TEST(deletes_that_find_no_space_fail_at_once_and_leave_no_locks)
     cluster_deinit(&c);
 }
 
+/* Sets 600 keys that expire 5 ms apart, and returns at the time of the first expiry. */
+static void exhaust_deletes_before_expiry(struct cluster *c)
+{
+    uint64_t began = world_now(c->w);
+    struct client *k = client_open(c, 0);
+    load(c);
+    for (int i = 0; i < 600; i++) client_sendf(k, "SET ttl%d v PX %d", i, 30000 + 5 * i);
+    for (int i = 0; i < 600; i++) client_expect(k, OK);
+    exhaust_deletes(c);
+    while (world_now(c->w) < began + 30000 * 1000000ull) cluster_run(c, 10);
+}
+
+TEST(reads_of_many_expired_keys_need_one_entry_when_deletes_find_no_space)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    exhaust_deletes_before_expiry(&c);
+    cluster_run(&c, 5000);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 600; i++) {
+        client_sendf(k, "GET ttl%d", i);
+        client_expect(k, "$-1\r\n");
+    }
+    expect_within(k, 1000, "KEYS ttl*", "*0");
+    check_flush_and_recovery(&c);
+    cluster_deinit(&c);
+}
+
+TEST(reads_of_keys_that_keep_expiring_leave_room_for_other_reads_and_flushall)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        struct buf storage = {0};
+        int rejected = 0;
+        cluster_init(&c, 3, groups, 3);
+        exhaust_deletes_before_expiry(&c);
+        struct client *k = client_open(&c, 0);
+        for (int i = 0; i < 600; i++) {
+            struct bytes reply = BYTES("$1");
+            while (bytes_starts_with(reply, "$1")) {
+                client_sendf(k, "GET ttl%d", i);
+                reply = client_reply(k, &storage);
+            }
+            rejected += bytes_starts_with(reply, "-OOM");
+            assert_true(bytes_starts_with(reply, "$-1") || bytes_starts_with(reply, "-OOM"));
+        }
+        assert_in_range(rejected, 1, 599);
+        expect_within(k, 1000, "KEYS ttl*", "-OOM");
+        expect_within(k, 1000, "GET ttl0", "$-1");
+        expect_within(k, 1000, "EXISTS key1 key2 key3 key4", ":4");
+        check_flush_and_recovery(&c);
+        buf_deinit(&storage);
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)
 {
     struct cluster c;

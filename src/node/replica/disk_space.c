@@ -109,7 +109,8 @@ static bool has_scarce_member(const struct group *g)
         const struct paxos_member *m = &g->config.member[i];
         const struct peer *p = node_peer(g->node, m->node);
         if (p && m->role != PAXOS_LEARNER && node_is_reachable(g->node, m->node) &&
-            p->report.wal_space == WAL_SPACE_SCARCE && !p->report.catching_up)
+            p->report.wal_space >= WAL_SPACE_SCARCE && p->report.wal_space != WAL_SPACE_NONE &&
+            !p->report.catching_up)
             return true;
     }
     return false;

@@ -5,7 +5,8 @@
  *
  *   WAL_SPACE_OK                everything
  *   WAL_SPACE_LOW, _RESERVE     no command that adds data; such commands fail with -OOM
- *   WAL_SPACE_SCARCE            no deletes of single keys either; FLUSHALL and FEED DROP still run
+ *   WAL_SPACE_SCARCE            no deletes of single keys either; reads still log the time (G9)
+ *   WAL_SPACE_LAST              only FLUSHALL, FEED DROP and the entries of an election
  *   WAL_SPACE_NONE              only the entries of an election
  *
  * From WAL_SPACE_RESERVE on, a follower has only its preallocated segments. It stores entries in
@@ -50,6 +51,17 @@ static inline bool group_rejects_deletes(const struct group *g)
 {
     uint64_t at = g->progress.deletes_fail_at;
     return at && g->node->now >= at && group_delays_deletes(g) && !MUTANT(full_deletes_time_out);
+}
+/* Returns true if a read may not append to the log, not even the time at which a key has expired.
+ */
+static inline bool group_delays_time(const struct group *g)
+{
+    return group_disk_space(g) >= WAL_SPACE_LAST && !MUTANT(reads_use_up_wal);
+}
+/* Returns true if a read that must append to the log fails at once with -OOM. */
+static inline bool group_rejects_time(const struct group *g)
+{
+    return group_delays_time(g) && group_rejects_deletes(g);
 }
 /* Returns the error for a command that the group rejects because of a full disk. */
 const char *group_disk_full_error(const struct group *g);

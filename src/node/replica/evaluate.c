@@ -139,8 +139,9 @@ static int64_t time_to_log_ms(const struct command *cmd, const struct cmd_args *
     return page ? scatter_page_time_ms(*page) : v->now_ms;
 }
 
-static bool can_log_time(struct group *g, int64_t time_ms)
+static bool can_log_time(struct group *g, const struct command *cmd, int64_t time_ms)
 {
+    if (!(cmd->flags & CMD_WRITE) && group_delays_time(g)) return false;
     return group_can_write(g) && shard_can_mark_time(g->shard, time_ms);
 }
 
@@ -149,18 +150,22 @@ bool replica_log_time(struct group *g, const struct command *cmd, const struct c
 {
     int64_t time_ms = time_to_log_ms(cmd, a, v);
     if (time_ms <= g->shard->entry_ms) return true;
-    if (!can_log_time(g, time_ms)) return MUTANT(search_time_skipped);
+    if (!can_log_time(g, cmd, time_ms)) return MUTANT(search_time_skipped);
+    /* The present time covers all keys that have expired so far, which saves further entries. */
+    if (v->lifetime.must_keep && v->now_ms > time_ms && shard_can_mark_time(g->shard, v->now_ms))
+        time_ms = v->now_ms;
     (void)shard_mark_time(g->shard, time_ms);
     *position = group_barrier(g, g->shard->next, true).position;
     return true;
 }
 
-/* Makes the command wait if replica_log_time would fail after it. */
+/* Makes the command wait or fail if replica_log_time would fail after it. */
 static void check_log_time(const struct evaluation *r, struct view *v)
 {
     int64_t time_ms = time_to_log_ms(r->command, r->args, v);
     if (time_ms <= r->group->shard->entry_ms || v->missed || MUTANT(search_time_skipped)) return;
-    if (!can_log_time(r->group, time_ms)) view_refuse(v, VIEW_RETRY_LATER);
+    if (can_log_time(r->group, r->command, time_ms)) return;
+    view_refuse(v, group_rejects_time(r->group) ? VIEW_LOG_FULL : VIEW_RETRY_LATER);
 }
 
 /* Runs the command, and adds its duration to the requester's computing time. Commands that are
@@ -198,6 +203,9 @@ static void run_command(void *ctx, struct view *v)
             r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
     if (r->o->cheap_only) v->work_max = slice_cheap_ns(r->group->node);
     if (r->at_leader) {
+        v->lifetime.must_keep = group_delays_deletes(r->group) &&
+                                !(r->command->flags & CMD_WRITE) &&
+                                !MUTANT(full_reads_delete_expired);
         v->leader.watch = &r->group->watch;
         v->leader.locks = &r->group->locks;
         v->leader.waits = &r->group->waits;
@@ -245,6 +253,8 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
             v->changes.notes ? ", including change feed events and index rows" : "");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_error(out, ERR_DATA_LIMIT);
+    else if (v->refused == VIEW_LOG_FULL)
+        reply_error(out, ERR_LOG_FULL);
     else if (follow_error(v->refused))
         reply_error(out, follow_error(v->refused));
     else if (v->refused == VIEW_MEMORY)

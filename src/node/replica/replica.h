@@ -304,7 +304,7 @@ void rebuild_tick(struct group *g);
     "OOM the disk of the group's leader, or of a majority of its replicas, is nearly full: "       \
     "writes are rejected, reads and deletes still work; delete data or add disk space"
 #define ERR_LOG_FULL                                                                               \
-    "OOM the disks of this command's group are too full even to log deletes; "                     \
+    "OOM the disks of this command's group are too full to log deletes or expired keys; "          \
     "nothing was changed; add disk space or run FLUSHALL"
 /* The outcome of trying to execute a command at the group's leader (replica_evaluate). With any
  * result except EVAL_DONE, the command had no effect and produced no reply. */

@@ -21,6 +21,7 @@
  * its keys, in the same loop iteration in which its WATCH keys were checked; other clients can
  * still read them. If it still holds the locks afterwards, an ordinary evaluation applies its
  * effects. Otherwise it restarts and keeps its age. */
+#include "node/replica/disk_space.h"
 #include "node/router/request.h"
 #include "node/replica/background.h"
 #include "redis/encoding/change.h"
@@ -287,7 +288,7 @@ static bool delete_expired(struct offload *a)
     if (!view_wrote(&a->view)) return true;
     a->view.counts.expired =
         0; /* the sweep or another command may have deleted the keys meanwhile */
-    if (a->term != g->term || !group_accepts_commands(g)) return false;
+    if (a->term != g->term || !group_accepts_commands(g) || group_delays_time(g)) return false;
     if (replica_write(g, &w, &a->barrier) != SHARD_DONE) return false;
     if (!view_wrote(&n->view)) return true;
     a->view.counts.expired = n->view.counts.expired;
@@ -352,15 +353,18 @@ static void finish(struct offload *a, struct group *g)
     buf_clear(&r->reply);
     if (a->job.over_budget || a->failed || a->view.refused) {
         reply_failure(a);
-    } else if (!delete_expired(a) || !log_time(a)) {
-        offload_free(r);
-        group_signal(g, WAIT_ANY_REASON); /* retry */
-        return;
-    } else {
+    } else if (delete_expired(a) && log_time(a)) {
         buf_deinit(&r->reply);
         r->reply = a->reply;
         a->reply = (struct buf){0};
         keep_search_pin(a, g);
+    } else if (a->term == g->term && group_rejects_time(g)) {
+        a->view.refused = VIEW_LOG_FULL;
+        reply_failure(a);
+    } else {
+        offload_free(r);
+        group_signal(g, WAIT_ANY_REASON); /* retry */
+        return;
     }
     r->barrier = a->barrier;
     replica_count_command(n, r->command, &a->view);

@@ -197,8 +197,9 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
     bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, key, ms);
     assert_resume(scope);
     if (read_while_live && !MUTANT(expired_locked)) view_refuse_locked(v, key, true);
-    if (locked) view_note_kept(v, ms < v->now_ms ? ms : v->now_ms - 1);
-    return !locked && (!view_is_following(v) || MUTANT(follow_read_expires));
+    bool kept = locked || v->lifetime.must_keep;
+    if (kept) view_note_kept(v, ms < v->now_ms ? ms : v->now_ms - 1);
+    return !kept && (!view_is_following(v) || MUTANT(follow_read_expires));
 }
 
 void object_note_lifetime(struct view *v, const struct object *o)
