@@ -367,6 +367,20 @@ TEST(reads_of_keys_that_keep_expiring_leave_room_for_other_reads_and_flushall)
     }
 }
 
+TEST(an_idle_feed_leaves_room_for_flushall)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    load(&c);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "FEED CREATE f MATCH other", OK);
+    exhaust_deletes(&c);
+    cluster_run(&c, 200000);
+    expect_within(k, 1000, "FEED DROP f", OK);
+    check_flush_and_recovery(&c);
+    cluster_deinit(&c);
+}
+
 TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)
 {
     struct cluster c;
