@@ -381,6 +381,22 @@ TEST(an_idle_feed_leaves_room_for_flushall)
     cluster_deinit(&c);
 }
 
+TEST(multi_with_only_reads_or_deletes_works_through_every_node_on_full_disks)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    load(&c);
+    set_full(&c, 7);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct client *k = client_open(&c, i);
+        client_sendf(k, "MULTI\r\nGET key%u\r\nEXEC\r\nMULTI\r\nDEL key%u\r\nEXEC", i, i);
+        client_expect(k, OK "+QUEUED\r\n*1\r\n$1\r\nv\r\n" OK "+QUEUED\r\n*1\r\n:1\r\n");
+        client_check(k, "MULTI\r\nSET a 1", OK "+QUEUED\r\n");
+        expect_within(k, 1000, "EXEC", "-OOM");
+    }
+    cluster_deinit(&c);
+}
+
 TEST(a_transaction_through_a_full_node_commits_if_its_group_has_space)
 {
     struct cluster c;

@@ -296,8 +296,8 @@ static bool is_all_local(const struct cmd_args *a)
     return a->v[2].size == 0;
 }
 
-/* A transaction that publishes counts as a write, because a leader sends the messages of every
- * forwarded EXEC itself. The client's node must expect that sender, and must not resend it. */
+/* A transaction that publishes counts as a write, because the leader then sends its messages
+ * itself. The client's node must expect that sender, and must not resend the transaction. */
 static const struct command *exec_named(uint32_t flags)
 {
     if (!(flags & (CMD_WRITE | CMD_PUBLISH))) return command_named("synod|exec-read");
@@ -451,12 +451,15 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     /* Only the leader can check watched keys. The write flag keeps a READONLY client's transaction
      * away from followers. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
+    const struct command *exec = head ? command_named("synod|once") : exec_named(flags);
+    /* The leader of a forwarded transaction finds the variant by this name. */
+    if (!head && !MUTANT(forwarded_exec_needs_space))
+        a.v[1] = bytes_of(exec->name, strlen(exec->name));
     if (fits && c->tracker) multi_commands(&a, track_item, c);
     if (fits && is_all_local(&a))
         reply_local_exec(c->exec_tail, &a, traced, out);
     else if (fits)
-        exec_send(c, head ? command_named("synod|once") : exec_named(flags), &all, dbs, traced,
-                  out);
+        exec_send(c, exec, &all, dbs, traced, out);
     for (uint32_t i = 0; i < whole.count; i++) buf_deinit(&own[i]);
     mem_free(own);
     mem_free(all.v);
