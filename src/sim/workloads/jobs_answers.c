@@ -1,5 +1,6 @@
 /* Checks the replies that a job client receives and chooses its next request. */
 #include "sim/workloads/jobs_internal.h"
+#include "job/records.h"
 #include "sim/workloads/general.h"
 
 static bool text_is(struct bytes t, const char *word)
@@ -75,8 +76,10 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
     if (!reply_is_text(cursor) || many.type != REPLY_TYPE_ARRAY || many.number % 3) return false;
     struct bytes *item = mem_alloc((size_t)(many.number + 1) * sizeof *item);
     (void)reply_items(part[1], item, (uint32_t)many.number);
+    bool has_parts = false;
     for (int64_t i = 0; i < many.number; i += 3) {
         struct parsed_reply value = reply_parse(item[i + 2]);
+        has_parts |= !reply_is_text(value) && item[i + 2].size > RECORD_PART_BYTES / 2;
         struct bytes text = reply_is_text(value) ? value.bytes : (struct bytes){0};
         if (!jobs_records_add(&w->records, reply_parse(item[i]).bytes,
                               reply_parse(item[i + 1]).bytes, text))
@@ -85,7 +88,8 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
     mem_free(item);
     text_take(w->cursor, sizeof w->cursor, cursor.bytes);
     if (text_is(cursor.bytes, "0")) w->split_at++, w->tries = 0;
-    if (w->split_at == w->splits) job_client_scan_ended(w, true);
+    /* The model cannot predict how many map calls a large collection gets (job/lua_task.h). */
+    if (has_parts || w->split_at == w->splits) job_client_scan_ended(w, !has_parts);
     return true;
 }
 
