@@ -211,7 +211,8 @@ static bool is_lock_blocked(struct offload *a)
     const struct request *r = a->r;
     struct lock_table prepared = {0};
     struct buf lo = {0}, hi = {0};
-    bool searches = r->command->fanout == CMD_FANOUT_SCATTER && !MUTANT(search_ignores_prepared);
+    bool searches =
+        r->command->fanout == CMD_FANOUT_SCATTER && !MUTANT(local_search_ignores_prepared);
     if (a->id.seq || (r->command->flags & (CMD_SCANS_KEYSPACE | CMD_GROUP) && !searches) ||
         MUTANT(offload_ignores_prepared))
         return false;

@@ -123,7 +123,7 @@ static bool can_answer_here(const struct view *v)
 {
     if (v->at_coordinator || v->slot_lo != 0 || v->slot_hi != SLOT_COUNT) return false;
     return !v->leader.locks || !locks_any_committing_by(v->leader.locks, UINT64_MAX) ||
-           MUTANT(search_ignores_prepared);
+           MUTANT(local_search_ignores_prepared);
 }
 
 static bool answer_here(struct view *v, const struct scatter *s, struct scatter_parts *out)
