@@ -448,7 +448,7 @@ static uint64_t served_after(struct rig *r, const char *meanwhile, const char *c
     cluster_run(&r->c, 50);
     client_pause_reads(r->reader, true);
     send_repeated(r->reader, "GET big", BIG_READS, commands);
-    cluster_run(&r->c, 50);
+    cluster_run(&r->c, 100); /* the round that reports the reads also renews the index */
     assert_in_range(served(r), 1, BIG_READS - 1);
     client_sendf(r->writer, "%s", meanwhile);
     assert_int_not_equal(client_reply(r->writer, &r->reply).data[0], '-');

@@ -37,16 +37,22 @@ static bool replies(struct site *s, const char *line, const char *text)
     return found;
 }
 
-static bool count_index_row(void *count, struct bytes key, struct bytes value)
+/* Every split writes a few rows of state, even on a standby (redis/search/rows.h). */
+struct row_counts {
+    size_t of_documents, of_state;
+};
+
+static bool count_index_row(void *ctx, struct bytes key, struct bytes value)
 {
+    struct row_counts *count = ctx;
     (void)value;
-    *(size_t *)count += key.data[2] == KEYS_INDEX;
+    if (key.data[2] == KEYS_INDEX) ++*(key.data[7] ? &count->of_documents : &count->of_state);
     return true;
 }
 
-static size_t index_rows(struct site *s)
+static struct row_counts index_rows(struct site *s)
 {
-    size_t count = 0;
+    struct row_counts count = {0};
     struct node *n = site_node(s);
     struct buf lo = {0}, hi = {0};
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -69,7 +75,7 @@ static void expect_tags(struct site *s, const char *present, const char *absent)
     assert_true(replies(s, line, "*1\r\n:12\r\n"));
     snprintf(line, sizeof line, "FT.SEARCH i @t:{%s} LIMIT 0 0", absent);
     assert_true(replies(s, line, "*1\r\n:0\r\n"));
-    AWAIT(s, index_rows(s) >= 2 * DOCUMENTS);
+    AWAIT(s, index_rows(s).of_documents >= 2 * DOCUMENTS);
 }
 
 static void start_primary(struct pair *t)
@@ -232,7 +238,7 @@ TEST(a_standby_follows_the_definitions_and_searches_only_after_its_promotion)
     assert_true(replies(&t.b, "FT._LIST", "*1\r\n$1\r\ni\r\n"));
     assert_true(replies(&t.b, "FT.SEARCH i *", "standby"));
     assert_true(replies(&t.b, "EVAL \"return redis.pcall('FT.SEARCH','i','*')\" 0", "standby"));
-    assert_true(index_rows(&t.b) < DOCUMENTS); /* a split writes a few rows of state */
+    assert_int_equal(index_rows(&t.b).of_documents, 0);
     change_role(&t.b, "END", 0, 0, STANDBY_NONE);
     expect_tags(&t.b, "new", "old");
     stop(&t);
@@ -284,7 +290,7 @@ TEST(a_former_primary_builds_its_indexes_again_but_a_paused_one_keeps_them)
     write_documents(&t.b, "new");
     catch_up(&t.a, &t.b);
     assert_true(replies(&t.a, "FT.SEARCH i *", "standby"));
-    assert_int_equal(index_rows(&t.a), 0);
+    assert_int_equal(index_rows(&t.a).of_documents + index_rows(&t.a).of_state, 0);
     switch_over(&t.a, &t.b);
     expect_tags(&t.a, "new", "old");
     stop(&t);
