@@ -158,7 +158,7 @@ int job_run_watch(struct retry_client *client, struct job_watch *w)
 
 /* ---- the result ---- */
 
-/* Requests the page at `cursor`. Retries on JOBRUNS, because
+/* Requests the page at `cursor`, or the whole result if that is empty. Retries on JOBRUNS, because
  * the connected node may lag behind the node that reported the job as done. */
 static const struct client_reply *request_result(struct retry_client *client, const char *name,
                                                  struct bytes cursor)
@@ -166,7 +166,8 @@ static const struct client_reply *request_result(struct retry_client *client, co
     const struct bytes arg[] = {BYTES("JOB"), BYTES("RESULT"), bytes_str(name), BYTES("CURSOR"),
                                 cursor,       BYTES("COUNT"),  BYTES("10000")};
     for (uint64_t until = clock_ms() + RESULT_RETRY_MS;; sleep_ms(POLL_INTERVAL_MS)) {
-        const struct client_reply *r = retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, 7, arg);
+        const struct client_reply *r =
+            retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, cursor.size ? 7 : 3, arg);
         if (!client_reply_failed(r, "JOBRUNS") || clock_ms() >= until) return r;
     }
 }
