@@ -1121,6 +1121,9 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
     r->reserve_bytes = options->small_reserve ? RESERVE_SMALL_BYTES : RESERVE_BYTES;
     rocks_options(r, options->cache_bytes);
+    /* The default is 4 MiB. The manifest can also grow into the reserve. */
+    if (options->small_reserve)
+        rocksdb_options_set_manifest_preallocation_size(r->options, 256u << 10);
     if (options->reclaim_pause_ms)
         rocksdb_options_set_level0_file_num_compaction_trigger(r->options, LEVEL0_FILES_MAX);
     r->env_options = rocksdb_envoptions_create();
