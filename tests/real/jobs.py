@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from fractions import Fraction
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, expect, main, scenario
+from harness import Err, expect, main, scenario, until
 from jobkit import (Jobs, as_commands, as_rows, concurrently, documents, example, forget_all, load, expect_nothing_left, packages, pairs, read_prefix, word_counts)
 
 
@@ -328,7 +328,8 @@ def a_job_reads_a_consistent_snapshot_and_does_not_drop_a_given_one(env):
     for n in c.nodes:
         expect(jobs.run("SUM", "MATCH", "k:*", "SNAPSHOT", snapshot, node=n).rows == [(b"sum", b"%d" % sum(range(2000)))], "wrong sum in the given snapshot")
         expect(jobs.run("SUM", "MATCH", "k:*", node=n).rows == [(b"sum", b"2500000000")], "wrong sum of the current data")
-    expect(len(c.nodes[1].do("SNAPSHOT", "LIST")) == 1, "the job dropped the given snapshot:", c.nodes[1].do("SNAPSHOT", "LIST"))
+    # A job drops its own snapshot shortly after its reply.
+    until(20, "only the given snapshot is left", lambda: [s[1] for s in c.nodes[1].do("SNAPSHOT", "LIST")] == [snapshot])
     expect(c.nodes[2].do("SNAPSHOT", "DROP", snapshot) == 1)
     stop = threading.Event()
 
