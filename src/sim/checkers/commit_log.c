@@ -92,6 +92,9 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     l->clock_seen[host] = n->commit_clock.latest;
     int64_t skipped_ms = sim_may_be_standby(s); /* a change of the role begins a new millisecond */
     if (ahead_ms + skipped_ms > l->ahead_ms) l->ahead_ms = ahead_ms + skipped_ms;
+    /* A node that doubts its clock takes its timestamps from the time in its logs. */
+    if (node_doubts_clock(n))
+        ahead_ms = commit_ts_ms(n->commit_clock.latest) - commit_log_true_ms(s);
     if (-ahead_ms > l->behind_ms) l->behind_ms = -ahead_ms;
 }
 
