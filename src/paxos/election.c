@@ -439,6 +439,18 @@ void election_reject(struct step_ctx *t, const struct paxos_message *m, uint8_t 
                                       .released = released_ballot(px)});
 }
 
+/* A former leader lets others campaign first. A candidate that is behind may need a snapshot,
+ * however, which only a leader sends. It gets a short time to catch up. */
+static void reject_as_behind(struct step_ctx *t, const struct paxos_message *m)
+{
+    struct paxos *px = t->px;
+    uint64_t at = t->now + px->opt.election_timeout_ns / 2 + 4 * distance_rtt(px, m->from);
+    bool was_last = px->role == PAXOS_FOLLOWER && !px->leader && px->promised == px->ballot;
+    if (was_last && at < px->campaign_at && !MUTANT(former_leader_awaits_laggard))
+        px->campaign_at = at;
+    election_reject(t, m, PAXOS_F_BEHIND);
+}
+
 void election_on_prevote(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -450,7 +462,7 @@ void election_on_prevote(struct step_ctx *t, const struct paxos_message *m)
     else if (px->role == PAXOS_LEADER)
         election_reject(t, m, PAXOS_F_LEASE);
     else if (m->position < px->chosen)
-        election_reject(t, m, PAXOS_F_BEHIND);
+        reject_as_behind(t, m);
     else if (leader_alive(px, t->now) || !election_permits(px, m->from, 0, t->now))
         election_reject(t, m, PAXOS_F_LEASE);
     else if (m->ballot <= px->promised)

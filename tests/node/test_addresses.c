@@ -2,6 +2,8 @@
  * its peers. */
 #include "cluster.h"
 
+#include "node/core/core.h"
+
 static void change_address(struct cluster *c, uint32_t node, uint32_t port,
                            const char *initial_cluster)
 {
@@ -87,6 +89,54 @@ TEST(a_frozen_node_does_not_keep_the_other_two_apart)
         assert_in_range((world_now(c.w) - since) / 1000000, 0, 1500);
         client_close(k);
     }
+    cluster_deinit(&c);
+}
+
+/* The node is paused at each step of its start, and then reads only what its sockets hold. */
+TEST(a_node_that_receives_nothing_after_a_slow_handshake_becomes_unreachable)
+{
+    for (uint64_t start_us = 0; start_us < 40000; start_us += 500) {
+        struct cluster c;
+        cluster_init(&c, 3, 1, 3);
+        cluster_kill(&c, 2);
+        cluster_start(&c, 2);
+        world_run(c.w, world_now(c.w) + start_us * 1000, NULL);
+        world_pause(c.w, 2, 3000 * MILLISECOND);
+        world_run(c.w, world_now(c.w) + 2999 * MILLISECOND, NULL);
+        for (uint32_t i = 0; i < 2; i++) world_block(c.w, i, 2, true);
+        cluster_run(&c, 3000);
+        for (uint32_t i = 0; i < 2; i++) assert_false(node_is_reachable(c.member[i].node, 3));
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_former_leader_does_not_wait_for_a_replica_that_needs_a_snapshot)
+{
+    enum { ELECTION_MS = 3000 };
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init_small(&c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        cluster_kill(&c, i);
+        c.member[i].config.timing.election_ms = ELECTION_MS;
+        cluster_start(&c, i);
+    }
+    cluster_settle(&c);
+    uint32_t leader = cluster_leader(&c, 0), behind = (leader + 1) % 3;
+    struct client *k = client_open(&c, leader);
+    cluster_isolate(&c, behind, true);
+    for (int i = 0; i < 1500; i++) {
+        client_sendf(k, "SET k%d %02000d", i % 50, i);
+        (void)client_reply(k, &reply);
+    }
+    cluster_kill(&c, (leader + 2) % 3);
+    for (int i = 0; i < 2000 && cluster_leader(&c, 0) == leader; i++) cluster_run(&c, 10);
+    assert_int_not_equal(cluster_leader(&c, 0), leader);
+    uint64_t since = world_now(c.w);
+    cluster_isolate(&c, behind, false);
+    for (int i = 0; i < 2000 && cluster_leader(&c, 0) != leader; i++) cluster_run(&c, 10);
+    assert_in_range((world_now(c.w) - since) / MILLISECOND, 0, 2 * ELECTION_MS - 1000);
+    buf_deinit(&reply);
     cluster_deinit(&c);
 }
 

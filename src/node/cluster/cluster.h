@@ -262,6 +262,8 @@ bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wir
 #define STATE_INTERVAL (500 * MS) /* between periodic STATE frames */
 /* Sends the heartbeats that are due. `with_state` is true if STATE frames follow at once. */
 void heartbeats_tick(struct node *n, bool with_state);
+/* A node whose WAL is stuck sends none, so that its leases expire and other nodes take over. */
+bool heartbeats_may_send(const struct node *n);
 void heartbeat_on_frame(struct peer *p, struct bytes payload);
 
 /* ---- the peers' clocks (clock_sync.c) ---- */

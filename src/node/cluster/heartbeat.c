@@ -111,8 +111,7 @@ static void update_allowance(struct node *n)
     n->transport.allowance_max = most;
 }
 
-/* A node whose WAL is stuck sends none, so that its leases expire and other nodes take over. */
-static bool may_send(const struct node *n)
+bool heartbeats_may_send(const struct node *n)
 {
     return n->lifecycle.active && wal_write_age(n->wal, n->now) < n->config.timing.lease_ms * MS;
 }
@@ -135,7 +134,7 @@ void heartbeats_tick(struct node *n, bool with_state)
         struct peer_heartbeats *h = &p->heartbeats;
         h->due |= with_state && h->relaxed;
         if (!h->due) continue;
-        struct buf *out = may_send(n) ? peer_out(n, p->id) : NULL;
+        struct buf *out = heartbeats_may_send(n) ? peer_out(n, p->id) : NULL;
         h->due = !out && h->relaxed; /* a slow heartbeat must not be skipped */
         if (!out) continue;
         struct wire_heartbeat hb = {.lease = lease_send(&n->leases, p->id, io_now(n->io)),

@@ -888,6 +888,15 @@ static uint64_t silence_deadline(const struct peer *p)
     return p->last_received_at == p->up_since ? at + 2 * handshake_ns : at;
 }
 
+/* Returns true if the peer sends reports but has received nothing since the handshake. It would
+ * disconnect too, but after a slow handshake only much later, and replies wait for it meanwhile. */
+static bool is_deaf(const struct peer *p)
+{
+    return p->state_valid_at < p->up_since &&
+           p->report_at > p->up_since + PEER_TIMEOUT + node_allowance(p->node, p->id) &&
+           heartbeats_may_send(p->node) && !MUTANT(deaf_peer_stays_reachable);
+}
+
 /* Returns true if forwarded commands wait for a silent node whose group has a new leader. The loss
  * of a region closes no connection, and its clients would wait much longer than the failover. */
 static bool is_replaced_leader(const struct peer *p)
@@ -931,7 +940,8 @@ void peers_tick(struct node *n)
         close_if_overdue(p);
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
-        if (p->out_ready && (outdated || n->now > silence_deadline(p) || is_replaced_leader(p)))
+        if (p->out_ready &&
+            (outdated || n->now > silence_deadline(p) || is_deaf(p) || is_replaced_leader(p)))
             peer_disconnect(p);
         if (may_dial(p) && p->address[0] && !is_address_reused(n, p)) dial(p, address_to_dial(p));
     }
