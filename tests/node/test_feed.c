@@ -441,20 +441,6 @@ TEST(flushall_on_a_full_disk_keeps_the_feed)
     tear_down(&f);
 }
 
-/* The full disk keeps the event in the outbox. */
-TEST(a_split_waits_for_the_delivery_of_a_flush)
-{
-    struct fixture f;
-    set_up_full_disk(&f);
-    run(&f, "FLUSHALL;SYNOD GROUP SPLIT 3");
-    cluster_run(&f.c, 3000);
-    assert_int_equal(f.c.member[0].node->group[3]->shard->slot_hi, SLOT_COUNT);
-    set_disk_full(&f, false);
-    expect_events(&f, "", FLUSHED("flushall"));
-    assert_true(f.c.member[0].node->group[3]->shard->slot_hi < SLOT_COUNT);
-    tear_down(&f);
-}
-
 TEST(deletes_that_cannot_be_flushed_leave_room_for_feed_drop_and_flushall)
 {
     struct fixture f = {0};
@@ -486,6 +472,29 @@ static void set_up_apart(struct fixture *f, const char *create)
     assert_int_not_equal(writer, cluster_leader(&f->c, group_of_key(f, 0, "__feed__:f")->id));
     f->k = client_open(&f->c, writer);
     run(f, create);
+}
+
+/* The full disk of the stream's node keeps the event in the outbox. The group that splits is on the
+ * other node, because a full disk would delay the split too. */
+TEST(a_split_waits_for_the_delivery_of_a_flush)
+{
+    struct fixture f;
+    char commands[80];
+    set_up_apart(&f, "FEED CREATE f MATCH *");
+    uint32_t full = cluster_leader(&f.c, group_of_key(&f, 0, "__feed__:f")->id);
+    uint32_t id = group_of_key(&f, 0, "{a}")->id;
+    const struct shard *shard = f.c.member[1 - full].node->group[id]->shard;
+    uint16_t slot_hi = shard->slot_hi;
+    world_disk(f.c.w, full)->taken += (uint64_t)io_disk_free_bytes(world_io(f.c.w, full)) - 4096;
+    cluster_run(&f.c, 3000);
+    snprintf(commands, sizeof commands, "FLUSHALL;SYNOD GROUP SPLIT %u", id);
+    run(&f, commands);
+    cluster_run(&f.c, 3000);
+    assert_int_equal(shard->slot_hi, slot_hi);
+    world_disk(f.c.w, full)->taken = 0;
+    cluster_run(&f.c, 10000);
+    assert_true(shard->slot_hi < slot_hi);
+    tear_down(&f);
 }
 
 TEST(events_wait_in_the_outbox_while_the_stream_is_unreachable)
