@@ -21,8 +21,8 @@
     "local r = {} for _, db in ipairs(ARGV) do redis.call('select', db) for _, k in ipairs(KEYS) " \
     "do r[#r + 1] = table.concat(redis.call('lrange', k, 0, -1)) end end return r"
 
-/* What the reply to one command of a pipeline means. The values below ROLE_IGNORED are indexes of
- * the attempt's appends. */
+/* A role tells the client how to read the reply to one command of its pipeline. The values below
+ * ROLE_IGNORED are indexes of the attempt's appends. */
 enum role {
     ROLE_IGNORED = BEGIN_APPENDS_MAX,
     ROLE_REQUIRED, /* an error is a rejection by the server */
