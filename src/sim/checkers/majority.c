@@ -1,5 +1,6 @@
 #include "sim/checkers/majority.h"
 
+#include "node/groups/groups.h"
 #include "ring/ring.h"
 #include "sim/regions.h"
 
@@ -86,6 +87,13 @@ bool majority_holds_group(struct sim *s, uint32_t hosts, uint32_t group)
     return usable > voters / 2;
 }
 
+bool majority_lacks_any_group(struct sim *s, uint32_t hosts)
+{
+    for (uint32_t g = 0; g < s->groups; g++)
+        if (members_newest_config(s, g, NULL) && !majority_holds_group(s, hosts, g)) return true;
+    return false;
+}
+
 /* A leader that is slow but reachable keeps its role, and its group is then as slow as it is. */
 static bool has_degraded_leader(struct sim *s, uint32_t hosts, uint32_t group)
 {
@@ -140,4 +148,15 @@ bool majority_must_serve(struct sim *s, uint32_t hosts, uint32_t host, uint16_t 
         return !needs_map || group_must_serve(s, hosts, sim_group_find(s, 0));
     }
     return false;
+}
+
+bool majority_awaits_flush(struct sim *s, uint32_t hosts, uint16_t slot)
+{
+    bool prepared = false;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        const struct node *n = s->member[i].node;
+        if (hosts >> i & 1 && node_is_active(n))
+            prepared |= locks_prepared_owner(&group_at_slot(n, slot)->locks, BYTES("")) != NULL;
+    }
+    return prepared && majority_lacks_any_group(s, hosts);
 }

@@ -2,7 +2,6 @@
 
 #include "node/core/rtt.h"
 #include "node/frontend/frontend.h"
-#include "node/groups/groups.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
 #include "sim/checkers/promptness.h"
@@ -59,28 +58,20 @@ static uint16_t probe_slot(const struct probe *probe, int key)
     return slot_of(bytes_str(probe->tag[key]));
 }
 
-static bool any_group_is_lost(struct sim *s, uint32_t hosts)
+/* Returns the probe's majority, and each other node that is connected to it. */
+static uint32_t reachable_hosts(struct sim *s, const struct probe *probe)
 {
     uint32_t reachable = 0;
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (majority_is_connected(s, hosts | 1u << i)) reachable |= 1u << i;
-    for (uint32_t g = 0; g < s->groups; g++)
-        if (members_newest_config(s, g, NULL) && !majority_holds_group(s, reachable, g))
-            return true;
-    return false;
+        if (majority_is_connected(s, probe->hosts | 1u << i)) reachable |= 1u << i;
+    return reachable;
 }
 
-/* G4: a flush, or a standby's step, has all keys while another of its groups lacks a majority. */
 static bool flush_is_in_doubt(struct sim *s, const struct probe *probe)
 {
-    for (uint32_t i = 0; i < s->nodes; i++) {
-        const struct node *n = s->member[i].node;
-        if (!(probe->hosts >> i & 1) || !node_is_active(n)) continue;
-        for (int k = 0; k < 2; k++)
-            if (locks_prepared_owner(&group_at_slot(n, probe_slot(probe, k))->locks, BYTES("")))
-                return any_group_is_lost(s, probe->hosts);
-    }
-    return false;
+    uint32_t hosts = reachable_hosts(s, probe);
+    return majority_awaits_flush(s, hosts, probe_slot(probe, 0)) ||
+           majority_awaits_flush(s, hosts, probe_slot(probe, 1));
 }
 
 static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum probe_kind kind)
@@ -227,7 +218,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     if (p->faultless_at < probe->began_at) SIM_COUNT(s, progress_during_faults);
     if (fault_ns > progress_bound_ns(s)) {
         SIM_COUNT(s, progress_through_outage);
-        if (any_group_is_lost(s, probe->hosts)) SIM_COUNT(s, progress_beside_lost_group);
+        if (majority_lacks_any_group(s, reachable_hosts(s, probe)))
+            SIM_COUNT(s, progress_beside_lost_group);
     }
     probe_end(p, probe);
 }
