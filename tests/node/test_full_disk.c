@@ -236,22 +236,28 @@ TEST(an_idle_node_with_a_full_disk_keeps_its_preallocated_space)
     cluster_deinit(&c);
 }
 
-/* Fills all disks, and deletes long keys until the WAL has no space for that. */
-static void exhaust_deletes(struct cluster *c)
+/* Deletes the long keys from number `first` on, until the WAL has no space for that. */
+static void delete_until_rejected(struct client *k, int first)
 {
     struct buf storage = {0};
-    struct client *k = client_open(c, 0);
-    for (int i = 0; i < 600; i++) client_sendf(k, "SET %04000d 1", i);
-    for (int i = 0; i < 600; i++) client_expect(k, OK);
-    set_full(c, 7);
     struct bytes reply = BYTES(":1");
-    for (int i = 0; i < 600 && bytes_starts_with(reply, ":1"); i++) {
+    for (int i = first; i < 600 && bytes_starts_with(reply, ":1"); i++) {
         client_sendf(k, "DEL %04000d", i);
-        for (int waited = 0; !k->got.size && waited < 1200; waited++) cluster_run(c, 10);
+        for (int waited = 0; !k->got.size && waited < 1200; waited++) cluster_run(k->cluster, 10);
         reply = client_reply(k, &storage);
     }
     assert_true(bytes_starts_with(reply, "-OOM"));
     buf_deinit(&storage);
+}
+
+/* Fills all disks, and uses up the WAL's space for deletes. */
+static void exhaust_deletes(struct cluster *c)
+{
+    struct client *k = client_open(c, 0);
+    for (int i = 0; i < 600; i++) client_sendf(k, "SET %04000d 1", i);
+    for (int i = 0; i < 600; i++) client_expect(k, OK);
+    set_full(c, 7);
+    delete_until_rejected(k, 0);
     client_close(k);
 }
 
@@ -269,6 +275,40 @@ TEST(deletes_that_find_no_space_fail_with_oom_and_leave_room_for_an_election_and
     cluster_start(&c, leader);
     cluster_run(&c, 3000);
     check_flush_and_recovery(&c);
+    cluster_deinit(&c);
+}
+
+TEST(deletes_stop_before_they_leave_behind_the_member_with_the_least_space)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    load(&c);
+    uint32_t leader = cluster_leader(&c, 0), small = (leader + 1) % 3, third = (leader + 2) % 3;
+    struct client *k = client_open(&c, leader);
+    for (int i = 0; i < 600; i++) client_sendf(k, "SET %04000d 1", i);
+    for (int i = 0; i < 600; i++) client_expect(k, OK);
+
+    /* Only the node `small` uses its preallocated space for these deletes. */
+    cluster_kill(&c, third);
+    set_full(&c, 1u << small);
+    int deleted = 0;
+    while (deleted < 65) {
+        client_sendf(k, "DEL %04000d", deleted++);
+        client_expect(k, ":1\r\n");
+    }
+    cluster_start(&c, third);
+    cluster_run(&c, 3000);
+    set_full(&c, 7);
+    delete_until_rejected(k, deleted);
+    struct node_group_view least, ahead;
+    assert_true(node_group(c.member[small].node, 0, &least) &&
+                node_group(c.member[leader].node, 0, &ahead));
+    assert_int_equal(least.applied, ahead.applied);
+
+    cluster_kill(&c, leader);
+    cluster_run(&c, 3000);
+    expect_within(client_open(&c, third), 1000, "GET key0", "$1\r\nv");
+    expect_within(client_open(&c, third), 1000, "FLUSHALL", OK);
     cluster_deinit(&c);
 }
 
