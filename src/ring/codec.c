@@ -100,9 +100,6 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->next_node);
     buf_varint(out, s->dead_node_timeout_ms);
     buf_varint(out, s->moves_max);
-    buf_varint(out, s->split_keys);
-    buf_varint(out, s->split_ops);
-    buf_varint(out, s->merge_keys);
     if (!s->cluster_version) return;
     buf_u8(out, s->cluster_version);
     bool has_zones = s->zones.survive_zone || s->zones.leaders[0][0];
@@ -209,9 +206,6 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     s->next_node = (uint16_t)reader_bounded(r, NODE_ID_MAX + 1);
     s->dead_node_timeout_ms = (uint32_t)reader_bounded(r, UINT32_MAX);
     s->moves_max = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
-    s->split_keys = reader_varint(r);
-    s->split_ops = reader_varint(r);
-    s->merge_keys = reader_varint(r);
     if (!reader_remaining(r)) return;
     s->cluster_version = reader_u8(r);
     r->bad |= !s->cluster_version;

@@ -168,8 +168,7 @@ static bool load_calls_for_split(const struct decider *d, uint16_t position)
 static bool commands_call_for_merge(const struct decider *d)
 {
     const struct ring_settings *s = d->in->settings;
-    return d->groups > 1 && d->expected <= s->replicas && d->spread_percent > MERGE_SPREAD_MIN &&
-           !s->split_keys && !s->split_ops;
+    return d->groups > 1 && d->expected <= s->replicas && d->spread_percent > MERGE_SPREAD_MIN;
 }
 
 /* Only multi-slot commands reduce a cluster to one group, because its load may need more. */
@@ -180,9 +179,8 @@ static uint32_t groups_after_shrinking(const struct decider *d)
 
 static bool nodes_call_for_merge(const struct decider *d)
 {
-    const struct ring_settings *s = d->in->settings;
     return (d->groups > GROUPS_PER_NODE * d->expected || MUTANT(layout_merges_load_splits)) &&
-           d->groups >= 2 * groups_after_shrinking(d) && !s->split_keys && !s->split_ops;
+           d->groups >= 2 * groups_after_shrinking(d);
 }
 
 static void track(uint64_t *since, bool holds, uint64_t now_ms)
@@ -339,8 +337,10 @@ static void merge_narrowest(struct decider *d)
     for (const struct layout_group *h = g; h + 1 < all + d->in->group_count; h++)
         if (width(h) + width(h + 1) < width(g) + width(g + 1)) g = h;
     if (g[0].moving || g[1].moving || !g[0].healthy || !g[1].healthy || !d->all_led) return;
-    if (d->state->merge_absorbs == g[1].id && !has_lasted(d, d->state->merge_at, 1)) return;
-    d->state->merge_absorbs = g[1].id, d->state->merge_at = d->in->now_ms;
+    bool is_retry = d->state->merge_absorbs == g[1].id;
+    if (is_retry && !has_lasted(d, d->state->merge_at, 1) && !MUTANT(merge_retried_at_once)) return;
+    d->state->merge_absorbs = g[1].id;
+    d->state->merge_at = d->in->now_ms;
     d->out->group = g->id;
     decide(d, LAYOUT_MERGE, LAYOUT_FOR_GOAL);
 }

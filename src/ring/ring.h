@@ -36,8 +36,8 @@
  * Until a release is published, a format changes without a compatible path: raise both numbers by
  * two. The higher version adds only SYNOD VERSION-GATE, with which tests exercise the mechanism
  * (docs/internals/formats.md). */
-#define CLUSTER_VERSION     9 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN 8 /* the lowest; older data, peers and backups are rejected */
+#define CLUSTER_VERSION     11 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN 10 /* the lowest; older data, peers and backups are rejected */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -181,12 +181,6 @@ struct ring_settings {
     uint8_t cluster_version;       /* 0 until the first map is chosen */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
     uint32_t moves_max;  /* maximum number of groups that change members at the same time */
-    uint64_t split_keys; /* a group with more keys than this is split; 0 disables this rule */
-    /* a group with more commands per second than this is split; 0 disables this rule */
-    uint64_t split_ops;
-    /* Two groups with adjacent hash slot ranges are merged into one if they have fewer keys than
-     * this in total; 0 disables this rule. */
-    uint64_t merge_keys;
     struct ring_layout layout;
     struct ring_zones zones;
     struct ring_sentinel sentinel;

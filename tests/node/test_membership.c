@@ -408,6 +408,12 @@ static int merges_started_in(struct cluster *c, uint64_t ms)
     return started;
 }
 
+static void request_two_groups(struct client *k)
+{
+    client_check(k, "SYNOD SET layout-period-ms 10000", "+OK\r\n");
+    client_check(k, "SYNOD SET groups 2", "+OK\r\n");
+}
+
 TEST(an_automatic_merge_does_not_start_while_a_member_is_down)
 {
     struct cluster c;
@@ -415,7 +421,7 @@ TEST(an_automatic_merge_does_not_start_while_a_member_is_down)
     await_booted(&c);
     cluster_kill(&c, 2);
     cluster_run(&c, 10000);
-    client_check(client_open(&c, 0), "SYNOD SET merge-keys 100", "+OK\r\n");
+    request_two_groups(client_open(&c, 0));
     assert_int_equal(merges_started_in(&c, 15000), 0);
     cluster_start(&c, 2);
     await_merged(&c);
@@ -431,7 +437,7 @@ TEST(no_merge_stops_a_group_while_the_disk_of_a_member_is_full)
     struct client *k = client_open(&c, 0);
     world_disk(c.w, 2)->taken = (uint64_t)io_disk_free_bytes(world_io(c.w, 2));
     cluster_run(&c, 10000);
-    client_check(k, "SYNOD SET merge-keys 100", "+OK\r\n");
+    request_two_groups(k);
     assert_int_equal(merges_started_in(&c, 5000), 0);
     client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n");
     for (int i = 0; i < 30; i++, cluster_run(&c, 100)) {
@@ -455,7 +461,7 @@ TEST(a_cancelled_automatic_merge_is_not_repeated_at_once)
     fill(k, 0, 20);
     world_disk(c.w, 2)->write_ns = 1500 * MILLISECOND;
     cluster_run(&c, 10000);
-    client_check(k, "SYNOD SET merge-keys 100", "+OK\r\n");
+    request_two_groups(k);
     assert_in_range(merges_started_in(&c, 20000), 1, 2);
     cluster_deinit(&c);
 }

@@ -42,7 +42,7 @@ static void fill(struct client *k)
     send_ok(k, "SET app:a:1 colocated");
     send_ok(k, "SNAPSHOT CREATE");
     send_ok(k, "CONFIG SET slowlog-max-len 77");
-    send_ok(k, "SYNOD SET split-keys 123456");
+    send_ok(k, "SYNOD SET moves-max 123");
     send_ok(k, "SELECT 5");
     send_ok(k, "SET other database");
     send_ok(k, "ACL SETUSER default resetpass >secret");
@@ -158,7 +158,7 @@ static void expect_complete(struct cluster *c)
     client_check(k, "DBSIZE", ":1\r\n");
     for (struct member *m = c->member; m < c->member + c->nodes; m++) {
         assert_int_not_equal(m->node->ring.epoch, 0);
-        assert_int_equal(m->node->ring.split_keys, 123456);
+        assert_int_equal(m->node->ring.moves_max, 123);
         for (uint32_t g = 0; g < m->node->group_count; g++) {
             if (!node_counts_match_data(m->node, g, why, sizeof why)) fail_msg("%s", why);
         }

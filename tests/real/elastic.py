@@ -479,30 +479,6 @@ def groups_merge_under_load_and_survive_killing_all_nodes(env):
     finish(c, load)
 
 
-@scenario(limit=90, backends=("uring",))
-def groups_split_and_merge_automatically_by_key_count(env):
-    c = env.cluster(groups=1).up()
-    expect(c.execute("SYNOD", "SET", "split-keys", 500) == b"OK")
-    with Load(c.nodes, threads=4) as load:
-        load.wait_progress(1500, seconds=40)
-    load.stop()
-
-    def small():
-        groups = c.any().status()["groups"]
-        return len(groups) >= 3 and all(g["keys"] <= 500 for g in groups)
-    until(60, "no group has more than 500 keys", small)
-    c.wait_ready()
-    expect_all_slots_once(c)
-    print(f"# {load.count()} keys are in {len(slots_of(c))} groups", flush=True)
-    expect(c.execute("SYNOD", "SET", "split-keys", 0) == b"OK")
-    expect(c.execute("SYNOD", "SET", "merge-keys", 1000000) == b"OK")
-    until(60, "the groups have merged into two", lambda: len(c.any().status()["groups"]) == 2)
-    c.wait_ready()
-    expect_all_slots_once(c)
-    load.check(c.nodes[1])
-    c.expect_equal_digests()
-
-
 @scenario(limit=120, slow=True)
 def the_leader_of_every_group_moves_while_writers_write(env):
     c = env.cluster(nodes=4, replicas=3, groups=4).up()

@@ -64,7 +64,7 @@ def a_node_that_joins_into_a_partition_joins_the_majority(env):
         net.cut(apart((1,), (2, 3)))
         n.start()  # node 1 is reachable from the new node but cannot admit it
         answers, threads = [], []
-        for command in (("SYNOD", "NODE", "DRAIN", 2), ("SYNOD", "GROUP", "SPLIT", 3), ("SYNOD", "SET", "split-keys", 77)):
+        for command in (("SYNOD", "NODE", "DRAIN", 2), ("SYNOD", "GROUP", "SPLIT", 3), ("SYNOD", "SET", "moves-max", 77)):
             threads.append(send_in_background(a, answers, *command))
         until(40, f"the log shows that the node retries: {n.log_text()[-300:]}", lambda: "; retrying" in n.log_text())
         expect(n.status()["cluster"]["state"] == "joining", n.status()["cluster"])

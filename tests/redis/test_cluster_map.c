@@ -467,8 +467,8 @@ TEST(every_change_raises_the_epoch_by_one_and_marks_the_rows_it_changed)
     assert_int_equal(group_of(&w, 1).epoch, 1);
     EXPECT_RUN(&w, "synod set dead-node-timeout-ms 5000", "OK");
     assert_int_equal(epoch(&w), before + 2);
-    EXPECT_RUN(&w, "synod set split-ops 9000", "OK");
-    assert_int_equal(row_of(&w, RING_ROW_SETTINGS, 0).settings.split_ops, 9000);
+    EXPECT_RUN(&w, "synod set moves-max 9000", "OK");
+    assert_int_equal(row_of(&w, RING_ROW_SETTINGS, 0).settings.moves_max, 9000);
     EXPECT_BEGINS(&w, "synod set replicas 9", "ERR unknown setting");
     assert_int_equal(epoch(&w), before + 3);
     world_deinit(&w);

@@ -168,14 +168,13 @@ TEST(a_cluster_that_has_shrunk_to_a_quarter_merges_groups_an_hour_after_its_last
 
 TEST(each_obstacle_keeps_the_groups_of_a_cluster_that_has_shrunk)
 {
-    for (int obstacle = 0; obstacle <= 5; obstacle++) {
+    for (int obstacle = 0; obstacle <= 4; obstacle++) {
         struct model m;
         model_init(&m, 7, 128);
         if (obstacle == 1) set_nodes(&m, 8); /* its load may have caused that many groups */
         if (obstacle == 2) m.in.node[8].state = RING_NODE_DOWN;
         for (int i = 1; i <= 7; i++) m.in.node[i].report.bytes = (obstacle == 3 ? 4 : 3) * GIB;
         if (obstacle == 4) m.group[9].healthy = false;
-        if (obstacle == 5) m.settings.split_ops = 1000;
         assert_int_equal(run(&m, 10 * MINUTE), 128);
         assert_int_equal(run(&m, 5 * MINUTE), obstacle ? 128 : 16);
     }
@@ -318,7 +317,7 @@ TEST(multi_slot_commands_cause_a_merge_after_ten_minutes)
 
 TEST(each_obstacle_prevents_a_merge)
 {
-    for (int obstacle = 0; obstacle < 9; obstacle++) {
+    for (int obstacle = 0; obstacle < 8; obstacle++) {
         struct model m;
         model_init(&m, 3, 16);
         set_spread(&m, obstacle == 0 ? 25 : 90);
@@ -327,8 +326,7 @@ TEST(each_obstacle_prevents_a_merge)
         if (obstacle == 3) m.in.node[3].report.bytes = 8 * GIB;
         if (obstacle == 4) m.in.node[3].reported = false;
         if (obstacle == 6) m.group[9].healthy = false;
-        if (obstacle == 7) m.settings.split_keys = 1000;
-        if (obstacle == 8) m.settings.layout.automatic = false;
+        if (obstacle == 7) m.settings.layout.automatic = false;
         if (obstacle == 5) m.in.node[2].report.keyed_per_minute = 59;
         assert_int_equal(run(&m, 12 * MINUTE), 16);
         assert_int_equal(layout_should_warn(&m.in), obstacle == 1);

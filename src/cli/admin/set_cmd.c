@@ -86,15 +86,6 @@ static int parse_change(struct change *change, int argc, char **argv)
         {"split-busy-percent", OPTION_NUMBER, value, 1, 100, .value = "N",
          .help = "With automatic groups, split a group whose leader uses more than this share of a "
                  "core for its event loop; 100 disables it. Default: 70."},
-        {"split-keys", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
-         .help = "Split a group that has more keys than this; 0 disables it. Default: 0."},
-        {"split-ops", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
-         .help = "Split a group that serves more commands per second than this; 0 disables it. "
-                 "Default: 0."},
-        {"merge-keys", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
-         .help = "Merge two groups with adjacent slots that together have fewer keys than this, "
-                 "unless groups is auto; 0 "
-                 "disables it. Default: 0."},
         {0},
     };
     return parse_arguments(settings, change, argc, argv);

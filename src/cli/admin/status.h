@@ -20,7 +20,6 @@
  *   dead_node_timeout_ms
  *                  a node that is down for longer is replaced
  *   moves_max      the most groups that may change members at once
- *   split_keys     a group with more keys is split; 0 disables this
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   layout         an object about the number of groups (docs/how-to/scale.md), with:
  *     automatic    true if the cluster chooses the number

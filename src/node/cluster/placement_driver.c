@@ -21,7 +21,6 @@
 #define MOVES_PER_NODE_MAX 2           /* concurrent moves that one node sends or receives */
 #define TOLERANCE          50          /* thousandths of a node's fair share */
 #define COMMAND_ARGS_MAX   (3 + PAXOS_MEMBERS_MAX)
-#define MERGE_RETRY_AFTER  (10000 * MS)
 
 struct group_report { /* the last report of a group's leader */
     uint64_t keys, load;
@@ -36,8 +35,6 @@ struct placement_driver {
     uint64_t seen_at[NODE_POSITIONS + 1];       /* by position: when the node was last reachable */
     struct group_report *reports;               /* by group position */
     uint64_t remove_at;     /* the earliest time for the next removal of a replaced node */
-    uint64_t merge_at;      /* when the last merge of request_merge was seen in progress */
-    uint32_t merge_absorbs; /* the group that it was to remove; 0: none */
     uint32_t report_count;
     uint32_t next_group; /* see placement_limits.first_group */
     struct layout_state layout;
@@ -425,7 +422,7 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
     return false;
 }
 
-static bool request_leader_change(struct placement_driver *d, const struct plan *p)
+static void request_leader_change(struct placement_driver *d, const struct plan *p)
 {
     struct node *n = d->node;
     for (size_t i = 0; i < p->in.group_count; i++) {
@@ -436,74 +433,8 @@ static bool request_leader_change(struct placement_driver *d, const struct plan 
             g->leader && to && to != g->leader && to != row->leader && !p->target[i].changed;
         if (!known || row->target_count || paxos_config_member(&row->config, to) < 0) continue;
         send_command(d, "LEADER", (uint64_t[]){g->id, to}, 2);
-        return true;
+        return;
     }
-    return false;
-}
-
-/* Returns true if the group exceeds the split threshold for keys or for load. */
-static bool is_large(struct node *n, uint32_t group)
-{
-    struct group_report s = current_report(n, group);
-    return (n->ring.split_keys && s.keys > n->ring.split_keys) ||
-           (n->ring.split_ops && s.load > n->ring.split_ops);
-}
-
-static bool request_split(struct placement_driver *d)
-{
-    struct node *n = d->node;
-    bool wanted = n->ring.split_keys || n->ring.split_ops;
-    for (uint32_t i = 0; i < n->group_count && wanted; i++) {
-        const struct ring_group *r = &n->group[i]->row;
-        if (ring_group_is_changing(r) || r->slot_hi - r->slot_lo < 2 || !is_large(n, r->id))
-            continue;
-        send_command(d, "SPLIT", (uint64_t[]){r->id}, 1);
-        return true;
-    }
-    return false;
-}
-
-/* Returns true if the two groups are below the merge threshold together, and at most half of each
- * split threshold. */
-static bool are_small(struct node *n, uint32_t left, uint32_t right)
-{
-    struct group_report a = current_report(n, left), b = current_report(n, right);
-    uint64_t keys = a.keys + b.keys, load = a.load + b.load;
-    return a.leader && b.leader && keys < n->ring.merge_keys &&
-           (!n->ring.split_keys || keys <= n->ring.split_keys / 2) &&
-           (!n->ring.split_ops || load <= n->ring.split_ops / 2);
-}
-
-/* Merges run one at a time. One that is cancelled may have stopped its group for two seconds, so a
- * pause follows it. */
-static bool waits_for_last_merge(struct placement_driver *d)
-{
-    const struct group *g = d->merge_absorbs ? group_find(d->node, d->merge_absorbs) : NULL;
-    if (!g || g->row.state != RING_GROUP_SERVING) return false;
-    if (g->row.merging) d->merge_at = d->node->now;
-    return d->node->now < d->merge_at + MERGE_RETRY_AFTER && !MUTANT(merge_retried_at_once);
-}
-
-/* Merges only small neighbours that are on the same nodes, so that no data has to move. An
- * automatic layout would split them again. */
-static bool request_merge(struct placement_driver *d)
-{
-    struct node *n = d->node;
-    if (n->ring.layout.automatic || waits_for_last_merge(d)) return false;
-    for (uint32_t i = 1; i < n->group_count && n->ring.merge_keys; i++) {
-        const struct ring_group *left = &n->group[i]->row;
-        if (ring_group_is_changing(left) || left->slot_hi == SLOT_COUNT) continue;
-        uint32_t next = n->slot_group[left->slot_hi];
-        const struct ring_group *right = &group_of(n, next)->row;
-        if (ring_group_is_changing(right) || right->slot_lo != left->slot_hi ||
-            !ring_same_nodes(&left->config, &right->config) || !are_small(n, left->id, next) ||
-            !group_members_can_merge(n, &left->config))
-            continue;
-        d->merge_at = n->now, d->merge_absorbs = next;
-        send_command(d, "MERGE", (uint64_t[]){left->id}, 1);
-        return true;
-    }
-    return false;
 }
 
 /* A voter is not dropped without a replacement, even if its node is dead, unless the group has too
@@ -611,9 +542,8 @@ static void rebalance_groups(struct placement_driver *d)
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
         if (next_move(d, &p, hold, &move))
             request_voters(d, move.group, voters_after(&p, &move));
-        else if (!hold && !request_leader_change(d, &p) && !d->node->ring.layout.goal &&
-                 !request_split(d))
-            (void)request_merge(d);
+        else if (!hold)
+            request_leader_change(d, &p);
     }
     plan_free(&p);
 }

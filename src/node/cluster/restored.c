@@ -323,9 +323,6 @@ static void adopt_settings(struct ring_settings *to, const struct ring_settings 
 {
     to->dead_node_timeout_ms = old->dead_node_timeout_ms;
     to->moves_max = old->moves_max;
-    to->split_keys = old->split_keys;
-    to->split_ops = old->split_ops;
-    to->merge_keys = old->merge_keys;
     to->layout.busy_percent = old->layout.busy_percent;
     to->layout.period_ms = old->layout.period_ms;
     to->layout.split_bytes = old->layout.split_bytes;

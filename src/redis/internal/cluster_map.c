@@ -715,19 +715,12 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
         c.settings.dead_node_timeout_ms = (uint32_t)value;
     else if (arg_is(a, 2, "moves-max") && value >= 0 && value <= RING_GROUPS_MAX)
         c.settings.moves_max = (uint32_t)value;
-    else if (arg_is(a, 2, "split-keys") && value >= 0)
-        c.settings.split_keys = (uint64_t)value;
-    else if (arg_is(a, 2, "split-ops") && value >= 0)
-        c.settings.split_ops = (uint64_t)value;
-    else if (arg_is(a, 2, "merge-keys") && value >= 0)
-        c.settings.merge_keys = (uint64_t)value;
     else {
         reply_error(
             out, "ERR unknown setting or value out of range; the settings are replicas "
                  "1-5, dead-node-timeout-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), "
                  "groups 1-16384 or auto, layout-period-ms 100-86400000, split-bytes 1024 or more, "
-                 "split-busy-percent 1-100, survive node or zone, leader-zones auto or a list, and "
-                 "split-keys, split-ops and merge-keys (0 disables each)");
+                 "split-busy-percent 1-100, survive node or zone, and leader-zones auto or a list");
         return;
     }
     map_settings_changed(&c);
@@ -778,8 +771,7 @@ const struct command ring_commands[] = {
      "Returns the log position from which a follower may serve reads", "",
      .kind = CMD_IS_READ_INDEX},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
-           "<replicas | dead-node-timeout-ms | moves-max | split-keys | split-ops | "
-           "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent | survive | "
+           "<replicas | dead-node-timeout-ms | moves-max | groups | layout-period-ms | split-bytes | split-busy-percent | survive | "
            "leader-zones> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",

@@ -211,16 +211,9 @@ static void send_reshape(struct operator* o)
 static void send_setting(struct operator* o)
 {
     SIM_COUNT(o->s, settings);
-    switch (draw(o, 0, 4)) {
+    switch (draw(o, 0, 2)) {
     case 0: send_command(o, "SYNOD SET moves-max %u", (unsigned)draw(o, 0, 8)); break;
     case 1:
-        send_command(o, "SYNOD SET split-keys %u",
-                     (unsigned)(draw(o, 0, 1) ? draw(o, 20, 200) : 0));
-        break;
-    case 2:
-        send_command(o, "SYNOD SET merge-keys %u", (unsigned)(draw(o, 0, 1) ? draw(o, 5, 100) : 0));
-        break;
-    case 3:
         send_command(o, "SYNOD SET dead-node-timeout-ms %u",
                      (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
         break;

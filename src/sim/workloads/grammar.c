@@ -121,7 +121,7 @@ static const struct kind {
     {"seen-ms active-ms delivered-ms deliveries max-size added duplicates", NULL, "0 #9 #200",
      INTEGERS},
     {"producer", NULL, "m#2", STRINGS},
-    {"replicas dead-node-timeout-ms moves-max split-keys split-ops merge-keys groups "
+    {"replicas dead-node-timeout-ms moves-max groups "
      "layout-period-ms split-bytes split-busy-percent survive leader-zones",
      NULL, "m#2", STRINGS},
 };

@@ -318,11 +318,11 @@ void status_json(struct node *n, struct buf *out)
         if (group_exists(sorted[i])) json_array_append_new(groups, group_json(sorted[i]));
     mem_free(sorted);
     json_t *whole = json_pack(
-        "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster", "id", id,
+        "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I}, s:o, s:o}", "cluster", "id", id,
         "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
         cluster_state(n, zones), "self", (int)n->identity.node, "replicas", (int)n->ring.replicas,
         "dead_node_timeout_ms", (json_int_t)n->ring.dead_node_timeout_ms, "moves_max",
-        (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys, "snapshot_pins",
+        (int)n->ring.moves_max, "snapshot_pins",
         (json_int_t)n->replicas.pin_count, "nodes", nodes, "groups", groups);
     if (n->identity.node)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
