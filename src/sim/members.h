@@ -407,8 +407,6 @@ void registers_free(struct registers *l);
 /* Stops the clients' random requests. They still send the reads and writes that must succeed after
  * the faults end, by which the simulator checks liveness. */
 void registers_stop_requests(struct registers *l);
-/* Makes the simulated clients avoid the node on `host` when they open new connections. */
-void registers_avoid_host(struct registers *l, uint32_t host);
 /* These two functions start a liveness check after the faults have ended. The simulated clients
  * must complete one write in each range of hash slots, or reads of every test value, respectively.
  * They retry each operation until it succeeds. */

@@ -466,7 +466,6 @@ void sim_end_faults(struct sim *s, bool may_isolate)
 {
     uint32_t isolated = may_isolate ? draw_isolated_host(s) : UINT32_MAX;
     nemesis_heal(s->nemesis, isolated);
-    if (isolated != UINT32_MAX) registers_avoid_host(s->registers, isolated);
 }
 
 void sim_stop_requests(struct sim *s)

@@ -414,6 +414,13 @@ static void request_two_groups(struct client *k)
     client_check(k, "SYNOD SET groups 2", "+OK\r\n");
 }
 
+static void await_requested_groups(struct cluster *c)
+{
+    assert_true(c->member[0].node->ring.layout.goal);
+    for (int i = 0; i < 600 && c->member[0].node->ring.layout.goal; i++) cluster_run(c, 100);
+    assert_false(c->member[0].node->ring.layout.goal);
+}
+
 TEST(an_automatic_merge_does_not_start_while_a_member_is_down)
 {
     struct cluster c;
@@ -424,7 +431,7 @@ TEST(an_automatic_merge_does_not_start_while_a_member_is_down)
     request_two_groups(client_open(&c, 0));
     assert_int_equal(merges_started_in(&c, 15000), 0);
     cluster_start(&c, 2);
-    await_merged(&c);
+    await_requested_groups(&c);
     cluster_deinit(&c);
 }
 
@@ -446,8 +453,7 @@ TEST(no_merge_stops_a_group_while_the_disk_of_a_member_is_full)
         assert_true(world_now(c.w) - began < 100 * MILLISECOND);
     }
     world_disk(c.w, 2)->taken = 0;
-    cluster_run(&c, 20000);
-    await_merged(&c);
+    await_requested_groups(&c);
     cluster_deinit(&c);
 }
 

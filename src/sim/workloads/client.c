@@ -429,7 +429,6 @@ void client_pools_count_index_read(struct sim *s, const struct io_conn *conn)
 {
     const struct io_conn *end = world_conn_other_end(conn);
     SIM_COUNT(s, index_reads);
-    if (end && end->ctx == s->registers) SIM_COUNT(s, index_reads_registers);
     if (!end || end->handler != &sim_client_handler) return;
     size_t at = ((const struct sim_client *)end->ctx)->pool->ops->index_reads;
     if (at) ++*(uint64_t *)(void *)((char *)&s->result->cover + at);

@@ -10,13 +10,13 @@
 #include "sim/standby.h"
 #include "sim/members.h"
 #include "sim/regions.h"
+#include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
 #include <inttypes.h>
 
-#define CLIENTS_MAX  12
+#define POOLS        2
 #define PIPELINE_MAX 8
-#define REPLIES_MAX  5 /* replies to one request: MULTI, three commands and EXEC */
 #define OBJECTS_MAX  HISTORY_OBJECTS_MAX
 /* number of slot ranges, each of which must accept a write after the fault phase */
 #define RANGES             16
@@ -38,10 +38,10 @@ struct required_op {
     char last_error[80]; /* the last error reply */
 };
 
+/* A request that awaits its outcome. */
 struct pending {
     size_t op; /* index in the history, or NO_OP */
     struct required_op *required;
-    const char *name;
     /* for EXEC: number of items in its reply; the middle one belongs to the operation */
     uint32_t items;
     bool watches; /* This is the read after WATCH, or an EXEC that a concurrent write may abort. */
@@ -49,17 +49,14 @@ struct pending {
 
 struct client {
     struct registers *l;
-    uint32_t id, node;
-    struct io_conn *conn;
-    bool open, resp3;
-    bool switch_node; /* this node cannot serve requests, so connect to another one */
+    struct sim_client *io;
+    uint32_t id;
+    uint32_t connection; /* the one to which the fields below refer */
+    bool resp3;
     /* The client only reads. A write to a partitioned leader would block, and keep the client from
      * detecting that leader's stale reads. */
     bool reader;
-    uint64_t next_at; /* time of the next request or connection attempt, on the clients' clock */
-    uint64_t sent_at; /* start of the wait for the oldest pending reply */
-    struct pending pending[PIPELINE_MAX * REPLIES_MAX + 1];
-    uint32_t count;
+    struct pending pending[PIPELINE_MAX + 2]; /* with HELLO and UNWATCH */
     int64_t seen[OBJECTS_MAX]; /* last value read from each object, used for compare-and-set */
     uint32_t watched;          /* index + 1 of the object under WATCH; 0 if none */
     bool must_read;            /* the read of that object has not been sent yet */
@@ -68,15 +65,14 @@ struct client {
 
 struct registers {
     struct sim *s;
-    struct io *io;
     struct prng random;
-    struct client client[CLIENTS_MAX];
-    uint32_t clients, objects, breadth_ppm, pipeline_ppm, multi_ppm;
+    struct client_pool pool[POOLS];
+    struct client client[POOLS][POOL_CLIENTS_MAX];
+    uint32_t objects, breadth_ppm, pipeline_ppm, multi_ppm;
     struct object object[OBJECTS_MAX];
     uint32_t active[OBJECTS_MAX], active_count; /* the objects that are not retired */
-    uint64_t think_ns, timeout_ns;
     int64_t next_value;
-    bool quiet, avoid[SIM_NODES_MAX];
+    bool quiet;
     struct required_op required[REQUIRED_MAX];
     uint32_t required_count;
     struct buf value; /* scratch buffer */
@@ -128,21 +124,21 @@ static uint32_t draw_active_object(struct registers *l)
 /* ---- values ---- */
 
 /* Returns the value for `number`, in the form "number:padding". The number determines the padding.
- * Counters have no padding. */
-static struct bytes value_text(struct registers *l, const struct object *o, int64_t number)
+ * Counters have no padding. The text is valid until the next call. */
+static const char *value_text(struct registers *l, const struct object *o, int64_t number)
 {
     buf_clear(&l->value);
     buf_printf(&l->value, "%" PRId64, number);
-    if (o->counter) return buf_bytes(&l->value);
+    if (o->counter) return (const char *)l->value.data;
     uint64_t roll = hash_mix((uint64_t)number);
     size_t fill = roll % 100 < 70   ? roll / 100 % 20
                   : roll % 100 < 98 ? roll / 100 % 1500
                                     : roll / 100 % 20000;
-    uint8_t *to = buf_reserve(&l->value, fill + 1);
+    uint8_t *to = buf_reserve(&l->value, fill + 2);
     to[0] = ':';
     for (size_t i = 0; i < fill; i++) to[i + 1] = (uint8_t)('a' + (roll + i) % 26);
-    l->value.size += fill + 1;
-    return buf_bytes(&l->value);
+    to[fill + 1] = 0;
+    return (const char *)l->value.data;
 }
 
 static bool value_number(struct registers *l, const struct object *o, struct bytes text,
@@ -153,94 +149,84 @@ static bool value_number(struct registers *l, const struct object *o, struct byt
     if (!bytes_to_i64((struct bytes){text.data, colon ? (size_t)(colon - text.data) : text.size},
                       number))
         return false;
-    return bytes_equal(text, value_text(l, o, *number));
+    return bytes_equal(text, bytes_str(value_text(l, o, *number)));
 }
 
 /* ---- requests ---- */
 
-static void put_head(struct buf *out, uint32_t args)
+/* Starts another request of the client's pipeline, and returns its record. */
+static struct pending *request_begin(struct client *c, const char *name)
 {
-    buf_printf(out, "*%u\r\n", args);
+    if (c->io->request_name)
+        sim_client_pipeline(c->io, name);
+    else
+        sim_client_begin(c->io, name);
+    ASSERT(c->io->requests <= sizeof c->pending / sizeof *c->pending);
+    struct pending *p = &c->pending[c->io->requests - 1];
+    *p = (struct pending){NO_OP};
+    return p;
 }
 
-static void put_arg(struct buf *out, struct bytes arg)
+/* Appends a command with the key, for a hash the field, and the words in `more` up to NULL. */
+static void put_object(struct client *c, const struct object *o, const char *command,
+                       const char *const *more)
 {
-    buf_printf(out, "$%zu\r\n", arg.size);
-    buf_append_bytes(out, arg);
-    buf_append(out, "\r\n", 2);
+    const char *words[7] = {command, o->key};
+    uint32_t count = 2;
+    if (o->field[0]) words[count++] = o->field;
+    while (more && *more) words[count++] = *more++;
+    sim_client_put_words(c->io, words);
 }
 
-static void put_str(struct buf *out, const char *word)
+static void put_read(struct client *c, const struct object *o)
 {
-    put_arg(out, bytes_str(word));
+    put_object(c, o, o->field[0] ? "HGET" : "GET", NULL);
 }
 
-static void client_expect(struct client *c, struct pending p)
+static void put_add(struct client *c, const struct object *o, struct history_op *op)
 {
-    ASSERT(c->count < sizeof c->pending / sizeof *c->pending);
-    if (c->count == 0) c->sent_at = io_now(c->l->io);
-    c->pending[c->count++] = p;
-}
-
-/* Starts a command with its name, the key and, for a hash, the field. `more` arguments must
- * follow. */
-static void put_object(struct buf *out, const struct object *o, const char *command, uint32_t more)
-{
-    put_head(out, 2 + (o->field[0] != 0) + more);
-    put_str(out, command);
-    put_str(out, o->key);
-    if (o->field[0]) put_str(out, o->field);
-}
-
-static const char *put_add(struct registers *l, struct buf *out, const struct object *o,
-                           struct history_op *op)
-{
+    struct registers *l = c->l;
     char amount[24];
     op->arg = (int64_t)draw(l, 1, 5);
     if (!o->field[0] && draw(l, 0, 2) == 0) {
         op->arg = 1;
-        put_object(out, o, "INCR", 0);
-        return "INCR";
+        put_object(c, o, "INCR", NULL);
+        return;
     }
     bool down = !o->field[0] && draw(l, 0, 1);
     snprintf(amount, sizeof amount, "%" PRId64, op->arg);
     const char *name = o->field[0] ? "HINCRBY" : down ? "DECRBY" : "INCRBY";
-    put_object(out, o, name, 1);
-    put_str(out, amount);
+    put_object(c, o, name, (const char *const[]){amount, NULL});
     if (down) op->arg = -op->arg;
-    return name;
 }
 
-static const char *put_op(struct client *c, struct buf *out, const struct object *o,
-                          struct history_op *op)
+static void put_op(struct client *c, const struct object *o, struct history_op *op)
 {
     struct registers *l = c->l;
     bool hash = o->field[0] != 0;
     const char *name;
 
     switch (op->kind) {
-    case HISTORY_READ: name = hash ? "HGET" : "GET"; break;
-    case HISTORY_DELETE: name = hash ? "HDEL" : "DEL"; break;
-    case HISTORY_TAKE: name = "GETDEL"; break;
-    case HISTORY_ADD: return put_add(l, out, o, op);
+    case HISTORY_READ: return put_read(c, o);
+    case HISTORY_DELETE: return put_object(c, o, hash ? "HDEL" : "DEL", NULL);
+    case HISTORY_TAKE: return put_object(c, o, "GETDEL", NULL);
+    case HISTORY_ADD: return put_add(c, o, op);
     case HISTORY_WRITE:
     case HISTORY_COMPARE: name = "SET"; break;
     case HISTORY_PUT: name = "HSET"; break;
     case HISTORY_CREATE: name = hash ? "HSETNX" : "SETNX"; break;
     default: name = "GETSET"; break;
     }
-    bool has_value =
-        op->kind != HISTORY_READ && op->kind != HISTORY_DELETE && op->kind != HISTORY_TAKE;
-    put_object(out, o, name, op->kind == HISTORY_COMPARE ? 3 : has_value);
-    if (!has_value) return name;
     op->arg = ++l->next_value;
-    put_arg(out, value_text(l, o, op->arg));
+    char *value = mem_strdup(value_text(l, o, op->arg));
+    const char *more[4] = {value};
     if (op->kind == HISTORY_COMPARE) {
         op->expect = c->seen[op->object];
-        put_str(out, "IFEQ");
-        put_arg(out, value_text(l, o, op->expect));
+        more[1] = "IFEQ";
+        more[2] = value_text(l, o, op->expect);
     }
-    return name;
+    put_object(c, o, name, more);
+    mem_free(value);
 }
 
 static uint8_t draw_kind(struct client *c, uint32_t object)
@@ -257,35 +243,18 @@ static uint8_t draw_kind(struct client *c, uint32_t object)
     return roll < 91 ? HISTORY_CREATE : roll < 96 ? HISTORY_DELETE : HISTORY_TAKE;
 }
 
-/* Sends a command whose reply is not recorded in the history, such as MULTI or a queued read. `o`
- * is NULL if the command has no key. */
-static void send_queued(struct client *c, const struct object *o, const char *name)
-{
-    struct buf *out = io_conn_out(c->conn);
-    if (o) {
-        put_object(out, o, name, 0);
-    } else {
-        put_head(out, 1);
-        put_str(out, name);
-    }
-    client_expect(c, (struct pending){NO_OP, NULL, name});
-}
-
 /* Wraps the operation in MULTI and EXEC. An increment goes between two reads, which must differ by
- * exactly that increment. */
-static struct pending put_transaction(struct client *c, const struct object *o,
-                                      struct history_op *op)
+ * exactly that increment. Returns the number of commands inside. */
+static uint32_t put_transaction(struct client *c, const struct object *o, struct history_op *op)
 {
-    struct buf *out = io_conn_out(c->conn);
     bool between = o->counter && op->kind == HISTORY_ADD;
-    send_queued(c, NULL, "MULTI");
-    if (between) send_queued(c, o, o->field[0] ? "HGET" : "GET");
-    client_expect(c, (struct pending){NO_OP, NULL, put_op(c, out, o, op)});
-    if (between) send_queued(c, o, o->field[0] ? "HGET" : "GET");
-    put_head(out, 1);
-    put_str(out, "EXEC");
+    SIM_PUT(c->io, "MULTI");
+    if (between) put_read(c, o);
+    put_op(c, o, op);
+    if (between) put_read(c, o);
+    SIM_PUT(c->io, "EXEC");
     SIM_COUNT(c->l->s, transactions);
-    return (struct pending){NO_OP, NULL, "EXEC", between ? 3 : 1};
+    return between ? 3 : 1;
 }
 
 static void client_send_object(struct client *c, uint32_t object, uint8_t kind,
@@ -294,40 +263,36 @@ static void client_send_object(struct client *c, uint32_t object, uint8_t kind,
     struct sim *s = c->l->s;
     const struct object *o = &c->l->object[object];
     struct history_op op = {.object = object, .client = c->id, .kind = kind};
-    struct pending p = {NO_OP};
+    struct pending *p = request_begin(c, kind == HISTORY_READ ? "a read" : "a write");
     if (!required && prng_chance(&c->l->random, c->l->multi_ppm))
-        p = put_transaction(c, o, &op);
+        p->items = put_transaction(c, o, &op);
     else
-        p.name = put_op(c, io_conn_out(c->conn), o, &op);
-    p.op = history_call(&s->history, op);
-    p.required = required;
+        put_op(c, o, &op);
+    p->op = history_call(&s->history, op);
+    p->required = required;
     s->result->cover.reads += kind == HISTORY_READ;
     s->result->cover.writes +=
         kind == HISTORY_WRITE || kind == HISTORY_PUT || kind == HISTORY_DELETE;
     s->result->cover.swaps +=
         kind >= HISTORY_CREATE && kind <= HISTORY_TAKE && kind != HISTORY_DELETE;
     s->result->cover.adds += kind == HISTORY_ADD;
-    client_expect(c, p);
 }
 
 /* If this read finds a value, the client's next request replaces it (send_watched). */
 static void send_watched_read(struct client *c)
 {
     struct history_op op = {.object = c->watched - 1, .client = c->id, .kind = HISTORY_READ};
-    const char *name = put_op(c, io_conn_out(c->conn), &c->l->object[op.object], &op);
+    struct pending *p = request_begin(c, "a read after WATCH");
+    put_read(c, &c->l->object[op.object]);
     c->must_read = false;
-    client_expect(c, (struct pending){
-                         .op = history_call(&c->l->s->history, op), .name = name, .watches = true});
+    *p = (struct pending){.op = history_call(&c->l->s->history, op), .watches = true};
 }
 
 /* A follower serves the read only if it is sent after the reply to WATCH. */
 static void send_watch(struct client *c, uint32_t object)
 {
-    struct buf *out = io_conn_out(c->conn);
-    put_head(out, 2);
-    put_str(out, "WATCH");
-    put_str(out, c->l->object[object].key);
-    client_expect(c, (struct pending){NO_OP, NULL, "WATCH"});
+    (void)request_begin(c, "WATCH");
+    SIM_PUT(c->io, "WATCH", c->l->object[object].key);
     c->watched = object + 1;
     c->must_read = true;
     if (!draw(c->l, 0, 3)) send_watched_read(c);
@@ -338,7 +303,7 @@ static void send_watch(struct client *c, uint32_t object)
 static void send_watched(struct client *c)
 {
     struct registers *l = c->l;
-    struct buf *out = io_conn_out(c->conn);
+    struct pending *p = request_begin(c, "a transaction after WATCH");
     uint32_t object = c->watched - 1;
     const struct object *o = &l->object[object];
     const char *name = o->field[0] ? "HSET" : "SET";
@@ -349,17 +314,11 @@ static void send_watched(struct client *c)
                             .arg = o->counter ? c->seen[object] + 1 : ++l->next_value};
     c->watched = 0;
     c->unwatch = true; /* in case MULTI or EXEC is rejected */
-    send_queued(c, NULL, "MULTI");
-    put_object(out, o, name, 1);
-    put_arg(out, value_text(l, o, op.arg));
-    client_expect(c, (struct pending){NO_OP, NULL, name});
-    put_head(out, 1);
-    put_str(out, "EXEC");
+    SIM_PUT(c->io, "MULTI");
+    put_object(c, o, name, (const char *const[]){value_text(l, o, op.arg), NULL});
+    SIM_PUT(c->io, "EXEC");
     SIM_COUNT(l->s, watched);
-    client_expect(c, (struct pending){.op = history_call(&l->s->history, op),
-                                      .name = "EXEC",
-                                      .items = 1,
-                                      .watches = true});
+    *p = (struct pending){.op = history_call(&l->s->history, op), .items = 1, .watches = true};
 }
 
 /* Templates of further commands, for coverage. '#' becomes a random digit and '@' a random-length
@@ -409,36 +368,37 @@ static const char *const breadth[][8] = {
     {"ECHO", "@"},
 };
 
-static void put_breadth_arg(struct registers *l, struct buf *out, const char *pattern, char tag)
+static void put_breadth_arg(struct client *c, const char *pattern, char tag)
 {
-    uint8_t text[4096];
+    struct registers *l = c->l;
+    char text[4096];
     size_t size = 0;
     for (const char *p = pattern; *p; p++) {
         if (*p == '#') {
-            text[size++] =
-                (uint8_t)(p > pattern && p[-1] == 'm' ? tag : (char)('0' + draw(l, 0, 9)));
+            text[size++] = p > pattern && p[-1] == 'm' ? tag : (char)('0' + draw(l, 0, 9));
         } else if (*p == '@') {
             size_t fill = draw(l, 0, 3) ? draw(l, 0, 30) : draw(l, 0, 3000);
-            for (size_t i = 0; i < fill; i++) text[size++] = (uint8_t)('A' + i % 26);
+            for (size_t i = 0; i < fill; i++) text[size++] = (char)('A' + i % 26);
         } else {
-            text[size++] = (uint8_t)*p;
+            text[size++] = *p;
         }
     }
-    put_arg(out, (struct bytes){text, size});
+    text[size] = 0;
+    sim_client_put_arg(c->io, text);
 }
 
 static void client_send_breadth(struct client *c)
 {
     struct registers *l = c->l;
     const char *const *command = breadth[draw(l, 0, sizeof breadth / sizeof *breadth - 1)];
-    struct buf *out = io_conn_out(c->conn);
     uint32_t args = 0;
     char tag = (char)('0' + draw(l, 0, 9));
     while (args < 8 && command[args]) args++;
-    put_head(out, args);
-    for (uint32_t i = 0; i < args; i++) put_breadth_arg(l, out, command[i], tag);
+    (void)request_begin(c, command[0]);
+    sim_client_put_head(c->io, args);
+    for (uint32_t i = 0; i < args; i++) put_breadth_arg(c, command[i], tag);
+    sim_client_put_end(c->io);
     SIM_COUNT(l->s, other_commands);
-    client_expect(c, (struct pending){NO_OP, NULL, command[0]});
 }
 
 /* Finds a key that hashes into the slots [lo, hi). */
@@ -459,13 +419,9 @@ static void client_send_required(struct client *c, struct required_op *d)
         return;
     }
     char key[24];
-    struct buf *out = io_conn_out(c->conn);
     key_within(d->lo, d->hi, key);
-    put_head(out, 3);
-    put_str(out, "SET");
-    put_str(out, key);
-    put_str(out, "alive");
-    client_expect(c, (struct pending){NO_OP, d, "SET"});
+    request_begin(c, "SET")->required = d;
+    SIM_PUT(c->io, "SET", key, "alive");
 }
 
 static struct required_op *required_next_open(struct registers *l)
@@ -476,46 +432,6 @@ static struct required_op *required_next_open(struct registers *l)
 }
 
 /* ---- replies ---- */
-
-/* Returns true for errors that guarantee that the request had no effect. */
-static bool is_rejection(struct bytes text)
-{
-    static const char *const words[] = {"TRYAGAIN",   "CLUSTERDOWN", "OOM",       "LOADING", "BUSY",
-                                        "MASTERDOWN", "READONLY",    "EXECABORT", "IOERR"};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
-        if (text.size >= strlen(words[i]) && memcmp(text.data, words[i], strlen(words[i])) == 0)
-            return true;
-    return false;
-}
-
-static void client_fail_protocol(struct client *c, const struct pending *p, struct bytes raw)
-{
-    int shown = raw.size < 100 ? (int)raw.size : 100;
-    sim_fail(c->l->s, SIM_PROTOCOL,
-             "client %u received an unexpected reply to %s from node %u: %.*s", c->id, p->name,
-             c->node + 1, shown, (const char *)raw.data);
-}
-
-static void required_on_reply(struct required_op *d, struct parsed_reply v)
-{
-    if (!d) return;
-    d->state = v.type == REPLY_TYPE_ERROR ? REQUIRED_OPEN : REQUIRED_DONE;
-    if (v.type != REPLY_TYPE_ERROR) return;
-    size_t n = v.bytes.size < sizeof d->last_error - 1 ? v.bytes.size : sizeof d->last_error - 1;
-    memcpy(d->last_error, v.bytes.data, n);
-    d->last_error[n] = 0;
-}
-
-static void op_unknown(struct client *c, const struct pending *p)
-{
-    if (p->op != NO_OP) {
-        history_return(&c->l->s->history, p->op, HISTORY_UNKNOWN, false, 0);
-        SIM_COUNT(c->l->s, ops_unknown);
-        const struct history_op *op = &c->l->s->history.op[p->op];
-        if (op->kind != HISTORY_READ) object_note_unknown_write(c->l, op->object);
-    }
-    if (p->required && p->required->state == REQUIRED_SENT) p->required->state = REQUIRED_OPEN;
-}
 
 /* Parses the reply to an operation on an object. Returns false if that operation cannot return such
  * a reply. */
@@ -562,149 +478,74 @@ static struct bytes transaction_op_reply(const struct pending *p, int64_t added,
     return item[1];
 }
 
-static void client_on_reply(struct client *c, const struct pending *p, struct bytes raw)
+static void op_done(struct client *c, const struct pending *p, struct bytes raw)
 {
-    if (p->items && p->watches && reply_parse(raw).type == REPLY_TYPE_NIL) {
-        history_return(&c->l->s->history, p->op, HISTORY_REJECTED, false, 0);
-        SIM_COUNT(c->l->s, watch_aborts);
-        return;
-    }
-    if (p->items && reply_parse(raw).type != REPLY_TYPE_ERROR) {
-        int64_t added = c->l->s->history.op[p->op].arg;
-        struct bytes result = transaction_op_reply(p, added, raw);
-        if (!result.size) {
-            client_fail_protocol(c, p, raw);
-            return;
-        }
-        raw = result;
-    }
-
-    struct registers *l = c->l;
-    struct sim *s = l->s;
-    struct parsed_reply v = reply_parse(raw);
-    bool unknown =
-        v.type == REPLY_TYPE_ERROR && v.bytes.size >= 7 && memcmp(v.bytes.data, "UNKNOWN", 7) == 0;
-    bool refused = v.type == REPLY_TYPE_ERROR && is_rejection(v.bytes);
+    struct sim *s = c->l->s;
+    const struct history_op *op = &s->history.op[p->op];
     bool nil;
     int64_t result;
+    if (p->items && p->watches && reply_parse(raw).type == REPLY_TYPE_NIL) {
+        history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
+        SIM_COUNT(s, watch_aborts);
+        return;
+    }
+    struct bytes own = p->items ? transaction_op_reply(p, op->arg, raw) : raw;
+    if (!own.size || reply_parse(own).type == REPLY_TYPE_ERROR ||
+        !parse_op_result(c, op, reply_parse(own), &nil, &result))
+        return sim_client_fail_protocol(c->io, raw);
+    history_return(&s->history, p->op, HISTORY_DONE, nil, result);
+    SIM_COUNT(s, ops_done);
+}
 
-    world_hash_event(s->w, 'R', c->id, hash64(raw, 0));
-    required_on_reply(p->required, v);
-    if (refused || unknown)
-        world_log(s->w, s->clients_host, "client %u, node %u: %s: %.*s", c->id, c->node + 1,
-                  p->name, (int)v.bytes.size, (const char *)v.bytes.data);
-    c->switch_node |= refused && s->faults_ended && v.bytes.size > 16 &&
-                      memcmp(v.bytes.data, "CLUSTERDOWN this", 16) == 0;
-    if (c->watched && (v.type == REPLY_TYPE_ERROR || (p->watches && v.type == REPLY_TYPE_NIL))) {
+static void op_failed(struct client *c, const struct pending *p, enum request_outcome how,
+                      struct bytes error)
+{
+    struct sim *s = c->l->s;
+    if (how == OUTCOME_REJECTED) {
+        history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
+        SIM_COUNT(s, ops_rejected);
+        s->result->cover.ops_oom += bytes_starts_with(error, "OOM");
+        return;
+    }
+    history_return(&s->history, p->op, HISTORY_UNKNOWN, false, 0);
+    SIM_COUNT(s, ops_unknown);
+    const struct history_op *op = &s->history.op[p->op];
+    if (op->kind != HISTORY_READ) object_note_unknown_write(c->l, op->object);
+}
+
+/* ---- the clients ---- */
+
+static struct client *client_of(struct registers *l, const struct sim_client *io)
+{
+    return &l->client[io->pool - l->pool][io->id];
+}
+
+static void on_result(void *ctx, struct sim_client *io, enum request_outcome how, struct bytes raw)
+{
+    struct client *c = client_of(ctx, io);
+    const struct pending *p = &c->pending[io->current];
+    bool done = how == OUTCOME_DONE;
+    if (p->required) {
+        p->required->state = done ? REQUIRED_DONE : REQUIRED_OPEN;
+        memcpy(p->required->last_error, io->last_error, sizeof io->last_error);
+    }
+    if (c->watched && (!done || (p->watches && reply_parse(raw).type == REPLY_TYPE_NIL))) {
         c->watched = 0;
         c->unwatch = true;
     }
-    if (c->watched && c->must_read) c->next_at = 0; /* while earlier writes are still pending */
-    if (refused || unknown) c->next_at = io_now(l->io) + draw(l, 5, 80) * MILLISECOND;
-    if (!strcmp(p->name, "FCALL") && bytes_equal(v.bytes, BYTES("ERR Function not found"))) return;
-    if (v.type == REPLY_TYPE_ERROR && !refused && !unknown) {
-        client_fail_protocol(c, p, raw);
-    } else if (p->op == NO_OP) {
-        return;
-    } else if (unknown) {
-        op_unknown(c, p);
-    } else if (refused) {
-        history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
-        SIM_COUNT(s, ops_rejected);
-        s->result->cover.ops_oom += v.bytes.size > 3 && memcmp(v.bytes.data, "OOM", 3) == 0;
-    } else if (parse_op_result(c, &s->history.op[p->op], v, &nil, &result)) {
-        history_return(&s->history, p->op, HISTORY_DONE, nil, result);
-        SIM_COUNT(s, ops_done);
-    } else {
-        client_fail_protocol(c, p, raw);
-    }
+    if (c->watched && c->must_read) io->next_at = 0; /* while earlier writes are still pending */
+    if (p->op == NO_OP) return;
+    if (done)
+        op_done(c, p, raw);
+    else
+        op_failed(c, p, how, raw);
 }
 
-/* ---- connections ---- */
-
-static void client_disconnected(struct client *c, uint64_t wait)
+static bool accepts_error(void *ctx, const struct sim_client *io, struct bytes text)
 {
-    for (uint32_t i = 0; i < c->count; i++) op_unknown(c, &c->pending[i]);
-    c->count = 0;
-    c->conn = NULL;
-    c->open = c->switch_node = c->unwatch = false;
-    c->watched = 0;
-    c->next_at = io_now(c->l->io) + wait;
-}
-
-static void on_opened(void *ctx, struct io_conn *conn)
-{
-    struct client *c = conn->user;
     (void)ctx;
-    c->open = true;
-    c->next_at = 0;
-    io_conn_set_limit(conn, 4u << 20);
-    struct buf *out = io_conn_out(conn);
-    if (sim_database(c->l->s, 0)) {
-        buf_printf(out, "SELECT %u\r\n", sim_database(c->l->s, 0));
-        client_expect(c, (struct pending){NO_OP, NULL, "SELECT"});
-    }
-    if (!c->resp3) return;
-    put_head(out, 2);
-    put_str(out, "HELLO");
-    put_str(out, "3");
-    client_expect(c, (struct pending){NO_OP, NULL, "HELLO"});
+    return !strcmp(io->request_name, "FCALL") && bytes_equal(text, BYTES("ERR Function not found"));
 }
-
-static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
-{
-    struct client *c = conn->user;
-    size_t used = 0;
-    (void)ctx;
-    while (used < in.size) {
-        struct bytes left = {in.data + used, in.size - used};
-        int64_t n = reply_parse_size(left);
-        if (n == 0) break;
-        struct pending first = c->count ? c->pending[0] : (struct pending){NO_OP, NULL, "nothing"};
-        if (n < 0 || c->count == 0) {
-            client_fail_protocol(c, &first, left);
-            return in.size;
-        }
-        c->count--;
-        memmove(c->pending, c->pending + 1, c->count * sizeof *c->pending);
-        c->sent_at = io_now(c->l->io);
-        client_on_reply(c, &first, (struct bytes){left.data, (size_t)n});
-        used += (size_t)n;
-    }
-    return used;
-}
-
-static void on_closed(void *ctx, struct io_conn *conn, int error)
-{
-    struct client *c = conn->user;
-    (void)ctx, (void)error;
-    client_disconnected(c, draw(c->l, 1, 60) * MILLISECOND);
-}
-
-static const struct io_handler client_handler = {on_opened, on_data, NULL, on_closed};
-
-static bool host_is_usable(const struct registers *l, uint32_t host)
-{
-    const struct member *m = &l->s->member[host];
-    return !l->avoid[host] && m->state != MEMBER_IDLE && !(l->s->faults_ended && m->damaged) &&
-           !regions_shuns_host(l->s, host);
-}
-
-static void client_connect(struct client *c)
-{
-    struct registers *l = c->l;
-    char address[32];
-    uint32_t nodes = l->s->nodes, from = (uint32_t)draw(l, 0, nodes - 1);
-    for (uint32_t i = 0; i < nodes && !host_is_usable(l, from); i++) from = (from + 1) % nodes;
-    c->node = from;
-    snprintf(address, sizeof address, "10.0.0.%u:7000", from + 1);
-    c->conn = io_connect(l->io, address, &client_handler, l);
-    c->conn->user = c;
-    c->sent_at = io_now(l->io);
-    SIM_COUNT(l->s, reconnects);
-}
-
-/* ---- event loop ---- */
 
 static void client_send_next(struct client *c)
 {
@@ -716,7 +557,8 @@ static void client_send_next(struct client *c)
     }
     if (l->quiet) return;
     if (c->unwatch && !c->watched) {
-        send_queued(c, NULL, "UNWATCH");
+        (void)request_begin(c, "UNWATCH");
+        SIM_PUT(c->io, "UNWATCH");
         c->unwatch = false;
     }
     if (c->watched) {
@@ -748,45 +590,26 @@ static void client_send_next(struct client *c)
     }
 }
 
-/* Connects, sends or times out as needed. Returns the time at which to poll again. */
-static uint64_t client_poll(struct client *c, uint64_t now)
+static bool next_request(void *ctx, struct sim_client *io)
 {
-    struct registers *l = c->l;
-    if (!c->conn) {
-        if (now < c->next_at) return c->next_at;
-        client_connect(c);
+    struct client *c = client_of(ctx, io);
+    if (c->connection != io->connection_count) {
+        c->connection = io->connection_count;
+        c->watched = 0;
+        c->unwatch = false;
+        SIM_COUNT(c->l->s, reconnects);
+        if (c->resp3) {
+            (void)request_begin(c, "HELLO");
+            SIM_PUT(io, "HELLO", "3");
+        }
     }
-    if (c->count == 0 && (c->switch_node || (c->open && regions_shuns_host(l->s, c->node)))) {
-        io_conn_close(c->conn, false);
-        client_disconnected(c, draw(l, 1, 60) * MILLISECOND);
-        return c->next_at;
-    }
-    if (c->open && c->count == 0 && now >= c->next_at) {
-        client_send_next(c);
-        c->next_at = now + draw(l, 1, 2 * l->think_ns);
-    }
-    bool waits = !c->open || c->count;
-    if (waits && now >= c->sent_at + l->timeout_ns) {
-        world_log(l->s->w, l->s->clients_host,
-                  "client %u timed out waiting for node %u: %s (%u pending)", c->id, c->node + 1,
-                  c->count ? c->pending[0].name : "connect", c->count);
-        io_conn_close(c->conn, false);
-        client_disconnected(c, draw(l, 0, 30) * MILLISECOND);
-        return c->next_at;
-    }
-    return waits ? c->sent_at + l->timeout_ns : c->next_at;
+    client_send_next(c);
+    return io->request_name != NULL;
 }
 
-static uint64_t registers_poll(void *ctx, uint64_t now)
+static uint64_t poll_operator(void *ctx, uint64_t now)
 {
-    struct registers *l = ctx;
-    uint64_t next = UINT64_MAX;
-    for (uint32_t i = 0; i < l->clients; i++) {
-        uint64_t at = client_poll(&l->client[i], now);
-        if (at < next) next = at;
-    }
-    uint64_t at = operator_poll(l->s->operator, now);
-    return at < next ? at : next;
+    return operator_poll(((struct sim *)ctx)->operator, now);
 }
 
 /* ---- setup and progress ---- */
@@ -805,31 +628,55 @@ static void objects_draw(struct registers *l)
     for (uint32_t i = 0; i < l->objects; i++) l->active[l->active_count++] = i;
 }
 
+static void clients_start(struct registers *l)
+{
+    static const struct client_ops ops = {"client",
+                                          'R',
+                                          next_request,
+                                          on_result,
+                                          accepts_error,
+                                          SIM_INDEX_READS(registers),
+                                          .always_times_out = true};
+    /* Short timeouts let clients reach a new leader while the old one still believes that it
+     * leads. */
+    static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};
+    struct sim *s = l->s;
+    uint64_t timeout_ns =
+        timeouts_ms[draw(l, 0, 4)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
+    uint64_t think_ns = draw(l, 2, 40) * MILLISECOND + regions_think_ns(s);
+    if (s->standby) think_ns += 50 * MILLISECOND; /* two clusters share the CPU time of a seed */
+    if (s->options.mode == SIM_SEARCH) think_ns += 200 * MILLISECOND;
+    uint32_t clients = (uint32_t)draw(l, 2, 9);
+    for (uint32_t i = 0; i < clients; i++) {
+        struct client_pool *pool = &l->pool[i % POOLS];
+        l->client[i % POOLS][pool->count] = (struct client){
+            l, &pool->client[pool->count], i, .resp3 = draw(l, 0, 1), .reader = i % 3 == 2};
+        pool->count++;
+    }
+    for (struct client_pool *pool = l->pool; pool < l->pool + POOLS; pool++) {
+        pool->ops = &ops;
+        pool->ctx = l;
+        prng_init(&pool->random, prng_below(&l->random, UINT64_MAX));
+        client_pool_start(pool, s);
+        pool->think_ns = think_ns;
+        pool->timeout_ns = timeout_ns;
+    }
+}
+
 struct registers *registers_new(struct sim *s)
 {
     struct registers *l = mem_zalloc(sizeof *l);
     l->s = s;
-    l->io = world_io(s->w, s->clients_host);
     prng_init(&l->random, hash_mix(s->options.seed ^ 0x776f726b));
     objects_draw(l);
-    l->clients = (uint32_t)draw(l, 2, 9);
-    l->think_ns = draw(l, 2, 40) * MILLISECOND + regions_think_ns(s);
-    if (s->standby) l->think_ns += 50 * MILLISECOND; /* two clusters share the CPU time of a seed */
-    if (s->options.mode == SIM_SEARCH) l->think_ns += 200 * MILLISECOND;
-    /* Short timeouts let clients reach a new leader while the old one still believes that it
-     * leads. */
-    static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};
-    l->timeout_ns = timeouts_ms[draw(l, 0, 4)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
     l->breadth_ppm = (uint32_t)draw(l, 0, 400000);
     l->multi_ppm = draw(l, 0, 1) ? (uint32_t)draw(l, 0, 300000) : 0;
     l->pipeline_ppm = draw(l, 0, 1) ? (uint32_t)draw(l, 0, 400000) : 0;
-    for (uint32_t i = 0; i < l->clients; i++)
-        l->client[i] =
-            (struct client){.l = l, .id = i, .resp3 = draw(l, 0, 1), .reader = i % 3 == 2};
     world_boot(s->w, s->clients_host);
     world_enter(s->w, s->clients_host);
-    l->io->client = (struct io_client){registers_poll, l};
+    world_io(s->w, s->clients_host)->client = (struct io_client){poll_operator, s};
     world_leave(s->w, s->clients_host);
+    clients_start(l);
     return l;
 }
 
@@ -838,6 +685,7 @@ void registers_free(struct registers *l)
     if (!l) return;
     world_die(l->s->w, l->s->clients_host);
     world_reap(l->s->w, l->s->clients_host, WORLD_EXIT);
+    for (int i = 0; i < POOLS; i++) client_pool_deinit(&l->pool[i]);
     buf_deinit(&l->value);
     mem_free(l);
 }
@@ -845,11 +693,6 @@ void registers_free(struct registers *l)
 void registers_stop_requests(struct registers *l)
 {
     l->quiet = true;
-}
-
-void registers_avoid_host(struct registers *l, uint32_t host)
-{
-    l->avoid[host] = true;
 }
 
 static struct required_op *required_add(struct registers *l)
@@ -870,14 +713,14 @@ void registers_require_writes(struct registers *l)
     struct node *map = members_newest_map(l->s);
     struct ring_row row;
     /* after the fault phase, clients wait longer for replies */
-    l->timeout_ns = regions_stretch(l->s, 3 * SECOND);
+    for (int i = 0; i < POOLS; i++) l->pool[i].timeout_ns = regions_stretch(l->s, 3 * SECOND);
     for (uint32_t i = 0; i < RANGES; i++)
         require_write(l, i * SLOT_COUNT / RANGES, (i + 1) * SLOT_COUNT / RANGES);
     for (uint32_t g = 0; map && g < l->s->groups; g++)
         if (node_ring_row(map, RING_ROW_GROUP, l->s->group_id[g], &row) &&
             row.group.slot_lo < row.group.slot_hi)
             require_write(l, row.group.slot_lo, row.group.slot_hi);
-    io_wake(l->io);
+    io_wake(l->pool[0].io);
 }
 
 void registers_require_reads(struct registers *l)
@@ -885,7 +728,7 @@ void registers_require_reads(struct registers *l)
     for (uint32_t o = 0; o < l->objects; o++)
         for (uint32_t twice = 0; twice < (is_retired(&l->object[o]) ? 1u : 2u); twice++)
             *required_add(l) = (struct required_op){.read = true, .number = o};
-    io_wake(l->io);
+    io_wake(l->pool[0].io);
 }
 
 bool registers_made_progress(const struct registers *l, char *missing, size_t size)
