@@ -12,6 +12,24 @@ struct list {
 
 #define LIST_OF(link, type, member) ((type *)(void *)((char *)(link)-offsetof(type, member)))
 
+/* Returns the element whose member at `offset` is `link`, or NULL if `link` is the head. */
+static inline void *list_element(const struct list *head, struct list *link, size_t offset)
+{
+    return link == head ? NULL : (char *)link - offset;
+}
+#define LIST_AFTER(link, type, head, member) list_element(head, (link)->next, offsetof(type, member))
+
+/* Declares `type *item`, and points it at each element in turn. The body may add and remove any
+ * element except `item`. */
+#define LIST_FOR_EACH(type, item, head, member)                                                    \
+    for (type *item = LIST_AFTER(head, type, head, member); item;                                  \
+         item = LIST_AFTER(&item->member, type, head, member))
+/* Like LIST_FOR_EACH, but the body may remove and free `item`, and must not remove its successor. */
+#define LIST_FOR_EACH_SAFE(type, item, head, member)                                               \
+    for (type *item = LIST_AFTER(head, type, head, member), *item##_next;                          \
+         item && (item##_next = LIST_AFTER(&item->member, type, head, member), true);              \
+         item = item##_next)
+
 static inline void list_init(struct list *head)
 {
     head->next = head->prev = head;
