@@ -499,8 +499,29 @@ static int adopt_spare(struct wal *l, struct scan *s, struct scan_file *f)
     return 0;
 }
 
+/* The torn tail is about to be overwritten, so a retirement that only it records is not durable
+ * (L4). After another crash, the chain starts at these segments again. */
+static void adopt_retired(struct wal *l, struct scan *s)
+{
+    l->oldest_durable = MUTANT(wal_trusts_torn_retirement) ? s->oldest : s->oldest_recorded;
+    for (uint64_t sequence = l->oldest_durable; sequence < s->oldest; sequence++) {
+        struct scan_file *f = scan_find_segment(s, sequence);
+        if (!f) continue;
+        struct wal_segment *retired = mem_alloc(sizeof *retired);
+        *retired =
+            (struct wal_segment){.sequence = sequence,
+                                 .file = f->file,
+                                 .bytes = f->bytes,
+                                 .needs_erasing = l->options.keyring && !scan_file_is_encrypted(f)};
+        memcpy(retired->name, f->name, sizeof retired->name);
+        list_push(&l->retired, &retired->link);
+        f->file = NULL;
+    }
+}
+
 static int adopt_scan(struct wal *l, struct scan *s)
 {
+    adopt_retired(l, s);
     for (uint32_t i = 0; i < s->count; i++) {
         struct scan_file *f = &s->file[i];
         uint64_t number = strtoull(f->name + strlen(WAL_FILE_PREFIX), NULL, 10);
@@ -508,8 +529,9 @@ static int adopt_scan(struct wal *l, struct scan *s)
         if (f->live) {
             wal_segment_of(l, f->h.sequence)->file = f->file;
             wal_segment_of(l, f->h.sequence)->cipher = f->cipher;
-            f->file = NULL, f->cipher = NULL;
-        } else {
+            f->file = NULL;
+            f->cipher = NULL;
+        } else if (f->file) {
             int error = adopt_spare(l, s, f);
             if (error) return error;
         }
@@ -517,7 +539,6 @@ static int adopt_scan(struct wal *l, struct scan *s)
     l->wal_id = s->wal_id;
     l->epoch = (s->epoch_max > s->end.epoch ? s->epoch_max : s->end.epoch) + 1;
     l->appended = l->synced = l->reported = l->proven_lsn = l->last_data_lsn = s->end.lsn;
-    l->oldest_durable = s->oldest;
     for (uint32_t i = 0; i < l->segment_count; i++) l->segment[i]->end = l->segment[i]->bytes;
     tail_segment(l)->end = s->offset;
     return 0;

@@ -256,6 +256,7 @@ static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struc
     enum wal_open_result e = open_cipher(s, f);
     if (e) return e;
     f->live = true;
+    if (f->h.oldest > s->oldest_recorded) s->oldest_recorded = f->h.oldest;
     s->sequence = f->h.sequence;
     s->offset = IO_BLOCK;
     if (sink->segment) sink->segment(sink->ctx, f);
@@ -272,6 +273,7 @@ static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struc
                               "' is from another node"
                             : "has a malformed record");
         s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
+        if (h.oldest > s->oldest_recorded) s->oldest_recorded = h.oldest;
         s->offset += wal_block_disk_size(&h);
     }
     return s->read_error;
@@ -376,6 +378,12 @@ enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *key
         if (e) return e;
     }
     return classify_tail(s);
+}
+
+struct scan_file *scan_find_segment(struct scan *s, uint64_t sequence)
+{
+    uint32_t i = find_sequence(s, sequence);
+    return i < s->count ? &s->file[i] : NULL;
 }
 
 void scan_deinit(struct scan *s)

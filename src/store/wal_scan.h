@@ -63,6 +63,9 @@ struct scan {
     uint32_t count, capacity;
     uint64_t wal_id;
     uint64_t oldest; /* Sequence number of the first segment of the chain. */
+    /* The highest `oldest` that the chain itself records. It is lower if only the torn tail records
+     * the latest retirements. */
+    uint64_t oldest_recorded;
     /* The end of the WAL's valid data: the sequence number of the last segment file, and the file
      * offset after its last valid write. */
     uint64_t sequence;
@@ -87,6 +90,8 @@ struct scan {
  * is NULL if the node does not encrypt. */
 enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *keyring,
                               const struct scan_sink *sink);
+/* Returns the file that has a valid header with this sequence number, or NULL. */
+struct scan_file *scan_find_segment(struct scan *s, uint64_t sequence);
 /* Frees a WAL scan and closes its segment files. To keep a file or its cipher, take it and set the
  * scan's pointer to it to NULL first. */
 void scan_deinit(struct scan *s);

@@ -464,6 +464,28 @@ TEST(a_retirement_is_durable_only_after_a_later_block_records_it)
     rig_deinit(&g);
 }
 
+TEST(a_segment_is_kept_if_only_a_torn_tail_records_its_retirement)
+{
+    RIG(g);
+    uint64_t next = fill_segment(&g, 1, 1), oldest = g.l->segment[0]->sequence;
+    rig_append_entry(&g, 1, next, 1, "lost");
+    wal_end_iteration(g.l);
+    wal_set_floor(g.l, 1, next - 1);
+    rig_append_entry(&g, 1, next + 1, 1, filler(SEGMENT - 3 * IO_BLOCK));
+    wal_end_iteration(g.l);
+    rig_crash(&g, 2); /* Only the write that starts the next segment reaches the disk. */
+    rig_start(&g);    /* This erases that segment's header. */
+    assert_int_equal(g.l->segment[0]->sequence, oldest + 1);
+
+    wal_end_iteration(g.l);
+    assert_false(list_empty(&g.l->retired));
+    rig_crash(&g, 0);
+    rig_start(&g);
+    assert_int_equal(g.l->segment[0]->sequence, oldest);
+    assert_non_null(rig_replayed_entry(&g, 1, next - 1));
+    rig_deinit(&g);
+}
+
 TEST(over_quota_a_cold_group_is_rewritten_and_a_large_group_is_reported)
 {
     RIG(g);
