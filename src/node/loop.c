@@ -39,6 +39,8 @@ void group_on_timer(struct timer *a)
     group_past_terms_tick(g);
     handoffs_tick(g);
     if (!g->px || g->broken) return;
+    /* A node with a rolled-back disk replays its logs, but starts no replica. */
+    if (!g->node->lifecycle.active && !MUTANT(unstarted_replica_ticks)) return;
     group_paxos_tick(g);
     disk_space_tick(g);
     rebuild_tick(g);

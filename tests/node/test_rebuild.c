@@ -528,6 +528,23 @@ TEST(a_replica_that_needs_a_snapshot_is_no_source_for_a_rebuild)
     cluster_deinit(&c);
 }
 
+TEST(a_node_that_knows_its_disk_to_be_rolled_back_starts_no_rebuild)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct node *n = c.member[2].node;
+    n->identity.rolled_back = true;
+    assert_int_equal(identity_save(n->io, &n->identity), 0);
+    cluster_kill(&c, 2);
+    cluster_isolate(&c, 2, true);
+    cluster_start(&c, 2);
+    n = c.member[2].node;
+    rebuild_lost(n->group[0], "its log has a merge that it cannot apply");
+    cluster_run(&c, 1000);
+    assert_false(n->lifecycle.active || paxos_installing(n->group[0]->px));
+    cluster_deinit(&c);
+}
+
 /* The only other data replica crashes before it has sent anything. The local data is then the only
  * copy, and is served again with the witness's vote. */
 TEST(a_rebuild_without_a_source_is_cancelled)
