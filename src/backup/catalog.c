@@ -9,6 +9,7 @@
 
 #include "backup/dispute.h"
 #include "backup/summary.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -314,7 +315,7 @@ static enum archive_result check_tickets(const struct catalog *c, struct object_
 enum archive_result catalog_check_end(const struct catalog *c, struct object_error *error)
 {
     static const char *const folders[] = {FOLDER_INDEX, FOLDER_DATA};
-    for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
+    for (size_t i = 0; i < COUNT_OF(folders); i++) {
         char name[OBJECT_NAME_MAX];
         uint64_t stray;
         if (find_stray(c, folders[i], &stray, error) == ARCHIVE_FAILED) return ARCHIVE_FAILED;
@@ -418,7 +419,7 @@ static enum archive_result create_index(const struct catalog *c, struct summary 
     x->log_ts_before = s->log_ts;
     memcpy(x->previous, s->last_sha256, sizeof x->previous);
     char name[OBJECT_NAME_MAX];
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     archive_name(c->archive.cluster, FOLDER_INDEX, x->number, name);
     index_encode(x, c->archive.cluster, &raw);
     enum archive_result result = sign_index(&c->archive, s, x, &raw, error);
@@ -437,7 +438,6 @@ static enum archive_result create_index(const struct catalog *c, struct summary 
                  : put == OBJECT_EXISTS ? ARCHIVE_END
                                         : ARCHIVE_FAILED;
     }
-    buf_deinit(&raw);
     summary_deinit(result == ARCHIVE_OK ? s : &next);
     if (result == ARCHIVE_OK) *s = next;
     return result;
@@ -664,7 +664,7 @@ enum archive_result archive_sweep(const struct archive *archive, struct archive_
     static const char *const folders[] = {FOLDER_CHECKPOINT, FOLDER_DATA, FOLDER_INDEX};
     struct sweep s = {
         .archive = archive, .objects_left = objects_max, .totals = totals, .result = ARCHIVE_END};
-    for (size_t i = 0; i < sizeof folders / sizeof *folders && s.result == ARCHIVE_END; i++) {
+    for (size_t i = 0; i < COUNT_OF(folders) && s.result == ARCHIVE_END; i++) {
         s.below = strcmp(folders[i], FOLDER_DATA) == 0 ? floor.ticket : floor.index;
         if (archive_list(archive, folders[i], 0, sweep_object, &s, error) != ARCHIVE_OK)
             return ARCHIVE_FAILED;

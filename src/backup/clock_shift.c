@@ -40,7 +40,7 @@ enum archive_result clock_shift_record(const struct catalog *c, struct clock_shi
 {
     const struct archive *a = catalog_archive(c);
     char name[OBJECT_NAME_MAX];
-    struct buf record = {0};
+    SCOPED_BUF record = {0};
     if (MUTANT(clock_shift_not_recorded)) return ARCHIVE_OK;
     if (find_trusted(c, &shift, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
     uint64_t end_ms = (uint64_t)clock_shift_end_ms(&shift);
@@ -59,14 +59,13 @@ enum archive_result clock_shift_record(const struct catalog *c, struct clock_shi
             object_store_put_if_absent(a->store, name, buf_bytes(&record), error);
         if (put != OBJECT_DONE && put != OBJECT_EXISTS) result = ARCHIVE_FAILED;
     }
-    buf_deinit(&record);
     return result;
 }
 
 static enum archive_result read_record(const struct archive *a, uint64_t end_ms,
                                        struct clock_shift *s, struct object_error *error)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     struct reader r = reader_of(BYTES(""));
     struct signature signature;
     enum archive_result result =
@@ -79,7 +78,6 @@ static enum archive_result read_record(const struct archive *a, uint64_t end_ms,
                                       error) == ARCHIVE_OK;
     *s = valid ? (struct clock_shift){(int64_t)wall_ms, (int64_t)commit_ms, (int64_t)trusted_ms}
                : (struct clock_shift){0};
-    buf_deinit(&raw);
     return result == ARCHIVE_FAILED ? result : ARCHIVE_OK;
 }
 

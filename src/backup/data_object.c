@@ -350,12 +350,9 @@ static bool check_last_frame(struct data_reader *r)
         take_frame(&rest, &plain_size);
     }
     r->frames.end = last.at;
-    struct buf expected = {0};
+    SCOPED_BUF expected = {0};
     pieces_encode(r->object->pieces, r->object->piece_count, &expected);
-    bool same =
-        open_frame(r, &last, number) && bytes_equal(buf_bytes(&r->frame), buf_bytes(&expected));
-    buf_deinit(&expected);
-    return same;
+    return open_frame(r, &last, number) && bytes_equal(buf_bytes(&r->frame), buf_bytes(&expected));
 }
 
 enum archive_result data_reader_open(const struct archive *archive,

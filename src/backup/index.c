@@ -129,10 +129,9 @@ enum archive_result envelope_read(const struct archive *a, const char *folder, u
                              "backup object %s has format version %u; use a newer release of synod",
                              name, version);
 
-    struct buf identity = {0};
+    SCOPED_BUF identity = {0};
     put_identity(&identity, folder, a->cluster, number);
     bool same = bytes_equal(reader_take(body, identity.size), buf_bytes(&identity));
-    buf_deinit(&identity);
     return same ? ARCHIVE_OK : archive_damaged(error, name, "was replaced by another object");
 }
 
@@ -189,7 +188,7 @@ bool index_decode(struct reader *body, struct index *x)
 enum archive_result index_read(const struct archive *a, uint64_t number, struct index *x,
                                struct object_error *error)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     struct reader body;
     *x = (struct index){.number = number};
     enum archive_result result =
@@ -202,7 +201,6 @@ enum archive_result index_read(const struct archive *a, uint64_t number, struct 
             result = archive_damaged(error, name, "is malformed");
         }
     }
-    buf_deinit(&raw);
     return result;
 }
 

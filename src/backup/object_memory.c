@@ -1,6 +1,7 @@
 /* The in-memory object store. A bucket is an array of objects, sorted by name. */
 #include "backup/object_memory.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/prng.h"
 
@@ -82,10 +83,7 @@ static enum object_status apply(struct object_bucket *b, enum change_kind kind, 
         memmove(&b->objects[at], &b->objects[at + 1], (--b->count - at) * sizeof *b->objects);
     }
     if (kind == CHANGE_DELETE) return OBJECT_DONE;
-    if (b->count == b->capacity) {
-        b->capacity = b->capacity ? b->capacity * 2 : 64;
-        b->objects = mem_realloc(b->objects, b->capacity * sizeof *b->objects);
-    }
+    ARRAY_RESERVE(b->objects, b->capacity, b->count + 1);
     memmove(&b->objects[at + 1], &b->objects[at], (b->count++ - at) * sizeof *b->objects);
     b->objects[at] = object_new(name, data);
     b->stats.bytes += data.size;
@@ -205,7 +203,7 @@ static enum object_status memory_list(struct object_store *store,
 {
     struct memory_store *m = (struct memory_store *)store;
     struct object_bucket *b = m->bucket;
-    struct buf entries = {0};
+    SCOPED_BUF entries = {0};
     enum object_status result = begin_call(m, &b->stats.lists, error);
     size_t count = m->faults.unreachable ? 0 : collect(b, listing, &entries);
     if (result != OBJECT_DONE) count = prng_below(&b->prng, count);
@@ -217,7 +215,6 @@ static enum object_status memory_list(struct object_store *store,
         entry.name = (const char *)reader_blob(&r).data;
         if (!listing->each(listing->ctx, &entry)) break;
     }
-    buf_deinit(&entries);
     return result;
 }
 

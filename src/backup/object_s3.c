@@ -10,6 +10,7 @@
 #include "backup/s3_credentials.h"
 #include "backup/s3_protocol.h"
 #include "backup/target.h"
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -79,7 +80,7 @@ static bool rejects_keys(const struct exchange *x)
     static const char *const codes[] = {"ExpiredToken",          "InvalidAccessKeyId",
                                         "InvalidToken",          "InvalidTokenId",
                                         "SignatureDoesNotMatch", "TokenRefreshRequired"};
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
+    for (size_t i = 0; i < COUNT_OF(codes); i++)
         if (strcmp(x->code, codes[i]) == 0) return true;
     return false;
 }
@@ -98,7 +99,7 @@ static const char *remedy_of(const struct s3_store *s, const struct exchange *x)
     };
     const char *renewable = s3_credentials_remedy(s->credentials);
     if (renewable && rejects_keys(x)) return renewable;
-    for (size_t i = 0; i < sizeof remedies / sizeof *remedies; i++)
+    for (size_t i = 0; i < COUNT_OF(remedies); i++)
         if (strcmp(x->code, remedies[i][0]) == 0) return remedies[i][1];
     if (x->http.status == 403)
         return "check that the credentials may get, put, delete and list objects";
@@ -169,7 +170,7 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
                                        struct object_error *error)
 {
     const struct s3_request *r = &x->request;
-    struct buf url = {0};
+    SCOPED_BUF url = {0};
     buf_printf(&url, "%s%s%s", s->scheme, s->host, s->bucket_path);
     if (name)
         buf_printf(&url, "/%s%s%c", s->prefix, name, 0);
@@ -188,7 +189,6 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
         if (pause_ms < BACKOFF_MAX_MS) pause_ms *= 2;
         outcome = attempt(s, x, error);
     }
-    buf_deinit(&url);
     if (outcome == HTTP_TOO_LARGE) return OBJECT_TOO_LARGE;
     if (outcome == HTTP_CANCELLED) return OBJECT_CANCELLED;
     return outcome == HTTP_REPLIED ? OBJECT_DONE : OBJECT_FAILED;
@@ -197,7 +197,7 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
 static enum object_status put_once(struct s3_store *s, const char *name, struct bytes data,
                                    bool if_absent, struct object_error *error)
 {
-    struct buf reply = {0};
+    SCOPED_BUF reply = {0};
     struct exchange x = {{.method = "PUT", .body = data, .if_absent = if_absent},
                          {.reply_size_max = SMALL_REPLY_BYTES_MAX, .reply = &reply}};
     enum object_status result = send_request(s, name, &x, error);
@@ -206,7 +206,6 @@ static enum object_status put_once(struct s3_store *s, const char *name, struct 
     else if (result == OBJECT_TOO_LARGE ||
              (result == OBJECT_DONE && (x.http.status != 200 || !x.http.has_etag)))
         result = unexpected_reply(s, &x, error);
-    buf_deinit(&reply);
     return result;
 }
 
@@ -249,7 +248,7 @@ static enum object_status s3_remove(struct object_store *store, const char *name
                                     struct object_error *error)
 {
     struct s3_store *s = (struct s3_store *)store;
-    struct buf reply = {0};
+    SCOPED_BUF reply = {0};
     struct exchange x = {{.method = "DELETE"},
                          {.reply_size_max = SMALL_REPLY_BYTES_MAX, .reply = &reply}};
     enum object_status result = send_request(s, name, &x, error);
@@ -257,7 +256,6 @@ static enum object_status s3_remove(struct object_store *store, const char *name
                    strcmp(x.code, "NoSuchKey") == 0;
     if (result == OBJECT_TOO_LARGE || (result == OBJECT_DONE && !deleted))
         result = unexpected_reply(s, &x, error);
-    buf_deinit(&reply);
     return result;
 }
 
@@ -351,7 +349,7 @@ static enum object_status s3_list(struct object_store *store, const struct objec
 {
     struct s3_store *s = (struct s3_store *)store;
     struct pager p = {listing};
-    struct buf query = {0}, reply = {0};
+    SCOPED_BUF query = {0}, reply = {0};
     enum object_status result = OBJECT_DONE;
     while (result == OBJECT_DONE && !p.done) {
         buf_clear(&query);
@@ -368,8 +366,6 @@ static enum object_status s3_list(struct object_store *store, const struct objec
                                  "is an S3 server",
                                  s->host);
     }
-    buf_deinit(&query);
-    buf_deinit(&reply);
     return result;
 }
 

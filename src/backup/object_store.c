@@ -75,10 +75,9 @@ enum object_status object_store_put(struct object_store *store, const char *name
 static enum object_status compare_existing(struct object_store *store, const char *name,
                                            struct bytes data, struct object_error *error)
 {
-    struct buf existing = {0};
+    SCOPED_BUF existing = {0};
     enum object_status result = store->ops->get(store, name, data.size, &existing, error);
     if (result == OBJECT_DONE && !bytes_equal(buf_bytes(&existing), data)) result = OBJECT_EXISTS;
-    buf_deinit(&existing);
     if (result == OBJECT_NOT_FOUND)
         return object_fail(error, "the name was taken, but the object could not be read; retry");
     return result == OBJECT_TOO_LARGE ? OBJECT_EXISTS : result;

@@ -1,5 +1,6 @@
 #include "backup/promotion.h"
 
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/protocol/info_text.h"
 
@@ -293,7 +294,7 @@ static void on_error(struct promotion *p, struct bytes text)
     const char *side = side_name[p->step.side];
     enum outcome how = FAIL;
     if (!text.size) return end_round(p, WAIT, "the %s does not respond", side);
-    for (size_t i = 0; i < sizeof transient / sizeof *transient; i++)
+    for (size_t i = 0; i < COUNT_OF(transient); i++)
         if (bytes_starts_with(text, transient[i])) how = WAIT;
     end_round(p, how, "the %s replied: %.*s", side, (int)text.size, (const char *)text.data);
 }
@@ -306,8 +307,7 @@ void promotion_reply(struct promotion *p, bool is_error, struct bytes text)
     if (p->changing) return read_status(p, 0);
     (next_read(p).of_backup ? parse_backup : promotion_parse_status)(text,
                                                                      &p->status[p->step.side]);
-    if (p->kind == PROMOTION_PLANNED && ++p->reads < sizeof reads / sizeof *reads)
-        return read_status(p, 0);
+    if (p->kind == PROMOTION_PLANNED && ++p->reads < COUNT_OF(reads)) return read_status(p, 0);
     p->reads = 0;
     switch (p->kind) {
     case PROMOTION_PLANNED: return decide_planned(p, s, old);

@@ -102,7 +102,7 @@ static bool is_kept(const struct replay *r, struct bytes key)
 static bool skip_feed_row(struct replay *r, struct bytes key, struct bytes value)
 {
     struct object o;
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     if (!keys_is_hidden_meta(key))
         return key.data[2] >= KEYS_FEED_CATALOG && key.data[2] <= KEYS_FEED_PROGRESS;
     if (!object_decode(key, value, &o) || !o.objid) return true;
@@ -111,7 +111,6 @@ static bool skip_feed_row(struct replay *r, struct bytes key, struct bytes value
     while (at && memcmp(r->feed_streams.data + at - KEYS_SUB_HEAD, prefix.data, KEYS_SUB_HEAD) != 0)
         at -= KEYS_SUB_HEAD;
     if (!at) buf_append_bytes(&r->feed_streams, buf_bytes(&prefix));
-    buf_deinit(&prefix);
     return true;
 }
 

@@ -146,7 +146,7 @@ static int ingest(struct replay_batch *b, struct engine_source *source)
 
 int replay_batch_flush(struct replay_batch *b)
 {
-    struct buf ranges = {0};
+    SCOPED_BUF ranges = {0};
     ranges_add_trash(&b->trash, b->table, b->position);
     ranges_sort(&b->trash);
     buf_append(&ranges, b->trash.list, b->trash.count * sizeof *b->trash.list);
@@ -157,7 +157,6 @@ int replay_batch_flush(struct replay_batch *b)
                                           .ctx = b,
                                           .wipe = (const struct engine_range *)(void *)ranges.data,
                                           .wipe_count = ranges.size / sizeof(struct engine_range)});
-    buf_deinit(&ranges);
     ranges_deinit(&b->trash);
     memtable_free(b->table);
     batch_begin(b);

@@ -30,7 +30,7 @@ static enum archive_result write_record(const struct archive *a, uint64_t number
                                         struct retirement mark, struct object_error *error)
 {
     char name[OBJECT_NAME_MAX];
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     struct index x;
     enum archive_result result = read_newest_index(a, &x, error);
     envelope_begin(&raw, FOLDER_RETIRED, a->cluster, number);
@@ -44,7 +44,6 @@ static enum archive_result write_record(const struct archive *a, uint64_t number
         object_store_put(a->store, name, buf_bytes(&raw), error) != OBJECT_DONE)
         result = ARCHIVE_FAILED;
     index_deinit(&x);
-    buf_deinit(&raw);
     return result;
 }
 
@@ -63,7 +62,7 @@ enum archive_result retirement_dismiss(const struct archive *a, struct retiremen
 static enum archive_result read_record(const struct archive *a, uint64_t number,
                                        struct retirement *mark, struct object_error *error)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     struct reader body;
     struct signature signature;
     enum archive_result result =
@@ -74,7 +73,6 @@ static enum archive_result read_record(const struct archive *a, uint64_t number,
         mark->successor = reader_u64(&body);
         mark->serial = reader_u64(&body);
     }
-    buf_deinit(&raw);
     return result == ARCHIVE_FAILED ? result : ARCHIVE_OK;
 }
 

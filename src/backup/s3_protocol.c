@@ -1,5 +1,6 @@
 #include "backup/s3_protocol.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 
 #include <openssl/evp.h>
@@ -67,7 +68,7 @@ bool s3_xml_next(struct bytes *xml, const char *name, struct bytes *contents)
 static unsigned long decode_character(struct bytes text, size_t *size)
 {
     static const char *const entities[] = {"&amp;", "&lt;", "&gt;", "&quot;", "&apos;"};
-    for (size_t i = 0; i < sizeof entities / sizeof *entities; i++) {
+    for (size_t i = 0; i < COUNT_OF(entities); i++) {
         *size = strlen(entities[i]);
         if (bytes_starts_with(text, entities[i])) return (unsigned long)"&<>\"'"[i];
     }

@@ -93,10 +93,9 @@ static void put_effect(struct standby_builder *b, uint16_t slot, const struct ef
 
 static void put_trash(struct standby_builder *b, uint16_t slot, uint64_t objid)
 {
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     keys_sub(&prefix, slot, objid, (struct bytes){0});
     put_effect(b, slot, &(struct effect){EFFECT_TRASH, .key = buf_bytes(&prefix)});
-    buf_deinit(&prefix);
 }
 
 static void add_segment(struct standby_builder *b)
@@ -141,7 +140,7 @@ static bool take_batch(struct standby_builder *b, struct standby_batch *out)
 static void take_map_row(struct standby_builder *b, const struct effect *e)
 {
     struct bytes suffix = keys_suffix(e->key, KEYS_SYSTEM_HEAD);
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct ring_row row;
     uint8_t type = suffix.size ? suffix.data[0] : 0;
     ring_row_key(&key, type, 0);
@@ -160,7 +159,6 @@ static void take_map_row(struct standby_builder *b, const struct effect *e)
         fail(b, "the primary has reached cluster version %u; upgrade all nodes of the standby",
              row.settings.cluster_version);
     }
-    buf_deinit(&key);
 }
 
 static void check_key(struct standby_builder *b, const struct effect *e)
@@ -178,7 +176,7 @@ static void check_key(struct standby_builder *b, const struct effect *e)
  * write to a stream also writes its meta row. */
 static void find_feed_streams(struct bytes effects, struct buf *prefixes)
 {
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     struct effect e;
     struct object o;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
@@ -188,7 +186,6 @@ static void find_feed_streams(struct bytes effects, struct buf *prefixes)
         if (!prefixes->size || !memmem(prefixes->data, prefixes->size, prefix.data, prefix.size))
             buf_append_bytes(prefixes, buf_bytes(&prefix));
     }
-    buf_deinit(&prefix);
 }
 
 static bool is_feed_row(struct bytes key, const struct buf *streams)
@@ -273,7 +270,7 @@ static int covered_slot(struct standby_builder *b, const struct source *s, const
 static void take_effects(struct standby_builder *b, const struct source *s)
 {
     size_t cleared_until[KEYS_DATABASES];
-    struct buf streams = {0};
+    SCOPED_BUF streams = {0};
     struct view written = {0};
     struct effect e;
     find_feed_streams(s->effects, &streams);
@@ -294,7 +291,6 @@ static void take_effects(struct standby_builder *b, const struct source *s)
             e.op == EFFECT_PUT ? view_put(&written, e.key, e.value) : view_del(&written, e.key);
     }
     view_deinit(&written);
-    buf_deinit(&streams);
 }
 
 /* ---- transactions in doubt ---- */

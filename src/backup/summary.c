@@ -1,5 +1,6 @@
 #include "backup/summary.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 
 #define SPAN_STATE_WORDS (sizeof(struct span_state) / sizeof(uint64_t))
@@ -322,7 +323,7 @@ static void full_encode(const struct catalog_full *f, struct buf *out)
                                f->base_rows,
                                f->log_bytes,
                                f->encrypted};
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) buf_varint(out, fields[i]);
+    for (size_t i = 0; i < COUNT_OF(fields); i++) buf_varint(out, fields[i]);
 }
 
 static void full_decode(struct reader *r, uint64_t last_index, struct catalog_full *f)
@@ -416,7 +417,7 @@ bool summary_decode(struct reader *body, uint64_t number, struct summary *s)
 enum archive_result summary_read(const struct archive *a, uint64_t number, struct summary *s,
                                  struct object_error *error)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     struct reader body;
     struct signature signature;
     enum archive_result result =
@@ -427,6 +428,5 @@ enum archive_result summary_read(const struct archive *a, uint64_t number, struc
         result = archive_damaged(error, name, "is malformed");
     }
     if (result == ARCHIVE_OK) note_signature(s, signature);
-    buf_deinit(&raw);
     return result;
 }
