@@ -2,6 +2,7 @@
  * streams. dladdr and backtrace take a lock of the dynamic loader; SIGALRM ends the process if the
  * report hangs for that or any other reason. */
 #include "base/crash.h"
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <dlfcn.h>
@@ -154,8 +155,7 @@ void crash_thread_end(void *stack)
 
 void crash_signals_remove(sigset_t *mask)
 {
-    for (size_t i = 0; i < sizeof fatal_signals / sizeof *fatal_signals; i++)
-        sigdelset(mask, fatal_signals[i]);
+    for (size_t i = 0; i < COUNT_OF(fatal_signals); i++) sigdelset(mask, fatal_signals[i]);
 }
 
 void crash_install(void)
@@ -167,6 +167,6 @@ void crash_install(void)
     sigdelset(&action.sa_mask, SIGALRM);
     (void)backtrace(&frame, 1); /* the first call loads a library, which allocates */
     (void)crash_thread_begin();
-    for (size_t i = 0; i < sizeof fatal_signals / sizeof *fatal_signals; i++)
+    for (size_t i = 0; i < COUNT_OF(fatal_signals); i++)
         (void)sigaction(fatal_signals[i], &action, NULL);
 }
