@@ -1,6 +1,7 @@
 /* The RESP2 client of the command-line tools: a socket and two buffers. */
 #include "cli/client.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/mem.h"
@@ -375,7 +376,7 @@ static void append_formatted(struct client *c, const char *format, va_list args)
 
     for (const char *at = line;;) {
         const char *end = strchrnul(at, ' ');
-        ASSERT(count < sizeof args_of_line / sizeof *args_of_line);
+        ASSERT(count < COUNT_OF(args_of_line));
         args_of_line[count++] = bytes_of(at, (size_t)(end - at));
         if (!*end) break;
         at = end + 1;
@@ -455,7 +456,7 @@ static const char *diagnose_port(const char *address)
         {probe_tls, "this port uses TLS, so set SYNOD_CACERT to the file with the CA certificate"},
         {probe_http, "it is an HTTP port, so use the node's client port (--listen)"},
     };
-    for (size_t i = 0; i < sizeof probes / sizeof *probes; i++) {
+    for (size_t i = 0; i < COUNT_OF(probes); i++) {
         char ignored[64];
         uint64_t deadline = clock_ms() + PROBE_TIMEOUT_MS;
         int fd = client_open_socket(address, deadline, ignored, sizeof ignored);

@@ -1,5 +1,6 @@
 /* The entry point of `synod COMMAND ...`, which dispatches to the subcommand. */
 #include "cli/commands.h"
+#include "base/array.h"
 #include "cli/options.h"
 #include "job/fork_server.h"
 
@@ -45,7 +46,7 @@ static const struct command commands[] = {
     {"help", cmd_help, "Print this list"},
 };
 
-#define COMMANDS (sizeof commands / sizeof *commands)
+#define COMMANDS (COUNT_OF(commands))
 
 static int cmd_help(int argc, char **argv)
 {

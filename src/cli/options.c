@@ -217,13 +217,12 @@ static void put_wrapped(struct buf *out, size_t column, const char *text)
 void options_describe(const struct option *table, const char *dashes, struct buf *out)
 {
     for (const struct option *o = table; o->name; o++) {
-        struct buf text = {0};
+        SCOPED_BUF text = {0};
         size_t line_start = out->size;
         buf_printf(out, "  %s%s", dashes, o->name);
         if (o->value) buf_printf(out, " %s", o->value);
         describe_one(o, &text);
         put_wrapped(out, out->size - line_start, (const char *)text.data);
-        buf_deinit(&text);
     }
 }
 

@@ -1,6 +1,7 @@
 /* Sends commands to any reachable node of a cluster, with retries and failover. */
 #include "cli/retry_client.h"
 
+#include "base/array.h"
 #include "cli/request.h"
 #include "cli/clock.h"
 
@@ -130,7 +131,7 @@ enum retry_class retry_client_classify(struct bytes error)
                      {"UNKNOWN", RETRY_UNCERTAIN}, {"TIMEOUT", RETRY_UNCERTAIN}};
     struct bytes code = {error.data, 0};
     while (code.size < error.size && error.data[code.size] != ' ') code.size++;
-    for (size_t i = 0; i < sizeof transient / sizeof *transient; i++)
+    for (size_t i = 0; i < COUNT_OF(transient); i++)
         if (bytes_equal(code, bytes_str(transient[i].code))) return transient[i].class;
     return RETRY_NEVER;
 }

@@ -38,13 +38,12 @@ static void print_reply(const struct client_reply *r, int depth)
 
 static void print_path(const struct client_reply *r, const char *name, bool as_text)
 {
-    struct buf diagram = {0};
+    SCOPED_BUF diagram = {0};
     if (!as_text && trace_diagram_draw(r, name, &diagram))
         fwrite(diagram.data, 1, diagram.size, stdout);
     else
         for (size_t i = 0; i + 1 < r->count; i++)
             printf("%.*s\n", (int)r->items[i].text.size, (const char *)r->items[i].text.data);
-    buf_deinit(&diagram);
 }
 
 static int explain(struct client *c, bool as_text, int argc, char **argv)

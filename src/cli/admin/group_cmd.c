@@ -1,5 +1,6 @@
 /* The subcommands `synod group` and `synod rebalance`. */
 #include "cli/request.h"
+#include "base/array.h"
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "cli/admin/status.h"
@@ -113,7 +114,7 @@ int cmd_group(int argc, char **argv)
     if (strcmp(argv[1], "recover") == 0)
         return cli_usage(argv[0], "recover must come before any option");
     suggest_offer(&nearest, "recover");
-    for (size_t i = 0; i < sizeof group_verbs / sizeof *group_verbs; i++) {
+    for (size_t i = 0; i < COUNT_OF(group_verbs); i++) {
         suggest_offer(&nearest, group_verbs[i].verb);
         if (strcmp(group_verbs[i].verb, argv[1]) != 0) continue;
         int count = arg_count - 1;

@@ -90,7 +90,7 @@ static void print_event(const struct entry *e)
 static void print_merged(const json_t *reports, const char *list, const char *time,
                          void (*print)(const struct entry *e))
 {
-    struct buf all = {0};
+    SCOPED_BUF all = {0};
     size_t count = 0, i, k;
     json_t *report, *item;
     json_array_foreach(reports, i, report)
@@ -104,7 +104,6 @@ static void print_merged(const json_t *reports, const char *list, const char *ti
     struct entry *entries = (void *)all.data;
     count ? qsort(entries, count, sizeof *entries, compare_entries) : (void)puts("  none");
     for (i = 0; i < count; i++) print(&entries[i]);
-    buf_deinit(&all);
 }
 
 static void print_errors(const json_t *reports)

@@ -1,5 +1,6 @@
 /* synod node: lists, drains and removes nodes, and changes their capacity. */
 #include "cli/request.h"
+#include "base/array.h"
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "cli/admin/status.h"
@@ -229,7 +230,7 @@ int cmd_node(int argc, char **argv)
 
     q.verb = argv[1];
     struct suggestion nearest = {.typed = bytes_str(q.verb)};
-    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
+    for (size_t i = 0; i < COUNT_OF(verbs); i++) {
         suggest_offer(&nearest, verbs[i].verb);
         if (strcmp(verbs[i].verb, q.verb) != 0) continue;
         if (arg_count - 1 != verbs[i].arg_count)

@@ -145,7 +145,7 @@ static void replicas_text(const struct status_group *g, struct buf *out)
 
 void status_print_groups(FILE *out, const struct cluster_status *o)
 {
-    struct buf slots = {0}, replicas = {0};
+    SCOPED_BUF slots = {0}, replicas = {0};
     int id_width = 5;
     for (size_t i = 0; i < o->group_count; i++) {
         int digits = snprintf(NULL, 0, "%lld", (long long)o->group[i].id);
@@ -164,8 +164,6 @@ void status_print_groups(FILE *out, const struct cluster_status *o)
                 count_text(g->ops_per_s, ops), (long long)g->chosen, (int)replicas.size,
                 (const char *)replicas.data);
     }
-    buf_deinit(&slots);
-    buf_deinit(&replicas);
 }
 
 /* ---- moves ---- */

@@ -1,6 +1,7 @@
 /* `synod backup`: parses the command line, and runs one of the subcommands. */
 #include "cli/backup/backup_cmd.h"
 
+#include "base/array.h"
 #include "cli/commands.h"
 #include "cli/request.h"
 
@@ -49,7 +50,7 @@ const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
     size_t unit = 0;
     double value = (double)bytes;
-    for (; value >= 1024 && unit + 1 < sizeof units / sizeof *units; unit++) value /= 1024;
+    for (; value >= 1024 && unit + 1 < COUNT_OF(units); unit++) value /= 1024;
     snprintf(out, BACKUP_BYTES_SIZE, "%.*f %s", unit > 0, value, units[unit]);
     return out;
 }
@@ -57,7 +58,7 @@ const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])
 static int run_verb(const char *name, const struct option *table, const struct backup_request *q)
 {
     struct suggestion nearest = {.typed = bytes_str(name)};
-    for (const struct verb *v = verbs; v < verbs + sizeof verbs / sizeof *verbs; v++) {
+    for (const struct verb *v = verbs; v < verbs + COUNT_OF(verbs); v++) {
         suggest_offer(&nearest, v->name);
         if (strcmp(v->name, name) != 0) continue;
         for (const struct option *o = table; o->name; o++) {
@@ -96,7 +97,7 @@ int cmd_backup(int argc, char **argv)
         {"dry-run", OPTION_FLAG, &q.dry_run, .help = "For prune: only show what would be deleted."},
         {0},
     };
-    bool given[sizeof table / sizeof *table] = {0};
+    bool given[COUNT_OF(table)] = {0};
     for (size_t i = 0; table[i].name; i++) table[i].given = &given[i];
     int arg_count;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);

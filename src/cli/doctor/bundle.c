@@ -4,6 +4,7 @@
  * and booleans, and only those names and texts that the lists below admit. A field that a node
  * gains later stays out until it is added here, unless it is a number in a known place. */
 #include "cli/clock.h"
+#include "base/array.h"
 #include "cli/doctor/report.h"
 #include "node/frontend/report/info_fields.h"
 #include "redis/command/command.h"
@@ -110,7 +111,7 @@ static bool info_admits(const char *name, const char *value)
         if (f->name && strcmp(f->name, name) == 0 &&
             (f->type == INFO_COUNTER || f->type == INFO_GAUGE))
             return true;
-    for (size_t i = 0; i < sizeof info_prefixes / sizeof *info_prefixes; i++) {
+    for (size_t i = 0; i < COUNT_OF(info_prefixes); i++) {
         if (!bytes_starts_with(bytes_str(name), info_prefixes[i])) continue;
         const char *rest = name + strlen(info_prefixes[i]);
         if (command_named(rest) || !rest[strspn(rest, "0123456789")]) return true;

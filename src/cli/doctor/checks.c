@@ -4,6 +4,7 @@
  * "ok" entry, which is dropped if it has added any other. The thresholds follow deploy/alerts.yml,
  * and docs/reference/status.md lists them. */
 #include "cli/admin/status.h"
+#include "base/array.h"
 #include "cli/clock.h"
 #include "cli/doctor/report.h"
 
@@ -52,7 +53,7 @@ static double fill_rate(const json_t *history, int64_t span_s_min)
     const json_t *series = series_of(history, "disk_free_bytes");
     double step_s = (double)survey_number(history, "step_ms") / 1000, rate = INFINITY;
     size_t at[1024], count = 0;
-    for (size_t i = 0; i < json_array_size(series) && count < sizeof at / sizeof *at; i++)
+    for (size_t i = 0; i < json_array_size(series) && count < COUNT_OF(at); i++)
         if (json_is_number(json_array_get(series, i))) at[count++] = i;
     if (count < 4 || (double)(at[count - 1] - at[0]) * step_s < (double)span_s_min) return -1;
     double low[4] = {INFINITY, INFINITY, INFINITY, INFINITY}, end_s[4] = {0};
@@ -426,7 +427,7 @@ static void check_errors(struct report *r)
     for (size_t k = 0; k < r->survey->count; k++) {
         const struct survey_node *n = r->survey->node[k];
         const json_t *info = report_need(r, n, PART_INFO);
-        for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
+        for (size_t i = 0; i < COUNT_OF(rules); i++)
             if (survey_number(info, rules[i].field) > rules[i].max)
                 report_add(r, SEVERITY_WARNING, n, rules[i].fix, NULL, "%s", rules[i].text);
         report_incidents(r, n);

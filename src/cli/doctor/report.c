@@ -128,13 +128,12 @@ static void print_entry(const struct report *r, const struct report_entry *e, FI
 {
     static const char *const labels[SEVERITIES] = {"CRITICAL", "WARNING", "UNCHECKED", "advice",
                                                    "ok"};
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     put_subject(r, e, &line);
     buf_printf(&line, "%s%s%s", e->text, e->text[0] && e->detail[0] ? ": " : "", e->detail);
     buf_u8(&line, 0);
     print_wrapped(out, labels[e->severity], (const char *)line.data);
     if (e->fix[0]) print_wrapped(out, "      fix:", e->fix);
-    buf_deinit(&line);
 }
 
 void report_print(const struct report *r, FILE *out)

@@ -2,6 +2,7 @@
  * byte, enum dump_event), payload. */
 #include "cli/dump/dump_reader.h"
 
+#include "base/array.h"
 #include "cli/options.h"
 #include "job/worker_sandbox.h"
 #include "redis/command/command.h"
@@ -282,7 +283,7 @@ static bool is_known(struct bytes verb)
     static const char *const known[] = {
         "SET",    "RPUSH",  "SADD",      "HSET",     "HPEXPIREAT", "ZADD",     "XADD",     "XSETID",
         "XGROUP", "XCLAIM", "PEXPIREAT", "FUNCTION", "XRESTORE",   "JSON.SET", "FT.CREATE"};
-    for (size_t i = 0; i < sizeof known / sizeof *known; i++)
+    for (size_t i = 0; i < COUNT_OF(known); i++)
         if (bytes_equal(verb, bytes_str(known[i]))) return true;
     return false;
 }

@@ -1,4 +1,5 @@
 /* synod export: writes a consistent snapshot of the whole database to a Redis dump (RDB) file. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "cli/request.h"
 #include "cli/progress.h"
@@ -61,7 +62,7 @@ static void print_result(const struct export *e)
     const char *before = ": ";
     fprintf(out, "exported %llu keys, %.1f MB, in %.1f s", (unsigned long long)f->total,
             (double)f->size / 1e6, (double)(clock_ms() - e->began_ms) / 1000);
-    for (size_t k = 0; k < sizeof name / sizeof *name; k++) {
+    for (size_t k = 0; k < COUNT_OF(name); k++) {
         if (!f->keys[k]) continue;
         fprintf(out, "%s%llu %s", before, (unsigned long long)f->keys[k], name[k]);
         before = ", ";

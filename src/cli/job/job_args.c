@@ -1,6 +1,7 @@
 /* Converts command-line options to the arguments of JOB SUBMIT. */
 #include "cli/job/job_args.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 
 #include <ctype.h>
@@ -63,7 +64,7 @@ static const struct {
     {"memory", "MEMORY", QUANTITY_BYTES},    {"spill", "SPILL", QUANTITY_BYTES},
     {"output", "OUTPUT", QUANTITY_BYTES},
 };
-#define LIMIT_KINDS (sizeof limit_kinds / sizeof *limit_kinds)
+#define LIMIT_KINDS (COUNT_OF(limit_kinds))
 
 /* Adds one "NAME=VALUE", which is the first `size` bytes of `text`. */
 static int limit_add(struct job_args *w, const char *command, const char *text, size_t size)
@@ -83,7 +84,7 @@ static int limit_add(struct job_args *w, const char *command, const char *text, 
     if (!quantity_parse(value, limit_kinds[i].unit, &number, error))
         return cli_usage(command, "--limit %s cannot be '%s': %s", limit_kinds[i].name, value,
                          error);
-    if (w->limits == sizeof w->limit / sizeof *w->limit)
+    if (w->limits == COUNT_OF(w->limit))
         return cli_usage(command, "too many limits in --limit; give each limit once");
     char *to = w->limit[w->limits++];
     snprintf(to, sizeof w->limit[0], "%llu", (unsigned long long)number);

@@ -1,5 +1,6 @@
 /* synod job: submits, monitors and cancels map-reduce jobs. */
 #include "cli/request.h"
+#include "base/array.h"
 #include "cli/commands.h"
 #include "cli/job/job_print.h"
 #include "cli/job/job_result.h"
@@ -52,7 +53,7 @@ static void print_into_result(const struct job_command *q)
                                          {.type = CLIENT_BULK, .text = bytes_str(q->request.into)}};
     const struct client_reply none = {.type = CLIENT_ARRAY};
     const struct client_reply notes = {.type = CLIENT_ARRAY, .count = 2, .items = note};
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (q->json) {
         struct job_result_printer printer = {stdout, .json = true};
         job_result_print_page(&printer, &(struct job_result){&none, &notes});
@@ -61,7 +62,6 @@ static void print_into_result(const struct job_command *q)
     job_result_text(note[1].text, &text);
     printf("the result is in the keys that begin with '%.*s'\n", (int)text.size,
            (const char *)text.data);
-    buf_deinit(&text);
 }
 
 /* Submits the job, waits for it and prints its result. After success, a job with a generated name
@@ -286,7 +286,7 @@ static void options_of(const struct verb *v, struct job_command *q, struct optio
               "Exit with an error after this time; the job keeps running. Default: no timeout."}},
     };
     size_t count = 0;
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+    for (size_t i = 0; i < COUNT_OF(all); i++)
         if (!all[i].of || (all[i].of & v->options)) out[count++] = all[i].option;
     out[count] = (struct option){0};
 }
@@ -328,7 +328,7 @@ int cmd_job(int argc, char **argv)
     }
     if (argv[1][0] == '-') return cli_usage(argv[0], "the subcommand must come before any option");
     struct suggestion nearest = {.typed = bytes_str(argv[1])};
-    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
+    for (size_t i = 0; i < COUNT_OF(verbs); i++) {
         const struct verb *v = &verbs[i];
         suggest_offer(&nearest, v->name);
         if (strcmp(v->name, argv[1]) != 0) continue;

@@ -18,10 +18,9 @@ static const char *time_text(int64_t ms, char out[32])
 /* Escapes the text, because job names and errors may contain arbitrary bytes. */
 static void put(FILE *out, const char *text)
 {
-    struct buf b = {0};
+    SCOPED_BUF b = {0};
     job_result_text(bytes_str(text), &b);
     fwrite(b.data, 1, b.size, out);
-    buf_deinit(&b);
 }
 
 static void put_named(FILE *out, const char *name, const char *text)

@@ -118,7 +118,7 @@ static int bar_width(const struct job_progress *b)
 static void put_line(const struct job_progress *b, const struct job_view *v, unsigned step,
                      uint64_t now_ms, struct buf *out)
 {
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     char bar[PROGRESS_BAR_WIDTH + 3];
     int64_t done, total;
     step_share(b, v, step, &done, &total);
@@ -127,22 +127,20 @@ static void put_line(const struct job_progress *b, const struct job_view *v, uns
     put_note(b, v, step, now_ms, &line);
     buf_append(out, line.data, line.size < b->width ? line.size : b->width - 1);
     buf_append_bytes(out, BYTES("\033[K\n"));
-    buf_deinit(&line);
 }
 
 static void draw(struct job_progress *b, const struct job_view *v, uint64_t now_ms)
 {
-    struct buf all = {0};
+    SCOPED_BUF all = {0};
     if (b->lines) buf_printf(&all, "\r\033[%uA", b->lines);
     for (unsigned step = 0; step < JOB_STEPS; step++) put_line(b, v, step, now_ms, &all);
     fwrite(all.data, 1, all.size, b->out);
     b->lines = JOB_STEPS;
-    buf_deinit(&all);
 }
 
 static void print(struct job_progress *b, const struct job_view *v, bool moved, uint64_t now_ms)
 {
-    struct buf note = {0};
+    SCOPED_BUF note = {0};
     int64_t done, total;
     if (b->step >= JOB_STEPS || (!moved && now_ms < b->line_ms + LINE_EVERY_MS)) return;
     b->line_ms = now_ms;
@@ -153,7 +151,6 @@ static void print(struct job_progress *b, const struct job_view *v, bool moved, 
                 (int)note.size, (const char *)note.data);
     else
         fprintf(b->out, "%-10s %3d %%\n", step_name[b->step], percent_of(done, total));
-    buf_deinit(&note);
 }
 
 static bool step_move(struct job_progress *b, const struct job_view *v, uint64_t now_ms)

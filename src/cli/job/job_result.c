@@ -128,7 +128,7 @@ struct columns {
 
 static void columns_measure(struct columns *c, const struct client_reply *row)
 {
-    struct buf ignored = {0};
+    SCOPED_BUF ignored = {0};
     long double number;
     for (size_t i = 0; i < COLUMNS_MAX && i < row->count; i++) {
         struct bytes text = cell_of(row, i);
@@ -138,7 +138,6 @@ static void columns_measure(struct columns *c, const struct client_reply *row)
         if (!bytes_to_double(text, &number)) c->text[i] = true;
         if (i + 1 > c->count) c->count = i + 1;
     }
-    buf_deinit(&ignored);
 }
 
 static void put_blanks(struct buf *out, size_t count)
@@ -149,12 +148,11 @@ static void put_blanks(struct buf *out, size_t count)
 static void put_row(const struct columns *c, const struct client_reply *row, struct buf *out)
 {
     for (size_t i = 0; i < c->count; i++) {
-        struct buf cell = {0};
+        SCOPED_BUF cell = {0};
         size_t wide = put_cell(cell_of(row, i), &cell);
         if (!c->text[i]) put_blanks(out, c->wide[i] - wide);
         buf_append_bytes(out, buf_bytes(&cell));
         if (i + 1 < c->count) put_blanks(out, (c->text[i] ? c->wide[i] - wide : 0) + GAP);
-        buf_deinit(&cell);
     }
     while (out->size && out->data[out->size - 1] == ' ') out->size--;
     buf_u8(out, '\n');
@@ -193,11 +191,10 @@ static void put_table_end(size_t rows, size_t rows_max, bool more, struct bytes 
 
 void job_result_table(const struct job_result *r, size_t rows_max, struct buf *out)
 {
-    struct buf notes = {0};
+    SCOPED_BUF notes = {0};
     put_rows(r->rows, rows_max, out);
     put_notes(r->notes, &notes);
     put_table_end(r->rows->count, rows_max, false, buf_bytes(&notes), out);
-    buf_deinit(&notes);
 }
 
 /* ---- JSON ---- */
@@ -206,13 +203,12 @@ json_t *job_result_json_text(struct bytes text)
 {
     static const char digits[] = "0123456789abcdef";
     if (is_utf8(text)) return json_stringn(text.size ? (const char *)text.data : "", text.size);
-    struct buf hex = {0};
+    SCOPED_BUF hex = {0};
     for (size_t i = 0; i < text.size; i++) {
         buf_u8(&hex, (uint8_t)digits[text.data[i] >> 4]);
         buf_u8(&hex, (uint8_t)digits[text.data[i] & 15]);
     }
     json_t *j = json_pack("{s:s#}", "hex", (const char *)hex.data, (int)hex.size);
-    buf_deinit(&hex);
     return j;
 }
 
@@ -228,12 +224,11 @@ static void print_json_row(const struct client_reply *row, FILE *out)
 static void put_json_notes(const struct client_reply *notes, json_t *all)
 {
     for (size_t i = 0; i + 1 < notes->count; i += 2) {
-        struct buf name = {0};
+        SCOPED_BUF name = {0};
         job_result_cell(notes->items[i].text, &name);
         buf_u8(&name, 0);
         json_object_set_new(all, (const char *)name.data,
                             job_result_json_text(notes->items[i + 1].text));
-        buf_deinit(&name);
     }
 }
 

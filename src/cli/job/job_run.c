@@ -47,7 +47,7 @@ int job_run_submit(struct retry_client *client, const struct job_args *w)
 
 int job_run_print_log(struct retry_client *client, const char *name, bool only_lua, FILE *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     const struct client_reply *r = retry_client_call_job(client, "LOG", name);
     if (!r || r->type != CLIENT_ARRAY) return job_run_report_error(r, name);
     for (size_t i = 0; i < r->count; i++) {
@@ -57,7 +57,6 @@ int job_run_print_log(struct retry_client *client, const char *name, bool only_l
     }
     if (text.size) fwrite(text.data, 1, text.size, out);
     fflush(out);
-    buf_deinit(&text);
     return EXIT_DONE;
 }
 

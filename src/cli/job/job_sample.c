@@ -28,11 +28,10 @@ struct sample {
 
 static void print_line(const char *prefix, struct bytes text)
 {
-    struct buf escaped = {0};
+    SCOPED_BUF escaped = {0};
     job_result_text(text, &escaped);
     printf("%s%.*s\n", prefix, (int)escaped.size, escaped.size ? (const char *)escaped.data : "");
     fflush(stdout); /* The process may end in on_cpu_limit. */
-    buf_deinit(&escaped);
 }
 
 static void end_call(struct sample *s)
@@ -102,7 +101,7 @@ static struct lua_task *task_new(struct sample *s, uint32_t number)
 /* Completes and frees the task. Returns false after printing its error. */
 static bool task_end(struct sample *s, struct lua_task *t)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     bool good = lua_task_end(t);
     end_call(s);
     if (!good) {
@@ -110,7 +109,6 @@ static bool task_end(struct sample *s, struct lua_task *t)
         job_result_text(bytes_str(lua_task_error(t)), &text);
         (void)cli_fail("%.*s", (int)text.size, (const char *)text.data);
     }
-    buf_deinit(&text);
     lua_task_free(t);
     return good;
 }

@@ -55,7 +55,7 @@ static const struct client_reply *scan_items(const struct client_reply *r, char 
 
 static void put_items(struct record_writer *w, const struct client_reply *list)
 {
-    struct buf fields = {0};
+    SCOPED_BUF fields = {0};
     size_t step = w->type == RECORD_HASH || w->type == RECORD_ZSET ? 2 : 1;
     for (size_t i = 0; i + step <= list->count; i += step) {
         const struct client_reply *first = &list->items[i];
@@ -71,7 +71,6 @@ static void put_items(struct record_writer *w, const struct client_reply *list)
         }
         if (!record_put_item(w, &item)) break;
     }
-    buf_deinit(&fields);
 }
 
 static const struct client_reply *call_reader(struct client *c, enum record_type type,
@@ -170,7 +169,7 @@ static bool find_keys(struct client *c, const struct job_spec *spec, uint32_t co
 int job_sample_read(const char *at, const struct job_spec *spec, uint32_t count,
                     struct buf *records)
 {
-    struct buf keys = {0};
+    SCOPED_BUF keys = {0};
     struct client *c = admin_connect(at);
     bool good = c && (!spec->db || admin_call_ok(c, "SELECT %u", spec->db) == EXIT_DONE);
     if (is_literal(spec->match))
@@ -180,7 +179,6 @@ int job_sample_read(const char *at, const struct job_spec *spec, uint32_t count,
     struct reader r = reader_of(buf_bytes(&keys));
     while (good && reader_remaining(&r) && records->size < RECORDS_MAX)
         good = read_key(c, spec, reader_blob(&r), records);
-    buf_deinit(&keys);
     client_free(c);
     return good ? EXIT_DONE : EXIT_FAILED;
 }

@@ -1,5 +1,6 @@
 /* Parses a job's status from a reply. */
 #include "cli/job/job_view.h"
+#include "base/array.h"
 
 #include <stddef.h>
 #include <stdio.h>
@@ -47,7 +48,7 @@ static const struct {
     {"reduce", JOB_STEP_REDUCE},      {"done", JOB_STEPS},         {"committing", JOB_STEP_PUBLISH},
     {"failed", JOB_STEPS + 1},        {"cancelled", JOB_STEPS + 1}};
 
-#define STATES (sizeof states / sizeof *states)
+#define STATES (COUNT_OF(states))
 
 static size_t state_find(const struct job_view *v)
 {
@@ -59,7 +60,7 @@ static size_t state_find(const struct job_view *v)
 static void field_set(struct job_view *v, const struct client_reply *name,
                       const struct client_reply *value)
 {
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < COUNT_OF(fields); i++) {
         if (!bytes_equal(name->text, bytes_str(fields[i].name))) continue;
         char *to = (char *)v + fields[i].at;
         int64_t number = value->integer;

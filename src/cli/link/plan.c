@@ -1,5 +1,6 @@
 #include "cli/link/plan.h"
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mutant.h"
 #include "ring/slot.h"
@@ -196,7 +197,7 @@ static const struct {
     NUMBER("complete-ms", complete_ms), NUMBER("entries", entries), NUMBER("digest", digest),
     NUMBER("pending", pending),         ID("trim", trim),           NUMBER("trim-ms", trim_ms),
     NUMBER("created", created_ms),      NUMBER("cursor", cursor),   NUMBER("ahead-ms", ahead_ms)};
-#define STORED (sizeof stored / sizeof *stored)
+#define STORED (COUNT_OF(stored))
 
 const char *link_state_name(enum link_state state)
 {

@@ -1,5 +1,6 @@
 #include "cli/link/session.h"
 
+#include "base/array.h"
 #include "cli/clock.h"
 #include "cli/retry_client.h"
 #include "cli/server/logger.h"
@@ -65,7 +66,7 @@ static bool may_pass(const struct client_reply *r)
 {
     static const char *const codes[] = {"OOM", "READONLY", "IOERR", "NOFEED",
                                         "ERR max number of clients"};
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
+    for (size_t i = 0; i < COUNT_OF(codes); i++)
         if (client_reply_failed(r, codes[i])) return true;
     return !r || retry_client_is_transient(r);
 }
@@ -195,7 +196,7 @@ uint64_t link_time_of(const struct client_reply *r)
 
 bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *each, void *ctx)
 {
-    struct buf names = {0};
+    SCOPED_BUF names = {0};
     const struct client_reply *r;
     uint64_t cursor = 0;
     do {
@@ -213,7 +214,6 @@ bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *eac
         good = r && (may_pass(r) ? link_reject(l, s, r, "read a checkpoint")
                                  : !r->count || each(ctx, name, r));
     }
-    buf_deinit(&names);
     return good;
 }
 

@@ -1,6 +1,7 @@
 /* The directory and the processes of a local test cluster. */
 #include "cli/local/cluster.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "cli/client.h"
@@ -83,8 +84,8 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
         snprintf(c->zones, sizeof c->zones, "%s", value + 1);
         return EXIT_DONE;
     }
-    while (i < sizeof names / sizeof *names && !bytes_equal(name, bytes_str(names[i]))) i++;
-    if (i == sizeof names / sizeof *names) {
+    while (i < COUNT_OF(names) && !bytes_equal(name, bytes_str(names[i]))) i++;
+    if (i == COUNT_OF(names)) {
         buf_printf(&c->extra, "%s\n", line);
         return EXIT_DONE;
     }
@@ -211,14 +212,13 @@ static void args_extra(struct args *a, const struct buf *extra, bool joins)
 static void args_initial_cluster(const struct cluster *c, struct args *a)
 {
     char text[16];
-    struct buf peers = {0};
+    SCOPED_BUF peers = {0};
     for (unsigned i = 1; i <= c->initial_nodes; i++)
         buf_printf(&peers, "%s127.0.0.1:%u", i > 1 ? "," : "", c->port + i - 1 + 10000);
     buf_u8(&peers, 0);
     args_add(a, "--initial-cluster"), args_add(a, (const char *)peers.data);
     snprintf(text, sizeof text, "%u", c->groups);
     if (c->groups) args_add(a, "--groups"), args_add(a, text);
-    buf_deinit(&peers);
 }
 
 /* A node delays the connections that it opens, also to nodes that are added after its start. */

@@ -1,5 +1,6 @@
 /* synod cluster: starts, stops and disrupts a test cluster on this machine. */
 #include "cli/request.h"
+#include "base/array.h"
 #include "cli/local/cluster.h"
 #include "cli/commands.h"
 #include "ring/ring.h"
@@ -43,7 +44,7 @@ static const struct {
     {"ordered-pipelines", "yes|no",
      "Whether pipelined commands keep their order over all groups. Default: no."},
 };
-enum { PASSED = sizeof passed_options / sizeof *passed_options };
+enum { PASSED = COUNT_OF(passed_options) };
 
 struct cluster_request {
     const char *dir, *zones;
@@ -332,9 +333,8 @@ static int verb_check(const char *command, const char *verb)
 {
     static const char *const whole_cluster[] = {"up", "down", "restart", "add"};
     struct suggestion nearest = {.typed = bytes_str(verb)};
-    for (size_t i = 0; i < sizeof whole_cluster / sizeof *whole_cluster; i++)
-        suggest_offer(&nearest, whole_cluster[i]);
-    for (size_t i = 0; i < sizeof one / sizeof *one; i++) suggest_offer(&nearest, one[i].verb);
+    for (size_t i = 0; i < COUNT_OF(whole_cluster); i++) suggest_offer(&nearest, whole_cluster[i]);
+    for (size_t i = 0; i < COUNT_OF(one); i++) suggest_offer(&nearest, one[i].verb);
     if (nearest.best && strcmp(nearest.best, verb) == 0) return EXIT_DONE;
     return cli_unknown(command, "subcommand", &nearest);
 }

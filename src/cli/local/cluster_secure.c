@@ -1,6 +1,7 @@
 /* synod cluster up --secure: generates a certificate authority, a node certificate, a peer secret
  * and two ACL users in DIR/secure. */
 #include "cli/local/cluster.h"
+#include "base/array.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,7 +32,7 @@ int cluster_secure(struct cluster *c)
         return cli_fail(
             "cannot generate certificates; check that openssl is installed, and see %s/log", dir);
     buf_printf(&c->extra, "tls-only yes\ntls-cluster yes\n");
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++)
+    for (size_t i = 0; i < COUNT_OF(files); i++)
         buf_printf(&c->extra, "%s %s/%s\n", files[i][0], dir, files[i][1]);
     return cluster_save(c);
 }

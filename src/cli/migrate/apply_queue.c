@@ -146,7 +146,7 @@ static void run_function(struct apply_queue *q, struct apply_item *item)
 static void delete_page(struct batch_sender *s, const struct flush_scope *scope, uint64_t database,
                         const struct client_reply *keys)
 {
-    struct buf commands = {0};
+    SCOPED_BUF commands = {0};
     struct batch batch = {.position = &s->position, .count = 2};
     put_select(&commands, database);
     for (size_t i = 0; i < keys->count; i++) {
@@ -162,7 +162,6 @@ static void delete_page(struct batch_sender *s, const struct flush_scope *scope,
         batch_sender_warn(s, "cannot delete the keys of a flush: %s", s->error);
         batch_sender_end(s, APPLIER_NEEDS_COPY, "cannot apply a flush");
     }
-    buf_deinit(&commands);
 }
 
 static void flush_database(struct batch_sender *s, const struct flush_scope *scope,
@@ -192,7 +191,7 @@ static struct flush_scope scope_of(struct apply_queue *q, const struct apply_ite
 /* Each deletion advances the checkpoint, as in delete_page. */
 static void drop_indexes(struct batch_sender *s)
 {
-    struct buf command = {0};
+    SCOPED_BUF command = {0};
     const struct client_reply *r;
     enum batch_outcome outcome = BATCH_COMMITTED;
     while (outcome != BATCH_REJECTED && (r = batch_sender_call(s, 0, 1, &BYTES("FT._LIST"))) &&
@@ -201,7 +200,6 @@ static void drop_indexes(struct batch_sender *s)
         put_request(&command, 2, (struct bytes[]){BYTES("FT.DROPINDEX"), r->items[0].text});
         outcome = batch_sender_commit(s, &(struct batch){buf_bytes(&command), 1, &s->position});
     }
-    buf_deinit(&command);
 }
 
 static void flush_by_scan(struct apply_queue *q, const struct apply_item *item)

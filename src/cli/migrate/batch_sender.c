@@ -226,7 +226,7 @@ static enum batch_outcome settle(struct batch_sender *s, struct bytes sent)
 {
     const struct bytes status[] = {BYTES("SYNOD"), BYTES("FOLLOW"), BYTES("STATUS")};
     enum batch_outcome outcome = BATCH_ENDED;
-    struct buf fence = {0};
+    SCOPED_BUF fence = {0};
     s->options.encode(s->options.ctx, &s->position, &fence);
     while (attach(s) && !try_fence(s, buf_bytes(&fence))) back_off(s);
     const struct client_reply *r = batch_sender_call(s, 0, 3, status);
@@ -242,14 +242,13 @@ static enum batch_outcome settle(struct batch_sender *s, struct bytes sent)
     } else {
         batch_sender_end(s, APPLIER_FENCED, "another `synod migrate` has taken over this source");
     }
-    buf_deinit(&fence);
     return outcome;
 }
 
 enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batch *b)
 {
     if (!attach_to(s, 0)) return BATCH_ENDED;
-    struct buf sent = {0};
+    SCOPED_BUF sent = {0};
     s->options.encode(s->options.ctx, b->position, &sent);
     client_appendf(s->nodes.client, "MULTI");
     append_advance(s, buf_bytes(&sent));
@@ -265,6 +264,5 @@ enum batch_outcome batch_sender_commit(struct batch_sender *s, const struct batc
         s->position = *b->position;
         s->stalled_ms = 0;
     }
-    buf_deinit(&sent);
     return outcome;
 }

@@ -1,5 +1,6 @@
 #include "cli/migrate/control.h"
 
+#include "base/array.h"
 #include "cli/clock.h"
 #include "cli/migrate/migration.h"
 
@@ -85,13 +86,13 @@ const struct client_reply *control_advance(struct control *c, struct bytes name,
                                            struct bytes next)
 {
     struct advance a = advance_of(name, old, next);
-    return control_write(c, sizeof a.argv / sizeof *a.argv, a.argv);
+    return control_write(c, COUNT_OF(a.argv), a.argv);
 }
 
 void control_append_advance(struct client *c, const char *name, struct bytes old, struct bytes next)
 {
     struct advance a = advance_of(bytes_str(name), old, next);
-    client_append(c, sizeof a.argv / sizeof *a.argv, a.argv);
+    client_append(c, COUNT_OF(a.argv), a.argv);
 }
 
 /* The reply is ["state", state, "run", run, "sources", [[name, checkpoint, note], ...]]. */

@@ -236,7 +236,7 @@ static bool copy_indexes(struct copy *c)
 {
     struct migrate_shard *s = c->shard;
     char master[OPTION_ADDRESS_MAX], error[SOURCE_ERROR_MAX];
-    struct buf definitions = {0};
+    SCOPED_BUF definitions = {0};
     if (!c->lacks_indexes) return true;
     shard_master(s, master);
     shard_log(s, "reading the definitions of the missing indexes with FT.INFO");
@@ -244,9 +244,7 @@ static bool copy_indexes(struct copy *c)
     if (!source || !indexes_read(source, &definitions, error))
         shard_log(s, "warning: %s; restart with --recopy to copy the indexes", error);
     client_free(source);
-    bool good = indexes_apply(BYTES(""), buf_bytes(&definitions), write_index, s);
-    buf_deinit(&definitions);
-    return good;
+    return indexes_apply(BYTES(""), buf_bytes(&definitions), write_index, s);
 }
 
 enum copy_result copy_run(struct migrate_shard *s, uint64_t generation, bool needs_clear,

@@ -152,11 +152,10 @@ bool follow_mode_invalidate(struct control *c)
         if (!control_status(c, &status)) return false;
         const struct client_reply *source = find_complete(&status, &checkpoint);
         if (!source) return true;
-        struct buf next = {0};
+        SCOPED_BUF next = {0};
         checkpoint.phase = CHECKPOINT_COPYING;
         checkpoint_encode(&checkpoint, &next);
         bool sent = replace_checkpoint(c, source, buf_bytes(&next));
-        buf_deinit(&next);
         if (!sent) return false;
     }
 }

@@ -1,5 +1,6 @@
 #include "cli/migrate/indexes.h"
 
+#include "base/array.h"
 #include "cli/migrate/key_copy.h"
 #include "cli/migrate/migration.h"
 
@@ -78,7 +79,7 @@ static void put_flags(struct buf *out, const struct client_reply *field)
                                            {"SORTABLE", "SORTABLE"},
                                            {"UNF", "UNF"},
                                            {"NOINDEX", "NOINDEX"}};
-    for (size_t f = 0; f < sizeof flags / sizeof *flags; f++)
+    for (size_t f = 0; f < COUNT_OF(flags); f++)
         for (size_t i = FIRST; i < field->count; i++)
             if (bytes_equal_nocase(field->items[i].text, flags[f][0]) &&
                 (i + 1 == field->count || !bytes_equal(field->items[i + 1].text, BYTES("0"))))
@@ -110,7 +111,7 @@ static bool put_definition(struct buf *out, const struct client_reply *info)
     const struct client_reply *rule = member(info, "index_definition");
     const struct client_reply *fields = member(info, "attributes"),
                               *stop_words = member(info, "stopwords_list");
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+    for (size_t i = 0; i < COUNT_OF(options); i++)
         (void)put_option(out, options[i][0], member(rule, options[i][1]), options[i][2]);
     if (member(rule, "prefixes")->count) put_list(out, "PREFIX", member(rule, "prefixes"));
     if (stop_words->type != CLIENT_ARRAY) stop_words = member(info, "stop_words");

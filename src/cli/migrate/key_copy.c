@@ -219,7 +219,7 @@ static bool open_dump(struct dump_reader *d, const struct key_copy *copy, uint64
                       struct bytes key, char error[SOURCE_ERROR_MAX])
 {
     char path[40];
-    struct buf file = {0};
+    SCOPED_BUF file = {0};
     put_dump(&file, copy, db, key);
     int fd = memfd_create("synod-key", MFD_CLOEXEC);
     (void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
@@ -227,7 +227,6 @@ static bool open_dump(struct dump_reader *d, const struct key_copy *copy, uint64
                 dump_reader_open(d, path, (struct rdb_options){.exact_streams = true});
     if (!good) source_fail(error, "cannot parse a large value: %s", strerror(errno));
     if (fd >= 0) (void)close(fd);
-    buf_deinit(&file);
     return good;
 }
 

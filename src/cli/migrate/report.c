@@ -61,7 +61,7 @@ static void describe(const struct totals *t, unsigned shards, double bytes_per_s
 void migrate_report(struct migrate_report *report, struct round *r)
 {
     struct totals t = add_up(r);
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     bool terminal = isatty(STDOUT_FILENO);
     bool settled = t.lag_bytes == 0 && t.stream_bytes == report->seen_bytes;
     unsigned situation = 1u | (t.following == r->shards) << 1 | (t.copying > 0) << 2 |
@@ -75,7 +75,6 @@ void migrate_report(struct migrate_report *report, struct round *r)
              (double)(t.stream_bytes - report->printed_bytes) * 1000 / (double)elapsed_ms, &line);
     printf(terminal ? "\r\033[K%.*s" : "%.*s\n", (int)line.size, line.data);
     (void)fflush(stdout);
-    buf_deinit(&line);
     report->printed_ms = now, report->printed_bytes = t.stream_bytes;
     report->situation = situation;
 }

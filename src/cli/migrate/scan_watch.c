@@ -1,5 +1,6 @@
 #include "cli/migrate/scan_watch.h"
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "ring/slot.h"
@@ -134,7 +135,7 @@ static bool probe_notifications(struct scan_watch *w, unsigned shard)
 {
     static const char *const writes[][2] = {{"SET", "x"},    {"RPUSH", "x"},  {"SADD", "x"},
                                             {"HSET", "x x"}, {"ZADD", "0 x"}, {"XADD", "1-1 x x"}};
-    enum { WRITES = sizeof writes / sizeof *writes };
+    enum { WRITES = COUNT_OF(writes) };
     struct source_master *m = &w->sides->master[shard];
     char key[64];
     unsigned events = 0, n = 0;

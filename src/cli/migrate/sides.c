@@ -1,5 +1,6 @@
 #include "cli/migrate/sides.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -141,7 +142,7 @@ const struct client_reply *sides_call(struct sides *s, const char *format, ...)
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
     for (const char *at = line, *end; *at; at = end + (*end != 0)) {
-        ASSERT(argc < sizeof argv / sizeof *argv);
+        ASSERT(argc < COUNT_OF(argv));
         end = strchrnul(at, ' ');
         argv[argc++] = bytes_of(at, (size_t)(end - at));
     }

@@ -1,5 +1,6 @@
 #include "cli/migrate/translate.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "redis/command/key_spec.h"
 #include "redis/command/multi.h"
@@ -133,7 +134,7 @@ enum translation translate_command(struct cmd_args *a, bool from_cluster)
     if (c) return translate_keyed(a, c);
     if (arg_is(a, 0, "cluster") && arg_is(a, 1, "flushslot") && arg_number(a, 2) >= 0)
         return TRANSLATE_FLUSH;
-    for (size_t i = 0; i < sizeof special / sizeof *special; i++)
+    for (size_t i = 0; i < COUNT_OF(special); i++)
         if (arg_is(a, 0, special[i].name) &&
             (!special[i].first_arg || arg_is(a, 1, special[i].first_arg)))
             return special[i].translation;

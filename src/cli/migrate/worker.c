@@ -40,7 +40,7 @@ static void set_stored(struct migrate_shard *s, struct bytes stored)
  * lost reply, or if an applier was stopped with a batch in flight. */
 static bool store_checkpoint(struct migrate_shard *s)
 {
-    struct buf next = {0};
+    SCOPED_BUF next = {0};
     struct control_status status;
     const struct client_reply *r;
     s->checkpoint.sequence++;
@@ -58,7 +58,6 @@ static bool store_checkpoint(struct migrate_shard *s)
     }
     bool stored = check_reply(s, r) != NULL;
     if (stored) set_stored(s, buf_bytes(&next));
-    buf_deinit(&next);
     return stored;
 }
 
@@ -131,7 +130,7 @@ static void update_master(struct follow *f, const char *replication_id)
 static enum applier_result apply_spool(struct follow *f)
 {
     struct migrate_shard *s = f->shard;
-    struct buf chunk = {0};
+    SCOPED_BUF chunk = {0};
     struct spool_state spool;
     enum applier_result result = APPLIER_OK;
     int64_t fed = applier_position(f->applier)->offset;
@@ -150,7 +149,6 @@ static enum applier_result apply_spool(struct follow *f)
         s->stale_keys = stale_keys_total(&committed->stale);
     }
     s->drained_offset = -1;
-    buf_deinit(&chunk);
     return result;
 }
 

@@ -95,7 +95,7 @@ static bool is_on_this_machine(struct sockaddr_storage a, socklen_t size)
 static void log_waiting(const struct server_options *o, const char *host, bool resolved)
 {
     char text[OPTION_ADDRESS_MAX + 256];
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     snprintf(text, sizeof text,
@@ -106,7 +106,6 @@ static void log_waiting(const struct server_options *o, const char *host, bool r
                   LOG_LEVEL_WARN, text);
     fwrite(line.data, 1, line.size, stdout);
     fflush(stdout);
-    buf_deinit(&line);
 }
 
 /* Blocks until the host name in `address` resolves to this machine. A new pod's name is at first

@@ -1,4 +1,5 @@
 #include "cli/server/bugs.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/crash.h"
 
@@ -61,7 +62,7 @@ static bool plant(struct bugs *b, const char *text)
         void (*fault)(void);
     } faults[] = {
         {"assert:", fault_assert}, {"segfault:", fault_segfault}, {"overflow:", fault_overflow}};
-    for (size_t i = 0; i < sizeof faults / sizeof *faults; i++) {
+    for (size_t i = 0; i < COUNT_OF(faults); i++) {
         if (!bytes_starts_with(bytes_str(text), faults[i].prefix)) continue;
         b->faulty = command_named(text + strlen(faults[i].prefix));
         b->fault = faults[i].fault;

@@ -1,4 +1,5 @@
 #include "cli/server/directives.h"
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <ctype.h>
@@ -24,10 +25,9 @@ char *options_text_keep(struct options_text *text, struct bytes bytes)
 const char *options_text_path(struct options_text *text, const char *dir, const char *path)
 {
     if (!dir || !path || *path == '/') return path;
-    struct buf joined = {0};
+    SCOPED_BUF joined = {0};
     buf_printf(&joined, "%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/", path);
     path = options_text_keep(text, buf_bytes(&joined));
-    buf_deinit(&joined);
     return path;
 }
 
@@ -95,13 +95,12 @@ const char *directives_take_word(const char *at, struct buf *word)
 /* Splits `rest`, the part of a redis.conf line after the name. Returns an error message or NULL. */
 static const char *split_redis(const char *rest, struct arguments *a)
 {
-    struct buf word = {0};
+    SCOPED_BUF word = {0};
     while (rest && *(rest += strspn(rest, BLANKS))) {
         buf_clear(&word);
         rest = directives_take_word(rest, &word);
         arguments_add(a, buf_bytes(&word));
     }
-    buf_deinit(&word);
     if (!rest) return "has unbalanced quotes";
     return a->joined.size && memchr(a->joined.data, 0, a->joined.size) ? "has a NUL byte" : NULL;
 }
@@ -199,7 +198,7 @@ static int load_file(const char *path, struct buf *text)
 
 static int read_file(struct reading *r, enum directive_source source, const char *path)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (++r->files > FILES_MAX)
         return cli_usage(r->command,
                          "more than %d config files are included; does %s include itself?",
@@ -211,7 +210,6 @@ static int read_file(struct reading *r, enum directive_source source, const char
         status = read_line(r, source, path, number, line);
         line = end ? end + 1 : NULL;
     }
-    buf_deinit(&text);
     return status;
 }
 
@@ -229,7 +227,7 @@ static bool is_foreign_variable(const char *entry)
                                            "FATAL_ASSERTIONS=*", "S3_CREDENTIAL_COMMAND=*",
                                            "*PORT=tcp://*"};
     struct bytes rest = bytes_str(entry + strlen(VARIABLE_PREFIX));
-    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+    for (size_t i = 0; i < COUNT_OF(patterns); i++)
         if (bytes_glob(bytes_str(patterns[i]), rest, false)) return true;
     return false;
 }

@@ -32,7 +32,7 @@ static void put_time(struct buf *out, int64_t wall_ms)
 
 static void put_json_string(struct buf *out, const char *message)
 {
-    struct buf printable = {0};
+    SCOPED_BUF printable = {0};
     logger_escape(&printable, message);
     buf_u8(out, '"');
     for (size_t i = 0; i < printable.size; i++) {
@@ -40,7 +40,6 @@ static void put_json_string(struct buf *out, const char *message)
         buf_u8(out, printable.data[i]);
     }
     buf_u8(out, '"');
-    buf_deinit(&printable);
 }
 
 void logger_format(struct buf *out, enum log_format format, int64_t wall_ms, enum log_level level,

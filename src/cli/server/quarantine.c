@@ -115,7 +115,7 @@ static bool has_only_encrypted_data(int dir, const char *name)
 {
     char path[PATH_MAX];
     struct stat st;
-    struct buf file = {0};
+    SCOPED_BUF file = {0};
     snprintf(path, sizeof path, "%s/" KEYRING_FILE, name);
     int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return false;
@@ -123,9 +123,7 @@ static bool has_only_encrypted_data(int dir, const char *name)
         read(fd, buf_reserve(&file, (size_t)st.st_size), (size_t)st.st_size) == st.st_size)
         file.size = (size_t)st.st_size;
     close(fd);
-    bool encrypted = keyring_file_forbids_plaintext(buf_bytes(&file));
-    buf_deinit(&file);
-    return encrypted;
+    return keyring_file_forbids_plaintext(buf_bytes(&file));
 }
 
 uint32_t quarantine_count_plaintext(const char *dir)

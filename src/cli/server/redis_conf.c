@@ -1,4 +1,5 @@
 #include "cli/server/redis_conf.h"
+#include "base/array.h"
 #include "cli/server/addresses.h"
 #include "node/core/setting_table.h"
 #include "redis/acl/users.h"
@@ -122,10 +123,9 @@ static bool has_value(const struct directive *d, const char *value)
 
 static void put(struct buf *list, const char *name, const char *value)
 {
-    struct buf one = {0};
+    SCOPED_BUF one = {0};
     parameters_append(&one, bytes_str(name), bytes_str(value));
     parameters_update(list, buf_bytes(&one), BYTES(""));
-    buf_deinit(&one);
 }
 
 static int ignore(struct redis_conf *r, const struct directive *d)
@@ -254,7 +254,7 @@ static bool loads_built_in_module(const struct directive *d)
     if (!is(d, "loadmodule") || !d->value) return false;
     size_t end = strcspn(d->value, " "), start = end;
     while (start && d->value[start - 1] != '/') start--;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++)
+    for (size_t i = 0; i < COUNT_OF(files); i++)
         if (bytes_equal(bytes_of(d->value + start, end - start), bytes_str(files[i]))) return true;
     return false;
 }
@@ -281,10 +281,9 @@ static int apply_option(struct redis_conf *r, const struct directive *d, const s
     if (is(d, "listen")) r->listen_given = true, r->bind = NULL, r->port_given = false;
     if (is(d, "protected-mode")) r->protected_mode_from_redis = redis;
     if (is(d, "log-level")) { /* the later of the two spellings counts */
-        struct buf name = {0};
+        SCOPED_BUF name = {0};
         parameters_append(&name, BYTES("loglevel"), BYTES(""));
         parameters_update(&r->settings, BYTES(""), buf_bytes(&name));
-        buf_deinit(&name);
     }
     return option_set(r->command, d->label, o, d->value);
 }
@@ -328,7 +327,7 @@ static void finish_paths(struct redis_conf *r)
                             &o->users_file,   &o->tls.cert_file,  &o->tls.key_file,
                             &o->tls.ca_file,  &o->tls.crl_file};
     const char *dir = o->redis.dir;
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++)
+    for (size_t i = 0; i < COUNT_OF(paths); i++)
         *paths[i] = options_text_path(r->text, dir, *paths[i]);
     if (o->data_dir || !(dir || r->has_file)) return;
     o->redis.dir = dir = dir ? dir : ".";
@@ -387,7 +386,7 @@ static void finish_settings(struct redis_conf *r)
         while (setting_log_level(level) != o->log_level) level++;
     o->log_level = setting_log_level(level);
     put(&r->settings, "loglevel", levels->choices[level]);
-    for (size_t i = 0; i < sizeof facts / sizeof *facts; i++)
+    for (size_t i = 0; i < COUNT_OF(facts); i++)
         if (facts[i][1]) put(&r->settings, facts[i][0], facts[i][1]);
     o->startup_settings =
         bytes_of(options_text_keep(r->text, buf_bytes(&r->settings)), r->settings.size);
@@ -402,24 +401,23 @@ static void finish_warning(struct redis_conf *r)
         {"save", "synod writes no dump files, so use `synod export` for backups"},
         {"loadmodule", "JSON and search are built in"},
         {"daemonize", "the server stays in the foreground"}};
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     struct parameter p;
     unsigned needed = 0;
     for (struct reader list = reader_of(buf_bytes(&r->ignored)); parameters_next(&list, &p);) {
         buf_printf(&line, "%s %.*s",
                    line.size ? "," : "ignoring directives without effect here:", (int)p.name.size,
                    (const char *)p.name.data);
-        for (size_t i = 0; i < sizeof notes / sizeof *notes; i++)
+        for (size_t i = 0; i < COUNT_OF(notes); i++)
             needed |= (unsigned)bytes_glob(bytes_str(notes[i][0]), p.name, false) << i;
     }
-    for (size_t i = 0; i < sizeof notes / sizeof *notes; i++)
+    for (size_t i = 0; i < COUNT_OF(notes); i++)
         if (needed >> i & 1) buf_printf(&line, "; %s", notes[i][1]);
     for (struct reader list = reader_of(buf_bytes(&r->warnings)); parameters_next(&list, &p);)
         if (p.value.size)
             buf_printf(&line, "%s%.*s", line.size ? "\n" : "", (int)p.value.size,
                        (const char *)p.value.data);
     if (line.size) r->o->redis.warning = options_text_keep(r->text, buf_bytes(&line));
-    buf_deinit(&line);
 }
 
 int redis_conf_finish(struct redis_conf *r)

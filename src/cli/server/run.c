@@ -91,7 +91,7 @@ static enum log_format log_format;
 /* May be called from any thread: one fwrite is never interleaved with another. */
 static void log_line(void *ctx, enum log_level level, const char *message)
 {
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     struct timespec now;
     (void)ctx;
     if (level < log_level_least) return;
@@ -100,7 +100,6 @@ static void log_line(void *ctx, enum log_level level, const char *message)
                   message);
     fwrite(line.data, 1, line.size, stdout);
     fflush(stdout);
-    buf_deinit(&line);
 }
 
 static char reason_path[PATH_MAX]; /* Is set before any part of the server starts. */

@@ -256,11 +256,10 @@ int security_init(struct security *g)
 bool security_save_rescue_password(struct security *g)
 {
     char path[PATH_MAX];
-    struct buf file = {0};
+    SCOPED_BUF file = {0};
     snprintf(path, sizeof path, "%s/" RESCUE_FILE, g->options->data_dir);
     rescue_file_encode(g->master_keys, g->rescue, &file);
     int failed = file_replace(path, buf_bytes(&file), false);
-    buf_deinit(&file);
     return !failed;
 }
 
