@@ -159,7 +159,7 @@ static bool decrypt_file(struct keyring *k, struct bytes file, char *error, size
 bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **out, char *error,
                   size_t error_size)
 {
-    struct buf file = {0};
+    SCOPED_BUF file = {0};
     struct keyring *k = mem_alloc(sizeof *k);
     *k = (struct keyring){.io = io, .masters = masters, .needs_repair = true};
     pthread_mutex_init(&k->mutex, NULL);
@@ -172,7 +172,6 @@ bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **o
         good = FAIL("cannot read the file '" KEYRING_FILE "' in the data directory: %s; check its "
                     "permissions and the disk",
                     strerror(-result));
-    buf_deinit(&file);
     *out = good && masters ? k : NULL;
     if (!*out) keyring_free(k);
     return good;
