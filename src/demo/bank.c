@@ -174,7 +174,7 @@ static bool is_cross_group(const struct client_reply *r)
 
 static void draw_transfer(struct bank *b, const struct client_reply *r, int to)
 {
-    struct buf picture = {0};
+    SCOPED_BUF picture = {0};
     if (b->d->verbose && trace_diagram_draw(r, "EXEC", &picture))
         demo_print(
             b->d,
@@ -184,7 +184,6 @@ static void draw_transfer(struct bank *b, const struct client_reply *r, int to)
             "committed,\n"
             "  even if a node fails, so the client gets its reply before the decision is recorded.",
             to, (int)picture.size, (const char *)picture.data);
-    buf_deinit(&picture);
 }
 
 /* Traces a transfer from account 0 to the first account in another group, if there is one. */

@@ -8,7 +8,7 @@
 #include "cli/job/job_result.h"
 #include "cli/job/job_run.h"
 
-#include "base/mem.h"
+#include "base/array.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -84,14 +84,13 @@ static bool result_is_expected(const struct query *q, const struct packages *p,
 
 static void show_rows(struct demo *d, const struct job_result *result)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     job_result_table(result, ROWS_SHOWN, &text);
     for (size_t at = 0; at < text.size;) {
         size_t size = strcspn((char *)text.data + at, "\n");
         demo_print(d, "  %.*s", (int)size, (char *)text.data + at);
         at += size + 1;
     }
-    buf_deinit(&text);
 }
 
 static bool query_run(struct demo *d, struct retry_client *l, const struct query *q)
@@ -115,8 +114,7 @@ static bool run_queries(struct demo *d, struct retry_client *l)
 {
     bool good = true;
     demo_step(d, DEMO_JOBS);
-    for (size_t i = 0; i < sizeof queries / sizeof *queries && good; i++)
-        good = query_run(d, l, &queries[i]);
+    for (size_t i = 0; i < COUNT_OF(queries) && good; i++) good = query_run(d, l, &queries[i]);
     return good;
 }
 

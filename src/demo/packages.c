@@ -1,6 +1,7 @@
 /* Reads and parses the package index. */
 #include "demo/packages.h"
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -121,10 +122,7 @@ void packages_index(struct packages *p)
         uint64_t key = hash64(name, 0);
         size_t index = (size_t)map_get(&known, key);
         if (!index) {
-            if (p->count == capacity) {
-                capacity = capacity ? capacity * 2 : 1024;
-                p->list = mem_realloc(p->list, capacity * sizeof *p->list);
-            }
+            ARRAY_RESERVE(p->list, capacity, p->count + 1);
             index = ++p->count;
             map_put(&known, key, (void *)index);
         }

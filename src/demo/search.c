@@ -1,6 +1,7 @@
 /* Demo step: indexes the package records, searches them by text and by filter, and compares the
  * number of matches with a scan of the input. */
 #include "cli/clock.h"
+#include "base/array.h"
 #include "cli/retry_client.h"
 #include "demo/demo.h"
 
@@ -8,7 +9,6 @@
 #include <stdio.h>
 
 #define BACKFILL_WAIT_MS 300000
-#define COUNT_OF(array)  (sizeof(array) / sizeof(array)[0])
 
 static bool mentions_editing(const struct package *p)
 {

@@ -1,6 +1,6 @@
 /* Demo step: stores the packages in a sorted set (by size), a list and a stream, and queries
  * each. */
-#include "base/mem.h"
+#include "base/array.h"
 #include "cli/client.h"
 #include "cli/clock.h"
 #include "demo/demo.h"
@@ -38,7 +38,7 @@ static bool add_to_stream(struct client *c, const struct package *p, size_t coun
     for (size_t i = 0; i < count; i++) {
         struct bytes v[] = {BYTES("XADD"), BYTES("changes"), BYTES("*"),    BYTES("package"),
                             p[i].name,     BYTES("size"),    size_of(&p[i])};
-        client_append(c, sizeof v / sizeof *v, v);
+        client_append(c, COUNT_OF(v), v);
         const struct client_reply *r = client_wait(c);
         if (!r || r->type != CLIENT_BULK) return demo_unexpected_reply(c, r);
     }

@@ -1,6 +1,7 @@
 /* The background writer. Its thread holds the mutex except while it polls or connects. */
 #include "demo/writer.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "cli/clock.h"
 #include "cli/retry_client.h"
@@ -63,10 +64,7 @@ static int key_make(const struct writer *w, size_t record, char out[48])
 
 static void queue_retry(struct writer *w, uint32_t record)
 {
-    if (w->retry_count == w->retry_capacity) {
-        w->retry_capacity = w->retry_capacity ? 2 * w->retry_capacity : 256;
-        w->retry = mem_realloc(w->retry, w->retry_capacity * sizeof *w->retry);
-    }
+    ARRAY_RESERVE(w->retry, w->retry_capacity, w->retry_count + 1);
     w->retry[w->retry_count++] = record;
     w->report.retries++;
 }
@@ -79,10 +77,7 @@ static bool next_record(struct writer *w, uint64_t now, uint32_t *record)
         return true;
     }
     if (w->count >= (now - w->began_ms) * w->per_second / 1000) return false; /* not due yet */
-    if (w->count == w->capacity) {
-        w->capacity = w->capacity ? 2 * w->capacity : 1024;
-        w->acked = mem_realloc(w->acked, w->capacity * sizeof *w->acked);
-    }
+    ARRAY_RESERVE(w->acked, w->capacity, w->count + 1);
     w->acked[w->count] = false;
     *record = (uint32_t)w->count++;
     return true;
