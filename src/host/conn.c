@@ -181,16 +181,10 @@ static void conn_free(struct host *h, struct conn *c)
 
 void conn_reap(struct host *h)
 {
-    for (struct list *link = h->dead.next, *next; link != &h->dead; link = next) {
-        next = link->next;
-        struct conn *c = LIST_OF(link, struct conn, state_link);
+    LIST_FOR_EACH_SAFE (struct conn, c, &h->dead, state_link)
         if (c->ops_in_flight == 0 && !c->on_pool_thread && c->place == CONN_ON_LOOP)
             conn_free(h, c);
-    }
-    for (struct list *link = h->dead_listeners.next, *next; link != &h->dead_listeners;
-         link = next) {
-        next = link->next;
-        struct io_listener *l = LIST_OF(link, struct io_listener, link);
+    LIST_FOR_EACH_SAFE (struct io_listener, l, &h->dead_listeners, link) {
         if (l->armed) continue;
         close(l->fd);
         list_remove(&l->link);
@@ -687,8 +681,7 @@ void conn_step_all(struct host *h, uint64_t now)
         if (c->deadline > now) break;
         conn_kill(h, c);
     }
-    for (struct list *link = h->listeners.next; link != &h->listeners; link = link->next) {
-        struct io_listener *l = LIST_OF(link, struct io_listener, link);
+    LIST_FOR_EACH (struct io_listener, l, &h->listeners, link) {
         if (l->paused_until > now) continue;
         l->paused_until = 0;
         if (!l->armed) h->ops->listen(h, l);
@@ -703,8 +696,7 @@ uint64_t conn_deadline(struct host *h)
     if (!list_empty(&h->handshaking) &&
         LIST_OF(h->handshaking.next, struct conn, state_link)->deadline < deadline)
         deadline = LIST_OF(h->handshaking.next, struct conn, state_link)->deadline;
-    for (struct list *link = h->listeners.next; link != &h->listeners; link = link->next) {
-        const struct io_listener *l = LIST_OF(link, struct io_listener, link);
+    LIST_FOR_EACH (const struct io_listener, l, &h->listeners, link) {
         if (!l->armed && l->paused_until < deadline)
             deadline = l->paused_until; /* 0: start accepting at once */
     }

@@ -106,23 +106,18 @@ static void lookup_drop(struct pool_job *job)
 /* Releases the abandoned dials, so that a lookup that hangs does not accumulate connections. */
 static void drop_dead_waiters(struct dns_entry *n)
 {
-    for (struct list *l = n->waiters.next, *next; l != &n->waiters; l = next) {
-        struct waiter *w = LIST_OF(l, struct waiter, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct waiter, w, &n->waiters, link)
         if (w->conn->state == CONN_DEAD) (void)waiter_free(w);
-    }
 }
 
 /* Returns the entry for an address, creating it if needed. Also frees expired entries. */
 static struct dns_entry *dns_entry_for(struct host *h, const char *hostname, const char *port)
 {
     uint64_t now = host_now();
-    for (struct list *l = h->dns_entries.next, *next; l != &h->dns_entries; l = next) {
-        struct dns_entry *n = LIST_OF(l, struct dns_entry, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct dns_entry, n, &h->dns_entries, link) {
         if (strcmp(n->hostname, hostname) == 0 && strcmp(n->port, port) == 0) return n;
         if (n->in_flight || now < n->cached_until || now < n->quiet_until) continue;
-        list_remove(l);
+        list_remove(&n->link);
         mem_free(n);
     }
     struct dns_entry *n = mem_zalloc(sizeof *n);

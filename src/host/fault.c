@@ -1,5 +1,6 @@
 /* Fault injection for tests: parses host_options.fault and fails writes accordingly. */
 #include "host/internal.h"
+#include "base/array.h"
 
 #include <stdio.h>
 
@@ -12,7 +13,7 @@ static bool fault_set(struct fault *f, struct bytes name, uint64_t value)
     if (bytes_equal(name, BYTES("move-one-in"))) return f->move_one_in = value, true;
     if (bytes_equal(name, BYTES("delay-us"))) return f->delay_ns = value * 1000, true;
     if (bytes_equal(name, BYTES("delay-port")) && value <= UINT16_MAX &&
-        f->delay_ports < sizeof f->delay_port / sizeof *f->delay_port)
+        f->delay_ports < COUNT_OF(f->delay_port))
         return f->delay_port[f->delay_ports++] = (uint16_t)value, true;
     return false;
 }

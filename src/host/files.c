@@ -7,6 +7,7 @@
  * zeros are on disk, so a crash leaves either no file or a complete one. An existing file is synced
  * on open, so that data which a crashed process left in the page cache is durable before it is
  * read. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -127,10 +128,7 @@ static int files_collect(struct host *h, const char *prefix, char ***names, size
         if (strncmp(entry->d_name, prefix, strlen(prefix)) != 0 ||
             !files_is_plain(h->dir_fd, entry))
             continue;
-        if (*count == capacity) {
-            capacity = capacity ? 2 * capacity : 16;
-            *names = mem_realloc(*names, capacity * sizeof **names);
-        }
+        ARRAY_RESERVE(*names, capacity, *count + 1);
         (*names)[(*count)++] = mem_strdup(entry->d_name);
     }
     int error = -errno;

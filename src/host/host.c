@@ -1,5 +1,6 @@
 /* The event loop, the clocks, and the io_ops table that implements struct io. */
 #include "host/internal.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -196,7 +197,7 @@ static void host_init_lists(struct host *h)
     struct list *all[] = {&h->conns, &h->closing,    &h->dead,           &h->dirty,
                           &h->ready, &h->listeners,  &h->dead_listeners, &h->delayed_writes,
                           &h->files, &h->handshaking};
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
+    for (size_t i = 0; i < COUNT_OF(all); i++) list_init(all[i]);
 }
 
 struct host *host_new(const struct host_options *options, char *error, size_t error_size)

@@ -133,11 +133,9 @@ void thread_conn_place(struct host *h, struct conn *c)
 static void finish_leaving(struct host *h)
 {
     struct list *leaving = &h->threads->leaving;
-    for (struct list *link = leaving->next, *next; link != leaving; link = next) {
-        struct conn *c = LIST_OF(link, struct conn, lent.link);
-        next = link->next;
+    LIST_FOR_EACH_SAFE (struct conn, c, leaving, lent.link) {
         if (c->ops_in_flight) continue;
-        list_remove(link);
+        list_remove(&c->lent.link);
         if (may_lend(c)) {
             lend(h, c);
             conn_dirty(&h->io, &c->io);

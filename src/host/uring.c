@@ -9,6 +9,7 @@
  * user_data is a pointer with the operation's tag in its low three bits. An operation on a
  * connection counts in conn.ops_in_flight until its last completion (H1). poller.ops_in_flight
  * counts all operations, for uring_stop. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -92,7 +93,7 @@ static int uring_setup(struct poller *p)
         0,
     };
     int error = -EINVAL;
-    for (size_t i = 0; i < sizeof flags / sizeof *flags && error == -EINVAL; i++) {
+    for (size_t i = 0; i < COUNT_OF(flags) && error == -EINVAL; i++) {
         struct io_uring_params params = {.flags = flags[i] | IORING_SETUP_CQSIZE |
                                                   IORING_SETUP_R_DISABLED,
                                          .cq_entries = URING_CQ};
