@@ -2,6 +2,7 @@
  * value or a part of the key. JOIN keeps, for each value of a field, the keys on both sides that
  * have it. Both choose the reduce partition by hashing that value. */
 #include "job/aggregate_impl.h"
+#include "base/array.h"
 
 #include <stdlib.h>
 
@@ -156,10 +157,7 @@ static void join_add(struct join *j, struct bytes value, struct bytes key, uint8
         j->first = mem_realloc(j->first, j->first_capacity * sizeof *j->first);
         memset(j->first + was, 0, (j->first_capacity - was) * sizeof *j->first);
     }
-    if (j->entry_count == j->entry_capacity) {
-        j->entry_capacity = j->entry_capacity ? j->entry_capacity * 2 : 32;
-        j->entry = mem_realloc(j->entry, j->entry_capacity * sizeof *j->entry);
-    }
+    ARRAY_RESERVE(j->entry, j->entry_capacity, j->entry_count + 1);
     j->entry[j->entry_count] =
         (struct join_entry){.next = j->first[v], .key = key_table_add(&j->key, key), .side = side};
     j->first[v] = ++j->entry_count;

@@ -2,6 +2,7 @@
  * level exceeds its capacity, it is sorted and every second value is promoted to the next level. A
  * random bit chooses whether promotion starts at the first or the second value. */
 #include "job/aggregate_impl.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/prng.h"
 
@@ -39,10 +40,7 @@ static uint32_t capacity(const struct kll *s, uint32_t h)
 
 static void push(struct level *l, double v)
 {
-    if (l->count == l->capacity) {
-        l->capacity = l->capacity ? l->capacity * 2 : 64;
-        l->v = mem_realloc(l->v, l->capacity * sizeof *l->v);
-    }
+    ARRAY_RESERVE(l->v, l->capacity, l->count + 1);
     l->v[l->count++] = v;
 }
 
@@ -185,7 +183,7 @@ static void finish(struct aggregate *a)
     uint64_t total;
     if (s->count) {
         struct weighted *all = flatten(s, &n, &total);
-        for (size_t i = 0; i < sizeof at / sizeof *at; i++)
+        for (size_t i = 0; i < COUNT_OF(at); i++)
             agg_row(a, agg_double(at[i], name),
                     agg_double(quantile(s, all, n, total, at[i]), text));
         mem_free(all);

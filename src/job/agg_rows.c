@@ -1,5 +1,6 @@
 /* The TOP and GREP queries, whose state is a list of result rows. */
 #include "job/aggregate_impl.h"
+#include "base/array.h"
 
 #include <stdlib.h>
 
@@ -58,10 +59,7 @@ static void deinit(struct aggregate *a)
 
 static struct stored_row *append(struct rows *t, struct stored_row k)
 {
-    if (t->count == t->capacity) {
-        t->capacity = t->capacity ? t->capacity * 2 : 32;
-        t->row = mem_realloc(t->row, t->capacity * sizeof *t->row);
-    }
+    ARRAY_RESERVE(t->row, t->capacity, t->count + 1);
     t->total_bytes += row_bytes(&k);
     t->row[t->count] = k;
     return &t->row[t->count++];

@@ -1,4 +1,5 @@
 #include "job/lua_advice.h"
+#include "base/array.h"
 #include "job/records.h"
 
 enum place { ANYWHERE, IN_MAP, IN_MAP_OF_STRING, WITH_VALUES };
@@ -55,7 +56,7 @@ const char *lua_advice(const char *message, unsigned record_type, bool has_value
                             [IN_MAP] = record_type < RECORD_TYPES,
                             [IN_MAP_OF_STRING] = record_type == RECORD_STRING,
                             [WITH_VALUES] = has_values};
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
+    for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (applies[rows[i].place] && strstr(message, rows[i].text) &&
             strstr(message, rows[i].more))
             return rows[i].advice;

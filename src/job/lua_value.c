@@ -1,4 +1,5 @@
 #include "job/lua_value.h"
+#include "base/array.h"
 #include "job/sorter.h"
 #include "job/task_value.h"
 #include "json/json.h"
@@ -93,12 +94,11 @@ static void push_collection(lua_State *l, const struct record *r)
 
 void lua_value_push_record(lua_State *l, const struct record *r, struct buf *scratch)
 {
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     if (r->type == RECORD_STRING) return lua_push_bytes(l, r->rest);
     if (r->type != RECORD_JSON) return push_collection(l, r);
     buf_clear(scratch);
     bool valid = jv_parse(r->rest, NULL, scratch, &error);
-    buf_deinit(&error);
     if (!valid) luaL_error(l, "the input record is corrupt");
     push_document(l, buf_bytes(scratch));
 }
@@ -160,8 +160,8 @@ static bool push_keys(lua_State *l, struct table_keys *k)
         if (ended) break;
     }
     k->other = k->few;
-    bool all = collect_keys(l, k, sizeof k->few / sizeof *k->few);
-    if (k->count <= sizeof k->few / sizeof *k->few)
+    bool all = collect_keys(l, k, COUNT_OF(k->few));
+    if (k->count <= COUNT_OF(k->few))
         lua_pushnil(l);
     else
         k->other = lua_newuserdata(l, k->count * sizeof *k->other);

@@ -204,7 +204,7 @@ static bool copy_in_order(const struct job_output *o, struct sorter *sorter, str
                           char *error)
 {
     struct groups *g = sorter_groups(sorter);
-    struct buf pair = {0};
+    SCOPED_BUF pair = {0};
     struct bytes key, value;
     struct place place;
     uint32_t partition;
@@ -217,7 +217,6 @@ static bool copy_in_order(const struct job_output *o, struct sorter *sorter, str
                        ? job_output_put(to, 0, buf_bytes(&pair), error)
                        : fail_errno(error, "read");
         }
-    buf_deinit(&pair);
     if (sorter_error(sorter)[0]) return fail_sorter(sorter, error);
     return good && job_output_end(to, error);
 }

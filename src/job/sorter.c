@@ -1,4 +1,5 @@
 #include "job/sorter.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "job/spill_file.h"
@@ -375,10 +376,7 @@ static bool write_groups(struct sorter *s, struct groups *g, struct sorter_run *
 
 static void append_run(struct sorter *s, struct run run)
 {
-    if (s->runs == s->run_capacity) {
-        s->run_capacity = s->run_capacity ? s->run_capacity * 2 : 16;
-        s->run = mem_realloc(s->run, s->run_capacity * sizeof *s->run);
-    }
+    ARRAY_RESERVE(s->run, s->run_capacity, s->runs + 1);
     s->run[s->runs++] = run;
 }
 

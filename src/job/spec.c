@@ -1,4 +1,5 @@
 #include "job/spec.h"
+#include "base/array.h"
 #include "job/job_state.h"
 #include "job/records.h"
 
@@ -245,7 +246,7 @@ static bool limits(struct parse *p)
     size_t from = p->at;
     for (bool found = true; found;) {
         found = false;
-        for (size_t i = 0; i < sizeof row / sizeof *row; i++)
+        for (size_t i = 0; i < COUNT_OF(row); i++)
             if (accept_word(p, row[i].word)) {
                 if (!number(p, row[i].range, row[i].lo, row[i].hi, row[i].to)) return false;
                 found = true;

@@ -67,7 +67,7 @@ static int write_blocks(const struct spill_file *f, struct bytes blocks)
 bool spill_file_append(struct spill_file *f, struct bytes data)
 {
     struct aead *cipher = aead_new(&f->key);
-    struct buf batch = {0};
+    SCOPED_BUF batch = {0};
     while (data.size && !f->error) {
         size_t size = smaller(data.size, DATA_BYTES - f->tail_size);
         memcpy(f->tail + f->tail_size, data.data, size);
@@ -83,7 +83,6 @@ bool spill_file_append(struct spill_file *f, struct bytes data)
         f->error = write_blocks(f, buf_bytes(&batch));
         buf_clear(&batch);
     }
-    buf_deinit(&batch);
     aead_free(cipher);
     errno = f->error;
     return !f->error;
@@ -110,7 +109,7 @@ static int read_blocks(const struct spill_file *f, uint64_t first, size_t count,
 bool spill_file_read(const struct spill_file *f, uint64_t at, size_t size, struct buf *out)
 {
     uint64_t tail_at = f->blocks * DATA_BYTES, end = at + size, disk_end = smaller(end, tail_at);
-    struct buf batch = {0};
+    SCOPED_BUF batch = {0};
     int error = 0;
     ASSERT(end <= tail_at + f->tail_size);
     (void)buf_reserve(out, size);
@@ -125,7 +124,6 @@ bool spill_file_read(const struct spill_file *f, uint64_t at, size_t size, struc
         }
     }
     if (!error && at < end) buf_append(out, f->tail + (at - tail_at), end - at);
-    buf_deinit(&batch);
     errno = error;
     return !error;
 }

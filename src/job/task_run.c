@@ -94,7 +94,7 @@ static bool query_result(struct task_run *t, enum aggregate_result result, const
 
 static bool query_partials(struct task_run *t)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     char error[TASK_ERROR_MAX];
     bool good = true;
     for (uint32_t p = 0; good && p < t->o.task.partitions; p++) {
@@ -106,21 +106,19 @@ static bool query_partials(struct task_run *t)
         else if (value.size > 1 && !put_pair(t, p, (struct bytes){0}, buf_bytes(&value), error))
             good = fail(t, "%s", error);
     }
-    buf_deinit(&value);
     return good;
 }
 
 static void query_row(void *ctx, const struct aggregate_row *row)
 {
     struct task_run *t = ctx;
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     char error[TASK_ERROR_MAX];
     if (t->failed) return;
     buf_u8(&value, TASK_ROW);
     buf_u8(&value, row->note);
     for (int i = 1; i < row->count; i++) buf_blob(&value, row->cell[i]);
     if (!put_pair(t, 0, row->cell[0], buf_bytes(&value), error)) (void)fail(t, "%s", error);
-    buf_deinit(&value);
 }
 
 /* ---- input ---- */

@@ -40,7 +40,7 @@ static void frame_put(struct worker *w, enum worker_frame type, struct bytes pay
 
 static void put_start(struct worker *w, const struct job_spec *spec, const struct worker_task *t)
 {
-    struct buf b = {0};
+    SCOPED_BUF b = {0};
     buf_varint(&b, t->task);
     buf_varint(&b, t->attempt);
     buf_varint(&b, t->tasks);
@@ -48,7 +48,6 @@ static void put_start(struct worker *w, const struct job_spec *spec, const struc
     buf_u8(&b, t->reduces);
     job_spec_encode(spec, &b);
     frame_put(w, WORKER_START, buf_bytes(&b));
-    buf_deinit(&b);
 }
 
 struct worker *worker_spawn(const struct worker_options *o, const struct job_spec *spec,

@@ -203,7 +203,7 @@ static bool read_dump(struct work *w, struct bytes payload)
 {
     static const struct worker_limits limits = {.memory = 1u << 30, .cpu_ms = 600 * 1000};
     const char *step;
-    struct buf commands = {0};
+    SCOPED_BUF commands = {0};
     char error[RDB_ERROR_MAX] = "the payload's version or checksum is wrong";
     if (!w->restore_mode) {
         (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -223,7 +223,6 @@ static bool read_dump(struct work *w, struct bytes payload)
         frame_send(w, WORKER_OUT, buf_bytes(&commands));
     else
         frame_send(w, WORKER_ERROR, bytes_str(error));
-    buf_deinit(&commands);
     return true;
 }
 

@@ -1,4 +1,5 @@
 #include "job/worker_sandbox.h"
+#include "base/array.h"
 
 #include <errno.h>
 #include <seccomp.h>
@@ -65,7 +66,7 @@ static bool set_limits(const struct worker_limits *l)
 static int add_rules(scmp_filter_ctx filter)
 {
     int bad = 0;
-    for (size_t i = 0; i < sizeof allowed / sizeof *allowed && !bad; i++)
+    for (size_t i = 0; i < COUNT_OF(allowed) && !bad; i++)
         bad = seccomp_rule_add(filter, SCMP_ACT_ALLOW, allowed[i], 0);
     if (!bad)
         bad = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(tgkill), 1,
