@@ -135,7 +135,7 @@ static bool sort_members(struct children *c)
 static void drop_repeats(struct jv_builder *b, size_t opened, struct children *c)
 {
     struct jv_builder kept = {0};
-    struct buf space = {0};
+    SCOPED_BUF space = {0};
     uint32_t *value_of = (uint32_t *)buf_reserve(&space, c->members * sizeof *value_of);
     memset(value_of, 0, c->members * sizeof *value_of);
     for (size_t rank = 0, first = 0; rank < c->members; rank++) {
@@ -151,7 +151,6 @@ static void drop_repeats(struct jv_builder *b, size_t opened, struct children *c
         push(&b->starts, b->out.size + ((uint32_t *)kept.starts.data)[i]);
     buf_append_bytes(&b->out, buf_bytes(&kept.out));
     jv_builder_deinit(&kept);
-    buf_deinit(&space);
 }
 
 static bool put_tables(struct buf *out, const struct children *c, const struct jv_meter *meter)

@@ -68,13 +68,12 @@ static int64_t take_digits(struct parser *p, uint64_t *number, bool *overflow)
 
 static bool convert_with_strtod(struct parser *p, const uint8_t *first, double *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     size_t size = (size_t)(p->at - first);
     if (!jv_charge(p->meter, STRTOD_NS, size > 1024 ? size : 0)) return false;
     memcpy(buf_reserve(&text, size + 1), first, size);
     text.data[size] = 0;
     *out = strtod((const char *)text.data, NULL);
-    buf_deinit(&text);
     return isfinite(*out) || fail(p, "number out of range");
 }
 

@@ -3,6 +3,7 @@
  *
  * Each parse function returns the index of its node. After the first error the input appears to
  * have ended, so all loops finish and the result is discarded. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "json/path_tree.h"
 
@@ -107,10 +108,9 @@ static uint32_t add_constant(struct parser *p, enum path_kind kind, size_t at)
 
 static uint32_t add_literal(struct parser *p, struct bytes json, const char *choices)
 {
-    struct buf cause = {0};
+    SCOPED_BUF cause = {0};
     size_t at = p->path->constants.size;
     bool valid = jv_parse(json, NULL, &p->path->constants, &cause);
-    buf_deinit(&cause);
     return valid ? add_constant(p, PATH_LITERAL, at) : expected(p, choices);
 }
 
@@ -118,7 +118,7 @@ static uint32_t add_literal(struct parser *p, struct bytes json, const char *cho
 static uint32_t parse_string(struct parser *p)
 {
     int quote = p->text.data[p->at++], c;
-    struct buf json = {0};
+    SCOPED_BUF json = {0};
     buf_u8(&json, '"');
     while ((c = peek(p)) >= 0 && c != quote) {
         p->at++;
@@ -136,7 +136,6 @@ static uint32_t parse_string(struct parser *p)
     uint32_t n =
         add_literal(p, buf_bytes(&json), "a string with valid escapes and a closing quote");
     if (n) p->at++;
-    buf_deinit(&json);
     return n;
 }
 
@@ -308,7 +307,7 @@ static uint32_t parse_term(struct parser *p)
     if (take(p, "$")) return parse_query(p, PATH_ABSOLUTE, false);
     if (take(p, "@")) return parse_query(p, PATH_RELATIVE, false);
     if (is_one_of(peek(p), "'\"")) return parse_string(p);
-    for (unsigned i = 0; i < sizeof functions / sizeof *functions; i++)
+    for (unsigned i = 0; i < COUNT_OF(functions); i++)
         if (take(p, functions[i])) return parse_call(p, PATH_LENGTH + i);
     size_t start = p->at;
     if (!take(p, "true") && !take(p, "false") && !take(p, "null"))
@@ -334,7 +333,7 @@ static uint32_t parse_basic(struct parser *p)
     uint32_t left = parse_term(p);
     enum path_kind kind = PATH_SEARCH;
     bool compares = take_after_blanks(p, "=~");
-    for (unsigned i = 0; !compares && i < sizeof comparisons / sizeof *comparisons; i++) {
+    for (unsigned i = 0; !compares && i < COUNT_OF(comparisons); i++) {
         compares = take(p, comparisons[i]);
         kind = PATH_EQ + i;
     }
