@@ -7,7 +7,7 @@
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/report/encryption_status.h"
 #include "node/loop.h"
-#include "base/mem.h"
+#include "base/array.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 
@@ -167,7 +167,7 @@ static void scratch_trim(struct node *n)
 {
     struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.messages,
                              &n->view.event_facts};
-    for (size_t i = 0; i < sizeof scratch / sizeof *scratch; i++)
+    for (size_t i = 0; i < COUNT_OF(scratch); i++)
         if (scratch[i]->capacity > SCRATCH_BYTES_MAX) buf_deinit(scratch[i]);
 }
 

@@ -10,6 +10,7 @@
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/follower_reads.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -275,7 +276,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
 static bool advertised_names_fit(const struct node_config *c, char *error, size_t error_size)
 {
     const char *addresses[] = {c->listen, c->peer, c->http ? c->http : ""};
-    for (size_t i = 0; i < sizeof addresses / sizeof *addresses; i++) {
+    for (size_t i = 0; i < COUNT_OF(addresses); i++) {
         if (strlen(addresses[i]) < RING_ADDRESS_BYTES) continue;
         snprintf(error, error_size, "this node's address exceeds %d bytes; use a shorter host name",
                  RING_ADDRESS_BYTES - 1);

@@ -5,6 +5,7 @@
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/restored.h"
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -56,7 +57,7 @@ static bool is_permanent_error(const struct joining *j, struct bytes text)
     static const char *const codes[] = {"REMOVED", "FULL", "ERR", "INUSE"};
     /* With --seeds, the node waits for as long as the old node at its address answers. */
     bool early = j->node->config.seeds.list || j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+    for (size_t i = 0; i < COUNT_OF(codes); i++) {
         size_t size = strlen(codes[i]);
         if (text.size > size && memcmp(text.data, codes[i], size) == 0) return i < 3 || !early;
     }
@@ -240,12 +241,11 @@ static void on_join_result(void *ctx, struct parsed_reply result)
     struct node *n = a->node;
     char text[300];
     if (a->conn && result.type == REPLY_TYPE_INTEGER && result.number > 0) {
-        struct buf rows = {0};
+        SCOPED_BUF rows = {0};
         ring_put_rows(n, 0, &rows);
         wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)result.number,
                                                                     .cluster = n->identity.cluster,
                                                                     .rows = buf_bytes(&rows)});
-        buf_deinit(&rows);
     } else if (a->conn && bytes_starts_with(result.bytes, "CLUSTERDOWN")) {
         wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
                       "CLUSTERDOWN no node can join while group 0, which stores the cluster map, "
@@ -281,11 +281,8 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 
 void join_conn_lost(struct node *n, struct io_conn *c)
 {
-    for (struct list *l = n->cluster.join_requests.next; l != &n->cluster.join_requests;
-         l = l->next) {
-        struct join_request *a = LIST_OF(l, struct join_request, link);
+    LIST_FOR_EACH (struct join_request, a, &n->cluster.join_requests, link)
         if (a->conn == c) a->conn = NULL;
-    }
 }
 
 void join_free_requests(struct node *n)

@@ -150,7 +150,7 @@ static void put_reason(const struct layout_input *in, const struct layout_decisi
 void map_log_layout(struct node *n, const struct layout_input *in, const struct layout_decision *l)
 {
     bool declined = l->action == LAYOUT_DECLINE;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (l->action == LAYOUT_TRANSFER)
         return node_log(n, LOG_LEVEL_INFO,
                         "layout: node %u takes over the leadership of group %u, because both "
@@ -166,5 +166,4 @@ void map_log_layout(struct node *n, const struct layout_input *in, const struct 
             l->peak.median, l->peak.median_percent);
     node_log(n, declined ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "layout: %.*s", (int)text.size,
              (const char *)text.data);
-    buf_deinit(&text);
 }

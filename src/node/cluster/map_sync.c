@@ -9,6 +9,7 @@
 #include "node/core/event_log.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -82,7 +83,7 @@ static void note_changed_settings(struct node *n, const struct ring_settings *ro
                {"dead-node-timeout in ms", old->dead_node_timeout_ms, row->dead_node_timeout_ms},
                {"moves-max", old->moves_max, row->moves_max},
                {"survive zone", old->zones.survive_zone, row->zones.survive_zone}};
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+    for (size_t i = 0; i < COUNT_OF(all); i++)
         if (all[i].before != all[i].after)
             event_log_add(n, "setting", -1, -1, "the setting %s changed from %llu to %llu",
                           all[i].name, (unsigned long long)all[i].before,
@@ -155,7 +156,7 @@ static void put_row(const struct ring_row *row, struct buf *scratch, struct buf 
 /* The settings row comes last, because its epoch tells the receiver that its copy is complete. */
 void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
 {
-    struct buf one = {0};
+    SCOPED_BUF one = {0};
     struct ring_row row = {.type = RING_ROW_NODE};
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         if (!n->nodes.row[i].id || (above && n->nodes.row[i].epoch <= above)) continue;
@@ -179,7 +180,6 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
     if (!above && row.colocation.text[0]) put_row(&row, &one, out);
     row = (struct ring_row){.type = RING_ROW_SETTINGS, .settings = n->ring};
     put_row(&row, &one, out);
-    buf_deinit(&one);
 }
 
 /* ---- peers ---- */
@@ -412,7 +412,7 @@ bool ring_load(struct node *n, char *error, size_t error_size)
                  RING_FILE, strerror(-result));
         return false;
     }
-    struct buf file = {0};
+    SCOPED_BUF file = {0};
     uint64_t size = io_file_size(n->io, f);
     if (size >= RING_HEAD && size <= 64u << 20 &&
         io_file_read_blocking(n->io, f, buf_reserve(&file, size), size, 0) == (int64_t)size)
@@ -423,7 +423,6 @@ bool ring_load(struct node *n, char *error, size_t error_size)
         loaded = load_with_keyring(n, &file, error, error_size);
     else
         load_rows(n, buf_bytes(&file));
-    buf_deinit(&file);
     n->cluster.map.dirty = false;
     return loaded;
 }
@@ -499,7 +498,7 @@ static bool is_participating(const struct node *n, int i)
 static bool propose_first_map(struct node *n)
 {
     const struct identity *id = &n->identity;
-    struct buf rows = {0};
+    SCOPED_BUF rows = {0};
     struct ring_layout layout = n->ring.layout;
     bool recovered = n->group[0]->shard->recovered_ms;
     for (int i = 1; i <= id->node_count; i++)
@@ -517,7 +516,6 @@ static bool propose_first_map(struct node *n)
     a.v[0] = BYTES("BOOT");
     while (reader_remaining(&r)) a.v[a.count++] = reader_blob(&r);
     ring_send_command(n, a.v, a.count, on_command_reply, n);
-    buf_deinit(&rows);
     mem_free(a.v);
     return true;
 }

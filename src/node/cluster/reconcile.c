@@ -59,7 +59,7 @@ static bool may_report(struct group *g)
 
 static void report_config(struct group *g)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     struct ring_row r = {.type = RING_ROW_GROUP, .group = g->row};
     r.group.config = g->config;
     r.group.config_position = g->config_id.position;
@@ -67,7 +67,6 @@ static void report_config(struct group *g)
     g->reconcile.meta_request_pending = true;
     ring_send_command(g->node, (struct bytes[]){BYTES("REPORT"), buf_bytes(&row)}, 2,
                       reconcile_on_reply, g);
-    buf_deinit(&row);
 }
 
 /* ---- membership ---- */

@@ -82,7 +82,7 @@ struct survey {
 static void survey_system_row(struct survey *s, struct bytes key, struct bytes value)
 {
     struct ring_row row;
-    struct buf suffix = {0};
+    SCOPED_BUF suffix = {0};
     if (!ring_row_decode(value, &row) || row.type == RING_ROW_NODE || row.type == RING_ROW_GROUP)
         return;
     ring_row_key(&suffix, row.type, 0);
@@ -90,7 +90,6 @@ static void survey_system_row(struct survey *s, struct bytes key, struct bytes v
         buf_blob(&s->map_rows, value);
         if (row.type == RING_ROW_SETTINGS) s->cluster_version = row.settings.cluster_version;
     }
-    buf_deinit(&suffix);
 }
 
 static void survey_objid(struct survey *s, uint64_t objid)
@@ -396,7 +395,7 @@ static int copy_indexes(struct engine *e, const struct shard_record_update *upda
 
 int restored_write_records(struct node *n, struct shard_record_update *updates, uint32_t count)
 {
-    struct buf inventory = {0};
+    SCOPED_BUF inventory = {0};
     struct shard_record all;
     struct reader counts;
     int error = copy_indexes(n->config.engine, updates, count);
@@ -405,7 +404,6 @@ int restored_write_records(struct node *n, struct shard_record_update *updates, 
     if (engine_get(n->config.engine, INVENTORY_KEY, true, &inventory) == ENGINE_FOUND &&
         shard_record_decode(0, buf_bytes(&inventory), &all, &counts))
         error = write_records(n->config.engine, &all, counts, updates, count);
-    buf_deinit(&inventory);
     return error;
 }
 

@@ -8,6 +8,7 @@
 #include "node/core/feature.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -987,7 +988,7 @@ static void peer_dealloc(struct peer *p)
 {
     map_deinit(&p->watch.leads);
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
-    for (size_t i = 0; i < sizeof of / sizeof *of; i++) buf_deinit(of[i]);
+    for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
     chunker_reset(&p->out_chunker), chunker_reset(&p->in_chunker);
     mem_free(p);
 }

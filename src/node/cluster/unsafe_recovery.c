@@ -94,7 +94,7 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
                         int64_t now_ms)
 {
     struct identity id;
-    struct buf config = {0};
+    SCOPED_BUF config = {0};
     uint64_t round = paxos_ballot_round(s->ballot) + ROUNDS_ABOVE;
     struct paxos_id by = {s->applied, paxos_ballot_make(round, s->replica)};
     struct paxos_config alone = {.count = 1, .next_replica = s->config.next_replica};
@@ -106,7 +106,6 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
         (struct paxos_member){.replica = s->replica, .node = id.node, .role = PAXOS_VOTER};
     paxos_config_encode(&alone, &config);
     int error = shard_recover(e, s->group, by, buf_bytes(&config), now_ms);
-    buf_deinit(&config);
     if (error || !id.rolled_back) return error;
     identity_forget_peers(&id); /* the peers that detected the rollback are lost */
     return identity_save(io, &id);

@@ -59,7 +59,7 @@ static void fail(struct snapshot_creation *c, const char *text)
 static void on_recorded(void *ctx, struct parsed_reply result)
 {
     struct snapshot_creation *c = ctx;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     c->in_flight--;
     if (!c->over && result.status == REPLY_STATUS_OK) {
         char name[DB_SNAPSHOT_NAME_BYTES + 1];
@@ -75,7 +75,6 @@ static void on_recorded(void *ctx, struct parsed_reply result)
                           "check with SNAPSHOT LIST whether the snapshot exists"
                         : (const char *)text.data);
     }
-    buf_deinit(&text);
     free_if_over(c);
 }
 
@@ -130,7 +129,7 @@ static void on_attempt_done(void *ctx, struct parsed_reply result)
 static void start_attempt(struct snapshot_creation *c)
 {
     struct node *n = c->node;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     buf_u64(&text, c->ttl_ms), buf_u64(&text, c->job);
     struct bytes arg[] = {bytes_of(text.data, 8), bytes_of(text.data + 8, 8)};
     struct router_command attempt = {"synod|snapshot-attempt", arg, 2, on_attempt_done, c};
@@ -140,12 +139,11 @@ static void start_attempt(struct snapshot_creation *c)
         router_send(n, 0, &attempt);
     else
         db_snapshot_attempt_begin(router_new_local(n, &attempt));
-    buf_deinit(&text);
 }
 
 static void give_up(struct snapshot_creation *c)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     buf_printf(&text,
                "TRYAGAIN could not create a consistent snapshot of all groups within %u s (%.*s); "
                "no snapshot exists and no group is frozen; retry later",
@@ -153,7 +151,6 @@ static void give_up(struct snapshot_creation *c)
                (const char *)c->error.data);
     buf_u8(&text, 0);
     fail(c, (const char *)text.data);
-    buf_deinit(&text);
 }
 
 static void creation_tick(struct snapshot_creation *c)
@@ -170,11 +167,7 @@ static void creation_tick(struct snapshot_creation *c)
 
 void db_snapshot_creations_tick(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->coordinator.db_snapshots.next; l != &n->coordinator.db_snapshots;
-         l = next) {
-        struct snapshot_creation *c = LIST_OF(l, struct snapshot_creation, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct snapshot_creation, c, &n->coordinator.db_snapshots, link) {
         creation_tick(c);
         free_if_over(c);
     }
@@ -192,11 +185,7 @@ void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint
 /* A creation with requests in flight is freed when request_free_all completes them. */
 void db_snapshot_creations_free(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->coordinator.db_snapshots.next; l != &n->coordinator.db_snapshots;
-         l = next) {
-        struct snapshot_creation *c = LIST_OF(l, struct snapshot_creation, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct snapshot_creation, c, &n->coordinator.db_snapshots, link) {
         c->over = true;
         c->r = NULL;
         free_if_over(c);
@@ -207,7 +196,7 @@ void db_snapshot_creations_free(struct node *n)
 
 void db_snapshot_release(struct node *n, uint64_t snapshot_id)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     buf_u64(&text, snapshot_id);
     buf_u64(&text, 1);
     struct bytes arg[] = {bytes_of(text.data, 8), bytes_of(text.data + 8, 8)};
@@ -218,5 +207,4 @@ void db_snapshot_release(struct node *n, uint64_t snapshot_id)
             &(struct router_command){
                 .name = "synod|letgo", .arg = arg, .count = 2, .timeout_ns = RELEASE_TIMEOUT});
     }
-    buf_deinit(&text);
 }

@@ -5,6 +5,7 @@
  * The leader of group 0 normally coordinates, because it is near the other leaders if they are in
  * one zone. Safety does not depend on which node coordinates, or on how many do so at once. */
 #include "node/coordinator/coordinator.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"
 #include "redis/internal/db_snapshot.h"
@@ -82,10 +83,7 @@ static void put_included_txns(const struct snapshot_attempt *c, struct buf *in)
         struct reader r = reader_of(buf_bytes(&c->group[i].rows));
         struct db_snapshot_txn_row one;
         while (db_snapshot_txn_next(&r, &one)) {
-            if (count == capacity) {
-                capacity = capacity ? 2 * capacity : 64;
-                row = mem_realloc(row, capacity * sizeof *row);
-            }
+            ARRAY_RESERVE(row, capacity, count + 1);
             row[count] = one;
             row[count++].group = c->group[i].group;
         }
@@ -141,7 +139,7 @@ static void finish(struct snapshot_attempt *c)
 {
     struct request *r = c->r;
     struct reply out = {&r->reply, r->version};
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (c->created) {
         put_row(c, &row);
         reply_bulk(&out, buf_bytes(&row));
@@ -149,7 +147,6 @@ static void finish(struct snapshot_attempt *c)
         keep_error(c, BYTES("TRYAGAIN a group was split or merged a moment ago"));
         reply_error_bytes(&out, buf_bytes(&c->error));
     }
-    buf_deinit(&row);
     db_snapshot_attempt_free(c->node);
     request_release_parent(r);
     request_done(r);
@@ -214,7 +211,7 @@ static void send_step(struct snapshot_attempt *c, const struct db_snapshot_effec
 {
     struct step_request *a = mem_zalloc(sizeof *a);
     uint64_t timeout = step_timeout(fx->type, c->extra_ms);
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct bytes arg[3];
     *a = (struct step_request){c->node, c->id, fx->part, fx->type};
     for (uint32_t i = 0; i < numbers; i++) buf_u64(&text, number[i]);
@@ -223,7 +220,6 @@ static void send_step(struct snapshot_attempt *c, const struct db_snapshot_effec
     node_schedule_tick(c->node, c->timeout_at);
     router_send(c->node, c->group[fx->part].group,
                 &(struct router_command){name, arg, numbers, on_reply, a, .timeout_ns = timeout});
-    buf_deinit(&text);
 }
 
 static void on_effect(void *ctx, const struct db_snapshot_effect *fx)
@@ -263,10 +259,7 @@ static bool groups_collect(struct snapshot_attempt *c)
             buf_printf(&c->error, "TRYAGAIN group %u has no leader", g->id);
             return false;
         }
-        if (c->count == capacity) {
-            capacity = capacity ? 2 * capacity : 64;
-            c->group = mem_realloc(c->group, capacity * sizeof *c->group);
-        }
+        ARRAY_RESERVE(c->group, capacity, c->count + 1);
         c->group[c->count++] = (struct group_result){.group = g->id};
         while (slot < SLOT_COUNT && n->slot_group[slot] == g->id) slot++;
     }

@@ -1,4 +1,5 @@
 #include "node/coordinator/read_ahead.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
@@ -49,10 +50,7 @@ static bool buffer_row(void *ctx, struct bytes key, struct bytes value)
         buf_append_bytes(&a->hi, key);
         return false;
     }
-    if (a->count == a->capacity) {
-        a->capacity = 2 * a->capacity + 64;
-        a->row = mem_realloc(a->row, a->capacity * sizeof *a->row);
-    }
+    ARRAY_RESERVE(a->row, a->capacity, a->count + 1);
     a->row[a->count++] =
         (struct read_ahead_row){(uint32_t)a->rows.size, (uint32_t)key.size, (uint32_t)value.size};
     buf_append_bytes(&a->rows, key);

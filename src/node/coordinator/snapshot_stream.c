@@ -117,12 +117,11 @@ static void on_snapshot_row(void *ctx, struct parsed_reply result)
 
 static void request_snapshot_row(struct snapshot_stream *s)
 {
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     buf_u64(&id, s->pin->snapshot_id);
     s->request_pending = true;
     router_send_args(s->node, 0, "synod|snapshot-read",
                      (struct bytes[]){BYTES("GET"), buf_bytes(&id)}, 2, on_snapshot_row, s);
-    buf_deinit(&id);
 }
 
 /* Copying a small memtable takes the event loop a millisecond at most, so that is tried first. A
@@ -183,21 +182,13 @@ void snapshot_close(struct snapshot_stream *s)
 
 void snapshot_opens_tick(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->coordinator.snapshot_opens.next; l != &n->coordinator.snapshot_opens;
-         l = next) {
-        next = l->next;
-        open_tick(LIST_OF(l, struct snapshot_stream, link));
-    }
+    LIST_FOR_EACH_SAFE (struct snapshot_stream, stream, &n->coordinator.snapshot_opens, link)
+        open_tick(stream);
 }
 
 void snapshot_opens_free(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->coordinator.snapshot_opens.next; l != &n->coordinator.snapshot_opens;
-         l = next) {
-        struct snapshot_stream *s = LIST_OF(l, struct snapshot_stream, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct snapshot_stream, s, &n->coordinator.snapshot_opens, link) {
         s->node_stopped = true;
         if (!s->request_pending) stream_free(s);
     }

@@ -7,6 +7,7 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/coordinator/txn_inspect.h"
 #include "node/core/rtt.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/idempotency.h"
@@ -289,14 +290,13 @@ static struct bytes next_items(struct txn_participant *p)
 void transaction_read(struct transaction *t, uint32_t i, struct bytes lo, struct bytes hi,
                       router_done_fn *done)
 {
-    struct buf b = {0};
+    SCOPED_BUF b = {0};
     txn_put_id(&b, t->id);
     buf_u64(&b, t->start), buf_u64(&b, t->part[i].token), buf_u64(&b, 0);
     struct bytes arg[8] = {{b.data, 16}, {b.data + 16, 8}, {b.data + 24, 8}, lo,
                            hi,           {b.data + 32, 8}};
     t->in_flight++;
     router_send_args(t->node, t->part[i].group, "synod|lock", arg, 8, done, t);
-    buf_deinit(&b);
 }
 
 /* Otherwise a user who cannot write could block writers with the declared keys of an EVAL. */
@@ -343,7 +343,7 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
 
 static void put_record(struct transaction *t, uint32_t i, struct buf *out)
 {
-    struct buf groups = {0};
+    SCOPED_BUF groups = {0};
     struct txn_record r = {.state = TXN_PREPARED,
                            .start = t->start,
                            .primary = t->part[t->machine.primary].group,
@@ -353,18 +353,16 @@ static void put_record(struct transaction *t, uint32_t i, struct buf *out)
         if (t->state[k].writes) buf_u32(&groups, t->part[k].group), r.count++;
     r.groups = buf_bytes(&groups);
     txn_record_put(out, &r);
-    buf_deinit(&groups);
 }
 
 /* The votes have raised this node's commit clock to the time of every PREPARE. The client's later
  * writes get at least the same time, because its reply has not left yet. */
 static void send_decide(struct transaction *t, uint32_t i, struct bytes id)
 {
-    struct buf time = {0};
+    SCOPED_BUF time = {0};
     if (!t->commit_ms) t->commit_ms = commit_ts_ms(t->node->commit_clock.latest);
     buf_u64(&time, (uint64_t)t->commit_ms);
     send(t, i, "synod|decide", (struct bytes[]){id, buf_bytes(&time)}, 2);
-    buf_deinit(&time);
 }
 
 static void send_part(struct transaction *t, uint32_t i)
@@ -539,7 +537,7 @@ static const char *explain_timeout(struct transaction *t)
 static void on_aborted(struct transaction *t)
 {
     struct node *n = t->node;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     /* the error or the slow group may concern only one member of a batch */
     if ((t->error.size || t->stall.stalled) && txn_batch_dissolve(t)) {
         buf_clear(&t->error);
@@ -575,7 +573,6 @@ static void on_aborted(struct transaction *t)
     n->stats.txn_aborted++;
     if (t->r && !t->view && !t->error.size) t->r->failure.gave_up = true;
     fail_with_error(t, (const char *)text.data);
-    buf_deinit(&text);
 }
 
 static void on_effect(void *ctx, const struct txn_effect *fx);
@@ -837,7 +834,7 @@ static void transaction_tick(struct timer *a)
         transaction_tick_at(t, n->now + TURN_CHECK_INTERVAL);
     const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
                               t->interactive.wait_until + 1, t->interactive.keepalive_at};
-    for (size_t i = 0; i < sizeof times / sizeof *times; i++)
+    for (size_t i = 0; i < COUNT_OF(times); i++)
         if (times[i] > n->now) transaction_tick_at(t, times[i]);
     transaction_free_if_over(t);
 }
@@ -918,10 +915,7 @@ static bool is_killable(const struct transaction *t)
 uint32_t txn_kill_scripts(struct node *n)
 {
     uint32_t killed = 0;
-    struct list *next;
-    for (struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = next) {
-        struct transaction *t = LIST_OF(l, struct transaction, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct transaction, t, &n->coordinator.txns, link) {
         txn_batch_report(t, (struct batch_event){BATCH_MEETS_KILL});
         if (!is_killable(t)) continue;
         txn_batch_detach(t);
@@ -942,10 +936,7 @@ uint32_t txn_kill_scripts(struct node *n)
 /* A transaction with requests in flight is freed when request_free_all completes them. */
 void txn_free_all(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = next) {
-        next = l->next;
-        struct transaction *t = LIST_OF(l, struct transaction, link);
+    LIST_FOR_EACH_SAFE (struct transaction, t, &n->coordinator.txns, link) {
         t->over = true;
         transaction_script_end(t);
         if (t->r) t->r->owner = (struct request_owner){0};

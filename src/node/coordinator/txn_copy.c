@@ -55,12 +55,11 @@ static void rewrite(struct buf *b, struct bytes s)
 
 static void finish(struct transaction *t)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (t->copy.staged.size != KEYS_EXPIRY_HEAD + 8) return transaction_retry(t);
     remote_rows_encode_one(buf_bytes(&t->copy.row), buf_bytes(&t->copy.staged), &row);
     struct reader r = reader_of(buf_bytes(&row));
     (void)remote_rows_add(t->rows, &r, true);
-    buf_deinit(&row);
     transaction_evaluate(t);
 }
 
@@ -80,7 +79,7 @@ static void on_rows_read(void *ctx, struct parsed_reply result)
     if (may_continue(t, result)) {
         const struct txn_participant *to = &t->part[t->copy.to];
         struct reader r = reader_of(result.bytes);
-        struct buf b = {0};
+        SCOPED_BUF b = {0};
         (void)reader_take(&r, 24); /* skip the header of the LOCK reply */
         txn_put_id(&b, t->id), buf_u64(&b, to->token);
         struct bytes arg[] = {{b.data, 16},
@@ -92,7 +91,6 @@ static void on_rows_read(void *ctx, struct parsed_reply result)
         rewrite(&t->copy.lo, reader_blob(&r)); /* the end of this batch is the start of the next */
         t->in_flight++;
         router_send_args(t->node, to->group, "synod|stage", arg, 5, on_rows_staged, t);
-        buf_deinit(&b);
     }
     on_reply(t, result);
 }

@@ -224,7 +224,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
 static void fetch_first_pages(struct transaction *t, struct bytes first)
 {
     const uint32_t *group = t->node->slot_group;
-    struct buf page = {0};
+    SCOPED_BUF page = {0};
     for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
     for (uint16_t slot = SLOT_COUNT; slot-- > 0;) {
         if (slot && group[slot] == group[slot - 1]) continue;
@@ -232,7 +232,6 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
         uint32_t part = transaction_plan_scan(t, buf_bytes(&page));
         scan_txn_page_at(&t->part[part].lo, first, slot);
     }
-    buf_deinit(&page);
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
         if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
 }
@@ -270,7 +269,7 @@ static void plan_search_page(struct transaction *t, struct bytes page, uint16_t 
 static void fetch_search_pages(struct transaction *t, struct bytes page)
 {
     uint16_t first = be16_get(page.data), end = SLOT_COUNT, alone = SLOT_COUNT;
-    struct buf slots = {0};
+    SCOPED_BUF slots = {0};
     if (scatter_page_mode(page) == PAGE_READS_CATALOG) end = 1;
     for (uint16_t slot = first; slot < end; slot = run_end(t->node, slot)) {
         buf_u16(&slots, slot);
@@ -283,7 +282,6 @@ static void fetch_search_pages(struct transaction *t, struct bytes page)
     bool waits = alone < SLOT_COUNT && t->part[transaction_part_of_slot(t, alone)].lo.size;
     for (struct reader r = reader_of(buf_bytes(&slots)); !waits && reader_remaining(&r);)
         plan_search_page(t, page, reader_u16(&r));
-    buf_deinit(&slots);
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
         if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
 }

@@ -14,6 +14,7 @@
  * Every BEGIN therefore gives the connection a session, even if it is rejected. The session lasts
  * until COMMIT, ROLLBACK or RESET. The server aborts its transaction if it rejects a command, if
  * the locks are lost, or at the timeout. An aborted session rejects all commands on keys. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -188,7 +189,7 @@ static bool is_size_limit(struct bytes error)
         "ERR the arguments of redis.call are larger",
         "ERR not enough memory",
     };
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+    for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_size_limit);
     /* Lua's library functions put the script's position before that text. */
     return bytes_glob(BYTES("ERR user_*: not enough memory script: *"),
@@ -210,7 +211,7 @@ static bool is_refusal(struct bytes error)
                                            "ERR ACL failure in script",
                                            "ERR the script ran for more than",
                                            "ERR SAVEPOINT limit"};
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+    for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(error, prefixes[i])) return !MUTANT(begin_survives_refusal);
     return is_size_limit(error);
 }

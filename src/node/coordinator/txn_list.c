@@ -32,17 +32,16 @@ const char *txn_phase_name(const struct transaction *t)
  * on another node. */
 static void put_client(struct reply *out, const struct client *c)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (c) buf_printf(&text, "id=%llu addr=%s name=", (unsigned long long)c->id, c->conn->peer);
     if (c) buf_append_bytes(&text, buf_bytes(&c->labels.name));
     reply_bulk_str(out, "client"), reply_bulk(out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void put_head(struct reply *out, struct txn_id id, const char *role, const char *state,
                      uint64_t age_ms, const struct client *client, size_t groups)
 {
-    struct buf name = {0};
+    SCOPED_BUF name = {0};
     bool named = txn_node(id) != 0; /* a command of one group has no transaction */
     txn_put_name(&name, id);
     reply_map(out, 9);
@@ -53,7 +52,6 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
     reply_bulk_str(out, "age-ms"), reply_i64(out, (int64_t)age_ms);
     put_client(out, client);
     reply_bulk_str(out, "groups"), reply_array(out, groups);
-    buf_deinit(&name);
 }
 
 static void put_queued_behind(const struct transaction *t, struct buf *text)
@@ -64,7 +62,7 @@ static void put_queued_behind(const struct transaction *t, struct buf *text)
 
 static void put_waits_for(const struct transaction *t, struct reply *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (transaction_idle(t))
         buf_printf(&text, "its client");
     else if (txn_queue_is_waiting(t))
@@ -77,7 +75,6 @@ static void put_waits_for(const struct transaction *t, struct reply *out)
             buf_printf(&text, "%sgroup %u", text.size ? ", " : "", t->part[i].group);
     reply_bulk_str(out, "waits-for");
     text.size ? reply_bulk(out, buf_bytes(&text)) : reply_nil(out);
-    buf_deinit(&text);
 }
 
 static void put_coordinated(const struct transaction *t, struct reply *out)
@@ -117,14 +114,13 @@ static void put_blocker(const struct group *g, const struct lock_claim *claim, s
 
 static void put_waiter(const struct group *g, const struct lock_claim *claim, struct reply *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     put_head(out, claim->request.id, "waiter", "blocked", (g->node->now - claim->since) / MS, NULL,
              1);
     reply_i64(out, g->id);
     put_blocker(g, claim, &text);
     reply_bulk_str(out, "members"), reply_nil(out);
     reply_bulk_str(out, "waits-for"), reply_bulk(out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 /* Returns the number of entries written. */

@@ -1,4 +1,5 @@
 /* Determines a cross-group transaction's keys, their lock modes and their groups. */
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -17,9 +18,7 @@ struct planning {
 
 static void items_reserve(struct transaction *t)
 {
-    if (t->items < t->item_capacity) return;
-    t->item_capacity = t->item_capacity ? 2 * t->item_capacity : 16;
-    t->item = mem_realloc(t->item, t->item_capacity * sizeof *t->item);
+    ARRAY_RESERVE(t->item, t->item_capacity, t->items + 1);
 }
 
 static void plan_key(void *ctx, struct bytes key)
@@ -75,10 +74,7 @@ uint32_t transaction_part_of_slot(const struct transaction *t, uint16_t slot)
 
 static uint32_t part_add(struct transaction *t, uint32_t group)
 {
-    if (t->parts == t->part_capacity) {
-        t->part_capacity = t->part_capacity ? 2 * t->part_capacity : 4;
-        t->part = mem_realloc(t->part, t->part_capacity * sizeof *t->part);
-    }
+    ARRAY_RESERVE(t->part, t->part_capacity, t->parts + 1);
     t->part[t->parts] = (struct txn_participant){.group = group};
     map_put(&t->part_of, group, (void *)(uintptr_t)(t->parts + 1));
     return t->parts++;
@@ -197,10 +193,7 @@ void transaction_raise_item(struct transaction *t, struct txn_lock_item *item, e
     if (item->round == t->round) return;
     item->round = t->round;
     if (x->round != t->round) x->round = t->round, x->count = 0;
-    if (x->count == x->capacity) {
-        x->capacity = x->capacity ? 2 * x->capacity : 16;
-        x->in_round = mem_realloc(x->in_round, x->capacity * sizeof *x->in_round);
-    }
+    ARRAY_RESERVE(x->in_round, x->capacity, x->count + 1);
     x->in_round[x->count++] = (uint32_t)(item - t->item);
 }
 
@@ -301,14 +294,13 @@ static bool has_item(struct bytes items, struct bytes item)
 
 uint32_t transaction_plan_search(struct transaction *t, struct bytes page)
 {
-    struct buf item = {0};
+    SCOPED_BUF item = {0};
     uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
     struct txn_participant *p = &t->part[i];
     t->undeclared_keys = true;
     scatter_page_put_lock(&item, page);
     p->has_search_lock = !item.size || has_item(buf_bytes(&p->search_items), buf_bytes(&item));
     if (!p->has_search_lock) buf_append_bytes(&p->search_items, buf_bytes(&item));
-    buf_deinit(&item);
     return i;
 }
 

@@ -36,7 +36,7 @@ static void add_written_key(void *ctx, enum lock_mode mode, struct bytes key)
 /* The odd version follows those of the writes in the PREPARE's log entry. */
 static void put_stamps(const struct transaction *t, struct buf *stamps)
 {
-    struct buf keys = {0};
+    SCOPED_BUF keys = {0};
     for (uint32_t i = 0; i < t->parts; i++) {
         const struct txn_participant *p = &t->part[i];
         if (!t->state[i].writes) continue;
@@ -45,7 +45,6 @@ static void put_stamps(const struct transaction *t, struct buf *stamps)
         message_stamp_put(stamps, &(struct message_stamp){p->group, 2 * p->read_position + 1,
                                                           p->locked_ms, buf_bytes(&keys)});
     }
-    buf_deinit(&keys);
 }
 
 bool transaction_publish_on_vote(struct transaction *t, uint32_t part)
@@ -69,10 +68,9 @@ bool transaction_publish_on_vote(struct transaction *t, uint32_t part)
 struct transaction *transaction_take_confirmed(struct node *n)
 {
     struct list *all = &n->coordinator.publishing;
-    for (struct list *l = all->next; l != all; l = l->next) {
-        struct transaction *t = LIST_OF(l, struct transaction, publishing.link);
+    LIST_FOR_EACH (struct transaction, t, all, publishing.link) {
         if (!n->hooks.replica->is_confirmed(n, &t->publishing.receipt)) continue;
-        list_remove(l);
+        list_remove(&t->publishing.link);
         return t;
     }
     return NULL;
@@ -82,8 +80,7 @@ struct transaction *transaction_take_confirmed(struct node *n)
 bool txn_has_unsent_messages(const struct node *n, uint64_t started_by)
 {
     const struct list *all = &n->coordinator.txns;
-    for (struct list *l = all->next; l != all; l = l->next) {
-        const struct transaction *t = LIST_OF(l, struct transaction, link);
+    LIST_FOR_EACH (const struct transaction, t, all, link) {
         bool evaluates = t->batching.batch && t->machine.phase <= TXN_EVALUATING;
         bool commits = t->publishing.ordered.size && t->machine.phase <= TXN_VOTING;
         if (t->tried_at <= started_by && (evaluates || commits)) return true;

@@ -1,5 +1,6 @@
 /* The coordinator's queue for contended keys. txn_queue.h states its purpose and invariants. */
 #include "node/coordinator/txn_queue.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -83,10 +84,7 @@ static struct queue_key key_of(const struct node *n, const struct txn_lock_item 
 static struct queue_key *key_append(struct queue_entry *e, struct queue_key k)
 {
     if (e->keys == KEYS_MAX) return NULL;
-    if (e->keys == e->key_capacity) {
-        e->key_capacity = e->key_capacity ? 2 * e->key_capacity : 16;
-        e->key = mem_realloc(e->key, e->key_capacity * sizeof *e->key);
-    }
+    ARRAY_RESERVE(e->key, e->key_capacity, e->keys + 1);
     e->key[e->keys] = k;
     return &e->key[e->keys++];
 }
@@ -498,9 +496,7 @@ void txn_queue_offer_waiters(struct transaction *t,
     for (uint32_t i = 0; e && i < e->keys && queues_of(e)->waiting; i++) {
         struct key_queue *q = e->key[i].writes ? queue_of(e, &e->key[i]) : NULL;
         if (!q || q->owner != e) continue;
-        for (struct list *l = q->waiting.next, *next; l != &q->waiting; l = next) {
-            struct queue_entry *waiter = LIST_OF(l, struct queue_entry, link);
-            next = l->next;
+        LIST_FOR_EACH_SAFE (struct queue_entry, waiter, &q->waiting, link) {
             if (!visits--) return;
             if (waiter->t->r->abandoned || has_other_blocked_key(waiter, t)) continue;
             if (!offer(t, waiter->t)) return;

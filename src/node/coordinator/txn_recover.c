@@ -54,11 +54,10 @@ static struct txn_recovery *recovery_new(struct group *g, struct txn_id id)
 static void send_with(struct txn_recovery *e, uint32_t group, const char *name, struct bytes more,
                       router_done_fn *done)
 {
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     txn_put_id(&id, e->id);
     router_send_args(e->node, group, name, (struct bytes[]){buf_bytes(&id), more},
                      more.size ? 2 : 1, done, e);
-    buf_deinit(&id);
 }
 
 static void send_step(struct txn_recovery *e, uint32_t group, const char *name,
@@ -69,19 +68,17 @@ static void send_step(struct txn_recovery *e, uint32_t group, const char *name,
 
 static void send_decide(struct txn_recovery *e, router_done_fn *done)
 {
-    struct buf time = {0};
+    SCOPED_BUF time = {0};
     if (e->time_ms) buf_u64(&time, (uint64_t)e->time_ms);
     send_with(e, e->primary, "synod|decide", buf_bytes(&time), done);
-    buf_deinit(&time);
 }
 
 static void send_finish(struct txn_recovery *e, uint32_t group, bool commit, router_done_fn *done)
 {
-    struct buf outcome = {0};
+    SCOPED_BUF outcome = {0};
     buf_u64(&outcome, commit);
     buf_u64(&outcome, MUTANT(txn_recovery_loses_time) ? 0 : (uint64_t)e->time_ms);
     send_with(e, group, "synod|finish", buf_bytes(&outcome), done);
-    buf_deinit(&outcome);
 }
 
 /* Returns true if the reply to DECIDE, PREPARED or RESOLVE reports a commit, and adopts its time.

@@ -120,7 +120,7 @@ static void on_probe_reply(void *ctx, struct parsed_reply result)
 /* STATE waits for no lock, so only a group that cannot serve fails to reply to it. */
 static void probe(struct transaction *t)
 {
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     t->stall.probed_at = t->node->now;
     if (t->stall.probes) return;
     txn_put_id(&id, t->id);
@@ -133,7 +133,6 @@ static void probe(struct transaction *t)
             &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t,
                                      .timeout_ns = PROBE_TIMEOUT + node_txn_allowance(t->node)});
     }
-    buf_deinit(&id);
 }
 
 void transaction_stall_tick(struct transaction *t)

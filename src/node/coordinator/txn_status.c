@@ -52,10 +52,8 @@ static void record_state(struct status_query *q, uint32_t group, struct bytes st
 
 static const struct transaction *coordinated(const struct node *n, struct txn_id id)
 {
-    for (const struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = l->next) {
-        const struct transaction *t = LIST_OF(l, const struct transaction, link);
+    LIST_FOR_EACH (const struct transaction, t, &n->coordinator.txns, link)
         if (txn_equal(t->id, id)) return t;
-    }
     return NULL;
 }
 
@@ -95,7 +93,7 @@ static void put_groups(const struct status_query *q, struct reply *out)
         [LOCK_OPEN] = "open", [LOCK_PREPARED] = "prepared", [LOCK_DECIDED] = "decided"};
     struct reader r = reader_of(buf_bytes(&q->groups));
     uint32_t finished = 0;
-    struct buf rest = {0};
+    SCOPED_BUF rest = {0};
     struct reply more = {&rest, out->version};
     while (reader_remaining(&r) >= 4) {
         uint32_t group = reader_u32(&r), i = 0;
@@ -111,7 +109,6 @@ static void put_groups(const struct status_query *q, struct reply *out)
         reply_bulk_str(out, state == STATE_NO_REPLY ? "unreachable" : states[state]);
     }
     buf_append_bytes(out->out, buf_bytes(&rest));
-    buf_deinit(&rest);
 }
 
 static void put_status(const struct status_query *q, struct reply *out)
@@ -119,7 +116,7 @@ static void put_status(const struct status_query *q, struct reply *out)
     const struct transaction *t = coordinated(q->node, q->id);
     uint64_t start = t ? t->start : q->start;
     int64_t primary = q->recorded ? (int64_t)q->primary : -1;
-    struct buf name = {0};
+    SCOPED_BUF name = {0};
     txn_put_name(&name, q->id);
     reply_map(out, 8);
     reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
@@ -134,7 +131,6 @@ static void put_status(const struct status_query *q, struct reply *out)
     reply_bulk_str(out, "age-ms"), reply_i64(out, start ? txn_age_ms(q->node, start) : -1);
     reply_bulk_str(out, "primary"), reply_i64(out, primary);
     reply_bulk_str(out, "groups"), put_groups(q, out);
-    buf_deinit(&name);
 }
 
 /* ---- querying the groups ---- */
@@ -169,7 +165,7 @@ static void on_reply(void *ctx, struct parsed_reply result)
 static void query_group(struct status_query *q, uint32_t group)
 {
     struct group_query *a = mem_zalloc(sizeof *a);
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     *a = (struct group_query){q, group};
     q->in_flight++;
     txn_put_id(&id, q->id);
@@ -181,7 +177,6 @@ static void query_group(struct status_query *q, uint32_t group)
                                  .done = on_reply,
                                  .ctx = a,
                                  .timeout_ns = QUERY_TIMEOUT + node_cluster_allowance(q->node)});
-    buf_deinit(&id);
 }
 
 void txn_status(struct client *c, const struct command *cmd, const struct cmd_args *a,

@@ -82,13 +82,12 @@ static void add_local_step(struct txn_trace *trace, const char *phase, const cha
 
 static void add_attempt_step(struct transaction *t)
 {
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     char text[OUTCOME_BYTES];
     txn_put_name(&id, t->id);
     snprintf(text, sizeof text, "%u, as transaction %.*s", ++t->trace->tries, (int)id.size,
              (const char *)id.data);
     add_local_step(t->trace, "TRY", text);
-    buf_deinit(&id);
 }
 
 void txn_trace_begin(struct transaction *t)
@@ -267,7 +266,7 @@ static void put_step(const struct txn_trace *trace, const struct step *s, struct
 
 static void put_text_of(const struct txn_trace *trace, struct buf *out)
 {
-    struct buf groups = {0};
+    SCOPED_BUF groups = {0};
     uint32_t count = put_groups(trace, &groups);
     buf_printf(out, "transaction over %u group%s, coordinated by node %u, tries: %u\n", count,
                count == 1 ? "" : "s", trace->node->identity.node, trace->tries);
@@ -279,7 +278,6 @@ static void put_text_of(const struct txn_trace *trace, struct buf *out)
     buf_printf(out, "total at node %u: %.1f us to the answer, %.1f us until %s\n",
                trace->node->identity.node, us(trace, trace->replied_at), us(trace, now(trace)),
                trace->in_flight ? "the trace timed out" : "all groups finished");
-    buf_deinit(&groups);
 }
 
 static void put_reply(struct txn_trace *trace)

@@ -51,7 +51,7 @@ bool group_log(struct node *n, uint32_t group, enum group_event event, const cha
 static void summarize(struct node *n, enum group_event event)
 {
     const struct group_log *log = &n->group_log;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     buf_printf(&text, "%u more %s in the last second", log->events[event] - GROUP_LOG_LINES_MAX,
                kinds[event].summary);
     for (uint16_t i = 1; event == GROUP_EVENT_NEW_LEADER && i <= NODE_POSITIONS; i++)
@@ -62,7 +62,6 @@ static void summarize(struct node *n, enum group_event event)
     if (public_kinds[event])
         event_log_add(n, public_kinds[event], -1, -1, "%.*s", (int)text.size,
                       (const char *)text.data);
-    buf_deinit(&text);
 }
 
 void group_log_tick(struct node *n)

@@ -2,6 +2,7 @@
  * change. Their values are validated, stored for the whole cluster and returned. A setting does not
  * belong here if its user could then believe in a guarantee or a protection that does not exist. */
 #include "node/core/setting_table.h"
+#include "base/array.h"
 
 const struct setting inert_settings[] = {
     /* The encodings of small collections. synod chooses its own. */
@@ -73,4 +74,4 @@ const struct setting inert_settings[] = {
     {"latency-tracking-info-percentiles", SETTING_TEXT, "50 99 99.9"},
     {"tcp-keepalive", SETTING_INTEGER, "300"},
 };
-const size_t inert_setting_count = sizeof inert_settings / sizeof *inert_settings;
+const size_t inert_setting_count = COUNT_OF(inert_settings);

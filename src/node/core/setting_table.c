@@ -262,7 +262,7 @@ bool setting_crosses_bound(const struct setting *s, int64_t number, int64_t own)
 bool setting_append(const struct setting_key *key, struct bytes text, struct buf *list,
                     struct buf *why)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     int64_t number;
     if (!setting_parse(key->row, text, &number, why)) return false;
     switch (key->row->kind) {
@@ -274,7 +274,6 @@ bool setting_append(const struct setting_key *key, struct bytes text, struct buf
     case SETTING_EVENT_CLASSES: notify_format_flags((uint32_t)number, &value); break;
     }
     parameters_append(list, bytes_str(key->name), buf_bytes(&value));
-    buf_deinit(&value);
     return true;
 }
 

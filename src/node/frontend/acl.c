@@ -55,7 +55,7 @@ static bool is_single_rule(struct bytes rule)
 
 static void setuser(struct local_context *l)
 {
-    struct buf rules = {0};
+    SCOPED_BUF rules = {0};
     uint32_t i = 3;
     if (is_password(l->a->v[2]))
         return reply_error(
@@ -70,7 +70,6 @@ static void setuser(struct local_context *l)
                      i - 2);
     else
         change_users(l, "set", (struct bytes[]){l->a->v[2], buf_bytes(&rules)}, 2);
-    buf_deinit(&rules);
 }
 
 void acl_put_password_rules(struct bytes password, struct buf *rules)
@@ -91,14 +90,13 @@ static void deluser(struct local_context *l)
 
 int acl_read_file(struct node *n, struct buf *text)
 {
-    struct buf file = {0};
+    SCOPED_BUF file = {0};
     int result = n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file);
     const uint8_t *at = file.data;
     for (struct bytes rest = buf_bytes(&file), word; user_next_word(&rest, &word); at = rest.data) {
         buf_append(text, at, (size_t)(word.data - at));
         put_rule(word, text);
     }
-    buf_deinit(&file);
     return result;
 }
 
@@ -118,7 +116,7 @@ static int write_file(struct node *n, struct buf *text)
 /* ACL LOAD, or ACL SAVE if the handler's variant is set. */
 static void load_or_save(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (!l->n->config.callbacks.users_file)
         return reply_error(l->out,
                            "ERR this node was started without --aclfile, so there is no file to "
@@ -131,7 +129,6 @@ static void load_or_save(struct local_context *l)
         reply_ok(l->out);
     else
         change_users(l, "load", (struct bytes[]){buf_bytes(&text)}, 1);
-    buf_deinit(&text);
 }
 
 /* ---- queries ---- */
@@ -142,10 +139,9 @@ static void list(struct local_context *l)
     const struct users *all = l->n->access.users;
     reply_array(l->out, all->count);
     for (uint32_t i = 0; i < all->count; i++) {
-        struct buf line = {0};
+        SCOPED_BUF line = {0};
         if (l->handler->variant) put_line(all->user[i], &line);
         reply_bulk(l->out, line.size ? buf_bytes(&line) : bytes_str(all->user[i]->name));
-        buf_deinit(&line);
     }
 }
 
@@ -194,7 +190,7 @@ static void dryrun(struct local_context *l)
     struct cmd_args a = {l->a->v + 3, l->a->count - 3}, rest;
     const struct user *u = users_find(l->n->access.users, l->a->v[2]);
     const struct command *c = command_find(&a, NULL), *inner = command_unwrap(c, &a, &rest);
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (!u)
         return reply_errorf(l->out, "ERR User '%.*s' not found", shown_size(l->a->v[2]),
                             l->a->v[2].data);
@@ -207,7 +203,6 @@ static void dryrun(struct local_context *l)
     if (!d.kind) return reply_ok(l->out);
     denial_explain(u, &d, &text);
     reply_bulk(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 /* ---- ACL LOG ---- */

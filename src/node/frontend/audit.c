@@ -1,5 +1,6 @@
 /* The audit log, which has one JSON object per line (docs/how-to/secure.md). It shows the commands
  * of this node's clients after admission, and never a password. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
 #include "redis/search/manage.h"
@@ -47,7 +48,7 @@ static void write_line(struct node *n, const struct client *c, const struct user
                        const char *event, json_t *take_args)
 {
     json_t *line = json_object();
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     put_field(line, "ms", json_integer((json_int_t)n->wall_ms));
     put_field(line, "event", json_string_nocheck(event));
     if (n->access.audit_rate.dropped)
@@ -64,7 +65,6 @@ static void write_line(struct node *n, const struct client *c, const struct user
     ASSERT(!error);
     buf_u8(&text, '\n');
     n->config.callbacks.audit(n->config.callbacks.ctx, buf_bytes(&text));
-    buf_deinit(&text);
     json_decref(line);
 }
 
@@ -90,7 +90,7 @@ static bool is_administrative(const struct command *cmd)
     static const char *const job_commands[] = {"submit", "run",    "result",
                                                "log",    "cancel", "forget"};
     bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
-    for (size_t i = 0; is_job && i < sizeof job_commands / sizeof *job_commands; i++)
+    for (size_t i = 0; is_job && i < COUNT_OF(job_commands); i++)
         if (strcmp(cmd->name, job_commands[i]) == 0) return true;
     /* Like a flush, these may delete keys in all groups. */
     if (cmd->fn == ft_drop || cmd->fn == ft_dropindex) return true;

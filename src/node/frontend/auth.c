@@ -2,6 +2,7 @@
  * redis/command/admission.h. */
 #include "node/frontend/frontend.h"
 #include "node/core/settings.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "redis/command/database.h"
 #include "redis/command/idempotency.h"
@@ -87,12 +88,11 @@ void auth_begin(struct client *c)
 
 static bool has_password(const struct user *u, struct bytes password)
 {
-    struct buf hash = {0};
+    SCOPED_BUF hash = {0};
     bool has = u->nopass;
     auth_hash(password, &hash);
     for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
         has |= CRYPTO_memcmp(u->hashes.data + at, hash.data, USER_HASH_SIZE) == 0;
-    buf_deinit(&hash);
     return has;
 }
 
@@ -111,7 +111,7 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     struct bytes host = bytes_of(conn->peer, port ? (size_t)(port - conn->peer) : 0);
     uint64_t from = hash64(host, n->identity.disk);
     struct auth_throttle *g = &a->throttle[from % ACCESS_THROTTLE_SOURCES];
-    uint64_t *until = &g->until[hash64(name, from) % (sizeof g->until / sizeof *g->until)];
+    uint64_t *until = &g->until[hash64(name, from) % COUNT_OF(g->until)];
     *error = "ERR too many failed authentication attempts from this address; check the password "
              "and try again in a second";
     if (g->from == from && *until > n->now + FAILED_AUTH_BURST_NS) return NULL;
@@ -188,8 +188,8 @@ static bool may_keep_subscriptions(const struct client *c, const struct user *u)
     for (uint8_t kind = 0; kind < TOPIC_KINDS; kind++) {
         const struct command *cmd = command_named(names[kind]);
         const struct list *all = &c->subscriber->subscriptions[kind];
-        for (struct list *l = all->next; l != all; l = l->next) {
-            const struct topic *t = LIST_OF(l, struct subscription, subscriber_link)->topic;
+        LIST_FOR_EACH (struct subscription, subscription, all, subscriber_link) {
+            const struct topic *t = subscription->topic;
             struct bytes words[] = {bytes_str(names[kind]), t->name};
             if (user_check_command(u, cmd, &(struct cmd_args){words, 2}, c->db).kind) return false;
         }
@@ -271,9 +271,8 @@ static void on_denied(void *ctx, const struct user *u, const struct denial *d, c
 
 static void apply_rules(struct user *u, struct bytes rules)
 {
-    struct buf why = {0};
+    SCOPED_BUF why = {0};
     (void)user_apply(u, rules, &why);
-    buf_deinit(&why);
 }
 
 static bool overrides_password_option(const struct node *n, const struct users *all)
@@ -321,7 +320,7 @@ static void list_differences(struct bytes file_row, struct bytes cluster_row, st
  * bring a deleted user back to the whole cluster. */
 static void report_ignored_file(struct node *n, struct bytes cluster_row)
 {
-    struct buf names = {0};
+    SCOPED_BUF names = {0};
     list_differences(buf_bytes(&n->access.row), cluster_row, &names);
     if (names.size && n->config.callbacks.users_file)
         node_log(n, LOG_LEVEL_WARN,
@@ -334,7 +333,6 @@ static void report_ignored_file(struct node *n, struct bytes cluster_row)
                  "the cluster has the users %.*s, although this node's configuration has none for "
                  "ACL LOAD; delete unwanted users with ACL DELUSER",
                  (int)names.size, (const char *)names.data);
-    buf_deinit(&names);
 }
 
 void auth_apply_users(struct node *n, struct bytes row)
@@ -351,8 +349,7 @@ void auth_apply_users(struct node *n, struct bytes row)
         node_log(n, LOG_LEVEL_WARN,
                  "this node's option requirepass has no effect, because the default user has "
                  "another password; to change that password, use CONFIG SET requirepass");
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link) {
         if (c->user == &a->rescue_user) continue;
         struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
         /* such a client still gets the reply to its change */
@@ -394,14 +391,13 @@ static bool load_file(struct node *n, struct buf *row, char *error, size_t error
 bool auth_init(struct node *n, char *error, size_t error_size)
 {
     struct access *a = &n->access;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (n->config.password && *n->config.password)
         buf_u8(&a->password, '#'), auth_hash(bytes_str(n->config.password), &a->password);
     user_init(&a->rescue_user, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));
     apply_rules(&a->rescue_user, BYTES("on audit=all ~* &* +@all"));
     bool good = !n->config.callbacks.users_file || load_file(n, &row, error, error_size);
     auth_apply_users(n, buf_bytes(&row));
-    buf_deinit(&row);
     audit_event(n, NULL, "start", NULL, 0);
     return good;
 }

@@ -346,14 +346,13 @@ static void retry_command(struct blocked *b, struct bytes key)
     struct request *r = b->r;
     /* it must consume the key that woke it, or that wake-up would be lost */
     bool one = may_narrow(r->command);
-    struct buf copy = {0};
+    SCOPED_BUF copy = {0};
     buf_append_bytes(&copy, key); /* stop_waiting may free `key` */
     b->first_try = false;
     r->client->expects_to_block =
         r->node->now - r->arrived_at > IMMEDIATE_NS + node_cluster_allowance(r->node);
     stop_waiting(b);
     if (one) narrow(b, buf_bytes(&copy));
-    buf_deinit(&copy);
     cancel_if_ended(b);
     dispatch_retry(r);
 }
@@ -583,7 +582,7 @@ static bool replies_nil_when_empty(struct node *n, const struct command *cmd,
 bool blocked_wait_first(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     uint64_t ms;
-    struct buf nil = {0};
+    SCOPED_BUF nil = {0};
     bool waits = !c->session && blocking_timeout(cmd, a, &ms) &&
                  replies_nil_when_empty(c->node, cmd, a, c->version, &nil);
     if (waits) {
@@ -593,7 +592,6 @@ bool blocked_wait_first(struct client *c, const struct command *cmd, const struc
         r->frontend.blocked->first_try = true;
         start_waiting(r, deadline_of(r, ms), true);
     }
-    buf_deinit(&nil);
     return waits;
 }
 

@@ -191,10 +191,8 @@ void client_flush_replies(struct client *c)
 /* Closes the oldest unauthenticated connection, to make space for a new one. */
 static void evict_unauthenticated(struct node *n)
 {
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
         if (c->needs_auth) return client_disconnect(c, false);
-    }
 }
 
 struct client *client_new(struct node *n, struct io_conn *conn)
@@ -337,10 +335,7 @@ static void client_unpause(struct client *c)
 static void clients_unpause(struct node *n)
 {
     if (!n->clients.deferred_count || !node_due(n, n->clients.pause_until)) return;
-    for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
-        next = l->next;
-        client_unpause(LIST_OF(l, struct client, link));
-    }
+    LIST_FOR_EACH_SAFE (struct client, client, &n->clients.all, link) client_unpause(client);
 }
 
 static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
@@ -487,14 +482,11 @@ static bool is_recheck_due(const struct client *c)
 
 void clients_tick(struct node *n)
 {
-    struct list *next;
     clients_unpause(n);
     if (!node_every(n, &n->clients.tick_at, CLIENTS_TICK_NS)) return;
     if (node_row(n, n->identity.node)->state == RING_NODE_DRAINING)
         (void)shutdown_notify_clients(n);
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = next) {
-        next = l->next;
-        struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link) {
         if (is_stuck(c))
             close_stuck(c);
         else if (c->close_reason)

@@ -70,10 +70,9 @@ static void local_client_capa(struct local_context *l)
 
 static void local_client_info(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     client_put_info(l->c, &text);
     reply_verbatim(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void on_off(struct local_context *l, bool *flag)

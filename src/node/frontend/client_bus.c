@@ -179,8 +179,8 @@ static void add_text(struct node *n, struct client_result *sum, struct bytes tex
 
 static struct call *call_find(struct client_bus *bus, uint64_t id)
 {
-    for (struct list *l = bus->calls.next; l != &bus->calls; l = l->next)
-        if (LIST_OF(l, struct call, link)->id == id) return LIST_OF(l, struct call, link);
+    LIST_FOR_EACH (struct call, call, &bus->calls, link)
+        if (call->id == id) return call;
     return NULL;
 }
 
@@ -206,7 +206,7 @@ void client_bus_on_answer(struct peer *p, struct reader *r)
 
 static void answer(struct peer *p, uint64_t id, struct client_result *result)
 {
-    struct buf head = {0};
+    SCOPED_BUF head = {0};
     if (!p->in) return;
     if (result->text.size && is_backlogged(p->in, &p->in_chunker, &p->in_frames))
         result->failure = CLIENT_CALL_BUSY;
@@ -215,7 +215,6 @@ static void answer(struct peer *p, uint64_t id, struct client_result *result)
     buf_u64(&head, result->count);
     buf_u8(&head, (uint8_t)result->failure);
     put_frame(&p->in_frames, CLIENT_MESSAGE_ANSWER, buf_bytes(&head), buf_bytes(&result->text));
-    buf_deinit(&head);
 }
 
 void client_bus_on_call(struct peer *p, const struct client_call_type *type, struct reader *r)
@@ -244,11 +243,8 @@ void client_bus_on_call(struct peer *p, const struct client_call_type *type, str
 void client_bus_tick(struct node *n)
 {
     struct client_bus *bus = n->frontend.client_bus;
-    for (struct list *l = bus->calls.next, *next; l != &bus->calls; l = next) {
-        struct call *call = LIST_OF(l, struct call, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct call, call, &bus->calls, link)
         if (!call_advance(n, call) || node_due(n, call->deadline)) call_finish(n, call);
-    }
 }
 
 void client_bus_init(struct node *n)

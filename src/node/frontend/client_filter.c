@@ -1,4 +1,5 @@
 #include "node/frontend/client_filter.h"
+#include "base/array.h"
 
 /* The options from OPTION_SKIPME on have no NOT- form. */
 enum option {
@@ -44,7 +45,7 @@ static bool parse_type(struct local_context *l, struct client_condition *c)
 {
     static const char *const types[] = {"normal",  "pubsub",  "master",
                                         "primary", "replica", "slave"};
-    for (c->number = 0; c->number < (int64_t)(sizeof types / sizeof *types); c->number++)
+    for (c->number = 0; c->number < (int64_t)COUNT_OF(types); c->number++)
         if (bytes_equal_nocase(c->text, types[c->number])) return true;
     return REFUSE("ERR Unknown client type '%.*s'", SHOWN(c->text));
 }

@@ -1,5 +1,6 @@
 /* Passes each WIRE_CLIENTS frame from another node to the module that handles it (client_bus.h). */
 #include "node/frontend/client_bus.h"
+#include "base/array.h"
 
 static const struct client_call_type *const call_types[] = {
     &client_call_list,    &client_call_kill,    &client_call_unblock,
@@ -8,7 +9,7 @@ static const struct client_call_type *const call_types[] = {
 
 static const struct client_call_type *call_type_of(uint8_t message)
 {
-    for (size_t i = 0; i < sizeof call_types / sizeof *call_types; i++)
+    for (size_t i = 0; i < COUNT_OF(call_types); i++)
         if (call_types[i]->message == message) return call_types[i];
     return NULL;
 }

@@ -121,7 +121,7 @@ const char *client_server_mode(const struct client *c)
 
 static void cluster_info(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     uint32_t leaderless[2] = {0}, nodes = 0, masters = 0; /* leaderless groups, and their slots */
     size_t groups = ranges_of(l->n, false, 0, count_leaderless, leaderless);
     uint64_t epoch = l->n->ring.epoch; /* at least every config epoch, which is the node id */
@@ -143,7 +143,6 @@ static void cluster_info(struct local_context *l)
         nodes, masters, (unsigned long long)epoch, (unsigned long long)l->n->identity.node, groups,
         leaderless[0]);
     reply_verbatim(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void reply_node_info(const struct client *c, uint16_t id, struct reply *out)
@@ -259,7 +258,7 @@ static bool is_detecting_mode(const struct client *c)
 
 static void cluster_nodes(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (!cluster_mode_enabled(l->n) && is_detecting_mode(l->c))
         return reply_error(l->out,
                            "ERR This instance has cluster support disabled for clients that detect "
@@ -267,7 +266,6 @@ static void cluster_nodes(struct local_context *l)
     NODE_FOR_EACH (l->n, id)
         if (is_shown(l->n, id)) cluster_node_line(l->c, id, &text);
     reply_verbatim(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void range_pair(void *ctx, struct group *g, int lo, int hi)
@@ -357,7 +355,7 @@ static bool follows(struct node *n, uint16_t id, uint16_t master)
 
 static void cluster_replicas(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     size_t count = 0;
     uint16_t master = node_named(l->c, l->a->v[2], l->out);
     if (!master) return;
@@ -369,7 +367,6 @@ static void cluster_replicas(struct local_context *l)
         cluster_node_line(l->c, id, &text);
         reply_bulk(l->out, bytes_of(text.data, text.size - 1));
     }
-    buf_deinit(&text);
 }
 
 static void cluster_failures(struct local_context *l)

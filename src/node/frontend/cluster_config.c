@@ -84,15 +84,12 @@ static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 
 void cluster_config_end_iteration(struct node *n)
 {
-    for (struct list *l = n->frontend.setting_changes.next, *next;
-         l != &n->frontend.setting_changes; l = next) {
-        struct request *r = LIST_OF(l, struct request, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct request, r, &n->frontend.setting_changes, link) {
         if (!r->fanout.cursor) {
             if (!node_due(n, r->frontend.retry_at) ||
                 (r->client && client_first_request(r->client) != r))
                 continue;
-            list_remove(l);
+            list_remove(&r->link);
             send_step(r);
         } else if (all_nodes_have_epoch(n, r->fanout.cursor)) {
             finish(r);

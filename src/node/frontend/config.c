@@ -266,19 +266,18 @@ static void list_if_wanted(struct listing *all, struct bytes name, struct bytes 
 /* Lists the values of single databases, such as maxmemory-db1, that have been set. */
 static void list_databases(struct node *n, const struct setting *s, struct listing *all)
 {
-    struct buf name = {0};
+    SCOPED_BUF name = {0};
     for (int db = 0; db < KEYS_DATABASES; db++) {
         buf_clear(&name);
         buf_printf(&name, "%s-db%d", s->name, db);
         struct bytes value = settings_lookup(n, s, buf_bytes(&name));
         if (value.size) list_if_wanted(all, buf_bytes(&name), value);
     }
-    buf_deinit(&name);
 }
 
 static void list_setting(struct node *n, const struct setting *s, struct listing *all)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     if (s == &setting_table[SETTING_CLIENTS_MAX])
         buf_printf(&value, "%u", setting_clients_max(n));
     else
@@ -286,12 +285,11 @@ static void list_setting(struct node *n, const struct setting *s, struct listing
     list_if_wanted(all, bytes_str(s->name), buf_bytes(&value));
     if (s->alias) list_if_wanted(all, bytes_str(s->alias), buf_bytes(&value));
     if (s->per_database) list_databases(n, s, all);
-    buf_deinit(&value);
 }
 
 static void list_all(struct node *n, struct listing *all)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     for (size_t i = 0; host_setting_name(n, i); i++)
         list_if_wanted(all, bytes_str(host_setting_name(n, i)),
                        bytes_str(n->config.settings->get(n->config.callbacks.ctx, i)));
@@ -302,7 +300,6 @@ static void list_all(struct node *n, struct listing *all)
     }
     list_if_wanted(all, BYTES("requirepass"), BYTES(""));
     for (size_t i = 0; setting_at(i); i++) list_setting(n, setting_at(i), all);
-    buf_deinit(&value);
 }
 
 static void local_config_get(struct local_context *l)
@@ -377,7 +374,7 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
 static bool add_node_parameter(struct node *n, struct change *c, const struct node_parameter *p,
                                const struct bytes *pair)
 {
-    struct buf now = {0};
+    SCOPED_BUF now = {0};
     if (!note_name(c, p->name)) return false;
     if (p->set) {
         c->of_node = pair;
@@ -386,7 +383,6 @@ static bool add_node_parameter(struct node *n, struct change *c, const struct no
     node_parameter_get(n, p, &now);
     bool same = bytes_compare_nocase(buf_bytes(&now), pair[1]) == 0;
     if (!same) buf_printf(&c->why, "can't set immutable config. %s", p->help);
-    buf_deinit(&now);
     return same;
 }
 
@@ -439,12 +435,11 @@ static void change_node(struct local_context *l, const struct change *c)
 
 static void change_cluster(struct local_context *l, const struct change *c)
 {
-    struct buf rules = {0};
+    SCOPED_BUF rules = {0};
     if (c->password) acl_put_password_rules(*c->password, &rules);
     struct bytes words[] = {BYTES("config"), buf_bytes(&c->settings), BYTES(""),
                             acl_first_row(l->n), buf_bytes(&rules)};
     cluster_config_change(l, words, c->password ? 5 : 3);
-    buf_deinit(&rules);
 }
 
 static void local_config_set(struct local_context *l)
@@ -472,7 +467,7 @@ static void local_config_set(struct local_context *l)
 
 static void local_config_reset(struct local_context *l)
 {
-    struct buf removed = {0};
+    SCOPED_BUF removed = {0};
     struct setting_key key;
     uint32_t i = 2;
     if (l->a->count - 2 > SET_NAMES_MAX)
@@ -487,7 +482,6 @@ static void local_config_reset(struct local_context *l)
     else
         cluster_config_change(l, (struct bytes[]){BYTES("config"), BYTES(""), buf_bytes(&removed)},
                               3);
-    buf_deinit(&removed);
 }
 
 /* A client sends CONFIG REWRITE to make its changes permanent. Cluster-wide settings already are,

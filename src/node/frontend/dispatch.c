@@ -4,6 +4,7 @@
 #include "node/frontend/multi_tail.h"
 #include "node/frontend/pipeline_order.h"
 #include "node/frontend/server_commands.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/crash.h"
 #include "base/mem.h"
@@ -64,7 +65,7 @@ static bool admits_on_sentinel_port(const struct command *cmd, struct reply *out
         "reset",          "role",           "sentinel",       "subscribe",    "unsubscribe"};
     char name[COMMAND_NAME_MAX];
     command_full_name(cmd, name);
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+    for (size_t i = 0; i < COUNT_OF(names); i++)
         if (!strcmp(name, names[i]) || (cmd->parent && !strcmp(cmd->parent, names[i]))) return true;
     reply_errorf(out,
                  "ERR unknown command '%s' on the Sentinel port; send it to the client port, which "
@@ -352,12 +353,11 @@ static inline bool finish(struct client *c, uint32_t answers, size_t before)
 static bool is_valid_after_begin(const struct client *c, const struct command *cmd,
                                  const struct cmd_args *a)
 {
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     struct admission ideal = {.source = ADMISSION_BEGIN,
                               .read_only = txn_session_is_read_only(c),
                               .cluster_version = CLUSTER_VERSION};
     bool valid = admission_check(&ideal, cmd, a, &(struct reply){&error, 2});
-    buf_deinit(&error);
     return valid;
 }
 

@@ -134,10 +134,8 @@ static void resume_all(struct list *clients, bool usable)
  * there are too many. */
 static struct round *round_from(struct follower *f, uint64_t number)
 {
-    for (struct list *l = f->rounds.next; l != &f->rounds; l = l->next) {
-        struct round *r = LIST_OF(l, struct round, link);
+    LIST_FOR_EACH (struct round, r, &f->rounds, link)
         if (r->number >= number && r->group == f->group) return r;
-    }
     if (f->round_count == ROUNDS_MAX) return NULL;
     struct round *r = mem_alloc(sizeof *r);
     *r = (struct round){
@@ -207,7 +205,7 @@ static void round_send(struct round *r)
     struct follower *f = r->follower;
     struct node *n = f->node;
     struct bytes arg[READ_INDEX_ARGS];
-    struct buf head = {0};
+    SCOPED_BUF head = {0};
     const struct group *g = group_find(n, r->group);
     if (!g) return round_end(r, false);
     /* A leader without a lease needs up to two round trips to its quorum. */
@@ -218,7 +216,6 @@ static void round_send(struct round *r)
     router_send(n, r->group,
                 &(struct router_command){"synod|read-index", arg, READ_INDEX_ARGS, on_answer, r,
                                          .timeout_ns = timeout, .unordered = true});
-    buf_deinit(&head);
     usage_clear(&f->usage);
 }
 
@@ -231,9 +228,7 @@ static bool must_report(struct follower *f)
 void follower_reads_end_iteration(struct node *n)
 {
     struct list *busy = &n->frontend.follower_reads->busy;
-    for (struct list *l = busy->next, *next; l != busy; l = next) {
-        struct follower *f = LIST_OF(l, struct follower, busy);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct follower, f, busy, busy) {
         if (f->usage.reads && !group_find(n, f->group)) usage_clear(&f->usage);
         if (must_report(f)) (void)round_from(f, ROUND_UNSENT);
         for (struct list *at = f->rounds.next, *after; at != &f->rounds; at = after) {
@@ -244,7 +239,7 @@ void follower_reads_end_iteration(struct node *n)
             else if (r->answered_at)
                 round_check(r);
         }
-        if (!f->round_count && !f->usage.reads) list_remove(l);
+        if (!f->round_count && !f->usage.reads) list_remove(&f->busy);
     }
 }
 

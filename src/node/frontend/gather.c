@@ -5,6 +5,7 @@
  * node answers with its id (LEB128) and its report in RESP (blob). The caller's node checks the
  * user's rights, so the other nodes need not know the user. */
 #include "node/core/event_log.h"
+#include "base/array.h"
 #include "node/frontend/client_bus.h"
 #include "redis/protocol/reply_parse.h"
 
@@ -17,7 +18,7 @@ static void put_hot_keys(struct node *n, struct reply *out)
     const struct command_stats *u = &n->command_stats;
     size_t count = 0;
     hot_keys_decay(n); /* also sorts them by weight */
-    while (count < sizeof u->hot / sizeof *u->hot && u->hot[count].weight >= 2) count++;
+    while (count < COUNT_OF(u->hot) && u->hot[count].weight >= 2) count++;
     reply_array(out, count);
     for (const struct hot_key *k = u->hot; k < u->hot + count; k++) {
         reply_array(out, 3);
@@ -65,7 +66,7 @@ static const struct report {
 
 static const struct report *report_named(struct bytes name)
 {
-    for (size_t i = 0; i < sizeof reports / sizeof *reports; i++)
+    for (size_t i = 0; i < COUNT_OF(reports); i++)
         if (bytes_equal_nocase(name, reports[i].name)) return &reports[i];
     return NULL;
 }
@@ -75,7 +76,7 @@ static const struct report *report_named(struct bytes name)
 static bool run_on_node(struct local_context *l, uint16_t from, struct client_result *result)
 {
     const struct report *report = report_named(l->a->v[0]);
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     (void)from;
     if (!report) return false;
     report->put(l->n, &(struct reply){&text, bytes_equal(l->a->v[1], BYTES("3")) ? 3 : 2});
@@ -84,7 +85,6 @@ static bool run_on_node(struct local_context *l, uint16_t from, struct client_re
         result->failure = CLIENT_CALL_TOO_LARGE;
     else
         buf_varint(&result->text, l->n->identity.node), buf_blob(&result->text, buf_bytes(&text));
-    buf_deinit(&text);
     return true;
 }
 
@@ -134,10 +134,9 @@ static void local_gather(struct local_context *l)
 
 static void local_hot(struct local_context *l)
 {
-    struct buf report = {0};
+    SCOPED_BUF report = {0};
     put_hot_keys(l->n, &(struct reply){&report, l->out->version});
     copy_readable_keys(l->c->user, buf_bytes(&report), l->out);
-    buf_deinit(&report);
 }
 
 static void local_events(struct local_context *l)

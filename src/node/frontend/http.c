@@ -75,14 +75,12 @@ static const struct user *user_of(struct node *n, const struct io_conn *conn,
                                   const struct http_request *r)
 {
     struct bytes base64 = http_credentials(r, "basic"), name, password;
-    struct buf decoded = {0};
+    SCOPED_BUF decoded = {0};
     const char *error;
     if (!base64.data) return auth_implicit_user(n, conn);
-    const struct user *u = http_basic_decode(base64, &decoded, &name, &password)
-                               ? auth_identify(n, conn, name, password, &error)
-                               : NULL;
-    buf_deinit(&decoded);
-    return u;
+    return http_basic_decode(base64, &decoded, &name, &password)
+               ? auth_identify(n, conn, name, password, &error)
+               : NULL;
 }
 
 static const char *run_check(struct node *n, bool (*check)(struct node *, struct stop_verdict *),
@@ -151,7 +149,7 @@ static size_t run_service(struct node *n, struct exchange *s, const struct http_
 static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct node *n = ctx;
-    struct buf body = {0};
+    SCOPED_BUF body = {0};
     struct exchange *s = conn->user;
     struct http_request r;
     if (s->pending) return in.size;
@@ -171,7 +169,6 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
         "X-Content-Type-Options: nosniff\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n",
         status, body.size);
     buf_append_bytes(io_conn_out(conn), buf_bytes(&body));
-    buf_deinit(&body);
     close_connection(conn, true);
     return in.size;
 }
@@ -182,13 +179,10 @@ void http_tick(struct node *n)
 {
     size_t bytes_left = HTTP_TICK_BYTES_MAX; /* so that large responses do not add up */
     struct list *all = &n->frontend.http_clients;
-    for (struct list *l = all->next, *next; l != all; l = next) {
-        struct exchange *s = LIST_OF(l, struct exchange, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct exchange, s, all, link)
         if (s->pending ? s->service->poll(s->pending, &bytes_left)
                        : node_due(n, s->connected_at + REQUEST_TIMEOUT_NS))
             close_connection(s->conn, s->pending != NULL);
-    }
 }
 
 void http_free(struct node *n)

@@ -90,7 +90,7 @@ void multi_mark_failed(struct client *c)
 static void on_early_reply(void *ctx, struct parsed_reply got)
 {
     struct client *c = ctx;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct reply out = {&text, c->version};
     if (got.type == REPLY_TYPE_ERROR)
         reply_error_bytes(&out, got.bytes);
@@ -100,7 +100,6 @@ static void on_early_reply(void *ctx, struct parsed_reply got)
         reply_bulk(&out, got.bytes);
     for (struct parsed_reply item; reply_parse_next(&got, &item);) reply_i64(&out, item.number);
     buf_blob(&c->multi->early, buf_bytes(&text));
-    buf_deinit(&text);
     c->multi->ran_early = true;
     c->stalled = false;
     client_update_pause(c);
@@ -146,7 +145,7 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
                  struct reply *out)
 {
     struct multi *m = c->multi;
-    struct buf item = {0};
+    SCOPED_BUF item = {0};
     struct follow_step step;
     if (cmd->kind == CMD_IS_FOLLOW) {
         if (!(cmd = follow_resolve(c, a, &step, out))) return multi_mark_failed(c);
@@ -176,7 +175,6 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
                      "smaller transactions",
                      COUNT_MAX, bytes_max >> 20);
     }
-    buf_deinit(&item);
 }
 
 /* ---- the commands ---- */
@@ -245,7 +243,7 @@ struct exec_databases {
 static void run_local_item(struct client *c, struct bytes *item, struct buf *own,
                            struct reader *early, struct exec_databases *dbs)
 {
-    struct buf storage = {0};
+    SCOPED_BUF storage = {0};
     struct cmd_args a;
     bool good = multi_get_command(*item, &a, &storage);
     const struct command *cmd = good ? command_find(&a, NULL) : NULL;
@@ -263,7 +261,6 @@ static void run_local_item(struct client *c, struct bytes *item, struct buf *own
     } else {
         dbs->begun = true;
     }
-    buf_deinit(&storage);
 }
 
 /* Fills in the items of `a` from the queued ones. Returns false, after writing an error, if the
@@ -383,7 +380,7 @@ static const struct command *original_command(const struct client *c, uint8_t db
 /* Checks the queued commands again, because permissions may have changed since they were queued. */
 static bool is_still_allowed(struct client *c, struct reply *out)
 {
-    struct buf storage = {0};
+    SCOPED_BUF storage = {0};
     struct cmd_args a;
     struct reader r = reader_of(buf_bytes(&c->multi->items));
     bool allowed = true;
@@ -394,7 +391,6 @@ static bool is_still_allowed(struct client *c, struct reply *out)
         allowed = dispatch_admits(c, db, cmd, &a, out);
         if (cmd->kind == CMD_IS_SELECT) db = (uint8_t)database_of_select(&a);
     }
-    buf_deinit(&storage);
     return allowed;
 }
 

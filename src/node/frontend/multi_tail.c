@@ -28,13 +28,12 @@ static void dispatch_next(struct client *c, struct multi_tail *t,
 {
     struct reader r = reader_of(bytes_of(t->items.data + t->next_at, t->items.size - t->next_at));
     struct resp_args exec = c->args;
-    struct buf storage = {0};
+    SCOPED_BUF storage = {0};
     struct cmd_args a;
     (void)multi_get_command(reader_blob(&r), &a, &storage);
     c->args.v = a.v, c->args.count = a.count;
     if (dispatch(c)) t->next_at = t->items.size - reader_remaining(&r);
     c->args = exec;
-    buf_deinit(&storage);
 }
 
 /* A RESP2 client that has unsubscribed again would take a message for a reply, so its messages are

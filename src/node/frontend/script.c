@@ -10,6 +10,7 @@
  * once a client of this node has changed a library. "Function not found" is returned only after a
  * fresh fetch. */
 #include "node/frontend/server_commands.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "redis/command/script.h"
 
@@ -40,7 +41,7 @@ static void log_line(void *ctx, enum script_log level, struct bytes text)
 {
     struct node *n = ctx;
     struct rate_limit *rate = &n->scripts.log_rate;
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     size_t shown = 0;
     if (level < SCRIPT_LOG_NOTICE) return;
     if (!rate_limit_admit(rate, n->now, SCRIPT_LOG_INTERVAL, SCRIPT_LOG_BURST)) return;
@@ -58,7 +59,6 @@ static void log_line(void *ctx, enum script_log level, struct bytes text)
     rate->dropped = 0;
     node_log(n, level == SCRIPT_LOG_WARNING ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
              "script output: %.*s", (int)line.size, (const char *)line.data);
-    buf_deinit(&line);
 }
 
 /* Runs a command such as INFO or PUBSUB NUMSUB for a script. The script's client may be connected
@@ -115,10 +115,8 @@ void script_client_closed(struct client *c)
 {
     struct node *n = c->node;
     if (!c->stalled) return;
-    for (struct list *l = n->router.requests.next; l != &n->router.requests; l = l->next) {
-        struct request *r = LIST_OF(l, struct request, all);
+    LIST_FOR_EACH (struct request, r, &n->router.requests, all)
         if (r->callback.done && r->callback.ctx == c) r->callback.done = NULL;
-    }
 }
 
 static void send_to_meta_group(struct node *n, const char *name, struct bytes arg,
@@ -142,10 +140,7 @@ static void index_library(struct scripts *s, const struct script_library *l, uin
     struct reader functions = reader_of(l->functions);
     for (uint64_t n = reader_varint(&functions); n; n--) {
         if (!script_function_get(&functions, &f)) return;
-        if (s->names == *capacity) {
-            *capacity = 2 * *capacity + 16;
-            s->name = mem_realloc(s->name, *capacity * sizeof *s->name);
-        }
+        ARRAY_RESERVE(s->name, *capacity, s->names + 1);
         s->name[s->names++] = (struct script_name){f.name, l->code, f.flags};
     }
 }
@@ -196,21 +191,18 @@ static void on_functions_reply(void *ctx, struct parsed_reply got)
     }
     *(good ? &s->requested_at : &s->failed_at) = s->pending_since;
     s->pending_since = 0;
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
         if (c->stalled && c->script_wait.for_functions) unstall(c, !good);
-    }
 }
 
 static void fetch_functions(struct node *n)
 {
     struct scripts *s = &n->scripts;
-    struct buf version = {0};
+    SCOPED_BUF version = {0};
     if (s->pending_since) return;
     s->pending_since = n->now;
     buf_u64(&version, s->requested_at ? s->version : UINT64_MAX);
     send_to_meta_group(n, "synod|functions", buf_bytes(&version), on_functions_reply, n);
-    buf_deinit(&version);
 }
 
 /* ---- resolving ---- */
@@ -301,7 +293,7 @@ static void mark_known(struct node *n, struct cmd_args *a)
 bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
     struct shebang head = {.flags = SCRIPT_NO_WRITES};
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     struct bytes body = a->v[1];
     if (cmd->kind == CMD_IS_FCALL) {
         const struct script_name *found = function_named(&n->scripts, body);
@@ -309,7 +301,6 @@ bool script_may_write(struct node *n, const struct command *cmd, const struct cm
     } else if (cmd->kind == CMD_IS_EVAL || script_engine_body(n->scripts.engine, a->v[1], &body)) {
         (void)shebang_parse_script(body, &head, &error);
     }
-    buf_deinit(&error);
     return !(head.flags & SCRIPT_NO_WRITES);
 }
 

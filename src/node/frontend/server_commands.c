@@ -5,6 +5,7 @@
 #include "node/frontend/server_commands.h"
 #include "node/cluster/zones.h"
 #include "node/frontend/frontend.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/command.h"
@@ -453,15 +454,14 @@ static void local_trace(struct local_context *l)
 
 static void local_synod_status(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     status_json(l->n, &text);
     reply_bulk(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void local_synod_digest(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     int64_t group = UINT32_MAX;
     if (l->a->count > 3 ||
         (l->a->count == 3 && (!bytes_to_i64(l->a->v[2], &group) || group < 0 ||
@@ -473,7 +473,6 @@ static void local_synod_digest(struct local_context *l)
     }
     status_digest(l->n, (uint32_t)group, &text);
     reply_bulk(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void local_synod_rebuild(struct local_context *l)
@@ -493,10 +492,9 @@ static void local_synod_rebuild(struct local_context *l)
 
 static void local_synod_plan(struct local_context *l)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     placement_driver_describe_plan(l->n, &text);
     reply_bulk(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 /* ---- statistics ---- */
@@ -690,7 +688,7 @@ void local_handlers_init(struct node *n)
                                          hotkeys_handlers,  command_log_handlers, gather_handlers,
                                          follow_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+    for (size_t i = 0; i < COUNT_OF(all); i++)
         for (const struct local_handler *row = all[i]; row->name; row++)
             bind_handler(n, row->name, row);
     FEATURE_FOR_EACH (n, f)

@@ -58,7 +58,7 @@ static bool may_move(const struct client *c)
 
 static void send_moving(struct client *c, uint16_t target)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct reply out = {&text, 3};
     reply_push(&out, 4);
     reply_bulk_str(&out, "MOVING");
@@ -67,7 +67,6 @@ static void send_moving(struct client *c, uint16_t target)
     c->handoff == CLIENT_HANDOFF_ON ? reply_bulk_str(&out, client_address_of(c, target).text)
                                     : reply_nil(&out);
     client_push(c, buf_bytes(&text));
-    buf_deinit(&text);
     c->handoff = CLIENT_HANDOFF_SENT;
 }
 
@@ -76,8 +75,7 @@ uint32_t shutdown_notify_clients(struct node *n)
     uint32_t notified = 0;
     if (n->config.redirect || n->config.no_client_handoff)
         return 0; /* redirected clients keep their own slot map */
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link) {
         bool opted_in = c->handoff == CLIENT_HANDOFF_ON || c->handoff == CLIENT_HANDOFF_NO_ADDRESS;
         uint16_t target = opted_in && may_move(c) ? pick_target_node(n, c) : 0;
         if (target) send_moving(c, target);
@@ -147,9 +145,7 @@ void shutdown_close_client(struct client *c)
 uint64_t shutdown_close_consumers(struct node *n)
 {
     bool any = false;
-    for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
-        struct client *c = LIST_OF(l, struct client, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link) {
         if (!c->last_command || !c->last_command->blocks_on) continue;
         shutdown_close_client(c);
         any = true;
@@ -160,10 +156,7 @@ uint64_t shutdown_close_consumers(struct node *n)
 static void close_clients(struct node *n)
 {
     n->coordinator.stopping = n->now > n->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
-    for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
-        next = l->next;
-        shutdown_close_client(LIST_OF(l, struct client, link));
-    }
+    LIST_FOR_EACH_SAFE (struct client, client, &n->clients.all, link) shutdown_close_client(client);
 }
 
 void node_resign(struct node *n)

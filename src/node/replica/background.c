@@ -113,10 +113,8 @@ void replica_read(struct group *g, bool (*run)(void *ctx, const struct layers_pi
 void replica_reads_invalidate(const struct group *g)
 {
     const struct list *all = &g->node->replicas.reads;
-    for (struct list *i = all->next; i != all; i = i->next) {
-        struct background_read *r = LIST_OF(i, struct background_read, link);
+    LIST_FOR_EACH (struct background_read, r, all, link)
         r->stale |= r->group == g && !MUTANT(read_never_stale);
-    }
 }
 
 void replica_reads_free(struct node *n)

@@ -1,6 +1,7 @@
 /* Lets woken clients go before the next command of the client that woke them (handoff.h). */
 #include "node/replica/replica.h"
 #include "node/core/rtt.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -44,10 +45,7 @@ void handoff_wake(struct group *g, struct bytes key)
     struct handoff h = {.id = ++all->last_id, .chain = all->current};
     waits_written(&g->waits, key, g->node->hooks.replica->wake, &h);
     if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(waiter_overtaken)) return;
-    if (all->count == all->capacity) {
-        all->capacity = all->capacity ? 2 * all->capacity : 4;
-        all->item = mem_realloc(all->item, all->capacity * sizeof *all->item);
-    }
+    ARRAY_RESERVE(all->item, all->capacity, all->count + 1);
     h.key_hash = hash64(key, 0);
     all->item[all->count++] = h;
     timer_set(&g->node->timers, &g->schedule.tick_timer, h.chain.until);
@@ -112,7 +110,7 @@ static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
 static struct handoff *search_keys(struct group *g, const struct command *cmd,
                                    const struct cmd_args *a, struct search s)
 {
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         if (locks_items_valid(a->v[9])) locks_items(a->v[9], search_item, &s);
     } else if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) {
@@ -121,7 +119,6 @@ static struct handoff *search_keys(struct group *g, const struct command *cmd,
     } else if (cmd->first) {
         (void)command_keys(cmd, a, search_key, &s);
     }
-    buf_deinit(&items);
     return s.found;
 }
 

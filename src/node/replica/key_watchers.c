@@ -46,12 +46,11 @@ static void notify_waiters(struct group *g, const struct command *cmd, const str
 void replica_publish(struct group *g, struct bytes effects, const struct publisher *publisher,
                      struct reply_barrier *barrier)
 {
-    struct buf keys = {0};
+    SCOPED_BUF keys = {0};
     struct key_change c;
     for (struct changes list = changes_of(effects); changes_next(&list, &c);)
         if (c.kind != CHANGE_WIPED) message_stamp_add_key(&keys, c.key);
     outbox_add(g, &g->node->view.messages, buf_bytes(&keys), publisher, barrier);
-    buf_deinit(&keys);
 }
 
 /* ---- client-side cache invalidation ---- */

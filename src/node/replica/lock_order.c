@@ -104,14 +104,11 @@ bool lock_order_admits_locks(struct group *g, const struct lock_request *request
 static struct lock_claim *command_claim(struct group *g, const struct command *cmd,
                                         const struct cmd_args *a)
 {
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     txn_items(&g->node->identity.colocation, cmd, a, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
     if (MUTANT(lock_writer_oldest)) request.start = 0;
-    struct lock_claim *claim =
-        claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
-    buf_deinit(&items);
-    return claim;
+    return claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
 }
 
 bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,

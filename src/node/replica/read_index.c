@@ -49,7 +49,7 @@ uint64_t read_index_answer(struct group *g, uint16_t from, const struct cmd_args
 {
     if (notifies_clients(g->node)) read_index_expose(g, g->shard->written_high);
     uint64_t applied = g->shard->applied, exposed = g->leadership.exposed;
-    struct buf answer = {0};
+    SCOPED_BUF answer = {0};
     note_usage(g, a);
     buf_u64(&answer, applied);
     buf_u64(&answer, exposed > applied ? exposed : applied);
@@ -59,7 +59,6 @@ uint64_t read_index_answer(struct group *g, uint16_t from, const struct cmd_args
     if (g->leadership.handoffs.count && !MUTANT(read_index_ignores_handoff)) usable = false;
     if (exposed > applied && is_nearer_than_majority(g, from)) usable = false;
     reply_bulk(out, usable ? buf_bytes(&answer) : BYTES(""));
-    buf_deinit(&answer);
     return usable && exposed > applied ? exposed : 0;
 }
 

@@ -21,10 +21,8 @@
 
 struct pin *pin_find(const struct group *g, uint64_t snapshot_id)
 {
-    for (struct list *l = g->pins.next; l != &g->pins; l = l->next) {
-        struct pin *p = LIST_OF(l, struct pin, link);
+    LIST_FOR_EACH (struct pin, p, &g->pins, link)
         if (p->snapshot_id == snapshot_id && !p->dropped) return p;
-    }
     return NULL;
 }
 
@@ -111,12 +109,8 @@ void pin_on_snap_applied(void *ctx, struct shard *s, const struct effect *e)
 
 void pins_tick(struct group *g)
 {
-    struct list *next;
-    for (struct list *l = g->pins.next; l != &g->pins; l = next) {
-        struct pin *p = LIST_OF(l, struct pin, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct pin, p, &g->pins, link)
         if (!p->dropped && group_due(g, p->expires_at)) pin_release(p);
-    }
 }
 
 static bool lease_find(struct bytes leases, uint64_t snapshot_id, uint64_t *remaining_ms)
@@ -150,11 +144,7 @@ void pins_apply_leases(struct group *g, struct bytes leases, uint64_t requested_
 
 void pins_drop(struct group *g)
 {
-    struct list *next;
-    for (struct list *l = g->pins.next; l != &g->pins; l = next) {
-        next = l->next;
-        pin_release(LIST_OF(l, struct pin, link));
-    }
+    LIST_FOR_EACH_SAFE (struct pin, pin, &g->pins, link) pin_release(pin);
 }
 
 void pins_free(struct group *g)

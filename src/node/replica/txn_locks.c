@@ -165,7 +165,7 @@ bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct
 struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
                                   const struct cmd_args *a, struct lock_claim **claim)
 {
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     if (is_paused(g, age)) return NULL;
     if (*claim) age = (*claim)->request.start;
     if (*claim && !(*claim)->request.acquires)
@@ -173,7 +173,6 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
     txn_items(&g->node->identity.colocation, cmd, a, LOCK_EXCLUSIVE, &items);
     (void)txn_lock_more_local(g, id, age, buf_bytes(&items), claim);
-    buf_deinit(&items);
     group_mark_active(g);
     return locks_find(&g->locks, id);
 }

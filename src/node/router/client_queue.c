@@ -79,10 +79,9 @@ void client_put_slowlog_args(const struct client *c, struct buf *out)
     const struct queued_reply *a = client_reply_at(c, 0);
     if (!a->command) return;
     if (a->evaluated_command == a->command) {
-        struct buf storage = {0};
+        SCOPED_BUF storage = {0};
         struct cmd_args args = saved_args_at(c, a, c->replies.args_buf_at, &storage);
         put_slowlog_args(out, a->evaluated_command, &args);
-        buf_deinit(&storage);
     } else if (a->evaluated_command || !a->args_size) {
         buf_blob(out, bytes_str(a->command->name));
     } else {
@@ -230,7 +229,7 @@ void client_requeue_lost(struct client *c)
     struct node *n = c->node;
     if (c->replies.terms_ended == n->replicas.terms_ended) return;
     c->replies.terms_ended = n->replicas.terms_ended;
-    struct buf storage = {0};
+    SCOPED_BUF storage = {0};
     size_t reply_buf_at = c->replies.buf_at, args_buf_at = c->replies.args_buf_at;
     for (uint32_t i = 0, first = first_resendable(c); i < c->replies.count; i++) {
         struct queued_reply *a = client_reply_at(c, i);
@@ -257,7 +256,6 @@ void client_requeue_lost(struct client *c)
         reply_buf_at += a->size;
         args_buf_at += a->args_size;
     }
-    buf_deinit(&storage);
 }
 
 void client_restart_timing(struct client *c, const struct request *r)

@@ -63,10 +63,7 @@ static bool may_grant(const struct request *r)
 
 void credit_grant_waiting(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->router.credit_waiters.next; l != &n->router.credit_waiters; l = next) {
-        next = l->next;
-        struct request *r = LIST_OF(l, struct request, credit.link);
+    LIST_FOR_EACH_SAFE (struct request, r, &n->router.credit_waiters, credit.link) {
         if (!may_grant(r)) continue;
         if (!budget_has(n, n->router.credit_bytes)) return;
         list_remove(&r->credit.link);
@@ -108,7 +105,7 @@ size_t credit_available(const struct request *r)
 void credit_request(struct request *r)
 {
     struct node *n = r->node;
-    struct buf size = {0};
+    SCOPED_BUF size = {0};
     r->credit.awaited = true;
     r->credit.needed = n->replicas.reply_bytes_needed;
     if (!r->origin.conn) { /* the connection is closed, so no credit can arrive */
@@ -120,7 +117,6 @@ void credit_request(struct request *r)
     peer_put_reply(node_peer(n, r->origin.node), &(struct wire_reply){.id = r->origin.id,
                                                                       .status = WIRE_NEEDS_CREDIT,
                                                                       .reply = buf_bytes(&size)});
-    buf_deinit(&size);
 }
 
 /* The reply will not be read. A write is still executed, unless it is a blocking pop, which would
@@ -155,8 +151,7 @@ static void abandon_queue(struct request *head)
 {
     if (head->abandoned || MUTANT(write_outlives_client_at_leader)) return;
     head->abandoned = true;
-    for (struct list *l = head->order.followers.next; l != &head->order.followers; l = l->next)
-        LIST_OF(l, struct request, link)->abandoned = true;
+    LIST_FOR_EACH (struct request, r, &head->order.followers, link) r->abandoned = true;
     request_wake(head);
 }
 

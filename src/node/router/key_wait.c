@@ -7,10 +7,9 @@
 void key_wait_set_age(struct request *q)
 {
     if (!q->key_wait.blocked_since || MUTANT(waiter_age_lost)) return;
-    struct buf waited = {0};
+    SCOPED_BUF waited = {0};
     buf_u64(&waited, q->node->now - q->key_wait.blocked_since);
     memcpy((void *)q->args.v[2].data, waited.data, waited.size); /* the request's own copy */
-    buf_deinit(&waited);
 }
 
 /* Returns the waiter's wake-up class. A write wakes one consumer of each class and database, and

@@ -1294,10 +1294,7 @@ static void release_evaluated(struct request *r, enum barrier_state state)
 /* Delivers the replies of locally evaluated requests whose barriers are resolved. */
 void request_release_evaluated(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = n->router.evaluated.next; l != &n->router.evaluated; l = next) {
-        next = l->next;
-        struct request *r = LIST_OF(l, struct request, link);
+    LIST_FOR_EACH_SAFE (struct request, r, &n->router.evaluated, link) {
         enum barrier_state state = barrier_state(n, &r->barrier);
         if (state == BARRIER_WAIT) continue;
         if (slice_is_over(n)) {
@@ -1385,9 +1382,7 @@ static bool survives_its_connection(const struct request *r)
 
 static void conn_lost(struct list *requests, const struct io_conn *conn)
 {
-    for (struct list *l = requests->next, *next; l != requests; l = next) {
-        struct request *r = LIST_OF(l, struct request, all);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct request, r, requests, all) {
         if (r->origin.conn != conn) continue;
         r->origin.conn = NULL;
         r->abandoned |= !survives_its_connection(r);
@@ -1482,12 +1477,9 @@ void request_check_deadlines(struct timer *timer)
     struct node *n = LIST_OF(timer, struct node, router.deadline_timer);
     uint64_t before = n->router.deadlines_checked_at,
              soonest = before + n->router.request_count * DEADLINE_CHECK_NS_PER_REQUEST;
-    struct list *next;
     if (n->now < soonest) return timer_set(&n->timers, &n->router.deadline_timer, soonest);
     n->router.deadlines_checked_at = n->now;
-    for (struct list *l = n->router.requests.next; l != &n->router.requests; l = next) {
-        next = l->next;
-        struct request *r = LIST_OF(l, struct request, all);
+    LIST_FOR_EACH_SAFE (struct request, r, &n->router.requests, all) {
         uint64_t passed =
             n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);
         bool paused = deadline_is_paused(r) && r->deadline < UINT64_MAX - passed;
@@ -1546,10 +1538,8 @@ void request_free_all(struct node *n)
 void request_cancel_locks(struct group *g, struct txn_id id)
 {
     struct txn_id other;
-    for (struct list *l = g->queue.waiting.next; l != &g->queue.waiting; l = l->next) {
-        struct request *r = LIST_OF(l, struct request, link);
+    LIST_FOR_EACH (struct request, r, &g->queue.waiting, link)
         if (r->command->kind == CMD_IS_LOCK && txn_get_id(r->args.v[2], &other) &&
             txn_equal(id, other))
             r->lock.cancelled = true;
-    }
 }

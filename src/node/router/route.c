@@ -185,11 +185,10 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
 
 bool route_is_multi_slot(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     int32_t slot;
     bool multi_slot = false;
     (void)find_group(c, cmd, a, &slot, &(struct reply){&error, 2}, &multi_slot);
-    buf_deinit(&error);
     return multi_slot;
 }
 

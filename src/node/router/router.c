@@ -45,8 +45,8 @@ void router_send(struct node *n, uint32_t group, const struct router_command *c)
 
 bool router_uses_group(const struct node *n, uint32_t group)
 {
-    for (const struct list *l = n->router.requests.next; l != &n->router.requests; l = l->next)
-        if (LIST_OF(l, const struct request, all)->group == group) return true;
+    LIST_FOR_EACH (const struct request, r, &n->router.requests, all)
+        if (r->group == group) return true;
     return false;
 }
 

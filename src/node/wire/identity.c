@@ -156,7 +156,7 @@ enum identity_result identity_load(struct io *io, struct identity *id)
 int identity_save(struct io *io, struct identity *id)
 {
     struct io_file *file;
-    struct buf body = {0}, block = {0};
+    SCOPED_BUF body = {0}, block = {0};
     int error = io_file_open(io, IDENTITY_FILE, IDENTITY_COPIES * IO_BLOCK, &file);
     if (error) return error;
 
@@ -172,8 +172,6 @@ int identity_save(struct io *io, struct identity *id)
     for (uint64_t i = 0; i < IDENTITY_COPIES && !error; i++)
         error = io_file_write_blocking(io, file, block.data, IO_BLOCK, i * IO_BLOCK);
     io_file_close(io, file);
-    buf_deinit(&body);
-    buf_deinit(&block);
     return error;
 }
 

@@ -1,4 +1,5 @@
 #include "node/wire/wire.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "ring/slot.h"
@@ -294,7 +295,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
                           r->pins,
                           r->wal_space,
                           unfit};
-    for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
+    for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
     buf_varint(out, r->encrypted_ppm);
@@ -304,7 +305,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
 {
     uint64_t *v[] = {&r->leads,           &r->keys,         &r->disk_bytes, &r->wal_bytes,
                      &r->disk_free_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
-    for (size_t i = 0; i < sizeof v / sizeof *v; i++) *v[i] = reader_varint(in);
+    for (size_t i = 0; i < COUNT_OF(v); i++) *v[i] = reader_varint(in);
     r->uring = reader_varint(in) != 0;
     r->epoch = reader_varint(in);
     r->echo = reader_varint(in);

@@ -222,11 +222,10 @@ bool backup_on_frame(struct peer *p, struct bytes payload)
 
 static void receive_own_messages(struct backup *b)
 {
-    struct buf inbox = {0};
+    SCOPED_BUF inbox = {0};
     buf_replace(&inbox, &b->inbox);
     for (struct reader r = reader_of(buf_bytes(&inbox)); reader_remaining(&r);)
         (void)receive(b->node, b->node->identity.node, reader_blob(&r));
-    buf_deinit(&inbox);
 }
 
 void backup_tick(struct node *n)

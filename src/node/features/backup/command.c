@@ -87,10 +87,9 @@ static void local_backup(struct local_context *l)
     if (arg_is(l, 2, "create")) return create_backup(l);
     if (!arg_is(l, 2, "status"))
         return reply_error(l->out, "ERR syntax: SYNOD BACKUP CREATE | FORK | STATUS");
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     put_info(l->n, 0, &text);
     reply_bulk(l->out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void local_lastsave(struct local_context *l)

@@ -46,12 +46,10 @@ static bool request(struct backup *b, const char *verb, uint64_t number, struct 
 
 static bool propose(struct backup *b, uint64_t id, struct ring_custody next)
 {
-    struct buf record = {0};
+    SCOPED_BUF record = {0};
     next.revision = b->node->ring.custody.revision + 1;
     ring_custody_encode(&next, &record);
-    bool sent = request(b, "CUSTODY", id, buf_bytes(&record));
-    buf_deinit(&record);
-    return sent;
+    return request(b, "CUSTODY", id, buf_bytes(&record));
 }
 
 static uint64_t new_id(struct node *n)

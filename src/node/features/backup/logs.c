@@ -182,7 +182,7 @@ bool backup_keeps_log(const struct node *n, uint32_t group)
 bool backup_save_log(const struct group *g)
 {
     struct node *n = g->node;
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     if (!backup_keeps_log(n, g->id)) return false;
     const struct log_offer *former = map_get(&backup_of(n)->logs.former, g->id);
     log_offer_encode(former, &value);
@@ -195,7 +195,6 @@ bool backup_save_log(const struct group *g)
                                      .kind = PAXOS_DATA},
                            .value = buf_bytes(&value)};
     (void)wal_append(n->wal, &r);
-    buf_deinit(&value);
     return true;
 }
 
@@ -244,7 +243,7 @@ static bool is_archived(const struct backup_logs *l, const struct log_cursor *en
 
 void logs_release_former(struct backup *b)
 {
-    struct buf released = {0};
+    SCOPED_BUF released = {0};
     uint64_t group;
     void *value;
     for (size_t at = 0; map_next(&b->logs.former, &at, &group, &value);) {
@@ -257,5 +256,4 @@ void logs_release_former(struct backup *b)
     }
     for (struct reader r = reader_of(buf_bytes(&released)); reader_remaining(&r);)
         release_former(b, reader_u32(&r));
-    buf_deinit(&released);
 }

@@ -100,7 +100,7 @@ static void on_stored(void *ctx)
 static bool open_rows(struct base_shipment *s, const struct shard_record *r)
 {
     struct piece *p = &s->piece;
-    struct buf lo = {0}, hi = {0};
+    SCOPED_BUF lo = {0}, hi = {0};
     p->slot_lo = r->slot_lo > s->wanted.slot_lo ? r->slot_lo : s->wanted.slot_lo;
     p->slot_hi = r->slot_hi < s->wanted.slot_hi ? r->slot_hi : s->wanted.slot_hi;
     p->to_ts = r->commit_ts;
@@ -115,8 +115,6 @@ static bool open_rows(struct base_shipment *s, const struct shard_record *r)
         s->rows = NULL;
         fail_to_read(s);
     }
-    buf_deinit(&lo);
-    buf_deinit(&hi);
     return s->rows;
 }
 

@@ -189,13 +189,12 @@ static void on_read(void *ctx, struct wal_read *read, const struct wal_record *r
 /* Carries out the whole task from memory. Returns false if the WAL must be read instead. */
 static bool take_tail(struct log_shipment *s)
 {
-    struct buf records = {0};
+    SCOPED_BUF records = {0};
     struct wal_record record;
     bool fits = tails_take(s->upload.backup, &s->task.from, &s->end, &records);
     struct reader in = reader_of(buf_bytes(&records));
     while (fits && tail_next(&in, &record) && take_entry(s, &record)) continue;
     if (fits) end_piece(s);
-    buf_deinit(&records);
     return fits;
 }
 

@@ -28,14 +28,13 @@ static void drop(struct log_tails *tails, uint32_t group)
 
 static void drop_older(struct log_tails *tails, uint64_t started_at)
 {
-    struct buf old = {0};
+    SCOPED_BUF old = {0};
     uint64_t group;
     void *t;
     for (size_t at = 0; map_next(&tails->by_group, &at, &group, &t);)
         if (((struct log_tail *)t)->started_at < started_at) buf_u32(&old, (uint32_t)group);
     for (struct reader r = reader_of(buf_bytes(&old)); reader_remaining(&r);)
         drop(tails, reader_u32(&r));
-    buf_deinit(&old);
 }
 
 void tails_deinit(struct log_tails *tails)

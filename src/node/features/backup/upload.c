@@ -12,10 +12,9 @@ void backup_send(struct backup *b, uint16_t to, const struct backup_message *m)
 {
     struct node *n = b->node;
     if (to == n->identity.node) {
-        struct buf payload = {0};
+        SCOPED_BUF payload = {0};
         backup_message_encode(m, &payload);
         buf_blob(&b->inbox, buf_bytes(&payload));
-        buf_deinit(&payload);
         node_schedule_tick(n, 0);
         return;
     }

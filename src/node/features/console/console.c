@@ -138,7 +138,7 @@ static void login(struct node *n, struct io_conn *conn, const json_t *body)
 static struct console_batch *run_commands(struct node *n, struct io_conn *conn,
                                           const struct http_request *r, const json_t *body)
 {
-    struct buf input = {0};
+    SCOPED_BUF input = {0};
     const json_t *commands = json_object_get(body, "commands"), *db = json_object_get(body, "db");
     json_int_t index = json_integer_value(db);
     const char *error = console_commands_from_json(commands, &input);
@@ -150,7 +150,6 @@ static struct console_batch *run_commands(struct node *n, struct io_conn *conn,
     else
         b = console_batch_new(n, conn, console_session_user(n, conn, token_of(r)), (uint8_t)index,
                               &input, json_array_size(commands));
-    buf_deinit(&input);
     return b;
 }
 

@@ -126,7 +126,7 @@ static void take_output(struct console_batch *b)
 /* Sends the complete replies, and the error `missing` in place of each of the others. */
 static void respond(struct console_batch *b, const char *missing)
 {
-    struct buf json = {0};
+    SCOPED_BUF json = {0};
     struct bytes replies = bytes_of(b->output.data, b->output_at);
     buf_append_bytes(&json, BYTES("{\"replies\":["));
     for (size_t i = 0; i < b->commands; i++) {
@@ -138,7 +138,6 @@ static void respond(struct console_batch *b, const char *missing)
     }
     buf_append_bytes(&json, BYTES("]}"));
     console_respond(b->http, "200 OK", buf_bytes(&json));
-    buf_deinit(&json);
 }
 
 /* Returns NULL while the batch must wait, and then the reason for any missing replies. */

@@ -1,5 +1,6 @@
 /* Converts between the JSON of the console's endpoint and RESP (docs/reference/http.md). */
 #include "node/features/console/console.h"
+#include "base/array.h"
 #include "redis/protocol/reply_parse.h"
 
 #include <openssl/evp.h>
@@ -41,7 +42,7 @@ static bool needs_own_connection(struct bytes name, struct bytes subcommand)
     static const char *const names[] = {"auth",        "hello",        "reset",       "quit",
                                         "monitor",     "subscribe",    "psubscribe",  "ssubscribe",
                                         "unsubscribe", "punsubscribe", "sunsubscribe"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+    for (size_t i = 0; i < COUNT_OF(names); i++)
         if (bytes_equal_nocase(name, names[i])) return true;
     return bytes_equal_nocase(name, "client") &&
            (bytes_equal_nocase(subcommand, "reply") || bytes_equal_nocase(subcommand, "tracking") ||

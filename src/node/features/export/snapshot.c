@@ -3,6 +3,7 @@
  * (snapshot_pin.c). */
 #include "node/features/export/export.h"
 #include "node/coordinator/snapshot_read.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"
 #include "redis/types/dump.h"
@@ -120,7 +121,7 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
     uint64_t snapshot_id;
     if (!get_name(l->a, &snapshot_id, l->out)) return;
     struct snapshot_lookup *q = mem_zalloc(sizeof *q);
-    struct buf numbers = {0};
+    SCOPED_BUF numbers = {0};
     *q = (struct snapshot_lookup){l->n, new_request(l->c, l->cmd, l->a), snapshot_id, handle};
     buf_u64(&numbers, snapshot_id);
     buf_u64(&numbers, ttl_ms);
@@ -128,7 +129,6 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
                           bytes_of(numbers.data + 8, 8)};
     router_send_args(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot",
                      arg, ttl_ms ? 3 : 2, on_lookup_reply, q);
-    buf_deinit(&numbers);
 }
 
 static void reply_no_snapshot(struct reply *out)
@@ -157,7 +157,7 @@ static void put_snapshot(const struct node *n, const struct db_snapshot_meta *s,
         {"coordinator", s->node},
         {"transactions", (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES)},
     };
-    size_t count = sizeof field / sizeof *field - (details ? 0 : 2);
+    size_t count = COUNT_OF(field) - (details ? 0 : 2);
     db_snapshot_name_put(id, s->id);
     reply_map(out, 1 + count);
     reply_bulk_str(out, "id"), reply_bulk_str(out, id);
@@ -419,7 +419,7 @@ static void put_dump(struct reader *r, struct reply *out)
 static void put_records(const struct scan *s, struct reply *out)
 {
     struct reader r = reader_of(buf_bytes(&s->records));
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     struct reply to = {&items, out->version};
     struct db_snapshot_record rec;
     size_t count = 0;
@@ -429,7 +429,6 @@ static void put_records(const struct scan *s, struct reply *out)
     for (; db_snapshot_record_next(&r, !s->values, &rec); count += s->values ? 3 : 1)
         put_record(s, &rec, &to);
     scan_reply(out, s->cursor == DB_SNAPSHOT_CURSOR_END ? 0 : s->cursor, count, &items);
-    buf_deinit(&items);
 }
 
 static void scan_done(void *ctx)

@@ -212,10 +212,8 @@ static void dump_take(struct dump *d, struct parsed_reply got)
 
 static void deliver(struct node *n, uint64_t call_id, struct parsed_reply got)
 {
-    for (struct list *l = exports_of(n)->dumps.next; l != &exports_of(n)->dumps; l = l->next) {
-        struct dump *d = LIST_OF(l, struct dump, link);
+    LIST_FOR_EACH (struct dump, d, &exports_of(n)->dumps, link)
         if (call_id && d->call_id == call_id) return dump_take(d, got);
-    }
 }
 
 /* ---- running a dump's commands, for this node or another one ---- */
@@ -238,14 +236,13 @@ static void on_call_done(void *ctx, struct parsed_reply got)
 {
     struct call *call = ctx;
     struct node *n = call->node;
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     buf_u64(&id, call->id);
     if (call->from == n->identity.node)
         deliver(n, call->id, got);
     else if (!n->lifecycle.dead)
         (void)client_bus_notify(n, call->from, CLIENT_NOTICE_DUMP_REPLY, buf_bytes(&id),
                                 buf_bytes(&call->read->reply));
-    buf_deinit(&id);
     call_free(call);
 }
 
@@ -304,7 +301,7 @@ static void on_source_lost(struct dump *d)
 static void send_read(struct dump *d)
 {
     struct node *n = d->node;
-    struct buf message = {0};
+    SCOPED_BUF message = {0};
     put_read(d, &message);
     struct reader local = reader_of(buf_bytes(&message));
     if (d->source == n->identity.node)
@@ -312,19 +309,17 @@ static void send_read(struct dump *d)
     else if (!client_bus_notify(n, d->source, CLIENT_NOTICE_DUMP_READ, buf_bytes(&message),
                                 BYTES("")))
         on_source_lost(d);
-    buf_deinit(&message);
 }
 
 /* Sends GET, RENEW or DROP for the dump's snapshot to group 0. `call` may be NULL. */
 static void send_to_meta(struct dump *d, const char *verb, struct call *call)
 {
-    struct buf numbers = {0};
+    SCOPED_BUF numbers = {0};
     buf_u64(&numbers, d->snapshot_id), buf_u64(&numbers, LEASE_MS);
     struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
                           bytes_of(numbers.data + 8, 8)};
     router_send_args(d->node, 0, strcmp(verb, "GET") ? "synod|snapshot" : "synod|snapshot-read",
                      arg, strcmp(verb, "RENEW") ? 2 : 3, call ? on_call_done : NULL, call);
-    buf_deinit(&numbers);
 }
 
 static void send_step(struct dump *d)

@@ -79,7 +79,7 @@ static void send_command(struct feed_outbox *o, uint16_t slot, struct router_com
 static void install_step(struct feed_outbox *o)
 {
     struct feed_driver *d = &o->driver;
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     if (d->version != o->catalog.version) {
         d->version = o->catalog.version;
         d->slot = d->streams = 0;
@@ -95,7 +95,6 @@ static void install_step(struct feed_outbox *o)
         struct router_command c = {"synod|feed-settle", .count = 1, .done = on_stored};
         send_command(o, 0, c, &d->version, BYTES(""));
     }
-    buf_deinit(&key);
 }
 
 static void scan_step(struct feed_outbox *o, const struct feed *f)

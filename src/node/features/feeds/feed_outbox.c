@@ -45,8 +45,7 @@ static bool exceeds_full_disk_allowance(const struct node *n, uint64_t divisor)
     const struct list *all = &feed_totals_of(n)->outboxes;
     uint64_t bytes = 0;
     if (!n->wal_status.any_full || MUTANT(feed_fills_full_disk)) return false;
-    for (const struct list *i = all->next; i != all; i = i->next)
-        bytes += LIST_OF(i, struct feed_outbox, link)->full_disk_bytes;
+    LIST_FOR_EACH (struct feed_outbox, outbox, all, link) bytes += outbox->full_disk_bytes;
     return bytes > n->config.wal_segment_bytes / FULL_DISK_SEGMENT_DIVISOR / divisor;
 }
 
@@ -470,11 +469,10 @@ static void set_catalog(struct group *g, struct bytes row, uint64_t position)
 
 bool feed_outbox_open(struct group *g)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes row;
     keys_kind(&key, g->shard->slot_lo, KEYS_FEED_CATALOG);
     enum engine_result result = layers_get(g->shard->layers, buf_bytes(&key), true, &row);
-    buf_deinit(&key);
     if (result == ENGINE_FOUND) set_catalog(g, row, g->shard->applied);
     if (feed_outbox_of(g)) load_start(feed_outbox_of(g));
     return result != ENGINE_E_IO;

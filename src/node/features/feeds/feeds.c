@@ -14,8 +14,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
     (void)db;
     uint64_t events = 0, bytes = 0;
     int64_t lag_ms = 0;
-    for (const struct list *l = t->outboxes.next; l != &t->outboxes; l = l->next) {
-        const struct feed_outbox *o = LIST_OF(l, const struct feed_outbox, link);
+    LIST_FOR_EACH (const struct feed_outbox, o, &t->outboxes, link) {
         for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX && o->group; q++) {
             if (!feed_queue_count(q)) continue;
             int64_t age_ms = n->wall_ms - feed_queue_at(q, 0)->time_ms;
@@ -54,7 +53,7 @@ static void on_info(void *ctx, struct parsed_reply got)
 
 static void local_feed_info(struct local_context *l)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     if (l->a->v[2].size > FEED_NAME_MAX) return reply_error(l->out, ERR_FEED_UNKNOWN);
     struct request *r = request_new_parent(l->c, l->cmd, l->a);
     request_claim_parent(r);
@@ -62,7 +61,6 @@ static void local_feed_info(struct local_context *l)
     struct bytes arg = buf_bytes(&key);
     (void)router_send_to_slot(l->n, node_slot(l->n, arg),
                               &(struct router_command){"synod|feed-info", &arg, 1, on_info, r});
-    buf_deinit(&key);
 }
 
 static const struct local_handler commands[] = {

@@ -214,7 +214,7 @@ struct batch_read {
 static bool read_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
 {
     struct batch_read *r = ctx;
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     enum engine_result result = ENGINE_FOUND;
     for (size_t at = 0; at < r->keys.size && result == ENGINE_FOUND; at += FEED_EVENT_KEY_SIZE) {
         struct bytes key = bytes_of(r->keys.data + at, FEED_EVENT_KEY_SIZE);
@@ -224,7 +224,6 @@ static bool read_run(void *ctx, const struct layers_pin *pin) /* on a pool threa
         buf_blob(&r->rows, key);
         buf_blob(&r->rows, buf_bytes(&value));
     }
-    buf_deinit(&value);
     return result == ENGINE_FOUND;
 }
 
@@ -262,7 +261,7 @@ static void relay(struct feed_queue *q)
 {
     struct group *g = q->outbox->group;
     struct feed_relay *r = &q->relay;
-    struct buf rows = {0};
+    SCOPED_BUF rows = {0};
     if (r->sending || !group_due(g, r->retry_at)) return;
     bool dropping = q->feed->state == FEED_DROPPING;
     if (dropping) {
@@ -276,7 +275,6 @@ static void relay(struct feed_queue *q)
     r->sent = batch_count(q);
     if (!r->sent && !reaches_mark(q, 0)) return;
     read_from_memory(q, &rows) ? send_batch(q, buf_bytes(&rows)) : read_start(q);
-    buf_deinit(&rows);
 }
 
 void feed_relay_tick(struct feed_outbox *o)

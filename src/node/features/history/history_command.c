@@ -46,19 +46,15 @@ static void call_finish(struct node *n, struct call *call, struct bytes report, 
 static void deliver(struct node *n, uint16_t from, uint64_t id, struct bytes report)
 {
     struct list *calls = &history_calls_of(n)->waiting;
-    for (struct list *l = calls->next; l != calls; l = l->next) {
-        struct call *call = LIST_OF(l, struct call, link);
+    LIST_FOR_EACH (struct call, call, calls, link)
         if (call->id == id && call->node == from)
             return call_finish(n, call, report, "too many queries wait there");
-    }
 }
 
 void history_calls_tick(struct node *n)
 {
     struct list *calls = &history_calls_of(n)->waiting;
-    for (struct list *l = calls->next, *next; l != calls; l = next) {
-        struct call *call = LIST_OF(l, struct call, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct call, call, calls, link) {
         if (call->node && !client_bus_reaches(n, call->node))
             call_finish(n, call, BYTES(""), "it has become unreachable");
         else if (node_due(n, call->deadline))
@@ -77,23 +73,20 @@ void history_calls_free(struct node *n)
 
 void history_answer(struct node *n, const struct history_query *q, struct bytes report)
 {
-    struct buf head = {0};
+    SCOPED_BUF head = {0};
     if (!q->caller) return deliver(n, 0, q->id, report);
     buf_u64(&head, q->id);
     (void)client_bus_notify(n, q->caller, CLIENT_NOTICE_HISTORY_REPLY, buf_bytes(&head), report);
-    buf_deinit(&head);
 }
 
 static bool send_query(struct node *n, uint16_t to, const struct history_query *q)
 {
-    struct buf body = {0};
+    SCOPED_BUF body = {0};
     buf_u64(&body, q->id);
     buf_u64(&body, (uint64_t)q->range.from_ms);
     buf_u64(&body, (uint64_t)q->range.step_ms);
     buf_u32(&body, q->range.steps);
-    bool sent = client_bus_notify(n, to, CLIENT_NOTICE_HISTORY_QUERY, BYTES(""), buf_bytes(&body));
-    buf_deinit(&body);
-    return sent;
+    return client_bus_notify(n, to, CLIENT_NOTICE_HISTORY_QUERY, BYTES(""), buf_bytes(&body));
 }
 
 static void on_query(struct peer *p, struct reader *r)

@@ -240,7 +240,7 @@ static uint32_t slot_to_overwrite(const struct history_file *f, enum history_str
 static int write_slot(struct history_file *f, uint32_t slot, const struct version *v)
 {
     _Alignas(IO_BLOCK) uint8_t data[IO_BLOCK] = {0};
-    struct buf encoded = {0};
+    SCOPED_BUF encoded = {0};
     buf_u64(&encoded, v->serial);
     buf_u64(&encoded, v->block);
     buf_u64(&encoded, v->stamp.written_ms > 0 ? (uint64_t)v->stamp.written_ms : 0);
@@ -250,7 +250,6 @@ static int write_slot(struct history_file *f, uint32_t slot, const struct versio
     buf_clear(&encoded);
     buf_u64(&encoded, checksum(data, slot));
     memcpy(data, encoded.data, 8);
-    buf_deinit(&encoded);
     return io_file_write_blocking(f->io, f->file, data, IO_BLOCK, (uint64_t)slot * IO_BLOCK);
 }
 

@@ -143,7 +143,7 @@ struct history_sample history_sample_between(const struct history_reading *befor
 void history_sample_put(struct buf *records, int64_t from_ms, int64_t to_ms,
                         const struct history_sample *s)
 {
-    struct buf body = {0};
+    SCOPED_BUF body = {0};
     uint32_t columns = s->conditions & HISTORY_GAP ? 0 : HISTORY_COLUMNS, codes = 0;
     buf_varint(&body, s->conditions);
     for (int i = 0; i < HISTORY_LOST_IDS; i++) buf_varint(&body, s->lost[i]);
@@ -154,7 +154,6 @@ void history_sample_put(struct buf *records, int64_t from_ms, int64_t to_ms,
     for (uint32_t i = 0; i < ERROR_CODES; i++)
         if (s->errors[i]) buf_varint(&body, i), buf_varint(&body, s->errors[i]);
     history_record_put(records, &(struct history_record){from_ms, to_ms, buf_bytes(&body)});
-    buf_deinit(&body);
 }
 
 bool history_sample_decode(struct bytes body, struct history_sample *out)
@@ -176,9 +175,8 @@ bool history_sample_decode(struct bytes body, struct history_sample *out)
 
 void history_event_put(struct buf *records, int64_t at_ms, const char *kind, const char *text)
 {
-    struct buf body = {0};
+    SCOPED_BUF body = {0};
     buf_blob(&body, bytes_str(kind));
     buf_blob(&body, bytes_of(text, strnlen(text, TEXT_BYTES_MAX)));
     history_record_put(records, &(struct history_record){at_ms, at_ms, buf_bytes(&body)});
-    buf_deinit(&body);
 }

@@ -548,7 +548,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
 {
     struct job_request *c = ctx;
     struct reply out = reply_of(c);
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     struct reply to = {&items, out.version};
     struct job_summary s;
     size_t count = 0;
@@ -581,7 +581,6 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
     }
     reply_array(&out, count);
     buf_append_bytes(out.out, buf_bytes(&items));
-    buf_deinit(&items);
     finish(c);
 }
 
@@ -589,13 +588,8 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
 
 void job_commands_tick(struct node *n)
 {
-    struct list *next;
-    for (struct list *l = jobs_of(n)->client_commands.next; l != &jobs_of(n)->client_commands;
-         l = next) {
-        struct job_request *c = LIST_OF(l, struct job_request, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct job_request, c, &jobs_of(n)->client_commands, link)
         if (c->polls && node_due(n, c->poll_at)) request_rows(c);
-    }
 }
 
 static struct job_request *job_request_new(struct client *client, const struct command *cmd,
@@ -617,7 +611,7 @@ static struct job_request *job_request_new(struct client *client, const struct c
 static bool complete_spec(const struct client *client, struct job_spec *spec, struct reply *out)
 {
     uint8_t databases = node_databases(client->node);
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     bool valid = false;
     if (!spec->has_db) spec->db = client->db;
     if (spec->db >= databases)
@@ -628,7 +622,6 @@ static bool complete_spec(const struct client *client, struct job_spec *spec, st
                      (int)error.size, (const char *)error.data);
     else
         valid = true;
-    buf_deinit(&error);
     return valid;
 }
 
@@ -637,7 +630,7 @@ static void submit(struct client *client, const struct command *cmd, const struc
 {
     struct job_spec spec;
     struct job_spec_error error;
-    struct buf encoded = {0};
+    SCOPED_BUF encoded = {0};
     char random_name[32];
     bool run = op == JOB_COMMAND_RUN;
     bool valid = run ? job_spec_run(a->v + 2, a->count - 2, &spec, &error)
@@ -661,7 +654,6 @@ static void submit(struct client *client, const struct command *cmd, const struc
     buf_append_bytes(&c->name, spec.name);
     jobs_call(c->node, "synod|job", (struct bytes[]){BYTES("NEW"), spec.name, buf_bytes(&encoded)},
               3, on_submit_reply, c);
-    buf_deinit(&encoded);
 }
 
 static bool get_timeout(const struct cmd_args *a, int64_t *ms, struct reply *out)

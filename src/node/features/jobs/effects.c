@@ -1,5 +1,6 @@
 /* Executes the effects that a job's state machine emits (job_state.h), and feeds their outcomes
  * back to it as events. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/features/jobs/internal.h"
@@ -38,7 +39,7 @@ static void put_inputs(const struct owned_job *o, struct buf *out)
 void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t node)
 {
     const struct job *j = &o->state;
-    struct buf inputs = {0};
+    SCOPED_BUF inputs = {0};
     struct job_msg m = {.type = JOB_MSG_START,
                         .job = o->id,
                         .epoch = j->epoch,
@@ -57,7 +58,6 @@ void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t n
         m.snapshot = 0, m.slot_hi = SLOT_COUNT;
     m.inputs = buf_bytes(&inputs);
     (void)job_send(o->node, (uint16_t)node, &m);
-    buf_deinit(&inputs);
 }
 
 static void kill_run(struct owned_job *o, const struct job_effect *fx)
@@ -230,10 +230,7 @@ struct publication {
 
 static void publication_add(struct publication *p, struct bytes s)
 {
-    if (p->count == p->capacity) {
-        p->capacity = 2 * p->capacity + 16;
-        p->v = mem_realloc(p->v, p->capacity * sizeof *p->v);
-    }
+    ARRAY_RESERVE(p->v, p->capacity, p->count + 1);
     p->v[p->count++] = s;
 }
 
@@ -289,7 +286,7 @@ static bool exceeds_maxmemory(const struct owned_job *o, uint64_t keys, size_t b
 static void gathered(void *ctx, struct gathered *result)
 {
     struct owned_job *o = ctx;
-    struct buf texts = {0};
+    SCOPED_BUF texts = {0};
     size_t bytes_max = node_size_limit(o->node, JOB_PUBLISH_BYTES);
     o->gather = NULL;
     if (result->error) {
@@ -312,7 +309,6 @@ static void gathered(void *ctx, struct gathered *result)
     put_keys(o, buf_bytes(&result->pairs), &texts);
     buf_deinit(&result->pairs);
     send_publication(o, buf_bytes(&texts));
-    buf_deinit(&texts);
 }
 
 static void publish(struct owned_job *o)

@@ -60,7 +60,7 @@ static const char hex_digits[16] = "0123456789abcdef";
 
 static void cursor_put(const struct gather *g, struct buf *out)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     for (const struct lane *l = g->lane; l < g->lane + g->lanes; l++) {
         buf_varint(&raw, l->piece);
         buf_varint(&raw, MUTANT(job_page_restarts_piece) ? 0 : l->at);
@@ -71,7 +71,6 @@ static void cursor_put(const struct gather *g, struct buf *out)
         buf_u8(out, (uint8_t)hex_digits[raw.data[i] >> 4]);
         buf_u8(out, (uint8_t)hex_digits[raw.data[i] & 15]);
     }
-    buf_deinit(&raw);
 }
 
 static bool hex_decode(struct bytes text, struct buf *out)
@@ -87,7 +86,7 @@ static bool hex_decode(struct bytes text, struct buf *out)
 
 static bool cursor_get(struct gather *g, struct bytes text)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     if (bytes_equal(text, BYTES("0"))) return true;
     size_t raw_max = (size_t)g->lanes * 30 + CHECKSUM_BYTES; /* three numbers of 10 bytes */
     bool valid = text.size <= 2 * raw_max && hex_decode(text, &raw) && raw.size > CHECKSUM_BYTES;
@@ -101,7 +100,6 @@ static bool cursor_get(struct gather *g, struct bytes text)
         uint64_t checksum = hash64(bytes_of(raw.data, raw.size - CHECKSUM_BYTES), g->job);
         valid = reader_u32(&r) == (uint32_t)checksum && !r.bad && !reader_remaining(&r);
     }
-    buf_deinit(&raw);
     return valid;
 }
 

@@ -2,6 +2,7 @@
  * learns of new jobs immediately and updates them without involving other groups. Ownership needs
  * no lease of its own: a deposed leader cannot commit writes, and each job record carries the epoch
  * of the owner that wrote it. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/features/jobs/internal.h"
@@ -70,10 +71,8 @@ static bool is_owner(const struct node *n)
 
 static struct owned_job *owned_find(const struct node *n, uint64_t id)
 {
-    for (struct list *l = jobs_of(n)->owned.next; l != &jobs_of(n)->owned; l = l->next) {
-        struct owned_job *o = LIST_OF(l, struct owned_job, link);
+    LIST_FOR_EACH (struct owned_job, o, &jobs_of(n)->owned, link)
         if (o->id == id) return o;
-    }
     return NULL;
 }
 
@@ -151,14 +150,13 @@ static void progress_of(const struct owned_job *o, struct job_progress *news)
 static void send_update(struct owned_job *o, struct bytes kind, struct bytes text,
                         router_done_fn *done, void *ctx)
 {
-    struct buf numbers = {0};
+    SCOPED_BUF numbers = {0};
     buf_u64(&numbers, o->id);
     buf_u64(&numbers, o->state.epoch);
     jobs_call(o->node, "synod|job",
               (struct bytes[]){BYTES("NEWS"), bytes_of(numbers.data, 8),
                                bytes_of(numbers.data + 8, 8), kind, text},
               5, done, ctx);
-    buf_deinit(&numbers);
 }
 
 static void send_log(struct owned_job *o)
@@ -171,7 +169,7 @@ static void send_log(struct owned_job *o)
  * changed. */
 static void send_progress(struct owned_job *o)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct job_progress news;
     if (o->sending_progress || o->node->now < o->progress_at) return;
     o->sending_progress = true;
@@ -180,7 +178,6 @@ static void send_progress(struct owned_job *o)
     job_progress_put(&text, &news);
     send_update(o, BYTES("p"), buf_bytes(&text), on_progress_reply, o);
     send_log(o);
-    buf_deinit(&text);
 }
 
 /* ---- state machine steps ---- */
@@ -194,10 +191,7 @@ static void collect(void *ctx, const struct job_effect *fx)
         buf_clear(&o->record);
         job_record_encode(&o->state, &o->record);
     }
-    if (o->fx_count == o->fx_capacity) {
-        o->fx_capacity = 2 * o->fx_capacity + 16;
-        o->fx = mem_realloc(o->fx, o->fx_capacity * sizeof *o->fx);
-    }
+    ARRAY_RESERVE(o->fx, o->fx_capacity, o->fx_count + 1);
     o->fx[o->fx_count++] = *fx;
 }
 
@@ -540,7 +534,6 @@ static void owned_tick(struct owned_job *o, bool fence)
 void jobs_tick(struct node *n)
 {
     struct jobs *j = jobs_of(n);
-    struct list *next;
     if (!is_owner(n) || j->term != n->group[0]->term) {
         disown_all(n);
         j->poll_needed = true;
@@ -556,9 +549,7 @@ void jobs_tick(struct node *n)
     if (!list_empty(&j->owned)) node_schedule_tick(n, 0);
     bool fence = n->now >= j->fence_at;
     if (fence) j->fence_at = n->now + FENCE_INTERVAL;
-    for (struct list *l = j->owned.next; l != &j->owned; l = next) {
-        struct owned_job *o = LIST_OF(l, struct owned_job, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct owned_job, o, &j->owned, link) {
         if (o->finished) {
             /* Poll again, because a job that another owner interrupted may still be unfinished. */
             j->poll_needed = true;

@@ -46,13 +46,12 @@ void jobs_call_numbers(struct node *n, const char *name, const char *word, const
                        uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx)
 {
     struct bytes arg[NUMBERS_MAX + 2] = {bytes_str(word)};
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     uint32_t count = 1;
     for (uint32_t i = 0; i < numbers; i++) buf_u64(&text, number[i]);
     for (uint32_t i = 0; i < numbers; i++) arg[count++] = bytes_of(text.data + (size_t)8 * i, 8);
     if (last.data) arg[count++] = last;
     jobs_call(n, name, arg, count, done, ctx);
-    buf_deinit(&text);
 }
 
 struct request *jobs_request(struct node *n, const char *name, router_done_fn *done, void *ctx)
@@ -70,10 +69,8 @@ void jobs_publish(struct node *n, uint8_t db, const struct cmd_args *a, router_d
 
 void jobs_cancel_calls(struct node *n, const void *ctx)
 {
-    for (struct list *l = jobs_of(n)->meta_calls.next; l != &jobs_of(n)->meta_calls; l = l->next) {
-        struct meta_call *e = LIST_OF(l, struct meta_call, link);
+    LIST_FOR_EACH (struct meta_call, e, &jobs_of(n)->meta_calls, link)
         if (e->ctx == ctx) e->done = NULL;
-    }
 }
 
 void jobs_meta_calls_free(struct node *n)

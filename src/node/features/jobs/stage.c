@@ -3,6 +3,7 @@
  * succeeds, unless the meta group has no space: the attempt then fails, so that the job ends and
  * frees the space that it took. The attempt is discarded if its epoch is outdated. */
 #include "node/features/jobs/task.h"
+#include "base/array.h"
 #include "node/features/jobs/internal.h"
 
 static void on_stage_reply(void *ctx, struct parsed_reply got)
@@ -50,5 +51,5 @@ void stage_next(struct task_attempt *a)
                           buf_bytes(&a->step.pairs)};
     a->stage_in_flight = true;
     a->retry_at = UINT64_MAX;
-    jobs_call(a->node, "synod|job", arg, sizeof arg / sizeof *arg, on_stage_reply, a);
+    jobs_call(a->node, "synod|job", arg, COUNT_OF(arg), on_stage_reply, a);
 }

@@ -1,6 +1,7 @@
 /* The lifecycle of task attempts on this node, and the handling of messages from the jobs' owner
  * (task.h). */
 #include "node/features/jobs/task.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/features/jobs/internal.h"
@@ -13,10 +14,8 @@
 
 static struct task_job *job_find(struct tasks *t, uint64_t job)
 {
-    for (struct list *l = t->jobs.next; l != &t->jobs; l = l->next) {
-        struct task_job *j = LIST_OF(l, struct task_job, link);
+    LIST_FOR_EACH (struct task_job, j, &t->jobs, link)
         if (j->job == job) return j;
-    }
     return NULL;
 }
 
@@ -265,13 +264,11 @@ static void open_now(struct task_attempt *a)
 static size_t output_memory(const struct tasks *t)
 {
     size_t bytes = 0;
-    for (const struct list *j = t->jobs.next; j != &t->jobs; j = j->next) {
-        const struct list *of = &LIST_OF(j, struct task_job, link)->attempts;
-        for (const struct list *l = of->next; l != of; l = l->next) {
-            const struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
+    LIST_FOR_EACH (struct task_job, job, &t->jobs, link) {
+        const struct list *of = &job->attempts;
+        LIST_FOR_EACH (const struct task_attempt, a, of, link)
             if (a->step.output && a->state == TASK_ENDED)
                 bytes += job_output_memory(a->step.output);
-        }
     }
     return bytes;
 }
@@ -332,10 +329,8 @@ static struct task_attempt *next_waiting(struct node *n)
     uint32_t slots = tasks_slots(n);
     uint32_t extra = node_is_small(n) ? 1 : NODE_JOB_EXTRA_SLOTS;
     if (!slots || t->running >= slots + extra) return NULL;
-    for (struct list *l = t->waiting.next; l != &t->waiting; l = l->next) {
-        struct task_attempt *a = LIST_OF(l, struct task_attempt, queue);
+    LIST_FOR_EACH (struct task_attempt, a, &t->waiting, queue)
         if (!job_runs(a->job)) return a;
-    }
     if (t->running >= slots || list_empty(&t->waiting)) return NULL;
     return LIST_OF(t->waiting.next, struct task_attempt, queue);
 }
@@ -417,10 +412,7 @@ static struct task_job *job_of(struct node *n, const struct job_msg *m)
 
 static void end_attempts(struct task_job *j, bool all)
 {
-    struct list *next;
-    for (struct list *l = j->attempts.next; l != &j->attempts; l = next) {
-        struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct task_attempt, a, &j->attempts, link) {
         bool stays =
             !attempt_is_reduce(a) && a->state == TASK_ENDED && a->status == JOB_REPORT_DONE;
         if (all || (a->epoch < j->epoch && !stays)) detach(a);
@@ -581,7 +573,7 @@ void tasks_init(struct node *n)
 {
     struct tasks *t = jobs_state_of(n)->tasks = mem_zalloc(sizeof *t);
     struct list *all[] = {&t->jobs, &t->waiting, &t->tombstones, &t->detached, &t->sends};
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
+    for (size_t i = 0; i < COUNT_OF(all); i++) list_init(all[i]);
 }
 
 static void free_all(struct list *attempts)
@@ -621,7 +613,6 @@ static void attempt_tick(struct task_attempt *a)
 
 static void job_tick(struct tasks *t, struct task_job *j, uint64_t now)
 {
-    struct list *next;
     if (now - j->last_message_at > TASK_JOB_TIMEOUT) {
         end_attempts(j, true);
         list_remove(&j->link);
@@ -629,20 +620,15 @@ static void job_tick(struct tasks *t, struct task_job *j, uint64_t now)
         mem_free(j);
         return;
     }
-    for (struct list *l = j->attempts.next; l != &j->attempts; l = next) {
-        next = l->next;
-        attempt_tick(LIST_OF(l, struct task_attempt, link));
-    }
+    LIST_FOR_EACH_SAFE (struct task_attempt, attempt, &j->attempts, link) attempt_tick(attempt);
 }
 
 void tasks_tick(struct node *n)
 {
-    struct list *next;
     if (!n->lifecycle.active) return;
-    for (struct list *l = tasks_of(n)->jobs.next; l != &tasks_of(n)->jobs; l = next) {
-        next = l->next;
+    LIST_FOR_EACH_SAFE (struct task_job, job, &tasks_of(n)->jobs, link) {
         node_schedule_tick(n, 0);
-        job_tick(tasks_of(n), LIST_OF(l, struct task_job, link), n->now);
+        job_tick(tasks_of(n), job, n->now);
     }
     fill_slots(n);
 }
@@ -657,13 +643,11 @@ struct tasks_load tasks_load(const struct node *n)
     struct tasks_load load = {.running = tasks_of(n)->running};
     for (const struct list *l = tasks_of(n)->waiting.next; l != &tasks_of(n)->waiting; l = l->next)
         load.waiting++;
-    for (const struct list *j = tasks_of(n)->jobs.next; j != &tasks_of(n)->jobs; j = j->next) {
-        const struct list *of = &LIST_OF(j, struct task_job, link)->attempts;
-        for (const struct list *l = of->next; l != of; l = l->next) {
-            const struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
+    LIST_FOR_EACH (struct task_job, job, &tasks_of(n)->jobs, link) {
+        const struct list *of = &job->attempts;
+        LIST_FOR_EACH (const struct task_attempt, a, of, link)
             if (a->step.output && a->state == TASK_ENDED)
                 load.output_bytes += job_output_bytes(a->step.output);
-        }
     }
     return load;
 }

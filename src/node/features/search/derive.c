@@ -198,7 +198,7 @@ void search_derive(struct group *g, struct view *v, enum derive_mode mode, size_
     size_t used = effects_bytes(v), lifted = used + 2 * ROWS_DOCUMENT_BYTES_MAX;
     struct derivation d = {s, v, mode, used + room_bytes, used + room_bytes};
     uint64_t work_max = v->work + WORK_NS_MAX;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     struct catalog after;
     struct catalog_entry e;
     if (lifted > d.bytes_max && lifted <= SHARD_EFFECTS_MAX) d.bytes_max = lifted;
@@ -211,6 +211,5 @@ void search_derive(struct group *g, struct view *v, enum derive_mode mode, size_
         else if (d.count && !(x->dropped_ms && MUTANT(dropped_index_not_maintained)))
             update_index(&d, x, work_max);
     }
-    buf_deinit(&row);
     trim_scratch(search_node_of(g->node));
 }

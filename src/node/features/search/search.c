@@ -39,7 +39,7 @@ static void close_group(struct group *g)
 static struct search_index load_index(struct search_group *s, const struct catalog_entry *e)
 {
     struct search_index x = {e->id, .dropped_ms = e->dropped_ms};
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     for (struct search_index *old = s->index; old < s->index + s->count; old++) {
         if (old->id != e->id || !old->schema ||
             !bytes_equal(old->schema->definition, e->definition))
@@ -57,7 +57,6 @@ static struct search_index load_index(struct search_group *s, const struct catal
                  "fail: %.*s",
                  s->group->id, (int)e->name.size, (const char *)e->name.data, (int)error.size,
                  (const char *)error.data);
-    buf_deinit(&error);
     return x;
 }
 
@@ -91,11 +90,10 @@ static void set_catalog(struct group *g, struct bytes row)
 
 static bool term_begin(struct group *g)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes row;
     keys_kind(&key, g->shard->slot_lo, KEYS_INDEX_CATALOG);
     enum engine_result result = layers_get(g->shard->layers, buf_bytes(&key), true, &row);
-    buf_deinit(&key);
     if (result == ENGINE_FOUND) set_catalog(g, row);
     return result != ENGINE_E_IO;
 }
@@ -244,8 +242,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
     const struct search_node *t = search_node_of(n);
     uint32_t indexes = 0, backfills = 0;
     (void)db;
-    for (const struct list *l = t->groups.next; l != &t->groups; l = l->next) {
-        const struct search_group *s = LIST_OF(l, const struct search_group, link);
+    LIST_FOR_EACH (const struct search_group, s, &t->groups, link) {
         if (s->count > indexes) indexes = s->count;
         for (uint32_t i = 0; i < s->count; i++) backfills += s->index[i].unfinished;
     }

@@ -63,8 +63,7 @@ static void deliver_to(void *ctx, struct topic *t)
     struct buf payload = {0}, text = {0};
     bool pattern = t->kind == TOPIC_PATTERN;
     if (bytes_equal(t->name, BYTES("*")) && !sentinel_of(e->n)->reported.used) return;
-    for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
-        struct subscription *s = LIST_OF(l, struct subscription, topic_link);
+    LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link) {
         struct client *c = s->client;
         struct reply out = {&text, c->version};
         buf_clear(&payload), buf_clear(&text);

@@ -210,7 +210,7 @@ static void load(struct applier *a, struct group *g)
 void applier_note_command(struct group *g, const struct command *cmd, const struct cmd_args *args)
 {
     struct applier *a = applier_of(g->node);
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     (void)args;
     if (!a || g->id || txn_is_group_command(cmd) || !view_wrote(&g->node->view)) return;
     standby_row_key(&key, STANDBY_ROW_STATE);
@@ -219,7 +219,6 @@ void applier_note_command(struct group *g, const struct command *cmd, const stru
         a->load_position = g->shard->written_high;
         a->fetch_at = 0;
     }
-    buf_deinit(&key);
 }
 
 /* ---- sending steps ---- */
@@ -265,7 +264,7 @@ static void report_failure(struct applier *a, struct bytes error)
         a->status.state.loading || a->pending.batch.effects.size > 2 * step_bytes(a->node);
     bool hit_limit = may_be_large && (bytes_starts_with(error, "ERR ") ||
                                       bytes_equal(error, BYTES(ERR_MEMORY_BUDGET)));
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     buf_printf(&text, "%s",
                hit_limit
                    ? "a large change of the primary does not fit; if this persists, restart "
@@ -274,7 +273,6 @@ static void report_failure(struct applier *a, struct bytes error)
                    : "a step has failed in this cluster, and is retried: ");
     buf_append_bytes(&text, error);
     set_error(a, buf_bytes(&text), false);
-    buf_deinit(&text);
     a->fetch_failed = false;
     a->send_at = a->node->now + interval(a->node) / (hit_limit ? 1 : POLLS_PER_INTERVAL);
 }
@@ -311,7 +309,7 @@ static void send_step(struct applier *a, enum step_kind kind, struct standby_sta
                       struct bytes effects, int64_t now_ms)
 {
     char stamp[REPLY_I64_MAX], now[REPLY_I64_MAX];
-    struct buf state = {0};
+    SCOPED_BUF state = {0};
     if (!a->next_stamp || kind != a->step_kind) {
         a->next_stamp = io_random(a->node->io) >> 1 | 1;
         a->checking_epoch = a->node->ring.epoch; /* a repetition may find the step committed */
@@ -329,7 +327,6 @@ static void send_step(struct applier *a, enum step_kind kind, struct standby_sta
     const char *name = adds_data ? "synod|standby-step" : "synod|standby-step-free";
     txn_run(a->node,
             &(struct router_command){name, arg, 5, on_step, a, .follow_epoch = FOLLOW_STANDBY});
-    buf_deinit(&state);
 }
 
 static void on_adopted(void *ctx, struct parsed_reply reply)

@@ -224,11 +224,9 @@ void promotion_update_copy(struct node *n)
     p->has_ticked = true;
     p->is_copy = role_of(&p->report.rows) != ROLE_PRIMARY || follow_local_epoch(n) & FOLLOW_STANDBY;
     if (!p->is_copy || was_copy || MUTANT(standby_keeps_trackers)) return;
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
         if (c->tracker)
             client_close_async(c, "it uses tracking, and the cluster is not the primary");
-    }
 }
 
 static bool take_report(struct node *n, struct bytes payload)
@@ -273,7 +271,7 @@ static void publish(struct node *n, struct bytes encoded, const struct role_rows
 {
     const struct role_leader *l = leader_of(n);
     const struct applier_status *s = applier_status(n);
-    struct buf payload = {0};
+    SCOPED_BUF payload = {0};
     buf_blob(&payload, encoded);
     buf_u64(&payload, (uint64_t)promotion_fresh_ms(n, r));
     buf_u64(&payload, l->successor);
@@ -289,7 +287,6 @@ static void publish(struct node *n, struct bytes encoded, const struct role_rows
         buf_append_bytes(out, buf_bytes(&payload));
         wire_end(out, begun);
     }
-    buf_deinit(&payload);
 }
 
 static uint64_t read_delay(const struct role_rows *r)

@@ -126,7 +126,7 @@ static void put_info(struct node *n, uint8_t db, struct buf *out)
 void promotion_put_status(struct node *n, json_t *cluster)
 {
     const struct role_report *r = &promotion_of(n)->report;
-    struct buf summary = {0};
+    SCOPED_BUF summary = {0};
     if (shown_role(n, r) == ROLE_PRIMARY && !r->rows.row.owed.id) return;
     summarize(n, r, &summary);
     json_object_set_new(cluster, "standby",
@@ -134,7 +134,6 @@ void promotion_put_status(struct node *n, json_t *cluster)
                                   "point_ms", (json_int_t)r->rows.state.point_ms, "lag_ms",
                                   (json_int_t)lag_ms_of(n, r), "failing", (int)is_failing(n, r),
                                   "summary", (const char *)summary.data, summary.size));
-    buf_deinit(&summary);
 }
 
 /* ---- SYNOD STANDBY ---- */
@@ -178,7 +177,7 @@ static void on_status(void *ctx, struct parsed_reply got)
     struct request *r = ctx;
     struct role_report report = promotion_of(r->node)->report;
     enum role reported = role_of(&report.rows);
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (got.status != REPLY_STATUS_OK) return on_reply(r, got);
     if (!role_decode(got.bytes, &report.rows)) return on_reply(r, reply_parse(BYTES("")));
     if (role_of(&report.rows) != reported) report.error[0] = 0, report.successor = 0;
@@ -189,7 +188,6 @@ static void on_status(void *ctx, struct parsed_reply got)
     summarize(r->node, &report, &text);
     buf_printf(&text, "\r\n");
     reply_bulk(&(struct reply){&r->reply, r->version}, buf_bytes(&text));
-    buf_deinit(&text);
     finish(r);
 }
 
@@ -205,14 +203,13 @@ static void send_change(struct request *r)
 static void on_checked(struct store_job *j)
 {
     struct request *r = promotion_of(j->node)->checked;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (j->result == ARCHIVE_OK || MUTANT(promotion_skips_check)) return send_change(r);
     buf_printf(&text,
                "ERR this cluster could not follow the standby's backup: %s; nothing was changed. "
                "Give both clusters the same master keys, and access to each other's target",
                j->error.text);
     reply_error_bytes(&(struct reply){&r->reply, r->version}, buf_bytes(&text));
-    buf_deinit(&text);
     finish(r);
 }
 

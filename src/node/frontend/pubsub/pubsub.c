@@ -89,8 +89,7 @@ static void topics(struct local_context *l)
         return reply_errorf(
             l->out, "ERR this PUBSUB subcommand accepts at most one pattern, of at most %u bytes",
             PATTERN_MAX);
-    for (struct list *at = all->next; at != all; at = at->next) {
-        const struct topic *t = LIST_OF(at, struct topic, link);
+    LIST_FOR_EACH (const struct topic, t, all, link) {
         if (!subscribers(l, t) ||
             (l->a->count == 3 && !glob_metered(&meter, l->a->v[2], t->name, false)))
             continue;

@@ -98,11 +98,9 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
     for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(subscriptions_not_resent); kind++)
-        for (struct list *l = bus->topics[kind].next; l != &bus->topics[kind]; l = l->next)
-            if (LIST_OF(l, struct topic, link)->local_count)
-                send_count(p, LIST_OF(l, struct topic, link));
-    for (struct list *l = bus->changed.next; l != &bus->changed; l = l->next)
-        send_count(p, LIST_OF(l, struct topic, changed));
+        LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
+            if (t->local_count) send_count(p, t);
+    LIST_FOR_EACH (struct topic, topic, &bus->changed, changed) send_count(p, topic);
     update_echo(p->node, pp);
     if (!fresh && !pp->ack_due && !bus->round_due) return;
     struct buf *row = record_begin(p, 'r');
@@ -312,8 +310,7 @@ static void receive_kill(struct peer *p, struct reader *r)
 static void receive_killed(struct node *n, uint64_t round)
 {
     struct list *waiting = &n->pubsub.bus->awaiting_round;
-    for (struct list *l = waiting->next; l != waiting; l = l->next) {
-        struct request *r = LIST_OF(l, struct request, link);
+    LIST_FOR_EACH (struct request, r, waiting, link) {
         if (r->fanout.cursor != round) continue;
         buf_clear(&r->reply);
         reply_ok(&(struct reply){&r->reply, r->version});
@@ -349,12 +346,9 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
 static void forget_node(struct pubsub_bus *bus, uint16_t node)
 {
     for (int kind = 0; kind < TOPIC_KINDS; kind++)
-        for (struct list *l = bus->topics[kind].next, *next; l != &bus->topics[kind]; l = next) {
-            struct topic *t = LIST_OF(l, struct topic, link);
-            next = l->next;
+        LIST_FOR_EACH_SAFE (struct topic, t, &bus->topics[kind], link)
             if (node < t->nodes && t->count_by_node[node])
                 topic_set_remote_count(bus, t->kind, t->name, node, 0);
-        }
     bus->peer[node].received_round = bus->peer[node].acked_round = 0;
     bus->peer[node].echoed_round = bus->peer[node].synced_round = 0;
     bus->peer[node].delay = (struct ack_delay){0};
@@ -391,8 +385,7 @@ static void deliver_to(void *ctx, struct topic *t)
     if (t->kind == TOPIC_PATTERN) reply_bulk(&out, t->name);
     reply_bulk(&out, d->message.channel);
     reply_bulk(&out, d->message.payload);
-    for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
-        struct subscription *s = LIST_OF(l, struct subscription, topic_link);
+    LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link) {
         struct client *c = s->client;
         if (c->labels.on_sentinel_port) continue; /* it receives only Sentinel's events */
         /* RESP2 and RESP3 differ only in the first byte */

@@ -35,7 +35,7 @@ void tracking_init(struct node *n)
 
 void tracking_push(struct client *to, bool redirected, uint32_t count, struct bytes keys)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct reply out = {&text, to->version};
     if (to->needs_auth || (to->version == 2 && !(redirected && to->subscriber))) return;
     reply_push(&out, to->version == 3 ? 2 : 3);
@@ -47,19 +47,17 @@ void tracking_push(struct client *to, bool redirected, uint32_t count, struct by
         subscription_push(subscriber_any(to), buf_bytes(&text));
     else
         client_push_or_close(to, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 void tracking_report_broken(struct tracker *t)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct reply out = {&text, 3};
     t->redirect_broken = true;
     if (t->client->version == 2 || t->client->needs_auth) return;
     reply_push(&out, 2);
     reply_bulk_str(&out, "tracking-redir-broken"), reply_i64(&out, (int64_t)t->redirect);
     client_push_or_close(t->client, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 /* Returns false if the REDIRECT target cannot be reached. */
@@ -150,12 +148,11 @@ void tracking_invalidate(struct node *n, struct bytes keys)
         struct tracked *k = map_get(&all->keys, hash);
         all->written_at[hash % TRACKING_RECENT_WRITES] = n->now;
         if (k) invalidate_key(n, k, writer);
-        for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
-            broadcast(LIST_OF(l, struct tracker, link), key, writer);
+        LIST_FOR_EACH (struct tracker, tracker, &all->broadcast, link)
+            broadcast(tracker, key, writer);
     }
-    for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
-        if (LIST_OF(l, struct tracker, link)->batched)
-            send_invalidation(LIST_OF(l, struct tracker, link));
+    LIST_FOR_EACH (struct tracker, tracker, &all->broadcast, link)
+        if (tracker->batched) send_invalidation(tracker);
 }
 
 static bool is_over_limit(const struct node *n)

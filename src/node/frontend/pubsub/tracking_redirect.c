@@ -30,7 +30,7 @@ static bool is_written_off(const struct node *n, uint16_t id)
 bool redirect_send(struct tracker *t)
 {
     struct node *n = t->client->node;
-    struct buf head = {0};
+    SCOPED_BUF head = {0};
     bool reachable = client_bus_reaches(n, t->redirect_node);
     if (t->redirect_gone || (!reachable && is_written_off(n, t->redirect_node))) return false;
     put_ids(&head, t->client->id, t->redirect);
@@ -40,7 +40,6 @@ bool redirect_send(struct tracker *t)
         !client_bus_notify(n, t->redirect_node, CLIENT_NOTICE_INVALIDATE, buf_bytes(&head),
                            buf_bytes(&t->batch)))
         n->frontend.tracking->lossy_until = n->now + FLUSH_INTERVAL_NS;
-    buf_deinit(&head);
     return reachable;
 }
 
@@ -53,11 +52,10 @@ void redirect_on_invalidate(struct peer *p, struct reader *r)
     struct client *c = client_by_id(p->node, listener);
     if (r->bad) return;
     if (!c) {
-        struct buf head = {0};
+        SCOPED_BUF head = {0};
         put_ids(&head, tracker, listener);
         (void)client_bus_notify(p->node, p->id, CLIENT_NOTICE_REDIRECT_GONE, buf_bytes(&head),
                                 BYTES(""));
-        buf_deinit(&head);
     } else if (bytes_equal(user, bytes_str(c->user->name))) {
         tracking_push(c, true, count, keys);
     }

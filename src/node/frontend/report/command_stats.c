@@ -4,6 +4,7 @@
  * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
  * includes the time spent on disks and other nodes, because that dominates the execution time. */
 #include "node/frontend/server_commands.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "node/frontend/report/error_codes.h"
 
@@ -212,12 +213,11 @@ static void put_histogram(const struct command *c, const struct command_stat *u,
 
 void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, struct reply *out)
 {
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     struct histograms h = {a, {&items, out->version}, 0};
     each_used(n, put_histogram, &h);
     reply_map(out, h.count);
     buf_append_bytes(out->out, buf_bytes(&items));
-    buf_deinit(&items);
 }
 
 /* ---- Prometheus metrics ---- */
@@ -308,7 +308,7 @@ struct client_flags client_flags_of(const struct client *c)
                {'e', c->no_evict},
                {'T', c->no_touch}};
     struct client_flags flags = {"N"};
-    for (size_t i = 0, size = 0; i < sizeof all / sizeof *all; i++)
+    for (size_t i = 0, size = 0; i < COUNT_OF(all); i++)
         if (all[i].set) flags.text[size++] = all[i].letter;
     return flags;
 }

@@ -67,7 +67,7 @@ static bool count_key(void *ctx, struct bytes key, struct bytes value)
 static void read_shares(void *ctx)
 {
     struct sample *s = &((struct expiry_sampler *)ctx)->sample;
-    struct buf lo = {0}, hi = {0};
+    SCOPED_BUF lo = {0}, hi = {0};
     uint8_t kind = keys_meta_kind(s->db);
     for (size_t at = 0; at < s->shares.size && s->bytes < SAMPLE_BYTES_MAX;) {
         struct slot_share share;
@@ -79,8 +79,6 @@ static void read_shares(void *ctx)
         /* A read error only makes the sample smaller. The scrub finds the damage. */
         (void)layers_pin_range(s->pin, buf_bytes(&lo), buf_bytes(&hi), count_key, s);
     }
-    buf_deinit(&lo);
-    buf_deinit(&hi);
 }
 
 /* ---- choosing the slots ---- */

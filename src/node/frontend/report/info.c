@@ -6,8 +6,8 @@
 #include "node/frontend/frontend.h"
 #include "node/core/settings.h"
 #include "node/replica/replica.h"
+#include "base/array.h"
 #include "base/assert.h"
-#include "base/mem.h"
 #include "node/frontend/report/info_fields.h"
 #include "node/frontend/report/zone_status.h"
 #include "node/frontend/server_commands.h"
@@ -84,8 +84,7 @@ static void info_clients(struct node *n, struct buf *out)
                n->clients.count, setting_clients_max(n),
                n->clients.deferred_count + n->clients.blocked_count);
     uint32_t subscribed = 0, watching = 0;
-    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
-        const struct client *c = LIST_OF(l, struct client, link);
+    LIST_FOR_EACH (const struct client, c, &n->clients.all, link) {
         subscribed += c->subscriber != NULL;
         watching += c->watch_count > 0;
     }
@@ -192,7 +191,7 @@ static void info_overload(const struct node *n, struct buf *out)
                   {"refused_locked", n->stats.refused_locked},
                   {"refused_no_leader", n->stats.refused_no_leader},
                   {"refused_timeout", n->stats.refused_timeout}};
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+    for (size_t i = 0; i < COUNT_OF(fields); i++)
         buf_printf(out, "%s:%llu\r\n", fields[i].name, (unsigned long long)fields[i].value);
 }
 
@@ -350,7 +349,7 @@ static void info_cpu(struct node *n, struct buf *out)
 const struct info_module *info_modules(size_t *count)
 {
     static const struct info_module modules[] = {{"ReJSON", 20809}, {"search", 21020}};
-    *count = sizeof modules / sizeof *modules;
+    *count = COUNT_OF(modules);
     return modules;
 }
 
@@ -495,7 +494,7 @@ static bool is_requested(const struct cmd_args *a, const char *section, bool by_
 /* Returns NULL if only features have fields in the section. */
 static const struct section *core_section(const char *title)
 {
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++)
+    for (size_t i = 0; i < COUNT_OF(sections); i++)
         if (strcmp(sections[i].title, title) == 0) return &sections[i];
     return NULL;
 }
@@ -538,8 +537,7 @@ void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *
 
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     put_sections(c->node, c->db, client_server_mode(c), a, &text);
     reply_verbatim(out, buf_bytes(&text));
-    buf_deinit(&text);
 }

@@ -31,10 +31,8 @@ static void put_quoted(struct buf *out, struct bytes s)
 /* Sends a line to this node's monitors, except for the client `source`, which may be NULL. */
 static void show_line(struct node *n, const struct client *source, struct bytes line)
 {
-    for (struct list *l = n->access.monitors.next; l != &n->access.monitors; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, monitor);
+    LIST_FOR_EACH (struct client, c, &n->access.monitors, monitor)
         if (c != source) client_push_or_close(c, line);
-    }
 }
 
 /* Sends a line to the monitors of all nodes. A node with a long backlog misses it. */
@@ -68,12 +66,11 @@ static void publish_script_lines(struct node *n, const struct client *except)
 void monitor_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct node *n = c->node;
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     if (!monitor_is_on(n) || cmd->flags & CMD_ADMIN) return;
     publish_script_lines(n, c);
     put_line(n, c->db, c->conn->peer, cmd, a, &line);
     publish_line(n, c, buf_bytes(&line));
-    buf_deinit(&line);
 }
 
 void monitor_describe_script_call(void *node, uint8_t db, const struct command *cmd,

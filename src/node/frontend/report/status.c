@@ -164,13 +164,12 @@ static json_t *transactions_json(struct group *g)
     json_t *all = json_array();
     for (const struct lock_owner *o = g->locks.first; o && json_array_size(all) < TRANSACTIONS_MAX;
          o = o->next) {
-        struct buf id = {0};
+        SCOPED_BUF id = {0};
         txn_put_name(&id, o->id);
         const char *state = txn_is_in_doubt(g, o) ? "in doubt" : states[o->state];
         json_array_append_new(all, json_pack("{s:s%, s:s, s:I}", "id", (const char *)id.data,
                                              id.size, "state", state, "age_ms",
                                              (json_int_t)txn_age_ms(g->node, o->start)));
-        buf_deinit(&id);
     }
     return all;
 }
@@ -317,13 +316,13 @@ void status_json(struct node *n, struct buf *out)
     for (uint32_t i = 0; i < n->group_count; i++)
         if (group_exists(sorted[i])) json_array_append_new(groups, group_json(sorted[i]));
     mem_free(sorted);
-    json_t *whole = json_pack(
-        "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I}, s:o, s:o}", "cluster", "id", id,
-        "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
-        cluster_state(n, zones), "self", (int)n->identity.node, "replicas", (int)n->ring.replicas,
-        "dead_node_timeout_ms", (json_int_t)n->ring.dead_node_timeout_ms, "moves_max",
-        (int)n->ring.moves_max, "snapshot_pins",
-        (json_int_t)n->replicas.pin_count, "nodes", nodes, "groups", groups);
+    json_t *whole = json_pack("{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I}, s:o, s:o}",
+                              "cluster", "id", id, "version", SYNOD_VERSION, "epoch",
+                              (json_int_t)n->ring.epoch, "state", cluster_state(n, zones), "self",
+                              (int)n->identity.node, "replicas", (int)n->ring.replicas,
+                              "dead_node_timeout_ms", (json_int_t)n->ring.dead_node_timeout_ms,
+                              "moves_max", (int)n->ring.moves_max, "snapshot_pins",
+                              (json_int_t)n->replicas.pin_count, "nodes", nodes, "groups", groups);
     if (n->identity.node)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
                             json_string(colocation_name(&n->identity.colocation)));
