@@ -164,7 +164,7 @@ void rdb_put_length(struct buf *out, uint64_t length)
 
 static bool put_compressed(struct buf *out, struct bytes s)
 {
-    struct buf packed = {0};
+    SCOPED_BUF packed = {0};
     unsigned capacity = (unsigned)(s.size - s.size / 16 - 8);
     unsigned size =
         lzf_compress(s.data, (unsigned)s.size, buf_reserve(&packed, capacity), capacity);
@@ -175,7 +175,6 @@ static bool put_compressed(struct buf *out, struct bytes s)
         rdb_put_length(out, s.size);
         buf_append_bytes(out, buf_bytes(&packed));
     }
-    buf_deinit(&packed);
     return size != 0;
 }
 

@@ -12,6 +12,7 @@
  * Options that only tune RediSearch's memory or speed are left out. The others are passed on, so
  * that FT.CREATE rejects by name those that synod lacks. */
 #include "rdb/read_internal.h"
+#include "base/array.h"
 
 #include <stdio.h>
 
@@ -145,7 +146,7 @@ static void put_field(struct decoder *d)
     uint64_t type = get_number(d), bits = get_number(d);
     (void)get_number(d);
     put_type(d, type, &d->fields);
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+    for (size_t i = 0; i < COUNT_OF(options); i++)
         if ((bits & options[i].bit) == options[i].bit) put_word(&d->fields, options[i].word);
     skip_numbers(d);
 }
@@ -159,7 +160,7 @@ static void put_rule(struct decoder *d)
                                               {"PAYLOAD_FIELD", "__payload"}};
     put_word(&d->head, "ON"), buf_blob(&d->head, get_text(d));
     put_list(d, "PREFIX");
-    for (size_t i = 0; i < sizeof optional / sizeof *optional; i++) {
+    for (size_t i = 0; i < COUNT_OF(optional); i++) {
         if (!get_number(d)) continue;
         struct bytes value = get_text(d);
         if (!bytes_equal(value, bytes_str(optional[i][1])))

@@ -2,6 +2,7 @@
  * decoded by pack.h. */
 #include "rdb/read_internal.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "rdb/cbor.h"
 
@@ -650,7 +651,7 @@ static void parse_end(struct rdb_parse *p)
 {
     struct buf *all[] = {&p->args, &p->field_ttls, &p->vector,  &p->name,
                          &p->pack, p->plain,       p->plain + 1};
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++) buf_deinit(all[i]);
+    for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
 }
 
 static uint32_t digits(struct bytes s)
