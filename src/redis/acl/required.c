@@ -1,4 +1,5 @@
 #include "redis/acl/required.h"
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/command/key_spec.h"
 #include "shard/key_layout.h"
@@ -153,7 +154,7 @@ bool acl_is_loggable_rule(struct bytes word)
                                         "reset",     "nopass",    "resetpass", "*keys",
                                         "*channels", "*commands", "*dbs",      "clearselectors",
                                         "db=*",      "max*=*",    "audit=*"};
-    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
+    for (size_t i = 0; i < COUNT_OF(rules); i++)
         if (bytes_glob(bytes_str(rules[i]), word, true)) return !has_password(word);
     return false;
 }
@@ -171,7 +172,7 @@ static bool names_password(struct bytes name)
 {
     static const char *const patterns[] = {"*pas*",   "*pwd*",    "*secret*", "*token*",
                                            "requir*", "primary*", "master*",  "*auth"};
-    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+    for (size_t i = 0; i < COUNT_OF(patterns); i++)
         if (bytes_glob(bytes_str(patterns[i]), name, true)) return true;
     return false;
 }

@@ -46,7 +46,7 @@ struct users *users_decode(struct bytes row)
 {
     struct users *all = mem_zalloc(sizeof *all);
     struct reader r = reader_of(row);
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     all->refcount = 1;
     all->last_id = row.size ? reader_u32(&r) : 1;
     user_init(&all->unknown_user, all, UINT32_MAX, BYTES("(unknown)"));
@@ -61,13 +61,12 @@ struct users *users_decode(struct bytes row)
     }
     if (!all->count) (void)add_user(all, 1, BYTES("default"));
     if (!row.size) (void)user_apply(all->user[0], BYTES("on nopass ~* &* +@all"), &error);
-    buf_deinit(&error);
     return all;
 }
 
 void users_encode(const struct users *all, struct buf *out)
 {
-    struct buf rules = {0};
+    SCOPED_BUF rules = {0};
     buf_u32(out, all->last_id);
     for (uint32_t i = 0; i < all->count; i++) {
         buf_clear(&rules);
@@ -76,7 +75,6 @@ void users_encode(const struct users *all, struct buf *out)
         buf_blob(out, bytes_str(all->user[i]->name));
         buf_blob(out, buf_bytes(&rules));
     }
-    buf_deinit(&rules);
 }
 
 void users_release(struct users *all)
@@ -94,7 +92,7 @@ static bool set_user(struct users *all, struct bytes name, struct bytes rules, s
 {
     struct user *u = users_find(all, name);
     struct bytes rest = name, word;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (!user_next_word(&rest, &word) || word.size != name.size || name.size > USER_NAME_MAX ||
         bytes_equal(name, BYTES(USERS_RESCUE)))
         return FAIL("Usernames can't contain spaces or null characters, must have 1 to %d bytes, "
@@ -110,7 +108,6 @@ static bool set_user(struct users *all, struct bytes name, struct bytes rules, s
     if (!user_apply(u, rules, error)) return false;
     user_describe(u, &text);
     size_t size = text.size;
-    buf_deinit(&text);
     return size <= USER_TEXT_MAX || FAIL("The user's ACL rules exceed the limit of 32 KiB");
 }
 

@@ -1,4 +1,5 @@
 #include "redis/command/admission.h"
+#include "base/array.h"
 #include "redis/internal/participant.h"
 #include "redis/command/scan_txn.h"
 #include "redis/acl/users.h"
@@ -14,7 +15,7 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
 {
     struct denial d = user_check_command(g->user, c, a, g->db);
     const struct users *all = g->user->owner;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (!d.kind && g->source == ADMISSION_SCRIPT && g->user->audit && all->on_script_call)
         all->on_script_call(all->ctx, g->user, c, a, g->db);
     if (!d.kind && !g->user->audit) user_cache_add(g->user, c, a, g->db);
@@ -28,7 +29,6 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
     reply_errorf(out, "%s %.*s",
                  g->source == ADMISSION_SCRIPT ? "ERR ACL failure in script:" : "NOPERM",
                  (int)text.size, text.data);
-    buf_deinit(&text);
     return false;
 }
 
@@ -84,7 +84,7 @@ bool admission_runs_after_commit(const struct command *c)
         "unsubscribe", "punsubscribe", "sunsubscribe", "config|set", "config|reset",
         "acl|setuser", "acl|deluser",  "acl|load"};
     if (c->flags & CMD_SYSTEM) return c->flags & CMD_LIBRARY || c->kind == CMD_IS_SCRIPT_FLUSH;
-    for (size_t i = 0; c->flags & CMD_LOCAL && i < sizeof names / sizeof *names; i++)
+    for (size_t i = 0; c->flags & CMD_LOCAL && i < COUNT_OF(names); i++)
         if (c == command_named(names[i])) return true;
     return false;
 }

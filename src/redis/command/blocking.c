@@ -1,5 +1,6 @@
 /* The conditions that blocking commands wait for, and SYNOD AWAIT and SYNOD PASS. */
 #include "redis/command/blocking.h"
+#include "base/array.h"
 #include "redis/command/follow.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
@@ -122,7 +123,7 @@ static bool has_more(struct stream *s, const struct blocking_item *item)
 static void check_stream(struct readiness *l, const struct blocking_item *item,
                          const struct object *o)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct stream s;
     stream_open(l->view, o, &s);
     if (item->kind == 's' && bytes_equal(item->arg, BYTES("$"))) {
@@ -133,7 +134,6 @@ static void check_stream(struct readiness *l, const struct blocking_item *item,
         note_ready(l, item->key, (o->hidden && !s.exists) || has_more(&s, item));
     }
     stream_end(&s);
-    buf_deinit(&text);
 }
 
 static void check_item(void *ctx, const struct blocking_item *requested)
@@ -199,4 +199,4 @@ const struct command blocking_commands[] = {
                  "Passes an unused wake-up on to the next blocked client", "key [key ...]",
                  .kind = CMD_IS_PASS),
 };
-const size_t blocking_command_count = sizeof blocking_commands / sizeof *blocking_commands;
+const size_t blocking_command_count = COUNT_OF(blocking_commands);

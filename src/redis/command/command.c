@@ -4,6 +4,7 @@
 #include "redis/command/admission.h"
 #include "redis/command/key_spec.h"
 #include "redis/command/tables.h"
+#include "base/array.h"
 #include "base/assert.h"
 
 #include <ctype.h>
@@ -328,7 +329,7 @@ static void reply_line(struct reply *out, struct buf *line)
 static void help_each(void *ctx, const struct command *c)
 {
     struct reply *out = ctx;
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
 
     if (strcmp(c->name, "help") == 0) return; /* HELP itself is listed last */
     put_upper(&line, c->name);
@@ -336,14 +337,13 @@ static void help_each(void *ctx, const struct command *c)
     reply_line(out, &line);
     buf_printf(&line, "    %s.", c->summary);
     reply_line(out, &line);
-    buf_deinit(&line);
 }
 
 void command_help(const char *container, struct reply *out)
 {
     const struct command *help = NULL;
     char name[COMMAND_NAME_MAX];
-    struct buf line = {0};
+    SCOPED_BUF line = {0};
     size_t count = each_below(container, NULL, NULL);
 
     buf_printf(&line, "%s|help", container);
@@ -361,7 +361,6 @@ void command_help(const char *container, struct reply *out)
     (void)each_below(container, help_each, out);
     reply_simple(out, "HELP");
     reply_simple(out, "    Print this help.");
-    buf_deinit(&line);
 }
 
 /* ---- the reference page ---- */
@@ -443,7 +442,7 @@ void command_reference(struct buf *out)
                     "[transactions](../concepts/transactions.md), "
                     "[scripts](../concepts/scripts.md),\n"
                     "[snapshots](../concepts/snapshots.md) and [jobs](../concepts/jobs.md).\n");
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
+    for (size_t i = 0; i < COUNT_OF(sections); i++) {
         struct page p = {out, sections[i].group};
         buf_printf(out,
                    "\n## %s\n\n| Command | Summary | Complexity | Since | Flags |\n"

@@ -1,4 +1,5 @@
 #include "redis/command/elements.h"
+#include "base/array.h"
 #include "shard/lookahead.h"
 
 #include <string.h>
@@ -50,7 +51,7 @@ static const struct syntax syntaxes[] = {
 
 static const struct syntax *syntax_of(const struct command *c)
 {
-    for (size_t i = 0; i < sizeof syntaxes / sizeof *syntaxes && !c->parent; i++)
+    for (size_t i = 0; i < COUNT_OF(syntaxes) && !c->parent; i++)
         if (strcmp(c->name, syntaxes[i].name) == 0) return &syntaxes[i];
     return NULL;
 }
@@ -58,7 +59,7 @@ static const struct syntax *syntax_of(const struct command *c)
 static bool is_flag(struct bytes word)
 {
     static const char *const flags[] = {"nx", "xx", "gt", "lt", "ch"};
-    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++)
+    for (size_t i = 0; i < COUNT_OF(flags); i++)
         if (bytes_equal_nocase(word, flags[i])) return true;
     return false;
 }

@@ -1,5 +1,6 @@
 /* The rules of follow mode, and the commands that group leaders evaluate for it; see follow.h. */
 #include "redis/command/follow.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "redis/command/tables.h"
@@ -371,4 +372,4 @@ const struct command follow_commands[] = {
     STEP("follow-switch", -4, CMD_WRITE, 3, -1, follow_switch,
          "Chooses the follow epoch for START, TAKEOVER, STOP or ABANDON"),
 };
-const size_t follow_command_count = sizeof follow_commands / sizeof *follow_commands;
+const size_t follow_command_count = COUNT_OF(follow_commands);

@@ -1,5 +1,6 @@
 /* The FUNCTION subcommands. Libraries are stored as rows of group 0 (redis/command/script.h). Every
  * check comes before the first write. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "redis/command/script.h"
 #include "redis/command/tables.h"
@@ -33,10 +34,9 @@ bool script_function_get(struct reader *functions, struct script_function *f)
 
 static struct bytes row_name(struct bytes key)
 {
-    struct buf head = {0};
+    SCOPED_BUF head = {0};
     script_row_key(&head, 'f', (struct bytes){0});
     size_t size = head.size;
-    buf_deinit(&head);
     return bytes_of(key.data + size, key.size - size);
 }
 
@@ -190,12 +190,11 @@ static void check_names(struct library_load *a)
  * runs, so a name conflict is reported first. */
 static bool name_is_free(struct library_load *a, struct bytes name)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes row;
     script_row_key(&key, 'f', name);
     enum view_result found =
         a->policy == APPEND ? view_get(a->v, buf_bytes(&key), &row) : VIEW_ABSENT;
-    buf_deinit(&key);
     if (found == VIEW_FOUND) put_exists(a, name);
     return found == VIEW_ABSENT;
 }
@@ -234,7 +233,7 @@ static bool add_library(void *ctx, struct bytes code)
 
 static void put_rows(struct library_load *a)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct reader r = reader_of(buf_bytes(&a->rows));
     if (a->policy == FLUSH && !script_rows_delete(a->v, 'f')) return;
     while (reader_remaining(&r)) {
@@ -243,7 +242,6 @@ static void put_rows(struct library_load *a)
     }
     a->counts.version++;
     script_counts_put(a->v, &a->counts);
-    buf_deinit(&key);
 }
 
 static bool library_load_begin(struct library_load *a, struct view *v, enum policy policy)
@@ -319,7 +317,7 @@ static void restore(struct view *v, const struct cmd_args *a, struct reply *out)
 
 static void delete (struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes row;
     struct script_counts counts;
     script_row_key(&key, 'f', a->v[2]);
@@ -335,7 +333,6 @@ static void delete (struct view *v, const struct cmd_args *a, struct reply *out)
             reply_ok(out);
         }
     }
-    buf_deinit(&key);
 }
 
 static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -451,14 +448,13 @@ static bool dump_row(void *ctx, struct bytes key, struct bytes value)
 
 static void dump(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf payload = {0};
+    SCOPED_BUF payload = {0};
     (void)a;
     function_dump_begin(&payload);
     if (script_rows(v, 'f', dump_row, &payload)) {
         function_dump_end(&payload);
         reply_bulk(out, buf_bytes(&payload));
     }
-    buf_deinit(&payload);
 }
 
 static bool copy_row(void *ctx, struct bytes key, struct bytes value)
@@ -474,7 +470,7 @@ static bool copy_row(void *ctx, struct bytes key, struct bytes value)
 static void functions(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct script_counts counts;
-    struct buf all = {0};
+    SCOPED_BUF all = {0};
     struct reader r = reader_of(a->v[2]);
     uint64_t known = reader_u64(&r);
     if (!script_counts_get(v, &counts)) return;
@@ -484,7 +480,6 @@ static void functions(struct view *v, const struct cmd_args *a, struct reply *ou
     }
     buf_u64(&all, counts.version);
     if (script_rows(v, 'f', copy_row, &all)) reply_bulk(out, buf_bytes(&all));
-    buf_deinit(&all);
 }
 
 /* ---- command table ---- */
@@ -527,4 +522,4 @@ const struct command function_commands[] = {
      CMD_FANOUT_NONE, functions, "cluster", "synod 0.1", "O(N)",
      "Returns all libraries, unless the sender has their current version", ""},
 };
-const size_t function_command_count = sizeof function_commands / sizeof *function_commands;
+const size_t function_command_count = COUNT_OF(function_commands);

@@ -26,7 +26,7 @@ void function_dump_end(struct buf *out)
 
 bool function_dump_read(struct bytes payload, bool (*each)(void *ctx, struct bytes code), void *ctx)
 {
-    struct buf plain = {0};
+    SCOPED_BUF plain = {0};
     if (!rdb_payload_check(payload)) return false;
     bool valid = true;
     struct reader r = reader_of(bytes_of(payload.data, payload.size - FOOTER));
@@ -35,6 +35,5 @@ bool function_dump_read(struct bytes payload, bool (*each)(void *ctx, struct byt
         struct bytes code = rdb_get_string_bounded(&r, &plain, SCRIPT_CODE_MAX);
         valid = is_function && !r.bad && each(ctx, code);
     }
-    buf_deinit(&plain);
     return valid;
 }

@@ -28,9 +28,8 @@ bool idempotency_accepts(const struct command *c)
 
 static bool arity_fits(const struct command *c, const struct cmd_args *a)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     bool fits = command_check_arity(c, a, &(struct reply){&text, 2});
-    buf_deinit(&text);
     return fits;
 }
 
@@ -130,11 +129,10 @@ static void index_key(struct bytes row, uint64_t ms, struct buf *out)
 
 static void completion_delete(struct view *v, struct bytes row, uint64_t expire_ms)
 {
-    struct buf index = {0};
+    SCOPED_BUF index = {0};
     index_key(row, expire_ms, &index);
     view_del(v, row);
     view_del(v, buf_bytes(&index));
-    buf_deinit(&index);
 }
 
 /* Reads a token's row. An expired row is deleted and reported as absent. */
@@ -216,14 +214,13 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
                            bool watch_failed)
 {
     struct cmd_args request;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     struct completion stored;
     const struct command *c = request_of(a, &request);
     if (!c || !row_of(v->colocation, c, &request, a->v[2], &row)) {
         reply_error(out, c ? "ERR a request sent with IDEMPOTENT must have at least one key, "
                              "because its reply is stored in that key's slot"
                            : ERR_BAD);
-        buf_deinit(&row);
         return;
     }
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
@@ -237,7 +234,6 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
         completion_reply(&stored, v, hash, out);
     else if (found == VIEW_ABSENT)
         run_and_store(v, buf_bytes(&row), c, &request, hash, watch_failed, out);
-    buf_deinit(&row);
 }
 
 void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -277,9 +273,8 @@ enum view_result idempotency_commit(struct view *v, struct bytes row, struct rep
 
 void idempotency_expire(struct view *v, struct bytes index)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     struct completion stored;
     keys_idempotency(&row, be16_get(index.data), keys_suffix(index, KEYS_EXPIRY_HEAD));
     (void)completion_get(v, buf_bytes(&row), &stored);
-    buf_deinit(&row);
 }

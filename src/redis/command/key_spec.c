@@ -1,4 +1,5 @@
 #include "redis/command/key_spec.h"
+#include "base/array.h"
 
 #include <ctype.h>
 
@@ -107,7 +108,7 @@ static const struct family *find_family(const struct command *c)
     char word[COMMAND_NAME_MAX + 2] = " ", *end = word + 1;
     if (c->parent) end = stpcpy(stpcpy(end, c->parent), "|");
     (void)stpcpy(stpcpy(end, c->name), " ");
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++)
+    for (size_t i = 0; i < COUNT_OF(families); i++)
         if (strstr(families[i].commands, word)) return &families[i];
     return NULL;
 }
@@ -200,7 +201,7 @@ void key_spec_reply_flags(unsigned flags, struct reply *out)
         "RO",     "RW",     "OW",      "RM",         "access",        "update",
         "insert", "delete", "not_key", "incomplete", "variable_flags"};
     reply_set(out, (size_t)__builtin_popcount(flags));
-    for (unsigned i = 0; i < sizeof names / sizeof *names; i++)
+    for (unsigned i = 0; i < COUNT_OF(names); i++)
         if (flags >> i & 1) reply_simple(out, names[i]);
 }
 

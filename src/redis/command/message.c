@@ -1,6 +1,7 @@
 /* The encoding of pub/sub messages, PUBLISH and SPUBLISH, and the table rows of all pub/sub
  * commands. */
 #include "redis/command/message.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "redis/command/tables.h"
 
@@ -23,7 +24,7 @@ bool message_next(struct reader *r, struct message *n)
 
 void messages_take_deliverable(struct buf *messages, struct buf *out)
 {
-    struct buf kept = {0};
+    SCOPED_BUF kept = {0};
     struct message m;
     for (struct reader r = reader_of(buf_bytes(messages)); message_next(&r, &m);)
         message_put(m.kind == MESSAGE_KEY_READ ? &kept : out, &m);
@@ -31,7 +32,6 @@ void messages_take_deliverable(struct buf *messages, struct buf *out)
         message_put(&kept, &(struct message){MESSAGE_KEY_READ, .payload = BYTES("*")});
     buf_clear(messages);
     buf_append_bytes(messages, buf_bytes(&kept));
-    buf_deinit(&kept);
 }
 
 void message_stamp_add_key(struct buf *keys, struct bytes key)
@@ -151,4 +151,4 @@ const struct command message_commands[] = {
                  "Unsubscribes from the given channels, or from all channels",
                  "[channel [channel ...]]"),
 };
-const size_t message_command_count = sizeof message_commands / sizeof *message_commands;
+const size_t message_command_count = COUNT_OF(message_commands);

@@ -91,14 +91,13 @@ void multi_watched_each(struct bytes watches,
 
 void multi_commands(const struct cmd_args *a, multi_each *each, void *ctx)
 {
-    struct buf storage = {0};
+    SCOPED_BUF storage = {0};
     struct cmd_args inner;
     for (uint32_t i = 3; i < a->count; i++) {
         const struct command *c =
             multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
         if (c) each(ctx, c, &inner);
     }
-    buf_deinit(&storage);
 }
 
 struct keys_of {
@@ -200,7 +199,7 @@ static void begin_watch(struct view *v, struct bytes key, struct buf *out)
  * this evaluation is discarded, they lose nothing, because the data has expired for them too. */
 void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf one = {0};
+    SCOPED_BUF one = {0};
     struct object o;
     for (uint32_t i = 2; i < a->count; i++)
         if (object_get(v, a->v[i], &o) == OBJECT_MISSED || !fields_drop_expired(v, a->v[i], &o))
@@ -213,7 +212,6 @@ void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
         begin_watch(v, a->v[i], &one);
         reply_bulk(out, buf_bytes(&one));
     }
-    buf_deinit(&one);
 }
 
 /* ---- EXEC ---- */
@@ -304,7 +302,7 @@ static void replace_reply(struct reply *out, size_t from, size_t to, const char 
  * the reply were lost. Such a transaction is therefore undone. */
 static void run_items(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf storage = {0};
+    SCOPED_BUF storage = {0};
     struct view_mark start = view_mark(v);
     size_t advance_from = 0, advance_to = 0; /* the reply of the first ADVANCE */
     bool failed = false;
@@ -316,7 +314,6 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         if (c && c->fn == follow_advance && !advance_to)
             advance_from = from, advance_to = out->out->size;
     }
-    buf_deinit(&storage);
     if (!failed || !advance_to || v->missed || MUTANT(follow_no_rollback)) return;
     view_rewind(v, start);
     replace_reply(out, advance_from, advance_to, ERR_ROLLED_BACK);

@@ -1,6 +1,7 @@
 /* Keyspace notifications. The changes of the running command are recorded in view.event_facts, each
  * as: enum notify_change bits (2 bytes), database (1 byte), key preceded by its length. */
 #include "redis/command/notify.h"
+#include "base/array.h"
 #include "redis/acl/user.h"
 #include "redis/encoding/stream_rows.h"
 #include "shard/key_layout.h"
@@ -48,12 +49,11 @@ static bool is_wanted(struct view *v, struct bytes channel)
 
 static void publish(struct view *v, const char *space, struct bytes name, struct bytes message)
 {
-    struct buf channel = {0};
+    SCOPED_BUF channel = {0};
     buf_printf(&channel, "__%s@%u__:", space, v->db);
     buf_append_bytes(&channel, name);
     if (is_wanted(v, buf_bytes(&channel)))
         message_put(&v->messages, &(struct message){TOPIC_CHANNEL, buf_bytes(&channel), message});
-    buf_deinit(&channel);
 }
 
 /* Removes the text up to and including the first `end` from *text, and returns the part before
@@ -389,12 +389,11 @@ static void emit_increx(struct notification *t)
 /* Emits `event` for the fields that were recorded with `change`, if there are any. */
 static void emit_fields(struct notification *t, unsigned change, const char *event)
 {
-    struct buf fields = {0};
+    SCOPED_BUF fields = {0};
     struct fact f;
     for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);)
         if (f.changes == change) buf_blob(&fields, f.name);
     notify_publish_fields(t->v, event, t->a->v[1], buf_bytes(&fields));
-    buf_deinit(&fields);
 }
 
 /* The events of a hash follow from the changes to its fields. */
@@ -452,7 +451,7 @@ static char class_of(const struct command *c)
     static const char *const types[] = {"$string", "$bitmap", "$hyperloglog", "hhash",
                                         "llist",   "sset",    "zsorted-set",  "zgeo",
                                         "tstream", "djson"};
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++)
+    for (size_t i = 0; i < COUNT_OF(types); i++)
         if (strcmp(c->group, types[i] + 1) == 0) return types[i][0];
     return 'g';
 }
@@ -465,7 +464,7 @@ static void emit_events(const struct command *c, struct view *v, const struct cm
     command_full_name(c, name);
     if (c->parent) name[strlen(c->parent)] = '-';
     snprintf(t.word, sizeof t.word, " %s ", name);
-    for (size_t i = 0; i < sizeof event_rules / sizeof *event_rules && !n.commands; i++)
+    for (size_t i = 0; i < COUNT_OF(event_rules) && !n.commands; i++)
         if (is_one_of(&t, event_rules[i].commands)) n = event_rules[i];
     t.class = n.class ? n.class : class_of(c);
     t.event = n.event ? n.event : name;

@@ -127,7 +127,7 @@ bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_ea
                        uint64_t work_ns, uint64_t *rest)
 {
     struct walk w = {.view = v, .each = each, .ctx = ctx};
-    struct buf lo = {0}, hi = {0};
+    SCOPED_BUF lo = {0}, hi = {0};
     ASSERT(slot_end <= SLOT_COUNT);
     /* no keys in this database: avoid seeking past those of other databases */
     if (v->mixed && !view_keys(v)) return !v->missed;
@@ -149,8 +149,6 @@ bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_ea
         *rest = from;
         break;
     }
-    buf_deinit(&lo);
-    buf_deinit(&hi);
     return !v->missed;
 }
 
@@ -246,7 +244,7 @@ static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct scan_options options;
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     uint64_t cursor;
 
     if (!scan_cursor_parse(a->v[1], &cursor, out) ||
@@ -263,7 +261,6 @@ void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_array(out, s.count);
         reply_append_part(out, &items);
     }
-    buf_deinit(&items);
 }
 
 /* ---- KEYS and the slot commands ---- */
@@ -292,14 +289,13 @@ static bool list_one(void *ctx, uint64_t cursor, const struct object *o)
 static void list_reply(struct view *v, struct listing *l, uint16_t slot, uint16_t slot_end,
                        struct reply *out)
 {
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     l->view = v;
     l->items = reply_part(out, &items);
     if (scan_slots(v, scan_slot_cursor(slot), slot_end, list_one, l)) {
         reply_array(out, l->count);
         reply_append_part(out, &items);
     }
-    buf_deinit(&items);
 }
 
 /* KEYS pattern: replies with the matching keys of this group. */

@@ -39,10 +39,9 @@ struct found {
 
 static void put_record(struct buf *out, const struct object *o)
 {
-    struct buf record = {0};
+    SCOPED_BUF record = {0};
     object_encode(&record, o, o->objid);
     buf_blob(out, buf_bytes(&record));
-    buf_deinit(&record);
 }
 
 static void found_add(struct found *f, const struct object *o)
@@ -184,7 +183,7 @@ static bool open_page(struct found *f, struct reader *keys)
 static bool read_page(struct found *f)
 {
     struct view *v = f->view;
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct reader r;
     uint64_t from = f->next;
     if (!open_page(f, &r)) return false;
@@ -192,7 +191,6 @@ static bool read_page(struct found *f)
         keys_meta(&key, o.slot, v->db, o.key);
         if (!view_has_written(v, buf_bytes(&key))) found_add(f, &o);
     }
-    buf_deinit(&key);
     if (f->options.has_pattern) add_own_writes(f, from);
     return !v->missed;
 }

@@ -1,4 +1,5 @@
 #include "redis/command/script.h"
+#include "base/array.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
@@ -193,11 +194,10 @@ static bool note_key(void *ctx, struct bytes key, struct bytes value)
 
 bool script_rows_delete(struct view *v, uint8_t kind)
 {
-    struct buf keys = {0};
+    SCOPED_BUF keys = {0};
     bool all = script_rows(v, kind, note_key, &keys);
     struct reader r = reader_of(buf_bytes(&keys));
     while (all && reader_remaining(&r)) view_del(v, reader_blob(&r));
-    buf_deinit(&keys);
     return all;
 }
 
@@ -241,7 +241,7 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
 /* SCRIPT EXISTS sha ...: the client's node has replaced each SHA-1 in its own cache with "+". */
 static void exists(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes value;
     reply_array(out, a->count - 2);
     for (uint32_t i = 2; i < a->count && !v->missed; i++) {
@@ -249,7 +249,6 @@ static void exists(struct view *v, const struct cmd_args *a, struct reply *out)
         bool known = bytes_equal(a->v[i], BYTES("+"));
         reply_i64(out, known || view_get(v, buf_bytes(&key), &value) == VIEW_FOUND);
     }
-    buf_deinit(&key);
 }
 
 bool script_check_flush_args(const struct cmd_args *a, struct reply *out, const char *error)
@@ -275,7 +274,7 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 /* SYNOD SCRIPT sha: replies with the body of the script, or nil. */
 static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes value;
     script_row_key(&key, 's', a->v[2]);
     switch (view_get(v, buf_bytes(&key), &value)) {
@@ -283,7 +282,6 @@ static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
     case VIEW_ABSENT: reply_nil(out); break;
     case VIEW_MISS: break;
     }
-    buf_deinit(&key);
 }
 
 /* ---- command table ---- */
@@ -340,4 +338,4 @@ const struct command script_commands[] = {
      CMD_FANOUT_NONE, body_of, "cluster", "synod 0.1", "O(1)",
      "Returns the body of a loaded script", ""},
 };
-const size_t script_command_count = sizeof script_commands / sizeof *script_commands;
+const size_t script_command_count = COUNT_OF(script_commands);

@@ -2,6 +2,7 @@
  * commands. They have no function here, because they do not run on a view. Their handlers are in
  * node/frontend (see server_commands.h). */
 #include "redis/internal/db_snapshot.h"
+#include "base/array.h"
 #include "redis/command/follow.h"
 #include "redis/command/migrate_args.h"
 #include "redis/command/tables.h"
@@ -655,4 +656,4 @@ const struct command local_commands[] = {
      1, -1, 1, CMD_FANOUT_NONE, NULL, "transactions", "2.2.0", "O(1) for every key",
      "Watches keys, so that the next EXEC fails if any of them changes", "key [key ...]"},
 };
-const size_t local_command_count = sizeof local_commands / sizeof *local_commands;
+const size_t local_command_count = COUNT_OF(local_commands);

@@ -3,6 +3,7 @@
 #include "redis/command/tables.h"
 #include "redis/acl/required.h"
 #include "redis/command/unsupported.h"
+#include "base/array.h"
 #include "base/assert.h"
 
 #include <ctype.h>
@@ -45,7 +46,7 @@ const struct command_rows command_table[] = {
     {blocking_commands, &blocking_command_count},
     {message_commands, &message_command_count},
 };
-const size_t command_table_count = sizeof command_table / sizeof *command_table;
+const size_t command_table_count = COUNT_OF(command_table);
 
 /* ---- lookup ---- */
 
@@ -178,7 +179,7 @@ static int shown_size(struct bytes word, size_t limit)
 
 void command_unknown(const struct cmd_args *a, struct reply *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     bool container;
     const struct bytes *v = a->v;
     const struct command *hidden = command_find(a, &container);
@@ -205,7 +206,6 @@ void command_unknown(const struct cmd_args *a, struct reply *out)
     }
     buf_u8(&text, 0);
     reply_error(out, (const char *)text.data);
-    buf_deinit(&text);
 }
 
 /* ---- keys ---- */

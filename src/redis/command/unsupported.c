@@ -1,4 +1,5 @@
 #include "redis/command/unsupported.h"
+#include "base/array.h"
 
 #include <ctype.h>
 
@@ -42,7 +43,7 @@ static bool matches_any(const char *patterns, struct bytes name)
 
 const char *unsupported_reason(const char *full_name)
 {
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++)
+    for (size_t i = 0; i < COUNT_OF(families); i++)
         if (matches_any(families[i].names, bytes_str(full_name))) return families[i].reason;
     return NULL;
 }

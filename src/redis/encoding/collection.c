@@ -75,7 +75,7 @@ static uint64_t element_bytes_of(const struct collection *c)
 
 static void write_heads(struct collection *c)
 {
-    struct buf heads = {0};
+    SCOPED_BUF heads = {0};
     if (c->o.count == 0) {
         object_delete(c->rows.view, &c->original);
         return;
@@ -93,7 +93,6 @@ static void write_heads(struct collection *c)
         object_put_collection(c->rows.view, &c->original, &c->o);
     else
         object_note_elements(c->rows.view, &c->original, &c->o);
-    buf_deinit(&heads);
 }
 
 void collection_end(struct collection *c)

@@ -574,7 +574,7 @@ bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
 /* Adds `delta` to the entry count of the child that the cursor selects at level `l`. */
 static void recount(struct counted_map *e, struct counted_map_cursor *p, unsigned l, int64_t delta)
 {
-    struct buf new = {0};
+    SCOPED_BUF new = {0};
     struct entry x = entry_read(p->level[l].run, p->level[l].at);
     struct child_ref b = child_ref_read(x.value);
     uint32_t size = varint_size(b.count);
@@ -585,7 +585,6 @@ static void recount(struct counted_map *e, struct counted_map_cursor *p, unsigne
     }
     child_ref_put(&new, x.key, b);
     splice(e, p, l, x.end - p->level[l].at, buf_bytes(&new));
-    buf_deinit(&new);
 }
 
 static unsigned entries_in(struct bytes run, unsigned max)

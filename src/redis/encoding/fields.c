@@ -156,11 +156,10 @@ static enum view_result maps_get_stored(struct view *v, const struct object *o, 
 {
     struct maps m;
     struct counted_map_cursor p;
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     maps_of(v, o, &m);
     bool exists = counted_map_find(&m.fields, field_key(&key, name), &p);
     if (exists) *ms = value_split(p.value, value);
-    buf_deinit(&key);
     if (v->missed) return VIEW_MISS;
     return exists ? VIEW_FOUND : VIEW_ABSENT;
 }
@@ -328,13 +327,12 @@ static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, st
 {
     struct counted_map *due = &e->maps.map[1];
     struct counted_map_cursor p;
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     if (from_ms == to_ms || (!to_ms && MUTANT(field_keeps_old_expiry))) return;
     if (from_ms && counted_map_find(due, due_key(&key, from_ms, field), &p))
         (void)counted_map_remove_at(due, &p);
     if (to_ms && !counted_map_find(due, due_key(&key, to_ms, field), &p))
         (void)counted_map_insert(due, &p, buf_bytes(&key), (struct bytes){0});
-    buf_deinit(&key);
 }
 
 /* Sets one field. `ms` is its expiry: 0 for none, or UINT64_MAX to keep the current one. Returns
@@ -471,14 +469,13 @@ void fields_expire(struct fields_edit *e, struct bytes name, int64_t expire_ms)
 
 static void index_put(struct view *v, const struct object *o, uint64_t ms, bool exists)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (ms == UINT64_MAX) return;
     keys_field_expiry(&row, o->slot, v->db, ms, o->key);
     if (exists)
         view_put(v, buf_bytes(&row), (struct bytes){0});
     else
         view_del(v, buf_bytes(&row));
-    buf_deinit(&row);
 }
 
 void fields_end(struct fields_edit *e)
@@ -535,7 +532,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
     fields_begin(&e, v, &o);
     size_t facts = v->event_facts.size;
     struct counted_map *due = &e.maps.map[1];
-    struct buf names = {0};
+    SCOPED_BUF names = {0};
     size_t bytes = 0;
     for (int i = 0; i < max && bytes < SWEEP_BYTES && is_expired(v, earliest_expiry(due)); i++) {
         if (!i && !object_may_expire(v, key, v->now_ms)) break;
@@ -555,7 +552,6 @@ static bool sweep(struct view *v, struct bytes key, int max)
     v->changes.op = op;
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish_fields(v, "hexpired", key, buf_bytes(&names));
-    buf_deinit(&names);
     if (!left) notify_publish(v, 'g', "del", key);
     return more;
 }

@@ -246,13 +246,12 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
 
 enum object_result object_get_stored(struct view *v, uint8_t db, struct bytes key, struct object *o)
 {
-    struct buf meta = {0};
+    SCOPED_BUF meta = {0};
     struct bytes value;
     *o = (struct object){
         .hidden = db == KEYS_HIDDEN_DB, .slot = view_slot(v, key), .key = key, .expire_ms = -1};
     keys_meta(&meta, o->slot, db, key);
     enum view_result r = view_get(v, buf_bytes(&meta), &value);
-    buf_deinit(&meta);
     bool valid = r != VIEW_FOUND || decode_value(value, o);
     ASSERT(valid);
     return r == VIEW_MISS ? OBJECT_MISSED : OBJECT_OK;
@@ -289,11 +288,10 @@ struct access_info object_access(const struct view *v, const struct object *o)
 
 void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, uint8_t frequency)
 {
-    struct buf meta = {0};
+    SCOPED_BUF meta = {0};
     if (!v->eviction.access) return;
     keys_meta(&meta, o->slot, v->db, o->key);
     access_set(v->eviction.access, buf_bytes(&meta), v->now_ms - idle_ms, frequency);
-    buf_deinit(&meta);
 }
 
 /* Looks up every key that was deleted since the mark, which deletes the expired ones again. */
@@ -315,7 +313,7 @@ void object_rewind_except_expiry(struct view *v, struct view_mark to)
     if (v->effects.size == to.effects) return view_rewind(v, to);
     struct reader r =
         reader_of(bytes_of(v->effects.data + to.effects, v->effects.size - to.effects));
-    struct buf written = {0};
+    SCOPED_BUF written = {0};
     struct effect e;
     struct view_counts counts = v->counts;
     uint8_t db = v->db;
@@ -331,7 +329,6 @@ void object_rewind_except_expiry(struct view *v, struct view_mark to)
     v->event_facts.size = facts;
     v->counts.hits = counts.hits;
     v->counts.keys_absent = counts.keys_absent;
-    buf_deinit(&written);
 }
 
 enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o)

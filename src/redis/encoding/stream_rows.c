@@ -1,4 +1,5 @@
 #include "redis/encoding/stream_rows.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 
@@ -713,7 +714,7 @@ static void evict_abandoned_tokens(struct stream *s)
 {
     struct reader key;
     struct bytes value;
-    struct buf producer = {0};
+    SCOPED_BUF producer = {0};
     (void)key_of(s, TOKEN_BY_ID, 0);
     struct stream_span all = prefix_span(s);
     if (!all.count ||
@@ -721,7 +722,6 @@ static void evict_abandoned_tokens(struct stream *s)
         return;
     buf_append_bytes(&producer, reader_blob(&key));
     (void)evict_token(s, buf_bytes(&producer), UINT64_MAX);
-    buf_deinit(&producer);
 }
 
 void stream_idmp_put(struct stream *s, const struct stream_token *t, struct stream_id id)
@@ -770,7 +770,7 @@ void stream_idmp_clear(struct stream *s)
 bool stream_policy_parse(struct bytes word, enum stream_policy *policy)
 {
     static const char *const name[] = {"keepref", "delref", "acked"};
-    for (unsigned i = 0; i < sizeof name / sizeof *name; i++) {
+    for (unsigned i = 0; i < COUNT_OF(name); i++) {
         if (!bytes_equal_nocase(word, name[i])) continue;
         *policy = (enum stream_policy)i;
         return true;

@@ -15,19 +15,17 @@ static void chunk_key(struct buf *out, const struct object *o, size_t number)
 
 static void chunk_put(struct view *v, const struct object *o, size_t number, struct bytes bytes)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     chunk_key(&key, o, number);
     view_put(v, buf_bytes(&key), bytes);
-    buf_deinit(&key);
 }
 
 /* Reads a chunk; a missing chunk is empty. Returns false after a cache miss. */
 static bool chunk_get(struct view *v, const struct object *o, size_t number, struct bytes *bytes)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     chunk_key(&key, o, number);
     enum view_result r = view_get(v, buf_bytes(&key), bytes);
-    buf_deinit(&key);
     return r != VIEW_MISS;
 }
 
@@ -105,21 +103,19 @@ bool string_value_get(struct view *v, const struct object *o, struct buf *scratc
 
 bool string_value_equals(struct view *v, const struct object *o, struct bytes other, bool *equal)
 {
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     struct bytes own;
     *equal = string_value_size(o) == other.size;
     if (*equal && string_value_get(v, o, &scratch, &own)) *equal = bytes_equal(own, other);
-    buf_deinit(&scratch);
     return !v->missed;
 }
 
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest)
 {
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     struct bytes own;
     bool read = string_value_get(v, o, &scratch, &own);
     if (read) *digest = hash64(own, 0);
-    buf_deinit(&scratch);
     return read;
 }
 
@@ -177,12 +173,11 @@ static void put_long(struct view *v, const struct object *original, uint8_t type
         chunk_put(v, &o, i,
                   bytes_of(bytes.data + at, left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK));
     }
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     for (size_t i = count; o.objid == original->objid && i < chunk_count(original->count); i++) {
         chunk_key(&key, &o, i);
         view_del(v, buf_bytes(&key));
     }
-    buf_deinit(&key);
     object_put_collection(v, original, &o);
 }
 
@@ -262,12 +257,11 @@ static void staging_row(const struct staged_string *a, struct buf *row)
 void staged_string_write(struct view *v, struct staged_string *a, size_t max)
 {
     if (!a->objid) {
-        struct buf row = {0};
+        SCOPED_BUF row = {0};
         a->objid = view_new_objid(v);
         a->until_ms = v->now_ms + STAGED_STRING_TTL_MS;
         staging_row(a, &row);
         view_put(v, buf_bytes(&row), (struct bytes){0});
-        buf_deinit(&row);
     }
     struct object o = {.slot = a->slot, .objid = a->objid};
     size_t end = a->written + max;
@@ -282,32 +276,29 @@ void staged_string_write(struct view *v, struct staged_string *a, size_t max)
 
 void staged_string_open(struct view *v, struct staged_string *a)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     struct bytes none;
     staging_row(a, &row);
     a->used = false;
     if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND || MUTANT(staged_string_unchecked))
         v->staged.value = a;
-    buf_deinit(&row);
 }
 
 static void trash(struct view *v, uint16_t slot, uint64_t objid)
 {
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     keys_sub(&prefix, slot, objid, (struct bytes){0});
     view_trash(v, buf_bytes(&prefix));
-    buf_deinit(&prefix);
 }
 
 void staged_string_close(struct view *v)
 {
     const struct staged_string *a = v->staged.value;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (!a || v->missed) return;
     staging_row(a, &row);
     view_del(v, buf_bytes(&row));
     if (!a->used) trash(v, a->slot, a->objid);
-    buf_deinit(&row);
 }
 
 void staged_string_expire(struct view *v, struct bytes row)

@@ -306,7 +306,7 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
 {
     struct counted_map *e = &c->map[0];
     struct counted_map_cursor p;
-    struct buf members = {0};
+    SCOPED_BUF members = {0};
     if (!count) return true;
     if (e->rows->view->missed) return false;
     zset_prefetch_hint(c, count);
@@ -322,7 +322,6 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
     while (reader_remaining(&r) && c->map[1].count && lookahead_continue(c->rows.view, &l))
         (void)zset_find(c, reader_blob(&r), &score);
     lookahead_end(c->rows.view, &l);
-    buf_deinit(&members);
     return ok && index_maintain(c);
 }
 

@@ -1,4 +1,5 @@
 #include "redis/feed/catalog.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "redis/command/database.h"
 #include "redis/encoding/stream_rows.h"
@@ -78,12 +79,11 @@ bool feed_catalog_decode(struct bytes in, struct feed_catalog *c)
 
 static bool get_in_slot(struct view *v, uint16_t slot, struct feed_catalog *c)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes value;
     *c = (struct feed_catalog){.settled = true};
     keys_kind(&key, slot, KEYS_FEED_CATALOG);
     enum view_result found = view_get(v, buf_bytes(&key), &value);
-    buf_deinit(&key);
     bool valid = found != VIEW_FOUND || feed_catalog_decode(value, c);
     ASSERT(valid); /* the storage engine verifies checksums */
     return found != VIEW_MISS;
@@ -146,7 +146,7 @@ static bool parse_limit(struct bytes option, struct bytes value, struct feed *f,
                   {"MAXBYTES", &f->max_bytes, 1, INT64_MAX},
                   {"MAXVALUE", &f->value_bytes_max, 0, VALUE_BYTES_MAX},
                   {"BACKLOG", &f->backlog_bytes_max, BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX}};
-    for (size_t i = 0; i < sizeof limits / sizeof *limits; i++) {
+    for (size_t i = 0; i < COUNT_OF(limits); i++) {
         int64_t n;
         if (bytes_compare_nocase(option, bytes_str(limits[i].name)) != 0) continue;
         if (bytes_to_i64(value, &n) && n >= limits[i].min && n <= limits[i].max)

@@ -9,6 +9,7 @@
  *   SYNOD FEED-SCAN slot feed cursor    replies with the next cursor, the group's time and the
  *                                       bit set of its databases that have keys
  *   SYNOD FEED-SCANNED feed db cursor ms dbs   group 0; stores the progress of the scan */
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/command/scan.h"
 #include "redis/feed/sink.h"
@@ -257,4 +258,4 @@ const struct command feed_commands[] = {
     INTERNAL("feed-stream", 3, CMD_WRITE, 2, feed_sink_update,
              "Creates or deletes the stream of a feed", CMD_IS_PLAIN),
 };
-const size_t feed_command_count = sizeof feed_commands / sizeof *feed_commands;
+const size_t feed_command_count = COUNT_OF(feed_commands);

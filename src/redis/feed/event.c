@@ -262,14 +262,13 @@ struct feed_note {
 
 void feed_note_snapshot(struct view *v, struct bytes row, uint64_t feed, struct feed_hash_rest rest)
 {
-    struct buf detail = {0};
+    SCOPED_BUF detail = {0};
     buf_varint(&detail, feed);
     buf_varint(&detail, rest.objid);
     buf_varint(&detail, rest.position);
     buf_varint(&detail, (uint64_t)rest.time_ms);
     buf_varint(&detail, (uint64_t)rest.written_ms);
     change_note_row(v, row, CHANGE_REQUESTED, "snapshot", buf_bytes(&detail));
-    buf_deinit(&detail);
 }
 
 /* Returns false unless the effect is a valid note about a key of a database. */

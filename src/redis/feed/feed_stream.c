@@ -46,7 +46,7 @@ static void write_settings(struct feed_stream *f)
 {
     struct counted_map *map = &f->stream.c.map[1];
     struct counted_map_cursor p;
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     buf_varint(&value, f->spec.id);
     buf_varint(&value, f->spec.databases);
     buf_varint(&value, f->spec.max_entries);
@@ -59,7 +59,6 @@ static void write_settings(struct feed_stream *f)
         (void)counted_map_replace(map, &p, buf_bytes(&value));
     else
         (void)counted_map_insert(map, &p, SETTINGS_KEY, buf_bytes(&value));
-    buf_deinit(&value);
 }
 
 static bool has_failed(struct stream *s)

@@ -1,6 +1,7 @@
 /* The value of a progress row is the time of the last marker (8 bytes), and then for each range:
  * its end slot:2, entry:8, index:4 and complete_ms:8. no_cut_ms:8 may follow. */
 #include "redis/feed/sink.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/feed/feed_stream.h"
@@ -64,7 +65,7 @@ static void progress_get(struct view *v, struct bytes stream_key, uint64_t feed,
 /* Joins equal neighbours, so that the row does not grow with the history of splits. */
 static void progress_put(struct view *v, const struct progress *p)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     buf_u64(&value, (uint64_t)p->marker_ms);
     for (const struct range *r = ranges_begin(p); r < ranges_end(p); r++) {
         if (r->end < SLOT_COUNT && r->complete_ms == r[1].complete_ms &&
@@ -77,7 +78,6 @@ static void progress_put(struct view *v, const struct progress *p)
     }
     if (p->no_cut_ms > p->marker_ms) buf_u64(&value, (uint64_t)p->no_cut_ms);
     view_put(v, buf_bytes(&p->key), buf_bytes(&value));
-    buf_deinit(&value);
 }
 
 static void progress_deinit(struct progress *p)
@@ -182,7 +182,7 @@ static bool snapshot_is_done(struct feed_scan scan, int64_t marker_ms)
 static void append_marker(struct feed_stream *f, struct progress *p, struct feed_scan scan)
 {
     char time[REPLY_I64_MAX];
-    struct buf fields = {0};
+    SCOPED_BUF fields = {0};
     int64_t ms = INT64_MAX;
     for (const struct range *r = ranges_begin(p); r < ranges_end(p); r++)
         if (r->complete_ms < ms) ms = r->complete_ms;
@@ -193,9 +193,8 @@ static void append_marker(struct feed_stream *f, struct progress *p, struct feed
         BYTES("op"),       BYTES("marker"),
         BYTES("time"),     bytes_of(time, reply_format_i64(time, ms)),
         BYTES("snapshot"), snapshot_is_done(scan, ms) ? BYTES("done") : BYTES("running")};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) buf_blob(&fields, words[i]);
+    for (size_t i = 0; i < COUNT_OF(words); i++) buf_blob(&fields, words[i]);
     feed_stream_append(f, buf_bytes(&fields));
-    buf_deinit(&fields);
 }
 
 void feed_sink_append(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -251,7 +250,7 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
 {
     struct feed_catalog catalog;
     struct feed_stream f;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (!feed_catalog_get(v, &catalog) || !feed_stream_open(v, a->v[2], &f)) return;
     const struct feed *feed = feed_catalog_find_name(&catalog, name_of(a->v[2]));
     bool exists = feed && f.stream.exists && f.spec.id == feed->id;
@@ -263,7 +262,6 @@ void feed_sink_update(struct view *v, const struct cmd_args *a, struct reply *ou
     } else if (feed && !exists && feed->state != FEED_DROPPING) {
         (void)create_stream(v, a->v[2], feed);
     }
-    buf_deinit(&row);
     reply_ok(out);
 }
 

@@ -6,6 +6,7 @@
  * SYNOD MAP is internal. It is sent by a joining node, by a leader that reports its group's
  * members, and by the placement driver (node/cluster/placement_driver.c). The other commands are
  * for operators. */
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/acl/users.h"
 #include "redis/command/multi.h"
@@ -421,7 +422,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"users", map_users},     {"master", map_master},
                 {"config", map_config},   {"backup", map_backup},
                 {"custody", map_custody}, {"zones", map_leader_zones}};
-    for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
+    for (size_t i = 0; i < COUNT_OF(part); i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
         return;
@@ -771,7 +772,8 @@ const struct command ring_commands[] = {
      "Returns the log position from which a follower may serve reads", "",
      .kind = CMD_IS_READ_INDEX},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
-           "<replicas | dead-node-timeout-ms | moves-max | groups | layout-period-ms | split-bytes | split-busy-percent | survive | "
+           "<replicas | dead-node-timeout-ms | moves-max | groups | layout-period-ms | split-bytes "
+           "| split-busy-percent | survive | "
            "leader-zones> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",
@@ -780,4 +782,4 @@ const struct command ring_commands[] = {
      CMD_FANOUT_CONCAT, multi_watch, "cluster", "synod 0.1", "O(1) for every key",
      "Starts watching keys of several groups, and returns their versions", "key [key ...]"},
 };
-const size_t ring_command_count = sizeof ring_commands / sizeof *ring_commands;
+const size_t ring_command_count = COUNT_OF(ring_commands);

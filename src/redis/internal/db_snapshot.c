@@ -1,6 +1,7 @@
 /* The internal commands that create database snapshots and manage their metadata; see
  * db_snapshot.h. */
 #include "redis/internal/db_snapshot.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/internal/job_rows.h"
@@ -145,12 +146,11 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
         reply_error(out, freeze_errors[result]);
         return;
     }
-    struct buf b = {0};
+    SCOPED_BUF b = {0};
     buf_u64(&b, v->leader.leadership);
     buf_u16(&b, v->slot_lo);
     buf_u16(&b, v->slot_hi);
     reply_bulk(out, buf_bytes(&b));
-    buf_deinit(&b);
 }
 
 #define TEXT_LOST                                                                                  \
@@ -215,12 +215,11 @@ void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct rep
     enum freeze_verdict verdict = is_same_term(v, a) ? freeze_resume(h, id) : FREEZE_INTERRUPTED;
     if (verdict == FREEZE_UNDECIDED) return view_refuse(v, VIEW_RETRY_LATER);
     if (verdict == FREEZE_CONFIRMED) {
-        struct buf b = {0};
+        SCOPED_BUF b = {0};
         buf_u64(&b, h->position);
         buf_u64(&b, h->last_ns);
         buf_append_bytes(&b, h->rows);
         reply_bulk(out, buf_bytes(&b));
-        buf_deinit(&b);
     } else {
         reply_error(out, TEXT_LOST);
     }
@@ -291,10 +290,9 @@ static bool list_rows(struct view *v, struct listing *l)
 
 static void row_delete(struct view *v, uint64_t id)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     row_key(&key, id);
     view_del(v, buf_bytes(&key));
-    buf_deinit(&key);
 }
 
 static void snapshot_put(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -396,7 +394,7 @@ static void snapshot_renew(struct view *v, const struct cmd_args *a, struct repl
 /* GET and DROP: replies with the metadata row, or nil. DROP also deletes it. */
 static void snapshot_one(struct view *v, const struct cmd_args *a, bool drop, struct reply *out)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes value;
     struct db_snapshot_meta s;
     uint64_t id = a->count == 4 ? number_of(a->v[3]) : 0;
@@ -409,7 +407,6 @@ static void snapshot_one(struct view *v, const struct cmd_args *a, bool drop, st
     else if (found != VIEW_MISS)
         reply_nil(out);
     if (exists && drop) view_del(v, buf_bytes(&key));
-    buf_deinit(&key);
 }
 
 static void cmd_snapshot(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -452,4 +449,4 @@ const struct command db_snapshot_commands[] = {
     INTERNAL_ROW("snapshot-read", -3, CMD_READONLY, cmd_snapshot,
                  "Reads snapshot metadata: GET, LIST, LEASES, ORPHANS"),
 };
-const size_t db_snapshot_command_count = sizeof db_snapshot_commands / sizeof *db_snapshot_commands;
+const size_t db_snapshot_command_count = COUNT_OF(db_snapshot_commands);

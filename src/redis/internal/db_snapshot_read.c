@@ -84,13 +84,12 @@ static void put_value(struct reading *r, const struct object *o)
 static void put_dump(struct reading *r, const struct object *o)
 {
     struct dump_part part = {.target = r->options->dump_target, .bytes_max = r->options->value_max};
-    struct buf dump = {0};
+    SCOPED_BUF dump = {0};
     (void)dump_put(r->view, o, &part, &dump);
     if (part.next) buf_clear(&dump);
     buf_blob(r->records, o->key);
     buf_varint(r->records, (uint64_t)expiry_time_to_unix(r->view, o->expire_ms) + 1);
     buf_blob(r->records, buf_bytes(&dump));
-    buf_deinit(&dump);
 }
 
 static void put_record(struct reading *r, const struct object *o)

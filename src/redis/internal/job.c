@@ -1,6 +1,7 @@
 /* The internal commands on the stored state of jobs; see job.h. Every check and every read comes
  * before the first write. */
 #include "redis/internal/job_rows.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/encoding/string_value.h"
@@ -41,10 +42,9 @@ static bool job_exists(struct view *v, uint64_t job)
 
 static void reply_job(struct reply *out, uint64_t job)
 {
-    struct buf id = {0};
+    SCOPED_BUF id = {0};
     buf_u64(&id, job);
     reply_bulk(out, buf_bytes(&id));
-    buf_deinit(&id);
 }
 
 /* Replies to a NEW whose name exists: with the job's id if the spec is the same, because the
@@ -96,11 +96,10 @@ static uint64_t random_job_id(struct view *v)
 
 static void put_spec(struct view *v, uint64_t job, const struct job_spec *spec)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     job_spec_encode(spec, &row);
     job_put(v, 'd', job, buf_bytes(&row));
     if (spec->db) job_put(v, 'b', job, bytes_of(&spec->db, 1));
-    buf_deinit(&row);
 }
 
 static void put_new(struct view *v, uint64_t job, const struct cmd_args *a)
@@ -235,11 +234,10 @@ static bool is_same(const struct job_head *a, const struct job_head *b)
 
 static void put_record(struct view *v, uint64_t job, const struct job_head *h, struct bytes record)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     job_head_put(&row, h);
     job_put(v, 'h', job, buf_bytes(&row));
     job_put(v, 'r', job, record);
-    buf_deinit(&row);
 }
 
 static void cmd_record(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -273,7 +271,7 @@ static void cmd_record(struct view *v, const struct cmd_args *a, struct reply *o
  * JOB_LOG_MAX. */
 static void put_log(struct view *v, uint64_t job, struct bytes before, struct bytes lines)
 {
-    struct buf log = {0};
+    SCOPED_BUF log = {0};
     size_t over = before.size + lines.size;
     over = over > JOB_LOG_MAX ? over - JOB_LOG_MAX : 0;
     if (over) {
@@ -283,7 +281,6 @@ static void put_log(struct view *v, uint64_t job, struct bytes before, struct by
     buf_append_bytes(&log, bytes_of(before.data + over, before.size - over));
     buf_append_bytes(&log, lines);
     job_put(v, 'l', job, buf_bytes(&log));
-    buf_deinit(&log);
 }
 
 static void cmd_news(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -356,11 +353,10 @@ static bool stage_fits(const struct cmd_args *a)
 /* Returns the number of pieces that the attempt has staged, or 0 after a cache miss. */
 static uint32_t pieces_of(struct view *v, const struct job_stage *s)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes row;
     job_key_staged(&key, s);
     enum view_result found = view_get(v, buf_bytes(&key), &row);
-    buf_deinit(&key);
     if (found != VIEW_FOUND) return 0;
     struct reader r = reader_of(row);
     return reader_u32(&r);
@@ -403,7 +399,7 @@ static void cmd_stage(struct view *v, const struct cmd_args *a, struct reply *ou
 static void cmd_unstage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_stage s = stage_of(a);
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     if (!stage_fits(a)) {
         reply_error(out, ERR_BAD);
         return;
@@ -419,7 +415,6 @@ static void cmd_unstage(struct view *v, const struct cmd_args *a, struct reply *
         job_key_staged(&key, &s);
         view_del(v, buf_bytes(&key));
     }
-    buf_deinit(&key);
     reply_i64(out, exists);
 }
 
@@ -481,7 +476,7 @@ static void cmd_forget(struct view *v, const struct cmd_args *a, struct reply *o
 static void cmd_live(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_listing l;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     uint64_t live = 0;
     (void)a;
     if (job_list(v, &l)) {
@@ -495,7 +490,6 @@ static void cmd_live(struct view *v, const struct cmd_args *a, struct reply *out
             reply_bulk(out, buf_bytes(&row));
         }
     }
-    buf_deinit(&row);
     job_listing_free(&l);
 }
 
@@ -520,7 +514,7 @@ static void put_entry(const struct job_listing *l, const struct job_entry *e, st
 static void cmd_list(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_listing l;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     (void)a;
     if (job_list(v, &l)) {
         job_listing_by_age(&l);
@@ -531,7 +525,6 @@ static void cmd_list(struct view *v, const struct cmd_args *a, struct reply *out
             reply_bulk(out, buf_bytes(&row));
         }
     }
-    buf_deinit(&row);
     job_listing_free(&l);
 }
 
@@ -630,7 +623,7 @@ static const struct subcommand subcommands[] = {
 
 static void run(struct view *v, const struct cmd_args *a, bool writes, struct reply *out)
 {
-    for (size_t i = 0; i < sizeof subcommands / sizeof *subcommands; i++) {
+    for (size_t i = 0; i < COUNT_OF(subcommands); i++) {
         const struct subcommand *w = &subcommands[i];
         if (w->writes != writes || !arg_is(a, 2, w->name)) continue;
         if (a->count != w->count || !are_numbers(a, w->from, w->to)) break;
@@ -685,4 +678,4 @@ const struct command job_commands[] = {
     JOB("job-read", -3, CMD_SYSTEM | CMD_READONLY, 0, 0, 0, job_read,
         "Reads the stored state of jobs: LIVE, LIST, GET, STAGED"),
 };
-const size_t job_command_count = sizeof job_commands / sizeof *job_commands;
+const size_t job_command_count = COUNT_OF(job_commands);

@@ -1,5 +1,6 @@
 /* Encodes, reads and writes the rows of group 0 that store jobs; see job.h for their formats. */
 #include "redis/internal/job_rows.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -237,27 +238,23 @@ void job_key_piece(struct buf *out, const struct job_stage *s, uint32_t piece)
 
 enum view_result job_get(struct view *v, uint8_t kind, uint64_t job, struct bytes *value)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     job_key(&key, kind, job);
-    enum view_result found = view_get(v, buf_bytes(&key), value);
-    buf_deinit(&key);
-    return found;
+    return view_get(v, buf_bytes(&key), value);
 }
 
 void job_put(struct view *v, uint8_t kind, uint64_t job, struct bytes value)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     job_key(&key, kind, job);
     view_put(v, buf_bytes(&key), value);
-    buf_deinit(&key);
 }
 
 void job_del(struct view *v, uint8_t kind, uint64_t job)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     job_key(&key, kind, job);
     view_del(v, buf_bytes(&key));
-    buf_deinit(&key);
 }
 
 enum view_result job_head(struct view *v, uint64_t job, struct job_head *h)
@@ -323,7 +320,7 @@ bool job_unstage_all(struct view *v, uint64_t job)
 bool job_delete(struct view *v, uint64_t job)
 {
     static const char kinds[] = "jdbehrcpl";
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes value;
     if (job_get(v, 'j', job, &value) == VIEW_FOUND) {
         struct reader r = reader_of(value);
@@ -334,7 +331,6 @@ bool job_delete(struct view *v, uint64_t job)
         if (key.size) view_del(v, buf_bytes(&key));
         for (const char *kind = kinds; *kind; kind++) job_del(v, (uint8_t)*kind, job);
     }
-    buf_deinit(&key);
     return !v->missed;
 }
 
@@ -344,10 +340,7 @@ static bool each_job(void *ctx, struct bytes key, struct bytes value)
 {
     struct job_listing *l = ctx;
     struct reader r = reader_of(value);
-    if (l->count == l->capacity) {
-        l->capacity = l->capacity ? 2 * l->capacity : 32;
-        l->entry = mem_realloc(l->entry, l->capacity * sizeof *l->entry);
-    }
+    ARRAY_RESERVE(l->entry, l->capacity, l->count + 1);
     struct job_entry *e = &l->entry[l->count++];
     *e = (struct job_entry){.job = be64_get(key.data + KEY_JOB), .submitted_ms = reader_u64(&r)};
     e->name_at = l->text.size;

@@ -4,6 +4,7 @@
 #include "redis/internal/staged_copy.h"
 #include "redis/command/scan_txn.h"
 #include "redis/search/scatter_page.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/internal/job.h"
@@ -152,22 +153,20 @@ static void row_put(struct view *v, struct txn_id id, const struct txn_record *r
 
 static void row_del(struct view *v, struct txn_id id)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     row_key(v, id, &key);
     view_del(v, buf_bytes(&key));
-    buf_deinit(&key);
 }
 
 /* G6: reads the transaction's row, so that the reply is delayed until the last write to that row is
  * chosen. Returns the record's time, which the copy in the lock table may lack. */
 static int64_t depend_on_row(struct view *v, struct txn_id id)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes record;
     struct txn_record r;
     row_key(v, id, &key);
     bool found = view_get(v, buf_bytes(&key), &record) == VIEW_FOUND && txn_record_get(record, &r);
-    buf_deinit(&key);
     return found ? r.time_ms : 0;
 }
 
@@ -593,7 +592,7 @@ static void drop_decided(struct lock_table *l, const struct cmd_args *a)
 void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     const struct lock_owner *o = owner_of(v, a);
-    struct buf state = {0};
+    SCOPED_BUF state = {0};
     struct txn_record r;
     (void)depend_on_row(v, id_of(a));
     if (v->missed) return;
@@ -609,7 +608,6 @@ void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
         buf_append_bytes(&state, r.groups);
     }
     reply_bulk(out, buf_bytes(&state));
-    buf_deinit(&state);
 }
 
 bool txn_state_get(struct bytes in, struct txn_state *s)
@@ -679,10 +677,9 @@ static void list_key(void *ctx, struct bytes key)
 void txn_items(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
                enum lock_mode mode, struct buf *items)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (!(c->flags & CMD_SYSTEM)) each_key(c, a, list_key, &(struct listing){items, mode});
     if (txn_row_key(rules, c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
-    buf_deinit(&row);
 }
 
 static void check_key(void *ctx, struct bytes key)
@@ -701,11 +698,8 @@ bool txn_row_key(const struct colocation *rules, const struct command *c, const 
 static bool row_is_locked(const struct colocation *rules, const struct lock_table *l,
                           const struct command *c, const struct cmd_args *a)
 {
-    struct buf row = {0};
-    bool blocked =
-        txn_row_key(rules, c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
-    buf_deinit(&row);
-    return blocked;
+    SCOPED_BUF row = {0};
+    return txn_row_key(rules, c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
 }
 
 bool txn_admits(const struct colocation *rules, struct lock_table *l, const struct command *c,
@@ -896,4 +890,4 @@ const struct command txn_commands[] = {
     TXN("state", 3, CMD_READONLY, txn_state, "Returns the state of a transaction in this group",
         .kind = CMD_IS_STATE),
 };
-const size_t txn_command_count = sizeof txn_commands / sizeof *txn_commands;
+const size_t txn_command_count = COUNT_OF(txn_commands);

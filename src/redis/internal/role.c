@@ -1,5 +1,6 @@
 #include "redis/internal/role.h"
 
+#include "base/array.h"
 #include "redis/command/follow.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "shard/key_layout.h"
@@ -285,7 +286,7 @@ void role_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct change c = {v, out, a->v + 5, .row = &c.rows.row};
     int64_t revision;
-    for (const struct verb *verb = verbs; verb < verbs + sizeof verbs / sizeof *verbs; verb++)
+    for (const struct verb *verb = verbs; verb < verbs + COUNT_OF(verbs); verb++)
         if (bytes_equal_nocase(a->v[3], verb->name) && a->count == 5 + verb->arg_count &&
             bytes_to_i64(a->v[4], &revision))
             return change_role(&c, verb, (uint64_t)revision);

@@ -17,7 +17,7 @@ static uint64_t objid_of(struct bytes marker)
 
 static void take_copy(struct view *v, struct object o, struct bytes prefix, const struct object *to)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes marker;
     keys_kind(&key, to->slot, KEYS_COPY);
     buf_append_bytes(&key, prefix), buf_u64(&key, v->writes.count), buf_append_bytes(&key, to->key);
@@ -28,7 +28,6 @@ static void take_copy(struct view *v, struct object o, struct bytes prefix, cons
         keys_sub(&key, o.slot, o.objid, (struct bytes){0});
         view_copy_writes(v, prefix, buf_bytes(&key));
     }
-    buf_deinit(&key);
 }
 
 bool staged_copy_run(struct view *v, const struct object *from, const struct object *to)

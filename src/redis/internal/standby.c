@@ -1,5 +1,6 @@
 /* The rows and the internal commands of a standby; see standby.h. */
 #include "redis/internal/standby.h"
+#include "base/array.h"
 #include "redis/command/follow.h"
 #include "redis/command/scan_txn.h"
 #include "redis/internal/cluster_map_rows.h"
@@ -61,7 +62,7 @@ void standby_state_encode(const struct standby_state *s, struct buf *out)
     buf_u8(out, STATE_VERSION);
     buf_u8(out, s->phase), buf_u8(out, s->loading);
     buf_u8(out, (uint8_t)(s->end_requested | s->has_followed << 1));
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) buf_u64(out, numbers[i]);
+    for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_u64(out, numbers[i]);
     buf_u32(out, s->next_part), buf_u32(out, s->part_end);
     buf_blob(out, bytes_str(s->source)), buf_blob(out, bytes_str(s->endpoint));
 }
@@ -119,10 +120,9 @@ static void state_write(struct view *v, const struct standby_state *s)
 
 static void reply_state(struct reply *out, const struct standby_state *s)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     if (s->stamp) standby_state_encode(s, &value);
     reply_bulk(out, buf_bytes(&value));
-    buf_deinit(&value);
 }
 
 static void standby_state(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -244,24 +244,22 @@ struct groups {
 
 static void put_indexes(struct view *v, struct bytes row, struct groups groups)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     for (size_t i = 0; i < groups.count && !(i && MUTANT(standby_indexes_one_group)); i++) {
         keys_kind(&key, groups.at[i].slot_lo, KEYS_INDEX_CATALOG);
         view_put(v, buf_bytes(&key), row);
     }
-    buf_deinit(&key);
 }
 
 /* Replaces the catalog of search indexes in all groups, if there is one. */
 static void change_indexes(struct view *v, void (*change)(struct bytes row, struct buf *out),
                            struct groups groups)
 {
-    struct buf changed = {0};
+    SCOPED_BUF changed = {0};
     struct bytes row;
     if (view_get(v, CATALOG_FIRST_KEY, &row) != VIEW_FOUND) return;
     change(row, &changed);
     put_indexes(v, buf_bytes(&changed), groups);
-    buf_deinit(&changed);
 }
 
 /* A CLEAR of a batch covers all slots, whereas a group accepts only one for exactly its own. */
@@ -285,7 +283,7 @@ static void apply_batch(struct view *v, struct bytes effects, struct groups grou
 
 static void apply_part(struct view *v, uint32_t part, struct groups groups)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct bytes value;
     standby_part_key(&key, part);
     if (view_get(v, buf_bytes(&key), &value) == VIEW_FOUND) {
@@ -294,7 +292,6 @@ static void apply_part(struct view *v, uint32_t part, struct groups groups)
         apply_batch(v, buf_bytes(&effects), groups);
         buf_deinit(&effects);
     }
-    buf_deinit(&key);
 }
 
 static bool is_unreadable(const struct standby_state *s)
@@ -346,17 +343,16 @@ static struct groups groups_of(const struct buf *locked)
 
 static void standby_compare(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct buf locked = {0};
+    SCOPED_BUF locked = {0};
     (void)a;
     if (view_require_coordinator(v) && scan_txn_lock_groups(v, &locked))
         reply_i64(out, have_same_steps(groups_of(&locked)) || MUTANT(standby_compares_nothing));
-    buf_deinit(&locked);
 }
 
 static void standby_step(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct standby_state old, s;
-    struct buf locked = {0};
+    SCOPED_BUF locked = {0};
     int64_t stamp, now_ms = 0;
     bool locks_groups = a->v[6].size > 0;
     if (!view_require_coordinator(v) || !standby_state_read(v, &old, out)) return;
@@ -385,7 +381,6 @@ static void standby_step(struct view *v, const struct cmd_args *a, struct reply 
         state_write(v, &s);
         reply_state(out, &s);
     }
-    buf_deinit(&locked);
 }
 
 /* ---- users and parameters ---- */
@@ -401,7 +396,7 @@ static void copy_parameters(struct buf *out, struct bytes list, bool of_nodes)
 /* The entries that nodes have set for themselves stay those of this cluster's nodes. */
 static void adopt_parameters(struct map_change *map, struct bytes primary)
 {
-    struct buf list = {0};
+    SCOPED_BUF list = {0};
     struct ring_row row;
     copy_parameters(&list, primary, false);
     if (map_get_row(map->v, RING_ROW_PARAMETERS, 0, &row) == ROW_FOUND)
@@ -410,7 +405,6 @@ static void adopt_parameters(struct map_change *map, struct bytes primary)
     if (list.size > PARAMETERS_BYTES_MAX || MUTANT(standby_adopts_node_records))
         row.parameters.list = primary;
     map_put_row(map, &row);
-    buf_deinit(&list);
 }
 
 /* A step cannot write the cluster map itself, because the map's commands ignore locks. */
@@ -418,7 +412,7 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
 {
     static const uint8_t types[] = {RING_ROW_USERS, RING_ROW_PARAMETERS};
     struct map_change map;
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     (void)a;
     if (!map_change_begin(&map, v, out)) return;
     for (size_t i = 0; i < sizeof types; i++) {
@@ -434,7 +428,6 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
     }
     map_change_end(&map);
     reply_ok(out);
-    buf_deinit(&key);
 }
 
 #define STANDBY(name, arity, flags, fn, summary)                                                   \
@@ -458,4 +451,4 @@ const struct command standby_commands[] = {
     STANDBY("standby-step-free", 7, CMD_WRITE, standby_step,
             "Like STANDBY-STEP, but allowed on a full disk"),
 };
-const size_t standby_command_count = sizeof standby_commands / sizeof *standby_commands;
+const size_t standby_command_count = COUNT_OF(standby_commands);

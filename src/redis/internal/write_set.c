@@ -122,13 +122,12 @@ static uint64_t effect_temp_id(const struct effect *e)
 static void staging_begin(struct view *v, struct write_set_staging *a, uint16_t slot,
                           uint64_t temp_id)
 {
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     uint64_t id = view_new_objid(v);
     map_put(&a->ids, temp_id, (void *)(uintptr_t)(id + 1));
     keys_staged(&row, slot, (uint64_t)v->now_ms + STAGED_STRING_TTL_MS, id);
     view_put(v, buf_bytes(&row), (struct bytes){0});
     buf_blob(&a->markers, buf_bytes(&row));
-    buf_deinit(&row);
 }
 
 void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects,

@@ -87,14 +87,13 @@ void catalog_renumber(struct bytes row, struct buf *out)
 {
     struct catalog c = catalog_of(row);
     struct catalog_entry e;
-    struct buf entries = {0};
+    SCOPED_BUF entries = {0};
     for (struct reader r = reader_of(c.entries); catalog_next(&r, &e);) {
         e.id = c.next_id++;
         if (!e.dropped_ms) catalog_put_entry(&entries, &e);
     }
     catalog_put_head(out, c.next_id);
     buf_append_bytes(out, buf_bytes(&entries));
-    buf_deinit(&entries);
 }
 
 /* ---- in a view ---- */
@@ -142,10 +141,9 @@ bool catalog_read(struct view *v, struct catalog *out)
 /* A stored definition was accepted once, so only another release can fail to parse it. */
 struct schema *catalog_schema(struct view *v, const struct catalog_entry *e)
 {
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     if (!view_work(v, 50 * e->definition.size)) return NULL;
     struct schema *s = schema_parse(e->definition, &error);
-    buf_deinit(&error);
     if (!s) view_refuse(v, VIEW_INTERNAL_ERROR);
     return s;
 }

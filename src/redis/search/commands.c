@@ -1,5 +1,6 @@
 /* The rows of the FT.* commands in the command table. */
 #include "redis/command/tables.h"
+#include "base/array.h"
 #include "redis/search/manage.h"
 #include "redis/search/search.h"
 
@@ -44,4 +45,4 @@ const struct command search_commands[] = {
      .group = "cluster", .since = "synod 0.11", .complexity = "O(N)",
      .summary = "Removes dropped search indexes", .syntax = ""},
 };
-const size_t search_command_count = sizeof search_commands / sizeof *search_commands;
+const size_t search_command_count = COUNT_OF(search_commands);

@@ -1,6 +1,7 @@
 /* The functions of expressions. Strings are bytes, and times are Unix seconds in UTC. Like
  * RediSearch's, a function of numbers gives NaN or null for an argument that is not a number. */
 #include "redis/search/expression.h"
+#include "base/array.h"
 #include "redis/search/term.h"
 
 #include <math.h>
@@ -235,7 +236,7 @@ static const struct expression_function functions[] = {
 
 const struct expression_function *expression_function_named(struct bytes name)
 {
-    for (size_t i = 0; i < sizeof functions / sizeof *functions; i++)
+    for (size_t i = 0; i < COUNT_OF(functions); i++)
         if (bytes_equal_nocase(name, functions[i].name)) return &functions[i];
     return NULL;
 }

@@ -1,4 +1,5 @@
 #include "redis/search/manage.h"
+#include "base/array.h"
 #include "rdb/format.h"
 #include "redis/search/catalog.h"
 #include "redis/search/doc_set.h"
@@ -24,13 +25,12 @@
 static bool store_catalog(struct view *v, const struct buf *row)
 {
     struct scatter_parts groups = {0};
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     for (uint32_t i = 0, all = scatter_lock_catalog(v, &groups); all && i < groups.count; i++) {
         keys_kind(&key, groups.part[i].slot_lo, KEYS_INDEX_CATALOG);
         view_put(v, buf_bytes(&key), buf_bytes(row));
     }
     scatter_parts_deinit(&groups);
-    buf_deinit(&key);
     return !v->missed;
 }
 
@@ -60,7 +60,7 @@ static void create(struct view *v, const struct cmd_args *a, const struct schema
 {
     struct catalog c;
     struct catalog_entry e;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     if (v->db) return reply_error(out, "Cannot create index on db != 0");
     if (!catalog_permits(v, a, s, true, out) || !catalog_read(v, &c)) return;
     if (catalog_find(&c, s->name, &e)) return reply_error(out, "Index already exists");
@@ -74,7 +74,6 @@ static void create(struct view *v, const struct cmd_args *a, const struct schema
                      CATALOG_INDEXES_MAX, CATALOG_BYTES_MAX >> 10);
     else if (store_catalog(v, &row))
         reply_ok(out);
-    buf_deinit(&row);
 }
 
 void ft_create(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -96,7 +95,7 @@ static void drop(struct view *v, uint32_t id, int64_t purge_ms, struct reply *ou
 {
     struct catalog c;
     struct catalog_entry e;
-    struct buf row = {0};
+    SCOPED_BUF row = {0};
     bool changed = id;
     if (!catalog_read(v, &c)) return;
     catalog_put_head(&row, c.next_id);
@@ -108,7 +107,6 @@ static void drop(struct view *v, uint32_t id, int64_t purge_ms, struct reply *ou
             catalog_put_entry(&row, &e);
     }
     if (!changed || store_catalog(v, &row)) reply_ok(out);
-    buf_deinit(&row);
 }
 
 void ft_purge(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -123,7 +121,7 @@ static void reply_dump(struct view *v, const struct cmd_args *a, const struct ca
                        struct reply *out)
 {
     struct catalog_entry e;
-    struct buf records = {0};
+    SCOPED_BUF records = {0};
     bool permitted = true;
     for (struct reader r = reader_of(c->entries); permitted && catalog_next(&r, &e);) {
         if (e.dropped_ms) continue;
@@ -133,7 +131,6 @@ static void reply_dump(struct view *v, const struct cmd_args *a, const struct ca
         rdb_put_index(&records, e.definition);
     }
     if (permitted) reply_bulk(out, buf_bytes(&records));
-    buf_deinit(&records);
 }
 
 void ft_list(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -237,7 +234,7 @@ static bool state_open(struct view *v, const struct cmd_args *a, const char *unk
 
 static bool state_read(struct view *v, struct index_state *s, bool lists_keys, bool locks)
 {
-    struct buf request = {0};
+    SCOPED_BUF request = {0};
     struct scatter_parts parts = {0};
     buf_u32(&request, s->entry.id), buf_u8(&request, lists_keys);
     if (!lists_keys) doc_set_write(&s->changed, &request);
@@ -254,7 +251,6 @@ static bool state_read(struct view *v, struct index_state *s, bool lists_keys, b
             buf_append_bytes(&s->blobs, reader_take(&in, reader_remaining(&in)));
     }
     scatter_parts_deinit(&parts);
-    buf_deinit(&request);
     return !v->missed;
 }
 
@@ -402,9 +398,9 @@ static void put_field(struct reply *out, const struct schema_field *f)
     put_bytes(out, "attribute", f->name);
     put_text(out, "type", types[f->type]);
     size_t pairs = 3 + put_options(out, f);
-    for (size_t i = 0; i < sizeof has / sizeof *has; i++) count += has[i];
+    for (size_t i = 0; i < COUNT_OF(has); i++) count += has[i];
     if (out->version == 3) reply_simple(out, "flags"), reply_array(out, count);
-    for (size_t i = 0; i < sizeof has / sizeof *has; i++)
+    for (size_t i = 0; i < COUNT_OF(has); i++)
         if (has[i]) reply_simple(out, flags[i]);
     size_t end = out->out->size;
     out->version == 3 ? reply_map(out, pairs + 1) : reply_array(out, 2 * pairs + count);
@@ -440,8 +436,7 @@ static void put_absent_statistics(struct reply *out)
                                         "bytes_per_record_avg",
                                         "offsets_per_term_avg",
                                         "offset_bits_per_record_avg"};
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-        reply_simple(out, names[i]), reply_nil(out);
+    for (size_t i = 0; i < COUNT_OF(names); i++) reply_simple(out, names[i]), reply_nil(out);
 }
 
 /* node-redis 4 reads the entries up to stopwords_list by their positions, and throws an exception

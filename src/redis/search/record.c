@@ -1,4 +1,5 @@
 #include "redis/search/record.h"
+#include "base/array.h"
 #include "redis/search/document.h"
 #include "redis/search/vector.h"
 
@@ -293,7 +294,7 @@ static void put_head(struct buf *record, uint32_t length, int64_t expire_ms)
 static void free_scratch(struct record_parts *p, size_t kept_bytes_max)
 {
     struct buf *scratch[] = {&p->terms, &p->occurrences, &p->word, &p->section, &p->positions};
-    for (size_t i = 0; i < sizeof scratch / sizeof scratch[0]; i++)
+    for (size_t i = 0; i < COUNT_OF(scratch); i++)
         if (scratch[i]->capacity > kept_bytes_max) buf_deinit(scratch[i]);
 }
 

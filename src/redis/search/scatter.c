@@ -9,7 +9,7 @@
 
 void scatter_page_put_lock(struct buf *items, struct bytes page)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
     if (scatter_page_is_locked(page)) return;
     if (scatter_page_mode(page) == PAGE_WRITES_CATALOG) {
@@ -20,7 +20,6 @@ void scatter_page_put_lock(struct buf *items, struct bytes page)
         buf_append_bytes(&key, reader_blob(&r));
         locks_put_item(items, LOCK_PREFIX, buf_bytes(&key));
     }
-    buf_deinit(&key);
 }
 
 /* ---- at a group's leader ---- */
@@ -39,10 +38,9 @@ bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms)
 
 static void put_catalog(struct view *v, struct buf *out)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     keys_kind(&key, v->slot_lo, KEYS_INDEX_CATALOG);
     (void)remote_rows_encode(v, buf_bytes(&key), (struct bytes){0}, false, SIZE_MAX, out);
-    buf_deinit(&key);
 }
 
 /* The transaction's own locks must not keep a key alive for it (scatter_is_expired). */
@@ -138,7 +136,7 @@ static bool answer_here(struct view *v, const struct scatter *s, struct scatter_
 
 bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts *out)
 {
-    struct buf page = {0};
+    SCOPED_BUF page = {0};
     scatter_parts_deinit(out);
     if (can_answer_here(v)) return answer_here(v, s, out);
     if (!view_require_coordinator(v)) return false;
@@ -151,14 +149,12 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
         buf_u64(&page, (uint64_t)v->now_ms);
     }
     buf_append_bytes(&page, s->request);
-    bool done = read_pages(v, &page, out);
-    buf_deinit(&page);
-    return done;
+    return read_pages(v, &page, out);
 }
 
 bool scatter_get_catalog(struct view *v, struct bytes *row)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     if (!can_answer_here(v) && view_require_coordinator(v)) {
         page_begin(&key, PAGE_READS_CATALOG, SCATTER_SLOTS);
         buf_blob(&key, (struct bytes){0});
@@ -166,20 +162,17 @@ bool scatter_get_catalog(struct view *v, struct bytes *row)
     }
     keys_kind(&key, 0, KEYS_INDEX_CATALOG);
     if (v->missed || view_get(v, buf_bytes(&key), row) != VIEW_FOUND) *row = (struct bytes){0};
-    buf_deinit(&key);
     return !v->missed;
 }
 
 bool scatter_lock_catalog(struct view *v, struct scatter_parts *out)
 {
-    struct buf page = {0};
+    SCOPED_BUF page = {0};
     scatter_parts_deinit(out);
     if (!view_require_coordinator(v)) return false;
     page_begin(&page, PAGE_WRITES_CATALOG, SCATTER_SLOTS);
     buf_blob(&page, (struct bytes){0});
-    bool done = read_pages(v, &page, out);
-    buf_deinit(&page);
-    return done;
+    return read_pages(v, &page, out);
 }
 
 void scatter_retry(struct view *v, struct reply *out, const char *text)

@@ -1,12 +1,11 @@
 #include "redis/search/schema.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "redis/search/term.h"
 #include "redis/search/text.h"
 
 #include <math.h>
 #include <stdlib.h>
-
-#define COUNT_OF(array) (sizeof(array) / sizeof(array)[0])
 
 #define WORD(text)                                                                                 \
     {                                                                                              \
@@ -200,12 +199,11 @@ static bool parse_field_option(struct parser *p, struct schema_field *f)
 
 static void compile_path(struct parser *p, struct schema_field *f)
 {
-    struct buf cause = {0};
+    SCOPED_BUF cause = {0};
     buf_append_bytes(&cause, BYTES(": "));
     f->path = jpath_compile(f->source, &cause);
     buf_u8(&cause, 0);
     if (!f->path) fail(p, "invalid path", f->source, (const char *)cause.data);
-    buf_deinit(&cause);
 }
 
 static void parse_field(struct parser *p)

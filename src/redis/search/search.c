@@ -76,7 +76,7 @@ static struct bytes answer_at(const struct round *r, uint32_t i)
 static bool run_round(struct coordinator *c, enum scatter_kind kind, bool last, struct round *out)
 {
     struct search *s = &c->run.search;
-    struct buf request = {0};
+    SCOPED_BUF request = {0};
     search_request_encode(&c->run.request, &request);
     struct scatter scatter = {kind, buf_bytes(&request), s->schema->prefixes, last};
     if (c->changed.size && (kind != SCATTER_COUNTS || c->run.request.args.size))
@@ -84,7 +84,6 @@ static bool run_round(struct coordinator *c, enum scatter_kind kind, bool last, 
     /* After a flush in this transaction, the groups have no document that it has not written. */
     if (!s->view->missed && !(s->view->cleared_dbs & 1 && !MUTANT(search_ignores_flush)))
         (void)scatter_read(s->view, &scatter, &out->parts);
-    buf_deinit(&request);
     for (uint32_t i = 0; i < answer_count(out) && !s->view->missed; i++)
         if (!check_status(s, whole_answer_at(out, i))) return false;
     return !s->view->missed;
@@ -204,7 +203,7 @@ static bool read_neighbours(struct search *s, struct reader in, struct buf *list
 
 static bool merge_nearest(struct search_run *r, const struct round *round)
 {
-    struct buf list = {0};
+    SCOPED_BUF list = {0};
     bool done = true;
     for (uint32_t i = 0; done && i < answer_count(round); i++)
         done = read_neighbours(&r->search, reader_of(answer_at(round, i)), &list);
@@ -215,7 +214,6 @@ static bool merge_nearest(struct search_run *r, const struct round *round)
     for (size_t i = 0; done && i < count && i < r->query.knn->k; i++)
         done = check_status(&r->search, n[i].answer) &&
                r->ops->merge(&r->search, r->state, without_status(n[i].answer));
-    buf_deinit(&list);
     return done;
 }
 

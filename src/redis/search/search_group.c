@@ -351,7 +351,7 @@ static bool find_neighbours(struct group_search *g, const struct query_vector *c
                             struct doc_set *out)
 {
     struct neighbours n = {g, out};
-    struct buf keys = {0};
+    SCOPED_BUF keys = {0};
     bool knn = clause == g->run.query.knn;
     for (size_t i = 0; i < g->candidates.count && !has_stopped(g); i++)
         buf_blob(&keys, g->candidates.item[i].key);
@@ -365,7 +365,6 @@ static bool find_neighbours(struct group_search *g, const struct query_vector *c
                              .found = add_neighbour,
                              .ctx = &n};
     if (!has_stopped(g) && clause->k) (void)vector_search(&g->rows, g->view, &q);
-    buf_deinit(&keys);
     return !has_stopped(g) && doc_set_seal(g->view, out);
 }
 
@@ -392,7 +391,7 @@ static void answer_nearest(struct group_search *g, struct buf *answer)
 {
     struct search_run *r = &g->run;
     struct doc_set nearest = {0};
-    struct buf part = {0};
+    SCOPED_BUF part = {0};
     struct search_hit hit;
     struct bytes record;
     (void)find_neighbours(g, r->query.knn, &nearest);
@@ -406,7 +405,6 @@ static void answer_nearest(struct group_search *g, struct buf *answer)
         buf_blob(answer, n->key), buf_blob(answer, buf_bytes(&part));
     }
     doc_set_deinit(g->view, &nearest);
-    buf_deinit(&part);
 }
 
 /* ---- SCATTER_SEARCH ---- */

@@ -42,7 +42,7 @@ static void put_number(struct buf *text, double number, double *unprinted)
 
 static bool compile_path(struct search *s, struct bytes text, struct search_field *out)
 {
-    struct buf error = {0};
+    SCOPED_BUF error = {0};
     size_t size = 4 + (text.size < JPATH_BYTES_MAX ? text.size : JPATH_BYTES_MAX);
     if (!view_work(s->view, size * JPATH_COMPILE_NS_PER_BYTE) ||
         !view_allocates(s->view, size * JPATH_COMPILE_BYTES_PER_BYTE))
@@ -52,7 +52,6 @@ static bool compile_path(struct search *s, struct bytes text, struct search_fiel
         (void)search_fail(s, "ERR cannot load '%.*s': %.*s", SEARCH_SHOWN(text), (int)error.size,
                           (const char *)error.data);
     buf_append(&search_run_of(s)->paths, &path, sizeof(struct jpath *));
-    buf_deinit(&error);
     return (out->path = path);
 }
 

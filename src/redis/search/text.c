@@ -1,4 +1,5 @@
 #include "redis/search/text.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 
@@ -21,7 +22,7 @@ static bool has_stable_folding(int32_t c)
                                         {0xab70, 0xabbf},   {0xfb00, 0xfb17},   {0xff21, 0xff3a},
                                         {0x10400, 0x10595}, {0x10c80, 0x10cb2}, {0x118a0, 0x118bf},
                                         {0x16e40, 0x16e5f}, {0x1e900, 0x1e921}};
-    for (size_t i = 0; i < sizeof ranges / sizeof ranges[0] && c >= ranges[i][0]; i++)
+    for (size_t i = 0; i < COUNT_OF(ranges) && c >= ranges[i][0]; i++)
         if (c <= ranges[i][1]) return true;
     return false;
 }
@@ -101,7 +102,7 @@ const char *text_language(struct bytes name)
         "finnish", "french",  "german",     "greek",   "hindi",     "hungarian",  "indonesian",
         "irish",   "italian", "lithuanian", "nepali",  "norwegian", "portuguese", "romanian",
         "russian", "serbian", "spanish",    "swedish", "tamil",     "turkish",    "yiddish"};
-    for (size_t i = 0; i < sizeof languages / sizeof languages[0]; i++)
+    for (size_t i = 0; i < COUNT_OF(languages); i++)
         if (bytes_equal_nocase(name, languages[i])) return languages[i];
     return NULL;
 }
@@ -145,12 +146,11 @@ struct bytes text_stem(struct text_stemmer *t, const char *language, struct byte
 static uint64_t hash_words(uint64_t hash, const char *language, struct bytes samples)
 {
     struct text_stemmer stemmer = {0};
-    struct buf word = {0};
+    SCOPED_BUF word = {0};
     while (text_next_word(&samples, &word)) {
         struct bytes folded = buf_bytes(&word);
         hash = hash64_numbered(language ? text_stem(&stemmer, language, folded) : folded, hash);
     }
-    buf_deinit(&word);
     text_stemmer_deinit(&stemmer);
     return hash;
 }

@@ -279,7 +279,7 @@ static bool find_shortlist(struct knn *s, const struct bits_coder *coder, uint64
                            struct buf *keys)
 {
     struct bits_probe bits;
-    struct buf code = {0};
+    SCOPED_BUF code = {0};
     vector_encode(&coder->spec, s->query->vector, &code);
     bits_probe_init(&bits, coder, code.data);
     s->candidates = (struct ranking){s->view, count, .limit = INFINITY};
@@ -290,7 +290,6 @@ static bool find_shortlist(struct knn *s, const struct bits_coder *coder, uint64
     }
     ranking_deinit(&s->candidates);
     bits_probe_deinit(&bits);
-    buf_deinit(&code);
     return !s->view->missed;
 }
 
@@ -301,10 +300,9 @@ static bool search_approximately(struct knn *s)
     const struct vector_query *q = s->query;
     const struct bits_coder *coder = s->table && !q->keys ? code_table_coder(s->table) : NULL;
     uint64_t count = at_least(at_least(CANDIDATES_MIN, q->shortlist, 1), q->k, 10);
-    struct buf keys = {0};
+    SCOPED_BUF keys = {0};
     if (!coder || count > code_table_size(s->table).live / 8) return false;
     if (find_shortlist(s, coder, count, &keys)) search_exactly(s, &keys);
-    buf_deinit(&keys);
     if (has_stopped(s) || (s->results.count == q->k && s->rejected <= count / 8)) return true;
     start_over(s);
     return false;

@@ -126,15 +126,12 @@ static uint8_t *byte_of(struct chunk_cache *p, size_t at)
            old_size = string_value_size(&p->o);
     if (!p->chunk[number]) {
         size_t left = from < old_size ? old_size - from : 0;
-        struct buf scratch = {0};
+        SCOPED_BUF scratch = {0};
         if (!string_value_read(p->v, &p->o, left ? from : 0,
-                               left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK, &scratch)) {
-            buf_deinit(&scratch);
+                               left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK, &scratch))
             return NULL;
-        }
         p->chunk[number] = mem_zalloc(STRING_VALUE_CHUNK);
         if (scratch.size) memcpy(p->chunk[number], scratch.data, scratch.size);
-        buf_deinit(&scratch);
     }
     return p->chunk[number] + at % STRING_VALUE_CHUNK;
 }

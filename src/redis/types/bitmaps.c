@@ -1,6 +1,7 @@
 /* Bitmap commands, which treat a string as an array of bits. Bit 0 is the most significant bit of
  * the first byte. BITFIELD is in bitfield.c. */
 #include "redis/types/bitmaps.h"
+#include "base/array.h"
 #include "redis/command/tables.h"
 
 bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct reply *out)
@@ -43,13 +44,12 @@ static bool read_bytes(struct view *v, const struct object *o, size_t from, size
  * miss. */
 static bool byte_at(struct view *v, const struct object *o, size_t at, uint8_t *byte)
 {
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     struct bytes one;
     *byte = 0;
     if (at >= string_value_size(o)) return true;
     bool read = read_bytes(v, o, at, 1, &scratch, &one);
     if (read) *byte = one.data[0];
-    buf_deinit(&scratch);
     return read;
 }
 
@@ -149,7 +149,7 @@ static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply
 {
     struct object o;
     struct span s;
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     struct bytes bytes;
 
     if (!open_span(v, a, 2, &o, &s, out)) return;
@@ -164,7 +164,6 @@ static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply
         reply_i64(out, (int64_t)count_ones(bytes) - __builtin_popcount(before) -
                            __builtin_popcount(after));
     }
-    buf_deinit(&scratch);
 }
 
 /* Returns the first offset in [from, to) whose bit equals `bit`, or `to` if there is none. */
@@ -189,7 +188,7 @@ static int64_t find_bit(struct bytes s, int64_t from, int64_t to, bool bit)
  * string. Returns false after a cache miss. */
 static bool search(struct view *v, const struct object *o, struct span s, bool bit, int64_t *found)
 {
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     size_t step = STRING_VALUE_CHUNK, size = (size_t)(s.to + 7) / 8;
     *found = s.from;
     while (*found < s.to) {
@@ -202,7 +201,6 @@ static bool search(struct view *v, const struct object *o, struct span s, bool b
         if (*found < end) break;
         step *= 2;
     }
-    buf_deinit(&scratch);
     return !v->missed;
 }
 
@@ -245,7 +243,7 @@ enum bitop {
 };
 static const char *const bitop_names[] = {"AND",  "OR",    "XOR",   "NOT",
                                           "DIFF", "DIFF1", "ANDOR", "ONE"};
-#define BITOPS (sizeof bitop_names / sizeof *bitop_names)
+#define BITOPS (COUNT_OF(bitop_names))
 
 /* The state of BITOP after the sources read so far. `all` is the running result, which starts as
  * the first source. `more` is the OR of the other sources for DIFF, DIFF1 and ANDOR, or the bits
@@ -389,4 +387,4 @@ const struct command bits_commands[] = {
     BITS("setbit", 4, CMD_WRITE | CMD_DENYOOM, 1, 1, bits_setbit, "2.2.0", "O(1)",
          "Sets or clears one bit of a string and returns its previous value", "key offset value"),
 };
-const size_t bits_command_count = sizeof bits_commands / sizeof *bits_commands;
+const size_t bits_command_count = COUNT_OF(bits_commands);

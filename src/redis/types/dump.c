@@ -1,5 +1,6 @@
 #include "redis/types/dump.h"
 
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/encoding/fields.h"
 #include "rdb/read.h"
@@ -46,7 +47,7 @@ void dump_put_footer(struct buf *out)
 static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    struct buf payload = {0};
+    SCOPED_BUF payload = {0};
     struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (!MUTANT(dump_omits_locked_field) && !fields_drop_expired(v, a->v[1], &o)) return;
@@ -58,7 +59,6 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
         if (payload.size) dump_put_footer(&payload);
         payload.size ? reply_bulk(out, buf_bytes(&payload)) : reply_nil(out);
     }
-    buf_deinit(&payload);
 }
 
 #define IDLE_S_MAX (365 * 24 * 3600) /* longer idle times do not fit in the access table */
@@ -113,7 +113,7 @@ static const struct command *find_restore_command(const struct cmd_args *a)
     static const char *const verb[] = {"set",    "rpush",      "sadd",     "zadd",
                                        "hset",   "xadd",       "xsetid",   "xgroup",
                                        "xclaim", "hpexpireat", "xrestore", "json.set"};
-    for (size_t i = 0; i < sizeof verb / sizeof *verb; i++)
+    for (size_t i = 0; i < COUNT_OF(verb); i++)
         if (bytes_equal_nocase(a->v[0], verb[i])) return command_find(a, NULL);
     return NULL;
 }
@@ -123,7 +123,7 @@ static const struct command *find_restore_command(const struct cmd_args *a)
 static bool replay_command(struct view *v, struct bytes key, struct bytes command,
                            struct buf *arg_buffer)
 {
-    struct buf reply_bytes = {0};
+    SCOPED_BUF reply_bytes = {0};
     struct reader r = reader_of(command);
     struct cmd_args a = {0};
     while (reader_remaining(&r)) (void)reader_blob(&r), a.count++;
@@ -136,19 +136,16 @@ static bool replay_command(struct view *v, struct bytes key, struct bytes comman
     if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
     a.v[c->first] = key;
     c->fn(v, &a, &(struct reply){&reply_bytes, 2});
-    bool good = !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';
-    buf_deinit(&reply_bytes);
-    return good;
+    return !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';
 }
 
 static bool replay_commands(struct view *v, struct bytes key, struct bytes commands)
 {
-    struct buf arg_buffer = {0};
+    SCOPED_BUF arg_buffer = {0};
     struct reader r = reader_of(commands);
     bool good = true;
     while (good && reader_remaining(&r))
         good = replay_command(v, key, reader_blob(&r), &arg_buffer);
-    buf_deinit(&arg_buffer);
     return good && !r.bad;
 }
 
@@ -221,4 +218,4 @@ const struct command dump_commands[] = {
          "deliveries [consumer] | TOKEN producer token id | IDMP seconds max-size added "
          "duplicates>"},
 };
-const size_t dump_command_count = sizeof dump_commands / sizeof *dump_commands;
+const size_t dump_command_count = COUNT_OF(dump_commands);

@@ -3,6 +3,7 @@
 #include "redis/encoding/geohash.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <math.h>
@@ -536,4 +537,4 @@ const struct command geo_commands[] = {
      .summary = "Stores the members of a geospatial index that lie in a circle or a box",
      .syntax = "destination source " SEARCH "[STOREDIST]"},
 };
-const size_t geo_command_count = sizeof geo_commands / sizeof *geo_commands;
+const size_t geo_command_count = COUNT_OF(geo_commands);

@@ -1,5 +1,6 @@
 /* Expiry of hash fields: the HEXPIRE family (Redis 7.4), and HGETEX and HSETEX (Redis 8.0).
  * redis/encoding/fields.h describes the storage. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "rdb/format.h"
 #include "redis/encoding/fields.h"
@@ -441,4 +442,4 @@ const struct command fields_ttl_commands[] = {
      .complexity = EACH, .summary = "Returns the time to live of hash fields in seconds",
      .syntax = "key FIELDS numfields field [field ...]"},
 };
-const size_t fields_ttl_command_count = sizeof fields_ttl_commands / sizeof *fields_ttl_commands;
+const size_t fields_ttl_command_count = COUNT_OF(fields_ttl_commands);

@@ -1,4 +1,5 @@
 /* Hash commands. redis/encoding/fields.h describes the storage. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/args.h"
@@ -496,7 +497,7 @@ static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *ou
 {
     struct object o;
     struct scan_options options;
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     uint64_t cursor;
 
     if (!scan_cursor_parse(a->v[2], &cursor, out) || !hash_get(v, a, &o, out)) return;
@@ -511,7 +512,6 @@ static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *ou
         ASSERT(s.next == 0 || (!whole && s.next > cursor));
         scan_reply(out, s.next, s.count, &items);
     }
-    buf_deinit(&items);
 }
 
 /* ---- the data type ---- */
@@ -691,4 +691,4 @@ const struct command hashes_commands[] = {
      .complexity = "O(N) where N is the size of the hash",
      .summary = "Returns all values of a hash", .syntax = "key"},
 };
-const size_t hashes_command_count = sizeof hashes_commands / sizeof *hashes_commands;
+const size_t hashes_command_count = COUNT_OF(hashes_commands);

@@ -18,6 +18,7 @@
  * run of trailing zeros seen in the remaining bits. The estimator is algorithm 6 of O. Ertl, "New
  * cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284). */
 #include "redis/encoding/string_value.h"
+#include "base/array.h"
 #include "redis/command/tables.h"
 
 #include <math.h>
@@ -158,14 +159,13 @@ static void put_head(struct buf *out, bool dense, bool counted)
  * HyperLogLog. */
 static void store(struct view *v, const struct object *was, const struct hll *h, bool counted)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     put_head(&value, h->dense, counted);
     if (h->dense || !put_sparse(&value, h->reg)) {
         put_head(&value, true, counted);
         put_dense(&value, h->reg);
     }
     object_put_string(v, was, buf_bytes(&value), was->expire_ms);
-    buf_deinit(&value);
 }
 
 /* Looks up a key that must be absent or hold a HyperLogLog. Returns false after a cache miss or an
@@ -322,7 +322,7 @@ static void reply_registers(const struct hll *h, struct reply *out)
 /* Replies with the runs of a sparse value as text, for example "Z:14932 v:3,1 z:9". */
 static void reply_runs(const struct hll *h, struct reply *out)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     for (uint32_t at = 0, run; at < REGISTERS; at += run) {
         run = run_length(h->reg, at);
         if (h->reg[at] && run > 4) run = 4;
@@ -333,7 +333,6 @@ static void reply_runs(const struct hll *h, struct reply *out)
             buf_printf(&text, "%c:%u", run > 64 ? 'Z' : 'z', run);
     }
     reply_bulk(out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -399,4 +398,4 @@ const struct command hll_commands[] = {
         "O(N) where N is the number of keys", "Merges HyperLogLogs into a destination key",
         "destkey [sourcekey [sourcekey ...]]"),
 };
-const size_t hll_command_count = sizeof hll_commands / sizeof *hll_commands;
+const size_t hll_command_count = COUNT_OF(hll_commands);

@@ -1,6 +1,7 @@
 /* The JSON.* commands that only read. With a $ path they reply for each match, and with a legacy
  * path for the first. */
 #include "redis/command/tables.h"
+#include "base/array.h"
 #include "redis/types/json_call.h"
 #include "shard/lookahead.h"
 
@@ -320,4 +321,4 @@ const struct command json_read_commands[] = {
     READS(strlen, -2, "Returns the length in bytes of a string in a document", "key [path]"),
     READS(type, -2, "Returns the type of a value in a document", "key [path]"),
 };
-const size_t json_read_command_count = sizeof json_read_commands / sizeof *json_read_commands;
+const size_t json_read_command_count = COUNT_OF(json_read_commands);

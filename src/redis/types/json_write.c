@@ -3,6 +3,7 @@
  *
  * All matches refer to the old document. A node that a path selects twice is changed once. If one
  * match contains another, the inner one is changed first. */
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/string_value.h"
@@ -690,4 +691,4 @@ const struct command json_write_commands[] = {
            "key [path] json-string"),
     WRITES("toggle", cmd_toggle, 3, CMD_WRITE, "Negates a boolean in a document", "key path"),
 };
-const size_t json_write_command_count = sizeof json_write_commands / sizeof *json_write_commands;
+const size_t json_write_command_count = COUNT_OF(json_write_commands);

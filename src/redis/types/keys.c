@@ -1,5 +1,6 @@
 /* Commands for keys of any type: existence, expiry, copying and renaming, OBJECT, MEMORY USAGE and
  * flushing. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/string_value.h"
@@ -557,4 +558,4 @@ const struct command keys_commands[] = {
      .summary = "Deletes keys. Same as DEL, because both reclaim space in the background",
      .syntax = "key [key ...]"},
 };
-const size_t keys_command_count = sizeof keys_commands / sizeof *keys_commands;
+const size_t keys_command_count = COUNT_OF(keys_commands);

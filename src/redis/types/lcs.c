@@ -83,7 +83,7 @@ static bool step_back(const struct lcs *l, size_t *i, size_t *j)
 static void reply_text(const struct lcs *l, struct reply *out)
 {
     size_t i = l->a.size, j = l->b.size, left = *cell(l, i, j);
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
 
     (void)buf_reserve(&text, left);
     text.size = left;
@@ -91,7 +91,6 @@ static void reply_text(const struct lcs *l, struct reply *out)
         if (step_back(l, &i, &j)) text.data[--left] = l->a.data[i];
     ASSERT(left == 0);
     reply_bulk(out, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void reply_range(size_t first, size_t size, struct reply *out)
@@ -106,7 +105,7 @@ static void reply_range(size_t first, size_t size, struct reply *out)
 static void reply_runs(const struct lcs *l, const struct lcs_options *opt, struct reply *out)
 {
     size_t i = l->a.size, j = l->b.size, a = 0, b = 0, size = 0, count = 0;
-    struct buf runs = {0};
+    SCOPED_BUF runs = {0};
     struct reply each = {&runs, out->version};
 
     while (i > 0 && j > 0) {
@@ -128,7 +127,6 @@ static void reply_runs(const struct lcs *l, const struct lcs_options *opt, struc
     buf_append_bytes(out->out, buf_bytes(&runs));
     reply_bulk_str(out, "len");
     reply_i64(out, *cell(l, l->a.size, l->b.size));
-    buf_deinit(&runs);
 }
 
 /* Reads both strings; a missing key is an empty string. The second lookup may delete an expired

@@ -4,6 +4,7 @@
  * The blocking commands never wait here. They return an element if there is one, or else the
  * timeout reply; the client's node does the waiting (redis/command/blocking.h). */
 #include "redis/command/args.h"
+#include "base/array.h"
 #include "redis/encoding/collection.h"
 #include "redis/command/tables.h"
 #include "redis/types/dump.h"
@@ -260,7 +261,7 @@ static void move_many(struct counted_map *from, struct counted_map *to, const st
     uint64_t first = m->from_left ? 0 : from->count - count;
     bool reversed = m->one_by_one && m->from_left == m->to_left;
     struct counted_map_cursor p;
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     reply_array(out, count);
     bool ok = counted_map_at(from, reversed ? first + count - 1 : first, &p);
     for (uint64_t n = count; ok;
@@ -275,7 +276,6 @@ static void move_many(struct counted_map *from, struct counted_map *to, const st
         (void)counted_map_at(to, rank, &p);
         ok = counted_map_insert(to, &p, (struct bytes){0}, reader_blob(&r));
     }
-    buf_deinit(&items);
 }
 
 /* LMOVEM source destination LEFT|RIGHT LEFT|RIGHT [COUNT|EXACTLY count OBO|BULK] */
@@ -397,7 +397,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
     struct collection c;
     struct counted_map_cursor p;
     struct lpos l;
-    struct buf found = {0};
+    SCOPED_BUF found = {0};
     struct reply positions = {&found, out->version};
     enum { POSITION_BYTES = 12 }; /* approximate size of one position in the reply */
     uint64_t compared = 0, matches = 0, count = 0;
@@ -419,7 +419,6 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
     else if (!count)
         reply_nil(out);
     reply_append_part(out, &found);
-    buf_deinit(&found);
     collection_end(&c);
 }
 
@@ -670,4 +669,4 @@ const struct command lists_commands[] = {
      .summary = "Adds elements to the tail of a list only if the list exists",
      .syntax = "key element [element ...]"},
 };
-const size_t lists_command_count = sizeof lists_commands / sizeof *lists_commands;
+const size_t lists_command_count = COUNT_OF(lists_commands);

@@ -1,4 +1,5 @@
 #include "redis/types/set_options.h"
+#include "base/array.h"
 #include "redis/encoding/string_value.h"
 
 struct option_spec {
@@ -44,8 +45,7 @@ bool set_options_parse(const struct cmd_args *a, uint32_t from, uint32_t allowed
 {
     *o = (struct set_options){0};
     for (uint32_t i = from; i < a->count; i++) {
-        const struct option_spec *w = option_specs,
-                                 *end = option_specs + sizeof option_specs / sizeof *option_specs;
+        const struct option_spec *w = option_specs, *end = option_specs + COUNT_OF(option_specs);
         while (w < end && !bytes_equal_nocase(a->v[i], w->name)) w++;
         if (w == end || !(w->option & allowed) || (w->excludes & o->given) ||
             (allowed & SET_NO_REPEATS && w->option & o->given) ||

@@ -9,6 +9,7 @@
 #include "redis/command/tables.h"
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -59,14 +60,13 @@ typedef bool change_fn(struct counted_map *e, struct buf *scratch, struct bytes 
 static void change(struct view *v, const struct cmd_args *a, change_fn *fn, struct reply *out)
 {
     struct collection c;
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     int64_t changed = 0;
     if (!set_get(v, a->v[1], &c, out)) return;
     for (uint32_t i = 2; i < a->count && !v->missed; i++)
         changed += fn(&c.map[0], &scratch, a->v[i]);
     reply_i64(out, changed);
     collection_end(&c);
-    buf_deinit(&scratch);
 }
 
 static void cmd_sadd(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -89,30 +89,28 @@ static void cmd_scard(struct view *v, const struct cmd_args *a, struct reply *ou
 static void cmd_sismember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     if (!set_get(v, a->v[1], &c, out)) return;
     reply_i64(out, has(&c.map[0], &scratch, a->v[2]));
     collection_end(&c);
-    buf_deinit(&scratch);
 }
 
 static void cmd_smismember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     if (!set_get(v, a->v[1], &c, out)) return;
     reply_array(out, a->count - 2);
     for (uint32_t i = 2; i < a->count && !v->missed; i++)
         reply_i64(out, has(&c.map[0], &scratch, a->v[i]));
     collection_end(&c);
-    buf_deinit(&scratch);
 }
 
 /* SMOVE source destination member */
 static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection from, to;
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     if (!set_get(v, a->v[1], &from, out)) return;
     if (from.map[0].count == 0) {
         reply_i64(out, 0);
@@ -129,7 +127,6 @@ static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_i64(out, exists);
     collection_end(&from);
     collection_end(&to);
-    buf_deinit(&scratch);
 }
 
 /* ---- random members ---- */
@@ -352,7 +349,7 @@ static void cmd_sscan(struct view *v, const struct cmd_args *a, struct reply *ou
 {
     struct collection c;
     struct scan_options options;
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     uint64_t cursor;
     size_t count = 0;
     if (!scan_cursor_parse(a->v[2], &cursor, out) || !set_get(v, a->v[1], &c, out)) return;
@@ -363,7 +360,6 @@ static void cmd_sscan(struct view *v, const struct cmd_args *a, struct reply *ou
         cursor = scan(&c.map[0], cursor, &options, &count, &part);
         scan_reply(out, cursor, count, &items);
     }
-    buf_deinit(&items);
     collection_end(&c);
 }
 
@@ -791,4 +787,4 @@ const struct command sets_commands[] = {
      .since = "1.0.0", .complexity = "O(N) where N is the total size of all sets",
      .summary = "Stores the union of sets", .syntax = "destination key [key ...]"},
 };
-const size_t sets_command_count = sizeof sets_commands / sizeof *sets_commands;
+const size_t sets_command_count = COUNT_OF(sets_commands);

@@ -9,6 +9,7 @@
 #include "redis/encoding/string_value.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/tables.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
@@ -191,7 +192,7 @@ static bool to_score(struct bytes text, struct buf *scratch, double *score)
 /* Computes the sort weight of each element. Returns false after a cache miss or an error reply. */
 static bool load_weights(struct sort *s, struct reply *out)
 {
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     struct bytes value;
     bool valid = true;
     for (uint64_t i = 0; valid && i < s->items && !s->view->missed; i++) {
@@ -210,7 +211,6 @@ static bool load_weights(struct sort *s, struct reply *out)
             x->weight_at = x->at, x->weight_size = x->size;
         }
     }
-    buf_deinit(&scratch);
     if (!valid && !s->view->missed)
         reply_error(out, "ERR One or more scores can't be converted into double");
     return valid && !s->view->missed;
@@ -383,4 +383,4 @@ const struct command sort_commands[] = {
      .summary = "Sorts like SORT, but is read-only and has no STORE option",
      .syntax = SYNTAX "[ALPHA]"},
 };
-const size_t sort_command_count = sizeof sort_commands / sizeof *sort_commands;
+const size_t sort_command_count = COUNT_OF(sort_commands);

@@ -191,14 +191,13 @@ static void put_released(struct stream *s, const struct stream_group *g, struct 
     struct stream_span all = pending_of(s, g->number);
     struct counted_map_cursor at = {0};
     struct stream_pending p;
-    struct buf found = {0};
+    SCOPED_BUF found = {0};
     for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++)
         if (!p.consumer) buf_append(&found, &p, sizeof p);
     struct stream_pending *released = (struct stream_pending *)(void *)found.data;
     size_t count = found.size / sizeof p;
     if (count) qsort(released, count, sizeof p, by_release);
     for (size_t i = 0; i < count; i++) put_raw_id(out, released[i].id);
-    buf_deinit(&found);
 }
 
 /* The caller writes `extra_ids` more pending ids for this consumer. */

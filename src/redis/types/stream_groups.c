@@ -2,6 +2,7 @@
  * group. The entry then stays pending until it is acknowledged, and another consumer may claim
  * it. */
 #include "redis/command/args.h"
+#include "base/array.h"
 #include "redis/types/stream_info.h"
 #include "redis/types/stream_nack.h"
 #include "redis/feed/feed_stream.h"
@@ -710,5 +711,4 @@ const struct command stream_groups_commands[] = {
      .summary = "Describes a consumer group's delivered but unacknowledged entries",
      .syntax = "key group [[IDLE min-idle-time] start end count [consumer]]"},
 };
-const size_t stream_groups_command_count =
-    sizeof stream_groups_commands / sizeof *stream_groups_commands;
+const size_t stream_groups_command_count = COUNT_OF(stream_groups_commands);

@@ -1,5 +1,6 @@
 /* XREAD returns the entries after given ids in one or more streams. XREADGROUP returns entries that
  * are new to a consumer group, or a consumer's unacknowledged entries. */
+#include "base/array.h"
 #include "base/mutant.h"
 #include "redis/command/args.h"
 #include "redis/command/blocking.h"
@@ -298,7 +299,7 @@ static bool deliver(const struct read *r, struct stream *s, struct stream_group 
                     struct reply *out)
 {
     struct stream_consumer c;
-    struct buf found = {0};
+    SCOPED_BUF found = {0};
     if (r->claims) find_claimable(r, s, g, &found);
     const struct stream_pending *idle = (void *)found.data;
     uint64_t claimed = found.size / sizeof *idle;
@@ -312,7 +313,6 @@ static bool deliver(const struct read *r, struct stream *s, struct stream_group 
     }
     for (uint64_t i = 0; i < claimed; i++) claim(r, s, g, c.number, idle[i], out);
     deliver_new(r, s, g, c.number, span, out);
-    buf_deinit(&found);
     return claimed + span.count > 0;
 }
 
@@ -369,7 +369,7 @@ static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct
 static void read_streams(struct view *v, const struct cmd_args *a, bool by_group, struct reply *out)
 {
     struct read r = {.by_group = by_group};
-    struct buf ids = {0};
+    SCOPED_BUF ids = {0};
     struct stream_id after;
     bool valid = parse_read(a, &r, out);
     for (uint32_t i = 0; valid && i < r.streams; i++) {
@@ -388,7 +388,6 @@ static void read_streams(struct view *v, const struct cmd_args *a, bool by_group
     } else if (valid) {
         reply_nil_array(out);
     }
-    buf_deinit(&ids);
 }
 
 static void cmd_xread(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -418,4 +417,4 @@ const struct command stream_read_commands[] = {
                "[NOACK] STREAMS key [key "
                "...] id [id ...]"},
 };
-const size_t stream_read_command_count = sizeof stream_read_commands / sizeof *stream_read_commands;
+const size_t stream_read_command_count = COUNT_OF(stream_read_commands);

@@ -2,6 +2,7 @@
  * false after an error reply or a cache miss, and has then changed nothing. */
 #include "redis/types/stream_restore.h"
 
+#include "base/array.h"
 #include "redis/encoding/stream_rows.h"
 
 #define IDMP_DURATION_MAX_S 86400
@@ -136,7 +137,7 @@ void stream_restore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
     struct cmd_args rest = {a->v + 3, a->count - 3};
-    const struct form *f = forms, *end = forms + sizeof forms / sizeof *forms;
+    const struct form *f = forms, *end = forms + COUNT_OF(forms);
     while (f < end && !bytes_equal_nocase(a->v[2], f->name)) f++;
     if (f == end || rest.count < f->args_min || rest.count > f->args_max)
         return reply_error(out, ERR_SYNTAX);

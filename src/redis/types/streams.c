@@ -1,5 +1,6 @@
 /* Stream commands that add, read and delete entries. redis/encoding/stream_rows.h describes the
  * storage. XREAD is in stream_read.c, and consumer groups are in stream_groups.c. */
+#include "base/array.h"
 #include "base/hash.h"
 #include "redis/command/args.h"
 #include "redis/feed/feed_stream.h"
@@ -213,14 +214,13 @@ static bool parse_idmp(const struct cmd_args *a, uint32_t *i, struct add *add, s
 /* Derives the IDMPAUTO token from the field-value pairs, independent of their order. */
 static void make_token(const struct cmd_args *a, struct add *add)
 {
-    struct buf pair = {0};
+    SCOPED_BUF pair = {0};
     for (uint32_t i = add->fields; i < a->count; i += 2) {
         buf_clear(&pair);
         buf_blob(&pair, a->v[i]);
         buf_blob(&pair, a->v[i + 1]);
         for (unsigned n = 0; n < 2; n++) add->token[n] += hash64(buf_bytes(&pair), n);
     }
-    buf_deinit(&pair);
     add->idmp.token = bytes_of(add->token, sizeof add->token);
 }
 
@@ -625,4 +625,4 @@ const struct command streams_commands[] = {
      .summary = "Deletes a stream's oldest entries, down to a length or up to an id",
      .syntax = "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"},
 };
-const size_t streams_command_count = sizeof streams_commands / sizeof *streams_commands;
+const size_t streams_command_count = COUNT_OF(streams_commands);

@@ -1,6 +1,7 @@
 /* String commands: the SET family, counters and substrings. LCS is in lcs.c, and INCREX is in
  * increx.c. */
 #include "redis/types/lcs.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "redis/encoding/string_value.h"
 #include "redis/types/increx.h"
@@ -436,13 +437,12 @@ static const char *string_encoding(struct view *v, const struct object *o)
 static bool string_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
                         struct buf *out)
 {
-    struct buf scratch = {0};
+    SCOPED_BUF scratch = {0};
     struct bytes value;
     (void)end; /* a string is never split */
     if (!part->from) buf_u8(out, RDB_STRING);
     bool found = string_value_get(v, o, &scratch, &value);
     if (found) rdb_put_string(out, value);
-    buf_deinit(&scratch);
     return found;
 }
 
@@ -556,4 +556,4 @@ const struct command strings_commands[] = {
             "O(N) where N is the length of the value",
             "Returns a byte range of a string. Same as GETRANGE", "key start end"),
 };
-const size_t strings_command_count = sizeof strings_commands / sizeof *strings_commands;
+const size_t strings_command_count = COUNT_OF(strings_commands);

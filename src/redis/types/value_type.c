@@ -1,5 +1,6 @@
 #include "redis/types/value_type.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 
 static const struct value_type no_type = {.name = "none"};
@@ -10,7 +11,7 @@ static const struct value_type *const rows[] = {
     [OBJECT_SET] = &set_type,       [OBJECT_ZSET] = &zset_type,
     [OBJECT_STREAM] = &stream_type, [OBJECT_JSON] = &json_document_type,
 };
-_Static_assert(sizeof rows / sizeof *rows == OBJECT_TYPES, "each object type needs a row");
+_Static_assert(COUNT_OF(rows) == OBJECT_TYPES, "each object type needs a row");
 
 const struct value_type *value_type_of(uint8_t type)
 {

@@ -4,6 +4,7 @@
 #include "redis/command/args.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <math.h>
@@ -113,13 +114,12 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool 
 static uint64_t rank_of(struct counted_map *e, uint64_t order, struct bytes member, bool after)
 {
     struct counted_map_cursor p;
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     be64_put(buf_reserve(&key, COLLECTION_PREFIX_SIZE), order + (after && !member.data));
     key.size = COLLECTION_PREFIX_SIZE;
     buf_append_bytes(&key, member);
     if (after && member.data) buf_u8(&key, 0); /* the next key in byte order */
     (void)counted_map_seek(e, buf_bytes(&key), &p);
-    buf_deinit(&key);
     return p.rank;
 }
 
@@ -346,4 +346,4 @@ const struct command zranges_commands[] = {
      .summary = "Returns the members of a sorted set in a score range, highest score first",
      .syntax = "key max min [WITHSCORES] [LIMIT offset count]"},
 };
-const size_t zranges_command_count = sizeof zranges_commands / sizeof *zranges_commands;
+const size_t zranges_command_count = COUNT_OF(zranges_commands);

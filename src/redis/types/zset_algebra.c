@@ -3,6 +3,7 @@
  * borrowed from the view. */
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "shard/lookahead.h"
 
@@ -174,10 +175,7 @@ static double aggregated(enum aggregate how, double a, double b)
 
 static void add(struct merge *m, struct zset_entry x)
 {
-    if (m->count == m->capacity) {
-        m->capacity = m->capacity ? 2 * m->capacity : 16;
-        m->entries = mem_realloc(m->entries, m->capacity * sizeof *m->entries);
-    }
+    ARRAY_RESERVE(m->entries, m->capacity, m->count + 1);
     m->entries[m->count++] = x;
 }
 
@@ -369,4 +367,4 @@ const struct command zmerge_commands[] = {
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX|COUNT>]"},
 };
-const size_t zmerge_command_count = sizeof zmerge_commands / sizeof *zmerge_commands;
+const size_t zmerge_command_count = COUNT_OF(zmerge_commands);

@@ -9,10 +9,10 @@
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
 #include "redis/encoding/zset.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/map.h"
-#include "base/mem.h"
 #include "shard/lookahead.h"
 
 #include <math.h>
@@ -319,7 +319,7 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
     struct counted_map *e = &c->map[0];
     struct counted_map_cursor p;
     struct map taken = {0};
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     struct reply reply = reply_part(out, &items);
     bool repeat = count < 0;
     uint64_t n = (uint64_t)(repeat ? -count : count), i = 0;
@@ -344,7 +344,6 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
         reply_append_part(out, &items);
     }
     map_deinit(&taken);
-    buf_deinit(&items);
 }
 
 /* ZRANDMEMBER key [count [WITHSCORES]]. A positive count returns distinct members, and a negative
@@ -420,7 +419,7 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
 {
     struct collection c;
     struct scan_options options;
-    struct buf items = {0};
+    SCOPED_BUF items = {0};
     struct reply reply = reply_part(out, &items);
     uint64_t cursor;
     size_t count = 0;
@@ -432,7 +431,6 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
         cursor = scan(&c, cursor, &options, &reply, &count);
         scan_reply(out, cursor, count, &items);
     }
-    buf_deinit(&items);
     collection_end(&c);
 }
 
@@ -567,4 +565,4 @@ const struct command zsets_commands[] = {
      .complexity = "O(log N)", .summary = "Returns the score of a member of a sorted set",
      .syntax = "key member"},
 };
-const size_t zsets_command_count = sizeof zsets_commands / sizeof *zsets_commands;
+const size_t zsets_command_count = COUNT_OF(zsets_commands);
