@@ -1,4 +1,5 @@
 #include "ring/colocation.h"
+#include "base/array.h"
 
 #include <string.h>
 
@@ -123,7 +124,7 @@ static bool refuse(struct bytes item, const char *problem, char *error, size_t e
                                  bytes_of(item.data, item.size < 60 ? item.size : 60), BYTES("' "),
                                  bytes_str(problem)};
     size_t at = 0;
-    for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
+    for (size_t i = 0; i < COUNT_OF(part); i++) {
         size_t size = part[i].size < error_size - 1 - at ? part[i].size : error_size - 1 - at;
         memcpy(error + at, part[i].data, size);
         at += size;

@@ -1,5 +1,6 @@
 /* Encodes and decodes the measurements from which a cluster chooses its layout (layout.h). */
 #include "ring/layout.h"
+#include "base/array.h"
 
 #define RATE_MAX   (1ull << 40) /* bounds a peer's numbers, so that their sums cannot overflow */
 #define BYTES_MAX  (1ull << 56)
@@ -9,7 +10,7 @@ static void peak_put(const struct layout_peak *p, struct buf *out)
 {
     const uint64_t v[] = {p->amount,   p->slot_lo, p->slot_hi,
                           p->split_at, p->median,  p->median_percent};
-    for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
+    for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
 }
 
 static void peak_get(struct reader *r, struct layout_peak *p)

@@ -1,11 +1,12 @@
 #include "ring/ring.h"
+#include "base/array.h"
 #include "base/mutant.h"
 
 const char *ring_node_state_name(uint8_t state)
 {
     static const char *const names[] = {"free", "joining", "serving", "draining",
                                         "down", "dead",    "removed"};
-    return state < sizeof names / sizeof *names ? names[state] : "?";
+    return state < COUNT_OF(names) ? names[state] : "?";
 }
 
 bool ring_group_is_target(const struct ring_group *g, uint16_t node)
