@@ -429,7 +429,7 @@ static int run_protected(lua_State *L)
 
 static void run_failed(struct script_engine *e, struct view_mark mark, size_t before)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     /* An error that the script raised may reveal what it read. */
     e->stop_reason ? view_rewind(e->view, mark) : object_rewind_except_expiry(e->view, mark);
     e->out->out->size = before;
@@ -440,7 +440,6 @@ static void run_failed(struct script_engine *e, struct view_mark mark, size_t be
     else
         error_text(e->lua, NULL, &text);
     reply_text(e->out, &text);
-    buf_deinit(&text);
 }
 
 static void run_call(struct script_engine *e)

@@ -7,6 +7,7 @@
  *
  * A guard's first upvalue is the original function. */
 #include "script/internal.h"
+#include "base/array.h"
 
 #include <string.h>
 
@@ -314,9 +315,9 @@ void safe_stdlib_install(lua_State *L)
      * no allocation there. */
     static const char *const kept[] = {"C stack overflow", "error in error handling",
                                        "cannot resume non-suspended coroutine"};
-    for (size_t i = 0; i < sizeof kept / sizeof *kept; i++)
+    for (size_t i = 0; i < COUNT_OF(kept); i++)
         lua_pushboolean(L, true), lua_setfield(L, LUA_REGISTRYINDEX, kept[i]);
-    for (const struct guard *g = guards; g < guards + sizeof guards / sizeof *guards; g++) {
+    for (const struct guard *g = guards; g < guards + COUNT_OF(guards); g++) {
         lua_getglobal(L, g->library);
         lua_getfield(L, -1, g->upvalue ? g->upvalue : g->name);
         lua_pushcclosure(L, g->fn, 1);

@@ -4,6 +4,7 @@
  * guarded in safe_stdlib.c. Scripts cannot create userdata and so have no finalizers, which means
  * that no script code runs in the garbage collector or after its run. */
 #include "script/internal.h"
+#include "base/array.h"
 
 #include <math.h>
 
@@ -213,11 +214,10 @@ void sandbox_make(struct script_engine *e, lua_State *L)
                    {"redis", api_push},        {"cjson", json_push},
                    {"cmsgpack", msgpack_push}, {"struct", struct_push},
                    {"bit", bit_push},          {"os", os_push}};
-    for (size_t i = 0; i < sizeof open / sizeof *open; i++)
-        lua_pushcfunction(L, open[i]), lua_call(L, 0, 0);
+    for (size_t i = 0; i < COUNT_OF(open); i++) lua_pushcfunction(L, open[i]), lua_call(L, 0, 0);
     safe_stdlib_install(L);
     base_push(L);
-    for (size_t i = 0; i < sizeof library / sizeof *library; i++) {
+    for (size_t i = 0; i < COUNT_OF(library); i++) {
         library[i].push(L);
         protect(L);
         lua_setfield(L, -2, library[i].name);
