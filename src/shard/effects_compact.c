@@ -1,4 +1,5 @@
 #include "shard/effects_compact.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -25,10 +26,7 @@ static bool may_combine(const struct effect *e)
 
 static void keep(struct compaction *c, struct kept effect)
 {
-    if (c->count == c->capacity) {
-        c->capacity = c->capacity ? 2 * c->capacity : 32;
-        c->kept = mem_realloc(c->kept, c->capacity * sizeof *c->kept);
-    }
+    ARRAY_RESERVE(c->kept, c->capacity, c->count + 1);
     c->kept[c->count++] = effect;
 }
 

@@ -15,6 +15,7 @@
  * A record is valid if its state is known, its replica id is not 0, slot_lo < slot_hi <= 16384, its
  * counts ascend by database and then by slot within the range, and no bytes follow. */
 #include "shard/metadata.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -214,10 +215,7 @@ struct check {
 static void check_range(struct check *c, const struct shard_record *r)
 {
     if (r->state == SHARD_DEAD) return;
-    if (c->count == c->capacity) {
-        c->capacity = c->capacity ? 2 * c->capacity : 32;
-        c->range = mem_realloc(c->range, c->capacity * sizeof *c->range);
-    }
+    ARRAY_RESERVE(c->range, c->capacity, c->count + 1);
     c->range[c->count++] = *r;
 }
 
@@ -304,7 +302,7 @@ static bool write_next(void *ctx, struct bytes *key, struct bytes *value, bool *
  * slots than the caller knows of if a split was never flushed, or if a snapshot was abandoned. */
 static int wipe_replaced_slots(struct engine *e, struct write_item *item)
 {
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     struct shard_record old;
     struct reader counts;
     enum engine_result result = engine_get(e, buf_bytes(&item->key), true, &value);
@@ -314,7 +312,6 @@ static int wipe_replaced_slots(struct engine *e, struct write_item *item)
         buf_clear(&item->hi);
         keys_slot(&item->hi, old.slot_hi);
     }
-    buf_deinit(&value);
     return result == ENGINE_E_IO ? -EIO : 0;
 }
 

@@ -1,4 +1,5 @@
 #include "shard/remote_rows.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/map.h"
@@ -316,10 +317,7 @@ static bool collect_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct collected *t = ctx;
     if (t->count && t->rows.size + key.size + value.size > t->bytes_max) return false;
-    if (t->count == t->capacity) {
-        t->capacity = t->capacity ? 2 * t->capacity : 16;
-        t->end = mem_realloc(t->end, t->capacity * sizeof *t->end);
-    }
+    ARRAY_RESERVE(t->end, t->capacity, t->count + 1);
     buf_blob(&t->rows, key);
     buf_blob(&t->rows, value);
     t->end[t->count++] = t->rows.size;
@@ -374,7 +372,7 @@ static bool encode_range(struct view *v, struct bytes lo, struct bytes hi, bool 
                          size_t bytes_max, struct buf *out)
 {
     struct collected t = {.bytes_max = bytes_max};
-    struct buf end = {0};
+    SCOPED_BUF end = {0};
     enum view_result result = view_range(v, lo, hi, reverse, collect_row, &t);
     /* collect_row stopped the scan, after at least one row. */
     bool truncated = result == VIEW_FOUND;
@@ -387,7 +385,6 @@ static bool encode_range(struct view *v, struct bytes lo, struct bytes hi, bool 
     }
     buf_deinit(&t.rows);
     buf_deinit(&t.last);
-    buf_deinit(&end);
     mem_free(t.end);
     return result != VIEW_MISS;
 }

@@ -398,13 +398,12 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
 static bool neighbour_read(struct shard *s, const struct effect *e, struct buf *value,
                            struct shard_record *r, struct reader *counts)
 {
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     struct io *io;
     struct engine *engine;
     layers_get_backend(s->layers, &io, &engine);
     keys_applied(&key, e->group);
     enum engine_result result = engine_get(engine, buf_bytes(&key), true, value);
-    buf_deinit(&key);
     return result == ENGINE_FOUND && shard_record_decode(e->group, buf_bytes(value), r, counts) &&
            r->state == SHARD_LIVE && r->slot_lo == s->slot_hi && r->sealed == e->sealed &&
            r->sealed > 0;
@@ -427,10 +426,8 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed)
     struct reader counts;
     struct effect e = {.group = group, .sealed = sealed};
     struct shard_record r;
-    struct buf record = {0};
-    bool ready = !layers_has_wipe(s->layers) && neighbour_read(s, &e, &record, &r, &counts);
-    buf_deinit(&record);
-    return ready;
+    SCOPED_BUF record = {0};
+    return !layers_has_wipe(s->layers) && neighbour_read(s, &e, &record, &r, &counts);
 }
 
 /* Extends the slot range with empty slots. */
@@ -814,14 +811,13 @@ bool shard_mark_time(struct shard *s, int64_t now_ms)
 void shard_compact_batch(struct shard *s)
 {
     if (owner_of(s)->rewritten_bytes <= s->batch.size / REWRITTEN_DIVISOR) return;
-    struct buf kept = {0};
+    SCOPED_BUF kept = {0};
     struct entry_value entry;
     bool good = entry_value_decode(buf_bytes(&s->batch), &entry);
     ASSERT(good);
     effects_compact(entry.effects, &kept);
     s->batch.size -= entry.effects.size;
     buf_append_bytes(&s->batch, buf_bytes(&kept));
-    buf_deinit(&kept);
     owner_of(s)->rewritten_bytes = 0;
 }
 
@@ -848,11 +844,9 @@ bool shard_flush(struct shard *s)
     if (layers_flushing(s->layers) || s->applied == s->flushed || s->state != SHARD_LIVE ||
         flushed_to_seal)
         return false;
-    struct buf record = {0};
+    SCOPED_BUF record = {0};
     record_encode(s, &record);
-    bool started = layers_flush(s->layers, s->applied, buf_bytes(&record));
-    buf_deinit(&record);
-    return started;
+    return layers_flush(s->layers, s->applied, buf_bytes(&record));
 }
 
 bool shard_has_unflushed_child(const struct shard *s)

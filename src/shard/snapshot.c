@@ -9,6 +9,7 @@
  * before the chunk, or empty in the first chunk. The receiver therefore detects lost, repeated and
  * reordered chunks, wherever the sender resumed. */
 #include "shard/snapshot.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -180,14 +181,13 @@ bool snapshot_out_seek(struct snapshot_out *o, struct bytes after)
 /* The lowest key above `after` is `after` followed by a zero byte. */
 static void out_seek(struct snapshot_out *o)
 {
-    struct buf from = {0};
+    SCOPED_BUF from = {0};
     buf_append_bytes(&from, buf_bytes(&o->after));
     if (from.size)
         buf_u8(&from, 0);
     else
         buf_append_bytes(&from, buf_bytes(&o->lo));
     engine_iter_seek(o->engine, o->iter, buf_bytes(&from));
-    buf_deinit(&from);
     o->seek = false;
 }
 
@@ -380,7 +380,7 @@ static int own_record(struct snapshot_in *in, struct buf *value, struct shard_re
 static int write_marker(struct snapshot_in *in, const struct shard_record *own)
 {
     struct shard_record marker = *own;
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     marker.state = SHARD_INSTALLING;
     marker.slot_lo = in->record.slot_lo;
     marker.slot_hi = in->record.slot_hi;
@@ -396,14 +396,13 @@ static int write_marker(struct snapshot_in *in, const struct shard_record *own)
     if (MUTANT(install_no_wipe)) source.wipe_count = 0;
     int error = shard_records_check(in->engine, &marker, 1);
     if (!error) error = engine_ingest(in->engine, &source);
-    buf_deinit(&value);
     return error;
 }
 
 static void begin_run(void *ctx)
 {
     struct snapshot_in *in = ctx;
-    struct buf value = {0};
+    SCOPED_BUF value = {0};
     struct shard_record own;
     in->error = own_record(in, &value, &own);
     if (!in->error && in->watermark < own.applied) in->watermark = own.applied;
@@ -413,7 +412,6 @@ static void begin_run(void *ctx)
         keys_slot(&in->old_hi, own.slot_hi);
         in->error = write_marker(in, &own);
     }
-    buf_deinit(&value);
 }
 
 struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
@@ -475,10 +473,7 @@ static int ingest_buffered(struct snapshot_in *in, struct bytes record)
 /* Moves the current chunk, which has at least one row, to the buffer. */
 static void buffer_chunk(struct snapshot_in *in, struct bytes pairs)
 {
-    if (in->buffered_count == in->buffered_capacity) {
-        in->buffered_capacity = in->buffered_capacity ? 2 * in->buffered_capacity : 16;
-        in->buffered = mem_realloc(in->buffered, in->buffered_capacity * sizeof *in->buffered);
-    }
+    ARRAY_RESERVE(in->buffered, in->buffered_capacity, in->buffered_count + 1);
     in->buffered[in->buffered_count++] = (struct buffered_chunk){in->chunk, pairs};
     in->buffered_bytes += pairs.size;
     in->chunk = (struct buf){0};

@@ -1,4 +1,5 @@
 #include "shard/sweep.h"
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/key_layout.h"
@@ -161,7 +162,7 @@ static void chunk_delete_rows(struct chunk *c, struct view *v)
 static void chunk_run(void *ctx, struct view *v)
 {
     struct chunk *c = ctx;
-    struct buf end = {0};
+    SCOPED_BUF end = {0};
     c->view = v;
     c->next_ms = UINT64_MAX;
     c->cost_ns = SEEK_NS;
@@ -169,7 +170,6 @@ static void chunk_run(void *ctx, struct view *v)
     (void)view_range(v, c->from, buf_bytes(&end), false, chunk_add_row, c);
     chunk_delete_rows(c, v);
     c->cost_ns += v->work;
-    buf_deinit(&end);
     buf_deinit(&c->rows);
 }
 
@@ -332,10 +332,7 @@ static enum view_result prefetch_get(void *ctx, struct bytes key, struct bytes *
 {
     struct sweep_prefetch *p = ctx;
     if (p->bytes >= PREFETCH_BYTES) return VIEW_MISS;
-    if (p->value_count == p->value_capacity) {
-        p->value_capacity = 2 * p->value_capacity + CHUNK_ROWS;
-        p->values = mem_realloc(p->values, p->value_capacity * sizeof *p->values);
-    }
+    ARRAY_RESERVE(p->values, p->value_capacity, p->value_count + 1);
     struct buf *copy = &p->values[p->value_count++];
     *copy = (struct buf){0};
     enum engine_result result = layers_pin_fetch(p->pin, key, copy);

@@ -1,4 +1,5 @@
 #include "shard/view.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/assert_scope.h"
 #include "base/hash.h"
@@ -334,10 +335,7 @@ static void write_add(struct view *v, const struct view_write *w)
         *old = *w;
         return;
     }
-    if (v->writes.count == v->writes.capacity) {
-        v->writes.capacity = v->writes.capacity ? 2 * v->writes.capacity : 16;
-        v->writes.item = mem_realloc(v->writes.item, v->writes.capacity * sizeof *v->writes.item);
-    }
+    ARRAY_RESERVE(v->writes.item, v->writes.capacity, v->writes.count + 1);
     v->writes.item[v->writes.count++] = *w;
     if (v->writes.count <= INDEX_FROM) return;
     if (v->writes.count == INDEX_FROM + 1 || v->writes.count * 2 > v->writes.index_mask) {
