@@ -39,11 +39,10 @@ static void maybe_add_master_key(struct member *m)
 struct master_keys *sim_master_keys(uint32_t count, struct prng *random)
 {
     char error[200];
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     for (uint32_t i = count; i > 0; i--) buf_printf(&text, "%064x\n", i);
     struct master_keys *masters = master_keys_parse(
         buf_bytes(&text), (struct crypto_random){fill_random, random}, error, sizeof error);
-    buf_deinit(&text);
     ASSERT(masters);
     return masters;
 }

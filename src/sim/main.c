@@ -3,6 +3,7 @@
  * run in child processes, so that a failed assertion fails one seed and the remaining seeds still
  * run. */
 #include "cli/clock.h"
+#include "base/array.h"
 #include "cli/options.h"
 #include "sim/sim.h"
 
@@ -150,7 +151,7 @@ static bool pattern_is_covered(const struct total *t, const char *pattern)
     } counters[] = {SIM_COVER(COUNTER)};
 #undef COUNTER
     bool known = false, covered = true;
-    for (size_t i = 0; i < sizeof counters / sizeof *counters; i++) {
+    for (size_t i = 0; i < COUNT_OF(counters); i++) {
         if (fnmatch(pattern, counters[i].name, 0) != 0) continue;
         known = true;
         covered &= counters[i].count > 0;

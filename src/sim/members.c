@@ -428,7 +428,7 @@ static void print_config(struct buf *out, const struct paxos_config *c)
 void members_print(struct sim *s)
 {
     struct node_group_view v;
-    struct buf config = {0};
+    SCOPED_BUF config = {0};
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
         world_log(s->w, i, "state %u, id %u, damaged %u, isolated %u", m->state, m->id, m->damaged,
@@ -445,7 +445,6 @@ void members_print(struct sim *s)
                       v.installing ? ", installing" : "");
         }
     }
-    buf_deinit(&config);
 }
 
 /* Checks that no slot belongs to two replicas on the same node. */

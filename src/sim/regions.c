@@ -1,6 +1,7 @@
 /* Draws the zones, routes and settings of a run in the mode SIM_REGIONS, and moves the clients'
  * load from zone to zone. */
 #include "sim/regions.h"
+#include "base/array.h"
 
 #define STRETCH_RTT_NS (100 * MILLISECOND)
 
@@ -21,7 +22,7 @@ void regions_draw_nodes(struct sim *s)
                    {"abC", 0}, {"aabbC", 3}, {"abcd", 3},  {"aab", 3}};
     struct regions *r = s->regions = mem_zalloc(sizeof *r);
     prng_init(&r->random, hash_mix(s->options.seed ^ 0x726567696f6e73));
-    uint64_t roll = draw(r, 0, sizeof layouts / sizeof *layouts - 1);
+    uint64_t roll = draw(r, 0, COUNT_OF(layouts) - 1);
     s->nodes = 0;
     for (const char *at = layouts[roll].nodes; *at; at++) {
         s->witness = *at < 'a';

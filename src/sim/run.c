@@ -542,12 +542,11 @@ static void phase_liveness(struct sim *s)
 
 static void check_history(struct sim *s)
 {
-    struct buf why = {0};
+    SCOPED_BUF why = {0};
     bool hard = false;
     if (!history_check(&s->history, &why, &hard))
         sim_fail(s, SIM_LINEARIZABILITY, "%.*s", (int)why.size, (const char *)why.data);
     s->result->cover.checks_undecided += hard;
-    buf_deinit(&why);
 }
 
 static void cover_world(struct sim *s)

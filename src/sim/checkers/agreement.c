@@ -5,6 +5,7 @@
  * - A state that a replica loads from its store, a snapshot or a split corresponds to the state
  *   that the other replicas had at that position. */
 #include "node/wire/shared_buf.h"
+#include "base/array.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/members.h"
 #include "sim/regions.h"
@@ -32,10 +33,7 @@ static struct paxos_id valid_at(const struct agreed_log *c, uint64_t position)
 static struct agreed_entry *log_add_entry(struct agreed_log *c)
 {
     uint64_t count = c->last - c->start;
-    if (count == c->capacity) {
-        c->capacity = c->capacity ? 2 * c->capacity : 256;
-        c->entry = mem_realloc(c->entry, c->capacity * sizeof *c->entry);
-    }
+    ARRAY_RESERVE(c->entry, c->capacity, count + 1);
     c->last++;
     return &c->entry[count];
 }

@@ -1,5 +1,6 @@
 #include "sim/checkers/check_cycles.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -60,10 +61,7 @@ void cycles_free(struct cycles_history *h)
 uint32_t cycles_add(struct cycles_history *h, const struct cycles_txn *t)
 {
     ASSERT(t->outcome == CYCLES_UNKNOWN || t->ret >= t->call);
-    if (h->txns == h->capacity) {
-        h->capacity = h->capacity ? 2 * h->capacity : 64;
-        h->txn = mem_realloc(h->txn, h->capacity * sizeof *h->txn);
-    }
+    ARRAY_RESERVE(h->txn, h->capacity, h->txns + 1);
     struct cycles_op *op = mem_dup(t->op, t->ops * sizeof *op);
     for (uint32_t o = 0; o < t->ops; o++) {
         bool shows = !op[o].append && op[o].count && t->outcome == CYCLES_COMMITTED;
@@ -468,7 +466,7 @@ static enum cycles_anomaly check_graph(struct check *c)
 
     struct graph_edge *cycle = mem_alloc((c->graph.nodes + 1) * sizeof *cycle);
     enum cycles_anomaly found = CYCLES_NONE;
-    for (size_t i = 0; !found && i < sizeof cycle_kinds / sizeof *cycle_kinds; i++) {
+    for (size_t i = 0; !found && i < COUNT_OF(cycle_kinds); i++) {
         uint32_t length =
             graph_shortest_cycle(&c->graph, cycle_kinds[i].first, cycle_kinds[i].rest, cycle);
         if (!length) continue;

@@ -1,5 +1,6 @@
 #include "sim/checkers/check_linear.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/map.h"
@@ -67,10 +68,7 @@ static uint32_t text_index(struct check_history *h, struct bytes bytes)
     for (t = first; t; t = t->next)
         if (bytes_equal(buf_bytes(&t->bytes), bytes)) return t->index;
 
-    if (h->text_count == h->text_capacity) {
-        h->text_capacity = h->text_capacity ? 2 * h->text_capacity : 64;
-        h->texts = mem_realloc(h->texts, h->text_capacity * sizeof(struct text *));
-    }
+    ARRAY_RESERVE(h->texts, h->text_capacity, h->text_count + 1);
     t = mem_zalloc(sizeof *t);
     buf_append_bytes(&t->bytes, bytes);
     t->index = (uint32_t)h->text_count;
@@ -117,10 +115,7 @@ bool check_add(struct check_history *h, const struct check_op *op)
     if (has_argument(op->kind)) item.argument = value_of(h, op->argument);
     if (op->kind == CHECK_CAS) item.expected = value_of(h, op->expected);
     if (op->outcome == CHECK_OK && op->kind != CHECK_WRITE) item.result = value_of(h, op->result);
-    if (h->count == h->capacity) {
-        h->capacity = h->capacity ? 2 * h->capacity : 256;
-        h->items = mem_realloc(h->items, h->capacity * sizeof *h->items);
-    }
+    ARRAY_RESERVE(h->items, h->capacity, h->count + 1);
     h->items[h->count++] = item;
     return true;
 }

@@ -31,7 +31,7 @@ static bool read_all(const char *path, struct buf *out)
 
 static int check_file(const char *path, uint64_t budget)
 {
-    struct buf text = {0}, message = {0};
+    SCOPED_BUF text = {0}, message = {0};
     struct check_history *h = check_new();
     int status = EXIT_USAGE;
 
@@ -49,8 +49,6 @@ static int check_file(const char *path, uint64_t budget)
         status = statuses[verdict];
     }
     check_free(h);
-    buf_deinit(&text);
-    buf_deinit(&message);
     return status;
 }
 

@@ -1,4 +1,5 @@
 /* Writes and parses the text format of histories, which check_linear.h describes. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "sim/checkers/check_linear.h"
 
@@ -24,7 +25,7 @@ static bool plain(uint8_t c)
 static bool is_reserved(struct bytes s)
 {
     static const char *const words[] = {"nil", "ok", "-", "->"};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
+    for (size_t i = 0; i < COUNT_OF(words); i++)
         if (bytes_equal(s, bytes_str(words[i]))) return true;
     return false;
 }

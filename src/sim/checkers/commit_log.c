@@ -1,5 +1,6 @@
 #include "sim/checkers/commit_log.h"
 
+#include "base/array.h"
 #include "node/core/core.h"
 #include "node/replica/group.h"
 #include "redis/internal/participant.h"
@@ -191,10 +192,7 @@ static enum logged_step step_of(struct bytes effects)
 
 static void keep(struct commit_log *l, const struct entry_value *v)
 {
-    if (l->count == l->capacity) {
-        l->capacity = l->capacity ? 2 * l->capacity : 1024;
-        l->entry = mem_realloc(l->entry, l->capacity * sizeof *l->entry);
-    }
+    ARRAY_RESERVE(l->entry, l->capacity, l->count + 1);
     l->entry[l->count++] =
         (struct logged_entry){v->commit_ts, step_of(v->effects), buf_copy(v->effects)};
 }
@@ -204,7 +202,7 @@ void commit_log_keep_restored(struct commit_log *l, struct engine_mem_disk *disk
     struct engine *e = engine_mem_open(disk);
     struct engine_iter *it;
     struct bytes key, value;
-    struct buf rows = {0};
+    SCOPED_BUF rows = {0};
     enum engine_result result = engine_scan_new(e, NULL, BYTES("\0\0"), BYTES("\xff\xff"), &it);
     ASSERT(result == ENGINE_FOUND);
     while (engine_iter_next(e, it, &key, &value) == ENGINE_FOUND) effects_put(&rows, key, value);
@@ -212,7 +210,6 @@ void commit_log_keep_restored(struct commit_log *l, struct engine_mem_disk *disk
     engine_close(e);
     l->keeps_entries = true;
     keep(l, &(struct entry_value){.effects = buf_bytes(&rows)});
-    buf_deinit(&rows);
 }
 
 void commit_log_add(struct sim *s, uint32_t group, struct bytes value)

@@ -1,5 +1,6 @@
 #include "sim/checkers/cut_model.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/encoding/object.h"
@@ -29,12 +30,11 @@ struct model {
 
 static bool differs(struct model *m, const char *how, struct bytes key)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     for (size_t i = 0; i < key.size && i < KEY_BYTES_SHOWN; i++)
         buf_printf(&text, key.data[i] > ' ' && key.data[i] < 0x7f ? "%c" : "\\x%02x", key.data[i]);
     (void)snprintf(m->why, m->why_size, "the row %.*s of slot %u %s", (int)text.size,
                    (const char *)text.data, be16_get(key.data), how);
-    buf_deinit(&text);
     return false;
 }
 
@@ -80,10 +80,7 @@ static void put(struct model *m, struct bytes key, struct bytes value)
 {
     size_t at = lower_bound(m, key);
     if (at == m->count || !bytes_equal(m->row[at].key, key)) {
-        if (m->count == m->capacity) {
-            m->capacity = m->capacity ? 2 * m->capacity : 256;
-            m->row = mem_realloc(m->row, m->capacity * sizeof *m->row);
-        }
+        ARRAY_RESERVE(m->row, m->capacity, m->count + 1);
         memmove(m->row + at + 1, m->row + at, (m->count++ - at) * sizeof *m->row);
     }
     m->row[at] = (struct row){key, value};
@@ -94,7 +91,7 @@ static void put(struct model *m, struct bytes key, struct bytes value)
 static size_t erase_with_elements(struct model *m, size_t at)
 {
     struct row row = m->row[at];
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     struct object o;
     erase(m, at, at + 1);
     if (object_decode(row.key, row.value, &o) && o.objid) {
@@ -102,7 +99,6 @@ static size_t erase_with_elements(struct model *m, size_t at)
         at = lower_bound(m, buf_bytes(&prefix));
         erase(m, at, prefix_end(m, at, buf_bytes(&prefix)));
     }
-    buf_deinit(&prefix);
     return lower_bound(m, row.key);
 }
 
@@ -146,7 +142,7 @@ static void apply(struct model *m, struct bytes effects)
 /* Moves the rows of an object to another id. Returns false if that id is in use. */
 static bool move_object(struct model *m, uint16_t slot, uint64_t from_id, uint64_t to_id)
 {
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     keys_sub(&prefix, slot, to_id, (struct bytes){0});
     size_t at = lower_bound(m, buf_bytes(&prefix));
     bool unused = prefix_end(m, at, buf_bytes(&prefix)) == at;
@@ -159,7 +155,6 @@ static bool move_object(struct model *m, uint16_t slot, uint64_t from_id, uint64
         erase(m, at, at + 1);
         put(m, own(m, key), row.value);
     }
-    buf_deinit(&prefix);
     return unused;
 }
 

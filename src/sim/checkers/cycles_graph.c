@@ -1,5 +1,6 @@
 #include "sim/checkers/cycles_graph.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -8,10 +9,7 @@
 void graph_add(struct graph *g, struct graph_edge edge)
 {
     ASSERT(edge.from < g->nodes && edge.to < g->nodes && edge.from != edge.to && !g->start);
-    if (g->edges == g->capacity) {
-        g->capacity = g->capacity ? 2 * g->capacity : 256;
-        g->edge = mem_realloc(g->edge, g->capacity * sizeof *g->edge);
-    }
+    ARRAY_RESERVE(g->edge, g->capacity, g->edges + 1);
     g->edge[g->edges++] = edge;
 }
 

@@ -1,6 +1,7 @@
 /* Records client operations and converts them for the linearizability checker (check_linear.h). */
 #include "sim/checkers/history.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "sim/checkers/check_linear.h"
@@ -16,10 +17,7 @@ void history_deinit(struct history *h)
 
 size_t history_call(struct history *h, struct history_op op)
 {
-    if (h->count == h->capacity) {
-        h->capacity = h->capacity ? 2 * h->capacity : 1024;
-        h->op = mem_realloc(h->op, h->capacity * sizeof *h->op);
-    }
+    ARRAY_RESERVE(h->op, h->capacity, h->count + 1);
     op.outcome = HISTORY_UNKNOWN;
     op.call = ++h->time;
     op.ret = HISTORY_PENDING;

@@ -1,5 +1,6 @@
 #include "sim/checkers/jobs_check.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <inttypes.h>
@@ -113,10 +114,7 @@ bool jobs_records_add(struct jobs_records *r, struct bytes key, struct bytes typ
 bool jobs_rows_add(struct jobs_rows *rows, struct bytes key, struct bytes value)
 {
     if (key.size >= JOBS_TEXT_MAX || value.size >= JOBS_TEXT_MAX) return false;
-    if (rows->count == rows->capacity) {
-        rows->capacity = 2 * rows->capacity + 16;
-        rows->row = mem_realloc(rows->row, rows->capacity * sizeof *rows->row);
-    }
+    ARRAY_RESERVE(rows->row, rows->capacity, rows->count + 1);
     struct jobs_row *row = &rows->row[rows->count++];
     memset(row, 0, sizeof *row);
     memcpy(row->key, key.data, key.size);
@@ -304,7 +302,7 @@ bool jobs_may_fail(uint32_t conditions, struct bytes reason)
         {JOBS_TOO_MANY_KEYS, "keys, the limit for INTO"},
         {JOBS_FOLLOWING, "READONLY this cluster is following"},
     };
-    for (size_t i = 0; i < sizeof may / sizeof *may; i++)
+    for (size_t i = 0; i < COUNT_OF(may); i++)
         if ((may[i].conditions & conditions) && has(reason, may[i].text)) return true;
     return false;
 }

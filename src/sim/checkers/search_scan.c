@@ -61,7 +61,7 @@ static void set_field(struct document *d, enum scan_field f, struct bytes value)
 static void set_json_field(struct document *d, enum scan_field f, struct bytes value)
 {
     enum jv_type type = jv_type_of(value);
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (type == JV_NULL) return;
     for (uint32_t i = 0; type == JV_ARRAY && i < jv_count(value); i++) {
         struct bytes item = jv_at(value, i);
@@ -77,7 +77,6 @@ static void set_json_field(struct document *d, enum scan_field f, struct bytes v
     d->uncertain |= type != JV_STRING && !text.size;
     d->invalid |= jv_is_number(value) != (f == SCAN_NUMBER);
     set_field(d, f, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 /* Returns false if the key is no document of the index. */
@@ -245,7 +244,7 @@ static const char *compare(struct scan *s, const struct document *all, struct by
 const char *search_scan_check(struct scan *s, struct bytes reply)
 {
     struct document all[GRAMMAR_KEYS_MAX] = {0};
-    struct buf key = {0};
+    SCOPED_BUF key = {0};
     uint32_t id;
     struct schema *index = catalog_open(s->view, bytes_str(s->query->index), &id);
     s->matches = 0;
@@ -271,6 +270,5 @@ const char *search_scan_check(struct scan *s, struct bytes reply)
                    d->listed ? " and is listed" : "");
     }
     schema_free(index);
-    buf_deinit(&key);
     return reply_is_error(reply) ? "a valid search fails" : compare(s, all, reply);
 }

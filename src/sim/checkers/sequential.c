@@ -1,5 +1,6 @@
 #include "sim/checkers/sequential.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -70,21 +71,17 @@ static void erase(struct sequential *m, size_t at)
 
 static void insert(struct sequential *m, size_t at, struct bytes key, struct bytes value)
 {
-    if (m->count == m->capacity) {
-        m->capacity = m->capacity ? 2 * m->capacity : 256;
-        m->row = mem_realloc(m->row, m->capacity * sizeof *m->row);
-    }
+    ARRAY_RESERVE(m->row, m->capacity, m->count + 1);
     memmove(m->row + at + 1, m->row + at, (m->count++ - at) * sizeof *m->row);
     m->row[at] = (struct row){buf_copy(key), buf_copy(value)};
 }
 
 static void erase_elements(struct sequential *m, uint16_t slot, uint64_t objid)
 {
-    struct buf prefix = {0};
+    SCOPED_BUF prefix = {0};
     keys_sub(&prefix, slot, objid, (struct bytes){0});
     size_t at = lower_bound(m, buf_bytes(&prefix));
     while (has_prefix(m, at, buf_bytes(&prefix))) erase(m, at);
-    buf_deinit(&prefix);
 }
 
 void sequential_drop_indexes(struct sequential *m)
@@ -167,12 +164,11 @@ static enum view_result get_page(struct sequential *m, struct bytes key, struct 
 {
     struct view_source pages = remote_rows_source(m->pages);
     if (pages.get(pages.ctx, key, value) == VIEW_FOUND) return VIEW_FOUND;
-    struct buf page = {0};
+    SCOPED_BUF page = {0};
     bool built = (scatter_is_page(key) ? build_search_page : build_scan_page)(m, key, &page);
     struct reader r = reader_of(buf_bytes(&page));
     built = built && remote_rows_add(m->pages, &r, false);
     ASSERT(built);
-    buf_deinit(&page);
     return pages.get(pages.ctx, key, value);
 }
 
@@ -238,13 +234,12 @@ void sequential_run(struct sequential *m, const struct cmd_args *a, bool queued,
 {
     const struct command *c = command_find(a, NULL);
     struct cmd_args resolved = {mem_dup(a->v, a->count * sizeof *a->v), a->count};
-    struct buf decoded = {0};
+    SCOPED_BUF decoded = {0};
     if (c->kind == CMD_IS_RESTORE) {
         decode_payload(m, &m->view, a->v[3], &decoded);
         resolved.v[3] = buf_bytes(&decoded);
     }
     (queued ? command_run_inner : command_run)(c, &m->view, &resolved, &(struct reply){reply, 2});
-    buf_deinit(&decoded);
     mem_free(resolved.v);
 }
 
@@ -263,14 +258,13 @@ bool sequential_agrees_after_commit(struct sequential *m, const struct cmd_args 
                                     struct bytes reply)
 {
     struct view v;
-    struct buf again = {0};
+    SCOPED_BUF again = {0};
     view_init(&v);
     view_open(m, &v, 0, m->view.now_ms);
     v.source = (struct view_source){written_get, written_range, &m->view};
     index_rows_derive(&v, 0);
     command_run(command_find(search, NULL), &v, search, &(struct reply){&again, 2});
     bool agrees = bytes_equal(buf_bytes(&again), reply);
-    buf_deinit(&again);
     view_deinit(&v);
     return agrees;
 }
@@ -309,11 +303,9 @@ static struct bytes read_key(struct view *v, const char *command, struct bytes k
 static bool dump_shrinks(struct view *v, const struct object *o, size_t size)
 {
     struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
-    struct buf later = {0};
+    SCOPED_BUF later = {0};
     v->now_ms = INT64_MAX;
-    bool shrinks = dump_put(v, o, &all, &later) && later.size < size;
-    buf_deinit(&later);
-    return shrinks;
+    return dump_put(v, o, &all, &later) && later.size < size;
 }
 
 struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key)

@@ -110,13 +110,12 @@ void serial_copies_add_version(struct serial_copies *c, uint8_t db, struct bytes
 static void fail(struct serial_copies *c, const char *copy, const struct key *k,
                  const char *problem, const struct serial_event *write)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     buf_printf(&text, "%s: the key %.*s of database %u %s", copy, (int)k->name.size,
                (const char *)k->name.data, k->db, problem);
     if (write) buf_printf(&text, " the write at moment %" PRIu64 " ", write->moment);
     if (write && write->request) serial_request_print(write->request, &text);
     sim_fail(c->h->s, SIM_MODEL, "%.*s", (int)text.size, (const char *)text.data);
-    buf_deinit(&text);
 }
 
 /* ---- recording cuts ---- */

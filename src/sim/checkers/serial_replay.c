@@ -47,7 +47,7 @@ static void print_reply(struct buf *out, const char *label, struct bytes reply, 
 
 static void fail(struct replay *p, const struct serial_attempt *a, const char *problem)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     size_t same = 0;
     while (same < a->reply.size && same < a->expected.size &&
            a->reply.data[same] == a->expected.data[same])
@@ -57,7 +57,6 @@ static void fail(struct replay *p, const struct serial_attempt *a, const char *p
     print_reply(&text, "reply", buf_bytes(&a->reply), from);
     if (a->expected.size) print_reply(&text, "model", buf_bytes(&a->expected), from);
     sim_fail(p->h->s, SIM_MODEL, "%s: %.*s", problem, (int)text.size, (const char *)text.data);
-    buf_deinit(&text);
 }
 
 /* ---- the state of the keys ---- */
@@ -195,10 +194,9 @@ static void check_search(struct replay *p, struct view *v, const struct serial_e
 static void delete_revealed_keys(struct replay *p, const struct serial_request *r)
 {
     for (; p->expired; p->expired &= p->expired - 1) {
-        struct buf key = {0};
+        SCOPED_BUF key = {0};
         grammar_key((uint32_t)__builtin_ctzll(p->expired), &key);
         if (!r->writes) sequential_expire(p->model, buf_bytes(&key));
-        buf_deinit(&key);
     }
 }
 
@@ -642,7 +640,7 @@ static int compare_events(const void *a, const void *b)
 static void trace_event(const struct serial_event *e)
 {
     static const char *const names[] = {"evaluated", "deleted", "sent", "ended", "watched"};
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (e->request || e->attempt)
         serial_request_print(e->request ? e->request : e->attempt->request, &text);
     if (e->type == EVENT_DELETION || e->type == EVENT_WATCH)
@@ -653,7 +651,6 @@ static void trace_event(const struct serial_event *e)
            (long long)(e->at.now_ms ? e->at.now_ms - WORLD_EPOCH_MS : 0), names[e->type],
            e->txn ? " in a transaction" : "", e->wrote ? " with writes" : "", (int)text.size,
            (const char *)text.data);
-    buf_deinit(&text);
 }
 
 static void replay_event(struct replay *p, const struct serial_event *e)

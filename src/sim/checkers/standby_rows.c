@@ -109,12 +109,11 @@ int64_t standby_rows_check(struct sim *standby, const struct sim *source)
 void standby_rows_check_promoted(struct sim *promoted, int64_t first_ms, const struct sim *old,
                                  int64_t point_ms)
 {
-    struct buf rows = {0};
+    SCOPED_BUF rows = {0};
     char why[300];
     cut_model_put_data(promoted->commit_log, first_ms, &rows);
     if (!cut_model_matches_data(old->commit_log, point_ms, buf_bytes(&rows), why, sizeof why))
         sim_fail(promoted, SIM_STANDBY_STATE,
                  "the promoted cluster should have the old primary's rows of %" PRId64 ", but %s",
                  point_ms, why);
-    buf_deinit(&rows);
 }

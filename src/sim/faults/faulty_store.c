@@ -153,7 +153,7 @@ bool faulty_store_damage(struct faulty_store *f, uint64_t cluster)
     static const char *const verbs[] = {"loses", "truncates", "alters"};
     char prefix[OBJECT_NAME_MAX];
     struct object_error error;
-    struct buf data = {0};
+    SCOPED_BUF data = {0};
     struct victim v = {.f = f, .odds_max = draw(f, 0, 1) ? 4 : UINT64_MAX};
     snprintf(prefix, sizeof prefix, "%016" PRIx64 "/%s/", cluster, folders[draw(f, 0, 5)]);
     struct object_listing listing = {.prefix = prefix, .each = consider, .ctx = &v};
@@ -166,7 +166,6 @@ bool faulty_store_damage(struct faulty_store *f, uint64_t cluster)
     status = kind ? object_store_put(f->reliable, v.name, buf_bytes(&data), &error)
                   : object_store_delete(f->reliable, v.name, &error);
     ASSERT(status == OBJECT_DONE);
-    buf_deinit(&data);
     world_log(f->s->w, f->s->clients_host, "store: %s %s", verbs[kind], v.name);
     SIM_COUNT(f->s, store_damage);
     return true;

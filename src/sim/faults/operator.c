@@ -3,6 +3,7 @@
  * requests the next. After the fault phase it re-enables replica moves and removes drained and dead
  * nodes. A command may be rejected, but only with one of the expected errors. */
 #include "ring/ring.h"
+#include "base/array.h"
 #include "sim/members.h"
 #include "sim/regions.h"
 #include "sim/workloads/reply.h"
@@ -316,7 +317,7 @@ static void handle_reply(struct operator* o, struct bytes raw)
         SIM_COUNT(s, admin_unknown);
         return;
     }
-    for (size_t i = 0; i < sizeof words / sizeof *words && v.type == REPLY_TYPE_ERROR; i++) {
+    for (size_t i = 0; i < COUNT_OF(words) && v.type == REPLY_TYPE_ERROR; i++) {
         if (!bytes_starts_with(v.bytes, words[i])) continue;
         SIM_COUNT(s, admin_rejected);
         o->switch_node = s->faults_ended;

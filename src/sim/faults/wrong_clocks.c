@@ -1,5 +1,6 @@
 #include "sim/faults/wrong_clocks.h"
 
+#include "base/array.h"
 #include "node/core/core.h"
 #include "sim/checkers/majority.h"
 
@@ -112,7 +113,7 @@ static void set_wrong_clocks(struct sim *s)
     static const int64_t errors_ms[] = {300, 800, 2500, 2500, 60000, 3600000, 365 * 86400000ll};
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x636c6f636b73));
-    uint64_t kinds = sizeof errors_ms / sizeof *errors_ms - !s->fault_free;
+    uint64_t kinds = COUNT_OF(errors_ms) - !s->fault_free;
     uint32_t first = (uint32_t)prng_below(&random, s->initial_nodes);
     for (uint32_t i = 0; i < (s->initial_nodes - 1) / 2; i++) {
         uint32_t host = (first + i) % s->initial_nodes;

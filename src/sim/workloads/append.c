@@ -109,11 +109,10 @@ bool append_made_progress(const struct append_workload *a, char *missing, size_t
 
 void append_check_history(struct append_workload *a)
 {
-    struct buf why = {0};
+    SCOPED_BUF why = {0};
     if (!a) return;
     enum cycles_anomaly found = cycles_check(a->history, &why);
     if (found)
         sim_fail(a->pool.s, SIM_ISOLATION, "%s: %.*s", cycles_anomaly_name(found), (int)why.size,
                  (const char *)why.data);
-    buf_deinit(&why);
 }

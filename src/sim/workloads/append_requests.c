@@ -1,5 +1,6 @@
 /* Draws the requests of the list-append workload and encodes them as commands. */
 #include "sim/workloads/append_internal.h"
+#include "base/array.h"
 
 #define OTHER_DB     5 /* shared with the ledger workload, whose keys differ */
 #define PIPELINE_MAX 5 /* transactions per pipeline, not counting those that go with a WATCH */
@@ -65,10 +66,7 @@ static bool draw_feature(struct append_workload *a, enum list_feature feature)
 void append_begin_list(struct append_workload *a, uint32_t i)
 {
     char prefix[SIM_KEY_MAX / 2];
-    if (a->keys == a->capacity) {
-        a->capacity = a->capacity ? 2 * a->capacity : 64;
-        a->name = mem_realloc(a->name, a->capacity * sizeof *a->name);
-    }
+    ARRAY_RESERVE(a->name, a->capacity, a->keys + 1);
     snprintf(prefix, sizeof prefix, "list%u", a->keys);
     sim_key_in_range(a->name[a->keys], prefix, i, a->lists);
     a->list[i] = (struct append_list){.key = a->keys++};
@@ -323,7 +321,7 @@ static void send_user_command(struct append_workload *a, struct sim_client *c)
     if (a->user_exists)
         sim_client_put(c, "AUTH", restricted ? "lists" : "default", "any");
     else
-        put_words(c, create, sizeof create / sizeof *create);
+        put_words(c, create, COUNT_OF(create));
 }
 
 /* May add a command that changes the connection or stops scripts. Returns true if it did. A

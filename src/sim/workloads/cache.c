@@ -1,5 +1,6 @@
 #include "sim/workloads/cache.h"
 
+#include "base/array.h"
 #include "sim/checkers/feed_copy.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/workloads/client.h"
@@ -89,7 +90,7 @@ static void put_traffic(struct cache *w, struct sim_client *c)
         /* Only the first database can evict these keys, which have no expiry. */
         "APPEND # $", "RPUSH cached:list $ $ $ $ $ $ $ $", "LTRIM cached:list 0 2",
         "HSET cached:hash # $ # $ # $ # $ # $ # $"};
-    size_t count = sizeof lines / sizeof *lines - (w->kind == CACHE_ALLKEYS ? 0 : 4);
+    size_t count = COUNT_OF(lines) - (w->kind == CACHE_ALLKEYS ? 0 : 4);
     sim_client_begin(c, "a request for cached keys");
     put_line(w, c, lines[draw(w, 0, count - 1)]);
 }

@@ -1,5 +1,6 @@
 #include "sim/workloads/client.h"
 
+#include "base/array.h"
 #include "ring/slot.h"
 #include "sim/regions.h"
 #include "sim/workloads/reply.h"
@@ -140,7 +141,7 @@ static bool is_rejection(struct bytes text)
         "TRYAGAIN",         "CLUSTERDOWN",      "OOM",   "LOADING",  "BUSY",
         "MASTERDOWN",       "READONLY",         "INUSE", "TXNABORT", "NOSNAPSHOT",
         "ERR there are 32", "ERR there are 16", "IOERR", "ERR RETRY"};
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+    for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return reply_find(text, "is available once all nodes are upgraded").data;
 }
@@ -258,11 +259,10 @@ static void sim_client_continue_interactive(struct sim_client *c, struct bytes r
  * EXEC. */
 static void sim_client_committed(struct sim_client *c)
 {
-    struct buf raw = {0};
+    SCOPED_BUF raw = {0};
     buf_printf(&raw, "*%u\r\n", c->commands - 2);
     buf_append_bytes(&raw, buf_bytes(&c->replies));
     sim_client_ended(c, OUTCOME_DONE, buf_bytes(&raw));
-    buf_deinit(&raw);
 }
 
 static void sim_client_on_reply(struct sim_client *c, struct bytes raw)

@@ -1,5 +1,6 @@
 #include "sim/workloads/feed.h"
 
+#include "base/array.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/feed_copy.h"
 #include "sim/workloads/client.h"
@@ -157,7 +158,7 @@ static const char *draw_write(struct writers *w)
     uint64_t total = 0, i = 0;
     if (w->all->flushes && !client_pool_draw(&w->pool, 0, 150))
         return flushes[client_pool_draw(&w->pool, 0, 3 + w->all->flushes_all)];
-    for (size_t k = 0; k < sizeof writes / sizeof *writes; k++) total += writes[k].weight;
+    for (size_t k = 0; k < COUNT_OF(writes); k++) total += writes[k].weight;
     for (uint64_t roll = client_pool_draw(&w->pool, 0, total - 1); roll >= writes[i].weight; i++)
         roll -= writes[i].weight;
     return writes[i].text;
@@ -219,7 +220,7 @@ static bool writer_accepts(void *ctx, const struct sim_client *c, struct bytes t
         "WRONGTYPE",        "ERR no such key",       "ERR source and dest",
         "ERR value is not", "ERR hash value is not", "ERR the command would write"};
     (void)ctx, (void)c;
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+    for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return false;
 }
@@ -284,7 +285,7 @@ static bool next_read(void *ctx, struct sim_client *c)
 
 static void fail_entry(struct sim_client *c, const char *why, struct bytes entry)
 {
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     struct parsed_reply e;
     for (int64_t size; (size = reply_parse_element(entry, &e)) > 0;) {
         if (reply_is_text(e))
@@ -293,7 +294,6 @@ static void fail_entry(struct sim_client *c, const char *why, struct bytes entry
     }
     sim_fail(c->pool->s, SIM_FEED, "feed consumer %u: %s:%.*s", c->id, why, (int)text.size,
              (const char *)text.data);
-    buf_deinit(&text);
 }
 
 /* A group delivers an entry again if its XACK was lost, so the consumer skips known ids. */

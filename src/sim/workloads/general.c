@@ -1,5 +1,6 @@
 #include "sim/workloads/general.h"
 
+#include "base/array.h"
 #include "redis/command/multi.h"
 #include "redis/command/scan_txn.h"
 #include "sim/standby.h"
@@ -87,7 +88,7 @@ static bool is_data_command(const struct command *c)
 {
     static const char *const omitted[] = {"object|idletime", "object|freq", "debug|object",
                                           "memory|usage"};
-    for (size_t i = 0; i < sizeof omitted / sizeof *omitted; i++)
+    for (size_t i = 0; i < COUNT_OF(omitted); i++)
         if (c == command_named(omitted[i])) return false;
     return (multi_accepts(c) || scan_txn_accepts(c)) && c->fanout != CMD_FANOUT_SCATTER &&
            !(c->flags & (CMD_SCRIPT | CMD_LOCAL | CMD_GROUP));
@@ -164,8 +165,7 @@ static void add_command(struct general *w, struct serial_request *r)
     if (w->documents && chance(w, w->documents)) return documents_add_command(&w->pool.random, r);
     if (w->documents) w->grammar.group = chance(w, 50) ? "hash" : "json";
     do {
-        for (size_t i = 0; i < sizeof choices / sizeof *choices; i++)
-            choices[i] = prng_u64(&w->pool.random);
+        for (size_t i = 0; i < COUNT_OF(choices); i++) choices[i] = prng_u64(&w->pool.random);
         w->grammar.choices = reader_of(bytes_of(choices, sizeof choices));
         w->grammar.now_ms = commit_log_true_ms(w->pool.s);
         w->grammar.next = draw_focused(w);
@@ -380,7 +380,7 @@ static void check_healthy(struct general *w, const struct sim_client *c,
                           struct bytes raw)
 {
     struct sim *s = w->pool.s;
-    struct buf text = {0};
+    SCOPED_BUF text = {0};
     if (s->overload || !sim_expects_health(s, c->node, w->pipeline[c->id].began_at)) return;
     if (r->kind == SERIAL_WATCH && how == OUTCOME_REJECTED && raw.size) return;
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
@@ -409,7 +409,6 @@ static void check_healthy(struct general *w, const struct sim_client *c,
              c->node + 1, raw.size ? (int)raw.size : 22,
              raw.size ? (const char *)raw.data : "no reply, or \"UNKNOWN\"", (int)text.size,
              (const char *)text.data);
-    buf_deinit(&text);
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)

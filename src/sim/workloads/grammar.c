@@ -1,4 +1,5 @@
 #include "sim/workloads/grammar.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -168,7 +169,7 @@ static const struct type {
      "redis.call('json.set',KEYS[1],'$','{\"a\":['..('1,'):rep(ARGV[1])..'[2]],\"n\":1,\"t\":true,"
      "\"o\":{\"n\":2},\"s\":\"'..('ab'):rep(ARGV[1]*200)..'\"}')"},
 };
-#define TYPES (sizeof types / sizeof *types)
+#define TYPES (COUNT_OF(types))
 
 /* ---- space-separated lists ---- */
 
@@ -188,7 +189,7 @@ static bool has_word(const char *list, struct bytes word)
 
 static const struct kind *kind_of(const struct command *c, struct bytes placeholder)
 {
-    for (const struct kind *k = kinds; k < kinds + sizeof kinds / sizeof *kinds; k++)
+    for (const struct kind *k = kinds; k < kinds + COUNT_OF(kinds); k++)
         if ((!k->group || strcmp(k->group, c->group) == 0) &&
             has_word(k->placeholders, placeholder))
             return k;
@@ -213,10 +214,7 @@ static struct bytes any_word(struct grammar *g, const char *list)
 /* Appends an empty argument. The pointer is valid until the next one is added. */
 static struct buf *add_word(struct grammar *g)
 {
-    if (g->words == g->capacity) {
-        g->capacity += 64 + g->capacity;
-        g->word = mem_realloc(g->word, g->capacity * sizeof *g->word);
-    }
+    ARRAY_RESERVE(g->word, g->capacity, g->words + 1);
     g->word[g->words] = (struct buf){0};
     (void)buf_reserve(&g->word[g->words], 1); /* As in a parsed request, the data is never NULL. */
     return &g->word[g->words++];
@@ -287,9 +285,9 @@ static void add_key(struct grammar *g, const struct type *t)
 static void add_argument(struct grammar *g, struct bytes placeholder)
 {
     const struct kind *kind = kind_of(g->command, placeholder);
-    for (size_t i = 0; g->tame && i < sizeof tame_kinds / sizeof *tame_kinds; i++)
+    for (size_t i = 0; g->tame && i < COUNT_OF(tame_kinds); i++)
         if (has_word(tame_kinds[i].placeholders, placeholder)) kind = &tame_kinds[i];
-    for (size_t i = 0; g->narrow && i < sizeof narrow_kinds / sizeof *narrow_kinds; i++)
+    for (size_t i = 0; g->narrow && i < COUNT_OF(narrow_kinds); i++)
         if (has_word(narrow_kinds[i].placeholders, placeholder)) kind = &narrow_kinds[i];
     g->counted += has_word("key field id", placeholder);
     if (g->large_values && has_word("value element", placeholder) && grammar_one_in(g, 2)) {

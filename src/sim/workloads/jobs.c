@@ -1,4 +1,5 @@
 #include "sim/workloads/jobs_internal.h"
+#include "base/array.h"
 #include "job/spec.h"
 #include "node/core/core.h"
 #include "node/features/jobs/jobs.h"
@@ -56,10 +57,7 @@ void job_workload_record_output(struct job_workload *k, struct tracked_job *e)
     for (uint32_t i = 0; i < k->outputs && !b; i++)
         if (strcmp(k->output[i].prefix, e->prefix) == 0) b = &k->output[i];
     if (!b) {
-        if (k->outputs == k->outputs_capacity) {
-            k->outputs_capacity = 2 * k->outputs_capacity + 8;
-            k->output = mem_realloc(k->output, k->outputs_capacity * sizeof *k->output);
-        }
+        ARRAY_RESERVE(k->output, k->outputs_capacity, k->outputs + 1);
         b = &k->output[k->outputs++];
         *b = (struct job_output_keys){0};
         memcpy(b->prefix, e->prefix, sizeof b->prefix);
@@ -89,7 +87,7 @@ static void draw_plan(struct job_workload *k, uint8_t db, struct tracked_job *e)
     static const enum jobs_kind own[] = {JOBS_BANK, JOBS_BANK, JOBS_SUM, JOBS_TASKS, JOBS_WORDS};
     struct jobs_plan *p = &e->plan;
     p->kind = e->uses_client_snapshot ? (enum jobs_kind)job_workload_draw(k, 0, JOBS_KINDS - 2)
-                                      : own[job_workload_draw(k, 0, sizeof own / sizeof *own - 1)];
+                                      : own[job_workload_draw(k, 0, COUNT_OF(own) - 1)];
     if (db) p->kind = job_workload_draw(k, 0, 2) ? JOBS_TABLES : JOBS_PATH;
     p->db = db;
     p->tasks = (uint32_t)job_workload_draw(k, 1, 7);
@@ -327,7 +325,7 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
     };
     if (kind == REQ_FORGET && w->job[w->at].submit_unresolved && bytes_starts_with(text, "JOBRUNS"))
         return true; /* A delayed SUBMIT recreated the job after it was forgotten. */
-    for (size_t i = 0; i < sizeof may / sizeof *may; i++)
+    for (size_t i = 0; i < COUNT_OF(may); i++)
         if (may[i].of == kind && bytes_starts_with(text, may[i].text)) return true;
     return false;
 }

@@ -1,5 +1,6 @@
 #include "sim/workloads/pubsub.h"
 
+#include "base/array.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
@@ -86,8 +87,8 @@ static bool put_shared(struct pubsub_workload *l, struct sim_client *c)
     if (step < STEP_TRACK) return false;
     if (c->id == OWNER && step == STEP_TRACK) {
         sim_client_begin(c, "CLIENT");
-        sim_client_put_head(c, sizeof track / sizeof *track);
-        for (size_t i = 0; i < sizeof track / sizeof *track; i++) sim_client_put_arg(c, track[i]);
+        sim_client_put_head(c, COUNT_OF(track));
+        for (size_t i = 0; i < COUNT_OF(track); i++) sim_client_put_arg(c, track[i]);
         sim_client_put_end(c);
         return true;
     }

@@ -1,5 +1,6 @@
 #include "sim/workloads/queue.h"
 
+#include "base/array.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
@@ -128,7 +129,7 @@ static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
 static void on_rejected(struct queues *q, const struct sim_client *c)
 {
     static const char *const words[] = {"TRYAGAIN", "TXNABORT", "TXNLOST", "UNKNOWN"};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
+    for (size_t i = 0; i < COUNT_OF(words); i++)
         if (strncmp(c->last_error, words[i], strlen(words[i])) == 0)
             sim_fail(q->pool.s, SIM_ATOMICITY,
                      "queue client %u received the error '%s' from a blocking pop", c->id,

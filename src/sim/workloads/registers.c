@@ -7,6 +7,7 @@
  * The checker's work is exponential in an object's writes with an unknown outcome. An object with
  * many of them is therefore retired: clients still read it, but write to a new one instead. */
 #include "ring/ring.h"
+#include "base/array.h"
 #include "sim/standby.h"
 #include "sim/members.h"
 #include "sim/regions.h"
@@ -161,7 +162,7 @@ static struct pending *request_begin(struct client *c, const char *name)
         sim_client_pipeline(c->io, name);
     else
         sim_client_begin(c->io, name);
-    ASSERT(c->io->requests <= sizeof c->pending / sizeof *c->pending);
+    ASSERT(c->io->requests <= COUNT_OF(c->pending));
     struct pending *p = &c->pending[c->io->requests - 1];
     *p = (struct pending){NO_OP};
     return p;
@@ -390,7 +391,7 @@ static void put_breadth_arg(struct client *c, const char *pattern, char tag)
 static void client_send_breadth(struct client *c)
 {
     struct registers *l = c->l;
-    const char *const *command = breadth[draw(l, 0, sizeof breadth / sizeof *breadth - 1)];
+    const char *const *command = breadth[draw(l, 0, COUNT_OF(breadth) - 1)];
     uint32_t args = 0;
     char tag = (char)('0' + draw(l, 0, 9));
     while (args < 8 && command[args]) args++;

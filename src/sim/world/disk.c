@@ -8,6 +8,7 @@
  * write that also completed. A WAL that records its synced position can distinguish such corruption
  * from a torn tail. At the very end of the WAL no implementation could. */
 #include "sim/world/internal.h"
+#include "base/array.h"
 
 #define SECTOR 512u
 
@@ -56,10 +57,8 @@ static struct bytes job_bytes(const struct job *j)
 
 static struct disk_file *file_find(const struct host *h, const char *name)
 {
-    for (struct list *at = h->files.next; at != &h->files; at = at->next) {
-        struct disk_file *f = LIST_OF(at, struct disk_file, in_host);
+    LIST_FOR_EACH (struct disk_file, f, &h->files, in_host)
         if (!f->removed && strcmp(f->name, name) == 0) return f;
-    }
     return NULL;
 }
 
@@ -79,8 +78,7 @@ static void file_release(struct disk_file *f)
 static int64_t host_free_bytes(const struct host *h)
 {
     uint64_t used = h->disk.taken;
-    for (struct list *at = h->files.next; at != &h->files; at = at->next)
-        used += LIST_OF(at, struct disk_file, in_host)->size;
+    LIST_FOR_EACH (struct disk_file, file, &h->files, in_host) used += file->size;
     return used < h->disk.capacity ? (int64_t)(h->disk.capacity - used) : 0;
 }
 
@@ -178,8 +176,7 @@ int disk_list(struct io *io, const char *prefix, void (*each)(void *ctx, const c
     /* Finds the next name in sorted order by a linear search, because there are few files. */
     for (;;) {
         const char *next = NULL;
-        for (struct list *at = h->files.next; at != &h->files; at = at->next) {
-            struct disk_file *f = LIST_OF(at, struct disk_file, in_host);
+        LIST_FOR_EACH (struct disk_file, f, &h->files, in_host) {
             if (f->removed || strncmp(f->name, prefix, strlen(prefix)) != 0 ||
                 strcmp(f->name, last) <= 0)
                 continue;
@@ -445,8 +442,7 @@ void world_disk_resume(struct world *w, uint32_t host)
 {
     struct host *h = w->host[host];
     h->disk.stalled = false;
-    for (struct list *at = h->inflight.next; at != &h->inflight; at = at->next) {
-        struct job *j = LIST_OF(at, struct job, in_host);
+    LIST_FOR_EACH (struct job, j, &h->inflight, in_host) {
         if (!j->held) continue;
         j->held = false;
         j->event = world_event(w, prng_below(&w->random, MILLISECOND), job_runs, j);
@@ -483,8 +479,7 @@ bool disk_handle(struct host *h)
 
 void disk_crash(struct host *h)
 {
-    for (struct list *at = h->inflight.next; at != &h->inflight; at = at->next) {
-        struct job *j = LIST_OF(at, struct job, in_host);
+    LIST_FOR_EACH (struct job, j, &h->inflight, in_host) {
         if (j->kind != JOB_WRITE) continue;
         file_tear(h, j->file, j->of.write->offset, job_bytes(j));
         h->w->counts.writes_lost++;
@@ -495,7 +490,7 @@ void disk_reap(struct host *h)
 {
     h->write_failed = false;
     struct list *const jobs[] = {&h->queued, &h->inflight, &h->finished};
-    for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++)
+    for (size_t i = 0; i < COUNT_OF(jobs); i++)
         while (!list_empty(jobs[i])) job_free(LIST_OF(jobs[i]->next, struct job, in_host));
     while (!list_empty(&h->handles)) handle_free(LIST_OF(h->handles.next, struct io_file, in_host));
 }
@@ -520,8 +515,7 @@ struct world_copy {
 
 static void files_copy(struct list *to, const struct list *from)
 {
-    for (struct list *at = from->next; at != from; at = at->next) {
-        const struct disk_file *f = LIST_OF(at, struct disk_file, in_host);
+    LIST_FOR_EACH (const struct disk_file, f, from, in_host) {
         if (f->removed) continue;
         struct disk_file *copy = mem_zalloc(sizeof *copy);
         memcpy(copy->name, f->name, sizeof copy->name);
@@ -562,8 +556,7 @@ static struct disk_file *damage_place(struct host *h, uint64_t *block)
 {
     struct disk_file *place = NULL;
     uint64_t count = 0;
-    for (struct list *at = h->files.next; at != &h->files; at = at->next) {
-        struct disk_file *f = LIST_OF(at, struct disk_file, in_host);
+    LIST_FOR_EACH (struct disk_file, f, &h->files, in_host) {
         for (uint64_t b = 0; b < f->size / IO_BLOCK; b++) {
             if (f->acked_order[b] == 0 || f->acked_order[b] >= h->covered_to) continue;
             if (prng_below(&h->w->random, ++count)) continue;

@@ -313,8 +313,7 @@ static void pipe_step(void *ctx)
 
 void net_unblocked(struct world *w, uint32_t from, uint32_t to)
 {
-    for (struct list *at = w->streams.next; at != &w->streams; at = at->next) {
-        struct stream *s = LIST_OF(at, struct stream, in_world);
+    LIST_FOR_EACH (struct stream, s, &w->streams, in_world) {
         for (int i = 0; i < 2; i++) {
             struct pipe *p = &s->pipe[i];
             if (!p->held || s->host[i] != from || s->host[!i] != to) continue;
@@ -680,9 +679,8 @@ int net_listen(struct io *io, const char *address, const struct io_handler *hand
     *out = NULL;
     if (h->dead) return -EIO;
     if (strlen(address) >= sizeof(*out)->address) return -EINVAL;
-    for (struct list *at = h->listeners.next; at != &h->listeners; at = at->next)
-        if (strcmp(LIST_OF(at, struct io_listener, in_host)->address, address) == 0)
-            return -EADDRINUSE;
+    LIST_FOR_EACH (struct io_listener, listener, &h->listeners, in_host)
+        if (strcmp(listener->address, address) == 0) return -EADDRINUSE;
     struct io_listener *l = mem_zalloc(sizeof *l);
     l->handler = handler;
     l->ctx = ctx;
@@ -701,10 +699,8 @@ void net_unlisten(struct io *io, struct io_listener *l)
 
 static struct io_listener *listener_find(const struct host *h, const char *address)
 {
-    for (struct list *at = h->listeners.next; at != &h->listeners; at = at->next) {
-        struct io_listener *l = LIST_OF(at, struct io_listener, in_host);
+    LIST_FOR_EACH (struct io_listener, l, &h->listeners, in_host)
         if (strcmp(l->address, address) == 0) return l;
-    }
     return NULL;
 }
 
@@ -813,10 +809,8 @@ void world_reset_one(struct world *w)
 {
     uint32_t count = 0;
     struct stream *chosen = NULL;
-    for (struct list *at = w->streams.next; at != &w->streams; at = at->next) {
-        struct stream *s = LIST_OF(at, struct stream, in_world);
+    LIST_FOR_EACH (struct stream, s, &w->streams, in_world)
         if (s->end[0] && s->end[1] && s->open && prng_below(&w->random, ++count) == 0) chosen = s;
-    }
     if (!chosen) return;
     w->counts.resets++;
     for (int i = 0; i < 2; i++) {

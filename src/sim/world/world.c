@@ -1,5 +1,6 @@
 /* Virtual time, the event queue, and the clocks and event loops of the simulated hosts. */
 #include "sim/world/internal.h"
+#include "base/array.h"
 
 #include <stdarg.h>
 
@@ -16,10 +17,7 @@ static bool heap_entry_before(const struct heap_entry *a, const struct heap_entr
 
 static void heap_push(struct world *w, struct event *e)
 {
-    if (w->heap_count == w->heap_capacity) {
-        w->heap_capacity = w->heap_capacity ? 2 * w->heap_capacity : 256;
-        w->heap = mem_realloc(w->heap, w->heap_capacity * sizeof *w->heap);
-    }
+    ARRAY_RESERVE(w->heap, w->heap_capacity, w->heap_count + 1);
     struct heap_entry p = {e->at, e->order, e};
     size_t i = w->heap_count++;
     for (; i > 0 && heap_entry_before(&p, &w->heap[(i - 1) / 2]); i = (i - 1) / 2)
@@ -447,7 +445,7 @@ static struct host *host_new(struct world *w, uint32_t id)
     struct list *const heads[] = {&h->conns,     &h->ready,   &h->dirty,   &h->closed_conns,
                                   &h->listeners, &h->files,   &h->handles, &h->queued,
                                   &h->inflight,  &h->finished};
-    for (size_t i = 0; i < sizeof heads / sizeof *heads; i++) list_init(heads[i]);
+    for (size_t i = 0; i < COUNT_OF(heads); i++) list_init(heads[i]);
     h->disk = (struct world_disk){
         .write_ns = 80 * MICROSECOND, .write_jitter_ns = 200 * MICROSECOND, .capacity = 1ull << 32};
     h->cpu = (struct world_cpu){.iteration_ns = 20 * MICROSECOND};
