@@ -4,6 +4,7 @@
  * processes. */
 #include "store/engine.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/map.h"
@@ -331,10 +332,7 @@ static struct item **batch_read(struct engine_source *source, size_t *count)
     *count = 0;
     while (source->next(source->ctx, &key, &value, &deleted)) {
         ASSERT(*count == 0 || bytes_compare(item_key(list[*count - 1]), key) < 0);
-        if (*count == capacity) {
-            capacity = capacity ? capacity * 2 : 64;
-            list = mem_realloc(list, capacity * sizeof *list);
-        }
+        ARRAY_RESERVE(list, capacity, *count + 1);
         struct item *i = item_new(key, deleted ? (struct bytes){0} : value);
         if (deleted) i->value_size = UINT32_MAX;
         list[(*count)++] = i;

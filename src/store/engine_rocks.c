@@ -24,6 +24,7 @@
 #include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -718,7 +719,7 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
     int i = file_next(files, *cursor, &number);
     *cursor = i < 0 ? 0 : number + 1;
     if (i >= 0) {
-        struct buf name = {0};
+        SCOPED_BUF name = {0};
         char why[200];
         size = rocksdb_livefiles_size(files, i);
         buf_printf(&name, "%s/%06llu.sst", r->path, (unsigned long long)number);
@@ -726,7 +727,6 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         if (!rocks_fs_verify(r->fs, r->db, (char *)name.data, true, rate, why, sizeof why) &&
             file_is_live(r, number)) /* Otherwise a compaction deleted it meanwhile. */
             damage_note(r, files, i, number, why, damage);
-        buf_deinit(&name);
         pthread_mutex_lock(&r->lock);
         r->scrubbed++;
         pthread_mutex_unlock(&r->lock);
@@ -814,7 +814,7 @@ static void rocks_stats(struct engine *e, struct buf *text)
         {"engine_background_errors", "rocksdb.background-errors"},
     };
     buf_printf(text, "engine:rocksdb\r\n");
-    for (size_t i = 0; i < sizeof row / sizeof *row; i++) {
+    for (size_t i = 0; i < COUNT_OF(row); i++) {
         uint64_t value = rocks_property(r, row[i].property);
         /* This property is available only as a string. */
         if (strcmp(row[i].name, "engine_files_level0") == 0) {
@@ -1037,7 +1037,7 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
 static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size)
 {
     char *text = NULL, why[300];
-    struct buf ingest = {0};
+    SCOPED_BUF ingest = {0};
     struct rocks_repair *repair = NULL;
     buf_printf(&ingest, "%s/" INGEST_DIR, r->path);
     buf_u8(&ingest, 0);
@@ -1060,7 +1060,6 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
     }
     rocksdb_free(text);
     rocks_repair_free(repair);
-    buf_deinit(&ingest);
     return r->db && !failed;
 }
 

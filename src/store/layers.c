@@ -460,7 +460,7 @@ static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint
 {
     struct memtable_cursor c;
     struct bytes key, value;
-    struct buf stored = {0};
+    SCOPED_BUF stored = {0};
     uint64_t bytes = 0;
     memtable_seek_pinned(p->memtable, lo, p->upto, &c);
     for (enum memtable_result found; (found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE;) {
@@ -471,7 +471,6 @@ static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint
         else if (stored.size > value.size)
             bytes += stored.size - value.size;
     }
-    buf_deinit(&stored);
     return bytes * stride;
 }
 

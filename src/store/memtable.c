@@ -1,5 +1,6 @@
 #include "store/memtable.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -80,10 +81,7 @@ static void marks_truncate(struct marks *m, size_t count)
 static void marks_push(struct marks *m, uint64_t position, struct bytes prefix)
 {
     ASSERT(m->count == 0 || m->list[m->count - 1].position <= position);
-    if (m->count == m->capacity) {
-        m->capacity = m->capacity ? m->capacity * 2 : 4;
-        m->list = mem_realloc(m->list, m->capacity * sizeof *m->list);
-    }
+    ARRAY_RESERVE(m->list, m->capacity, m->count + 1);
     m->list[m->count++] = (struct mark){
         position, prefix.size ? mem_dup(prefix.data, prefix.size) : NULL, prefix.size};
 }

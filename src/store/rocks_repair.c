@@ -119,7 +119,7 @@ int rocks_repair_write(struct rocks_fs *fs, const char *path, rocksdb_t *db,
 
 static int file_read(struct rocks_fs *fs, const char *path, struct buf *out)
 {
-    struct buf name = {0};
+    SCOPED_BUF name = {0};
     struct stat st;
     path_in(&name, path, "mend");
     int error = stat((char *)name.data, &st) == 0 ? 0 : -errno;
@@ -128,7 +128,6 @@ static int file_read(struct rocks_fs *fs, const char *path, struct buf *out)
     if (!error) error = rocks_fs_read_file(fs, (char *)name.data, buf_reserve(out, size), &size);
     if (!error) out->size = size;
     if (!error && out->size < HEADER_SIZE) error = -EBADMSG;
-    buf_deinit(&name);
     return error;
 }
 
@@ -190,10 +189,9 @@ const struct engine_source *rocks_repair_source(struct rocks_repair *m)
 
 int rocks_repair_end(const char *path)
 {
-    struct buf name = {0};
+    SCOPED_BUF name = {0};
     path_in(&name, path, "mend");
     int error = unlink((char *)name.data) == 0 ? 0 : -errno;
-    buf_deinit(&name);
     return error ? error : dir_sync(path);
 }
 

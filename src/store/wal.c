@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/wal_internal.h"
@@ -27,10 +28,7 @@ static struct wal_segment *tail_segment(const struct wal *l)
 
 static struct wal_segment *segment_push(struct wal *l, uint64_t sequence)
 {
-    if (l->segment_count == l->segment_capacity) {
-        l->segment_capacity = l->segment_capacity ? 2 * l->segment_capacity : 8;
-        l->segment = mem_realloc(l->segment, l->segment_capacity * sizeof(struct wal_segment *));
-    }
+    ARRAY_RESERVE(l->segment, l->segment_capacity, l->segment_count + 1);
     struct wal_segment *s = mem_zalloc(sizeof *s);
     s->sequence = sequence;
     s->bytes = l->options.segment_bytes;
@@ -735,8 +733,6 @@ void wal_stats(const struct wal *l, struct wal_stats *out)
     out->reserve_bytes = l->reserve;
     for (uint32_t i = 0; i < l->segment_count && !l->segment[i]->cipher; i++)
         out->plaintext_bytes += l->segment[i]->bytes;
-    for (const struct list *i = l->retired.next; i != &l->retired; i = i->next) {
-        const struct wal_segment *s = LIST_OF(i, struct wal_segment, link);
+    LIST_FOR_EACH (const struct wal_segment, s, &l->retired, link)
         if (s->needs_erasing) out->plaintext_bytes += s->bytes;
-    }
 }

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -20,10 +21,7 @@
 
 void wal_add_spare(struct wal *l, struct io_file *file, const char *name)
 {
-    if (l->spare_count == l->spare_capacity) {
-        l->spare_capacity = l->spare_capacity ? 2 * l->spare_capacity : 4;
-        l->spare = mem_realloc(l->spare, l->spare_capacity * sizeof *l->spare);
-    }
+    ARRAY_RESERVE(l->spare, l->spare_capacity, l->spare_count + 1);
     struct wal_spare *s = &l->spare[l->spare_count++];
     s->file = file;
     s->bytes = io_file_size(l->io, file);
@@ -345,15 +343,13 @@ static void start_erasing(struct wal *l, struct wal_segment *s)
 static void recycle_retired_segments(struct wal *l, uint64_t now)
 {
     if (now >= l->erase_retry_at) l->erase_retry_at = 0;
-    for (struct list *i = l->retired.next, *next; i != &l->retired; i = next) {
-        struct wal_segment *s = LIST_OF(i, struct wal_segment, link);
-        next = i->next;
+    LIST_FOR_EACH_SAFE (struct wal_segment, s, &l->retired, link) {
         if (s->sequence >= l->oldest_durable || s->pins) continue;
         if (s->needs_erasing && !MUTANT(wal_plaintext_kept)) {
             start_erasing(l, s);
             continue;
         }
-        list_remove(i);
+        list_remove(&s->link);
         wal_add_spare(l, s->file, s->name);
         wal_segment_free(s);
     }

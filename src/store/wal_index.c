@@ -3,6 +3,7 @@
  *
  * Positions are stored in sorted pages of 16. Almost every append goes to the last page, a gap
  * after a snapshot needs no memory, and an idle group has one page. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/wal_internal.h"
@@ -30,10 +31,7 @@ static void run_add(struct wal *l, struct wal_group *g, const struct wal_locatio
     struct index_run *last = g->run_count ? &g->run[g->run_count - 1] : NULL;
     if (!last || last->sequence != sequence) {
         ASSERT(!last || last->sequence < sequence);
-        if (g->run_count == g->run_capacity) {
-            g->run_capacity = g->run_capacity ? 2 * g->run_capacity : 2;
-            g->run = mem_realloc(g->run, g->run_capacity * sizeof *g->run);
-        }
+        ARRAY_RESERVE(g->run, g->run_capacity, g->run_count + 1);
         last = &g->run[g->run_count++];
         *last = (struct index_run){.sequence = sequence};
     }
@@ -83,10 +81,7 @@ static struct index_page *page_get(struct wal_group *g, uint64_t number)
 {
     uint32_t i = page_lower(g, number);
     if (i < g->page_count && g->page[i]->number == number) return g->page[i];
-    if (g->page_count == g->page_capacity) {
-        g->page_capacity = g->page_capacity ? 2 * g->page_capacity : 4;
-        g->page = mem_realloc(g->page, g->page_capacity * sizeof(struct index_page *));
-    }
+    ARRAY_RESERVE(g->page, g->page_capacity, g->page_count + 1);
     memmove(&g->page[i + 1], &g->page[i], (g->page_count - i) * sizeof(struct index_page *));
     g->page_count++;
     g->page[i] = mem_zalloc(sizeof *g->page[i]);

@@ -1,5 +1,6 @@
 #include "store/wal_record.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/hash.h"
@@ -194,7 +195,7 @@ bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, 
 const char *wal_record_type_name(uint8_t type)
 {
     static const char *const name[] = {"?", "promise", "entry", "chosen", "marker", "drop"};
-    return type < sizeof name / sizeof *name ? name[type] : "?";
+    return type < COUNT_OF(name) ? name[type] : "?";
 }
 
 /* ---- distinguishing a torn tail from corruption ---- */

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -26,10 +27,7 @@ static void add_file(void *ctx, const char *name)
 {
     struct scan *s = ctx;
     if (!is_segment_name(name)) return;
-    if (s->count == s->capacity) {
-        s->capacity = s->capacity ? 2 * s->capacity : 16;
-        s->file = mem_realloc(s->file, s->capacity * sizeof *s->file);
-    }
+    ARRAY_RESERVE(s->file, s->capacity, s->count + 1);
     struct scan_file *f = &s->file[s->count++];
     *f = (struct scan_file){.header_state = WAL_DECODE_INVALID};
     snprintf(f->name, sizeof f->name, "%s", name);
