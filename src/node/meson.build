@@ -52,7 +52,7 @@ node_sources = files(
   'groups/scrub.c',
   'groups/shadow.c',
   'router/abandon.c',
-  'router/client_queue.c',
+  'router/client_queue.c', 'router/client_wait.c',
   'router/fanout.c',
   'router/flow_control.c',
   'router/key_wait.c',

@@ -319,6 +319,40 @@ TEST(shutdown_validates_its_arguments_and_sends_no_reply_on_success)
 }
 
 /* CLIENT KILL closes exactly the connections that match all of its filters. */
+/* Sends `commands` on a new connection, and checks the field `wait` of that client. */
+static void expect_wait(struct cluster *c, const char *commands, const char *reason)
+{
+    struct buf storage = {0};
+    char field[40];
+    struct client *k = client_open(c, 0), *observer = client_open(c, 0);
+    client_sendf(k, "%s", commands);
+    cluster_run(c, 100);
+    client_sendf(observer, "CLIENT LIST");
+    struct bytes list = client_reply(observer, &storage);
+    int size = snprintf(field, sizeof field, " wait=%s\n", reason);
+    if (!memmem(list.data, list.size, field, (size_t)size))
+        fail_msg("no client has%s%.*s", field, (int)list.size, list.data);
+    client_close(k);
+    client_close(observer);
+    buf_deinit(&storage);
+}
+
+TEST(client_list_shows_why_a_client_waits)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    expect_wait(&c, "PING", "none");
+    expect_wait(&c, "BLPOP empty 0", "blocked");
+    client_check(client_open(&c, 1), "BEGIN\r\nSET a 1", "+OK\r\n+OK\r\n");
+    expect_wait(&c, "MSET a 2 b 2\r\nGET b", "order");
+    expect_wait(&c, "CLIENT PAUSE 1000 WRITE\r\nSET c 1", "pause");
+    cluster_run(&c, 1000);
+    cluster_isolate(&c, 0, true);
+    cluster_run(&c, 5000);
+    expect_wait(&c, "FCALL missing 0", "functions");
+    cluster_deinit(&c);
+}
+
 TEST(client_kill_applies_every_filter)
 {
     static const struct {

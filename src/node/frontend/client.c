@@ -241,7 +241,6 @@ static void client_destroy(struct client *c)
     request_client_gone(n, c);
     auth_end(c);
     list_remove(&c->monitor);
-    n->clients.deferred_count -= c->deferred;
     txn_session_free(c);
     subscriber_free(c);
     tracking_end(c);
@@ -249,6 +248,7 @@ static void client_destroy(struct client *c)
     (void)map_remove(&n->frontend.client_bus->listeners, c->id);
     script_client_closed(c);
     restore_cancel(c);
+    client_wait_end(c);
     list_remove(&c->link);
     list_remove(&c->waiting);
     list_remove(&c->read_index.link);
@@ -324,18 +324,11 @@ static void yield_to_other_clients(struct client *c)
 
 /* ---- CLIENT PAUSE ---- */
 
-static void client_unpause(struct client *c)
-{
-    if (!c->deferred) return;
-    c->stalled = c->deferred = false;
-    c->node->clients.deferred_count--;
-    client_update_pause(c);
-}
-
 static void clients_unpause(struct node *n)
 {
-    if (!n->clients.deferred_count || !node_due(n, n->clients.pause_until)) return;
-    LIST_FOR_EACH_SAFE (struct client, client, &n->clients.all, link) client_unpause(client);
+    if (!n->clients.postponed_count || !node_due(n, n->clients.pause_until)) return;
+    LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link)
+        if (client_wait_is_postponement(c->wait)) client_resume(c, c->wait);
 }
 
 static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
@@ -355,7 +348,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     c->order.enabled = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
     /* part of the time slice that is left for other clients */
     int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
-    while (done < in.size && !client_must_pause(c) && !n->lifecycle.dead) {
+    while (done < in.size && !client_wait_reason(c) && !n->lifecycle.dead) {
         if ((n->clients.iteration_commands >= ITERATION_COMMANDS_MAX &&
              commands >= ITERATION_COMMANDS_PER_CLIENT) ||
             n->slice.left_ns < reserved_ns) {
@@ -379,7 +372,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         if (taken)
             done += (size_t)size;
         else if (c->read_index.repeats)
-            reserved_ns = INT64_MAX; /* it yields, unless it is stalled */
+            reserved_ns = INT64_MAX; /* it yields, unless it waits */
         resp_reset(&c->args);
         commands++;
         n->clients.iteration_commands++;
@@ -469,7 +462,7 @@ static void close_marked(struct client *c)
 static bool is_idle(const struct client *c)
 {
     uint64_t timeout_ns = (uint64_t)setting_number(c->node, SETTING_IDLE_TIMEOUT_S) * 1000 * MS;
-    return timeout_ns && !c->replies.count && !c->session && !c->stalled && !c->subscriber &&
+    return timeout_ns && !c->replies.count && !c->session && !c->wait && !c->subscriber &&
            c->node->now - c->active_at > timeout_ns;
 }
 

@@ -139,19 +139,14 @@ bool dispatch_is_pausable_write(struct node *n, const struct command *cmd, const
     return !(cmd->flags & CMD_SCRIPT) || script_may_write(n, cmd, a);
 }
 
-static bool pause_client(struct client *c)
-{
-    c->stalled = c->deferred = true;
-    c->node->clients.deferred_count++;
-    return true;
-}
-
 /* Pauses a client with unread replies while the memory budget is used up, because even error
  * replies must not accumulate. */
 static bool must_read_first(struct client *c)
 {
     size_t unread = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at;
-    return unread > UNREAD_MAX && !budget_available(c->node) && pause_client(c);
+    if (unread <= UNREAD_MAX || budget_available(c->node)) return false;
+    client_stall(c, CLIENT_WAIT_MEMORY);
+    return true;
 }
 
 /* Returns true if only subscription commands of the client are unfinished. They have taken effect
@@ -224,7 +219,7 @@ static bool waits_for_order(struct client *c, const struct command *cmd, bool ex
     return c->order.enabled && !only_prepares_exec(c, cmd, exec) && pipeline_order_waits(c, cmd);
 }
 
-/* Stalls the client and returns true if the command must wait: because of CLIENT PAUSE, because of
+/* Postpones the command and returns true if it must wait: because of CLIENT PAUSE, because of
  * its user's limits, or because it may publish while subscribers are far behind. */
 static bool must_pause(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
@@ -234,10 +229,15 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     bool paused = n->now < n->clients.pause_until && !(cmd->flags & CMD_NOPAUSE) &&
                   (n->clients.pause_all ||
                    (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
-    bool waits = (paused || (flags & CMD_PUBLISH && pubsub_is_lagging(n))) &&
-                 (exec || multi_count(c) < 0); /* otherwise the command is only queued */
-    if (c->user->bytes_max) waits |= client_in_flight(c) > auth_client_bytes_max(c);
-    return (waits || (c->user->ops_max && !auth_rate_limit_admit(c))) && pause_client(c);
+    bool runs = exec || multi_count(c) < 0; /* otherwise the command is only queued */
+    if (runs && paused)
+        client_stall(c, CLIENT_WAIT_PAUSE);
+    else if (runs && flags & CMD_PUBLISH && pubsub_is_lagging(n))
+        client_stall(c, CLIENT_WAIT_SUBSCRIBERS);
+    else if ((c->user->bytes_max && client_in_flight(c) > auth_client_bytes_max(c)) ||
+             (c->user->ops_max && !auth_rate_limit_admit(c)))
+        client_stall(c, CLIENT_WAIT_USER_LIMIT);
+    return c->wait;
 }
 
 /* A search of a single group is a plain read. It becomes a transaction after a split, or while it

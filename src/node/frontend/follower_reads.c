@@ -114,7 +114,8 @@ static void stall(struct client *c, struct list *clients)
 {
     ASSERT(list_empty(&c->read_index.link));
     list_push(clients, &c->read_index.link);
-    c->stalled = c->read_index.repeats = true;
+    c->read_index.repeats = true;
+    client_stall(c, CLIENT_WAIT_READ_INDEX);
 }
 
 /* Unless `usable` is set, the clients' covered commands are forwarded. */
@@ -123,8 +124,7 @@ static void resume_all(struct list *clients, bool usable)
     for (struct list *l; (l = list_pop(clients));) {
         struct client *c = LIST_OF(l, struct client, read_index.link);
         if (!usable) c->read_index.round_min = 0;
-        c->stalled = false;
-        client_update_pause(c);
+        client_resume(c, CLIENT_WAIT_READ_INDEX);
     }
 }
 

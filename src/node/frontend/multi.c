@@ -101,8 +101,7 @@ static void on_early_reply(void *ctx, struct parsed_reply got)
     for (struct parsed_reply item; reply_parse_next(&got, &item);) reply_i64(&out, item.number);
     buf_blob(&c->multi->early, buf_bytes(&text));
     c->multi->ran_early = true;
-    c->stalled = false;
-    client_update_pause(c);
+    client_resume(c, CLIENT_WAIT_EARLY_COMMAND);
 }
 
 /* If the client disconnects meanwhile, script_client_closed cancels the callback. */
@@ -112,7 +111,7 @@ bool multi_must_run_early(struct client *c, const struct command *cmd, const str
     struct multi *m = c->multi;
     if (!m->active || m->failed || m->ran_early || !admission_runs_when_queued(cmd)) return false;
     command_full_name(cmd, name);
-    c->stalled = true;
+    client_stall(c, CLIENT_WAIT_EARLY_COMMAND);
     router_send(c->node, 0,
                 &(struct router_command){name, a->v + 2, a->count - 2, on_early_reply, c});
     return true;

@@ -58,8 +58,7 @@ static void done(void *ctx)
     if (u->script) {
         u->script->wake(u->script);
     } else if (u->client) {
-        u->client->stalled = false;
-        client_update_pause(u->client);
+        client_resume(u->client, CLIENT_WAIT_PAYLOAD);
     } else {
         restore_task_free(u);
     }
@@ -120,7 +119,7 @@ enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
     }
     c->restore = begin(c->node, *payload, c->follow_epoch ? 0 : c->node->wall_ms);
     c->restore->client = c;
-    c->stalled = true;
+    client_stall(c, CLIENT_WAIT_PAYLOAD);
     return RESOLVE_STALLED;
 }
 
@@ -130,5 +129,5 @@ void restore_cancel(struct client *c)
     if (!u) return;
     u->client = NULL;
     c->restore = NULL;
-    if (!c->stalled) restore_task_free(u);
+    if (c->wait != CLIENT_WAIT_PAYLOAD) restore_task_free(u);
 }

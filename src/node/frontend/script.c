@@ -94,27 +94,24 @@ void script_deinit(struct node *n)
 
 /* ---- stalling ---- */
 
-static void stall(struct client *c)
+static void stall(struct client *c, enum client_wait reason)
 {
-    c->stalled = true;
+    client_stall(c, reason);
     c->script_wait.fetch = SCRIPT_FETCH_UNFINISHED;
     if (!c->script_wait.since) c->script_wait.since = c->node->now;
 }
 
-static void unstall(struct client *c, bool failed)
+static void unstall(struct client *c, enum client_wait reason, bool failed)
 {
-    c->stalled = false;
-    /* The client may next be stalled for another reason, which a library fetch must not end. */
-    if (!MUTANT(library_fetch_wakes_reader)) c->script_wait.for_functions = false;
     c->script_wait.fetch = failed ? SCRIPT_FETCH_FAILED : SCRIPT_FETCH_DONE;
-    client_update_pause(c);
+    client_resume(c, reason);
 }
 
 /* The client's request to group 0 may still be in flight. */
 void script_client_closed(struct client *c)
 {
     struct node *n = c->node;
-    if (!c->stalled) return;
+    if (c->wait != CLIENT_WAIT_SCRIPT && c->wait != CLIENT_WAIT_EARLY_COMMAND) return;
     LIST_FOR_EACH (struct request, r, &n->router.requests, all)
         if (r->callback.done && r->callback.ctx == c) r->callback.done = NULL;
 }
@@ -192,7 +189,8 @@ static void on_functions_reply(void *ctx, struct parsed_reply got)
     *(good ? &s->requested_at : &s->failed_at) = s->pending_since;
     s->pending_since = 0;
     LIST_FOR_EACH (struct client, c, &n->clients.all, link)
-        if (c->stalled && c->script_wait.for_functions) unstall(c, !good);
+        if (c->wait == CLIENT_WAIT_FUNCTIONS || (c->wait && MUTANT(library_fetch_wakes_reader)))
+            unstall(c, CLIENT_WAIT_FUNCTIONS, !good);
 }
 
 static void fetch_functions(struct node *n)
@@ -218,8 +216,7 @@ static enum resolve_result resolve_function(struct client *c, struct bytes *name
         c->script_wait.since && !changed && s->requested_at >= c->script_wait.since;
     if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
     if (!fetched_since_stall && !(fresh && found)) {
-        stall(c);
-        c->script_wait.for_functions = true;
+        stall(c, CLIENT_WAIT_FUNCTIONS);
         fetch_functions(n);
         return RESOLVE_STALLED;
     }
@@ -241,7 +238,7 @@ static void on_body_reply(void *ctx, struct parsed_reply got)
 {
     struct client *c = ctx;
     if (got.type == REPLY_TYPE_STRING) script_engine_cache_add(c->node->scripts.engine, got.bytes);
-    unstall(c, got.status != REPLY_STATUS_OK);
+    unstall(c, CLIENT_WAIT_SCRIPT, got.status != REPLY_STATUS_OK);
 }
 
 static void fetch_body(struct client *c, struct bytes sha)
@@ -251,7 +248,7 @@ static void fetch_body(struct client *c, struct bytes sha)
         uint8_t d = sha.data[i];
         lower[i] = (char)(d >= 'A' && d <= 'F' ? d + 32 : d);
     }
-    stall(c);
+    stall(c, CLIENT_WAIT_SCRIPT);
     send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c);
 }
 

@@ -38,7 +38,7 @@ static bool has_timed_out(struct client *c)
     struct node *n = c->node;
     if (client_is_slow_reader(c)) return false; /* the commands wait for the client itself */
     /* The next command may wait for CLIENT PAUSE, for its user's limits, or for script code. */
-    uint64_t since = c->stalled && c->requests.held_since ? c->requests.held_since : UINT64_MAX;
+    uint64_t since = c->wait && c->requests.held_since ? c->requests.held_since : UINT64_MAX;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         uint64_t own = waiting_since(c, client_reply_at(c, i));
         if (own < since) since = own;

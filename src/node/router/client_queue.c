@@ -305,11 +305,9 @@ size_t client_in_flight(const struct client *c)
            io_conn_backlog(c->conn);
 }
 
-bool client_must_pause(const struct client *c)
+bool client_queue_is_full(const struct client *c)
 {
-    return (c->pipeline_blocker && !c->pipeline_blocker->fanout.passable) || c->stalled ||
-           c->fenced || c->closing || c->replies.count >= CLIENT_QUEUED_REPLIES_MAX ||
-           client_reply_buffer_full(c) ||
+    return c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
            c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
                CLIENT_REQUEST_BYTES_MAX;
 }
@@ -339,7 +337,7 @@ void client_update_pause(struct client *c)
 {
     /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
     bool lingers = c->conn->ended && c->replies.count && !MUTANT(block_half_close);
-    bool pause = lingers || client_must_pause(c);
+    bool pause = lingers || client_wait_reason(c);
     if (pause == c->paused) return;
     c->paused = pause;
     io_conn_pause(c->conn, pause);

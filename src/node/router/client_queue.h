@@ -5,6 +5,7 @@
 #define SYNOD_NODE_ROUTER_CLIENT_QUEUE_H
 
 #include "node/groups/groups.h"
+#include "node/router/client_wait.h"
 #include "redis/protocol/resp.h"
 
 struct queued_reply { /* one per command, in command order */
@@ -150,9 +151,8 @@ enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAI
 /* The state of a client whose next command waits while its Lua script or function is fetched from
  * group 0, which stores all scripts (frontend/script.c). */
 struct client_script_wait {
-    uint64_t since;     /* when the wait for script code began; 0: it has not waited */
-    uint8_t fetch;      /* enum script_fetch */
-    bool for_functions; /* it waits for the function libraries, not for one script */
+    uint64_t since; /* when the wait for script code began; 0: it has not waited */
+    uint8_t fetch;  /* enum script_fetch */
 };
 
 /* The groups that the client has written to since its last WAIT (client_queue.c). */
@@ -198,15 +198,13 @@ struct client {
      * gets no more output. */
     const char *close_reason;
     struct list monitor; /* in node->access.monitors, or unlinked */
-    bool deferred;       /* the client's next command is postponed by CLIENT PAUSE or by a limit */
     bool fenced;         /* the client's next command waits until all earlier replies are sent */
     /* True if the client's last blocking command, such as BLPOP, found no data and had to wait, so
      * its next one probably will too (blocked.c). */
     bool expects_to_block;
     struct client_follower_reads follower_reads;
     struct client_read_index read_index;
-    /* the client's next command waits: it is postponed, or needs script code or a read index */
-    bool stalled;
+    uint8_t wait; /* enum client_wait; only client_wait.c changes it */
     struct client_script_wait script_wait;
     struct restore_task *restore;  /* RESTORE payload that is being parsed (restore.c) */
     struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
@@ -303,7 +301,9 @@ void client_restart_timing(struct client *c, const struct request *r);
 /* Returns the bytes held for the client's unfinished commands and unsent replies. */
 size_t client_in_flight(const struct client *c);
 bool client_reply_buffer_full(const struct client *c);
-bool client_must_pause(const struct client *c);
+/* Returns true if the client has so many unfinished commands or unread replies that no further
+ * command may be parsed. */
+bool client_queue_is_full(const struct client *c);
 /* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
  * the next one does not depend on a request. */
 const struct request *client_first_request(const struct client *c);

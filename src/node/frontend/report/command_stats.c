@@ -338,6 +338,6 @@ void client_put_info(struct client *c, struct buf *out)
     buf_append_bytes(out, buf_bytes(&c->labels.lib_name));
     buf_append_bytes(out, BYTES(" lib-ver="));
     buf_append_bytes(out, buf_bytes(&c->labels.lib_version));
-    buf_printf(out, " tot-net-in=%llu tot-cmds=%llu\n", (unsigned long long)c->in_bytes,
-               (unsigned long long)c->commands);
+    buf_printf(out, " tot-net-in=%llu tot-cmds=%llu wait=%s\n", (unsigned long long)c->in_bytes,
+               (unsigned long long)c->commands, client_wait_name(client_wait_reason(c)));
 }

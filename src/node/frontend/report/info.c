@@ -82,7 +82,7 @@ static void info_clients(struct node *n, struct buf *out)
 {
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
                n->clients.count, setting_clients_max(n),
-               n->clients.deferred_count + n->clients.blocked_count);
+               n->clients.postponed_count + n->clients.blocked_count);
     uint32_t subscribed = 0, watching = 0;
     LIST_FOR_EACH (const struct client, c, &n->clients.all, link) {
         subscribed += c->subscriber != NULL;
