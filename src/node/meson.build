@@ -89,7 +89,7 @@ node_sources = files(
   'coordinator/txn_recover.c',
   'coordinator/txn_report.c',
   'coordinator/txn_script.c',
-  'coordinator/txn_stall.c',
+  'coordinator/txn_stage.c', 'coordinator/txn_stall.c',
   'coordinator/txn_status.c',
   'coordinator/txn_trace.c',
   'cluster/availability.c',

@@ -52,7 +52,7 @@ static struct txn_batch_stats *stats_of(const struct transaction *t)
 /* Returns true if the transaction can still be aborted. */
 static bool is_undecided(const struct transaction *t)
 {
-    return t->begun && t->machine.phase <= TXN_VALIDATING_READERS;
+    return t->stage >= TXN_STAGE_RUNNING && t->machine.phase <= TXN_VALIDATING_READERS;
 }
 
 bool txn_batch_is_running(const struct transaction *t)
@@ -133,7 +133,9 @@ static void release(struct txn_batch *b, uint32_t i)
     struct transaction *m = b->member[i];
     b->member[i] = NULL;
     m->batching.head = NULL;
-    buf_deinit(&m->reply), buf_deinit(&m->publishing.messages);
+    if (m->stage == TXN_STAGE_MEMBER) transaction_set_stage(m, TXN_STAGE_WAITING);
+    buf_deinit(&m->reply);
+    buf_deinit(&m->publishing.messages);
     transaction_tick_at(m, m->node->now);
 }
 
@@ -225,7 +227,7 @@ static bool is_eligible(const struct transaction *t, enum txn_batch_role role)
 static bool may_join(const struct transaction *t, struct transaction *m)
 {
     const struct txn_batch *b = t->batching.batch;
-    if (!is_eligible(m, TXN_BATCH_ANY) || m->batching.head || m->stall.locks_first ||
+    if (!is_eligible(m, TXN_BATCH_ANY) || m->stage == TXN_STAGE_MEMBER || m->stall.locks_first ||
         m->eval.long_running || m->r->db != t->r->db || m->r->follow_epoch != t->r->follow_epoch)
         return false;
     if (b && (b->count == TXN_BATCH_MEMBERS_MAX - 1 || (b->unrelated_reads && m->r->writes)))
@@ -239,6 +241,7 @@ static bool may_join(const struct transaction *t, struct transaction *m)
 static void join(struct transaction *t, struct transaction *m)
 {
     struct txn_batch *b = t->batching.batch;
+    ASSERT(t->kind == TXN_KIND_COMMAND && t->stage != TXN_STAGE_MEMBER);
     if (!b) {
         b = t->batching.batch = mem_zalloc(sizeof *b);
         b->formed_at = t->node->now;
@@ -246,8 +249,10 @@ static void join(struct transaction *t, struct transaction *m)
     }
     b->member[b->count++] = m;
     b->args_bytes += m->r->charge.args_bytes;
-    m->batching.head = t;
     txn_queue_suspend(m);
+    txn_read_pool_leave(m);
+    m->batching.head = t;
+    transaction_set_stage(m, TXN_STAGE_MEMBER);
 }
 
 /* Adds the member's declared keys to the next round of lock requests. */
@@ -384,7 +389,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     buf_move(&m->publishing.messages, &b->view.messages);
     if (MUTANT(batch_early_reply) && !m->r->writes) {
         b->member[b->next] = m->batching.head = NULL;
-        m->begun = m->over = true;
+        transaction_set_stage(m, TXN_STAGE_OVER);
         transaction_reply(m);
         transaction_free_if_over(m);
     }
@@ -488,6 +493,7 @@ static bool lock_new_members(struct transaction *t)
 void txn_batch_continue(struct transaction *t)
 {
     struct txn_batch *b = t->batching.batch;
+    ASSERT(b->running && t->machine.phase == TXN_EVALUATING); /* B2 */
     for (;;) {
         if (b->next == b->count) {
             uint64_t join_until = b->formed_at + JOIN_TIME_MAX + node_cluster_allowance(t->node);
@@ -579,7 +585,7 @@ void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply
         struct transaction *m = b->member[i];
         if (!m) continue;
         m->batching.head = NULL;
-        m->begun = m->over = true;
+        transaction_set_stage(m, TXN_STAGE_OVER);
         reply(t, m);
         transaction_free_if_over(m);
     }
@@ -619,11 +625,12 @@ static void head_tick(struct transaction *t)
 
 void txn_batch_tick(struct transaction *t)
 {
-    if (t->batching.head)
+    if (t->stage == TXN_STAGE_MEMBER)
         member_tick(t);
     else if (t->batching.batch)
         head_tick(t);
-    else if (t->begun && !t->over && t->machine.phase == TXN_LOCKING && txn_pipeline_is_overdue(t))
+    else if (t->stage == TXN_STAGE_RUNNING && t->machine.phase == TXN_LOCKING &&
+             txn_pipeline_is_overdue(t))
         abort_and_retry(t);
 }
 
@@ -650,20 +657,20 @@ static struct transaction *waiter_at(struct list *link)
 
 bool txn_read_pool_enter(struct transaction *t)
 {
-    if (t->batching.pooled) return true;
+    if (t->stage == TXN_STAGE_POOLED) return true;
     if (t->batching.role != TXN_BATCH_ANY || t->r->writes || t->tries || !t->items ||
         txn_queue_is_blocked(t))
         return false;
-    t->batching.pooled = true;
     list_push(&pool_of(t)->waiting, &t->batching.pool_link);
+    transaction_set_stage(t, TXN_STAGE_POOLED);
     return true;
 }
 
 void txn_read_pool_leave(struct transaction *t)
 {
     struct txn_read_pool *pool = pool_of(t);
-    if (t->batching.pooled) list_remove(&t->batching.pool_link);
-    t->batching.pooled = false;
+    list_remove(&t->batching.pool_link);
+    if (t->stage == TXN_STAGE_POOLED) transaction_set_stage(t, TXN_STAGE_WAITING);
     for (uint32_t i = 0; i < TXN_READ_BATCHES; i++) {
         if (pool->started[i].head != t) continue;
         pool->started[i] = (struct txn_read_batch){0};
@@ -681,7 +688,7 @@ static void start_batch(struct txn_read_pool *pool, struct txn_read_batch *slot)
     for (uint32_t i = 1; i < TXN_BATCH_MEMBERS_MAX && l != &pool->waiting; i++) {
         struct transaction *member = waiter_at(l);
         l = l->next;
-        if (txn_batch_add_read(head, member)) txn_read_pool_leave(member);
+        (void)txn_batch_add_read(head, member);
     }
     *slot = (struct txn_read_batch){head, head->node->now + RECENT_NS};
     transaction_begin(head);

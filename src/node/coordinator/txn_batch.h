@@ -33,10 +33,9 @@ enum txn_batch_role {
 struct txn_batching {
     struct txn_batch *batch;  /* the batch of which it is the head, or NULL */
     struct transaction *head; /* the head of the batch that it has joined, or NULL */
-    struct list pool_link;    /* in the node's pool of reads, if `pooled` is set */
+    struct list pool_link;    /* in the node's pool of reads, in TXN_STAGE_POOLED */
     uint8_t role;             /* enum txn_batch_role */
-    bool pooled;
-    bool committed_batch; /* it was the head of a batch that has committed */
+    bool committed_batch;     /* it was the head of a batch that has committed */
     /* The request was parsed behind another cross-group request of its connection, and its turn has
      * not come yet. Its deadline does not run meanwhile. */
     bool pipelined;
@@ -53,8 +52,8 @@ bool txn_batch_extend(struct transaction *t, struct view *v);
 bool txn_batch_is_running(const struct transaction *t);
 /* Runs the remaining members of a running batch, after locks, rows or a time slice have arrived. */
 void txn_batch_continue(struct transaction *t);
-/* Makes the read-only request of `member` part of the batch of `t`. Neither may have begun. Returns
- * false, changing nothing, if it does not fit. */
+/* Makes the read-only request of `member` part of the batch of `t`. Neither may have begun. The
+ * member leaves the pool. Returns false, changing nothing, if it does not fit. */
 bool txn_batch_add_read(struct transaction *t, struct transaction *member);
 /* Call after transaction_plan. If txn_batch_add_read has given `t` members, requests the locks of
  * all of them and returns true. */

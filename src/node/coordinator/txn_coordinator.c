@@ -89,15 +89,17 @@ static void transaction_tick(struct timer *a);
 
 void transaction_free_if_over(struct transaction *t)
 {
-    if (t->over && !t->in_flight) transaction_free(t);
+    if (t->stage == TXN_STAGE_OVER && !t->in_flight) transaction_free(t);
 }
 
-struct transaction *transaction_new(struct node *n, struct request *r)
+struct transaction *transaction_new(struct node *n, enum txn_kind kind, struct request *r)
 {
     struct transaction *t = mem_zalloc(sizeof *t);
     t->node = n;
     t->timer.fire = transaction_tick;
+    t->kind = (uint8_t)kind;
     list_init(&t->publishing.link);
+    list_init(&t->batching.pool_link);
     transaction_attach_request(t, r);
     t->id = txn_new_id(n);
     t->began_at = n->now;
@@ -261,7 +263,7 @@ static void on_reply(void *ctx, struct parsed_reply result)
     struct part_request *a = ctx;
     struct transaction *t = a->t;
     uint32_t i = a->part;
-    bool current = a->seq == t->part[i].request_seq && !t->over;
+    bool current = a->seq == t->part[i].request_seq && t->stage != TXN_STAGE_OVER;
     if (a->read_position > t->part[i].read_position) t->part[i].read_position = a->read_position;
     if (current && t->r) t->r->charge.compute_ns += a->compute_ns;
     if (a->step) txn_trace_response(t, a->step, i, result, buf_bytes(&a->report));
@@ -314,7 +316,7 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
     struct buf start = {0}, number = {0};
     struct bytes watches = buf_bytes(&p->watches);
     buf_u64(&start, t->start);
-    if (t->r && t->view)
+    if (t->r && t->kind == TXN_KIND_INTERACTIVE)
         buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
     else if (t->r && t->r->command->blocks_on)
         buf_u8(&start, TXN_COMMAND_BLOCKS);
@@ -368,7 +370,8 @@ static void send_decide(struct transaction *t, uint32_t i, struct bytes id)
 static void send_part(struct transaction *t, uint32_t i)
 {
     struct txn_participant *p = &t->part[i];
-    struct buf id = {0}, number = {0}, record = {0}, time = {0};
+    ASSERT(t->stage >= TXN_STAGE_RUNNING && i < t->parts);
+    SCOPED_BUF id = {0}, number = {0}, record = {0}, time = {0};
     uint32_t has_time = t->log_ms > 0;
     if (has_time) buf_u64(&time, (uint64_t)t->log_ms);
     txn_put_id(&id, t->id);
@@ -403,7 +406,6 @@ static void send_part(struct transaction *t, uint32_t i)
     case TXN_FX_FINISH: send_finish(t, i, ++p->request_seq, p->commit); break;
     default: ASSERT(!"not an effect for a participant");
     }
-    buf_deinit(&id), buf_deinit(&number), buf_deinit(&record), buf_deinit(&time);
 }
 
 /* ---- replies to the client ---- */
@@ -447,7 +449,7 @@ void transaction_reply(struct transaction *t)
     struct request *r = t->r;
     detach_request(t);
     t->interactive.wait_until = 0;
-    if (t->view) transaction_tick_at(t, t->interactive.keepalive_at);
+    if (t->kind == TXN_KIND_INTERACTIVE) transaction_tick_at(t, t->interactive.keepalive_at);
     buf_clear(&r->reply);
     buf_move(&r->reply, &t->reply);
     if (t->trace) {
@@ -493,7 +495,8 @@ static bool scan_is_obstructed(const struct transaction *t)
 static struct transaction *start_retry(struct transaction *t)
 {
     struct node *n = t->node;
-    struct transaction *next = transaction_new(n, t->r);
+    ASSERT(t->kind != TXN_KIND_INTERACTIVE && t->stage == TXN_STAGE_RUNNING);
+    struct transaction *next = transaction_new(n, t->kind, t->r);
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
     if (scan_is_obstructed(t)) wait += SCAN_BACKOFF_FACTOR * (n->now - t->tried_at) / MS;
@@ -559,19 +562,19 @@ static void on_aborted(struct transaction *t)
         transaction_reply(t);
         return;
     }
-    if (!t->view && t->retryable && n->now < t->deadline) {
+    if (t->kind != TXN_KIND_INTERACTIVE && t->retryable && n->now < t->deadline) {
         start_retry(t);
         return;
     }
     if (t->error.size)
         buf_append_bytes(&text, buf_bytes(&t->error));
-    else if (t->view)
+    else if (t->kind == TXN_KIND_INTERACTIVE)
         txn_session_put_abort(t, &text);
     else
         buf_printf(&text, "%s", explain_timeout(t));
     buf_u8(&text, 0);
     n->stats.txn_aborted++;
-    if (t->r && !t->view && !t->error.size) t->r->failure.gave_up = true;
+    if (t->r && t->kind != TXN_KIND_INTERACTIVE && !t->error.size) t->r->failure.gave_up = true;
     fail_with_error(t, (const char *)text.data);
 }
 
@@ -579,6 +582,7 @@ static void on_effect(void *ctx, const struct txn_effect *fx);
 
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 {
+    ASSERT(t->stage >= TXN_STAGE_RUNNING);
     ASSERT(!t->eval.offload || event == TXN_EV_GIVE_UP);
     if (t->eval.offload)
         t->eval.abort_pending = true;
@@ -615,7 +619,7 @@ void transaction_reject_with(struct transaction *t, const char *text)
 void transaction_retry(struct transaction *t)
 {
     /* An interactive transaction cannot be retried, because its client has already seen replies. */
-    if (t->view || t->node->now >= t->deadline) {
+    if (t->kind == TXN_KIND_INTERACTIVE || t->node->now >= t->deadline) {
         txn_session_note_cause(t, CAUSE_ROUTE);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
         return;
@@ -645,15 +649,17 @@ static void reply_unknown(const struct transaction *head, struct transaction *me
 
 static void on_outcome(struct transaction *t, uint8_t outcome)
 {
+    ASSERT(t->r || outcome == TXN_ABORTED);
     switch (outcome) {
     case TXN_COMMITTED:
-        if (t->eval.at_leader.group) t->r->barrier.visible_position = t->part[0].read_position;
+        if (t->kind == TXN_KIND_LEADER_SCRIPT)
+            t->r->barrier.visible_position = t->part[0].read_position;
         t->node->stats.expired += t->expired;
         txn_batch_finish(t, true, reply_committed);
         break;
     case TXN_ABORTED: on_aborted(t); break;
     default:
-        if (t->eval.at_leader.group)
+        if (t->kind == TXN_KIND_LEADER_SCRIPT)
             transaction_unknown_at_leader(t);
         else if (request_retry_if_idempotent(t->r))
             (void)start_retry(t);
@@ -664,7 +670,8 @@ static void on_outcome(struct transaction *t, uint8_t outcome)
 
 static void begin_lock(struct transaction *t, uint32_t i)
 {
-    bool grows = t->view || t->undeclared_keys; /* otherwise `items` already lists all locks */
+    bool grows = t->kind == TXN_KIND_INTERACTIVE ||
+                 t->undeclared_keys; /* otherwise `items` already lists all locks */
     if (!t->part[i].lo.size && grows) transaction_put_items(t, i);
     t->part[i].items_requested = t->part[i].lo.size ? t->part[i].items.size : 0;
 }
@@ -680,7 +687,7 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
         break;
     case TXN_FX_REPLY: on_outcome(t, fx->outcome); break;
     case TXN_FX_DONE:
-        t->over = true;
+        if (t->stage != TXN_STAGE_OVER) transaction_set_stage(t, TXN_STAGE_OVER);
         transaction_tick_at(t, t->node->now);
         break;
     case TXN_FX_FORGET: txn_gc_schedule(t->node, t->part[fx->part].group, t->id); break;
@@ -710,17 +717,16 @@ static void resend_pending(struct transaction *t)
 
 void transaction_begin(struct transaction *t)
 {
-    ASSERT(!t->over && !t->view && !t->machine.outstanding);
-    t->begun = true;
+    transaction_set_stage(t, TXN_STAGE_RUNNING);
     t->tried_at = t->node->now;
     t->tried_epoch = t->node->leader_epoch;
     t->r->fanout.begun = true;
     if (t->r->abandoned) {
-        t->over = true;
+        transaction_set_stage(t, TXN_STAGE_OVER);
         return fail_with_error(t, ERR_CLIENT_DISCONNECTED);
     }
     transaction_plan(t);
-    if (t->eval.at_leader.group && !transaction_may_begin_at_leader(t)) return;
+    if (t->kind == TXN_KIND_LEADER_SCRIPT && !transaction_may_begin_at_leader(t)) return;
     if (txn_batch_lock_reads(t) || transaction_lock_stalled_first(t)) return;
     if (t->parts) {
         txn_init(&t->machine, t->state, t->parts);
@@ -736,7 +742,7 @@ void transaction_begin(struct transaction *t)
  * an EXEC, as the same timeouts of a running transaction do. */
 static void reject_queued(struct transaction *t, enum txn_admission why)
 {
-    t->begun = t->over = true;
+    transaction_set_stage(t, TXN_STAGE_OVER);
     t->r->failure.gave_up = why == TXN_ADMIT_LOCKED || why == TXN_ADMIT_NO_LEADER;
     if (!t->r->failure.gave_up) {
         timeout_count(t->node, TIMEOUT_BUSY);
@@ -763,7 +769,8 @@ static enum txn_admission admit(struct transaction *t)
         t->begin_at = n->now + STACK_RETRY_AFTER + prng_below(&n->random, STACK_RETRY_AFTER);
         return t->begin_at < t->deadline ? TXN_ADMIT_WAIT : TXN_ADMIT_NO_STACK;
     }
-    enum txn_admission admission = t->eval.at_leader.group ? TXN_ADMIT_START : txn_queue_admit(t);
+    enum txn_admission admission =
+        t->kind == TXN_KIND_LEADER_SCRIPT ? TXN_ADMIT_START : txn_queue_admit(t);
     if (admission == TXN_ADMIT_WAIT) transaction_script_end(t);
     return admission;
 }
@@ -771,8 +778,9 @@ static enum txn_admission admit(struct transaction *t)
 static void return_to_router(struct transaction *t, const struct group *g)
 {
     struct request *r = t->r;
+    ASSERT(t->kind == TXN_KIND_COMMAND && t->stage < TXN_STAGE_MEMBER);
     detach_request(t);
-    t->begun = t->over = true;
+    transaction_set_stage(t, TXN_STAGE_OVER);
     txn_pipeline_return(r, g, t->deadline);
 }
 
@@ -815,22 +823,23 @@ static void transaction_tick(struct timer *a)
     bool late = n->now > deadline ||
                 (t->interactive.wait_until && n->now > t->interactive.wait_until) ||
                 (early && t->r && t->r->abandoned);
-    if (!t->begun) {
-        if (!t->batching.head && n->now >= t->begin_at &&
-            (t->eval.at_leader.group || txn_pipeline_admit(t)))
+    if (t->stage < TXN_STAGE_RUNNING) {
+        if (t->stage != TXN_STAGE_MEMBER && n->now >= t->begin_at &&
+            (t->kind == TXN_KIND_LEADER_SCRIPT || txn_pipeline_admit(t)))
             begin_if_admitted(t);
-    } else if (late && !t->over && (early || t->resend_at || t->machine.phase == TXN_VOTING)) {
+    } else if (late && t->stage != TXN_STAGE_OVER &&
+               (early || t->resend_at || t->machine.phase == TXN_VOTING)) {
         give_up_late(t);
     } else if (t->resend_at && n->now >= t->resend_at) {
         resend_pending(t);
-    } else if (t->view) {
+    } else if (t->kind == TXN_KIND_INTERACTIVE) {
         txn_session_tick(t);
     }
     txn_queue_check_blocked(t);
     transaction_stall_tick(t);
     if (t->deadline > deadline)
         deadline = t->deadline; /* it starts when the request's turn comes */
-    if (!t->begun && n->now > deadline && !MUTANT(pipeline_forgets_transaction))
+    if (t->stage < TXN_STAGE_RUNNING && n->now > deadline && !MUTANT(pipeline_forgets_transaction))
         transaction_tick_at(t, n->now + TURN_CHECK_INTERVAL);
     const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
                               t->interactive.wait_until + 1, t->interactive.keepalive_at};
@@ -844,7 +853,7 @@ static struct transaction *begin_with(struct request *r, bool traced)
 {
     struct node *n = r->node;
     request_claim_parent(r);
-    struct transaction *t = transaction_new(n, r);
+    struct transaction *t = transaction_new(n, TXN_KIND_COMMAND, r);
     t->start = txn_age(n);
     t->deadline = n->now + REQUEST_DEADLINE;
     if (traced) txn_trace_begin(t);
@@ -894,21 +903,22 @@ void txn_from_request(struct request *r)
 bool txn_is_running(const struct node *n, struct txn_id id)
 {
     const struct transaction *t = map_get(&n->coordinator.txn_by_seq, id.seq);
-    return t && txn_equal(t->id, id) && !t->over;
+    return t && txn_equal(t->id, id) && t->stage != TXN_STAGE_OVER;
 }
 
 bool txn_is_queued(const struct request *r)
 {
-    return transaction_of(r) && txn_queue_is_waiting(transaction_of(r));
+    return transaction_of(r) && transaction_of(r)->stage == TXN_STAGE_QUEUED;
 }
 
 static bool is_killable(const struct transaction *t)
 {
-    if (t->over || !t->r || t->machine.phase > TXN_VALIDATING_READERS) return false;
+    if (t->stage == TXN_STAGE_OVER || !t->r || t->machine.phase > TXN_VALIDATING_READERS)
+        return false;
     /* The head of a running batch has finished, and a long member soon runs alone. */
-    if (t->batching.head || txn_batch_is_running(t)) return false;
-    if (t->view || t->eval.script) return t->eval.script;
-    bool old = t->begun && t->node->now - t->began_at >= KILL_AFTER;
+    if (t->stage == TXN_STAGE_MEMBER || txn_batch_is_running(t)) return false;
+    if (t->kind == TXN_KIND_INTERACTIVE || t->eval.script) return t->eval.script;
+    bool old = t->stage >= TXN_STAGE_RUNNING && t->node->now - t->began_at >= KILL_AFTER;
     return (old || t->eval.long_running) && script_is_contained_in(t->r->command, &t->r->args);
 }
 
@@ -921,12 +931,15 @@ uint32_t txn_kill_scripts(struct node *n)
         txn_batch_detach(t);
         killed++;
         buf_clear(&t->error);
-        buf_append_bytes(&t->error, bytes_str(t->view ? "TXNABORT" : "ERR"));
+        buf_append_bytes(&t->error,
+                         bytes_str(t->kind == TXN_KIND_INTERACTIVE ? "TXNABORT" : "ERR"));
         buf_append_bytes(&t->error, BYTES(" Error running script: it was killed by SCRIPT KILL; "
                                           "nothing was changed"));
         t->retryable = t->watch_failed = t->batching.promoted = false;
-        if (!t->begun) txn_init_interactive(&t->machine);
-        t->begun = true;
+        if (t->stage < TXN_STAGE_RUNNING) {
+            txn_init_interactive(&t->machine);
+            transaction_set_stage(t, TXN_STAGE_RUNNING);
+        }
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
     n->stats.scripts_killed += killed;
@@ -937,7 +950,7 @@ uint32_t txn_kill_scripts(struct node *n)
 void txn_free_all(struct node *n)
 {
     LIST_FOR_EACH_SAFE (struct transaction, t, &n->coordinator.txns, link) {
-        t->over = true;
+        if (t->stage != TXN_STAGE_OVER) transaction_set_stage(t, TXN_STAGE_OVER);
         transaction_script_end(t);
         if (t->r) t->r->owner = (struct request_owner){0};
         t->r = NULL;

@@ -2,6 +2,7 @@
  * internal to the coordinator module:
  *
  * - txn_coordinator.c runs the lifecycle, sends requests to the groups and replies to the client.
+ * - txn_stage.h names its kinds and stages.
  * - txn_plan.c determines the keys to lock and their groups.
  * - txn_eval.c evaluates the commands.
  * - txn_batch.h lets one transaction execute several requests.
@@ -17,6 +18,7 @@
 #include "node/coordinator/coordinator.h"
 #include "node/coordinator/txn_batch.h"
 #include "node/coordinator/txn_queue.h"
+#include "node/coordinator/txn_stage.h"
 #include "redis/internal/participant.h"
 #include "shard/remote_rows.h"
 #include "txn/twopc.h"
@@ -47,8 +49,7 @@ struct txn_item_index {
     struct map by_slot; /* maps the slot of each lock to its participant's index plus 1 */
 };
 
-/* Set for a transaction that a group's leader coordinates for a script of that group
- * (txn_script.c). */
+/* The leader term to which a TXN_KIND_LEADER_SCRIPT is bound (txn_script.c). */
 struct txn_at_leader {
     struct group *group; /* NULL for any other transaction */
     uint32_t term;       /* the leader term in which the transaction may run */
@@ -206,7 +207,9 @@ struct transaction {
     /* Three counters of the transaction: its earlier attempts, its requests to groups that await a
      * reply, and the extra round trips that it made to fetch locks or data. */
     uint32_t tries, in_flight, fetches;
-    bool begun, over, retryable, watch_failed, allowed_on_full_disk;
+    uint8_t kind;  /* enum txn_kind */
+    uint8_t stage; /* enum txn_stage */
+    bool retryable, watch_failed, allowed_on_full_disk;
     /* True if a WATCHed key has changed and this attempt only checks the EXEC's idempotency token
      * (the client's id for detecting resends). The reply is nil, unless the token shows that the
      * EXEC has already been executed. */
@@ -268,7 +271,8 @@ static inline struct transaction *transaction_of(const struct request *r)
 /* Returns true for an interactive transaction that is waiting for its client's next command. */
 static inline bool transaction_idle(const struct transaction *t)
 {
-    return t->view && !t->r && !t->over && t->machine.phase == TXN_EVALUATING;
+    return t->kind == TXN_KIND_INTERACTIVE && t->stage == TXN_STAGE_RUNNING && !t->r &&
+           t->machine.phase == TXN_EVALUATING;
 }
 
 /* Determines the transaction's keys and lock modes from the request's arguments, and assigns the
@@ -415,7 +419,7 @@ void transaction_offload_free(struct transaction *t);
 /* ---- txn_coordinator.c ---- */
 /* Creates the coordinator's state for one attempt at a transaction, with a new transaction id. `r`
  * is the request to execute, or NULL for a transaction opened by BEGIN. */
-struct transaction *transaction_new(struct node *n, struct request *r);
+struct transaction *transaction_new(struct node *n, enum txn_kind kind, struct request *r);
 /* Starts an attempt that has been admitted: plans its keys and requests their locks. */
 void transaction_begin(struct transaction *t);
 /* Returns false if back-pressure delays the transaction before it takes locks, joins a batch or

@@ -11,7 +11,7 @@
 /* Returns false if the transaction has already ended, or if this reply ends it. */
 static bool may_continue(struct transaction *t, struct parsed_reply result)
 {
-    if (t->over || t->machine.phase != TXN_EVALUATING || !t->r) return false;
+    if (t->stage == TXN_STAGE_OVER || t->machine.phase != TXN_EVALUATING || !t->r) return false;
     if (result.status == REPLY_STATUS_OK) return true;
     if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST ||
         result.status == REPLY_STATUS_UNKNOWN)
@@ -37,7 +37,8 @@ static void read_next(struct transaction *t)
 {
     uint64_t now = t->node->now;
     if (t->tries < TRIES_MAX)
-        *(t->view ? &t->interactive.wait_until : &t->deadline) = now + REQUEST_DEADLINE;
+        *(t->kind == TXN_KIND_INTERACTIVE ? &t->interactive.wait_until : &t->deadline) =
+            now + REQUEST_DEADLINE;
     request_set_deadline(t->r, now + REQUEST_DEADLINE);
     if (now >= t->interactive.keepalive_at) {
         t->interactive.keepalive_at = now + KEEPALIVE_EVERY;

@@ -59,7 +59,8 @@ static bool locks_all_keys_exclusively(const struct transaction *t)
 uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, size_t from)
 {
     /* A bulk write need not look up each key. Other transactions come here after each step. */
-    if (!t->view && !t->undeclared_keys && !from && locks_all_keys_exclusively(t))
+    if (t->kind != TXN_KIND_INTERACTIVE && !t->undeclared_keys && !from &&
+        locks_all_keys_exclusively(t))
         return UINT32_MAX;
     struct reader r = reader_of(bytes_of(v->effects.data + from, v->effects.size - from));
     struct effect e;
@@ -73,7 +74,8 @@ uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, 
         transaction_raise_item(t, item, LOCK_EXCLUSIVE);
         part = item->part;
     }
-    if (part != UINT32_MAX && !t->view && !t->undeclared_keys) transaction_put_all_items(t);
+    if (part != UINT32_MAX && t->kind != TXN_KIND_INTERACTIVE && !t->undeclared_keys)
+        transaction_put_all_items(t);
     return part;
 }
 
@@ -358,7 +360,7 @@ static void reject_large_read(struct transaction *t)
  * deadline of its client's node, and BEGIN has its own timeout. */
 static void allow_for_fetch(struct transaction *t)
 {
-    if (t->view || t->eval.at_leader.group || MUTANT(fetches_use_up_deadline)) return;
+    if (t->kind != TXN_KIND_COMMAND || MUTANT(fetches_use_up_deadline)) return;
     uint64_t wanted = t->deadline + node_cluster_allowance(t->node);
     uint64_t latest = t->began_at + REQUEST_DEADLINE + node_fetch_allowance(t->node);
     if (t->deadline < latest) t->deadline = wanted < latest ? wanted : latest;
@@ -432,7 +434,7 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
     /* The successor's LOCK travels while this transaction commits. */
     txn_queue_leave_evaluated(t, txn_batch_size(t));
-    if (t->view || t->undeclared_keys) transaction_put_all_items(t);
+    if (t->kind == TXN_KIND_INTERACTIVE || t->undeclared_keys) transaction_put_all_items(t);
     if (!split_effects(t, v)) {
         t->retryable = true;
         txn_session_note_cause(t, CAUSE_ROUTE);
@@ -483,7 +485,7 @@ void transaction_set_view_time(const struct transaction *t, struct view *v)
     v->now_ms = t->now_ms ? t->now_ms : t->node->wall_ms;
     v->wall_ms = t->node->wall_ms;
     v->lifetime.until_ms = INT64_MAX;
-    v->lifetime.tracked = t->view || t->eval.script;
+    v->lifetime.tracked = t->kind == TXN_KIND_INTERACTIVE || t->eval.script;
 }
 
 /* Guessed rows must leave room for those that are really read. */
@@ -494,7 +496,7 @@ bool transaction_may_look_ahead(const struct transaction *t)
 
 void transaction_prepare_view(struct transaction *t, struct view *v)
 {
-    if (!t->view && !txn_batch_is_running(t)) view_open(t, v);
+    if (t->kind != TXN_KIND_INTERACTIVE && !txn_batch_is_running(t)) view_open(t, v);
     t->eval.mark = view_mark(v);
     t->eval.random = v->random;
     buf_clear(&t->reply);
@@ -512,7 +514,7 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->db = t->r->db;
     v->touch = touch;
     v->at_coordinator = v->watches_unchanged = true;
-    v->interactive = t->view;
+    v->interactive = t->kind == TXN_KIND_INTERACTIVE;
     v->ends_transaction = t->r->command->fanout == CMD_FANOUT_SCATTER;
     v->touch_ctx = t;
     t->eval.needs_locks = false;
@@ -534,7 +536,7 @@ void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
 /* Undoes an interactive transaction's current command, so that it can run again. */
 static void undo_command(struct transaction *t)
 {
-    if (!t->view) return;
+    if (t->kind != TXN_KIND_INTERACTIVE) return;
     view_rewind(t->view, t->eval.mark);
     t->view->random = t->eval.random;
 }
@@ -551,12 +553,12 @@ static void wait_for_derived_data(struct transaction *t, const struct view *v)
 static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
 {
     if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
-    if (t->eval.at_leader.group && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
+    if (t->kind == TXN_KIND_LEADER_SCRIPT && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
         return transaction_leave_group(t);
     if (v->refused == VIEW_NOT_READY) return wait_for_derived_data(t, v);
     if (v->refused) {
         reply_refused(t, v);
-        if (t->view && MUTANT(begin_survives_refusal)) {
+        if (t->kind == TXN_KIND_INTERACTIVE && MUTANT(begin_survives_refusal)) {
             undo_command(t);
             return transaction_reply(t);
         }
@@ -571,8 +573,8 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
     if (more != UINT32_MAX) return undo_command(t), transaction_lock_more(t, more);
     hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
     txn_report_run(t, t->r, v);
-    if (t->view) return txn_session_reply(t);
-    if (t->eval.at_leader.group && !transaction_reply_has_credit(t, v)) return;
+    if (t->kind == TXN_KIND_INTERACTIVE) return txn_session_reply(t);
+    if (t->kind == TXN_KIND_LEADER_SCRIPT && !transaction_reply_has_credit(t, v)) return;
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
     if (!txn_batch_extend(t, v)) transaction_start_commit(t, v);
 }
@@ -597,7 +599,7 @@ static void evaluate_script(struct transaction *t)
 {
     if (transaction_script_reserve(t)) return transaction_script_run(t);
     t->eval.long_running = true;
-    if (t->view)
+    if (t->kind == TXN_KIND_INTERACTIVE)
         transaction_reject_with(t, "TXNABORT this node runs too many long scripts; nothing was "
                                    "changed; start the transaction again after a pause");
     else
@@ -722,12 +724,13 @@ static void advance_time(struct transaction *t)
 
 void transaction_evaluate(struct transaction *t)
 {
+    ASSERT(t->stage == TXN_STAGE_RUNNING && t->machine.phase == TXN_EVALUATING && t->r);
     if (transaction_script_is_paused(t)) return transaction_script_run(t);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
     advance_time(t);
     if (txn_batch_is_running(t))
         txn_batch_continue(t);
-    else if (t->view && !t->r->command->fn)
+    else if (t->kind == TXN_KIND_INTERACTIVE && !t->r->command->fn)
         commit(t);
     else if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
         transaction_reject_with(t, ERR_MEMORY_BUDGET);

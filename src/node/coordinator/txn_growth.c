@@ -25,7 +25,7 @@ static bool features_admit(struct node *n, uint64_t dbs, size_t bytes)
 
 static bool is_new(const struct transaction *t)
 {
-    return !t->queued && !t->tries && !t->eval.at_leader.group && !t->view && t->r->client;
+    return !t->queued && !t->tries && t->kind == TXN_KIND_COMMAND && t->r->client;
 }
 
 static bool may_grow(const struct request *r)
@@ -72,8 +72,8 @@ static struct txn_growth measure(const struct node *n, const struct view *v, siz
 bool txn_growth_admit_run(struct transaction *t, const struct view *v, size_t effects_from)
 {
     const struct request *r = t->r;
-    if (!t->node->replicas.db_limits.limited_dbs || t->view || t->growth.measured || !may_grow(r) ||
-        MUTANT(coordinator_trusts_arguments))
+    if (!t->node->replicas.db_limits.limited_dbs || t->kind == TXN_KIND_INTERACTIVE ||
+        t->growth.measured || !may_grow(r) || MUTANT(coordinator_trusts_arguments))
         return true;
     struct txn_growth g = measure(t->node, v, effects_from);
     if (!(g.dbs & ~(1ull << r->db)) && g.bytes <= ESTIMATE_FACTOR * r->charge.args_bytes)

@@ -17,7 +17,7 @@ uint32_t txn_inspect_batches(const struct node *n, struct batch_view *out, uint3
         const struct transaction *t = LIST_OF(l, const struct transaction, link);
         bool batch = t->batching.batch || t->batching.committed_batch;
         bool paused = !batch && transaction_script_is_paused(t);
-        if (t->over || !(batch || paused)) continue;
+        if (t->stage == TXN_STAGE_OVER || !(batch || paused)) continue;
         out[count] = txn_batch_view(t);
         if (paused) out[count].step = BATCH_SCRIPT_PAUSED;
         count++;

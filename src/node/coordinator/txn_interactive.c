@@ -110,7 +110,7 @@ void txn_session_note_cause(struct transaction *t, const char *format, ...)
 {
     char cause[QUOTE_BYTES_MAX + 100];
     va_list args;
-    if (!t->view) return;
+    if (t->kind != TXN_KIND_INTERACTIVE) return;
     va_start(args, format);
     (void)vsnprintf(cause, sizeof cause, format, args);
     va_end(args);
@@ -345,15 +345,16 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
     }
     if (!parse_begin(n, a, &o, out)) return;
     struct session *s = session_new(c);
-    struct transaction *t = s->t = transaction_new(n, NULL);
+    struct transaction *t = s->t = transaction_new(n, TXN_KIND_INTERACTIVE, NULL);
     s->read_only = o.read_only;
     t->interactive.session = s;
     t->start = o.start ? o.start : txn_age(n);
     t->deadline = n->now + (uint64_t)o.timeout_ms * MS;
-    t->begun = t->allowed_on_full_disk = true;
+    t->allowed_on_full_disk = true;
     t->interactive.keepalive_at = n->now + KEEPALIVE_EVERY;
     txn_init_interactive(&t->machine);
     transaction_open_view(t);
+    transaction_set_stage(t, TXN_STAGE_RUNNING);
     reply_ok(out);
 }
 
@@ -402,6 +403,7 @@ static struct request *session_request(struct client *c, const struct command *c
                                        const struct cmd_args *a)
 {
     struct transaction *t = c->session->t;
+    ASSERT(t->stage == TXN_STAGE_RUNNING && !t->r);
     struct request *r = request_new_parent(c, cmd, a);
     request_claim_parent(r); /* the transaction completes the request */
     transaction_attach_request(t, r);

@@ -23,9 +23,9 @@ static const char *const states[] = {
 const char *txn_phase_name(const struct transaction *t)
 {
     if (transaction_idle(t)) return "open";
-    if (txn_queue_is_waiting(t)) return "queued";
-    if (t->batching.head) return "batched";
-    return t->begun ? phases[t->machine.phase] : "waiting";
+    if (t->stage == TXN_STAGE_QUEUED) return "queued";
+    if (t->stage == TXN_STAGE_MEMBER) return "batched";
+    return t->stage < TXN_STAGE_RUNNING ? "waiting" : phases[t->machine.phase];
 }
 
 /* Writes the client as CLIENT LIST names it. The text is empty if the client has disconnected or is
@@ -65,11 +65,11 @@ static void put_waits_for(const struct transaction *t, struct reply *out)
     SCOPED_BUF text = {0};
     if (transaction_idle(t))
         buf_printf(&text, "its client");
-    else if (txn_queue_is_waiting(t))
+    else if (t->stage == TXN_STAGE_QUEUED)
         put_queued_behind(t, &text);
-    else if (t->batching.head)
+    else if (t->stage == TXN_STAGE_MEMBER)
         buf_printf(&text, "its batch");
-    bool groups = !text.size && t->begun;
+    bool groups = !text.size && t->stage >= TXN_STAGE_RUNNING;
     for (uint32_t i = 0; groups && i < t->parts; i++)
         if (t->state[i].outstanding)
             buf_printf(&text, "%sgroup %u", text.size ? ", " : "", t->part[i].group);

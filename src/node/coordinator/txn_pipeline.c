@@ -122,7 +122,7 @@ static bool is_returned(const struct request *r)
     if (r->order.publisher.epoch) return false; /* it would wait for all earlier replies */
     if (t)
         return t->batching.role == TXN_BATCH_INELIGIBLE && !t->tries && !t->trace &&
-               !txn_queue_is_waiting(t);
+               t->stage != TXN_STAGE_QUEUED;
     return r->keyed && !r->trace.enabled && !r->offload.long_running && !r->staged &&
            !r->frontend.purpose && !r->frontend.no_touch;
 }
@@ -193,6 +193,6 @@ struct transaction *txn_pipeline_next(const struct transaction *t)
 bool txn_pipeline_is_waiting(const struct request *r)
 {
     const struct transaction *t = transaction_of(r);
-    return t && t->batching.role != TXN_BATCH_INELIGIBLE && !t->batching.head &&
-           (t->batching.pipelined || txn_queue_is_waiting(t));
+    return t && t->batching.role != TXN_BATCH_INELIGIBLE && t->stage != TXN_STAGE_MEMBER &&
+           (t->batching.pipelined || t->stage == TXN_STAGE_QUEUED);
 }

@@ -157,6 +157,7 @@ static void unlink_waiter(struct queue_entry *e)
     e->queue = NULL;
     list_remove(&e->link);
     queues_of(e)->waiting--;
+    if (e->t->stage == TXN_STAGE_QUEUED) transaction_set_stage(e->t, TXN_STAGE_WAITING);
 }
 
 static void refuse(struct queue_entry *e)
@@ -195,6 +196,8 @@ static void wait_for(struct queue_entry *e, const struct queue_key *k)
     e->writes = k->writes;
     q->writers += k->writes;
     queues_of(e)->waiting++;
+    /* A running attempt waits only until it has passed its entry on (txn_queue_defer). */
+    if (e->t->stage != TXN_STAGE_RUNNING) transaction_set_stage(e->t, TXN_STAGE_QUEUED);
     trim(q, e->t->node);
 }
 
@@ -378,7 +381,7 @@ void txn_queue_check_blocked(struct transaction *t)
     bool due = t->node->now >= e->check_at, writes = false;
     if (due) e->check_at = t->node->now + BLOCKED_AFTER;
     transaction_tick_at(t, e->check_at);
-    if (!due || !t->begun || t->machine.phase != TXN_LOCKING) return;
+    if (!due || t->stage < TXN_STAGE_RUNNING || t->machine.phase != TXN_LOCKING) return;
     for (uint32_t i = 0; i < e->keys; i++) writes |= e->key[i].writes;
     if (writes) mark_blocked(e);
     for (uint32_t i = 0; i < e->keys; i++)
@@ -412,6 +415,7 @@ static enum txn_admission refusal_of(const struct queue_entry *e)
 enum txn_admission txn_queue_admit(struct transaction *t)
 {
     struct node *n = t->node;
+    ASSERT(t->kind == TXN_KIND_COMMAND && t->stage < TXN_STAGE_MEMBER);
     if (!t->queued && (!t->r->client || t->r->command->blocks_on)) return TXN_ADMIT_START;
     if (!t->queued) enter(t);
     struct queue_entry *e = t->queued;
@@ -473,7 +477,9 @@ void txn_queue_move(struct transaction *from, struct transaction *to)
 {
     to->queued = from->queued;
     from->queued = NULL;
-    if (to->queued) to->queued->t = to;
+    if (!to->queued) return;
+    to->queued->t = to;
+    if (to->queued->queue) transaction_set_stage(to, TXN_STAGE_QUEUED);
 }
 
 /* ---- batches ---- */
@@ -526,11 +532,6 @@ bool txn_queue_keys_are_free(const struct transaction *t, const struct transacti
 bool txn_queue_is_blocked(const struct transaction *t)
 {
     return t->queued && has_blocked_key(t->queued);
-}
-
-bool txn_queue_is_waiting(const struct transaction *t)
-{
-    return t->queued && t->queued->state == ENTRY_WAITING;
 }
 
 const struct transaction *txn_queue_ahead(const struct transaction *t)

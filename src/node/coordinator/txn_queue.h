@@ -65,9 +65,6 @@ void txn_queue_leave(struct transaction *t);
 /* Like txn_queue_leave, for a transaction that has evaluated `requests` requests as a batch. */
 void txn_queue_leave_evaluated(struct transaction *t, uint32_t requests);
 
-/* Returns true if the transaction is waiting in the queue of a contended key. */
-bool txn_queue_is_waiting(const struct transaction *t);
-
 /* Calls `offer` for the transactions that wait for the keys of `t`, oldest first in each FIFO,
  * until it returns false. Omits those that have a blocked key or whose client has given up. The
  * callback may call txn_queue_suspend for the waiter. */
@@ -82,7 +79,7 @@ void txn_queue_suspend(struct transaction *t);
  * an owner other than `except`. */
 bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *except);
 
-/* Returns the owner of the key for which `t` waits. Requires txn_queue_is_waiting(t). */
+/* Returns the owner of the key for which `t` waits. Requires TXN_STAGE_QUEUED. */
 const struct transaction *txn_queue_ahead(const struct transaction *t);
 
 /* Returns true if an admitted transaction has a key that is known to be locked for long, or whose

@@ -160,7 +160,8 @@ static void on_miss(struct view *v)
 {
     struct txn_script *s = LIST_OF(v->miss.pause, struct txn_script, pause);
     struct txn_evaluation *eval = &s->t->eval;
-    if (s->t->eval.at_leader.group && !eval->needs_locks && is_page(buf_bytes(&v->miss.lo)))
+    if (s->t->kind == TXN_KIND_LEADER_SCRIPT && !eval->needs_locks &&
+        is_page(buf_bytes(&v->miss.lo)))
         return view_refuse(v, VIEW_CROSS_GROUP);
     suspend(s, v, RUN_MISSED);
     eval->needs_locks = false;
@@ -308,7 +309,8 @@ static void request_missing(struct txn_script *s)
     if (t->trace) txn_trace_eval_end(t, "the script pauses");
     upgrade ? transaction_lock_more(t, s->upgrade_part) : transaction_fetch_missing(t, view_of(s));
     /* The replies of an interactive transaction leave before its commit confirms the leadership. */
-    if (t->eval.script && !t->view && n->router.last_id == last_id + 1) request_try_newest_lock(n);
+    if (t->eval.script && t->kind != TXN_KIND_INTERACTIVE && n->router.last_id == last_id + 1)
+        request_try_newest_lock(n);
 }
 
 /* Returns the CPU time of the event loop's thread. The simulator has no such clock, and uses the
@@ -402,7 +404,8 @@ void transaction_script_run(struct transaction *t)
         s->state = RUN_READY;
     } else if (!transaction_leader_is_unchanged(t)) {
         transaction_retry(t);
-    } else if (!t->view && n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
+    } else if (t->kind != TXN_KIND_INTERACTIVE &&
+               n->now + COMMIT_MARGIN + node_cluster_allowance(n) > t->deadline) {
         timeout_count(n, TIMEOUT_LONG);
         transaction_reject_with(t, ERR_DEADLINE);
     } else if (!budget_available(n)) {
@@ -441,7 +444,7 @@ void txn_from_leader(struct request *r)
     list_remove(&r->link);
     request_set_state(r, REQUEST_RUNNING);
     request_claim_parent(r);
-    struct transaction *t = transaction_new(n, r);
+    struct transaction *t = transaction_new(n, TXN_KIND_LEADER_SCRIPT, r);
     t->start = r->offload.age;
     t->deadline =
         r->deadline - (r->origin.node ? FORWARDED_MARGIN + node_allowance(n, r->origin.node) : 0);
@@ -452,13 +455,15 @@ void txn_from_leader(struct request *r)
 bool transaction_leader_is_unchanged(const struct transaction *t)
 {
     const struct txn_at_leader *l = &t->eval.at_leader;
-    return !l->group || (l->group->term == l->term && group_serves(l->group));
+    return t->kind != TXN_KIND_LEADER_SCRIPT ||
+           (l->group->term == l->term && group_serves(l->group));
 }
 
 /* Detaches the request, and releases the locks if the transaction can still be aborted. */
 static struct request *give_back(struct transaction *t)
 {
     struct request *r = t->r;
+    ASSERT(t->kind == TXN_KIND_LEADER_SCRIPT && t->stage == TXN_STAGE_RUNNING);
     transaction_script_end(t);
     t->r = NULL;
     r->owner = (struct request_owner){0};
@@ -472,7 +477,7 @@ static void abandon(struct transaction *t)
     if (t->machine.count)
         transaction_event(t, TXN_EV_REJECTED, 0);
     else
-        t->over = true;
+        transaction_set_stage(t, TXN_STAGE_OVER);
 }
 
 void transaction_leave_group(struct transaction *t)

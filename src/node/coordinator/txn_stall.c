@@ -25,7 +25,8 @@ static bool may_stall(const struct transaction *t)
     uint8_t phase = t->machine.phase;
     bool waits =
         phase == TXN_LOCKING || phase == TXN_VALIDATING_WRITERS || phase == TXN_VALIDATING_READERS;
-    return waits && t->stall.locked_since && !t->over && !MUTANT(lock_stalled_keeps_locks);
+    return waits && t->stall.locked_since && t->stage != TXN_STAGE_OVER &&
+           !MUTANT(lock_stalled_keeps_locks);
 }
 
 /* A live leader may have to finish another transaction first. A dead one gets no extra time. */
@@ -50,7 +51,7 @@ static bool is_searching(const struct transaction *t, const struct txn_participa
 static uint64_t part_due(const struct transaction *t, const struct txn_participant *p)
 {
     const struct txn_stall *s = &t->stall;
-    if (t->view)
+    if (t->kind == TXN_KIND_INTERACTIVE)
         return (p->requested_at > s->probed_at ? p->requested_at : s->probed_at) + STALL_TIMEOUT;
     if (is_searching(t, p)) return UINT64_MAX;
     uint64_t worked = p->requested_at > s->locked_since ? p->requested_at - s->locked_since : 0;
@@ -140,7 +141,7 @@ void transaction_stall_tick(struct transaction *t)
     if (!may_stall(t)) return;
     uint32_t part = slowest_part(t);
     if (t->node->now >= part_due(t, &t->part[part]))
-        t->view ? probe(t) : release_and_retry(t, part);
+        t->kind == TXN_KIND_INTERACTIVE ? probe(t) : release_and_retry(t, part);
     if (may_stall(t)) schedule_check(t, &t->part[part]);
 }
 
