@@ -138,4 +138,4 @@ config_reference = executable('config_reference', 'config_reference.c', dependen
 
 # The test makes a group's part of a search take long.
 test('node_search_lock', executable('test_search_lock', 'test_search_lock.c', dependencies: cluster_dep,
-  link_args: '-Wl,--wrap=scatter_page_build,--wrap=txn_may_run,--wrap=group_can_write'), suite: 'unit', timeout: 120)
+  link_args: '-Wl,--wrap=page_of,--wrap=txn_may_run,--wrap=group_can_write'), suite: 'unit', timeout: 120)

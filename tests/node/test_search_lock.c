@@ -3,7 +3,7 @@
 #include "cluster.h"
 
 #include "node/replica/replica.h"
-#include "redis/search/scatter_page.h"
+#include "redis/internal/page.h"
 
 #define OK     "+OK\r\n"
 #define COUNT  "FT.SEARCH ix @t:{x} LIMIT 0 0"
@@ -69,19 +69,26 @@ TEST(a_search_in_one_group_sees_transactions_acknowledged_before_a_write_that_it
 static struct cluster *slow_cluster; /* if set, each group of it computes for slow_ms */
 static uint64_t slow_ms;
 
-bool __real_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
-                               struct buf *out);
-bool __wrap_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
-                               struct buf *out);
-bool __wrap_scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
-                               struct buf *out)
+static bool build_slowly(struct view *v, struct lock_owner *o, struct bytes key, struct buf *out)
 {
-    if (slow_cluster && scatter_page_is_locked(page)) {
+    if (slow_cluster) {
         if (!view_work(v, 2000 * NS_MS)) return false; /* moves to a pool thread */
         uint32_t group = slow_cluster->member[0].node->slot_group[v->slot_lo];
         world_delay_work(slow_cluster->w, cluster_leader(slow_cluster, group), slow_ms * NS_MS);
     }
-    return __real_scatter_page_build(v, o, page, out);
+    return search_page_type.build(v, o, key, out);
+}
+
+struct page_request __real_page_of(struct bytes key);
+struct page_request __wrap_page_of(struct bytes key);
+struct page_request __wrap_page_of(struct bytes key)
+{
+    static struct page_type slow;
+    struct page_request page = __real_page_of(key);
+    slow = search_page_type;
+    slow.build = build_slowly;
+    if (page.traits & PAGE_NEEDS_LOCK) page.type = &slow;
+    return page;
 }
 
 TEST(writers_do_not_wait_for_a_long_search_which_sees_none_of_their_writes)

@@ -129,12 +129,12 @@ static void search_page(uint32_t g, uint32_t t, bool second, struct buf *page, s
 {
     struct buf prefixes = {0};
     keys_kind(page, slot_lo(g), KEYS_SCATTER);
-    buf_u8(page, !second ? PAGE_LOCKS : writers(t) ? PAGE_KEEPS_LOCK : PAGE_UNLOCKS);
+    buf_u8(page, !second ? SCATTER_LOCKS : writers(t) ? SCATTER_KEEPS_LOCK : SCATTER_UNLOCKS);
     buf_u8(page, second ? SCATTER_SEARCH : SCATTER_COUNTS);
     buf_blob(&prefixes, BYTES("key"));
     second ? buf_u64(page, 0) : buf_blob(page, buf_bytes(&prefixes));
     buf_append_bytes(page, group_meta(g));
-    scatter_page_put_lock(items, buf_bytes(page));
+    search_page_type.put_lock(items, buf_bytes(page));
     buf_deinit(&prefixes);
 }
 
@@ -335,7 +335,7 @@ static void take_locked(struct xrequest *a, struct bytes reply)
     (void)reader_blob(&r), (void)reader_blob(&r);
     a->data = 0;
     if (reader_u32(&r)) {
-        bool is_page = scatter_is_page(reader_blob(&r));
+        bool is_page = page_of(reader_blob(&r)).type;
         a->data = pool_id(keys_suffix(reader_blob(&r), is_page ? 2 : 0));
     }
     const struct lock_owner *o = locks_find(&table, id_of_txn(a->txn));

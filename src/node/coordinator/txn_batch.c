@@ -8,8 +8,6 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/coordinator/txn_inspect.h"
 #include "node/core/rtt.h"
-#include "redis/command/scan_txn.h"
-#include "redis/search/scatter_page.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/change.h"
 
@@ -412,8 +410,7 @@ static bool must_run_alone(const struct transaction *t, const struct view *v)
 {
     struct bytes missing = buf_bytes(&v->miss.lo);
     return v->refused || (v->missed && !t->eval.needs_locks &&
-                          (scan_txn_is_page(missing) || scatter_is_page(missing) ||
-                           staged_copy_is_request(missing)));
+                          (page_of(missing).type || staged_copy_is_request(missing)));
 }
 
 /* Runs the next member once. Returns false if the batch now waits for a group, or has ended. */

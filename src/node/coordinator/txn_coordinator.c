@@ -10,11 +10,9 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "redis/command/follow.h"
 #include "redis/command/idempotency.h"
-#include "redis/command/scan_txn.h"
 #include "redis/command/script.h"
-#include "redis/search/scatter_page.h"
-#include "redis/search/scatter.h"
 #include "shard/entry.h"
 
 #include <inttypes.h>
@@ -172,7 +170,7 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
 static bool is_search_too_large(const struct transaction *t, const struct txn_participant *p,
                                 size_t reply_bytes)
 {
-    return scatter_is_page(buf_bytes(&p->lo)) &&
+    return page_of(buf_bytes(&p->lo)).traits & PAGE_QUERIES &&
            remote_rows_bytes(t->rows) + reply_bytes > node_size_limit(t->node, TXN_ROWS_MAX);
 }
 
@@ -224,9 +222,8 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
 {
     struct part_request *a = mem_zalloc(sizeof *a);
     *a = (struct part_request){t, i, seq, locks, 0, {0}, 0};
-    struct bytes lo = buf_bytes(&t->part[i].lo);
-    bool has_db = a->locks && t->r && !scatter_is_page(lo);
-    uint8_t db = !has_db ? 0 : scan_txn_is_page(lo) ? scan_txn_page_db(lo) : t->r->db;
+    struct page_request page = page_of(buf_bytes(&t->part[i].lo));
+    uint8_t db = !locks || !t->r ? 0 : page.type ? page.db : t->r->db;
     if (t->trace) a->step = txn_trace_request(t, i, name);
     t->in_flight++;
     router_send(t->node, t->part[i].group,
@@ -292,13 +289,12 @@ static struct bytes next_items(struct txn_participant *p)
 void transaction_read(struct transaction *t, uint32_t i, struct bytes lo, struct bytes hi,
                       router_done_fn *done)
 {
-    SCOPED_BUF b = {0};
-    txn_put_id(&b, t->id);
-    buf_u64(&b, t->start), buf_u64(&b, t->part[i].token), buf_u64(&b, 0);
-    struct bytes arg[8] = {{b.data, 16}, {b.data + 16, 8}, {b.data + 24, 8}, lo,
-                           hi,           {b.data + 32, 8}};
+    SCOPED_BUF storage = {0};
+    struct bytes arg[LOCK_ARGS_COUNT];
+    struct lock_args lock = {t->id, t->start, .token = t->part[i].token, .lo = lo, .hi = hi};
+    lock_args_encode(&lock, &storage, arg);
     t->in_flight++;
-    router_send_args(t->node, t->part[i].group, "synod|lock", arg, 8, done, t);
+    router_send_args(t->node, t->part[i].group, "synod|lock", arg, LOCK_ARGS_COUNT, done, t);
 }
 
 /* Otherwise a user who cannot write could block writers with the declared keys of an EVAL. */
@@ -310,37 +306,35 @@ static bool command_may_write(const struct transaction *t)
             user_has_write_command(users_by_request_id(t->node->access.users, r->user_id)));
 }
 
-static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
+static enum lock_purpose purpose_of(const struct transaction *t)
+{
+    if (!t->r) return LOCK_FOR_ANY;
+    if (t->kind == TXN_KIND_INTERACTIVE)
+        return command_may_write(t) ? LOCK_FOR_BEGIN_WRITE : LOCK_FOR_BEGIN_READ;
+    return t->r->command->blocks_on ? LOCK_FOR_BLOCKING : LOCK_FOR_ANY;
+}
+
+static void send_lock(struct transaction *t, uint32_t i)
 {
     struct txn_participant *p = &t->part[i];
-    struct buf start = {0}, number = {0};
-    struct bytes watches = buf_bytes(&p->watches);
-    buf_u64(&start, t->start);
-    if (t->r && t->kind == TXN_KIND_INTERACTIVE)
-        buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
-    else if (t->r && t->r->command->blocks_on)
-        buf_u8(&start, TXN_COMMAND_BLOCKS);
-    buf_u64(&number, p->token);
-    buf_u64(&number, p->reverse);
-    buf_append_bytes(&number, buf_bytes(&p->more_rows));
-    size_t items_at = number.size;
-    if (scan_txn_page_clears(buf_bytes(&p->lo)))
-        locks_put_clear(&number, be16_get(p->slot), p->cleared_dbs);
-    else if (scan_txn_is_page(buf_bytes(&p->lo)))
-        locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
-    else if (scatter_is_page(buf_bytes(&p->lo)))
-        scatter_page_put_lock(&number, buf_bytes(&p->lo));
-    struct bytes n = buf_bytes(&number);
-    struct bytes items =
-        p->lo.size ? bytes_of(n.data + items_at, n.size - items_at) : next_items(p);
+    SCOPED_BUF page_lock = {0}, storage = {0};
+    struct bytes arg[LOCK_ARGS_COUNT];
+    struct lock_args lock = {.id = t->id,
+                             .start = t->start,
+                             .purpose = purpose_of(t),
+                             .token = p->token,
+                             .lo = buf_bytes(&p->lo),
+                             .hi = buf_bytes(&p->hi),
+                             .reverse = p->reverse,
+                             .more_rows = buf_bytes(&p->more_rows)};
+    const struct page_type *page = page_of(lock.lo).type;
+    if (page) page->put_lock(&page_lock, lock.lo);
+    lock.items = lock.lo.size ? buf_bytes(&page_lock) : next_items(p);
     /* Watched keys are checked with the last batch, when they are locked and can no longer
      * change. */
-    if (p->items_requested < p->items.size) watches = (struct bytes){0};
-    send_as(t, i, ++t->part[i].request_seq, true, "synod|lock",
-            (struct bytes[]){id, buf_bytes(&start), bytes_of(n.data, 8), buf_bytes(&p->lo),
-                             buf_bytes(&p->hi), bytes_of(n.data + 8, items_at - 8), watches, items},
-            8);
-    buf_deinit(&start), buf_deinit(&number);
+    if (p->items_requested >= p->items.size) lock.watches = buf_bytes(&p->watches);
+    lock_args_encode(&lock, &storage, arg);
+    send_as(t, i, ++p->request_seq, true, "synod|lock", arg, LOCK_ARGS_COUNT);
 }
 
 static void put_record(struct transaction *t, uint32_t i, struct buf *out)
@@ -381,7 +375,7 @@ static void send_part(struct transaction *t, uint32_t i)
     if (p->last_effect == TXN_FX_PREPARE && !t->commit_until)
         t->commit_until = t->node->now + COMMIT_TIME_MIN + node_txn_allowance(t->node);
     switch (p->last_effect) {
-    case TXN_FX_LOCK: send_lock(t, i, d); break;
+    case TXN_FX_LOCK: send_lock(t, i); break;
     case TXN_FX_VALIDATE:
         send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2);
         break;
@@ -423,13 +417,13 @@ static void detach_request(struct transaction *t)
 
 static struct transaction *begin_with(struct request *r, bool traced);
 
-/* Returns true if the command continues in a new transaction (SCATTER_ERR_INCOMPLETE). An error of
+/* Returns true if the command continues in a new transaction (ERR_PARTLY_DONE). An error of
  * a later transaction must not claim that nothing was changed. */
 static bool continue_command(struct request *r)
 {
     if (r->command->fanout != CMD_FANOUT_SCATTER || !bytes_starts_with(buf_bytes(&r->reply), "-"))
         return false;
-    if (bytes_equal(buf_bytes(&r->reply), BYTES("-" SCATTER_ERR_INCOMPLETE "\r\n"))) {
+    if (bytes_equal(buf_bytes(&r->reply), BYTES("-" ERR_PARTLY_DONE "\r\n"))) {
         if (r->abandoned) return false;
         r->fanout.deletes = true;
         buf_clear(&r->reply);
@@ -439,7 +433,7 @@ static bool continue_command(struct request *r)
     struct buf cause = r->reply;
     r->reply = (struct buf){0};
     reply_errorf(&(struct reply){&r->reply, r->version}, "%s. Its last step failed: %.*s",
-                 SCATTER_ERR_INCOMPLETE, (int)cause.size - 3, (const char *)cause.data + 1);
+                 ERR_PARTLY_DONE, (int)cause.size - 3, (const char *)cause.data + 1);
     buf_deinit(&cause);
     return false;
 }

@@ -290,9 +290,9 @@ void transaction_plan_command(struct transaction *t);
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
 /* Adds a lock on all keys of one group to the transaction, for a command such as KEYS or SCAN.
  * `page` identifies the batch of keys that the scan needs next, and thereby the group
- * (redis/command/scan_txn.h). Returns the index of that participant. */
+ * (PAGE_SCANS). Returns the index of that participant. */
 uint32_t transaction_plan_scan(struct transaction *t, struct bytes page);
-/* The same for a page of a search (redis/search/scatter_page.h). */
+/* The same for a page of a search (PAGE_QUERIES). */
 uint32_t transaction_plan_search(struct transaction *t, struct bytes page);
 /* Returns the index of the group in the transaction's array of participating groups. Adds the
  * group, without any keys, if it does not participate yet. */

@@ -7,7 +7,6 @@
 #include "node/core/rtt.h"
 #include "redis/encoding/counted_map.h"
 #include "redis/internal/staged_copy.h"
-#include "redis/command/scan_txn.h"
 #include "redis/command/notify.h"
 #include "base/crash.h"
 #include "base/hash.h"
@@ -19,7 +18,6 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
-#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
@@ -203,7 +201,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
     buf_append_bytes(&hi, buf_bytes(&v->miss.hi));
     bool reverse = widen_fetch(t, &lo, &hi) || v->miss.reverse;
     remote_rows_missing(t->rows, &lo, &hi, reverse);
-    if (scan_txn_is_page(buf_bytes(&lo))) transaction_plan_scan(t, buf_bytes(&lo));
+    if (page_of(buf_bytes(&lo)).traits & PAGE_SCANS) transaction_plan_scan(t, buf_bytes(&lo));
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of_slot(t, be16_get(lo.data));
     if (!budget_available(t->node)) {
@@ -230,9 +228,9 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
     for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
     for (uint16_t slot = SLOT_COUNT; slot-- > 0;) {
         if (slot && group[slot] == group[slot - 1]) continue;
-        scan_txn_page_at(&page, first, slot);
+        page_of(first).type->key_at(&page, first, slot);
         uint32_t part = transaction_plan_scan(t, buf_bytes(&page));
-        scan_txn_page_at(&t->part[part].lo, first, slot);
+        page_of(first).type->key_at(&t->part[part].lo, first, slot);
     }
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
         if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
@@ -254,8 +252,8 @@ static bool is_unreachable(struct node *n, uint16_t slot)
 
 static void plan_search_page(struct transaction *t, struct bytes page, uint16_t slot)
 {
-    struct buf key = buf_copy(page), none = {0};
-    be16_put(key.data, slot);
+    SCOPED_BUF key = {0}, none = {0};
+    page_of(page).type->key_at(&key, page, slot);
     remote_rows_missing(t->rows, &key, &none, false);
     if (key.size) {
         uint32_t part = transaction_plan_search(t, buf_bytes(&key));
@@ -263,7 +261,6 @@ static void plan_search_page(struct transaction *t, struct bytes page, uint16_t 
         buf_clear(&t->part[part].lo);
         buf_move(&t->part[part].lo, &key);
     }
-    buf_deinit(&key), buf_deinit(&none);
 }
 
 /* Requests a search's page from the missed group and from all that follow it. A group without a
@@ -272,10 +269,11 @@ static void fetch_search_pages(struct transaction *t, struct bytes page)
 {
     uint16_t first = be16_get(page.data), end = SLOT_COUNT, alone = SLOT_COUNT;
     SCOPED_BUF slots = {0};
-    if (scatter_page_mode(page) == PAGE_READS_CATALOG) end = 1;
+    uint32_t traits = page_of(page).traits;
+    if (traits & PAGE_ONE_GROUP) end = 1;
     for (uint16_t slot = first; slot < end; slot = run_end(t->node, slot)) {
         buf_u16(&slots, slot);
-        bool locks = scatter_page_mode(page) == PAGE_LOCKS && !MUTANT(search_locks_during_outage);
+        bool locks = traits & PAGE_BLOCKS_WRITERS && !MUTANT(search_locks_during_outage);
         if (locks && alone == SLOT_COUNT && is_unreachable(t->node, slot)) alone = slot;
     }
     for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
@@ -368,6 +366,7 @@ static void allow_for_fetch(struct transaction *t)
 
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
+    struct page_request page = page_of(buf_bytes(&v->miss.lo));
     allow_for_fetch(t);
     t->eval.keeps_time = false;
     if (remote_rows_bytes(t->rows) > node_size_limit(t->node, TXN_ROWS_MAX))
@@ -380,12 +379,11 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
         transaction_retry(t);
     else if (t->eval.needs_locks)
         (void)transaction_lock_round(t, 0);
-    else if (scan_txn_is_first_page(buf_bytes(&v->miss.lo)) &&
-             (t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX ||
-              scan_txn_page_clears(buf_bytes(&v->miss.lo))) &&
+    else if (page.traits & PAGE_STARTS_SCAN &&
+             (t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX || page.cleared_dbs) &&
              remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX))
         fetch_first_pages(t, buf_bytes(&v->miss.lo));
-    else if (scatter_is_page(buf_bytes(&v->miss.lo)))
+    else if (page.traits & PAGE_QUERIES)
         fetch_search_pages(t, buf_bytes(&v->miss.lo));
     else if (staged_copy_is_request(buf_bytes(&v->miss.lo)))
         transaction_copy(t, buf_bytes(&v->miss.lo));

@@ -6,8 +6,6 @@
 #include "redis/command/multi.h"
 #include "redis/acl/required.h"
 #include "redis/command/idempotency.h"
-#include "redis/command/scan_txn.h"
-#include "redis/search/scatter_page.h"
 
 #include <stdlib.h>
 
@@ -277,7 +275,7 @@ uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)
 {
     uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
     t->undeclared_keys = t->part[i].scans = true;
-    t->part[i].cleared_dbs |= scan_txn_page_clears(page);
+    t->part[i].cleared_dbs |= page_of(page).cleared_dbs;
     memcpy(t->part[i].slot, page.data, 2);
     return i;
 }
@@ -298,7 +296,7 @@ uint32_t transaction_plan_search(struct transaction *t, struct bytes page)
     uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
     struct txn_participant *p = &t->part[i];
     t->undeclared_keys = true;
-    scatter_page_put_lock(&item, page);
+    page_of(page).type->put_lock(&item, page);
     p->has_search_lock = !item.size || has_item(buf_bytes(&p->search_items), buf_bytes(&item));
     if (!p->has_search_lock) buf_append_bytes(&p->search_items, buf_bytes(&item));
     return i;

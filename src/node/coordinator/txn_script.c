@@ -21,8 +21,6 @@
 #include "node/coordinator/txn_coordinator.h"
 #include "node/router/last_reply.h"
 #include "node/core/rtt.h"
-#include "redis/command/scan_txn.h"
-#include "redis/search/scatter_page.h"
 #include "shard/lookahead.h"
 
 #define SPARES_MAX       8u         /* idle stacks and Lua states that are kept for reuse */
@@ -151,17 +149,12 @@ static void on_sleep(struct view *v)
     suspend(LIST_OF(v->miss.pause, struct txn_script, pause), v, RUN_ASLEEP);
 }
 
-static bool is_page(struct bytes key)
-{
-    return scan_txn_is_page(key) || scatter_is_page(key);
-}
-
 static void on_miss(struct view *v)
 {
     struct txn_script *s = LIST_OF(v->miss.pause, struct txn_script, pause);
     struct txn_evaluation *eval = &s->t->eval;
     if (s->t->kind == TXN_KIND_LEADER_SCRIPT && !eval->needs_locks &&
-        is_page(buf_bytes(&v->miss.lo)))
+        page_of(buf_bytes(&v->miss.lo)).type)
         return view_refuse(v, VIEW_CROSS_GROUP);
     suspend(s, v, RUN_MISSED);
     eval->needs_locks = false;
@@ -175,7 +168,8 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     struct view_source rows = remote_rows_source(s->t->rows);
     enum view_result result = rows.get(rows.ctx, key, value);
     /* A page of a scan may list keys that expire at any time. */
-    if (result == VIEW_FOUND && is_page(key)) view_note_lifetime(view_of(s), view_of(s)->now_ms);
+    if (result == VIEW_FOUND && page_of(key).type)
+        view_note_lifetime(view_of(s), view_of(s)->now_ms);
     return result;
 }
 

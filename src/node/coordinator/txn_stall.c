@@ -11,7 +11,6 @@
 #include "base/mutant.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/core/rtt.h"
-#include "redis/search/scatter_page.h"
 
 #define STALL_TIMEOUT (250 * MS)  /* for a first attempt; four times as long after each stall */
 #define STALLS_MAX    3           /* by then the timeout exceeds the deadline */
@@ -40,8 +39,7 @@ static uint64_t distance_ns(const struct transaction *t, const struct txn_partic
 /* Such a request waits for no lock, so a live leader is still computing its part of the search. */
 static bool is_searching(const struct transaction *t, const struct txn_participant *p)
 {
-    struct bytes page = buf_bytes(&p->lo);
-    if (p->last_effect != TXN_FX_LOCK || !scatter_is_page(page) || !scatter_page_is_locked(page))
+    if (p->last_effect != TXN_FX_LOCK || !(page_of(buf_bytes(&p->lo)).traits & PAGE_NEEDS_LOCK))
         return false;
     const struct group *g = group_find(t->node, p->group);
     return g && group_leader_is_reachable(g) && !MUTANT(long_search_stalls);

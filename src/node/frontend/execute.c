@@ -257,8 +257,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 static bool waits_to_publish(struct client *c, const struct command *cmd, const struct cmd_args *a,
                              struct group *g, int32_t slot)
 {
-    bool composite =
-        cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
+    bool composite = command_runs_others(cmd);
     if (!composite || !publish_order_enter(c, cmd, a, g->id)) return false;
     if (slot >= 0 && !group_serves(g) && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return true;
     struct request *r = make_request(c, cmd, a, g, slot);

@@ -4,8 +4,6 @@
 #include "base/assert.h"
 #include "node/core/evaluation.h"
 #include "redis/internal/job.h"
-#include "redis/command/scan_txn.h"
-#include "redis/search/scatter_page.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -37,10 +35,10 @@ bool replica_is_offloadable_read(const struct command *cmd)
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    if (replica_is_offloadable_read(cmd) || scatter_page_of(cmd, a))
+    if (replica_is_offloadable_read(cmd) || lock_traits(cmd, a) & PAGE_QUERIES)
         return n->config.inline_read_ns;
     if (cmd->fn == job_publish) return n->config.inline_write_ns; /* it is like an MSET */
-    bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
+    bool may = cmd->flags & CMD_WRAPPER
                    ? !script_needs_no_keys(cmd, a) || script_is_contained_in(cmd, a)
                    : cmd->first && !(cmd->flags & (CMD_SYSTEM | CMD_INTERNAL));
     return may ? n->config.inline_write_ns : UINT64_MAX;
@@ -96,9 +94,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 
 size_t replica_reply_max(const struct node *n, const struct command *cmd)
 {
-    bool for_client =
-        !(cmd->flags & CMD_INTERNAL) || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
-    return for_client ? node_size_limit(n, REPLY_MAX) : REPLY_MAX;
+    return command_is_from_client(cmd) ? node_size_limit(n, REPLY_MAX) : REPLY_MAX;
 }
 
 size_t replica_reply_bytes_needed(struct view *v, size_t before)
@@ -132,11 +128,11 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
 static int64_t time_to_log_ms(const struct command *cmd, const struct cmd_args *a,
                               const struct view *v)
 {
-    const struct bytes *page = scatter_page_of(cmd, a);
-    if (!page && cmd->fanout != CMD_FANOUT_SCATTER)
+    bool is_page = lock_traits(cmd, a) & PAGE_QUERIES;
+    if (!is_page && cmd->fanout != CMD_FANOUT_SCATTER)
         return txn_is_group_command(cmd) ? txn_log_time_ms(cmd, a) : v->lifetime.log_ms;
-    if (MUTANT(search_time_not_kept) || (page && !scatter_page_is_locked(*page))) return 0;
-    return page ? scatter_page_time_ms(*page) : v->now_ms;
+    if (MUTANT(search_time_not_kept)) return 0;
+    return is_page ? lock_args_decode(a).page.time_ms : v->now_ms;
 }
 
 static bool can_log_time(struct group *g, const struct command *cmd, int64_t time_ms)
@@ -299,7 +295,7 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
     if (v->refused == VIEW_DELAYED) return EVAL_RETRY_LATER;
     if (v->refused == VIEW_RETRY_LATER &&
-        (cmd->fn == db_snapshot_cmd_resume || scatter_page_of(cmd, run->args) ||
+        (cmd->fn == db_snapshot_cmd_resume || lock_traits(cmd, run->args) & PAGE_QUERIES ||
          v->lifetime.kept_expired))
         return EVAL_RETRY_LATER;
     if (v->refused == VIEW_CROSS_GROUP && cmd->fn == db_snapshot_cmd_attempt)
@@ -308,8 +304,7 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_REPLY_TOO_LARGE &&
         run->o->reply_credit < replica_reply_max(run->group->node, cmd))
         return EVAL_NEEDS_CREDIT;
-    if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE &&
-        cmd->fanout != CMD_FANOUT_SCATTER)
+    if (!multi_accepts(cmd) && !(cmd->flags & CMD_WRAPPER) && cmd->fanout != CMD_FANOUT_SCATTER)
         return EVAL_DONE;
     if (v->refused == VIEW_RETRY_LATER || v->refused == VIEW_SEALED) return EVAL_RETRY_LATER;
     return v->refused == VIEW_CROSS_GROUP ? EVAL_CROSS_GROUP : EVAL_DONE;
@@ -332,8 +327,7 @@ void replica_count_command(struct node *n, const struct command *cmd, const stru
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v)
 {
     slice_spend(n, v->work, v->effects.size + v->messages.size);
-    if (cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE)
-        slice_measure(n);
+    if (command_runs_others(cmd)) slice_measure(n);
 }
 
 /* Notifies blocked clients, WATCH, client-side caches and subscribers of a command that has run.
@@ -461,8 +455,7 @@ static bool reads_all(const struct evaluation *run)
     const struct command *cmd = run->command;
     return run->o->offloaded || cmd->flags & CMD_SCANS_KEYSPACE || cmd->fanout != CMD_FANOUT_NONE ||
            cmd->kind == CMD_IS_CATALOG || cmd->kind == CMD_IS_BACKFILL ||
-           (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(run->args->v[5])) ||
-           scatter_page_of(cmd, run->args);
+           lock_traits(cmd, run->args);
 }
 
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
@@ -593,8 +586,7 @@ bool replica_rejects_disk_full(const struct group *g, const struct command *cmd,
 
 bool replica_changes_keys(const struct command *cmd)
 {
-    bool for_client = !(cmd->flags & CMD_INTERNAL) || cmd->flags & CMD_DENYOOM ||
-                      cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE ||
+    bool for_client = command_is_from_client(cmd) || cmd->flags & CMD_DENYOOM ||
                       cmd->fn == txn_prepare || cmd->fn == txn_apply;
     return for_client && cmd->flags & CMD_WRITE && !(cmd->flags & CMD_SYSTEM);
 }

@@ -112,8 +112,9 @@ static struct handoff *search_keys(struct group *g, const struct command *cmd,
 {
     SCOPED_BUF items = {0};
     if (cmd->kind == CMD_IS_LOCK) {
-        if (locks_items_valid(a->v[9])) locks_items(a->v[9], search_item, &s);
-    } else if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) {
+        struct lock_args lock = lock_args_decode(a);
+        (void)lock_args_each_item(&lock, search_item, &s);
+    } else if (cmd->flags & CMD_WRAPPER) {
         txn_items(&g->node->identity.colocation, cmd, a, LOCK_SHARED, &items);
         locks_items(buf_bytes(&items), search_item, &s);
     } else if (cmd->first) {
@@ -126,7 +127,7 @@ static struct handoff *search_keys(struct group *g, const struct command *cmd,
 static bool may_serve(const struct command *cmd, const struct cmd_args *a)
 {
     uint64_t ms;
-    if (cmd->kind == CMD_IS_LOCK) return txn_lock_purpose(a) == TXN_COMMAND_BLOCKS;
+    if (cmd->kind == CMD_IS_LOCK) return lock_args_decode(a).purpose == LOCK_FOR_BLOCKING;
     return cmd->kind == CMD_IS_PASS || blocking_timeout(cmd, a, &ms);
 }
 

@@ -7,6 +7,7 @@
 #include "node/replica/replica.h"
 #include "base/hash.h"
 #include "redis/command/multi.h"
+#include "redis/internal/lock_args.h"
 
 #include <stdlib.h>
 
@@ -68,10 +69,12 @@ static void note_lock(void *ctx, enum lock_mode mode, struct bytes key)
 
 static void note_command(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
-    if (cmd->kind == CMD_IS_LOCK && locks_items_valid(a->v[9]))
-        locks_items(a->v[9], note_lock, ctx);
-    else if (!(cmd->flags & CMD_INTERNAL))
+    if (cmd->kind == CMD_IS_LOCK) {
+        struct lock_args lock = lock_args_decode(a);
+        (void)lock_args_each_item(&lock, note_lock, ctx);
+    } else if (!(cmd->flags & CMD_INTERNAL)) {
         (void)command_keys(cmd, a, note_key, ctx);
+    }
 }
 
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,

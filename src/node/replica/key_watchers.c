@@ -26,8 +26,7 @@ void replica_wake_all(struct group *g)
 static bool merges_commands(const struct command *cmd)
 {
     return cmd && !MUTANT(watch_misses_short_life) &&
-           (cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE ||
-            txn_is_group_command(cmd));
+           (command_runs_others(cmd) || txn_is_group_command(cmd));
 }
 
 /* A deletion wakes clients too, because XREADGROUP fails when its stream is deleted. */

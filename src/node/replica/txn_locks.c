@@ -1,14 +1,12 @@
 /* The in-memory locks of cross-group transactions at a participant group's leader. The
  * participant's commands and persistent records are in redis/internal/participant.h. */
 #include "base/assert.h"
-#include "redis/command/scan_txn.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
 #include "redis/internal/participant.h"
-#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 
 #define SCAN_WAIT_MIN      (200 * MS) /* see scan_gives_up */
@@ -177,51 +175,62 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
     return locks_find(&g->locks, id);
 }
 
-/* txn_admits, in the order of the lock queue. */
-static bool admits_in_order(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                            struct lock_claim **claim)
+/* txn_admits for a LOCK, in the order of the lock queue. */
+static bool lock_in_order(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                          const struct lock_args *lock, struct lock_claim **claim)
 {
     struct lock_request request;
-    if (!claim || cmd->fanout != CMD_FANOUT_NONE)
-        return txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now);
-    if (cmd->kind != CMD_IS_LOCK) return lock_order_admits_command(g, cmd, a, claim);
-    if (!txn_lock_request(&g->locks, a, &request)) return true; /* the evaluation will reject it */
-    if (!lock_order_admits_locks(g, &request, claim) ||
+    if (claim && !txn_lock_request(&g->locks, lock, &request))
+        return true; /* the evaluation will reject it */
+    if ((claim && !lock_order_admits_locks(g, &request, claim)) ||
         !txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now))
         return false;
-    lock_order_granted(claim);
+    if (claim) lock_order_granted(claim);
+    group_mark_active(g);
     return true;
+}
+
+static void observe_ages(struct group *g)
+{
+    if (g->locks.newest > g->node->replicas.txn_clock)
+        g->node->replicas.txn_clock = g->locks.newest;
+}
+
+static bool lock_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                         uint64_t arrived_at, struct lock_claim **claim)
+{
+    struct lock_args lock = lock_args_decode(a);
+    if (!lock.id.coordinator || !items_are_here(g, lock.items)) return true; /* it is rejected */
+    if (lock.page.traits & PAGE_QUERIES) before_search(g, lock.start);
+    if (is_paused(g, lock.start) && !locks_find(&g->locks, lock.id))
+        return false; /* (seed 35000739) */
+    observe_ages(g);
+    bool may = lock_in_order(g, cmd, a, &lock, claim);
+    if (!(lock.page.traits & PAGE_SCANS)) return may;
+
+    bool late = !may && scan_gives_up(g, lock.id, arrived_at);
+    if (late && abort_interactive(g, lock.page.cleared_dbs)) {
+        may = lock_in_order(g, cmd, a, &lock, claim);
+        late = !may && scan_gives_up(g, lock.id, arrived_at);
+    }
+    pause_younger(g, lock.start, may || late);
+    struct lock_owner *o = late ? locks_find(&g->locks, lock.id) : NULL;
+    if (o) locks_drop(&g->locks, o);
+    return may || late; /* the evaluation reports the abort to the coordinator */
 }
 
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                  uint64_t arrived_at, struct lock_claim **claim)
 {
-    struct txn_id id = {0};
-    if (cmd->kind == CMD_IS_LOCK) {
-        if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
-        if (scatter_is_page(a->v[5])) before_search(g, txn_start(a));
-        if (is_paused(g, txn_start(a)) && !locks_find(&g->locks, id))
-            return false; /* (seed 35000739) */
-    } else if (claim && *claim && !lock_order_retry(g, *claim)) {
-        return false;
-    } else if (!g->locks.owners || MUTANT(txn_command_ignores_locks)) {
-        return true;
-    }
-    if (g->locks.newest > g->node->replicas.txn_clock)
-        g->node->replicas.txn_clock = g->locks.newest;
+    if (cmd->kind == CMD_IS_LOCK) return lock_may_run(g, cmd, a, arrived_at, claim);
+    if (claim && *claim && !lock_order_retry(g, *claim)) return false;
+    if (!g->locks.owners || MUTANT(txn_command_ignores_locks)) return true;
+    observe_ages(g);
     if (cmd->flags & CMD_SCANS_KEYSPACE) return may_scan(g, arrived_at);
-    bool may = admits_in_order(g, cmd, a, claim);
+    bool may = claim && cmd->fanout == CMD_FANOUT_NONE
+                   ? lock_order_admits_command(g, cmd, a, claim)
+                   : txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now);
     if (may) group_mark_active(g);
-    if (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5])) {
-        bool late = !may && scan_gives_up(g, id, arrived_at);
-        if (late && abort_interactive(g, scan_txn_page_clears(a->v[5]))) {
-            may = admits_in_order(g, cmd, a, claim);
-            late = !may && scan_gives_up(g, id, arrived_at);
-        }
-        pause_younger(g, txn_start(a), may || late);
-        if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
-        may |= late; /* the evaluation reports the abort to the coordinator */
-    }
     return may;
 }
 
@@ -251,7 +260,7 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     /* An offloaded read that waits for the log must notice that these locks now block it. Its
      * state could otherwise lack the transaction, and include a write that depends on it. */
     if (cmd->kind == CMD_IS_HOLDS) group_signal(g, WAIT_APPLY);
-    if (scatter_page_of(cmd, a) && scatter_page_mode(a->v[5]) == PAGE_UNLOCKS)
+    if ((lock_traits(cmd, a) & (PAGE_UNLOCKS | PAGE_PINS)) == PAGE_UNLOCKS)
         group_signal(g, WAIT_LOCK);
     if (keeps_locks || !txn_get_id(a->v[2], &id)) return position;
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE)
@@ -292,7 +301,7 @@ bool txn_delays_planned_change(struct group *g)
     struct node *n = g->node;
     struct reshape_wait *w = &g->reshape;
     if (!w->age || n->now - w->requested_at > RESHAPE_LAPSE) {
-        if (g->locks.newest > n->replicas.txn_clock) n->replicas.txn_clock = g->locks.newest;
+        observe_ages(g);
         *w = (struct reshape_wait){.age = txn_age(n), .since = n->now};
     }
     w->requested_at = n->now;

@@ -42,8 +42,7 @@ void last_reply_to_request(void *request)
 {
     const struct request *r = request;
     const struct command *cmd = r->command;
-    bool of_client = !(cmd->flags & (CMD_INTERNAL | CMD_GROUP | CMD_SYSTEM)) ||
-                     cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
+    bool of_client = command_is_from_client(cmd) && !(cmd->flags & (CMD_GROUP | CMD_SYSTEM));
     if (!of_client || r->failure.maybe_executed || r->trace.enabled)
         return; /* an earlier attempt may have taken effect */
     if (r->origin.conn)

@@ -14,8 +14,8 @@
  * may have found such data live.
  *
  * A group's part of a search is a read too. Its transaction has locked the keys, and may release
- * them once the state is pinned (redis/search/scatter_page.h). Between the requests of one search,
- * the pinned state is attached to the transaction's entry in the lock table.
+ * them once the state is pinned (PAGE_UNLOCKS in redis/internal/page.h). Between the requests of
+ * one search, the pinned state is attached to the transaction's entry in the lock table.
  *
  * Writes and EXEC. The command runs as a transaction that the leader coordinates. It first locks
  * its keys, in the same loop iteration in which its WATCH keys were checked; other clients can
@@ -36,7 +36,6 @@
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/participant.h"
-#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/row_copies.h"
@@ -100,13 +99,15 @@ static void search_pin_swap(struct search_pin *p, struct offload *a)
 
 static struct lock_owner *searcher_of(const struct request *r, const struct group *g)
 {
-    return r->command->kind == CMD_IS_LOCK ? txn_search_owner(&g->locks, &r->args) : NULL;
+    if (r->command->kind != CMD_IS_LOCK) return NULL;
+    struct lock_args lock = lock_args_decode(&r->args);
+    return txn_search_owner(&g->locks, &lock);
 }
 
 bool offload_is_required(const struct request *r, const struct group *g)
 {
     const struct lock_owner *o = searcher_of(r, g);
-    return o && (o->attachment || scatter_page_mode(r->args.v[5]) == PAGE_PINS);
+    return o && (o->attachment || lock_traits(r->command, &r->args) & PAGE_PINS);
 }
 
 static void state_free(struct offload *a)
@@ -310,7 +311,7 @@ static bool log_time(struct offload *a)
 static void keep_search_pin(struct offload *a, struct group *g)
 {
     struct lock_owner *o = searcher_of(a->r, g);
-    if (!o || o->attachment || scatter_page_mode(a->r->args.v[5]) != PAGE_PINS) return;
+    if (!o || o->attachment || !(lock_traits(a->r->command, &a->r->args) & PAGE_PINS)) return;
     struct search_pin *p = mem_zalloc(sizeof *p);
     p->attachment.free = search_pin_free;
     layers_pin_scan_end(a->state, a->scan);
@@ -532,9 +533,7 @@ static void pin_state(struct offload *a, struct group *g)
  * writes that were made in between. */
 static void follow_token(struct offload *a, const struct group *g)
 {
-    struct txn_id id;
-    const struct lock_owner *o =
-        txn_get_id(a->r->args.v[2], &id) ? locks_find(&g->locks, id) : NULL;
+    const struct lock_owner *o = locks_find(&g->locks, lock_args_decode(&a->r->args).id);
     if (!o || o->token == a->token) return;
     a->token = o->token;
     a->after_position = g->shard->written_high;
@@ -546,7 +545,7 @@ static bool catch_up_with_search(const struct offload *a, struct group *g)
 {
     const struct request *r = a->r;
     uint64_t position;
-    return !searcher_of(r, g) || group_time_ms(g) >= scatter_page_time_ms(r->args.v[5]) ||
+    return !searcher_of(r, g) || group_time_ms(g) >= lock_args_decode(&r->args).page.time_ms ||
            MUTANT(search_unlocks_behind) ||
            replica_log_time(g, r->command, &r->args, &a->view, &position);
 }

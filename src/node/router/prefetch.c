@@ -7,6 +7,7 @@
 #include "redis/command/database.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
+#include "redis/internal/lock_args.h"
 #include "shard/key_layout.h"
 
 /* How far one fetch looks ahead. A command without keys counts as one key. */
@@ -65,12 +66,14 @@ static void add_request(struct prefetch *p, const struct request *r)
     struct cmd_args a;
     const struct command *c = idempotency_unwrap(r->command, &r->args, &a);
     p->db = r->db;
-    if (c->kind == CMD_IS_LOCK && locks_items_valid(a.v[9]))
-        locks_items(a.v[9], add_lock_item, p);
-    else if (c->kind == CMD_IS_BATCH)
+    if (c->kind == CMD_IS_LOCK) {
+        struct lock_args lock = lock_args_decode(&a);
+        (void)lock_args_each_item(&lock, add_lock_item, p);
+    } else if (c->kind == CMD_IS_BATCH) {
         multi_commands(&a, add_command, p);
-    else
+    } else {
         add_command(p, c, &a);
+    }
 }
 
 static void finish(struct prefetch *p)

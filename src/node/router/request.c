@@ -27,7 +27,6 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
-#include "redis/search/scatter_page.h"
 #include "redis/internal/participant.h"
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
@@ -500,7 +499,8 @@ void request_fetch(struct request *r, struct group *g)
 static bool is_older_lock(const struct request *r, const struct request *other)
 {
     return r->command && r->command->kind == CMD_IS_LOCK && other->command &&
-           other->command->kind == CMD_IS_LOCK && txn_start(&r->args) < txn_start(&other->args);
+           other->command->kind == CMD_IS_LOCK &&
+           lock_args_decode(&r->args).start < lock_args_decode(&other->args).start;
 }
 
 static enum attempt waits_for(struct request *r, struct group *g, enum wait_reason reason)
@@ -604,7 +604,8 @@ void request_evaluated(struct request *r)
 /* Returns true if the request is offloaded without taking locks for that. */
 static bool is_offloaded_as_read(const struct request *r)
 {
-    return replica_is_offloadable_read(r->command) || scatter_page_of(r->command, &r->args);
+    return replica_is_offloadable_read(r->command) ||
+           lock_traits(r->command, &r->args) & PAGE_QUERIES;
 }
 
 /* The offload starts on a later attempt, because the arguments may still point into a received
@@ -641,8 +642,11 @@ static enum attempt wait_for_slice(struct request *r, struct group *g)
 static bool is_for_client(const struct request *r)
 {
     const struct command *cmd = r->command;
-    if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
-    if (cmd->kind == CMD_IS_LOCK) return r->args.v[5].size || r->args.v[9].size;
+    if (cmd->flags & CMD_WRAPPER) return true;
+    if (cmd->kind == CMD_IS_LOCK) {
+        struct lock_args lock = lock_args_decode(&r->args);
+        return lock.lo.size || lock.items.size;
+    }
     return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_applies_to(cmd);
 }
 
@@ -1537,9 +1541,7 @@ void request_free_all(struct node *n)
 /* A LOCK that is still waiting must not restart a transaction that has ended. */
 void request_cancel_locks(struct group *g, struct txn_id id)
 {
-    struct txn_id other;
     LIST_FOR_EACH (struct request, r, &g->queue.waiting, link)
-        if (r->command->kind == CMD_IS_LOCK && txn_get_id(r->args.v[2], &other) &&
-            txn_equal(id, other))
+        if (r->command->kind == CMD_IS_LOCK && txn_equal(id, lock_args_decode(&r->args).id))
             r->lock.cancelled = true;
 }

@@ -85,6 +85,9 @@ enum cmd_flag {
      * commands of that client have their replies. */
     CMD_FENCE = 1 << 30,
 };
+/* The internal command carries a client's commands: those of MULTI, or one with a token. This flag
+ * does not fit into the enum. */
+#define CMD_WRAPPER (1u << 31)
 
 /* Identifies the few commands, such as EXEC, WAIT and EVAL, that the node must recognize because it
  * does more for them than call their function. */
@@ -240,6 +243,16 @@ static inline bool command_may_grow_database(const struct command *c)
 {
     return (c->flags & (CMD_DENYOOM | CMD_SYSTEM | CMD_GROUP)) == CMD_DENYOOM;
 }
+/* Returns true for a command that a client has sent, alone or in a wrapper. */
+static inline bool command_is_from_client(const struct command *c)
+{
+    return !(c->flags & CMD_INTERNAL) || c->flags & CMD_WRAPPER;
+}
+/* Returns true for a script or a wrapper, which may run any number of other commands. */
+static inline bool command_runs_others(const struct command *c)
+{
+    return c->flags & (CMD_SCRIPT | CMD_WRAPPER);
+}
 static inline bool command_arity_fits(const struct command *c, const struct cmd_args *a)
 {
     return c->arity >= 0 ? a->count == (uint32_t)c->arity : a->count >= (uint32_t)-c->arity;
@@ -286,5 +299,9 @@ void command_reference(struct buf *out);
 #define ERR_OUT_OF_RANGE "ERR index out of range"
 #define ERR_TOO_LARGE    "ERR string exceeds maximum allowed size (32 MiB in synod)"
 #define ERR_EXPIRE       "ERR invalid expire time in '%s' command"
+
+/* With this error, a command that is a transaction of its own (view.ends_transaction) commits a
+ * part of its work. Its coordinator then runs it again, unless the client has disconnected. */
+#define ERR_PARTLY_DONE "UNKNOWN the command has done only a part of its work; send it again"
 
 #endif

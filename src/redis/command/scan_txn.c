@@ -3,10 +3,12 @@
 #include "redis/command/scan.h"
 #include "redis/acl/user.h"
 #include "redis/encoding/fields.h"
+#include "redis/internal/page.h"
 #include "redis/search/catalog.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
 
+#define PAGE_HEAD    12   /* bytes of its key before the pattern */
 #define PAGE_KEYS    1000 /* matching keys per page; few enough for Lua's unpack */
 #define PAGE_RECORDS 5000 /* the same for SWAPDB, because each further page costs a round trip */
 #define PAGE_BYTES   (1u << 20)
@@ -80,14 +82,34 @@ static bool add_if_matching(void *ctx, uint64_t cursor, const struct object *o)
     return cursor < f->next;
 }
 
-void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot)
+/* ---- the type of page ---- */
+
+static bool page_decode(struct bytes key, struct page_request *out)
 {
-    keys_kind(out, slot, KEYS_PAGE);
-    buf_u8(out, page.data[3]), buf_u64(out, scan_slot_cursor(slot));
-    buf_append_bytes(out, keys_suffix(page, SCAN_TXN_PAGE_HEAD));
+    if (key.size < PAGE_HEAD || key.data[2] != KEYS_PAGE) return false;
+    out->traits = PAGE_SCANS | (be64_get(key.data + 4) ? 0 : PAGE_STARTS_SCAN);
+    out->db = key.data[3] & (KEYS_DATABASES - 1);
+    if (key.data[3] & SCAN_TXN_PAGE_CLEARS)
+        out->cleared_dbs = key.data[3] & SCAN_TXN_PAGE_ALL ? UINT64_MAX : 1ull << out->db;
+    return true;
 }
 
-/* ---- at a group's leader ---- */
+static void page_key_at(struct buf *out, struct bytes key, uint16_t slot)
+{
+    keys_kind(out, slot, KEYS_PAGE);
+    buf_u8(out, key.data[3]);
+    buf_u64(out, scan_slot_cursor(slot));
+    buf_append_bytes(out, keys_suffix(key, PAGE_HEAD));
+}
+
+static void page_put_lock(struct buf *items, struct bytes key)
+{
+    uint64_t cleared_dbs = page_of(key).cleared_dbs;
+    if (cleared_dbs)
+        locks_put_clear(items, be16_get(key.data), cleared_dbs);
+    else
+        locks_put_item(items, LOCK_GROUP, bytes_of(key.data, 2));
+}
 
 static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
 {
@@ -100,8 +122,9 @@ static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
     return add_if_matching(f, cursor, o);
 }
 
-bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
+static bool page_build(struct view *v, struct lock_owner *o, struct bytes key, struct buf *out)
 {
+    (void)o;
     struct reader r = reader_of(keys_suffix(key, 4));
     struct found f = {v, .next = scan_slot_cursor(v->slot_hi)};
     struct buf page = {0};
@@ -119,13 +142,15 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
         buf_u64(&page, f.next);
         buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited);
         buf_append_bytes(&page, buf_bytes(&f.keys));
-        if (scan_txn_page_clears(key))
+        if (key.data[3] & SCAN_TXN_PAGE_CLEARS)
             buf_u32(&page, v->follow.epoch), buf_u64(&page, v->objids.next);
         remote_rows_encode_one(key, buf_bytes(&page), out);
     }
     buf_deinit(&page), buf_deinit(&f.keys);
     return !v->missed;
 }
+
+const struct page_type scan_page_type = {page_decode, page_key_at, page_put_lock, page_build};
 
 /* ---- at the coordinator ---- */
 

@@ -1,10 +1,9 @@
 /* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI, and SWAPDB and
  * the flushes anywhere. Such a command turns its script or MULTI into a cross-group transaction.
  *
- * The transaction's coordinator reads the key space in pages. A page is a virtual row that is never
- * stored: a group's leader computes it when a SYNOD LOCK requests it. The leader then blocks all
- * writers to the group until the transaction ends (LOCK_GROUP), so no key can appear or disappear
- * unnoticed.
+ * The transaction's coordinator reads the key space in pages (redis/internal/page.h). The leader
+ * blocks all writers to the group until the transaction ends (LOCK_GROUP), so no key can appear or
+ * disappear unnoticed.
  *
  * In the format of a page, name:N is a field of N bytes, and a blob is a length followed by that
  * many bytes:
@@ -29,7 +28,6 @@
 #include "redis/command/notify.h"
 #include "shard/key_layout.h"
 
-#define SCAN_TXN_PAGE_HEAD   12
 #define SCAN_TXN_PAGE_CLEARS 0x80
 #define SCAN_TXN_PAGE_ALL    0x40 /* the flush concerns all databases */
 
@@ -72,34 +70,5 @@ static inline void command_run_inner(const struct command *c, struct view *v,
     else if (follow_admits(v, c, a))
         contain_run(scan_txn_run, c, v, a, out);
 }
-
-static inline bool scan_txn_is_page(struct bytes key)
-{
-    return key.size >= SCAN_TXN_PAGE_HEAD && key.data[2] == KEYS_PAGE;
-}
-static inline uint8_t scan_txn_page_db(struct bytes key)
-{
-    return key.data[3] & (KEYS_DATABASES - 1);
-}
-/* If `key` requests a page for a flush, returns the bit set of its databases. Otherwise returns 0.
- */
-static inline uint64_t scan_txn_page_clears(struct bytes key)
-{
-    if (!scan_txn_is_page(key) || !(key.data[3] & SCAN_TXN_PAGE_CLEARS)) return 0;
-    return key.data[3] & SCAN_TXN_PAGE_ALL ? UINT64_MAX : 1ull << scan_txn_page_db(key);
-}
-static inline bool scan_txn_is_first_page(struct bytes key)
-{
-    return scan_txn_is_page(key) && !be64_get(key.data + 4);
-}
-/* A transaction scans the key space in pages (batches of keys), and requests each page by a special
- * storage key. Writes to `out` the key for the page that starts at hash slot `slot` and has the
- * same database and MATCH pattern as `page`. */
-void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot);
-/* Computes one page (batch of keys) of a transaction's key space scan at the leader of a
- * replication group, and appends it in the format of shard/remote_rows.h. `key` encodes the page's
- * database, cursor and pattern, and `v` must have that database selected. Returns false if data
- * must first be loaded from disk, or if the page belongs to another group. */
-bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out);
 
 #endif

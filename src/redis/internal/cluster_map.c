@@ -750,11 +750,11 @@ static void cmd_read_index(struct view *v, const struct cmd_args *a, struct repl
 }
 
 const struct command ring_commands[] = {
-    TRANSACTION("exec", CMD_WRITE | CMD_DENYOOM, multi_exec, "Runs a transaction",
+    TRANSACTION("exec", CMD_WRAPPER | CMD_WRITE | CMD_DENYOOM, multi_exec, "Runs a transaction",
                 .kind = CMD_IS_BATCH),
-    TRANSACTION("exec-free", CMD_WRITE, multi_exec,
+    TRANSACTION("exec-free", CMD_WRAPPER | CMD_WRITE, multi_exec,
                 "Runs a transaction that is allowed on a full disk", .kind = CMD_IS_BATCH),
-    TRANSACTION("exec-read", CMD_READONLY, multi_exec, "Runs a read-only transaction",
+    TRANSACTION("exec-read", CMD_WRAPPER | CMD_READONLY, multi_exec, "Runs a read-only transaction",
                 .kind = CMD_IS_BATCH),
     SYSTEM("group", -4, 0, cmd_group,
            "Moves a replica of a group, splits the group at a slot, merges it with the next group, "
@@ -764,8 +764,8 @@ const struct command ring_commands[] = {
     SYSTEM("node", -4, 0, cmd_node,
            "Drains a node, cancels a drain, removes a node, or sets its capacity",
            "<DRAIN id | UNDRAIN id | REMOVE id | CAPACITY id n>"),
-    {"once", "synod", -4, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0, 0,
-     CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
+    {"once", "synod", -4, CMD_INTERNAL | CMD_WRAPPER | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0,
+     0, CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
      "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},
     {"read-index", "synod", 5, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY | CMD_GROUP, 0, 0, 0,
      CMD_FANOUT_NONE, cmd_read_index, "cluster", "synod 0.11", "O(N) for N reported reads",

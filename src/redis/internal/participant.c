@@ -2,8 +2,6 @@
  * G1 to G8 are the rules in docs/internals/two-phase-commit.md. */
 #include "redis/internal/participant.h"
 #include "redis/internal/staged_copy.h"
-#include "redis/command/scan_txn.h"
-#include "redis/search/scatter_page.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -225,15 +223,15 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 
 /* Reads the range or row that a LOCK names, and then its further rows. All that are missing are
  * loaded from disk together. Returns false after a cache miss. */
-static bool read_rows(struct view *v, const struct cmd_args *a, struct lock_owner *o,
+static bool read_rows(struct view *v, const struct lock_args *lock, struct lock_owner *o,
                       struct buf *out)
 {
     size_t bytes_max =
         TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2;
-    struct reader more = reader_of(a->v[7]);
+    struct reader more = reader_of(lock->more_rows);
     struct lookahead l = {0};
-    if (remote_rows_encode(v, a->v[5], a->v[6], reader_u64(&more) != 0, bytes_max, out))
-        (void)note_lifetime(v, a->v[5]);
+    if (remote_rows_encode(v, lock->lo, lock->hi, lock->reverse, bytes_max, out))
+        (void)note_lifetime(v, lock->lo);
     for (uint32_t i = 0; i < LOOKAHEAD_ROWS_MAX && out->size < bytes_max; i++) {
         struct bytes row = reader_blob(&more);
         if (more.bad || lookahead_kind_of(row) == LOOKAHEAD_OTHER || !lookahead_continue(v, &l))
@@ -272,18 +270,13 @@ static void refuse_key_lock(void *view, enum lock_mode mode, struct bytes key)
         view_refuse(view, VIEW_LOADING);
 }
 
-static bool is_interactive(const struct cmd_args *lock)
-{
-    return txn_lock_purpose(lock) && txn_lock_purpose(lock) != TXN_COMMAND_BLOCKS;
-}
-
 /* A transaction reads a key's meta row before it uses the key in any other way. */
-static void note_databases(struct lock_owner *o, const struct view *v, const struct cmd_args *a)
+static void note_databases(struct lock_owner *o, const struct view *v, const struct lock_args *lock)
 {
-    if (!o->since_ms && is_interactive(a)) o->read_dbs = 0;
-    if (a->v[5].size)
-        o->read_dbs |= MUTANT(flush_misses_second_database) ? 0 : keys_database_bit(a->v[5]);
-    else if (a->v[9].size)
+    if (!o->since_ms && lock_is_interactive(lock)) o->read_dbs = 0;
+    if (lock->lo.size)
+        o->read_dbs |= MUTANT(flush_misses_second_database) ? 0 : keys_database_bit(lock->lo);
+    else if (lock->items.size)
         o->read_dbs |= 1ull << v->db;
 }
 
@@ -308,44 +301,42 @@ static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
 }
 
 /* A page that takes no lock needs one that the transaction has held since its earlier request. */
-static bool has_lock_for(const struct lock_owner *o, uint64_t token, struct bytes row)
+static bool has_lock_for(const struct lock_owner *o, const struct lock_args *lock)
 {
-    if (!o || o->state != LOCK_OPEN || (token && o->token != token)) return false;
-    return !scatter_is_page(row) || !scatter_page_is_locked(row) || (token && o->searches) ||
+    if (!o || o->state != LOCK_OPEN || (lock->token && o->token != lock->token)) return false;
+    return !(lock->page.traits & PAGE_NEEDS_LOCK) || (lock->token && o->searches) ||
            MUTANT(search_after_release);
 }
 
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
-    uint64_t token = number_of(a->v[4]);
-    struct buf payload = {0};
+    struct lock_args lock = lock_args_decode(a);
+    SCOPED_BUF payload = {0};
     struct reading r = {v, &payload, false};
-    if (!has_lock_for(o, token, a->v[5])) return reply_lost(v, token, out);
-    if (!locks_items_valid(a->v[9])) return reply_error(out, ERR_BAD);
-    if (follow_is_loading(v)) locks_items(a->v[9], refuse_key_lock, v);
+    if (!has_lock_for(o, &lock)) return reply_lost(v, lock.token, out);
+    if (!locks_items_valid(lock.items)) return reply_error(out, ERR_BAD);
+    if (follow_is_loading(v)) locks_items(lock.items, refuse_key_lock, v);
     if (v->refused) return;
-    note_databases(o, v, a);
+    note_databases(o, v, &lock);
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
-    if (a->v[8].size && !multi_watches_unchanged(v, a->v[8])) {
+    if (lock.watches.size && !multi_watches_unchanged(v, lock.watches)) {
         if (!v->missed) reply_nil(out);
         return;
     }
     buf_u64(&payload, o->token);
-    buf_u64(&payload, (uint64_t)v->now_ms | lock_flags(v, a->v[9]));
+    buf_u64(&payload, (uint64_t)v->now_ms | lock_flags(v, lock.items));
     buf_u64(&payload, v->leader.locks->newest);
-    if (scan_txn_is_page(a->v[5]))
-        r.failed = !scan_txn_build_page(v, a->v[5], &payload);
-    else if (scatter_is_page(a->v[5]))
-        r.failed = !scatter_page_build(v, o, a->v[5], &payload);
-    else if (a->v[5].size)
-        r.failed = !read_rows(v, a, o, &payload);
+    if (lock.page.type)
+        r.failed = !lock.page.type->build(v, o, lock.lo, &payload);
+    else if (lock.lo.size)
+        r.failed = !read_rows(v, &lock, o, &payload);
     else
-        locks_items(a->v[9], read_item, &r);
+        locks_items(lock.items, read_item, &r);
     if (v->lifetime.until_ms < o->live_until_ms) o->live_until_ms = v->lifetime.until_ms;
     if (!r.failed) reply_bulk(out, buf_bytes(&payload));
-    buf_deinit(&payload), buf_deinit(&r.meta);
+    buf_deinit(&r.meta);
 }
 
 void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -624,25 +615,25 @@ bool txn_state_get(struct bytes in, struct txn_state *s)
 
 /* ---- lock handling before and after evaluation ---- */
 
-bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out)
+bool txn_lock_request(struct lock_table *l, const struct lock_args *lock, struct lock_request *out)
 {
-    uint64_t token = number_of(a->v[4]);
-    *out = (struct lock_request){id_of(a), txn_start(a), a->v[9], .acquires = true};
+    *out = (struct lock_request){lock->id, lock->start, lock->items, .acquires = true};
     const struct lock_owner *o = locks_find(l, out->id);
     if (out->start > l->newest) l->newest = out->start;
     if (o && o->state != LOCK_OPEN) return false;
-    if (token && (!o || o->token != token)) return false;
+    if (lock->token && (!o || o->token != lock->token)) return false;
     return locks_items_valid(out->items);
 }
 
 static bool lock_admits(struct lock_table *l, const struct cmd_args *a, uint64_t now)
 {
     struct lock_request request;
-    if (!txn_lock_request(l, a, &request)) return true; /* txn_lock replies with the error */
+    struct lock_args lock = lock_args_decode(a);
+    if (!txn_lock_request(l, &lock, &request)) return true; /* txn_lock replies with the error */
     if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
-    if (is_interactive(a))
+    if (lock_is_interactive(&lock))
         locks_note_command(l, locks_find(l, request.id), request.items,
-                           txn_lock_purpose(a) == TXN_COMMAND_READS, now);
+                           lock.purpose == LOCK_FOR_BEGIN_READ, now);
     return true;
 }
 
@@ -743,21 +734,21 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
 {
     struct blocking b = {l, txn_mode(c) == LOCK_SHARED ? LOCK_WAITER_READ : LOCK_WAITER_WRITE};
     if (c->fn == txn_lock) {
+        struct lock_args lock = lock_args_decode(a);
         /* A transaction that holds locks here can be wounded, and must learn that promptly. */
-        if (locks_find(l, id_of(a)) || !locks_items_valid(a->v[9])) return b.found;
+        if (locks_find(l, lock.id)) return b.found;
         b.waiter = LOCK_WAITER_TXN;
-        b.start = txn_start(a);
-        locks_items(a->v[9], note_item, &b);
+        b.start = lock.start;
+        (void)lock_args_each_item(&lock, note_item, &b);
     } else if (!(c->flags & CMD_SYSTEM) && c->fanout == CMD_FANOUT_NONE) {
         each_key(c, a, note_key, &b);
     }
     return b.found;
 }
 
-struct lock_owner *txn_search_owner(const struct lock_table *l, const struct cmd_args *lock)
+struct lock_owner *txn_search_owner(const struct lock_table *l, const struct lock_args *lock)
 {
-    bool unlocks = scatter_is_page(lock->v[5]) && scatter_page_unlocks(lock->v[5]);
-    return unlocks ? open_owner(l, id_of(lock), number_of(lock->v[4])) : NULL;
+    return lock->page.traits & PAGE_UNLOCKS ? open_owner(l, lock->id, lock->token) : NULL;
 }
 
 /* A scan has reported the data that expired before `time_ms` as gone. An interactive transaction
@@ -784,7 +775,8 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     if (c->fn == txn_stage) {
         o->at = now;
     } else if (c->fn == txn_lock) {
-        if (txn_search_owner(l, a)) locks_release_prefixes(l, o);
+        struct lock_args lock = lock_args_decode(a);
+        if (txn_search_owner(l, &lock)) locks_release_prefixes(l, o);
     } else if (c->fn == txn_validate) {
         if (open_owner(l, o->id, number_of(a->v[3]))) locks_mark_committing(o, now);
     } else if (c->fn == txn_prepare) {

@@ -10,8 +10,8 @@
  * by that many bytes.
  *
  *   LOCK txn start token lo hi reverse watches items
- *       Locks the items, waiting if necessary (txn_admits), and reads rows. Replies with token:8,
- *       now_ms:8, the newest `start` that this leader has seen:8, and the rows
+ *       Locks the items, waiting if necessary (txn_admits), and reads rows (lock_args.h). Replies
+ * with token:8, now_ms:8, the newest `start` that this leader has seen:8, and the rows
  *       (shard/remote_rows.h). Replies nil if a watched key has changed. now_ms may have the flags
  *       TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY and TXN_LOCK_AWAITED.
  *   HOLDS txn token
@@ -47,14 +47,8 @@
  *
  * The replies 1 and 2 also carry the time of the group's record; see struct txn_answer.
  *
- * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). A LOCK for a command
- * between BEGIN and COMMIT, or for a blocking command such as BLMOVE, appends one byte to it, an
- * enum txn_command.
- * `token` identifies the locks that one leader granted; the first LOCK returns it. `lo`, `hi` and
- * `reverse` give a range to read. If `hi` is empty, only the row `lo` is read. If `lo` is empty,
- * the meta row of each item's key is read, in the database of the request. With
- * a `lo`, further storage keys may follow the 8 bytes of `reverse` as blobs. They are hints
- * (shard/lookahead.h): their rows follow the first result for as long as the reply is small.
+ * `txn` is the id, who:8 seq:8. `token` identifies the locks that one leader granted; the first
+ * LOCK returns it.
  *
  * The error TXNLOST means that the leader has no locks with this token, for example because an
  * older transaction wounded this one. Its text up to the first semicolon states the cause.
@@ -65,7 +59,7 @@
 #ifndef SYNOD_REDIS_INTERNAL_PARTICIPANT_H
 #define SYNOD_REDIS_INTERNAL_PARTICIPANT_H
 
-#include "redis/command/command.h"
+#include "redis/internal/lock_args.h"
 #include "redis/internal/write_set.h"
 #include "ring/slot.h"
 #include "shard/lock_table.h"
@@ -95,7 +89,6 @@ struct txn_record {
     int64_t time_ms;
 };
 enum { TXN_PREPARED = 'P', TXN_DECIDED = 'D' };
-enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w', TXN_COMMAND_BLOCKS = 'b' };
 
 /* A participant's reply to a query about a two-phase commit transaction (SYNOD STATE): whether it
  * is open, prepared or decided there. It is encoded as the state (1 byte, enum lock_state) and the
@@ -141,20 +134,6 @@ bool txn_row_id(struct bytes engine_key, struct txn_id *id);
  * its commit will make, and returns true. The caller must then call view_deinit. */
 bool txn_preview_commit(const struct view *v, struct view *commit);
 
-/* Returns the transaction's start time from its lock request (SYNOD LOCK). In a lock conflict, the
- * older transaction wins. */
-static inline uint64_t txn_start(const struct cmd_args *lock)
-{
-    struct reader r = reader_of(lock->v[3]);
-    return reader_u64(&r);
-}
-
-/* Returns the enum txn_command of a lock request (SYNOD LOCK), or 0 if it has none. */
-static inline uint8_t txn_lock_purpose(const struct cmd_args *lock)
-{
-    return lock->v[3].size > 8 ? lock->v[3].data[8] : 0;
-}
-
 /* Returns true for commands that are addressed to a replication group by its id instead of being
  * routed by key, such as the two-phase commit commands. */
 static inline bool txn_is_group_command(const struct command *c)
@@ -190,11 +169,10 @@ bool txn_admits(const struct colocation *rules, struct lock_table *l, const stru
  * retried after every change to the lock table. */
 struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
                                   const struct cmd_args *a);
-/* Decodes a transaction's lock request (SYNOD LOCK) into `out`; the list of keys points into `a`.
- * Returns false if the request will be rejected, because it is malformed or its transaction has
- * lost its locks. Also updates l->newest, the latest transaction start time that this leader has
- * seen. */
-bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out);
+/* Fills in the lock table's request for a SYNOD LOCK. Returns false if the LOCK will be rejected,
+ * because it is malformed or its transaction has lost its locks. Also updates l->newest, the latest
+ * transaction start time that this leader has seen. */
+bool txn_lock_request(struct lock_table *l, const struct lock_args *lock, struct lock_request *out);
 /* Appends the encoded list of locks (shard/lock_table.h) that a command within one replication
  * group needs: its keys in `mode`, and the record of its idempotency token or job, if any. */
 void txn_items(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
@@ -213,9 +191,9 @@ struct bytes txn_apply_effects(const struct lock_table *l, const struct command 
  * transaction's own writes get a later one. */
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                        uint64_t read_position, uint64_t now);
-/* If a SYNOD LOCK requests a page of a search that releases the prefix locks, returns its
+/* If a SYNOD LOCK requests a page with PAGE_UNLOCKS, returns its
  * transaction. Returns NULL for any other LOCK, and if the transaction was aborted here. */
-struct lock_owner *txn_search_owner(const struct lock_table *l, const struct cmd_args *lock);
+struct lock_owner *txn_search_owner(const struct lock_table *l, const struct lock_args *lock);
 /* Returns the writes that client-side caches and message order attribute to a command that has made
  * `effects`. They see the writes of a transaction when it prepares, and not when it commits. */
 struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,

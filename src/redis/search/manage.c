@@ -297,7 +297,7 @@ static bool list_documents(struct view *v, struct index_state *s, bool locks, st
     for (struct reader r = reader_of(buf_bytes(&s->blobs)); reader_blob(&r), !r.bad;) count++;
     if (count == s->counts.documents || MUTANT(drop_deletes_one_page)) return true;
     if (v->ends_transaction) delete_keys(v, s);
-    reply_error(out, v->ends_transaction ? SCATTER_ERR_INCOMPLETE
+    reply_error(out, v->ends_transaction ? ERR_PARTLY_DONE
                                          : "ERR the index has too many documents for DD inside a "
                                            "transaction or script; send the command alone");
     return false;

@@ -2,17 +2,50 @@
 #include "base/assert_scope.h"
 #include "base/mem.h"
 #include "redis/search/scatter_page.h"
+#include "base/array.h"
 #include "ring/slot.h"
 #include "shard/remote_rows.h"
 
 /* ---- pages ---- */
 
-void scatter_page_put_lock(struct buf *items, struct bytes page)
+static int64_t scatter_page_time_ms(struct bytes page)
+{
+    struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
+    return (int64_t)reader_u64(&r);
+}
+
+static bool page_decode(struct bytes key, struct page_request *out)
+{
+    static const uint32_t traits[] = {
+        [SCATTER_READS_CATALOG] = PAGE_ONE_GROUP,
+        [SCATTER_WRITES_CATALOG] = 0,
+        [SCATTER_LOCKS] = PAGE_BLOCKS_WRITERS,
+        [SCATTER_KEEPS_LOCK] = PAGE_NEEDS_LOCK,
+        [SCATTER_UNLOCKS] = PAGE_NEEDS_LOCK | PAGE_UNLOCKS,
+        [SCATTER_PINS] = PAGE_NEEDS_LOCK | PAGE_UNLOCKS | PAGE_PINS,
+    };
+    if (key.size <= SCATTER_PAGE_HEAD || key.data[2] != KEYS_SCATTER ||
+        key.data[3] >= COUNT_OF(traits) || key.data[4] >= SCATTER_KINDS)
+        return false;
+    out->traits = PAGE_QUERIES | traits[key.data[3]];
+    if (!scatter_page_is_locked(key)) return true;
+    out->time_ms = scatter_page_time_ms(key);
+    return key.size >= SCATTER_PAGE_HEAD + 8;
+}
+
+static void page_key_at(struct buf *out, struct bytes key, uint16_t slot)
+{
+    buf_clear(out);
+    buf_append_bytes(out, key);
+    be16_put(out->data, slot);
+}
+
+static void page_put_lock(struct buf *items, struct bytes page)
 {
     SCOPED_BUF key = {0};
     struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
     if (scatter_page_is_locked(page)) return;
-    if (scatter_page_mode(page) == PAGE_WRITES_CATALOG) {
+    if (scatter_page_mode(page) == SCATTER_WRITES_CATALOG) {
         keys_kind(&key, be16_get(page.data), KEYS_INDEX_CATALOG);
         locks_put_item(items, LOCK_RECORD, buf_bytes(&key));
     } else {
@@ -59,7 +92,7 @@ static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, s
     v->now_ms = now_ms;
 }
 
-bool scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page, struct buf *out)
+static bool page_build(struct view *v, struct lock_owner *o, struct bytes page, struct buf *out)
 {
     struct buf value = {0}, answer = {0};
     /* An answer covers the whole group, so the group must start where the previous one ended. */
@@ -77,6 +110,8 @@ bool scatter_page_build(struct view *v, struct lock_owner *o, struct bytes page,
     return !v->missed;
 }
 
+const struct page_type search_page_type = {page_decode, page_key_at, page_put_lock, page_build};
+
 /* ---- in a command ---- */
 
 void scatter_parts_deinit(struct scatter_parts *p)
@@ -93,7 +128,7 @@ static void add_part(struct scatter_parts *p, struct scatter_part part)
     p->part[p->count++] = part;
 }
 
-static void page_begin(struct buf *page, enum page_mode mode, enum scatter_kind kind)
+static void page_begin(struct buf *page, enum scatter_mode mode, enum scatter_kind kind)
 {
     keys_kind(page, 0, KEYS_SCATTER);
     buf_u8(page, (uint8_t)mode), buf_u8(page, (uint8_t)kind);
@@ -141,11 +176,15 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
     if (can_answer_here(v)) return answer_here(v, s, out);
     if (!view_require_coordinator(v)) return false;
     if (s->kind < SCATTER_SEARCH) {
-        page_begin(&page, PAGE_LOCKS, s->kind);
+        page_begin(&page, SCATTER_LOCKS, s->kind);
         buf_blob(&page, MUTANT(search_locks_nothing) ? (struct bytes){0} : s->prefixes);
     } else {
         bool unlocks = v->ends_transaction || MUTANT(search_unlocks_in_transaction);
-        page_begin(&page, !unlocks ? PAGE_KEEPS_LOCK : s->last ? PAGE_UNLOCKS : PAGE_PINS, s->kind);
+        page_begin(&page,
+                   !unlocks  ? SCATTER_KEEPS_LOCK
+                   : s->last ? SCATTER_UNLOCKS
+                             : SCATTER_PINS,
+                   s->kind);
         buf_u64(&page, (uint64_t)v->now_ms);
     }
     buf_append_bytes(&page, s->request);
@@ -156,7 +195,7 @@ bool scatter_get_catalog(struct view *v, struct bytes *row)
 {
     SCOPED_BUF key = {0};
     if (!can_answer_here(v) && view_require_coordinator(v)) {
-        page_begin(&key, PAGE_READS_CATALOG, SCATTER_SLOTS);
+        page_begin(&key, SCATTER_READS_CATALOG, SCATTER_SLOTS);
         buf_blob(&key, (struct bytes){0});
         (void)view_get(v, buf_bytes(&key), row);
     }
@@ -170,7 +209,7 @@ bool scatter_lock_catalog(struct view *v, struct scatter_parts *out)
     SCOPED_BUF page = {0};
     scatter_parts_deinit(out);
     if (!view_require_coordinator(v)) return false;
-    page_begin(&page, PAGE_WRITES_CATALOG, SCATTER_SLOTS);
+    page_begin(&page, SCATTER_WRITES_CATALOG, SCATTER_SLOTS);
     buf_blob(&page, (struct bytes){0});
     return read_pages(v, &page, out);
 }

@@ -71,8 +71,4 @@ bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
  * deadline has passed, the client gets the error `text` instead. The command must return. */
 void scatter_retry(struct view *v, struct reply *out, const char *text);
 
-/* With this error, a command outside MULTI and scripts commits a part of its work. Its coordinator
- * then runs it again as a new transaction, unless the client has disconnected. */
-#define SCATTER_ERR_INCOMPLETE "UNKNOWN the command has done only a part of its work; send it again"
-
 #endif

@@ -11,7 +11,7 @@
 #include "redis/encoding/object.h"
 #include "redis/protocol/reply_parse.h"
 #include "redis/search/catalog.h"
-#include "redis/search/scatter_page.h"
+#include "redis/internal/page.h"
 #include "redis/types/dump.h"
 #include "script/engine.h"
 #include "shard/effects.h"
@@ -139,13 +139,13 @@ static bool build_scan_page(struct sequential *m, struct bytes key, struct buf *
 {
     struct view v;
     view_init(&v);
-    view_open(m, &v, scan_txn_page_db(key), 0); /* the transaction decides what has expired */
+    view_open(m, &v, page_of(key).db, 0); /* the transaction decides what has expired */
     v.mixed = true;
     for (size_t i = 0; i < m->count; i++) {
         struct bytes row = buf_bytes(&m->row[i].key);
         v.keys += keys_is_meta(row) && keys_meta_db(row) == v.db;
     }
-    bool built = scan_txn_build_page(&v, key, page);
+    bool built = scan_page_type.build(&v, NULL, key, page);
     view_deinit(&v);
     return built;
 }
@@ -156,7 +156,7 @@ static bool build_search_page(struct sequential *m, struct bytes key, struct buf
     if (!m->indexed) view_open(m, &m->index, 0, 0), index_rows_derive(&m->index, 0);
     m->indexed = true;
     m->index.reply = page, m->index.reply_max = SIZE_MAX;
-    return scatter_page_build(&m->index, &(struct lock_owner){0}, key, page);
+    return search_page_type.build(&m->index, &(struct lock_owner){0}, key, page);
 }
 
 /* Computes a page, as a leader does for a coordinator. */
@@ -165,7 +165,8 @@ static enum view_result get_page(struct sequential *m, struct bytes key, struct 
     struct view_source pages = remote_rows_source(m->pages);
     if (pages.get(pages.ctx, key, value) == VIEW_FOUND) return VIEW_FOUND;
     SCOPED_BUF page = {0};
-    bool built = (scatter_is_page(key) ? build_search_page : build_scan_page)(m, key, &page);
+    bool built =
+        (page_of(key).traits & PAGE_QUERIES ? build_search_page : build_scan_page)(m, key, &page);
     struct reader r = reader_of(buf_bytes(&page));
     built = built && remote_rows_add(m->pages, &r, false);
     ASSERT(built);
@@ -175,7 +176,7 @@ static enum view_result get_page(struct sequential *m, struct bytes key, struct 
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct sequential *m = ctx;
-    if (scan_txn_is_page(key) || scatter_is_page(key)) return get_page(m, key, value);
+    if (page_of(key).type) return get_page(m, key, value);
     size_t at = lower_bound(m, key);
     if (!has_key(m, at, key)) return VIEW_ABSENT;
     *value = buf_bytes(&m->row[at].value);

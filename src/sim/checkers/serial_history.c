@@ -5,7 +5,6 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
 #include "redis/internal/participant.h"
-#include "redis/search/scatter_page.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "sim/checkers/commit_log.h"
@@ -339,10 +338,11 @@ static bool on_participant_step(struct serial_history *h, const struct node_eval
 static void on_search_page(struct serial_history *h, const struct node_evaluation *e)
 {
     struct txn_id id;
-    if (!scatter_page_is_locked(e->args->v[5]) || !txn_get_id(e->args->v[2], &id)) return;
+    if (!(lock_traits(e->command, e->args) & PAGE_NEEDS_LOCK) || !txn_get_id(e->args->v[2], &id))
+        return;
     struct serial_txn *t = txn_get(h, id);
     t->locked_since_ms = locked_since(e, t->locked_since_ms);
-    if (!t->unlocked && scatter_page_unlocks(e->args->v[5])) t->unlocked = ++h->clock;
+    if (!t->unlocked && lock_traits(e->command, e->args) & PAGE_UNLOCKS) t->unlocked = ++h->clock;
     h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
 }
 
@@ -372,7 +372,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (e->site == EVALUATION_AT_COORDINATOR) return on_coordinator_run(h, e);
     if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
     if (on_participant_step(h, e)) return;
-    if (e->command && scatter_page_of(e->command, e->args)) on_search_page(h, e);
+    if (e->command && lock_traits(e->command, e->args) & PAGE_QUERIES) on_search_page(h, e);
     if (e->command && e->command->fn == multi_watch) on_watch(h, e);
     struct serial_request *r = request_of(h, e);
     if (!r) return on_deletions(h, e);
