@@ -17,7 +17,7 @@
 #define SAMPLES_MIN          32 /* fewer sampled commands do not show which slots are hot */
 #define MINUTE_NS            60e9
 
-struct slot_range {
+struct surveyed_range {
     uint16_t lo, hi;
 };
 
@@ -25,7 +25,7 @@ struct slot_range {
 struct size_survey {
     struct io_work work;
     struct engine *engine;
-    struct slot_range *range; /* of the local replicas */
+    struct surveyed_range *range; /* of the local replicas */
     uint32_t range_count;
     uint64_t split_bytes, bytes;
     struct layout_peak largest;
@@ -90,7 +90,7 @@ static void sizes_run(void *ctx)
     s->bytes = weigh_bytes(s->engine, 0, SLOT_COUNT);
     s->largest = (struct layout_peak){0};
     for (uint32_t i = 0; i < s->range_count && s->bytes > s->split_bytes; i++) {
-        struct slot_range r = s->range[i];
+        struct surveyed_range r = s->range[i];
         if (weigh_bytes(s->engine, r.lo, r.hi) <= s->split_bytes) continue;
         struct layout_peak p = layout_peak_measure(r.lo, r.hi, weigh_bytes, s->engine);
         if (is_more_urgent(&p, &s->largest)) s->largest = p;
@@ -116,7 +116,7 @@ static void sizes_start(struct load_reports *l)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (g->shard && g->slot_lo < g->slot_hi)
-            s->range[s->range_count++] = (struct slot_range){g->slot_lo, g->slot_hi};
+            s->range[s->range_count++] = (struct surveyed_range){g->slot_lo, g->slot_hi};
     }
     s->engine = n->config.engine;
     s->split_bytes = layout_limits(&n->ring.layout).split_bytes;

@@ -251,8 +251,8 @@ static bool groups_collect(struct snapshot_attempt *c)
 {
     struct node *n = c->node;
     uint32_t capacity = 0;
-    for (uint32_t slot = 0; slot < SLOT_COUNT;) {
-        struct group *g = group_at_slot(n, slot);
+    SLOT_RANGE_FOR_EACH (range, n, 0, SLOT_COUNT) {
+        struct group *g = group_of(n, range.group);
         uint16_t leader = group_leader_node(g);
         bool led = leader && node_is_reachable(n, leader);
         if (!led) {
@@ -261,7 +261,6 @@ static bool groups_collect(struct snapshot_attempt *c)
         }
         ARRAY_RESERVE(c->group, capacity, c->count + 1);
         c->group[c->count++] = (struct group_result){.group = g->id};
-        while (slot < SLOT_COUNT && n->slot_group[slot] == g->id) slot++;
     }
     c->state = mem_zalloc(c->count * sizeof *c->state);
     return true;

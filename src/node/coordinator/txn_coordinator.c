@@ -425,11 +425,11 @@ static bool continue_command(struct request *r)
         return false;
     if (bytes_equal(buf_bytes(&r->reply), BYTES("-" ERR_PARTLY_DONE "\r\n"))) {
         if (r->abandoned) return false;
-        r->fanout.deletes = true;
+        r->failure.partly_done = true;
         buf_clear(&r->reply);
         return begin_with(r, false);
     }
-    if (!r->fanout.deletes) return false;
+    if (!r->failure.partly_done) return false;
     struct buf cause = r->reply;
     r->reply = (struct buf){0};
     reply_errorf(&(struct reply){&r->reply, r->version}, "%s. Its last step failed: %.*s",

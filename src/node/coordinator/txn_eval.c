@@ -174,12 +174,27 @@ static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
     return !up;
 }
 
+/* Clears the ranges to read of all participants other than `except`. */
+static void clear_ranges(struct transaction *t, uint32_t except)
+{
+    for (uint32_t i = 0; i < t->parts; i++) {
+        if (i == except) continue;
+        buf_clear(&t->part[i].lo);
+        buf_clear(&t->part[i].hi);
+    }
+}
+
+static void request_ranges(struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
+        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
+}
+
 /* Sends the request that participant `first` has for the missed rows. The rows that the lookahead
  * has listed are added to it, or are requested from their own groups at the same time. */
 static void request_rows(struct transaction *t, const struct view *v, uint32_t first)
 {
-    for (uint32_t i = 0; i < t->parts; i++)
-        if (i != first) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
+    clear_ranges(t, first);
     for (struct reader r = reader_of(buf_bytes(&v->miss.ahead.rows)); reader_remaining(&r);) {
         struct bytes row = reader_blob(&r);
         uint32_t i = transaction_part_of_slot(t, be16_get(row.data));
@@ -187,8 +202,7 @@ static void request_rows(struct transaction *t, const struct view *v, uint32_t f
         struct txn_participant *p = &t->part[i];
         p->lo.size ? buf_blob(&p->more_rows, row) : buf_append_bytes(&p->lo, row);
     }
-    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
+    request_ranges(t);
 }
 
 /* Fetches the unknown part of the range that the evaluation missed, from the group in which it
@@ -223,26 +237,15 @@ static void fetch_more(struct transaction *t, const struct view *v)
  * parallel. */
 static void fetch_first_pages(struct transaction *t, struct bytes first)
 {
-    const uint32_t *group = t->node->slot_group;
     SCOPED_BUF page = {0};
-    for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
-    for (uint16_t slot = SLOT_COUNT; slot-- > 0;) {
-        if (slot && group[slot] == group[slot - 1]) continue;
-        page_of(first).type->key_at(&page, first, slot);
+    clear_ranges(t, t->parts);
+    SLOT_RANGE_FOR_EACH (range, t->node, 0, SLOT_COUNT) {
+        page_of(first).type->key_at(&page, first, range.lo);
         uint32_t part = transaction_plan_scan(t, buf_bytes(&page));
-        page_of(first).type->key_at(&t->part[part].lo, first, slot);
+        /* A group that has just been merged may have two ranges, and needs the first. */
+        if (!t->part[part].lo.size) buf_append_bytes(&t->part[part].lo, buf_bytes(&page));
     }
-    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
-}
-
-/* Returns the first slot after `slot` that the cluster map gives to another group. */
-static uint16_t run_end(const struct node *n, uint16_t slot)
-{
-    const uint32_t *group = n->slot_group;
-    uint16_t end = slot;
-    while (end < SLOT_COUNT && group[end] == group[slot]) end++;
-    return end;
+    request_ranges(t);
 }
 
 static bool is_unreachable(struct node *n, uint16_t slot)
@@ -268,22 +271,18 @@ static void plan_search_page(struct transaction *t, struct bytes page, uint16_t 
 static void fetch_search_pages(struct transaction *t, struct bytes page)
 {
     uint16_t first = be16_get(page.data), end = SLOT_COUNT, alone = SLOT_COUNT;
-    SCOPED_BUF slots = {0};
     uint32_t traits = page_of(page).traits;
     if (traits & PAGE_ONE_GROUP) end = 1;
-    for (uint16_t slot = first; slot < end; slot = run_end(t->node, slot)) {
-        buf_u16(&slots, slot);
-        bool locks = traits & PAGE_BLOCKS_WRITERS && !MUTANT(search_locks_during_outage);
-        if (locks && alone == SLOT_COUNT && is_unreachable(t->node, slot)) alone = slot;
-    }
-    for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
+    bool locks = traits & PAGE_BLOCKS_WRITERS && !MUTANT(search_locks_during_outage);
+    SLOT_RANGE_FOR_EACH (range, t->node, first, end)
+        if (locks && alone == SLOT_COUNT && is_unreachable(t->node, range.lo)) alone = range.lo;
+    clear_ranges(t, t->parts);
     t->eval.keeps_time = true;
     if (alone < SLOT_COUNT) plan_search_page(t, page, alone);
     bool waits = alone < SLOT_COUNT && t->part[transaction_part_of_slot(t, alone)].lo.size;
-    for (struct reader r = reader_of(buf_bytes(&slots)); !waits && reader_remaining(&r);)
-        plan_search_page(t, page, reader_u16(&r));
-    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
+    SLOT_RANGE_FOR_EACH (range, t->node, first, waits ? first : end)
+        plan_search_page(t, page, range.lo);
+    request_ranges(t);
 }
 
 static bool fits(const struct transaction *t, const struct view *v)

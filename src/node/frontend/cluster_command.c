@@ -74,16 +74,15 @@ static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each 
 {
     size_t count = 0;
     if (!n->group_count) return 0; /* the node has not joined a cluster yet */
-    for (int lo = 0, hi; lo < SLOT_COUNT; lo = hi) {
-        struct group *g = group_at_slot(n, lo);
+    SLOT_RANGE_FOR_EACH (range, n, 0, SLOT_COUNT) {
+        struct group *g = group_of(n, range.group);
         uint16_t leader = group_master(g);
-        for (hi = lo + 1; hi < SLOT_COUNT; hi++) {
-            if (n->slot_group[hi] == n->slot_group[hi - 1]) continue;
-            if (!by_node || group_master(group_at_slot(n, hi)) != leader) break;
-        }
+        while (by_node && range.hi < SLOT_COUNT &&
+               group_master(group_at_slot(n, range.hi)) == leader)
+            range.hi = slot_range_at(n, range.hi, SLOT_COUNT).hi;
         if (by_node && leader != node) continue;
         count++;
-        if (each) each(ctx, g, lo, hi - 1);
+        if (each) each(ctx, g, range.lo, range.hi - 1);
     }
     return count;
 }

@@ -5,8 +5,7 @@
  * an interrupted command is simply sent again. Splits and merges cannot undo a step, because the
  * groups that they create have the highest epoch of their parents.
  *
- * The progress of a command is kept in its request: fanout.sum is the epoch, fanout.cursor is the
- * step, fanout.items counts the step's unfinished lanes, and `reply` holds the first error. */
+ * The progress of a command is kept in its request, whose `reply` holds the first error. */
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "redis/internal/standby.h"
@@ -53,13 +52,13 @@ static void lane_send(struct lane *l)
     char slot_text[REPLY_I64_MAX], epoch_text[REPLY_I64_MAX];
     struct bytes arg[1 + FOLLOW_LOCKS] = {
         bytes_of(slot_text, reply_format_i64(slot_text, l->slot)),
-        bytes_of(epoch_text, reply_format_i64(epoch_text, r->fanout.sum))};
+        bytes_of(epoch_text, reply_format_i64(epoch_text, r->task.follow.epoch))};
     struct router_command c = {"synod|follow-group", arg, 2, on_reply, l, .frees_ctx = true};
-    if (r->fanout.cursor == STEP_CHOOSE) {
+    if (r->task.follow.step == STEP_CHOOSE) {
         c.name = "synod|follow-switch", c.count = 1 + FOLLOW_LOCKS;
         arg[0] = r->args.v[2];
         put_locks(arg + 1);
-    } else if (r->fanout.cursor == STEP_SETTLE) {
+    } else if (r->task.follow.step == STEP_SETTLE) {
         c.name = "synod|follow-settle";
         arg[0] = follow_lock(0);
     }
@@ -70,7 +69,7 @@ static void lane_start(struct request *r, uint32_t slot, uint32_t slot_end)
 {
     struct lane *l = mem_zalloc(sizeof *l);
     *l = (struct lane){r, slot, slot_end};
-    r->fanout.items++;
+    r->task.follow.lanes++;
     lane_send(l);
 }
 
@@ -78,20 +77,17 @@ static void on_lane_done(struct request *r);
 
 static void start_group_lanes(struct request *r)
 {
-    const uint32_t *group = r->node->slot_group;
-    r->fanout.items++; /* a lane may end at once, which must not end the step */
-    for (uint32_t slot = 0, end = 1; end <= SLOT_COUNT; end++) {
-        if (end < SLOT_COUNT && group[end] == group[slot]) continue;
-        if (end < SLOT_COUNT || !slot || !MUTANT(follow_skips_group)) lane_start(r, slot, end);
-        slot = end;
-    }
+    r->task.follow.lanes++; /* a lane may end at once, which must not end the step */
+    SLOT_RANGE_FOR_EACH (range, r->node, 0, SLOT_COUNT)
+        if (range.hi < SLOT_COUNT || !range.lo || !MUTANT(follow_skips_group))
+            lane_start(r, range.lo, range.hi);
     on_lane_done(r);
 }
 
 static void on_settled(struct request *r)
 {
     struct reply out = {&r->reply, r->version};
-    uint32_t epoch = (uint32_t)r->fanout.sum;
+    uint32_t epoch = (uint32_t)r->task.follow.epoch;
     node_log(r->node, LOG_LEVEL_INFO, "follow mode is %s in all groups (run %u)",
              epoch % 2 ? "on" : "off", follow_run(epoch));
     epoch % 2 ? reply_i64(&out, follow_run(epoch)) : reply_ok(&out);
@@ -107,9 +103,9 @@ static void on_failed(struct request *r)
 
 static void on_lane_done(struct request *r)
 {
-    if (--r->fanout.items) return;
+    if (--r->task.follow.lanes) return;
     if (r->reply.size) return on_failed(r);
-    switch (++r->fanout.cursor) {
+    switch (++r->task.follow.step) {
     case STEP_GROUPS: return start_group_lanes(r);
     case STEP_SETTLE: return lane_start(r, 0, 0);
     default: on_settled(r);
@@ -120,14 +116,14 @@ static void on_reply(void *ctx, struct parsed_reply got)
 {
     struct lane *l = ctx;
     struct request *r = l->r;
-    r->fanout.changed |= got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
+    r->failure.partly_done |= got.status == REPLY_STATUS_OK || got.status == REPLY_STATUS_UNKNOWN;
     if (got.status != REPLY_STATUS_OK) {
         bool transient = got.status == REPLY_STATUS_UNKNOWN || got.status == REPLY_STATUS_TRYAGAIN;
         if (transient && r->client && ++l->failures < ATTEMPTS_MAX) return lane_send(l);
         if (!r->reply.size) reply_error_bytes(&(struct reply){&r->reply, r->version}, got.bytes);
-    } else if (r->fanout.cursor == STEP_CHOOSE) {
-        r->fanout.sum = got.number;
-    } else if (r->fanout.cursor == STEP_GROUPS && got.number < l->slot_end) {
+    } else if (r->task.follow.step == STEP_CHOOSE) {
+        r->task.follow.epoch = got.number;
+    } else if (r->task.follow.step == STEP_GROUPS && got.number < l->slot_end) {
         l->slot = (uint32_t)got.number, l->failures = 0;
         return lane_send(l);
     }
@@ -168,7 +164,7 @@ static void on_attach_status(void *ctx, struct parsed_reply got)
     if (got.status != REPLY_STATUS_OK) {
         reply_error_bytes(&out, got.bytes);
     } else if (!parsed || !bytes_equal(state.bytes, BYTES("on")) ||
-               (r->fanout.sum && r->fanout.sum != run.number)) {
+               (r->task.follow.epoch && r->task.follow.epoch != run.number)) {
         reply_error(&out, follow_error(VIEW_NOT_FOLLOWING));
     } else {
         if (r->client) r->client->follow_epoch = (uint32_t)(2 * run.number - 1);
@@ -184,7 +180,7 @@ static void attach(struct local_context *l)
     if (l->a->count == 4 && (!bytes_to_i64(l->a->v[3], &run) || run < 1))
         return reply_error(l->out, ERR_NOT_INTEGER);
     struct request *r = begin(l);
-    r->fanout.sum = run;
+    r->task.follow.epoch = run;
     put_locks(locks);
     (void)router_send_to_slot(
         l->n, 0,

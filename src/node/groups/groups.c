@@ -145,6 +145,13 @@ bool group_has_unflushed_merge(const struct group *g)
     return false;
 }
 
+struct slot_range slot_range_at(const struct node *n, uint16_t lo, uint16_t end)
+{
+    struct slot_range range = {lo, lo, lo < end ? n->slot_group[lo] : UINT32_MAX};
+    while (range.hi < end && n->slot_group[range.hi] == range.group) range.hi++;
+    return range;
+}
+
 void groups_update_routes(struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {

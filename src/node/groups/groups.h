@@ -38,6 +38,20 @@ static inline struct group *group_at_slot(const struct node *n, uint32_t slot)
     return group_of(n, n->slot_group[slot]);
 }
 
+/* Adjacent slots [lo, hi) that this node routes to one group. */
+struct slot_range {
+    uint16_t lo, hi;
+    uint32_t group;
+};
+/* Returns the longest range that starts at the slot `lo` and ends at or before `end`. It is empty
+ * if lo >= end. */
+struct slot_range slot_range_at(const struct node *n, uint16_t lo, uint16_t end);
+/* Declares `range`, and sets it to each group's part of the slots [from, end) in ascending order.
+ */
+#define SLOT_RANGE_FOR_EACH(range, n, from, end)                                                   \
+    for (struct slot_range range = slot_range_at(n, from, end); range.lo < range.hi;               \
+         range = slot_range_at(n, range.hi, end))
+
 /* Returns whether a command's delayed reply may now be sent. The conditions recorded in its barrier
  * must hold (its data is committed and current), and other nodes must have acknowledged the
  * client-side cache invalidations that the command caused. */

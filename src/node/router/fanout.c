@@ -41,14 +41,6 @@ struct request *fanout_child(struct request *parent, uint32_t group, uint16_t sl
     return r;
 }
 
-/* Returns the end of the run of slots from `slot` that belong to one group, at most `most`. */
-static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
-{
-    uint32_t group = n->slot_group[slot];
-    while (slot < most && n->slot_group[slot] == group) slot++;
-    return slot;
-}
-
 /* Returns true in redirect mode if clients read this group from another node. */
 static bool belongs_to_other_master(const struct request *parent, uint32_t group)
 {
@@ -59,20 +51,16 @@ static bool belongs_to_other_master(const struct request *parent, uint32_t group
 /* Children cover slot ranges, not groups, because groups may split and merge meanwhile. */
 static void fanout_slots(struct request *parent, uint16_t slot_lo, uint16_t slot_hi)
 {
-    struct node *n = parent->node;
-    for (uint16_t end; slot_lo < slot_hi; slot_lo = end) {
-        uint32_t group = n->slot_group[slot_lo];
-        end = range_end(n, slot_lo, slot_hi);
-        if (belongs_to_other_master(parent, group)) continue;
-        (void)fanout_child(parent, group, slot_lo, end);
-    }
+    SLOT_RANGE_FOR_EACH (range, parent->node, slot_lo, slot_hi)
+        if (!belongs_to_other_master(parent, range.group))
+            (void)fanout_child(parent, range.group, range.lo, range.hi);
 }
 
 /* Extends the child to all slots of its group, which the leader demands. */
 static void widen(struct request *child)
 {
     const struct node *n = child->node;
-    uint16_t lo = child->slot, hi = range_end(n, lo, SLOT_COUNT);
+    uint16_t lo = child->slot, hi = slot_range_at(n, lo, SLOT_COUNT).hi;
     while (lo > 0 && n->slot_group[lo - 1] == n->slot_group[lo]) lo--;
     if (lo != child->slot || hi != child->slot_hi) child->parent->fanout.overlaps = true;
     child->slot = lo;
@@ -81,7 +69,8 @@ static void widen(struct request *child)
 
 void fanout_adjust(struct request *child)
 {
-    uint16_t end = range_end(child->node, child->slot, child->slot_hi), rest = child->slot_hi;
+    uint16_t end = slot_range_at(child->node, child->slot, child->slot_hi).hi,
+             rest = child->slot_hi;
     child->slot_hi = end;
     fanout_slots(child->parent, end, rest);
     widen(child);
@@ -126,7 +115,7 @@ static void scan_next(struct request *p)
     const struct node *n = p->node;
     uint16_t slot = (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS);
     while (slot < SLOT_COUNT && belongs_to_other_master(p, n->slot_group[slot])) {
-        slot = range_end(n, slot, SLOT_COUNT);
+        slot = slot_range_at(n, slot, SLOT_COUNT).hi;
         p->fanout.cursor = scan_slot_cursor(slot);
     }
     if (slot < SLOT_COUNT) {
@@ -225,7 +214,7 @@ static void fanout_next_group(struct request *parent)
 {
     struct request_fanout *f = &parent->fanout;
     while (f->items < SLOT_COUNT && !f->children) {
-        uint16_t lo = (uint16_t)f->cursor, hi = range_end(parent->node, lo, SLOT_COUNT);
+        uint16_t lo = (uint16_t)f->cursor, hi = slot_range_at(parent->node, lo, SLOT_COUNT).hi;
         f->items += hi - lo;
         f->cursor = hi % SLOT_COUNT;
         if (MUTANT(randomkey_names_group))
@@ -257,7 +246,7 @@ void fanout_report_partial(struct request *r, const char *state)
     static const char claim[] = "; nothing was changed";
     struct buf unknown = {0};
     struct parsed_reply got = request_outcome(r);
-    if (!r->fanout.changed || got.status == REPLY_STATUS_OK || MUTANT(partial_change_denied))
+    if (!r->failure.partly_done || got.status == REPLY_STATUS_OK || MUTANT(partial_change_denied))
         return;
     const uint8_t *end = memmem(got.bytes.data, got.bytes.size, claim, sizeof claim - 1);
     reply_errorf(&(struct reply){&unknown, r->version}, "UNKNOWN %s. A step failed with: %.*s",
@@ -331,7 +320,7 @@ static bool may_have_deleted(const struct request *child)
 void fanout_child_done(struct request *parent, struct request *child)
 {
     if (parent->client) parent->client->replies.advanced_at = parent->node->now;
-    parent->fanout.changed |= may_have_deleted(child);
+    parent->failure.partly_done |= may_have_deleted(child);
     parent_add(parent, buf_bytes(&child->reply));
     if (--parent->fanout.children) return;
     if (parent->abandoned)

@@ -96,6 +96,7 @@ struct request {
     struct request_credit credit;
     struct request_order order;
     struct request_fanout fanout;
+    union request_task task;
     struct request_offload offload;
     struct request_lock lock;
     struct request_key_wait key_wait;
@@ -361,7 +362,7 @@ void fanout_adjust(struct request *child);
  * because the group currently serves slots. */
 bool fanout_includes(const struct group *g);
 void fanout_child_done(struct request *parent, struct request *child);
-/* For a command that works in steps: if its reply is an error although fanout.changed is set,
+/* For a command that works in steps: if its reply is an error although failure.partly_done is set,
  * replaces the reply by an UNKNOWN error (guarantee G5). That error consists of `state`, which
  * describes the partial effect and the remedy, and of the failed step's error. */
 void fanout_report_partial(struct request *r, const char *state);

@@ -18,6 +18,8 @@ struct request_failure {
     /* True if an earlier attempt at the request may have taken effect. Such a request is resent
      * only because its idempotency token lets the leader detect a duplicate. */
     bool maybe_executed;
+    /* One of its steps has, or may have, taken effect, so only UNKNOWN may report a failure. */
+    bool partly_done;
 };
 
 /* The bytes of arguments and reply that one request counts against its client's memory limits
@@ -106,13 +108,12 @@ struct request_order {
 };
 
 /* The progress of a multi-group command, such as DBSIZE, which sends a child request to each group
- * and combines their replies (fanout.c). Other modules that complete such a request themselves also
- * use its `begun`, `children` and `cursor` fields. */
+ * and combines their replies (fanout.c). A module that completes a request itself counts as one
+ * child (request_claim_parent). */
 struct request_fanout {
     bool begun;    /* a child was forwarded or evaluated */
     bool failed;   /* the reply is final */
     bool deletes;  /* it deletes keys page by page */
-    bool changed;  /* a step has, or may have, taken effect, so only UNKNOWN may report a failure */
     bool overlaps; /* a merge has made the children's ranges overlap, so the read starts again */
     /* As its client's pipeline blocker, the request does not stop the parser yet. It is a
      * cross-group transaction (coordinator/txn_pipeline.c) or a subscription command. */
@@ -121,6 +122,25 @@ struct request_fanout {
     int64_t sum;
     uint64_t items;
     uint64_t cursor; /* SCAN: the position to continue from */
+};
+
+/* The progress of a request that a module of the frontend carries out in steps. */
+union request_task {
+    struct {                 /* a change of a cluster-wide setting (cluster_config.c) */
+        const char *command; /* for group 0 */
+        uint64_t retry_at;   /* when that command may be sent again */
+        uint64_t epoch;      /* of the cluster map that has the change; 0: not made yet */
+        int64_t feed;        /* the id of the feed that is being created or dropped, or 0 */
+    } setting;
+    struct {           /* SYNOD FOLLOW (follow_command.c) */
+        int64_t epoch; /* for ATTACH: the run that the client expects, or 0 */
+        uint32_t step;
+        uint32_t lanes; /* the step's unfinished sequences of commands */
+    } follow;
+    struct {            /* a command that waits for the other nodes (pubsub/pubsub_bus.c) */
+        uint64_t round; /* that they must acknowledge */
+        uint64_t delivered_bytes; /* of messages that must precede the reply */
+    } pubsub;
 };
 
 /* The state of a slow command that runs on a worker thread, so that it does not block the event
@@ -179,12 +199,10 @@ enum request_purpose {
 /* The state that the client-facing code (node/frontend) keeps in a request from a client of this
  * node, for blocking commands, setting changes, WATCH and SELECT. */
 struct request_frontend {
-    struct blocked *blocked;     /* its client is or was blocked on a key (blocked.c); else NULL */
-    const char *setting_command; /* PURPOSE_SETTING: the command for group 0 */
-    uint64_t retry_at;           /* PURPOSE_SETTING: when the change may be sent again */
-    uint8_t purpose;             /* enum request_purpose */
-    bool no_touch;               /* its client has set CLIENT NO-TOUCH */
-    uint8_t selected;            /* PURPOSE_SELECT: the database to switch to */
+    struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
+    uint8_t purpose;         /* enum request_purpose */
+    bool no_touch;           /* its client has set CLIENT NO-TOUCH */
+    uint8_t selected;        /* PURPOSE_SELECT: the database to switch to */
 };
 
 #endif

@@ -189,7 +189,7 @@ static void on_deleted(void *ctx, struct parsed_reply got)
 {
     struct migration *m = ctx;
     struct client *c = m->request->client;
-    m->request->fanout.changed |=
+    m->request->failure.partly_done |=
         got.type == REPLY_TYPE_ARRAY || got.status == REPLY_STATUS_UNKNOWN;
     if (failed_here(m, got)) return;
     if (got.type == REPLY_TYPE_ARRAY) {

@@ -311,7 +311,7 @@ static void receive_killed(struct node *n, uint64_t round)
 {
     struct list *waiting = &n->pubsub.bus->awaiting_round;
     LIST_FOR_EACH (struct request, r, waiting, link) {
-        if (r->fanout.cursor != round) continue;
+        if (r->task.pubsub.round != round) continue;
         buf_clear(&r->reply);
         reply_ok(&(struct reply){&r->reply, r->version});
     }
@@ -415,7 +415,7 @@ static void deliver(struct pubsub_bus *bus)
 void pubsub_finish_after_sync(struct request *r)
 {
     struct pubsub_bus *bus = r->node->pubsub.bus;
-    r->fanout.cursor = ++r->node->pubsub.round;
+    r->task.pubsub.round = ++r->node->pubsub.round;
     bus->round_due = true;
     list_push(&bus->awaiting_round, &r->link);
 }
@@ -433,7 +433,7 @@ void pubsub_kill_scripts(struct node *n, const struct request *r)
     if (MUTANT(script_kill_local)) return;
     NODE_FOR_EACH (n, i)
         if (connected_peer(n, i))
-            buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->fanout.cursor : 0);
+            buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->task.pubsub.round : 0);
 }
 
 /* Returns true if all reachable peers have acknowledged the round. An unreachable peer receives all
@@ -464,19 +464,20 @@ static void finish_synced_requests(struct node *n)
     struct pubsub_bus *bus = n->pubsub.bus;
     while (!list_empty(&bus->awaiting_round)) {
         struct request *r = LIST_OF(bus->awaiting_round.next, struct request, link);
-        if (!all_acked(n, r->fanout.cursor) && !node_due(n, r->deadline)) break;
+        if (!all_acked(n, r->task.pubsub.round) && !node_due(n, r->deadline)) break;
         if (!r->client || !subscriber_is_leaving(r->client, r->seq)) {
             finish_request(r);
             continue;
         }
         if (owes_messages(n, r->arrived_at)) break;
-        r->fanout.cursor = bus->delivered_bytes + bus->queue.size - bus->queue_at;
+        r->task.pubsub.delivered_bytes = bus->delivered_bytes + bus->queue.size - bus->queue_at;
         list_remove(&r->link);
         list_push(&bus->awaiting_delivery, &r->link);
     }
     while (!list_empty(&bus->awaiting_delivery)) {
         struct request *r = LIST_OF(bus->awaiting_delivery.next, struct request, link);
-        if (bus->delivered_bytes < r->fanout.cursor && !node_due(n, r->deadline)) break;
+        if (bus->delivered_bytes < r->task.pubsub.delivered_bytes && !node_due(n, r->deadline))
+            break;
         finish_request(r);
     }
 }
