@@ -55,7 +55,7 @@ node_sources = files(
   'router/client_queue.c', 'router/client_wait.c',
   'router/fanout.c',
   'router/flow_control.c',
-  'router/key_wait.c',
+  'router/key_wait.c', 'router/leader_order.c',
   'router/last_reply.c',
   'router/offload.c',
   'router/prefetch.c',

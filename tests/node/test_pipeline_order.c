@@ -1,14 +1,14 @@
 /* The setting ordered-pipelines (guarantee G6), on a simulated cluster. The keys a, b, c and d are
- * in four different groups. O1 to O3 are the rules in node/frontend/pipeline_order.h. */
+ * in four different groups. The rules are in txn/order.h. */
 #include "cluster.h"
 
+#include "base/array.h"
 #include "base/prng.h"
 #include "redis/protocol/reply_parse.h"
 #include "ring/ring.h"
 #include "ring/slot.h"
 
 #define OK              "+OK\r\n"
-#define COUNT_OF(a)     (sizeof(a) / sizeof *(a))
 #define SET_IN_LUA(key) "EVAL \"redis.call('SET','" key "','new')\""
 
 /* Returns a connection to node 0. */
@@ -56,7 +56,7 @@ static void drain(struct client *k)
     buf_deinit(&reply);
 }
 
-/* ---- O1 and O2 ---- */
+/* ---- A3: the order over all groups ---- */
 
 /* Returns true if the write of b in `second` is visible while that of a in `first` waits. */
 static bool overtakes(struct client *holder, struct client *observer, struct client *k,
@@ -185,7 +185,7 @@ TEST(a_blocked_client_is_served_before_the_next_command_of_the_pusher)
     cluster_deinit(&c);
 }
 
-/* ---- O3 ---- */
+/* ---- Q2: nothing follows a failed write ---- */
 
 TEST(nothing_runs_after_a_write_that_timed_out)
 {

@@ -629,7 +629,6 @@ static int put_mixed_request(struct buf *text, struct prng *random, int id)
     return kind == 5 ? 3 : 1;
 }
 
-/* G6 allows TRYAGAIN for a script that later commands have overtaken. */
 TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
 {
     enum { CLIENTS = 3, ROUNDS = 150, DEPTH = 8 };
@@ -652,7 +651,7 @@ TEST(mixed_pipelines_of_several_connections_are_answered_promptly)
         for (int i = 0; i < clients; i++) {
             while (replies[i]--) {
                 struct bytes r = client_reply(a[i], &reply);
-                assert_true(!starts(r, "-") || starts(r, "-TRYAGAIN this command turned out"));
+                assert_false(starts(r, "-"));
             }
         }
         assert_in_range(world_now(c.w) - began, 0, 500 * MILLISECOND);

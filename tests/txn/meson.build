@@ -43,3 +43,19 @@ foreach name, args : {
   test('txn explorer ' + name, txn_explorer, args: args, suite: name in txn_largest ? 'explorer-full' : 'explorer', timeout: 300)
 endforeach
 test('txn mutants', find_program('mutants.sh'), args: txn_explorer, suite: 'explorer', timeout: 300)
+
+order_explorer = executable('order_explorer', 'order_explorer.c', files('../../src/txn/order.c'), c_args: '-DSYNOD_MUTANTS',
+  include_directories: [test_inc, inc], dependencies: [base_dep])
+foreach name, args : {
+    'one change': ['--changes', '1', '--losses', '0'],
+    'two losses': ['--changes', '0', '--losses', '2'],
+    'strict': ['--changes', '1', '--losses', '0', '--strict', '1']}
+  test('order explorer ' + name, order_explorer, args: args, suite: 'explorer', timeout: 300)
+endforeach
+foreach name, args : {
+    'two changes': ['--changes', '2', '--losses', '0'],
+    'a change and a loss': ['--changes', '1', '--losses', '1'],
+    'strict, with a loss': ['--changes', '1', '--losses', '1', '--strict', '1']}
+  test('order explorer ' + name, order_explorer, args: args, suite: 'explorer-full', timeout: 600)
+endforeach
+test('order mutants', find_program('order_mutants.sh'), args: order_explorer, suite: 'explorer', timeout: 300)

@@ -89,8 +89,10 @@ void snapshot_opens_free(struct node *n);
 
 /* ---- txn_coordinator.c ---- */
 /* Starts a cross-group transaction for a client's command or EXEC whose keys are in several groups.
- * The client receives the reply when the transaction ends. `traced` requests TRACE output. */
-void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced);
+ * The client receives the reply when the transaction ends. `traced` requests TRACE output. Returns
+ * the request, which the client's queue owns. */
+struct request *txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                          bool traced);
 /* Runs a command that this node itself issues, for example for a map-reduce job, as a cross-group
  * transaction. The transaction locks the command's keys and any internal record that the command
  * updates (txn_row_key), and must have at least one of these to lock. The completion callback is

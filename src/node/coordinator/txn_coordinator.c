@@ -714,7 +714,6 @@ void transaction_begin(struct transaction *t)
     transaction_set_stage(t, TXN_STAGE_RUNNING);
     t->tried_at = t->node->now;
     t->tried_epoch = t->node->leader_epoch;
-    t->r->fanout.begun = true;
     if (t->r->abandoned) {
         transaction_set_stage(t, TXN_STAGE_OVER);
         return fail_with_error(t, ERR_CLIENT_DISCONNECTED);
@@ -854,20 +853,20 @@ static struct transaction *begin_with(struct request *r, bool traced)
     return t;
 }
 
-void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced)
+struct request *txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                          bool traced)
 {
-    bool behind = c->pipeline_blocker;
-    bool after_replies = publish_order_enter(c, cmd, a, SENDER_COORDINATOR);
+    bool behind = c->order.holding;
+    publish_order_enter(c, cmd, a, ORDER_SENDER_COORDINATOR);
     struct transaction *t = begin_with(request_new_parent(c, cmd, a), traced);
-    t->r->order.after_replies = after_replies;
     if (!traced && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching)
         txn_pipeline_enter(t, behind);
+    return t->r;
 }
 
 void txn_begin_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    txn_begin(c, cmd, a, false);
-    transaction_of(c->pipeline_blocker)->batching.promoted = true;
+    transaction_of(txn_begin(c, cmd, a, false))->batching.promoted = true;
 }
 
 void txn_run(struct node *n, const struct router_command *c)
@@ -881,13 +880,10 @@ void txn_from_request(struct request *r)
     list_remove(&r->link);
     trace_end(r->trace.timeline);
     r->trace.timeline = NULL;
-    r->trace.enabled = r->keyed = false;
+    r->trace.enabled = r->keyed = r->forward.cross_group = false;
     r->group = UINT32_MAX;
     r->barrier = BARRIER_NONE;
     request_set_state(r, REQUEST_RUNNING);
-    r->sent = false;
-    r->order.after_replies = r->order.publisher.epoch > 0; /* its messages get another sender */
-    if (r->client && !r->client->pipeline_blocker) client_block_pipeline(r->client, r);
     uint64_t deadline = r->deadline; /* the time that it has already waited counts */
     struct transaction *t = begin_with(r, traced);
     if (deadline < t->deadline && !MUTANT(returned_script_restarts_deadline))

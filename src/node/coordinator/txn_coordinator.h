@@ -466,7 +466,7 @@ void transaction_attach_request(struct transaction *t, struct request *r);
 /* Returns true if the transaction's request must wait for earlier requests of the same client. */
 static inline bool transaction_must_wait(const struct transaction *t)
 {
-    return t->r->client && request_must_wait_in_pipeline(t->r->client, t->r);
+    return request_turn(t->r) == ORDER_WAIT;
 }
 
 /* Copies a large value to another hash slot in pieces, for COPY or RENAME, and then runs the

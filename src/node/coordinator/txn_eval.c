@@ -310,7 +310,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     }
     const struct group *only = t->eval.at_leader.group;
     if (only && (t->node->slot_group[node_slot(t->node, key)] != only->id ||
-                 order_is_outgrown(t->r, only))) {
+                 leader_order_is_outgrown(t->r, only))) {
         view_refuse(v, VIEW_CROSS_GROUP);
         return false;
     }
@@ -390,43 +390,12 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
         fetch_more(t, v);
 }
 
-static bool uses_locked_slot(const struct transaction *t, const struct command *cmd, uint16_t slot)
-{
-    uint32_t part = transaction_part_of_slot(t, slot);
-    if (part == t->parts) return false;
-    bool one_key = cmd->first && cmd->first == cmd->last &&
-                   !(cmd->flags & (CMD_NUMKEYS | CMD_UNDECLARED_KEYS)) && !cmd->keys;
-    for (uint32_t i = 0; i < t->items; i++)
-        if (t->item[i].part == part &&
-            (!one_key ||
-             txn_slot(&t->node->identity.colocation, t->item[i].mode, t->item[i].key) == slot))
-            return true;
-    return t->part[part].scans || t->part[part].search_items.size;
-}
-
-/* The request was first sent as a single-group command, so the client's later commands did not wait
- * for it. Returns true if one of them has used keys that the transaction has locked since. */
-static bool is_overtaken(const struct transaction *t)
-{
-    const struct client *c = t->r->client;
-    for (uint32_t i = c ? (uint32_t)(t->r->seq - c->replies.seq) + 1 : 0; c && i < c->replies.count;
-         i++) {
-        const struct queued_reply *a = client_reply_at(c, i);
-        const struct request *o = a->request;
-        if (o ? o->keyed && o->state != REQUEST_WAITING && !o->failure.refused &&
-                    uses_locked_slot(t, o->command, o->slot)
-              : a->evaluated_command && a->slot >= 0 &&
-                    uses_locked_slot(t, a->evaluated_command, (uint16_t)a->slot))
-            return true;
-    }
-    return false;
-}
-
 void transaction_start_commit(struct transaction *t, const struct view *v)
 {
     ASSERT(t->machine.phase == TXN_EVALUATING && !v->missed && !v->refused);
     txn_report_end(t, buf_bytes(&v->effects));
-    if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
+    if (t->undeclared_keys && t->r->client && order_was_passed(&t->r->client->order, t->r->seq))
+        return transaction_reject_with(t, ERR_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(block_in_txn))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
     /* The successor's LOCK travels while this transaction commits. */

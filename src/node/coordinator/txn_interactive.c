@@ -424,7 +424,6 @@ void txn_session_tick(struct transaction *t)
             return;
         }
         t->interactive.command_waiting = false;
-        t->r->fanout.begun = true;
         command_start(t);
     } else if (transaction_idle(t) && n->now >= t->interactive.keepalive_at) {
         t->interactive.keepalive_at = n->now + KEEPALIVE_EVERY;

@@ -1,8 +1,7 @@
 /* Pipelines of cross-group requests on one connection.
  *
- * A cross-group request is its client's pipeline blocker. If it may be batched, it is passable: the
- * parser goes on for as long as it finds more such requests, and the newest becomes the blocker.
- * Any other command stops the parser until all of them are done (frontend/dispatch.c).
+ * A cross-group request holds its client's parser. If it may be batched, further such requests may
+ * pass it (rule A1 in txn/order.h).
  *
  * A pipelined request runs either in the batch of its predecessor, or after the predecessor is
  * done. The order of the connection is therefore kept.
@@ -10,8 +9,8 @@
  * A forwarded pipeline returns if one of its commands turns out to span groups, as after a split.
  * That command then takes the returned ones behind it into such a pipeline of transactions.
  *
- * With the setting ordered-pipelines, commands of one group are promoted to such requests too
- * (frontend/pipeline_order.h). */
+ * Commands of one group are promoted to such requests too, if they would otherwise wait for each
+ * other (order_prefers_batch). */
 #include "node/coordinator/txn_coordinator.h"
 #include "node/core/rtt.h"
 #include "redis/command/script.h"
@@ -32,7 +31,8 @@ void txn_pipeline_enter(struct transaction *t, bool behind)
 {
     t->batching.role = TXN_BATCH_ANY;
     t->batching.pipelined = behind;
-    t->r->fanout.passable = t->r->client->requests.count < PIPELINED_MAX;
+    if (t->r->client->requests.count < PIPELINED_MAX)
+        order_let_pass(&t->r->client->order, ORDER_BATCHABLE | ORDER_ONLY_QUEUES);
 }
 
 bool txn_pipeline_is_overdue(struct transaction *t)
@@ -80,37 +80,6 @@ bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction
     return false;
 }
 
-/* Returns true if an earlier request has failed in a way that may close the connection when its
- * reply is due (frontend/client.c). The client would then resend `r` without knowing that it ran.
- */
-static bool follows_unsent_failure(const struct client *c, const struct request *r)
-{
-    for (uint32_t i = 0; i < r->seq - c->replies.seq; i++) {
-        const struct request *earlier = client_reply_at(c, i)->request;
-        if (earlier && earlier->failure.gave_up) return true;
-    }
-    return false;
-}
-
-/* A transaction that turns out to write nothing leaves its messages with its reply. A later one
- * that writes would overtake them. */
-static bool follows_unsent_messages(const struct client *c, const struct request *r)
-{
-    for (uint32_t i = 0; i < r->seq - c->replies.seq; i++) {
-        const struct request *earlier = client_reply_at(c, i)->request;
-        if (earlier && earlier->messages.size) return true;
-    }
-    return false;
-}
-
-static bool is_unstarted(const struct queued_reply *entry)
-{
-    const struct request *r = entry->request;
-    if (!r) return !entry->evaluated_command;
-    return r->state == REQUEST_WAITING ||
-           (r->state == REQUEST_RUNNING && r->fanout.children && !r->fanout.begun);
-}
-
 /* Returns true for a command on keys that was sent to a leader, has returned, and may be batched.
  */
 static bool is_returned(const struct request *r)
@@ -118,7 +87,8 @@ static bool is_returned(const struct request *r)
     const struct command *cmd = r->command;
     const struct transaction *t = transaction_of(r);
     bool plain = cmd->kind == CMD_IS_BATCH || !(cmd->flags & (CMD_INTERNAL | CMD_GROUP));
-    if (!plain || !r->forward.sent_at || !txn_may_batch(cmd, &r->args)) return false;
+    if (!plain || !order_was_sent(&r->client->order, r->seq) || !txn_may_batch(cmd, &r->args))
+        return false;
     if (r->order.publisher.epoch) return false; /* it would wait for all earlier replies */
     if (t)
         return t->batching.role == TXN_BATCH_INELIGIBLE && !t->tries && !t->trace &&
@@ -132,21 +102,16 @@ static bool is_returned(const struct request *r)
 static void adopt_returned(struct transaction *head)
 {
     const struct client *c = head->r->client;
-    uint32_t first = (uint32_t)(head->r->seq - c->replies.seq) + 1;
     if (!is_returned(head->r) || head->node->config.no_txn_batching ||
-        MUTANT(returned_pipeline_not_batched))
+        order_was_passed(&c->order, head->r->seq) || MUTANT(returned_pipeline_not_batched))
         return;
-    for (uint32_t i = first; i < c->replies.count; i++)
-        if (!is_unstarted(client_reply_at(c, i))) return;
-    for (uint32_t i = first, count = 0; i < c->replies.count && count < PIPELINED_MAX; i++) {
-        struct request *r = client_reply_at(c, i)->request;
-        if (!r) continue;
+    uint64_t seq = head->r->seq;
+    for (uint32_t i = 0; i < PIPELINED_MAX && order_next_unfinished(&c->order, &seq); i++) {
+        struct request *r = client_request_at(c, seq);
         if (!is_returned(r)) return;
-        r->forward.cross_group = false;
         if (!transaction_of(r)) r->node->hooks.router->cross_group(r);
         head->batching.role = transaction_of(r)->batching.role = TXN_BATCH_ANY;
         transaction_of(r)->batching.pipelined = true;
-        count++;
     }
 }
 
@@ -154,8 +119,6 @@ bool txn_pipeline_admit(struct transaction *t)
 {
     struct node *n = t->node;
     const struct client *c = t->r->client;
-    if (c && t->r->order.publisher.epoch && follows_unsent_messages(c, t->r))
-        t->r->order.after_replies = true;
     if (transaction_must_wait(t)) return false;
     if (c && !t->tries) {
         request_renew_deadline(t->r, c);
@@ -163,9 +126,7 @@ bool txn_pipeline_admit(struct transaction *t)
         adopt_returned(t);
     }
     if (!t->batching.pipelined || !c) return true;
-    if (n->coordinator.stopping || follows_unsent_failure(c, t->r)) return false;
-    /* O1 and O3 (frontend/pipeline_order.h) */
-    if (c->order.halted || (c->order.enabled && c->replies.seq < t->r->seq)) return false;
+    if (n->coordinator.stopping) return false;
     if (!client_can_take_reply(c, t->r) && !MUTANT(batch_ignores_slow_reader)) {
         if (io_conn_backlog(c->conn) > IO_OUT_HIGH) io_conn_request_drained(c->conn);
         return false;
@@ -180,14 +141,10 @@ bool txn_pipeline_admit(struct transaction *t)
 struct transaction *txn_pipeline_next(const struct transaction *t)
 {
     const struct client *c = t->r->client;
-    if (!c) return NULL;
-    for (uint32_t i = (uint32_t)(t->r->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
-        const struct request *r = client_reply_at(c, i)->request;
-        if (!r) continue; /* MULTI, a queued command, or an error */
-        struct transaction *next = transaction_of(r);
-        return next && next->batching.pipelined && !r->order.after_replies ? next : NULL;
-    }
-    return NULL;
+    uint64_t seq = t->r->seq;
+    if (!c || !order_next_in_batch(&c->order, &seq)) return NULL;
+    struct transaction *next = transaction_of(client_request_at(c, seq));
+    return next && next->batching.pipelined ? next : NULL;
 }
 
 bool txn_pipeline_is_waiting(const struct request *r)

@@ -237,7 +237,7 @@ static bool may_keep_pipeline(const struct client *c)
 static bool may_stay_connected(const struct client *c, const struct user *old_user)
 {
     const struct user *u = c->needs_auth ? &c->user->owner->unknown_user : c->user;
-    const struct request *r = c->pipeline_blocker;
+    const struct request *r = client_holding_request(c);
     if ((c->session || c->tracker) && !u->unrestricted && !user_same_permissions(u, old_user))
         return false;
     if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
@@ -353,8 +353,8 @@ void auth_apply_users(struct node *n, struct bytes row)
         if (c->user == &a->rescue_user) continue;
         struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
         /* such a client still gets the reply to its change */
-        bool changes_config =
-            c->pipeline_blocker && c->pipeline_blocker->frontend.purpose == PURPOSE_SETTING;
+        const struct request *r = client_holding_request(c);
+        bool changes_config = r && r->frontend.purpose == PURPOSE_SETTING;
         uint32_t follow_epoch = c->follow_epoch;
         set_user(c, u ? u : &all->unknown_user, c->authenticated || changes_config);
         if (u && follow_epoch && may_stay_attached(c)) c->follow_epoch = follow_epoch;

@@ -462,7 +462,6 @@ static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
     request_set_state(r, REQUEST_RUNNING);
     r->deadline = UINT64_MAX;
     request_set_parked(r, true);
-    if (!r->client->pipeline_blocker) client_block_pipeline(r->client, r);
     send_awaits(r->frontend.blocked);
 }
 
@@ -602,7 +601,7 @@ bool blocked_is_waiting(const struct request *r)
 
 bool blocked_unblock(struct client *c, const char *error)
 {
-    struct request *r = c->pipeline_blocker;
+    struct request *r = client_holding_request(c);
     struct blocked *b = r ? r->frontend.blocked : NULL;
     if (!b || b->finished) return false;
     if (b->wait_count) {
@@ -617,7 +616,7 @@ bool blocked_unblock(struct client *c, const char *error)
 
 void blocked_client_ended(struct client *c)
 {
-    struct request *r = c->pipeline_blocker;
+    struct request *r = client_holding_request(c);
     uint64_t ms;
     if (!r || !may_wait(r, &ms)) return;
     if (!r->frontend.blocked) r->frontend.blocked = blocked_new(r);

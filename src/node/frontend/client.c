@@ -103,7 +103,7 @@ static bool send_next_reply(struct client *c)
         if (has_unknown_outcome(a->request)) note_unknown(c);
         if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, buf_bytes(&a->request->reply));
-        if (c->order.enabled) pipeline_order_note_reply(c, buf_bytes(&a->request->reply));
+        if (c->order.strict) pipeline_order_note_reply(c, buf_bytes(&a->request->reply));
         request_finish(c, a->request, out, a->silent);
     } else {
         state = barrier_state(c->node, &a->barrier);
@@ -114,7 +114,7 @@ static bool send_next_reply(struct client *c)
         if (state == BARRIER_UNKNOWN) note_unknown(c);
         if (state != BARRIER_READY && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, bytes_of(c->replies.buf.data + c->replies.buf_at, a->size));
-        if (c->order.enabled) note_buffered_reply(c, a, state);
+        if (c->order.strict) note_buffered_reply(c, a, state);
         if (state == BARRIER_READY)
             buf_append(out, c->replies.buf.data + c->replies.buf_at, a->size);
         else if (!a->silent)
@@ -126,6 +126,7 @@ static bool send_next_reply(struct client *c)
     c->replies.head = (c->replies.head + 1) & (c->replies.capacity - 1);
     c->replies.count--;
     c->replies.seq++;
+    order_note_replied(&c->order);
     c->output.progress_at = c->replies.advanced_at = c->node->now;
     return true;
 }
@@ -135,16 +136,8 @@ static bool send_next_reply(struct client *c)
 static bool is_dormant(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    bool has_owner = c->replies.count == 1 && r && r == c->pipeline_blocker && r->owner.timer;
+    bool has_owner = c->replies.count == 1 && r && r->state != REQUEST_DONE && r->owner.timer;
     return c->replies.count == 0 || has_owner || blocked_is_waiting(r);
-}
-
-/* A pipelined transaction does not start while its client has too many unread replies, or while an
- * earlier failure has not been reported. */
-static void wake_transaction(struct client *c)
-{
-    struct request *r = c->replies.count ? client_reply_at(c, 0)->request : NULL;
-    if (r && (r->order.after_replies || txn_pipeline_is_waiting(r))) request_wake(r);
 }
 
 /* Sets how much input the node buffers while the client is paused. A large buffer prevents a
@@ -153,7 +146,8 @@ static void wake_transaction(struct client *c)
  * input stays in the socket, where it slows the client down and uses none of the memory budget. */
 static void limit_paused_input(struct client *c)
 {
-    bool blocks = c->pipeline_blocker && c->pipeline_blocker->command->blocks_on;
+    const struct request *holder = client_holding_request(c);
+    bool blocks = holder && holder->command->blocks_on;
     bool unread = io_conn_backlog(c->conn) > READER_BACKLOG_BYTES_MAX;
     size_t bytes = blocks || unread ? CLIENT_INPUT_BYTES_MAX : READER_INPUT_BYTES_MAX;
     if (bytes > auth_client_bytes_max(c)) bytes = auth_client_bytes_max(c);
@@ -165,19 +159,16 @@ static void limit_paused_input(struct client *c)
 
 void client_flush_replies(struct client *c)
 {
-    bool was_at_limit = client_reply_buffer_full(c), sent = false;
+    bool sent = false;
     client_requeue_lost(c);
     size_t before = c->conn->out.size;
     while (c->replies.count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
         sent = true;
     slice_spend(c->node, 0, c->conn->out.size - before);
-    if (sent && c->pipeline_blocker && (was_at_limit || c->pipeline_blocker->order.after_replies))
-        request_wake(c->pipeline_blocker); /* it may have been waiting for the queue to shrink */
-    if (sent && c->pipeline_blocker) wake_transaction(c);
+    if (sent && c->order.holding) request_wake_next(c);
     buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);
     buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
-    if (c->replies.count == 0) c->fenced = false;
     if (c->in_doubt || (c->closing && (c->replies.count == 0 || pipeline_order_must_close(c)))) {
         client_disconnect(c, true);
         return;
@@ -262,6 +253,7 @@ static void client_destroy(struct client *c)
     buf_deinit(&c->labels.lib_version);
     multi_free(c);
     mem_free(c->replies.item);
+    mem_free(c->order.command);
     mem_free(c->written.bits);
     mem_free(c->follower_reads.floors);
     mem_free(c);
@@ -345,7 +337,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     c->active_at = n->now;
     c->read_index.input = in;
     /* A migration orders its writes itself (guarantee G28). */
-    c->order.enabled = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
+    c->order.strict = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
     /* part of the time slice that is left for other clients */
     int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
     while (done < in.size && !client_wait_reason(c) && !n->lifecycle.dead) {
@@ -363,7 +355,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         if (size == 0) break;
         c->replies.request_bytes = (uint32_t)size;
         c->read_index.command_end = done + (size_t)size;
-        c->order.more_input = done + (size_t)size < in.size;
+        c->more_input = done + (size_t)size < in.size;
         bool taken = !c->args.count || dispatch_command(c);
         if (taken)
             c->requests.held_since = 0;
@@ -377,8 +369,9 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         commands++;
         n->clients.iteration_commands++;
     }
-    if (commands && c->pipeline_blocker)
-        prefetch_pipeline(c, &c->pipeline_blocker->fetch, bytes_of(in.data + done, in.size - done));
+    if (commands && c->order.holding)
+        prefetch_pipeline(c, &client_holding_request(c)->fetch,
+                          bytes_of(in.data + done, in.size - done));
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;
@@ -397,9 +390,8 @@ static void client_drained(void *ctx, struct io_conn *conn)
     struct client *c = conn->user;
     node_begin_event(ctx);
     if (!c) return;
-    /* it may have been waiting for the output to drain */
-    if (c->pipeline_blocker) request_wake(c->pipeline_blocker);
-    wake_transaction(c);
+    /* a command may have been waiting for the output to drain */
+    request_wake_next(c);
     client_flush_replies(c);
 }
 
@@ -486,7 +478,7 @@ void clients_tick(struct node *n)
             close_marked(c);
         else if (is_idle(c))
             client_disconnect(c, true);
-        else if (c->paused && (!blocked_is_waiting(c->pipeline_blocker) || is_recheck_due(c)))
+        else if (c->paused && (!blocked_is_waiting(client_holding_request(c)) || is_recheck_due(c)))
             io_conn_pause(c->conn, true); /* there may be memory to buffer more input now */
     }
 }

@@ -69,6 +69,7 @@ void cluster_config_send(struct local_context *l, const char *name, struct bytes
     r->frontend.purpose = PURPOSE_SETTING;
     r->task.setting.command = name;
     request_claim_parent(r);
+    order_after_replies(&l->c->order, r->seq);
     list_push(&l->n->frontend.setting_changes, &r->link);
 }
 
@@ -85,9 +86,7 @@ void cluster_config_end_iteration(struct node *n)
 {
     LIST_FOR_EACH_SAFE (struct request, r, &n->frontend.setting_changes, link) {
         if (!r->task.setting.epoch) {
-            if (!node_due(n, r->task.setting.retry_at) ||
-                (r->client && client_first_request(r->client) != r))
-                continue;
+            if (!node_due(n, r->task.setting.retry_at) || request_turn(r) == ORDER_WAIT) continue;
             list_remove(&r->link);
             send_step(r);
         } else if (all_nodes_have_epoch(n, r->task.setting.epoch)) {

@@ -2,7 +2,6 @@
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
 #include "node/frontend/multi_tail.h"
-#include "node/frontend/pipeline_order.h"
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -149,30 +148,6 @@ static bool must_read_first(struct client *c)
     return true;
 }
 
-/* Returns true if only subscription commands of the client are unfinished. They have taken effect
- * on this node, and their replies wait for the other nodes. */
-static bool awaits_confirmations(const struct client *c)
-{
-    return c->pipeline_blocker && pubsub_changes_subscriptions(c->pipeline_blocker->command);
-}
-
-/* Returns true if the command must wait until the client's earlier commands have their replies
- * (client_flush_replies). Blocking and CMD_FENCE commands send their own requests to groups, which
- * could otherwise overtake those commands. */
-static bool is_fenced(struct client *c, const struct command *cmd, const struct cmd_args *a)
-{
-    uint64_t ms;
-    bool blocks =
-        c->requests.count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
-    bool runs_early = c->requests.count && admission_runs_when_queued(cmd) && multi_count(c) >= 0;
-    bool fence = cmd->flags & CMD_FENCE && !(cmd->kind == CMD_IS_FOLLOW && multi_count(c) >= 0);
-    /* Messages that wait at the end of the queue would follow the reply to an UNSUBSCRIBE. */
-    bool queues_pushes = c->replies.seq < c->pushes_after && !MUTANT(unsubscribe_passes_messages);
-    bool passes = awaits_confirmations(c) && !queues_pushes;
-    c->fenced = blocks || runs_early || (fence && c->replies.count && !passes);
-    return c->fenced;
-}
-
 static bool is_queued_for_exec(const struct client *c, const struct command *cmd, bool exec)
 {
     return c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED);
@@ -183,15 +158,9 @@ static bool only_prepares_exec(const struct client *c, const struct command *cmd
     return is_queued_for_exec(c, cmd, exec) || !strcmp(cmd->name, "multi");
 }
 
-/* Returns true if the command may be dispatched while earlier cross-group requests of the client
- * are unfinished: it is another such request, or only prepares one. Subscription commands are
- * passed by their like, and by the PING with which libraries check a subscriber's connection. */
-static bool may_pass(struct client *c, const struct command *cmd, struct cmd_args *a, bool exec)
+/* Returns true if the command would become a transaction that can share a commit. */
+static bool is_batchable(struct client *c, const struct command *cmd, struct cmd_args *a)
 {
-    if (awaits_confirmations(c))
-        return pubsub_changes_subscriptions(cmd) ||
-               (cmd->kind == CMD_IS_ECHO && subscriber_is_active(c));
-    if (only_prepares_exec(c, cmd, exec)) return true;
     if (cmd->kind == CMD_IS_EXEC) return multi_may_batch(c);
     if (cmd->flags & (CMD_LOCAL | CMD_PUBLISH) || cmd->fanout != CMD_FANOUT_NONE) return false;
     if (cmd->kind != CMD_IS_EVALSHA) return dispatch_may_batch(c, cmd, a);
@@ -203,20 +172,43 @@ static bool may_pass(struct client *c, const struct command *cmd, struct cmd_arg
     return may;
 }
 
-/* Returns true, and stops the parser, if the command must wait for the client's unfinished
- * cross-group requests (coordinator/txn_pipeline.c). */
-static bool waits_for_transactions(struct client *c, const struct command *cmd, struct cmd_args *a,
-                                   bool exec)
+/* Libraries check a subscriber's connection with PING. Messages that wait at the end of the queue
+ * must not follow the reply to an UNSUBSCRIBE. */
+static bool may_join_subscriptions(const struct client *c, const struct command *cmd)
 {
-    if (!c->pipeline_blocker || may_pass(c, cmd, a, exec)) return false;
-    c->pipeline_blocker->fanout.passable = false;
-    c->last_command = client_reply_at(c, c->replies.count - 1)->command;
-    return true;
+    if (c->replies.seq < c->pushes_after && !MUTANT(unsubscribe_passes_messages)) return false;
+    return pubsub_changes_subscriptions(cmd) ||
+           (cmd->kind == CMD_IS_ECHO && subscriber_is_active(c));
 }
 
-static bool waits_for_order(struct client *c, const struct command *cmd, bool exec)
+/* Returns the command's traits for order_admit. `inner` and `rest` are without its wrapper. */
+static uint16_t traits_of(struct client *c, const struct command *cmd, struct cmd_args *a,
+                          const struct command *inner, const struct cmd_args *rest)
 {
-    return c->order.enabled && !only_prepares_exec(c, cmd, exec) && pipeline_order_waits(c, cmd);
+    bool in_multi = multi_count(c) >= 0;
+    uint64_t ms;
+    uint16_t traits = cmd->flags & CMD_PUBLISH ? ORDER_PUBLISH : 0;
+    if (inner->flags & CMD_FENCE && !(inner->kind == CMD_IS_FOLLOW && in_multi))
+        traits |= ORDER_AFTER_REPLIES;
+    if (in_multi ? admission_runs_when_queued(inner)
+                 : inner->blocks_on && blocking_timeout(inner, rest, &ms))
+        traits |= ORDER_AFTER_REQUESTS;
+    if (!c->order.holding && !c->order.strict) return traits;
+    if (only_prepares_exec(c, cmd, inner->kind == CMD_IS_EXEC))
+        traits |= ORDER_ONLY_QUEUES;
+    else if (c->order.holding && c->order.passers & ORDER_BATCHABLE && is_batchable(c, cmd, a))
+        traits |= ORDER_BATCHABLE;
+    return may_join_subscriptions(c, cmd) ? traits | ORDER_SUBSCRIPTION : traits;
+}
+
+/* Returns true, and stops the parser, if the command must wait for earlier ones. */
+static bool waits_for_order(struct client *c, const struct command *cmd, struct cmd_args *a,
+                            const struct command *inner, const struct cmd_args *rest)
+{
+    if (order_is_clear(&c->order) && !(inner->flags & CMD_FENCE)) return false;
+    if (order_admit(&c->order, traits_of(c, cmd, a, inner, rest))) return false;
+    c->last_command = client_reply_at(c, c->replies.count - 1)->command;
+    return true;
 }
 
 /* Postpones the command and returns true if it must wait: because of CLIENT PAUSE, because of
@@ -246,8 +238,9 @@ static void dispatch_search(struct client *c, const struct command *cmd, const s
 {
     struct group *g = group_at_slot(c->node, 0);
     if (cmd->flags & CMD_WRITE || g != group_at_slot(c->node, SLOT_COUNT - 1))
-        return txn_begin(c, cmd, a, false);
-    dispatch_group(c, cmd, a, g, 0);
+        txn_begin(c, cmd, a, false);
+    else
+        dispatch_group(c, cmd, a, g, 0);
 }
 
 static void execute_local(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -345,7 +338,6 @@ static inline bool finish(struct client *c, uint32_t answers, size_t before)
         if (c->read_index.repeats) return false;
         client_queue_reply(c, BARRIER_NONE, before);
     }
-    if (c->order.enabled) pipeline_order_note_command(c);
     return true;
 }
 
@@ -387,8 +379,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     c->last_command = NULL;
     bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
     if (!rejected && is_admitted(c, cmd, &a, &out))
-        how = waits_for_transactions(c, cmd, &a, exec) || is_fenced(c, inner, &rest) ||
-                      waits_for_order(c, cmd, exec) || must_pause(c, inner, &rest)
+        how = waits_for_order(c, cmd, &a, inner, &rest) || must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
                   : resolve_and_audit(c, inner, &rest);
     if (how == RESOLVE_STALLED) return false;
@@ -457,7 +448,6 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
     request_set_state(r, REQUEST_RUNNING);
     r->frontend.purpose = PURPOSE_SLEEP;
     request_set_deadline(r, c->node->now + ns);
-    client_block_pipeline(c, r);
 }
 
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)

@@ -1,5 +1,5 @@
 /* Sends a client's command on keys to its group. If this node leads the group, the command is
- * evaluated at once. Otherwise it becomes a request; router/request.c explains how requests stay in
+ * evaluated at once. Otherwise it becomes a request; txn/order.h explains how requests stay in
  * order. If the keys belong to several groups, it becomes a transaction. */
 #include "node/frontend/follower_reads.h"
 #include "node/frontend/pipeline_order.h"
@@ -14,7 +14,6 @@ static struct request *make_request(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, const struct group *g, int32_t slot)
 {
     struct request *r = client_queue_request(c);
-    client_note_request_epoch(c);
     request_set_command(r, cmd, a, c->version);
     r->group = g->id;
     r->frontend.no_touch = c->no_touch;
@@ -25,33 +24,21 @@ static struct request *make_request(struct client *c, const struct command *cmd,
     return r;
 }
 
-/* Creates a request for a command that cannot be evaluated here and now. The client's later
- * commands wait for it, unless it can be forwarded at once. */
+/* Creates a request for a command that cannot be evaluated here and now. */
 static struct request *dispatch_later(struct client *c, const struct command *cmd,
                                       const struct cmd_args *a, struct group *g, int32_t slot,
                                       bool missed)
 {
-    bool ordered = c->requests.count == 0 || c->requests.epoch == c->node->leader_epoch;
+    bool may_send = order_may_send(&c->order, g->id, c->node->leader_epoch);
     struct request *r = make_request(c, cmd, a, g, slot);
     if (missed) {
         r->misses = 1;
         request_wait(r, g);
         request_fetch(r, g);
-        client_block_pipeline(c, r);
-        return r;
+    } else if (group_serves(g) || !may_send || !request_forward(r, g)) {
+        request_wait(r, g);
+        group_signal(g, WAIT_ANY_REASON);
     }
-    if (!group_serves(g) && ordered && request_forward(r, g)) {
-        r->sent = true;
-        /* It may return as a transaction, which later commands must not have overtaken. */
-        if (cmd->fanout == CMD_FANOUT_SCATTER ||
-            (c->node->group_count > 1 && route_has_key_pattern(cmd, a) &&
-             !MUTANT(sort_is_overtaken)))
-            client_block_pipeline(c, r);
-        return r;
-    }
-    request_wait(r, g);
-    client_block_pipeline(c, r);
-    group_signal(g, WAIT_ANY_REASON);
     return r;
 }
 
@@ -61,9 +48,8 @@ static void dispatch_idempotent(struct client *c, const struct command *cmd,
                                 const struct cmd_args *a, struct group *g, int32_t slot)
 {
     struct request *r = make_request(c, cmd, a, g, slot);
-    r->sent = true;
     request_wait(r, g);
-    if (request_evaluate(r, g) == ATTEMPT_WAITING) client_block_pipeline(c, r);
+    if (request_evaluate(r, g) == ATTEMPT_FINISHED) order_note_prompt(&c->order, r->seq);
 }
 
 /* Moves the reply of an evaluated command from the client's buffer into a request. This is needed
@@ -75,7 +61,6 @@ static void reply_with_messages(struct request *r, struct reply_barrier barrier,
     held->size = held_before;
     client_reserve_reply(r, r->reply.size);
     r->barrier = barrier;
-    r->sent = true;
     request_set_messages(r, buf_bytes(&r->node->view.messages));
     request_evaluated(r);
 }
@@ -83,9 +68,8 @@ static void reply_with_messages(struct request *r, struct reply_barrier barrier,
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct view *v = &c->node->view;
-    (void)publish_order_enter(c, cmd, a, SENDER_CLIENT_NODE);
+    publish_order_enter(c, cmd, a, ORDER_SENDER_CLIENT_NODE);
     struct request *r = client_queue_request(c);
-    client_note_request_epoch(c);
     r->command = cmd;
     r->group = UINT32_MAX;
     view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
@@ -143,7 +127,9 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     if (may && c->follower_reads.has_maxlag && node_is_copy(c->node, &age_ms))
         lag_max_ms = age_ms < lag_max_ms ? lag_max_ms - age_ms : 0;
     if (!may || group_staleness(g) > lag_max_ms * MS) return false;
-    if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
+    if (order_follows_undeclared(&c->order, g->id) || !client_may_follower_read(c, g) ||
+        !txn_allows_follower_read(g, cmd, a))
+        return false;
     /* During a snapshot freeze, the leader may be withholding writes that this replica already
      * has. */
     if (c->node->now < g->follower.reads_after && !MUTANT(freeze_allows_follower_reads))
@@ -192,8 +178,7 @@ static void evaluate_at_leader(struct client *c, const struct command *cmd,
     /* impossible: the reply credit is the maximum, and only nodes send SYNOD AWAIT */
     case EVAL_NEEDS_CREDIT: break;
     case EVAL_LONG_RUNNING:
-        (void)dispatch_later(c, cmd, a, g, slot, false);
-        c->pipeline_blocker->offload.long_running = !options->cheap_only;
+        dispatch_later(c, cmd, a, g, slot, false)->offload.long_running = !options->cheap_only;
         break;
     case EVAL_CROSS_GROUP: script_note_cross_group(n, cmd, a, true); txn_begin(c, cmd, a, false);
     }
@@ -223,8 +208,8 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     enum obstacle obstacle = obstacle_find(g, query);
     /* A full disk is reported below, without the cost of a request. */
     bool served = obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_DISK_FULL;
-    bool overtakes = c->requests.count && c->requests.epoch != n->leader_epoch;
-    /* if it may block, later commands must wait for it */
+    bool overtakes = !order_may_send(&c->order, g->id, n->leader_epoch);
+    /* a command that may block needs a request, which holds up later ones */
     bool waits = blocking_timeout(cmd, a, &ms);
     if (!served || overtakes || waits) {
         if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
@@ -232,8 +217,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
         if (may_move && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return;
         if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;
-        struct request *r = dispatch_later(c, cmd, a, g, slot, false);
-        if (waits) client_block_pipeline(c, r);
+        (void)dispatch_later(c, cmd, a, g, slot, false);
         return;
     }
     if (cmd->kind == CMD_IS_ONCE) {
@@ -253,31 +237,10 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     evaluate_at_leader(c, cmd, a, g, slot, &options);
 }
 
-/* Returns true, and queues the command, if its messages could overtake those of earlier ones. */
-static bool waits_to_publish(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                             struct group *g, int32_t slot)
-{
-    bool composite = command_runs_others(cmd);
-    if (!composite || !publish_order_enter(c, cmd, a, g->id)) return false;
-    if (slot >= 0 && !group_serves(g) && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return true;
-    struct request *r = make_request(c, cmd, a, g, slot);
-    r->order.after_replies = true;
-    request_wait(r, g);
-    client_block_pipeline(c, r);
-    return true;
-}
-
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    if (c->order.enabled && pipeline_order_may_promote(c, cmd, a)) return true;
+    if (pipeline_order_promotes(c, cmd, a, ORDER_NO_GROUP)) return true;
     return txn_may_batch(cmd, a) && route_is_multi_slot(c, cmd, a);
-}
-
-/* Returns true if a command of one group becomes a transaction for the sake of its order. */
-static bool is_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a)
-{
-    return c->order.enabled && (c->pipeline_blocker || c->order.more_input) &&
-           pipeline_order_may_promote(c, cmd, a);
 }
 
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -286,13 +249,18 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);
     if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
-    if (g && !traced && is_promoted(c, cmd, a)) return txn_begin_promoted(c, cmd, a);
+    if (g && !traced && !order_is_clear(&c->order) && pipeline_order_promotes(c, cmd, a, g->id))
+        return txn_begin_promoted(c, cmd, a);
     /* A command that has passed a transaction must stay behind it, even if it has only one group.
      */
-    if (slot == SLOT_CROSS_GROUP || (g && c->pipeline_blocker))
+    if (slot == SLOT_CROSS_GROUP || (g && c->order.holding)) {
         txn_begin(c, cmd, a, traced);
-    else if (g && (traced || !waits_to_publish(c, cmd, a, g, slot)))
-        (traced ? dispatch_traced : dispatch_group)(c, cmd, a, g, slot);
+    } else if (g && traced) {
+        dispatch_traced(c, cmd, a, g, slot);
+    } else if (g) {
+        if (command_runs_others(cmd)) publish_order_enter(c, cmd, a, g->id);
+        dispatch_group(c, cmd, a, g, slot);
+    }
 }
 
 void dispatch_retry(struct request *r)
@@ -318,6 +286,5 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
     r->trace.enabled = true;
     r->trace.began = io_now(c->node->io);
     request_wait(r, g);
-    client_block_pipeline(c, r);
     group_signal(g, WAIT_ANY_REASON);
 }

@@ -335,7 +335,7 @@ static bool prepare_pipeline(struct client *c, const struct group *own, struct b
 static void cover_input(struct client *c, const struct group *g)
 {
     struct client_read_index *x = &c->read_index;
-    bool alone = c->order.enabled && !MUTANT(read_index_unordered);
+    bool alone = c->order.strict && !MUTANT(read_index_unordered);
     size_t end = alone ? x->command_end : x->input.size;
     struct bytes rest = bytes_of(x->input.data + x->command_end, end - x->command_end);
     x->covered_end = c->in_bytes + end;
@@ -383,7 +383,7 @@ static bool try_read(struct client *c, const struct command *cmd, const struct c
     struct follower *f = follower_of(g);
     if (c->in_bytes + x->command_end > x->covered_end) {
         /* R6. A request that is created later resets round_min. */
-        bool follows = c->requests.count && !MUTANT(read_index_passes_write);
+        bool follows = order_has_requests(&c->order) && !MUTANT(read_index_passes_write);
         if (follows || c->node->now < f->paused_until) return false;
         cover_input(c, g);
     }

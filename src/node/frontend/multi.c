@@ -338,10 +338,10 @@ static void exec_send(struct client *c, const struct command *cmd, const struct 
     if (dbs.last == dbs.before && !c->exec_tail) {
         dispatch_keyed(c, cmd, a, traced, out);
     } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_CROSS_GROUP) {
-        txn_begin(c, cmd, a, traced);
-        c->pipeline_blocker->fanout.passable = false;
-        c->pipeline_blocker->frontend.purpose = PURPOSE_SELECT;
-        c->pipeline_blocker->frontend.selected = dbs.last;
+        struct request *r = txn_begin(c, cmd, a, traced);
+        order_let_pass(&c->order, 0);
+        r->frontend.purpose = PURPOSE_SELECT;
+        r->frontend.selected = dbs.last;
     }
     c->db = dbs.before;
 }
@@ -520,14 +520,12 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
     struct group *g = route_group(c, cmd, &inner, &slot, out);
     if (g) {
         struct request *r = client_queue_request(c);
-        client_note_request_epoch(c);
         request_set_command(r, cmd, &inner, c->version);
         r->group = g->id;
         r->frontend.purpose = PURPOSE_WATCH;
         r->keyed = true;
         r->slot = (uint16_t)slot;
         request_wait(r, g);
-        client_block_pipeline(c, r);
         group_signal(g, WAIT_ANY_REASON);
     } else if (slot == SLOT_CROSS_GROUP) {
         watch_groups(c, &inner);

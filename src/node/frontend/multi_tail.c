@@ -51,8 +51,7 @@ static void release_pushes(struct client *c, const struct multi_tail *t)
 bool multi_tail_step(struct client *c, bool (*dispatch)(struct client *c))
 {
     struct multi_tail *t = c->exec_tail;
-    c->fenced = c->replies.count > 0;
-    if (c->fenced) return false;
+    if (!order_admit(&c->order, ORDER_AFTER_REPLIES)) return false;
     if (t->committed) dispatch_next(c, t, dispatch);
     if (t->committed && t->next_at < t->items.size) return false;
     release_pushes(c, t);

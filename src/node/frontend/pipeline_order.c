@@ -1,30 +1,5 @@
-/* Keeps a connection's commands in order over all groups (pipeline_order.h). */
 #include "node/frontend/pipeline_order.h"
 #include "redis/internal/participant.h"
-
-/* The client's node sends the messages of PUBLISH commands in order (router/publish_order.c). */
-static bool is_publish(const struct command *cmd)
-{
-    return cmd && cmd->flags & CMD_PUBLISH;
-}
-
-/* The parser passes a pipeline blocker only for a request that waits for its turn by itself. */
-bool pipeline_order_waits(struct client *c, const struct command *cmd)
-{
-    if (c->replies.seq >= c->order.until || c->pipeline_blocker) return false;
-    if (is_publish(cmd) && (c->order.only_publishes || MUTANT(ordered_publish_passes)))
-        return false;
-    c->fenced = !MUTANT(ordered_command_passes);
-    return c->fenced;
-}
-
-void pipeline_order_note_command(struct client *c)
-{
-    const struct queued_reply *entry = client_reply_at(c, c->replies.count - 1);
-    if (!entry->request && !entry->evaluated_command) return;
-    c->order.until = c->replies.seq + c->replies.count;
-    c->order.only_publishes = is_publish(entry->command);
-}
 
 /* Returns true if a transaction would lose what the connection has asked for: a read from a
  * follower, a key that is not touched, or a MOVED reply. */
@@ -39,9 +14,11 @@ static bool needs_own_route(const struct client *c, const struct command *cmd,
 
 /* Subcommands are left out, because some report the state of a leader, as OBJECT FREQ does. A
  * command that may publish is left out, because a return to the router would change its sender. */
-bool pipeline_order_may_promote(const struct client *c, const struct command *cmd,
-                                const struct cmd_args *a)
+bool pipeline_order_promotes(const struct client *c, const struct command *cmd,
+                             const struct cmd_args *a, uint32_t group)
 {
+    uint16_t traits = route_has_undeclared_keys(cmd, a) ? ORDER_UNDECLARED : 0;
+    if (!order_prefers_batch(&c->order, traits, group, c->more_input)) return false;
     bool on_keys = cmd->kind == CMD_IS_BATCH || (cmd->first && !cmd->parent);
     return on_keys && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching &&
            !needs_own_route(c, cmd, a) && !publish_order_applies(c->node, cmd, a);

@@ -6,9 +6,6 @@
 
 #include <stdio.h>
 
-#define CLIENT_QUEUED_REPLIES_MAX 4096        /* per connection; then its input is paused */
-#define CLIENT_REPLY_BYTES_MAX    IO_OUT_HIGH /* the last reply may exceed this */
-#define CLIENT_REQUEST_BYTES_MAX  (8u << 20)  /* arguments that its requests hold */
 /* bytes; allows about 1000 requests per client in flight */
 #define REPLY_CREDIT_MIN 1024u
 #define REPLY_CREDIT_MAX (256u << 10) /* larger replies must request credit (flow_control.c) */
@@ -100,7 +97,9 @@ static struct queued_reply *reply_add(struct client *c)
         c->replies.item = bigger;
         c->replies.head = 0;
         c->replies.capacity = capacity;
+        mem_free(order_grow(&c->order, mem_alloc(capacity * sizeof *c->order.command), capacity));
     }
+    order_add(&c->order);
     if (c->replies.count == 0) list_push(&c->node->clients.with_replies, &c->waiting);
     node_mark_replies_ready(c->node);
     return &c->replies.item[(c->replies.head + c->replies.count++) & (c->replies.capacity - 1)];
@@ -157,6 +156,7 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
     a->user_id = c->user_id;
     a->follow_epoch = c->follow_epoch;
     a->slot = (int16_t)slot;
+    order_note_evaluated(&c->order, barrier.group, slot >= 0);
 }
 
 void client_push(struct client *c, struct bytes push)
@@ -212,18 +212,6 @@ struct request *client_queue_request(struct client *c)
     return r;
 }
 
-/* Returns the index of the first queued command that may be resent. Earlier ones may not, because a
- * later cross-group or blocking command has started without waiting for them. */
-static uint32_t first_resendable(const struct client *c)
-{
-    for (uint32_t i = c->replies.count; i && !MUTANT(resent_late); i--) {
-        const struct request *r = client_reply_at(c, i - 1)->request;
-        if (!r || r->command->flags & CMD_PUBLISH) continue;
-        if (r->group == UINT32_MAX || r->command->blocks_on) return i;
-    }
-    return 0;
-}
-
 void client_requeue_lost(struct client *c)
 {
     struct node *n = c->node;
@@ -231,7 +219,8 @@ void client_requeue_lost(struct client *c)
     c->replies.terms_ended = n->replicas.terms_ended;
     SCOPED_BUF storage = {0};
     size_t reply_buf_at = c->replies.buf_at, args_buf_at = c->replies.args_buf_at;
-    for (uint32_t i = 0, first = first_resendable(c); i < c->replies.count; i++) {
+    uint64_t first = order_first_resendable(&c->order) - c->replies.seq;
+    for (uint32_t i = 0; i < c->replies.count; i++) {
         struct queued_reply *a = client_reply_at(c, i);
         if (i >= first && a->evaluated_command && !a->request &&
             a->barrier.term != group_get_or_create(n, a->barrier.group)->term) {
@@ -247,10 +236,8 @@ void client_requeue_lost(struct client *c)
             r->barrier = a->barrier;
             r->keyed = a->slot >= 0;
             r->slot = (uint16_t)a->slot;
-            r->sent = true;
             r->abandoned = c->requests.abandoned && r->writes;
             node_mark_replies_ready(n);
-            c->requests.epoch = 0; /* later commands must not overtake it */
             request_evaluated(r);
         }
         reply_buf_at += a->size;
@@ -290,28 +277,6 @@ void client_note_write(struct client *c, uint32_t group)
     c->written.bits[position / 64] |= 1ull << position % 64;
 }
 
-/* Returns true if the client's buffered and reserved replies exceed the limit. */
-bool client_reply_buffer_full(const struct client *c)
-{
-    size_t replies = c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes +
-                     io_conn_backlog(c->conn);
-    return replies > CLIENT_REPLY_BYTES_MAX;
-}
-
-size_t client_in_flight(const struct client *c)
-{
-    return c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at +
-           c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes +
-           io_conn_backlog(c->conn);
-}
-
-bool client_queue_is_full(const struct client *c)
-{
-    return c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
-           c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
-               CLIENT_REQUEST_BYTES_MAX;
-}
-
 const struct request *client_first_request(const struct client *c)
 {
     return c->replies.count ? c->replies.item[c->replies.head].request : NULL;
@@ -331,22 +296,6 @@ bool client_is_next_reply(const struct client *c, const struct request *r)
 bool client_can_take_reply(const struct client *c, const struct request *r)
 {
     return !client_reply_buffer_full(c) || client_is_next_reply(c, r);
-}
-
-void client_update_pause(struct client *c)
-{
-    /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
-    bool lingers = c->conn->ended && c->replies.count && !MUTANT(block_half_close);
-    bool pause = lingers || client_wait_reason(c);
-    if (pause == c->paused) return;
-    c->paused = pause;
-    io_conn_pause(c->conn, pause);
-}
-
-void client_resume_pipeline(struct client *c)
-{
-    c->pipeline_blocker = NULL;
-    client_update_pause(c);
 }
 
 /* ---- monotonic reads for READONLY clients ---- */

@@ -7,6 +7,7 @@
 #include "node/groups/groups.h"
 #include "node/router/client_wait.h"
 #include "redis/protocol/resp.h"
+#include "txn/order.h"
 
 struct queued_reply { /* one per command, in command order */
     struct reply_barrier barrier;
@@ -60,15 +61,9 @@ struct read_floor {
     uint64_t after_reply_seq;
 };
 
-/* The senders of messages other than a group's leader, which is named by the id of its group. */
-#define SENDER_COORDINATOR (UINT32_MAX - 1)
-#define SENDER_CLIENT_NODE UINT32_MAX
-
 /* The messages that a client's unfinished commands publish (publish_order.c). */
 struct client_publishing {
-    uint64_t until;  /* sequence number that follows the latest command that may publish */
-    uint32_t sender; /* the sender of that command's messages */
-    struct publisher publisher;     /* that command's place */
+    struct publisher publisher;     /* the place of the latest command that may publish */
     struct message_receipt receipt; /* for the messages that this node has sent for the client */
 };
 
@@ -100,21 +95,9 @@ struct client_requests {
      * requests: each reply's maximum size, or its actual size once known. */
     size_t reserved_bytes;
     size_t reply_expected; /* expected size of their next reply, from earlier ones */
-    /* the node's count of leader changes when its oldest unfinished request was created */
-    uint64_t epoch;
-    uint64_t progress_at; /* when one of the requests was last executed */
-    uint64_t held_since;  /* when the next command first had to wait for its dispatch; 0: not yet */
-    bool abandoned; /* the client has timed out, so none of its writes may start (abandon.c) */
-};
-
-/* The state of the setting ordered-pipelines for one client (frontend/pipeline_order.h). */
-struct client_order {
-    /* the sequence number that follows the latest command that did not finish at once */
-    uint64_t until;
-    bool enabled;
-    bool only_publishes; /* all unfinished commands are PUBLISH commands */
-    bool more_input;     /* further input follows the command that is being dispatched */
-    bool halted;         /* a write has failed, so no further command may start */
+    uint64_t progress_at;  /* when one of the requests was last executed */
+    uint64_t held_since; /* when the next command first had to wait for its dispatch; 0: not yet */
+    bool abandoned;      /* the client has timed out, so none of its writes may start (abandon.c) */
 };
 
 /* State for detecting a client that has stopped reading its replies (frontend/client.c). */
@@ -181,9 +164,8 @@ struct client {
     struct resp_args args;
     struct client_replies replies;
     struct client_requests requests;
-    struct client_order order;
-    /* Unless this request is passable, no further command is parsed until it is done. */
-    struct request *pipeline_blocker;
+    struct order order;   /* has one command for each entry of `replies` */
+    bool more_input;      /* further input follows the command that is being dispatched */
     bool paused, closing; /* closing: close once all replies are sent */
     bool in_doubt;        /* close the connection instead of sending the next reply */
     struct client_output output;
@@ -198,7 +180,6 @@ struct client {
      * gets no more output. */
     const char *close_reason;
     struct list monitor; /* in node->access.monitors, or unlinked */
-    bool fenced;         /* the client's next command waits until all earlier replies are sent */
     /* True if the client's last blocking command, such as BLPOP, found no data and had to wait, so
      * its next one probably will too (blocked.c). */
     bool expects_to_block;
@@ -224,24 +205,6 @@ struct client {
 };
 
 /* ---- client_queue.c ---- */
-/* Stops parsing the client's pipelined commands until request `r` has completed. */
-static inline void client_block_pipeline(struct client *c, struct request *r)
-{
-    c->pipeline_blocker = r;
-}
-/* Call after queueing a client's request that is routed to a group leader. If it is the client's
- * only request, records the node's count of leader changes. A later difference in that count shows
- * that the client's next commands could take another route and overtake this one. */
-static inline void client_note_request_epoch(struct client *c)
-{
-    if (c->requests.count == 1) c->requests.epoch = c->node->leader_epoch;
-}
-/* Lets the client's next pipelined command be parsed, after the request that held it up has
- * finished. */
-void client_resume_pipeline(struct client *c);
-/* Pauses or resumes reading from the client's socket, according to whether the client must
- * currently wait (backpressure). */
-void client_update_pause(struct client *c);
 /* Creates a request object for the client's current command, which cannot complete at once, and
  * reserves its place in the client's ordered queue of replies. */
 struct request *client_queue_request(struct client *c);
@@ -266,6 +229,11 @@ void client_put_slowlog_args(const struct client *c, struct buf *out);
 static inline struct queued_reply *client_reply_at(const struct client *c, uint32_t i)
 {
     return &c->replies.item[(c->replies.head + i) & (c->replies.capacity - 1)];
+}
+/* Returns the request of the command with this sequence number, or NULL if it has none. */
+static inline struct request *client_request_at(const struct client *c, uint64_t seq)
+{
+    return client_reply_at(c, (uint32_t)(seq - c->replies.seq))->request;
 }
 /* Sends an out-of-band message, such as a pub/sub message, to the client. The message is sent at
  * once, unless replies that must precede it (those numbered below c->pushes_after) are still
@@ -298,30 +266,37 @@ bool client_may_follower_read(struct client *c, const struct group *g);
 /* Restarts the SLOWLOG timer of a blocking command, such as BLPOP, so that the time it spent
  * waiting for data does not count as execution time. */
 void client_restart_timing(struct client *c, const struct request *r);
+/* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
+ * the next one does not depend on a request. */
+const struct request *client_first_request(const struct client *c);
+
+/* ---- client_wait.c ---- */
+/* Pauses or resumes reading from the client's socket, according to whether the client must
+ * currently wait (backpressure). */
+void client_update_pause(struct client *c);
+/* Returns the newest request that holds up the client's later commands, or NULL. */
+struct request *client_holding_request(const struct client *c);
 /* Returns the bytes held for the client's unfinished commands and unsent replies. */
 size_t client_in_flight(const struct client *c);
+/* Returns true if the client's buffered and reserved replies exceed the limit. */
 bool client_reply_buffer_full(const struct client *c);
 /* Returns true if the client has so many unfinished commands or unread replies that no further
  * command may be parsed. */
 bool client_queue_is_full(const struct client *c);
-/* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
- * the next one does not depend on a request. */
-const struct request *client_first_request(const struct client *c);
 
 /* ---- publish_order.c ---- */
 /* Returns true if the command may publish a message that someone receives. */
 bool publish_order_applies(const struct node *n, const struct command *cmd,
                            const struct cmd_args *a);
-/* Call before the client's command starts in `group`, which may also be a SENDER constant, and
- * before it is added to the reply queue. Returns true if the command must wait until all earlier
- * replies are sent. */
-bool publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
+/* Call before the client's command starts in `group`, which may also be an ORDER_SENDER constant,
+ * and before it is added to the reply queue. */
+void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          uint32_t group);
 /* Returns the place of the client's command with the reply number `seq` if that was the last one to
  * enter and may publish, and otherwise NULL. */
 static inline const struct publisher *publish_order_place(const struct client *c, uint64_t seq)
 {
-    return c->replies.publishing.until == seq + 1 ? &c->replies.publishing.publisher : NULL;
+    return c->order.publishing.end == seq + 1 ? &c->replies.publishing.publisher : NULL;
 }
 /* Publishes the messages that travelled with the client's next replies. Returns true if all
  * messages that this node has published for the client are confirmed. */
@@ -350,8 +325,9 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
  * Returns NULL if there are no keys or they span groups. */
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
                          uint16_t *slot);
-/* Returns true if the command is or contains a SORT whose patterns may name keys of any group. */
-bool route_has_key_pattern(const struct command *cmd, const struct cmd_args *a);
+/* Returns true if the command may access keys that it does not name, in any group: it is or
+ * contains a script, or a SORT with a pattern. */
+bool route_has_undeclared_keys(const struct command *cmd, const struct cmd_args *a);
 /* Returns true if a colocation rule gives one of the command's keys another slot than the one that
  * a Redis Cluster client computes. */
 bool route_has_colocated_key(const struct node *n, const struct command *cmd,

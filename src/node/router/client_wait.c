@@ -2,6 +2,10 @@
 #include "base/assert.h"
 #include "node/router/request.h"
 
+#define CLIENT_QUEUED_REPLIES_MAX 4096        /* per connection; then its input is paused */
+#define CLIENT_REPLY_BYTES_MAX    IO_OUT_HIGH /* the last reply may exceed this */
+#define CLIENT_REQUEST_BYTES_MAX  (8u << 20)  /* arguments that its requests hold */
+
 void client_stall(struct client *c, enum client_wait reason)
 {
     ASSERT(c->wait == CLIENT_WAIT_NONE);
@@ -23,15 +27,52 @@ void client_resume(struct client *c, enum client_wait reason)
     client_update_pause(c);
 }
 
+size_t client_in_flight(const struct client *c)
+{
+    return c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at +
+           c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes +
+           io_conn_backlog(c->conn);
+}
+
+bool client_reply_buffer_full(const struct client *c)
+{
+    size_t replies = c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes +
+                     io_conn_backlog(c->conn);
+    return replies > CLIENT_REPLY_BYTES_MAX;
+}
+
+bool client_queue_is_full(const struct client *c)
+{
+    return c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
+           c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
+               CLIENT_REQUEST_BYTES_MAX;
+}
+
+struct request *client_holding_request(const struct client *c)
+{
+    uint64_t seq;
+    return order_newest_holder(&c->order, &seq) ? client_request_at(c, seq) : NULL;
+}
+
 enum client_wait client_wait_reason(const struct client *c)
 {
-    const struct request *blocker = c->pipeline_blocker;
     if (c->wait) return c->wait;
     if (c->closing) return CLIENT_WAIT_CLOSING;
-    if (blocker && !blocker->fanout.passable)
-        return blocker->frontend.blocked ? CLIENT_WAIT_BLOCKED : CLIENT_WAIT_ORDER;
-    if (c->fenced) return CLIENT_WAIT_ORDER;
+    if (order_stops_parser(&c->order)) {
+        const struct request *r = client_holding_request(c);
+        return r && r->frontend.blocked ? CLIENT_WAIT_BLOCKED : CLIENT_WAIT_ORDER;
+    }
     return client_queue_is_full(c) ? CLIENT_WAIT_PIPELINE : CLIENT_WAIT_NONE;
+}
+
+void client_update_pause(struct client *c)
+{
+    /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
+    bool lingers = c->conn->ended && c->replies.count && !MUTANT(block_half_close);
+    bool pause = lingers || client_wait_reason(c);
+    if (pause == c->paused) return;
+    c->paused = pause;
+    io_conn_pause(c->conn, pause);
 }
 
 const char *client_wait_name(enum client_wait reason)

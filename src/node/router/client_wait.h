@@ -29,7 +29,7 @@ enum client_wait {
     /* These reasons follow from the client's queue of replies, so nobody sets or clears them. */
     CLIENT_WAIT_CLOSING,  /* the connection closes once its replies are sent */
     CLIENT_WAIT_BLOCKED,  /* an earlier command, such as BLPOP, waits for a key */
-    CLIENT_WAIT_ORDER,    /* the command must not overtake an earlier one */
+    CLIENT_WAIT_ORDER,    /* the command must not overtake an earlier one (txn/order.h) */
     CLIENT_WAIT_PIPELINE, /* the client has too many unfinished commands or unread replies */
 };
 

@@ -1,5 +1,4 @@
-/* Credit-based flow control for replies between nodes, and the order of forwarded requests at a
- * leader.
+/* Credit-based flow control for replies between nodes.
  *
  * A node that forwards a command includes a credit: the bytes that it can accept for the reply. The
  * credit follows the client's recent replies and is at most 256 KiB. If the reply would be larger,
@@ -12,8 +11,6 @@
  * large replies per leader. */
 #include "node/router/request.h"
 #include "base/assert.h"
-#include "base/hash.h"
-#include "redis/command/script.h"
 
 #define PEER_CREDIT_MAX  (8u << 20) /* bytes; a single reply may exceed it */
 #define BUSY_PEER_CREDIT 4096u      /* for a peer whose connection backlog exceeds IO_OUT_HIGH */
@@ -50,6 +47,7 @@ void credit_on_request(struct request *r, struct bytes size)
     credit_release(r); /* the reply may have grown since an earlier grant */
     r->credit.needed = in.bad || needed > REPLY_MAX ? REPLY_MAX : needed ? (size_t)needed : 1;
     list_push(&r->node->router.credit_waiters, &r->credit.link);
+    request_report_order(r);
 }
 
 /* Returns true if the reply is next for its client and the leader's total credit allows it. */
@@ -129,11 +127,6 @@ static void discard_reply(struct request *r)
     key_wait_end(r);
 }
 
-static uint64_t order_key(uint16_t origin, uint64_t requester, uint32_t group)
-{
-    return hash_mix(requester ^ hash_mix((uint64_t)group << 16 | origin));
-}
-
 /* Finds the request of a credit_refuse, which names only its id. */
 static struct request *awaiting_credit(struct peer *p, uint64_t id)
 {
@@ -158,7 +151,7 @@ static void abandon_queue(struct request *head)
 void credit_received(struct peer *p, const struct wire_command *w)
 {
     struct node *n = p->node;
-    struct request *r = map_get(&n->router.order_heads, order_key(p->id, w->client, w->group));
+    struct request *r = leader_order_head(p, w);
     if (r && w->id && w->id != r->origin.id) r = NULL;
     if (!r && w->id && !w->client && !w->reply_credit) r = awaiting_credit(p, w->id);
     if (!r) return;
@@ -173,126 +166,4 @@ void credit_received(struct peer *p, const struct wire_command *w)
             discard_reply(LIST_OF(l, struct request, link));
     }
     group_signal(group_of(n, r->group), WAIT_ANY_REASON);
-}
-
-/* ---- per-client order at the leader ---- */
-
-static uint64_t key_of(const struct request *r)
-{
-    return order_key(r->origin.node, r->origin.client, r->group);
-}
-
-bool order_queue_behind(struct request *r)
-{
-    struct node *n = r->node;
-    struct request *first =
-        n->router.order_heads.count ? map_get(&n->router.order_heads, key_of(r)) : NULL;
-    if (!first) return false;
-    request_set_state(r, REQUEST_WAITING);
-    r->order.role = ORDER_FOLLOWER;
-    list_push(&first->order.followers, &r->link);
-    return true;
-}
-
-/* A head that has not been tried yet has just replaced one that timed out. */
-bool order_head_is_lock_blocked(const struct request *r)
-{
-    const struct request *first = map_get(&r->node->router.order_heads, key_of(r));
-    return first && !first->credit.awaited &&
-           (first->lock.blocked || first->wait_reason == WAIT_ANY_REASON);
-}
-
-void order_become_head(struct request *r)
-{
-    ASSERT(r->origin.node && r->order.role == ORDER_NONE);
-    r->order.role = ORDER_HEAD;
-    map_put(&r->node->router.order_heads, key_of(r), r);
-}
-
-/* The next follower takes the request's place in the group's queue and inherits the other
- * followers. It goes to the end of the queue if the time slice is used up. */
-void order_advance(struct request *r)
-{
-    struct node *n = r->node;
-    if (r->order.role != ORDER_HEAD) return;
-    r->order.role = ORDER_NONE;
-    (void)map_remove(&n->router.order_heads, key_of(r));
-    struct list *link = list_pop(&r->order.followers);
-    if (!link) return;
-    struct request *next = LIST_OF(link, struct request, link);
-    list_join(&next->order.followers, &r->order.followers);
-    next->order.role = ORDER_NONE;
-    next->wait_reason = group_of(n, r->group)->queue.wait_reasons = WAIT_ANY_REASON;
-    order_become_head(next);
-    bool last = list_empty(&r->link) || slice_is_over(n);
-    list_push_front(last ? group_of(n, r->group)->queue.waiting.prev : &r->link, link);
-    group_signal(group_of(n, r->group), WAIT_ANY_REASON);
-}
-
-/* ---- returning the commands behind one that belongs to other groups ----
- *
- * A fence stores the highest request id that it has stopped. New requests have higher ids, so a
- * lower or equal one is being resent. The client's node has then learned of the returned command
- * and keeps the order itself, which ends the fence. That node also detects a command that has
- * overtaken another, so a lost fence can cause an error reply, and a needless one costs a round
- * trip. */
-
-#define FENCE_DURATION (5000 * MS)
-#define FENCES_MAX     65536
-
-static void fence_put(struct node *n, uint64_t key, uint64_t stopped_id)
-{
-    map_put(&n->router.order_fences, key, (void *)(uintptr_t)(stopped_id + 1));
-    n->router.order_fences_until = n->now + FENCE_DURATION;
-}
-
-/* Only a client's requests share an order id (request_order_id). */
-static void fence_begin(struct node *n, uint64_t client, uint64_t key, uint64_t stopped_id)
-{
-    if (!client || client >> 63) return;
-    if (n->router.order_fences.count >= FENCES_MAX) map_deinit(&n->router.order_fences);
-    fence_put(n, key, stopped_id);
-}
-
-void order_fence_set(const struct request *r)
-{
-    fence_begin(r->node, r->origin.client, key_of(r), 0);
-}
-
-void order_fence_set_rejected(struct peer *p, const struct wire_command *w)
-{
-    if (MUTANT(new_leader_unfenced)) return;
-    fence_begin(p->node, w->client, order_key(p->id, w->client, w->group), w->id);
-}
-
-bool order_fence_stops(const struct request *r)
-{
-    struct map *fences = &r->node->router.order_fences;
-    if (r->node->now > r->node->router.order_fences_until) map_deinit(fences);
-    uintptr_t next_id = r->origin.node ? (uintptr_t)map_get(fences, key_of(r)) : 0;
-    if (!next_id) return false;
-    if (r->origin.id < next_id)
-        (void)map_remove(fences, key_of(r));
-    else
-        fence_put(r->node, key_of(r), r->origin.id);
-    return r->origin.id >= next_id;
-}
-
-/* ---- keeping undeclared keys in order across a merge ---- */
-
-uint16_t order_slot_end(const struct request *r, const struct group *g)
-{
-    const struct client *c = r->client;
-    if (!c || !r->keyed || r->seq == c->replies.seq || c->requests.count < 2) return 0;
-    if (!script_is_contained_in(r->command, &r->args) &&
-        !route_has_key_pattern(r->command, &r->args))
-        return 0;
-    /* Either the local replica or the cluster map may lag. Too low a slot costs only a resend. */
-    uint16_t end = g->slot_hi < g->row.slot_hi ? g->slot_hi : g->row.slot_hi;
-    return end > r->slot ? end : r->slot + 1;
-}
-
-bool order_is_outgrown(const struct request *r, const struct group *g)
-{
-    return r->order.slot_end && g->slot_hi > r->order.slot_end && !MUTANT(merge_lets_script_pass);
 }

@@ -2,8 +2,8 @@
  *
  * A message is published by one of three senders: the leader of the group that its command writes
  * to (replica/outbox.h), the coordinator of a cross-group transaction, or the client's node if the
- * command cannot write. Each sender keeps its own order. A command that may publish therefore waits
- * only if an unfinished earlier one has another sender. */
+ * command cannot write. Each sender keeps its own order. This file finds a command's sender, and
+ * rule S3 in txn/order.h makes it wait if an earlier command has another one. */
 #include "node/router/request.h"
 #include "base/hash.h"
 #include "redis/command/idempotency.h"
@@ -40,20 +40,15 @@ bool publish_order_applies(const struct node *n, const struct command *cmd,
     return may;
 }
 
-bool publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
+void publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          uint32_t group)
 {
     struct node *n = c->node;
-    struct client_publishing *p = &c->replies.publishing;
-    if (!publish_order_applies(n, cmd, a)) return false;
-    uint32_t sender = cmd->flags & CMD_WRITE ? group : SENDER_CLIENT_NODE;
-    bool unfinished = c->replies.seq < p->until, switches = sender != p->sender;
-    p->publisher.id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));
-    p->publisher.epoch += switches || !unfinished;
-    p->sender = sender;
-    p->until = c->replies.seq + c->replies.count + 1;
-    /* The client's node sends messages in the order of the replies, so they never need to wait. */
-    return unfinished && switches && sender != SENDER_CLIENT_NODE;
+    struct publisher *p = &c->replies.publishing.publisher;
+    if (!publish_order_applies(n, cmd, a)) return;
+    order_publish(&c->order, cmd->flags & CMD_WRITE ? group : ORDER_SENDER_CLIENT_NODE);
+    p->id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));
+    p->epoch = c->order.publishing.epoch;
 }
 
 static void publish_for(struct request *r, struct message_receipt *receipt)

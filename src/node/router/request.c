@@ -2,15 +2,8 @@
  * possible. Otherwise it becomes a request, which waits (for a leader, for capacity, for a disk
  * read), is forwarded to the leader's node, or fans out to all groups.
  *
- * One client's commands for one group run in arrival order:
- * - Forwarded commands use one connection and are evaluated as they arrive.
- * - A command that must wait blocks the client's later ones: by client->pipeline_blocker on the
- *   client's node, and by the group's queue at the leader.
- * - Commands that return after a leader change are resent together (resend_pipeline), but only
- *   after all of the client's commands in flight to that group have returned.
- * - A leader that returns a command because its keys are in other groups also returns the client's
- *   commands behind it (order_fence_set).
- * - A leader returns a script that a merge has put ahead of earlier commands (order_slot_end). */
+ * txn/order.h decides when a client's request may start, and leader_order.c keeps that order at the
+ * leader. */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -88,7 +81,7 @@ void request_set_deadline(struct request *r, uint64_t deadline)
 
 void request_reset_attempt(struct request *r)
 {
-    r->sent = r->fanout.begun = r->lock.blocked = r->offload.long_running = false;
+    r->lock.blocked = r->offload.long_running = false;
     r->failure.refused = r->failure.gave_up = r->failure.maybe_executed = false;
     r->misses = 0;
     r->offload.age = 0;
@@ -141,11 +134,9 @@ struct request *request_new_parent(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a)
 {
     struct request *r = client_queue_request(c);
-    client_note_request_epoch(c);
     request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
     request_set_state(r, REQUEST_RUNNING);
-    c->pipeline_blocker = r;
     return r;
 }
 
@@ -188,7 +179,7 @@ void request_free(struct request *r)
     trace_end(r->trace.timeline);
     if (r->key_wait.waiter) waits_drop(&group_of(r->node, r->group)->waits, r->key_wait.waiter);
     if (r->frontend.blocked) r->node->hooks.router->on_free(r);
-    order_advance(r);
+    leader_order_advance(r);
     lock_order_leave(&r->lock.claim);
     offload_free(r);
     staged_free(r);
@@ -207,65 +198,6 @@ void request_free(struct request *r)
         list_push_front(&n->router.spares, &r->all);
         n->router.spare_count++;
     }
-}
-
-/* The group's queue may hold later requests of the same requester. A parent's children are in many
- * groups. */
-void request_wake(struct request *r)
-{
-    struct node *n = r->node;
-    if (r->owner.timer) return timer_set(&n->timers, r->owner.timer, n->now);
-    struct group *own = group_find(n, r->group);
-    if (own) group_signal(own, r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
-    for (uint32_t g = 0; r->fanout.children && g < n->group_count; g++)
-        group_signal(n->group[g], WAIT_ANY_REASON);
-}
-
-void request_wake_pipeline(const struct client *c)
-{
-    for (uint32_t i = 0; c && c->pipeline_blocker && i < c->replies.count; i++) {
-        struct request *r = client_reply_at(c, i)->request;
-        if (r && r->state != REQUEST_DONE) return request_wake(r);
-    }
-}
-
-/* Returns true for an unfinished request that new commands could overtake: it waits, or it has
- * become a cross-group transaction. */
-static bool blocks_pipeline(const struct request *r)
-{
-    if (r->state == REQUEST_WAITING) return true;
-    if (MUTANT(pipeline_forgets_transaction)) return false;
-    return r->state == REQUEST_FETCHING || (r->state == REQUEST_RUNNING && r->fanout.children);
-}
-
-/* Returns true if none of the client's commands can still return from a former leader. */
-static bool is_settled(const struct client *c)
-{
-    for (uint32_t i = 0; i < c->replies.count; i++) {
-        const struct queued_reply *e = client_reply_at(c, i);
-        if (e->request ? e->request->state != REQUEST_DONE : !!e->evaluated_command) return false;
-    }
-    return true;
-}
-
-/* The client's pipeline blocker is done, and the next such request takes its place. Only a client
- * with a blocker has its requests woken (request_wake_pipeline). */
-static void next_pipeline_blocker(struct client *c)
-{
-    struct request *next = NULL;
-    for (uint32_t i = 0; c->requests.count > 1 && i < c->replies.count && !next; i++) {
-        struct request *o = client_reply_at(c, i)->request;
-        if (o && blocks_pipeline(o)) next = o;
-    }
-    if (next) {
-        c->pipeline_blocker = next;
-        return;
-    }
-    /* The parser may go on before the replies are sent, so the queue may never become empty. */
-    if (c->requests.epoch != c->node->leader_epoch && is_settled(c) &&
-        !MUTANT(pipeline_keeps_old_epoch))
-        c->requests.epoch = c->node->leader_epoch;
-    client_resume_pipeline(c);
 }
 
 /* Unpacks a traced reply; trace.c describes the format of `wire`. A client gets an array of the
@@ -346,7 +278,7 @@ void request_done(struct request *r)
     if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
     if (r->offload.state) offload_free(r);
     lock_order_leave(&r->lock.claim);
-    order_advance(r);
+    leader_order_advance(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
@@ -383,8 +315,7 @@ void request_done(struct request *r)
             list_push(&n->clients.with_replies, &r->client->waiting);
         node_mark_replies_ready(n);
         client_reserve_reply(r, r->reply.size);
-        if (r->client->pipeline_blocker == r) next_pipeline_blocker(r->client);
-        request_wake_pipeline(r->client);
+        if (r->client->paused) client_update_pause(r->client);
     } else {
         request_free(r);
     }
@@ -415,8 +346,6 @@ static void requeue(struct request *r)
     buf_clear(&r->messages);
     request_wait(r, group_of(r->node, r->group));
     r->wait_reason = WAIT_LEADER; /* retry on a leader change, or after a tick */
-    if (r->client && !r->client->pipeline_blocker) r->client->pipeline_blocker = r;
-    request_wake_pipeline(r->client);
 }
 
 bool request_retry_if_idempotent(struct request *r)
@@ -536,55 +465,24 @@ void request_start(struct request *r, uint32_t group)
     group_signal(g, WAIT_ANY_REASON);
 }
 
-static void note_attempt(struct request *r)
-{
-    r->forward.sent_at = r->node->now;
-    r->forward.group = r->group;
-}
-
-/* Returns true if the client's command `later` went to the same group as the latest attempt at `r`,
- * and after it. Commands that went to different groups have no order (G6), even if a merge has
- * since joined those groups. */
-static bool was_sent_behind(const struct request *later, const struct request *r)
-{
-    if (MUTANT(merge_orders_past_commands)) return true;
-    return later->group == r->forward.group &&
-           (!later->forward.sent_at || later->forward.sent_at >= r->forward.sent_at);
-}
-
-/* Returns true if a later command of the same client has run, or may have run, in the request's
- * group. */
-static bool later_command_started(const struct request *r)
-{
-    const struct client *c = r->client;
-    for (uint32_t i = 0; c && i < c->replies.count; i++) {
-        const struct request *o = client_reply_at(c, i)->request;
-        if (o && o->seq > r->seq && o->group == r->group && o->state != REQUEST_WAITING &&
-            !o->failure.refused)
-            return true;
-    }
-    return false;
-}
-
 /* A script reached keys of other groups, or a split separated the command's keys. The command
  * becomes a cross-group transaction on its client's node, once the client's later commands have
  * returned from the leader. The script will start as one from now on. */
 void request_become_cross_group(struct request *r)
 {
     if (r->origin.node) {
-        order_fence_set(r);
+        leader_order_fence_set(r);
         request_fail(r, WIRE_CROSS_GROUP);
         return;
     }
     script_note_cross_group(r->node, r->command, &r->args, true);
     if (r->abandoned) {
         request_drop(r);
-    } else if (later_command_started(r)) {
+    } else if (r->client && !order_may_leave_group(&r->client->order, r->seq)) {
         r->forward.cross_group = true;
         requeue(r);
     } else {
         r->node->hooks.router->cross_group(r);
-        request_wake_pipeline(r->client); /* an earlier request may have waited for its return */
     }
 }
 
@@ -593,8 +491,7 @@ void request_evaluated(struct request *r)
     struct node *n = r->node;
     if (r->trace.timeline)
         trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
-    r->forward.group = r->group;
-    order_advance(r);
+    leader_order_advance(r);
     list_remove(&r->link);
     list_push(&n->router.evaluated, &r->link);
     request_set_state(r, REQUEST_RUNNING);
@@ -727,7 +624,6 @@ static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     bool cheap_only = slice_is_over(n) && is_time_sliced(r);
-    note_attempt(r);
     enum eval_result result = run(r, g, cheap_only);
     if (result != EVAL_CACHE_MISS && result != EVAL_LONG_RUNNING && result != EVAL_LOCKED)
         lock_order_leave(&r->lock.claim);
@@ -778,7 +674,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
     case OBSTACLE_SLOT_MOVED:
         /* until the cluster map shows the slot's new group */
         if (!r->origin.node) return waits_for(r, g, WAIT_LEADER);
-        order_fence_set(r);
+        leader_order_fence_set(r);
         request_fail(r, WIRE_MOVED);
         return ATTEMPT_FINISHED;
     case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
@@ -796,9 +692,9 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    bool outgrown = order_is_outgrown(r, g);
-    if (outgrown) order_fence_set(r);
-    if (outgrown || (n->router.order_fences.count && order_fence_stops(r))) {
+    bool outgrown = leader_order_is_outgrown(r, g);
+    if (outgrown) leader_order_fence_set(r);
+    if (outgrown || (n->router.order_fences.count && leader_order_fence_stops(r))) {
         request_fail(r, WIRE_FENCED);
         return ATTEMPT_FINISHED;
     }
@@ -885,7 +781,7 @@ bool request_forward(struct request *r, struct group *g)
     if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
     key_wait_set_age(r);
 
-    uint16_t slot_hi = r->slot_hi ? r->slot_hi : order_slot_end(r, g);
+    uint16_t slot_hi = r->slot_hi ? r->slot_hi : leader_order_slot_end(r, g);
     struct wire_command w = {.id = r->id,
                              .client = request_order_id(r),
                              .group = g->id,
@@ -914,66 +810,7 @@ bool request_forward(struct request *r, struct group *g)
     r->forward.mapped = true;
     r->forward.to = leader;
     request_set_state(r, REQUEST_FORWARDED);
-    note_attempt(r);
     n->stats.forwarded++;
-    return true;
-}
-
-/* Compares by the current cluster map, because a slot may have moved since the request was sent. A
- * cross-group request may have keys anywhere in the group to which it was sent. */
-static bool same_group(const struct request *a, const struct request *b)
-{
-    const uint32_t *now = a->node->slot_group;
-    if (b->forward.cross_group) return a->group == b->group;
-    return (a->keyed ? now[a->slot] : a->group) == (b->keyed ? now[b->slot] : b->group);
-}
-
-/* Later requests are awaited only in the same group. In another group, one may wait for reply
- * credit, which is granted only after all earlier replies, so waiting would deadlock. If one waits
- * for credit in the same group, `r` has been overtaken (may_resend_in_order). */
-bool request_must_wait_in_pipeline(const struct client *c, const struct request *r)
-{
-    if (r->order.after_replies && c->replies.seq < r->seq) return true;
-    for (uint32_t i = 0; i < c->replies.count; i++) {
-        const struct request *o = client_reply_at(c, i)->request;
-        if (!o || o == r || o->state == REQUEST_DONE) continue;
-        if (o->seq < r->seq) return true;
-        bool waits = o->state == REQUEST_WAITING || (o->fanout.children && !o->fanout.begun);
-        if (!waits && same_group(o, r)) return !o->credit.needed;
-    }
-    return false;
-}
-
-/* Returns true for a read that can safely be repeated as long as its reply has not been sent. */
-static bool is_plain_read(const struct request *r)
-{
-    return r->keyed && replica_is_offloadable_read(r->command) && !r->trace.enabled &&
-           !r->command->blocks_on;
-}
-
-/* Returns true if the later request `o` has run, or may have. A request with a token is retried
- * after an unknown outcome. If `r` is such a request too, the log has kept their order. */
-static bool has_overtaken(const struct request *o, const struct request *r)
-{
-    if (o->state == REQUEST_DONE) return !o->failure.refused;
-    return o->credit.needed > 0 || (o->failure.maybe_executed && !r->failure.maybe_executed &&
-                                    !MUTANT(resend_follows_token));
-}
-
-/* Returns true if the request can be resent without breaking its client's order. It cannot if a
- * later command for the same group has run, or waits at the leader for reply credit. Later reads
- * that have finished are requeued behind it instead. */
-static bool may_resend_in_order(const struct request *r)
-{
-    const struct client *c = r->client;
-    for (int requeue_reads = 0; requeue_reads < 2; requeue_reads++) {
-        for (uint32_t i = (uint32_t)(r->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
-            struct request *o = client_reply_at(c, i)->request;
-            if (!o || !same_group(o, r) || !was_sent_behind(o, r) || !has_overtaken(o, r)) continue;
-            if (o->state != REQUEST_DONE || !is_plain_read(o)) return false;
-            if (requeue_reads) requeue(o);
-        }
-    }
     return true;
 }
 
@@ -987,26 +824,23 @@ static void group_was_merged(struct request *r)
         request_fail(r, WIRE_NOT_DONE);
 }
 
-/* A later command of the same connection was executed in the request's group, so the request cannot
- * be resent in order. If the leader refused it because of a split, the two commands belong to
- * different groups, and the request waits until the local cluster map shows that. */
-static void was_overtaken(struct request *r, struct group *g)
+/* Returns false if the request must wait for other commands of its client, or has failed. */
+static bool take_turn(struct request *r, struct group *g)
 {
-    if (!r->forward.moved) return request_fail(r, WIRE_NOT_DONE);
-    (void)waits_for(r, g, WAIT_LEADER);
-    group_mark_active(g);
-}
-
-/* Continues request_become_cross_group, now that the client has no other command in flight to the
- * group. */
-static void resume_cross_group(struct request *r)
-{
-    bool in_order = may_resend_in_order(r);
-    r->forward.cross_group = false;
-    if (in_order)
-        r->node->hooks.router->cross_group(r);
-    else
-        request_error(r, ERR_OVERTAKEN);
+    struct client *c = r->parent ? r->parent->client : r->client;
+    if (!c) return true;
+    client_requeue_lost(c); /* the order must know of commands whose term has just ended */
+    enum order_answer answer = request_turn(r);
+    if (answer == ORDER_WAIT) {
+        offload_free(r); /* the earlier request may need its locks */
+        (void)waits_for(r, g, WAIT_PIPELINE);
+    } else if (answer == ORDER_OVERTAKEN) {
+        r->forward.cross_group ? request_error(r, ERR_OVERTAKEN) : request_fail(r, WIRE_NOT_DONE);
+    } else if (r->client) {
+        for (uint64_t read = r->seq; order_next_stale_read(&c->order, r->seq, &read);)
+            requeue(client_request_at(c, read));
+    }
+    return answer == ORDER_GO;
 }
 
 /* Returns true if the request's keys may be in other groups than that of its slot. */
@@ -1022,11 +856,11 @@ static bool may_span_groups(const struct request *r)
     return !route_keys(r->node, cmd, &inner, &slot) && !MUTANT(resend_passes_split_command);
 }
 
-/* Returns true for a returned request that may be in flight together with others. */
+/* Returns true for a request that may be resent in a pipeline. */
 static bool may_resend_together(const struct request *r)
 {
-    return r->sent && !may_span_groups(r) && !r->order.after_replies && !r->command->blocks_on &&
-           !r->trace.enabled && !r->offload.long_running && !r->abandoned;
+    return !may_span_groups(r) && !r->command->blocks_on && !r->trace.enabled &&
+           !r->offload.long_running && !r->abandoned;
 }
 
 /* Returns true if the next command of the request's client cannot overtake it in its group, and
@@ -1039,23 +873,22 @@ static bool is_under_way(const struct request *r)
 }
 
 /* Resends the returned requests of one client and group that follow `first`, which has just been
- * resent. The order checks for `first` cover them too: no later command for the group is in flight
- * or has run. They take the same route as `first`, so the leader receives an ordinary pipeline. */
-static void resend_pipeline(const struct request *first, struct group *g)
+ * resent. They take the same route as `first`, so the leader receives an ordinary pipeline. */
+static void resend_pipeline(const struct request *first, const struct order_command *before,
+                            struct group *g)
 {
     const struct client *c = first->client;
     /* Without a leader change, a fence has returned the requests, and the next may follow soon. */
-    uint32_t left = c->requests.epoch == g->node->leader_epoch ? FENCED_RESENDS_MAX : UINT32_MAX;
+    uint32_t left = c->order.epoch == g->node->leader_epoch ? FENCED_RESENDS_MAX : UINT32_MAX;
     if (left < UINT32_MAX && MUTANT(fenced_pipeline_resent_singly)) return;
     if (!is_under_way(first) || MUTANT(pipeline_resent_singly)) return;
-    for (uint32_t i = (uint32_t)(first->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
-        struct request *r = client_reply_at(c, i)->request;
-        if (!r || r->state == REQUEST_DONE) continue;
+    for (uint64_t seq = first->seq; order_next_unfinished(&c->order, &seq);) {
+        struct request *r = client_request_at(c, seq);
         if (may_span_groups(r)) return;
-        if (!same_group(r, first)) continue;
-        if (r->state != REQUEST_WAITING || r->group != g->id || !may_resend_together(r)) return;
-        /* The checks for `first` have ignored later requests with tokens (has_overtaken). */
-        if (first->failure.maybe_executed && !r->failure.maybe_executed) return;
+        enum order_answer answer =
+            order_may_follow(&c->order, before, seq, g->node->slot_group[r->slot]);
+        if (answer == ORDER_UNRELATED) continue;
+        if (answer != ORDER_GO || !may_resend_together(r)) return;
         if (first->state == REQUEST_FORWARDED)
             (void)request_forward(r, g);
         else
@@ -1097,23 +930,17 @@ static void request_try(struct request *r, struct group *g)
         group_was_merged(r);
         return;
     }
-    const struct request *root = r->parent ? r->parent : r;
-    /* An earlier command whose term has just ended must become a request first, because the order
-     * checks see only requests. */
-    if (root->client) client_requeue_lost(root->client);
-    /* release its locks: the earlier request may need them */
-    if (root->client && request_must_wait_in_pipeline(root->client, root))
-        return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE);
-    if (r->parent) r->parent->fanout.begun = true;
-    if (r->forward.cross_group) return resume_cross_group(r);
-    if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
-    bool resends = r->client && may_resend_together(r);
+    if (!take_turn(r, g)) return;
+    if (r->forward.cross_group) return g->node->hooks.router->cross_group(r);
+    bool resends = r->client && order_was_sent(&r->client->order, r->seq) && may_resend_together(r);
+    struct order_command before = {0};
+    if (resends) before = *order_at(&r->client->order, r->seq);
     if (group_serves(g)) {
         bool unread = r->credit.awaited || (r->client && !client_can_take_reply(r->client, r));
         /* do not hold locks while waiting for a slow client */
         if (unread && r->offload.age) offload_free(r);
         (void)(unread ? waits_for(r, g, WAIT_REPLY_CREDIT) : request_evaluate(r, g));
-        if (resends) resend_pipeline(r, g);
+        if (resends) resend_pipeline(r, &before, g);
         return;
     }
     lock_order_leave(&r->lock.claim);
@@ -1123,8 +950,7 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     if (request_forward(r, g)) {
-        r->sent = true;
-        if (resends) resend_pipeline(r, g);
+        if (resends) resend_pipeline(r, &before, g);
         return;
     }
     (void)waits_for(r, g, WAIT_LEADER);
@@ -1187,9 +1013,7 @@ void request_retry_group(struct group *g)
  * group. */
 static bool wait_reason_holds(const struct request *r, struct group *g)
 {
-    const struct request *root = r->parent ? r->parent : r;
-    if (r->wait_reason == WAIT_PIPELINE)
-        return root->client && request_must_wait_in_pipeline(root->client, root);
+    if (r->wait_reason == WAIT_PIPELINE) return request_turn(r) == ORDER_WAIT;
     if (r->wait_reason == WAIT_LEADER)
         return group_serves(g) || !peer_out(g->node, group_leader_node(g));
     if (r->wait_reason == WAIT_LOCK)
@@ -1234,7 +1058,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
                    timeout >= 0;
     if (!admitted || !g || !(group_serves(g) || group_may_serve_soon(g))) {
-        if (admitted) order_fence_set_rejected(p, w);
+        if (admitted) leader_order_fence_set_rejected(p, w);
         peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
         return;
     }
@@ -1263,11 +1087,11 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     if (waits) r->wait.replicas = wait_count(g, wait);
     if (waits) request_set_deadline(r, wait_deadline(n, timeout));
     r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
-    if (!order_queue_behind(r)) {
+    if (!leader_order_queue_behind(r)) {
         request_wait(r, g);
         bool in_turn = cmd->kind != CMD_IS_LOCK || !(g->queue.signalled & WAIT_LOCK);
         if (in_turn && request_evaluate(r, g) == ATTEMPT_FINISHED) return;
-        order_become_head(r);
+        leader_order_become_head(r);
     }
     /* The request outlives the receive buffer, so copy its arguments. A large frame is retained
      * instead. */
@@ -1333,14 +1157,12 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
         return;
     }
     if (w->status == WIRE_NEEDS_CREDIT) {
-        request_wake_pipeline(r->client);
         credit_on_request(r, w->reply);
         return;
     }
     unmap(r);
     if (w->status == WIRE_DONE && !wait_should_resend(r, w->reply)) {
-        r->failure.refused |=
-            last_reply_is(w->reply); /* otherwise may_resend_in_order would resend it */
+        r->failure.refused |= last_reply_is(w->reply); /* so it has overtaken no earlier command */
         note_seen(r, w->visible_position);
         r->charge.compute_ns += w->compute_us * 1000ull;
         request_set_messages(r, w->messages);
@@ -1464,8 +1286,8 @@ static bool is_refused_early(const struct request *r)
 static bool deadline_is_paused(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
-    return r->origin.node ? r->credit.awaited ||
-                                (r->order.role == ORDER_FOLLOWER && !order_head_is_lock_blocked(r))
+    return r->origin.node ? r->credit.awaited || (r->order.role == LEADER_ORDER_FOLLOWER &&
+                                                  !leader_order_head_is_lock_blocked(r))
                           : c && client_is_slow_reader(c);
 }
 

@@ -48,8 +48,6 @@ struct request {
     uint8_t state;       /* enum request_state */
     uint8_t wait_reason; /* enum wait_reason, in state WAITING */
     bool abandoned;      /* the requester has disconnected, so the command must not start */
-    /* the request was forwarded or executed, so later commands of its client may have run */
-    bool sent;
     bool parked;         /* in node->router.parked */
     uint64_t arrived_at; /* when it was created on this node */
     uint64_t deadline;
@@ -113,6 +111,9 @@ struct request {
 /* Every change of r->state goes through this function, which asserts that the change is legal and
  * that the invariants of the new state hold. */
 void request_set_state(struct request *r, enum request_state state);
+/* Reports the request's state to the order of its client, if it has one, and wakes the command that
+ * may start now. request_set_state calls it. */
+void request_report_order(struct request *r);
 
 /* ---- request.c ---- */
 /* Handles a command that peer `p` forwarded on `conn`. If `frame` is not NULL, it contains the
@@ -131,9 +132,8 @@ void request_conn_lost(struct node *n, struct io_conn *conn);
 void request_retry_group(struct group *g);
 void requests_check(struct node *n); /* asserts that every waiting request has a reason to wait */
 void request_release_evaluated(struct node *n);
-/* Schedules a retry of the client's oldest unfinished request, which may have been waiting for
- * another request of that client that has now returned. `c` may be NULL. */
-void request_wake_pipeline(const struct client *c);
+/* Schedules another attempt at the client's command that may have become able to start. */
+void request_wake_next(const struct client *c);
 void request_set_deadline(struct request *r, uint64_t deadline);
 /* For a request that waits for its turn in the pipeline of `c`: counts its deadline from when the
  * client's latest request was executed. A long pipeline then times out only if it stands still. */
@@ -230,9 +230,12 @@ bool request_retry_if_idempotent(struct request *r);
 /* Returns the id that the group's leader uses to preserve command order: requests with the same id
  * run in arrival order. The id is usually that of the request's client. */
 uint64_t request_order_id(const struct request *r);
-/* Returns true if `r` must wait to preserve its client's command order: an earlier request is
- * unfinished, or a later one for the same group is in flight. */
-bool request_must_wait_in_pipeline(const struct client *c, const struct request *r);
+/* Returns whether the order of its client, or of its parent's client, lets the request start. */
+static inline enum order_answer request_turn(const struct request *r)
+{
+    const struct request *root = r->parent ? r->parent : r;
+    return root->client ? order_ask(&root->client->order, root->seq) : ORDER_GO;
+}
 /* Returns the parsed status and value of the request's reply. */
 static inline struct parsed_reply request_outcome(const struct request *r)
 {
@@ -321,30 +324,35 @@ void credit_refuse(struct peer *p, uint64_t id);
  * reply needs more. */
 size_t credit_available(const struct request *r);
 void credit_request(struct request *r);
+
+/* ---- leader_order.c ---- */
+/* Returns the oldest waiting request of the client and group that `w` names, or NULL. */
+struct request *leader_order_head(const struct peer *p, const struct wire_command *w);
 /* Requests of one client for one group run in arrival order. If an earlier one is waiting, queues
  * `r` behind it and returns true. */
-bool order_queue_behind(struct request *r);
+bool leader_order_queue_behind(struct request *r);
 /* For a request that is queued behind others of its client: returns true if the first of them waits
  * for a lock. */
-bool order_head_is_lock_blocked(const struct request *r);
-void order_become_head(struct request *r); /* later requests of its client queue behind it */
-void order_advance(struct request *r);     /* lets the next request of its client proceed */
+bool leader_order_head_is_lock_blocked(const struct request *r);
+void leader_order_become_head(struct request *r); /* later requests of its client queue behind it */
+void leader_order_advance(struct request *r);     /* lets the next request of its client proceed */
 /* Call when the leader returns a forwarded request because its keys are in other groups. The
  * client's commands that are already on their way must not overtake that request, so
- * order_fence_stops returns true for them, and the caller returns them with WIRE_FENCED. */
-void order_fence_set(const struct request *r);
-/* Like order_fence_set, for a command that is returned because this node does not lead its group.
- * The node may have become the leader by the time that the client's next command arrives. */
-void order_fence_set_rejected(struct peer *p, const struct wire_command *w);
-bool order_fence_stops(const struct request *r);
+ * leader_order_fence_stops returns true for them, and the caller returns them with WIRE_FENCED. */
+void leader_order_fence_set(const struct request *r);
+/* Like leader_order_fence_set, for a command that is returned because this node does not lead its
+ * group. The node may have become the leader by the time that the client's next command arrives. */
+void leader_order_fence_set_rejected(struct peer *p, const struct wire_command *w);
+bool leader_order_fence_stops(const struct request *r);
 /* Call when `r` is forwarded to `g`. If it may access undeclared keys, and its client has earlier
  * commands in flight, returns the end of the group's slots as this node knows them; otherwise 0.
  * Earlier commands for later slots went to other groups. After a merge, the leader could run `r` on
  * their keys before they arrive. */
-uint16_t order_slot_end(const struct request *r, const struct group *g);
-/* At the leader, returns true if the group has grown beyond the request's order_slot_end. The
- * request must then return to its client's node, which resends it after the earlier commands. */
-bool order_is_outgrown(const struct request *r, const struct group *g);
+uint16_t leader_order_slot_end(const struct request *r, const struct group *g);
+/* At the leader, returns true if the group has grown beyond the request's leader_order_slot_end.
+ * The request must then return to its client's node, which resends it after the earlier commands.
+ */
+bool leader_order_is_outgrown(const struct request *r, const struct group *g);
 
 /* ---- fanout.c ---- */
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a);

@@ -63,10 +63,6 @@ struct request_owner {
 /* The state of a request that this node has forwarded to the node that leads its group
  * (request.c). */
 struct request_forwarding {
-    /* The time and the group of the latest attempt, also if this node evaluated it as the leader.
-     * The time is 0 if the command was evaluated before it had a request. */
-    uint64_t sent_at;
-    uint32_t group;
     uint16_t to; /* the leader's node */
     /* the leader replied that the slot has moved, but this node's cluster map does not show it
      * yet */
@@ -88,36 +84,29 @@ struct request_credit {
     bool awaited;     /* at the leader: the request waits for more credit */
 };
 
-enum order_role {
-    ORDER_NONE,
+enum leader_order_role {
+    LEADER_ORDER_NONE,
     /* the oldest waiting request of its client in the group; listed in node->router.order_heads */
-    ORDER_HEAD,
-    ORDER_FOLLOWER /* a request that is queued behind an older one of the same client */
+    LEADER_ORDER_HEAD,
+    LEADER_ORDER_FOLLOWER /* a request that is queued behind an older one of the same client */
 };
 
 /* At the leader: the request's place among the waiting requests of one remote client for one group,
- * which must run in arrival order (flow_control.c). */
+ * which must run in arrival order (leader_order.c). */
 struct request_order {
-    uint8_t role; /* enum order_role */
-    /* On the client's node: the request starts only when all earlier replies are sent, because it
-     * may publish messages (publish_order.c). */
-    bool after_replies;
-    uint16_t slot_end;          /* on the leader's node: see order_slot_end; 0 if it has none */
+    uint8_t role;      /* enum leader_order_role */
+    uint16_t slot_end; /* on the leader's node: see leader_order_slot_end; 0 if it has none */
     struct publisher publisher; /* the request's place among its client's messages */
-    struct list followers;      /* for ORDER_HEAD: the later requests, oldest first */
+    struct list followers;      /* for LEADER_ORDER_HEAD: the later requests, oldest first */
 };
 
 /* The progress of a multi-group command, such as DBSIZE, which sends a child request to each group
  * and combines their replies (fanout.c). A module that completes a request itself counts as one
  * child (request_claim_parent). */
 struct request_fanout {
-    bool begun;    /* a child was forwarded or evaluated */
     bool failed;   /* the reply is final */
     bool deletes;  /* it deletes keys page by page */
     bool overlaps; /* a merge has made the children's ranges overlap, so the read starts again */
-    /* As its client's pipeline blocker, the request does not stop the parser yet. It is a
-     * cross-group transaction (coordinator/txn_pipeline.c) or a subscription command. */
-    bool passable;
     uint32_t children;
     int64_t sum;
     uint64_t items;

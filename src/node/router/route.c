@@ -104,21 +104,24 @@ bool route_has_colocated_key(const struct node *n, const struct command *cmd,
     return s.found;
 }
 
-static void note_pattern(void *ctx, const struct command *cmd, const struct cmd_args *a)
+static void note_undeclared(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
+    *(bool *)ctx |= (cmd->flags & CMD_SCRIPT) != 0;
+    if (cmd->flags & CMD_SCRIPT || MUTANT(sort_is_overtaken)) return;
     for (uint32_t i = 2; cmd->flags & CMD_UNDECLARED_KEYS && i < a->count; i++)
         *(bool *)ctx |= a->v[i].size && memchr(a->v[i].data, '*', a->v[i].size);
 }
 
-bool route_has_key_pattern(const struct command *cmd, const struct cmd_args *a)
+bool route_has_undeclared_keys(const struct command *cmd, const struct cmd_args *a)
 {
     struct cmd_args request;
     bool found = false;
+    if (!(cmd->flags & (CMD_SCRIPT | CMD_WRAPPER | CMD_UNDECLARED_KEYS))) return false;
     cmd = idempotency_unwrap(cmd, a, &request);
     if (cmd->kind == CMD_IS_BATCH)
-        multi_commands(&request, note_pattern, &found);
+        multi_commands(&request, note_undeclared, &found);
     else
-        note_pattern(&found, cmd, &request);
+        note_undeclared(&found, cmd, &request);
     return found;
 }
 

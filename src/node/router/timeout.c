@@ -34,7 +34,7 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     struct group *g = group_of(r->node, r->group);
     if (!group_leader_is_reachable(g) || MUTANT(timeout_clusterdown)) return TIMEOUT_NO_LEADER;
     if (r->lock.blocked && g->locks.owners) return TIMEOUT_LOCKED;
-    if (r->order.role == ORDER_FOLLOWER) return TIMEOUT_PIPELINE;
+    if (r->order.role == LEADER_ORDER_FOLLOWER) return TIMEOUT_PIPELINE;
     switch (r->wait_reason) {
     case WAIT_LEADER: return cause_with_leader(r, g);
     case WAIT_LOCK: return g->locks.owners ? TIMEOUT_LOCKED : TIMEOUT_MOVING;

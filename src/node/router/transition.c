@@ -1,6 +1,8 @@
-/* The state machine of a request: its legal transitions, and the invariants of each state. */
+/* The state machine of a request: its legal transitions, the invariants of each state, and what
+ * each state means for the order of its client's commands (txn/order.h). */
 #include "node/router/request.h"
 #include "base/assert.h"
+#include "redis/command/blocking.h"
 
 #define TO(state) (1u << REQUEST_##state)
 
@@ -24,7 +26,7 @@ static void check_invariants(const struct request *r)
     ASSERT(r->command);
     ASSERT(!!r->client + !!r->origin.node + !!r->parent + !!r->callback.done <= 1);
     ASSERT(r->forward.mapped == (r->state == REQUEST_FORWARDED));
-    ASSERT(r->order.role == ORDER_NONE || r->origin.node);
+    ASSERT(r->order.role == LEADER_ORDER_NONE || r->origin.node);
     switch (r->state) {
     case REQUEST_WAITING: ASSERT(r->group != UINT32_MAX); break;
     case REQUEST_FETCHING: ASSERT(!list_empty(&r->link)); break; /* it keeps its place in line */
@@ -40,9 +42,66 @@ static void check_invariants(const struct request *r)
     }
 }
 
+static enum order_stage stage_of(const struct request *r)
+{
+    if (r->state == REQUEST_WAITING) return ORDER_QUEUED;
+    if (r->state == REQUEST_DONE) return r->failure.refused ? ORDER_REFUSED : ORDER_RAN;
+    if (r->group == ORDER_NO_GROUP) return ORDER_COORDINATED;
+    return r->credit.needed ? ORDER_HELD : ORDER_SENT;
+}
+
+static uint16_t facts_of(const struct request *r)
+{
+    const struct command *cmd = r->command;
+    uint64_t timeout_ms;
+    uint16_t facts = 0;
+    if (r->keyed) facts |= ORDER_KEYED;
+    if (cmd->flags & CMD_PUBLISH) facts |= ORDER_PUBLISH;
+    if (cmd->fanout == CMD_FANOUT_SCATTER) facts |= ORDER_SEARCHES;
+    if (cmd->blocks_on && blocking_timeout(cmd, &r->args, &timeout_ms)) facts |= ORDER_BLOCKS;
+    if (r->failure.maybe_executed) facts |= ORDER_MAY_HAVE_RUN;
+    if (r->state == REQUEST_FORWARDED && route_has_undeclared_keys(cmd, &r->args))
+        facts |= ORDER_UNDECLARED;
+    if (r->state != REQUEST_DONE) return facts;
+    if (r->failure.gave_up) facts |= ORDER_GAVE_UP;
+    if (r->messages.size) facts |= ORDER_HAS_MESSAGES;
+    if (r->keyed && replica_is_offloadable_read(cmd) && !r->trace.enabled && !cmd->blocks_on)
+        facts |= ORDER_REPEATABLE;
+    return facts;
+}
+
+/* The group's queue may hold later requests of the same requester. A parent's children are in many
+ * groups. */
+void request_wake(struct request *r)
+{
+    struct node *n = r->node;
+    if (r->owner.timer) return timer_set(&n->timers, r->owner.timer, n->now);
+    struct group *own = group_find(n, r->group);
+    if (own) group_signal(own, r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
+    for (uint32_t g = 0; r->fanout.children && g < n->group_count; g++)
+        group_signal(n->group[g], WAIT_ANY_REASON);
+}
+
+void request_wake_next(const struct client *c)
+{
+    uint64_t seq;
+    if (order_next(&c->order, &seq)) request_wake(client_request_at(c, seq));
+}
+
+void request_report_order(struct request *r)
+{
+    struct client *c = r->client;
+    uint64_t next;
+    if (!c) return;
+    order_note(&c->order, r->seq,
+               (struct order_event){stage_of(r), facts_of(r), r->group, r->node->leader_epoch});
+    if (order_next(&c->order, &next) && next != r->seq) request_wake(client_request_at(c, next));
+}
+
 void request_set_state(struct request *r, enum request_state state)
 {
     ASSERT(successors[r->state] & 1u << state);
     r->state = (uint8_t)state;
     check_invariants(r);
+    request_report_order(r);
 }

@@ -135,7 +135,7 @@ struct wire_command {
     uint64_t client;  /* commands with the same value run in arrival order */
     uint32_t group;
     /* A fan-out child covers [slot_lo, slot_hi). For a command with keys, slot_hi is the result of
-     * order_slot_end. Both are 0 if they do not apply. */
+     * leader_order_slot_end. Both are 0 if they do not apply. */
     uint16_t slot_lo, slot_hi;
     uint8_t version; /* RESP version */
     uint8_t db;

@@ -355,13 +355,6 @@ static void on_send(void *ctx, struct sim_client *c, uint32_t index)
 
 /* ---- replies ---- */
 
-static bool has_script(const struct serial_request *r)
-{
-    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
-        if (s->command->flags & CMD_SCRIPT) return true;
-    return false;
-}
-
 /* Returns true if the request is a transaction over all groups. */
 static bool locks_keyspace(const struct serial_request *r)
 {
@@ -386,8 +379,6 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
     bool ordered = sim_has(s, SIM_WITH_ORDER);
-    bool overtaken =
-        !ordered && c->requests > 1 && has_script(r) && reply_find(raw, "later commands").data;
     /* Such transactions exclude each other, and each change of the layout restarts them. */
     uint64_t waited_ns = world_now(s->w) - w->pipeline[c->id].began_at;
     struct pipeline *p = &w->pipeline[c->id];
@@ -402,8 +393,7 @@ static void check_healthy(struct general *w, const struct sim_client *c,
         return;
     }
     SIM_COUNT(s, general_healthy);
-    if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && (!retries || overtaken)))
-        return;
+    if (how == OUTCOME_DONE || (how == OUTCOME_REJECTED && raw.size && !retries)) return;
     serial_request_print(r, &text);
     sim_fail(s, SIM_LIVENESS, "node %u failed a request in a run without faults (%.*s): %.*s",
              c->node + 1, raw.size ? (int)raw.size : 22,

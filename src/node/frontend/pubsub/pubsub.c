@@ -21,12 +21,13 @@ static void confirm(const struct local_context *l, struct request *r, const stru
 }
 
 /* Returns the request that carries the confirmations. CLIENT REPLY does not suppress it. Further
- * subscription commands may pass it (dispatch.c). */
+ * subscription commands may pass it. */
 static struct request *confirmation_request(struct local_context *l)
 {
     struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
     client_reply_at(l->c, l->c->replies.count - 1)->silent = false;
-    r->fanout.passable = l->c->requests.count < PIPELINED_MAX && !MUTANT(subscribe_blocks_pipeline);
+    if (l->c->requests.count < PIPELINED_MAX && !MUTANT(subscribe_blocks_pipeline))
+        order_let_pass(&l->c->order, ORDER_SUBSCRIPTION);
     return r;
 }
 

@@ -293,13 +293,14 @@ void command_stats_put_metrics(struct node *n, struct buf *out)
 struct client_flags client_flags_of(const struct client *c)
 {
     const struct tracker *t = c->tracker;
+    const struct request *holder = client_holding_request(c);
     const struct {
         char letter;
         bool set;
     } all[] = {{'O', !list_empty(&c->monitor)},
                {'P', c->subscriber},
                {'x', multi_count(c) >= 0},
-               {'b', c->pipeline_blocker && c->pipeline_blocker->frontend.blocked},
+               {'b', holder && holder->frontend.blocked},
                {'t', t},
                {'R', t && t->redirect_broken},
                {'B', t && t->bcast},

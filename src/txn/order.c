@@ -1,0 +1,290 @@
+#include "txn/order.h"
+#include "base/assert.h"
+
+/* the traits that last when a new stage is reported */
+#define LASTING (ORDER_AFTER_REPLIES | ORDER_UNDECLARED | ORDER_HOLDS | ORDER_PUBLISHER)
+
+static bool is_unfinished(const struct order_command *c)
+{
+    return c->stage >= ORDER_QUEUED && c->stage <= ORDER_HELD;
+}
+
+static bool is_at_leader(const struct order_command *c)
+{
+    return c->stage == ORDER_SENT || c->stage == ORDER_HELD;
+}
+
+static bool has_started(const struct order_command *c)
+{
+    return c->stage == ORDER_EVALUATED || is_at_leader(c) || c->stage == ORDER_RAN;
+}
+
+/* ---- events ---- */
+
+struct order_command *order_grow(struct order *o, struct order_command *ring, uint32_t capacity)
+{
+    struct order_command *old = o->command;
+    for (uint64_t seq = o->first; seq < o->end; seq++)
+        ring[seq & (capacity - 1)] = *order_at(o, seq);
+    o->command = ring;
+    o->capacity = capacity;
+    return old;
+}
+
+/* Adds the command to the counts, or with a `step` of -1 removes it from them. */
+static void count(struct order *o, const struct order_command *c, int step)
+{
+    if (!is_unfinished(c)) return;
+    o->unfinished += (uint32_t)step;
+    if (c->traits & ORDER_HOLDS) o->holding += (uint32_t)step;
+    if (c->traits & ORDER_UNDECLARED) o->undeclared += (uint32_t)step;
+}
+
+/* The command is reported for the first time. One that this node has evaluated is reported only if
+ * it may be lost, so its route is no longer valid. */
+static void begin(struct order *o, uint64_t seq, uint64_t epoch)
+{
+    struct order_command *c = order_at(o, seq);
+    if (c->stage == ORDER_EVALUATED)
+        o->epoch = UINT64_MAX;
+    else if (!order_has_route(o))
+        o->epoch = epoch;
+    if (o->leaders_end <= seq) o->leaders_end = seq + 1;
+    if (o->requests_end <= seq) o->requests_end = seq + 1;
+    if (o->publishing.end == seq + 1) c->traits |= ORDER_PUBLISHER;
+    if (o->publishing.waiter_end == seq + 1) c->traits |= ORDER_AFTER_REPLIES;
+}
+
+void order_note(struct order *o, uint64_t seq, struct order_event e)
+{
+    ASSERT(seq >= o->first && seq < o->end && e.stage >= ORDER_QUEUED);
+    struct order_command *c = order_at(o, seq);
+    if (c->stage < ORDER_QUEUED) begin(o, seq, e.epoch);
+    count(o, c, -1);
+    c->traits = (c->traits & LASTING) | e.facts;
+
+    bool waits = e.stage == ORDER_QUEUED || e.stage == ORDER_COORDINATED;
+    if ((waits || e.facts & (ORDER_BLOCKS | ORDER_SEARCHES)) && !(c->traits & ORDER_HOLDS)) {
+        c->traits |= ORDER_HOLDS; /* A1 */
+        o->passers = 0;
+    }
+    bool leaves_leader =
+        e.stage == ORDER_COORDINATED && c->stage != ORDER_LOCAL && c->stage != ORDER_COORDINATED;
+    if (leaves_leader && c->traits & ORDER_PUBLISHER) c->traits |= ORDER_AFTER_REPLIES; /* S3 */
+    if (e.stage == ORDER_SENT && !has_started(c)) {
+        c->attempt = ++o->attempts;
+        c->tried_group = e.group;
+    }
+    if (e.stage == ORDER_QUEUED && has_started(c)) c->last_behind = o->attempts;
+    if (e.stage == ORDER_SENT && e.facts & ORDER_UNDECLARED) o->undeclared_group = e.group;
+
+    c->stage = e.stage;
+    c->group = e.group;
+    count(o, c, 1);
+}
+
+void order_note_prompt(struct order *o, uint64_t seq)
+{
+    struct order_command *c = order_at(o, seq);
+    if (c->stage != ORDER_SENT || c->traits & (ORDER_BLOCKS | ORDER_SEARCHES)) return;
+    count(o, c, -1);
+    c->traits &= (uint16_t)~ORDER_HOLDS;
+    count(o, c, 1);
+}
+
+void order_after_replies(struct order *o, uint64_t seq)
+{
+    order_at(o, seq)->traits |= ORDER_AFTER_REPLIES;
+}
+
+/* The client's node sends its messages in the order of the replies, so they never need to wait. */
+void order_publish(struct order *o, uint32_t sender)
+{
+    bool follows = o->first < o->publishing.end, switches = sender != o->publishing.sender;
+    o->publishing.epoch += switches || !follows;
+    o->publishing.sender = sender;
+    o->publishing.end = o->end + 1;
+    if (follows && switches && sender != ORDER_SENDER_CLIENT_NODE)
+        o->publishing.waiter_end = o->end + 1;
+}
+
+/* ---- the next command ---- */
+
+/* A3 */
+static bool strict_order_delays(const struct order *o, uint16_t traits)
+{
+    if (!o->strict || traits & ORDER_ONLY_QUEUES || o->holding || o->first >= o->leaders_end)
+        return false;
+    bool follows_publish = order_at(o, o->leaders_end - 1)->traits & ORDER_PUBLISH;
+    if (traits & ORDER_PUBLISH && (follows_publish || MUTANT(ordered_publish_passes))) return false;
+    return !MUTANT(ordered_command_passes);
+}
+
+bool order_admit(struct order *o, uint16_t traits)
+{
+    if (o->holding && !(traits & o->passers)) { /* A1 */
+        o->passers = 0;
+        return false;
+    }
+    bool joins_subscriptions = o->holding && traits & o->passers & ORDER_SUBSCRIPTION;
+    o->awaits_replies =
+        (traits & ORDER_AFTER_REQUESTS && order_has_requests(o)) ||
+        (traits & ORDER_AFTER_REPLIES && o->first < o->end && !joins_subscriptions) ||
+        strict_order_delays(o, traits);
+    return !o->awaits_replies;
+}
+
+bool order_prefers_batch(const struct order *o, uint16_t traits, uint32_t group, bool more_input)
+{
+    if (o->strict) return o->holding || more_input;
+    return traits & ORDER_UNDECLARED && (o->holding || order_follows_undeclared(o, group));
+}
+
+/* ---- unfinished commands ---- */
+
+/* S3. A transaction that turns out to write nothing leaves its messages with its reply, and a later
+ * one that writes would overtake them. */
+static bool waits_for_messages(const struct order *o, uint64_t seq)
+{
+    const struct order_command *c = order_at(o, seq);
+    if (c->traits & ORDER_AFTER_REPLIES) return seq > o->first;
+    if (c->stage != ORDER_COORDINATED || !(c->traits & ORDER_PUBLISHER)) return false;
+    for (uint64_t i = o->first; i < seq; i++)
+        if (order_at(o, i)->traits & ORDER_HAS_MESSAGES) return true;
+    return false;
+}
+
+/* Q1 and Q2. After a close, the client would resend the command without knowing that it ran. */
+static bool waits_for_earlier(const struct order *o, uint64_t seq)
+{
+    for (uint64_t i = o->first; i < seq; i++) {
+        const struct order_command *e = order_at(o, i);
+        if (is_unfinished(e) || e->traits & ORDER_GAVE_UP || (o->strict && e->stage != ORDER_LOCAL))
+            return true;
+    }
+    return o->halted;
+}
+
+/* Q3. A leader that holds a command also holds those behind it, until this one has replied. Waiting
+ * for them would deadlock. */
+static bool waits_for_later(const struct order *o, uint64_t seq)
+{
+    const struct order_command *c = order_at(o, seq);
+    uint32_t group = MUTANT(moved_script_leaves_followers) ? c->group : c->tried_group;
+    for (uint64_t i = seq + 1; i < o->end; i++) {
+        const struct order_command *later = order_at(o, i);
+        if (is_at_leader(later) && later->group == group) return later->stage == ORDER_SENT;
+    }
+    return false;
+}
+
+/* Commands that went to different groups have no order, even if a merge has since joined those
+ * groups. If both commands have tokens and unknown outcomes, the log has kept their order. */
+static bool has_overtaken(const struct order_command *later, const struct order_command *c)
+{
+    bool may_have_run = later->traits & ~c->traits & ORDER_MAY_HAVE_RUN &&
+                        later->stage != ORDER_REFUSED && !MUTANT(resend_follows_token);
+    if (later->stage != ORDER_RAN && later->stage != ORDER_HELD && !may_have_run) return false;
+    if (MUTANT(merge_orders_past_commands) && later->tried_group == c->group) return true;
+    return later->tried_group == c->tried_group && later->attempt > c->attempt &&
+           later->attempt <= c->last_behind;
+}
+
+static bool is_repeatable(const struct order_command *c)
+{
+    return c->stage == ORDER_RAN && c->traits & ORDER_REPEATABLE;
+}
+
+enum order_answer order_ask(const struct order *o, uint64_t seq)
+{
+    const struct order_command *c = order_at(o, seq);
+    if (waits_for_earlier(o, seq) || waits_for_messages(o, seq)) return ORDER_WAIT;
+    if (c->stage == ORDER_COORDINATED || !c->attempt) return ORDER_GO;
+    if (waits_for_later(o, seq)) return ORDER_WAIT;
+    for (uint64_t i = seq + 1; i < o->end; i++)
+        if (has_overtaken(order_at(o, i), c) && !is_repeatable(order_at(o, i)))
+            return ORDER_OVERTAKEN;
+    return ORDER_GO;
+}
+
+bool order_next_stale_read(const struct order *o, uint64_t seq, uint64_t *read)
+{
+    const struct order_command *c = order_at(o, seq);
+    while (c->attempt && c->stage == ORDER_QUEUED && ++*read < o->end)
+        if (has_overtaken(order_at(o, *read), c)) return true;
+    return false;
+}
+
+/* By Q1, only the oldest unfinished command can start. By A1, it holds the parser if it waits. */
+bool order_next(const struct order *o, uint64_t *seq)
+{
+    if (!o->holding) return false;
+    for (*seq = o->first; !is_unfinished(order_at(o, *seq));) ++*seq;
+    const struct order_command *c = order_at(o, *seq);
+    if (c->stage == ORDER_COORDINATED && c->attempt && MUTANT(pipeline_forgets_transaction))
+        return false;
+    return !is_at_leader(c);
+}
+
+bool order_next_unfinished(const struct order *o, uint64_t *seq)
+{
+    while (++*seq < o->end)
+        if (is_unfinished(order_at(o, *seq))) return true;
+    return false;
+}
+
+bool order_newest_holder(const struct order *o, uint64_t *seq)
+{
+    if (!o->holding) return false;
+    for (*seq = o->end - 1;; --*seq)
+        if (is_unfinished(order_at(o, *seq)) && order_at(o, *seq)->traits & ORDER_HOLDS)
+            return true;
+}
+
+/* The answer for `first` covers those that were sent behind it: none of the later ones is in flight
+ * or has run. It has ignored later commands with tokens, though, if `first` may have run too. */
+enum order_answer order_may_follow(const struct order *o, const struct order_command *first,
+                                   uint64_t seq, uint32_t group)
+{
+    const struct order_command *c = order_at(o, seq);
+    bool needs_any_group = c->traits & ORDER_UNDECLARED && !MUTANT(resend_passes_script); /* S2 */
+    if (group != first->group) return needs_any_group ? ORDER_WAIT : ORDER_UNRELATED;
+    bool was_behind = c->tried_group == first->tried_group && c->attempt > first->attempt;
+    bool may = c->stage == ORDER_QUEUED && c->group == group &&
+               (was_behind || MUTANT(resend_joins_other_pipeline)) &&
+               !((first->traits | c->traits) & (ORDER_AFTER_REPLIES | ORDER_BLOCKS)) &&
+               !(first->traits & ~c->traits & ORDER_MAY_HAVE_RUN);
+    return may ? ORDER_GO : ORDER_WAIT;
+}
+
+bool order_may_leave_group(const struct order *o, uint64_t seq)
+{
+    for (uint64_t i = seq + 1; i < o->end; i++)
+        if (has_started(order_at(o, i)) && order_at(o, i)->group == order_at(o, seq)->group)
+            return false;
+    return true;
+}
+
+bool order_was_passed(const struct order *o, uint64_t seq)
+{
+    for (uint64_t i = seq + 1; i < o->end; i++)
+        if (has_started(order_at(o, i)) && order_at(o, i)->traits & ORDER_KEYED) return true;
+    return false;
+}
+
+bool order_next_in_batch(const struct order *o, uint64_t *seq)
+{
+    while (++*seq < o->end && order_at(o, *seq)->stage < ORDER_QUEUED) continue;
+    return *seq < o->end && order_at(o, *seq)->stage == ORDER_COORDINATED &&
+           !waits_for_messages(o, *seq);
+}
+
+uint64_t order_first_resendable(const struct order *o)
+{
+    for (uint64_t seq = o->end; seq > o->first && !MUTANT(resent_late); seq--) {
+        const struct order_command *c = order_at(o, seq - 1);
+        if (c->stage < ORDER_QUEUED || c->traits & ORDER_PUBLISH) continue;
+        if (c->group == ORDER_NO_GROUP || c->traits & ORDER_BLOCKS) return seq;
+    }
+    return o->first;
+}

@@ -1,0 +1,243 @@
+/* The order of one connection's commands (guarantee G6). This module alone decides whether a
+ * command waits for another one. The frontend, the router and the coordinator report what happens
+ * to each command, and obey the answers. It is a pure state machine without clock, allocation or
+ * I/O, and tests/txn/order_explorer.c checks it. Not thread-safe.
+ *
+ * A command meets three questions, and a new rule belongs to the first one that has its facts.
+ *
+ * order_admit: may the next command be dispatched? If not, the parser stops.
+ * - A1. A command that has had to wait, or that blocks, *holds* the parser until it has finished.
+ *   Only commands of its kind may pass it: transactions that can share its commit, or further
+ *   subscriptions.
+ * - A2. A command that sends requests of its own waits for all earlier replies.
+ * - A3. With ordered-pipelines, every command does, unless it passes by A1 (order_prefers_batch).
+ *
+ * order_may_send: may it go to its group at once? If not, it is queued.
+ * - S1. Commands that take one route arrive in order, and the leader keeps that order
+ *   (node/router/leader_order.c). After a change of any leader or of the cluster map, a command
+ *   might take a shorter route, so it is queued if an earlier one is unfinished.
+ * - S2. An unfinished command with undeclared keys may still need any group. Only commands for its
+ *   own group may follow it, because that leader returns them with it.
+ * - S3. A command whose messages have another sender than those before it waits for earlier
+ *   replies.
+ *
+ * order_ask: may a queued command, or a transaction, start now?
+ * - Q1. It waits until all earlier commands have finished.
+ * - Q2. It waits for an earlier reply that may close the connection. With ordered-pipelines, any
+ *   earlier reply may, and nothing starts after one that does.
+ * - Q3. A command that has returned from a leader waits until those that were sent behind it have
+ *   returned too. If one of them has run, or may have, the command is overtaken and must fail.
+ *   Reads are repeated instead. */
+#ifndef SYNOD_TXN_ORDER_H
+#define SYNOD_TXN_ORDER_H
+
+#include "base/mutant.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define ORDER_NO_GROUP UINT32_MAX
+
+/* A command is *unfinished* in the stages from ORDER_QUEUED to ORDER_HELD. */
+enum order_stage {
+    ORDER_LOCAL,       /* this node has answered it without a leader */
+    ORDER_EVALUATED,   /* this node has run it at once as the leader; it may yet be lost */
+    ORDER_QUEUED,      /* it waits for its first attempt, or has returned without a result */
+    ORDER_COORDINATED, /* a transaction or another module of this node executes it */
+    ORDER_SENT,        /* a leader has it, on this node or another one */
+    ORDER_HELD,        /* a leader keeps it until the earlier replies have been read */
+    ORDER_RAN,         /* it has its reply, and has or may have taken effect */
+    ORDER_REFUSED,     /* it has an error that guarantees that it had no effect */
+};
+
+enum order_trait {
+    /* For order_admit. */
+    ORDER_ONLY_QUEUES = 1 << 0,    /* MULTI, or a command that MULTI queues */
+    ORDER_BATCHABLE = 1 << 1,      /* it can share a commit with the transactions before it */
+    ORDER_SUBSCRIPTION = 1 << 2,   /* it changes subscriptions, or is a subscriber's PING */
+    ORDER_AFTER_REQUESTS = 1 << 3, /* A2, but commands that ran at once need not be awaited */
+    ORDER_AFTER_REPLIES = 1 << 4,  /* A2. It is also recorded for a command that S3 delays. */
+
+    /* Facts that the caller reports with each stage. */
+    ORDER_PUBLISH = 1 << 5,       /* a plain PUBLISH; this node sends those in order anyway */
+    ORDER_UNDECLARED = 1 << 6,    /* it may access keys that it does not name; reported once */
+    ORDER_BLOCKS = 1 << 7,        /* it may wait for a key, as BLPOP does */
+    ORDER_SEARCHES = 1 << 8,      /* it may return as a transaction at any time, so it holds (A1) */
+    ORDER_REPEATABLE = 1 << 9,    /* a read that may run again until its reply is sent */
+    ORDER_MAY_HAVE_RUN = 1 << 10, /* an outcome is unknown, and its token allows a retry */
+    ORDER_GAVE_UP = 1 << 11,      /* it failed in a way that may close the connection */
+    ORDER_HAS_MESSAGES = 1 << 12, /* its messages are published with its reply */
+    ORDER_KEYED = 1 << 13,        /* it is routed by a key */
+
+    /* Only this module sets these. */
+    ORDER_HOLDS = 1 << 14,     /* A1 */
+    ORDER_PUBLISHER = 1 << 15, /* order_publish was called for it */
+};
+
+/* One command whose reply has not been sent yet. */
+struct order_command {
+    uint8_t stage;
+    uint16_t traits;
+    uint32_t group;
+    uint32_t tried_group; /* of its latest attempt */
+    uint64_t attempt;     /* the number of that attempt among all of the connection's; 0: none */
+    uint64_t last_behind; /* the connection's latest attempt when that one returned */
+};
+
+/* All zeroes mean a new connection. Commands are numbered from 0 in the order of their arrival. */
+struct order {
+    struct order_command *command; /* a ring that the caller owns (order_grow) */
+    uint32_t capacity;
+    uint64_t first, end; /* the commands [first, end) have not had their replies sent */
+    uint64_t attempts;
+    uint64_t leaders_end;  /* follows the latest command that is not ORDER_LOCAL */
+    uint64_t requests_end; /* follows the latest command that has been unfinished */
+    /* The unfinished commands, and those of them with ORDER_HOLDS and with ORDER_UNDECLARED. */
+    uint32_t unfinished, holding, undeclared;
+    uint32_t undeclared_group; /* S2 */
+    uint64_t epoch;            /* S1: the caller's count of changes when the oldest was sent */
+    uint16_t passers;          /* A1: a command with one of these traits may pass */
+    bool awaits_replies;       /* A2, A3 */
+    bool strict;               /* ordered-pipelines; the caller sets it */
+    bool halted;               /* Q2; the caller sets it */
+    struct {
+        uint64_t end;        /* follows the latest command that may publish */
+        uint64_t waiter_end; /* follows the latest one that S3 has delayed */
+        uint32_t sender;     /* of that command's messages */
+        uint32_t epoch;      /* counts the runs of commands with one sender */
+    } publishing;
+};
+
+static inline struct order_command *order_at(const struct order *o, uint64_t seq)
+{
+    return &o->command[seq & (o->capacity - 1)];
+}
+
+/* ---- events ---- */
+
+/* Moves the commands to `ring`, whose capacity is a larger power of two. Returns the old ring. */
+struct order_command *order_grow(struct order *o, struct order_command *ring, uint32_t capacity);
+
+/* Adds the next command as ORDER_LOCAL. The ring must have room for it. */
+static inline void order_add(struct order *o)
+{
+    *order_at(o, o->end++) = (struct order_command){ORDER_LOCAL};
+}
+/* Reports that the newest command is ORDER_EVALUATED instead. */
+static inline void order_note_evaluated(struct order *o, uint32_t group, bool keyed)
+{
+    *order_at(o, o->end - 1) = (struct order_command){ORDER_EVALUATED, keyed ? ORDER_KEYED : 0,
+                                                      group, group, ++o->attempts};
+    o->leaders_end = o->end;
+}
+
+struct order_event {
+    uint8_t stage;  /* ORDER_QUEUED or a later one */
+    uint16_t facts; /* the traits from ORDER_PUBLISH to ORDER_KEYED that are true now */
+    uint32_t group; /* ORDER_NO_GROUP for ORDER_COORDINATED and for a PUBLISH */
+    uint64_t epoch; /* the node's count of changes of leaders and of the cluster map */
+};
+/* Reports the stage and the place of a command. Afterwards, call order_next. */
+void order_note(struct order *o, uint64_t seq, struct order_event event);
+/* Reports that the command was queued only for an attempt that has sent it at once. */
+void order_note_prompt(struct order *o, uint64_t seq);
+/* Makes an unfinished command wait for all earlier replies. */
+void order_after_replies(struct order *o, uint64_t seq);
+/* A1. Lets commands with one of these traits pass those that hold the parser now. */
+static inline void order_let_pass(struct order *o, uint16_t traits)
+{
+    o->passers = traits;
+}
+
+/* The senders of messages other than a group's leader, which is named by the id of its group. */
+#define ORDER_SENDER_COORDINATOR (UINT32_MAX - 1)
+#define ORDER_SENDER_CLIENT_NODE UINT32_MAX
+/* S3. Reports that the next command may publish messages through `sender`. */
+void order_publish(struct order *o, uint32_t sender);
+
+/* Removes the oldest command, whose reply has been sent. Afterwards, call order_next. */
+static inline void order_note_replied(struct order *o)
+{
+    if (++o->first == o->end) o->awaits_replies = false;
+}
+
+/* ---- the next command ---- */
+
+/* Returns true if no further command may be parsed now. */
+static inline bool order_stops_parser(const struct order *o)
+{
+    return o->awaits_replies || (o->holding && !o->passers);
+}
+/* Returns true if a command that has been unfinished has not had its reply sent yet. */
+static inline bool order_has_requests(const struct order *o)
+{
+    return o->first < o->requests_end;
+}
+/* Returns true if order_admit would accept any command without ORDER_AFTER_REPLIES. */
+static inline bool order_is_clear(const struct order *o)
+{
+    return !order_has_requests(o) && !o->strict;
+}
+/* Returns false, and stops the parser, if the next command with these traits must wait. */
+bool order_admit(struct order *o, uint16_t traits);
+
+/* S2. Returns true if a command for `group` must not even be served by a follower yet. */
+static inline bool order_follows_undeclared(const struct order *o, uint32_t group)
+{
+    return o->undeclared && o->undeclared_group != group && !MUTANT(script_is_passed);
+}
+static inline bool order_has_route(const struct order *o)
+{
+    return MUTANT(pipeline_keeps_old_epoch) ? order_has_requests(o) : o->unfinished > 0;
+}
+/* Returns true if the admitted command may be evaluated or forwarded at once. */
+static inline bool order_may_send(const struct order *o, uint32_t group, uint64_t epoch)
+{
+    if (o->publishing.waiter_end == o->end + 1) return false;
+    return !order_has_route(o) || (o->epoch == epoch && !order_follows_undeclared(o, group));
+}
+/* Returns true if the next command, which has one group, should become a transaction all the same.
+ * It can then share a commit with its neighbours, instead of waiting for each of them (A3, S2). */
+bool order_prefers_batch(const struct order *o, uint16_t traits, uint32_t group, bool more_input);
+
+/* ---- unfinished commands ---- */
+
+enum order_answer { ORDER_GO, ORDER_WAIT, ORDER_OVERTAKEN, ORDER_UNRELATED };
+
+/* Returns whether a queued or coordinated command may start. Never returns ORDER_UNRELATED. */
+enum order_answer order_ask(const struct order *o, uint64_t seq);
+/* Q3. After ORDER_GO, finds a finished later read that must be queued again. Start with *read equal
+ * to `seq`, and repeat until it returns false. */
+bool order_next_stale_read(const struct order *o, uint64_t seq, uint64_t *read);
+/* Returns the only command for which order_ask may have stopped answering ORDER_WAIT, if any. */
+bool order_next(const struct order *o, uint64_t *seq);
+/* Advances *seq to the next unfinished command. Returns false if there is none. */
+bool order_next_unfinished(const struct order *o, uint64_t *seq);
+/* Returns the newest command that holds the parser, if any. */
+bool order_newest_holder(const struct order *o, uint64_t *seq);
+
+/* After a command has been resent, returns ORDER_GO if the later command `seq` may be resent right
+ * behind it, or ORDER_UNRELATED if it is for another group. `first` is a copy of the resent command
+ * from just before. `group` is that of `seq` by the current cluster map. The caller examines the
+ * unfinished commands in order, and stops at ORDER_WAIT. */
+enum order_answer order_may_follow(const struct order *o, const struct order_command *first,
+                                   uint64_t seq, uint32_t group);
+/* Returns true if a command that needs other groups may become a transaction at once. Otherwise it
+ * is queued, because later commands have started in its group. */
+bool order_may_leave_group(const struct order *o, uint64_t seq);
+/* Returns true if a later command on keys has started. A transaction that has used undeclared keys
+ * must then fail. S2 prevents this, except after a leader has lost the first attempt. */
+bool order_was_passed(const struct order *o, uint64_t seq);
+/* Advances *seq to the next command that needs a leader. Returns true if that is a transaction
+ * which may run right behind it in one batch. */
+bool order_next_in_batch(const struct order *o, uint64_t *seq);
+/* Returns the oldest command that may be resent if it turns out to be lost. A later transaction or
+ * blocking command has not waited for the ORDER_EVALUATED ones before it. */
+uint64_t order_first_resendable(const struct order *o);
+
+static inline bool order_was_sent(const struct order *o, uint64_t seq)
+{
+    return order_at(o, seq)->attempt != 0;
+}
+
+#endif
