@@ -20,9 +20,15 @@ struct buf {
 };
 
 void buf_deinit(struct buf *b);
-/* Declares local buffers that are freed when their block ends, as in `SCOPED_BUF key = {0};`. Do not
- * copy such a struct to pass its memory on; use buf_move. A longjmp out of the block leaks it. */
-#define SCOPED_BUF __attribute__((cleanup(buf_deinit))) struct buf
+/* Declares local buffers that are freed when their block ends, as in `SCOPED_BUF key = {0};`. Do
+ * not copy such a struct to pass its memory on; use buf_move. A longjmp out of the block leaks it.
+ */
+#define SCOPED_BUF __attribute__((cleanup(buf_end_scope))) struct buf
+/* Inline, so that a return before the buffer's first use costs nothing. */
+static inline void buf_end_scope(struct buf *b)
+{
+    if (b->data) buf_deinit(b);
+}
 void buf_clear(struct buf *b); /* Empties the buffer but keeps its memory. */
 /* Returns a new buffer that holds a copy of `s` and has no spare capacity. The caller owns it. */
 struct buf buf_copy(struct bytes s);

@@ -280,9 +280,6 @@ struct request *client_holding_request(const struct client *c);
 size_t client_in_flight(const struct client *c);
 /* Returns true if the client's buffered and reserved replies exceed the limit. */
 bool client_reply_buffer_full(const struct client *c);
-/* Returns true if the client has so many unfinished commands or unread replies that no further
- * command may be parsed. */
-bool client_queue_is_full(const struct client *c);
 
 /* ---- publish_order.c ---- */
 /* Returns true if the command may publish a message that someone receives. */

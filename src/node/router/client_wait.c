@@ -41,7 +41,8 @@ bool client_reply_buffer_full(const struct client *c)
     return replies > CLIENT_REPLY_BYTES_MAX;
 }
 
-bool client_queue_is_full(const struct client *c)
+/* Returns true if the client has too many unfinished commands or unread replies. */
+static bool pipeline_is_full(const struct client *c)
 {
     return c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
            c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
@@ -62,7 +63,7 @@ enum client_wait client_wait_reason(const struct client *c)
         const struct request *r = client_holding_request(c);
         return r && r->frontend.blocked ? CLIENT_WAIT_BLOCKED : CLIENT_WAIT_ORDER;
     }
-    return client_queue_is_full(c) ? CLIENT_WAIT_PIPELINE : CLIENT_WAIT_NONE;
+    return pipeline_is_full(c) ? CLIENT_WAIT_PIPELINE : CLIENT_WAIT_NONE;
 }
 
 void client_update_pause(struct client *c)
