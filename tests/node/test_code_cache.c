@@ -220,6 +220,7 @@ TEST(a_drop_a_flush_and_writes_without_searches_end_a_table)
     assert_int_equal(cache_info(&f, "fields"), 0);
     check_cache(&f);
     client_check(f.k, "FLUSHALL", OK);
+    cluster_run(&f.c, 100); /* the reply can precede a group's own commit of the flush */
     assert_int_equal(cache_info(&f, "fields"), 0);
     create_index(&f), write_random(&f, 20), check_cache(&f);
     tear_down(&f);

@@ -242,6 +242,8 @@ TEST(a_replica_whose_state_checksum_differs_from_the_majority_is_rebuilt)
             cluster_kill(&c, (leader + i) % 3);
             corrupt_checksum(&c, (leader + i) % 3, 0);
         }
+        /* A follower that reaches only the leader would lose the tie. */
+        world_pause(c.w, leader, 100 * 1000000ull);
         for (uint32_t i = 1; i <= corrupted; i++) cluster_start(&c, (leader + i) % 3);
         for (int i = 0; i < 200 && !c.member[odd].installs; i++) cluster_run(&c, 100);
         cluster_run(&c, 5000);

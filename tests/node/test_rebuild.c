@@ -126,7 +126,9 @@ static bool crash_during_rebuild(uint32_t us)
 TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group)
 {
     int reinstalled = 0;
-    for (uint32_t us = 100; us <= 512000; us += us / 2) reinstalled += crash_during_rebuild(us);
+    /* The installation lasts only about a millisecond. */
+    for (uint32_t us = 100; us <= 512000; us += us < 25000 ? 500 : us / 2)
+        reinstalled += crash_during_rebuild(us);
     assert_true(reinstalled > 0);
 }
 
