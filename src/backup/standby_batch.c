@@ -209,6 +209,7 @@ static void take_row(struct standby_builder *b, const struct effect *e, const st
         b->batch.fresh_ms_max = standby_state_fresh_ms(&state);
     }
     if (kind < KEYS_FEED_CATALOG && kind != KEYS_SCRIPT) return;
+    if (kind == KEYS_SCRIPT) b->batch.changes_map = true;
     if (kind == KEYS_INDEX && !MUTANT(standby_keeps_index_rows)) return;
     if (kind == KEYS_INDEX_CATALOG && !bytes_equal(e->key, CATALOG_FIRST_KEY)) return;
     if (kind == KEYS_INDEX_CATALOG && !catalog_row_is_valid(e->value))

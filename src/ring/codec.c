@@ -11,7 +11,7 @@
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2 };
 /* Flags of the settings row. Each announces an optional record. */
-enum { SETTINGS_ZONES = 1 };
+enum { SETTINGS_ZONES = 1, SETTINGS_CODE = 2 };
 
 static void put_be(struct buf *out, uint64_t v, int size)
 {
@@ -103,9 +103,14 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     if (!s->cluster_version) return;
     buf_u8(out, s->cluster_version);
     bool has_zones = s->zones.survive_zone || s->zones.leaders[0][0];
-    buf_u16(out, has_zones ? SETTINGS_ZONES : 0);
+    bool has_code = s->library_changes || s->script_flushes;
+    buf_u16(out, (has_zones ? SETTINGS_ZONES : 0) | (has_code ? SETTINGS_CODE : 0));
     layout_put(&s->layout, out);
     if (has_zones) zones_put(&s->zones, out);
+    if (has_code) {
+        buf_varint(out, s->library_changes);
+        buf_varint(out, s->script_flushes);
+    }
     if (s->sentinel.epoch || s->backup_id || s->has_feeds)
         buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
     if (s->backup_id || s->has_feeds) buf_u64(out, s->backup_id);
@@ -214,6 +219,10 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     uint16_t flags = reader_u16(r);
     layout_get(r, &s->layout);
     if (flags & SETTINGS_ZONES) zones_get(r, &s->zones);
+    if (flags & SETTINGS_CODE) {
+        s->library_changes = reader_varint(r);
+        s->script_flushes = reader_varint(r);
+    }
     if (!reader_remaining(r)) return;
     s->sentinel.master = (uint16_t)reader_bounded(r, NODE_ID_MAX);
     s->sentinel.epoch = reader_bounded(r, INT64_MAX);

@@ -180,7 +180,7 @@ struct ring_settings {
     uint16_t next_node;
     uint8_t cluster_version;       /* 0 until the first map is chosen */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
-    uint32_t moves_max;  /* maximum number of groups that change members at the same time */
+    uint32_t moves_max; /* maximum number of groups that change members at the same time */
     struct ring_layout layout;
     struct ring_zones zones;
     struct ring_sentinel sentinel;
@@ -189,6 +189,9 @@ struct ring_settings {
     uint64_t backup_id;
     struct ring_custody custody;
     bool has_feeds; /* A change feed exists. */
+    /* The number of changes to the function libraries, and of SCRIPT FLUSH commands. A node
+     * discards its copy of that code when the number changes (node/frontend/script.c). */
+    uint64_t library_changes, script_flushes;
 };
 
 /* Returns true if leaders derive data from changed keys (node/replica/leader_hooks.h). Coordinators

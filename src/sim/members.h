@@ -102,8 +102,10 @@ struct member {
     /* True if this node stays partitioned from all other hosts during the final phase of the
      * simulation, which checks that the rest of the cluster makes progress. */
     bool isolated;
-    bool behind;  /* The cluster declared the node dead, and the node has not caught up since. */
-    bool damaged; /* the disk was corrupted, erased or rolled back */
+    /* The cluster declared the node dead, or restarted a witness's log without it, and the node has
+     * not caught up since. */
+    bool behind;
+    bool damaged;       /* the disk was corrupted, erased or rolled back */
     bool store_corrupt; /* part of the store became unreadable; see member_store_is_intact */
     /* The node may exit by itself before its next restart, because a disk failure was injected. */
     bool may_exit;
@@ -165,6 +167,7 @@ struct snapshot_workload;
 struct nemesis;
 struct registers;
 struct visibility_workload;
+struct deploys;
 struct operator;
 
 /* The state of a change of the number of groups, as last seen by members_observe_layout. */
@@ -250,6 +253,7 @@ struct sim {
     struct optimists *optimists;
     struct monitor_workload *monitor;
     struct visibility_workload *visibility;
+    struct deploys *deploys;
     struct pubsub_workload *pubsub;
     struct overload_workload *overload;
     struct operator* operator;

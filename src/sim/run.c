@@ -31,6 +31,7 @@
 #include "sim/workloads/monitor.h"
 #include "sim/workloads/queue.h"
 #include "sim/workloads/readers.h"
+#include "sim/workloads/deploys.h"
 #include "sim/workloads/visibility.h"
 
 #include <stdarg.h>
@@ -485,6 +486,7 @@ void sim_stop_requests(struct sim *s)
     pubsub_workload_stop_requests(s->pubsub);
     overload_stop_requests(s->overload);
     visibility_stop_requests(s->visibility);
+    deploys_stop_requests(s->deploys);
     snapshot_workload_stop_requests(s->snapshots);
     backup_workload_stop_requests(s->backup);
 }
@@ -598,6 +600,7 @@ static void workloads_new(struct sim *s, uint64_t fault_phase_ns)
     s->queues = queues_new(s);
     s->readers = readers_new(s);
     s->visibility = visibility_new(s);
+    s->deploys = deploys_new(s);
     s->pubsub = pubsub_workload_new(s);
     s->overload = overload_new(s);
 }
@@ -623,6 +626,7 @@ static void workloads_free(struct sim *s)
     pubsub_workload_free(s->pubsub);
     overload_free(s->overload);
     visibility_free(s->visibility);
+    deploys_free(s->deploys);
 }
 
 static void schedule_starts(struct sim *s)

@@ -48,6 +48,7 @@ foreach name : [
   'health',
   'history',
   'idempotency',
+  'in_effect',
   'index',
   'job_rows',
   'large_txn',

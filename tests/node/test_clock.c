@@ -313,6 +313,8 @@ TEST(a_leader_paused_beyond_its_lease_serves_no_stale_read)
     struct client *reader = client_open(&c, old), *writer = client_open(&c, (old + 1) % 3);
     client_check(reader, "SET a 1", "+OK\r\n");
     cluster_run(&c, 1000);
+    /* A node that notices its stall would hold the read, so the lease would not be tested. */
+    c.member[old].node->config.timing.election_ms = 60000;
     cluster_isolate(&c, old, true);
     world_pause(c.w, old, 60 * SECOND);
     cluster_run(&c, 1000);

@@ -521,6 +521,8 @@ TEST(a_replica_that_needs_a_snapshot_is_no_source_for_a_rebuild)
     fill(k, "x");
     cluster_kill(&c, 0), cluster_kill(&c, 2);
     cluster_start(&c, 0);
+    cluster_run(&c, 1);
+    c.member[0].node->cluster.map.returned_at = 0; /* the command must not wait for the peers */
     k = client_open(&c, 0);
     client_check(k, "SYNOD REBUILD 0", "+OK\r\n");
     cluster_start(&c, 1), cluster_start(&c, 2);

@@ -344,40 +344,6 @@ TEST(a_script_loaded_anywhere_is_known_everywhere)
     cluster_deinit(&c);
 }
 
-#define LOAD(n)                                                                                    \
-    "FUNCTION LOAD REPLACE \"#!lua name=lib\\nredis.register_function('f', function(keys) return " \
-    "{" #n ", redis.call('incr', keys[1]), redis.call('incr', 'd')} end)\""
-
-/* A new version is visible immediately on the node that loaded it. Other nodes may call the old
- * version for up to a second. */
-TEST(functions_are_seen_by_all_nodes_within_a_second)
-{
-    struct cluster c;
-    cluster_init(&c, 3, 4, 3);
-    struct client *k[3];
-    for (uint32_t n = 0; n < 3; n++) k[n] = client_open(&c, n);
-    for (int n = 0; n < 3; n++) client_check(k[n], "FCALL f 1 a", "-ERR Function not found\r\n");
-    client_check(k[1], LOAD(1), "$3\r\nlib\r\n");
-    for (int n = 0; n < 3; n++) {
-        /* a new function is visible everywhere at once */
-        client_check(k[n], "FCALL f 1 a", "*3\r\n:1\r\n:1\r\n:1\r\n");
-        client_check(k[n], "DEL a d", ":2\r\n");
-    }
-    client_check(k[2], LOAD(2), "$3\r\nlib\r\n");
-    client_check(k[2], "FCALL f 1 a", "*3\r\n:2\r\n:1\r\n:1\r\n");
-    client_check(k[2], "DEL a d", ":2\r\n");
-    cluster_run(&c, 1000);
-    for (int n = 0; n < 3; n++) {
-        client_check(k[n], "FCALL f 1 a", "*3\r\n:2\r\n:1\r\n:1\r\n");
-        client_check(k[n], "DEL a d", ":2\r\n");
-    }
-    client_send(k[0], BYTES("FUNCTION DELETE lib\r\nFCALL f 1 a\r\n")); /* pipelined */
-    client_expect(k[0], "+OK\r\n-ERR Function not found\r\n");
-    cluster_run(&c, 1000);
-    for (int n = 0; n < 3; n++) client_check(k[n], "FCALL f 1 a", "-ERR Function not found\r\n");
-    cluster_deinit(&c);
-}
-
 TEST(function_names_are_case_insensitive)
 {
     struct cluster c;

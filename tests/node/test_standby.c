@@ -305,6 +305,9 @@ TEST(users_parameters_functions_and_tokens_are_copied_and_nothing_is_evicted)
     expect_current(&t.b, &t.a);
     client_check(client_open(&t.b.c, 0), "AUTH reader secret", "+OK\r\n");
     client_check(t.b.client, "FCALL_RO f 0", ":7\r\n");
+    site_command(&t.a, "FUNCTION DELETE l");
+    expect_current(&t.b, &t.a);
+    client_check(t.b.client, "FCALL_RO f 0", "-ERR Function not found\r\n");
     client_check(t.b.client, "CONFIG GET notify-keyspace-events",
                  "*2\r\n$22\r\nnotify-keyspace-events\r\n$1\r\ng\r\n");
 

@@ -373,6 +373,13 @@ void ring_put_request(const struct node *n, struct buf *out);
 /* Records the version number (epoch) of another node's copy of the cluster's metadata, and requests
  * the newer entries if that copy is ahead of this node's. */
 void ring_on_peer_epoch(struct peer *p, uint64_t epoch);
+/* Requests the peer's map, unless this node has fetched it since the two last lost contact. */
+void ring_catch_up_with(struct peer *p);
+/* Call it when the connection to the peer is new, or the peer's silence ends. */
+void ring_on_peer_return(struct peer *p);
+/* Returns true if this node has the maps of a majority of the nodes, and is still in contact with
+ * those nodes. It then has every change of a setting that a client has seen confirmed. */
+bool ring_is_confirmed(struct node *n);
 /* Replies to another node's request for the entries of the cluster's metadata that changed after a
  * given version number (epoch). */
 void ring_on_request(struct peer *p, struct bytes payload);

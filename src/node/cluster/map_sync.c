@@ -2,6 +2,9 @@
  * there is one, as it applies them; and peers, which report the epoch of their copy in every STATE
  * frame. A row is only ever replaced by a newer one.
  *
+ * A change of users, settings or code does not wait for an unreachable node. After any loss of
+ * contact with a peer, a node therefore fetches that peer's map before it forwards commands to it.
+ *
  * The copy is saved in the file "ring", because a node must know its peers' addresses when it
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
@@ -191,11 +194,38 @@ void ring_put_request(const struct node *n, struct buf *out)
     wire_end(out, begun);
 }
 
+void ring_catch_up_with(struct peer *p)
+{
+    struct buf *out = p->map_is_fetched ? NULL : peer_out(p->node, p->id);
+    if (out) ring_put_request(p->node, out);
+}
+
+void ring_on_peer_return(struct peer *p)
+{
+    p->map_is_fetched = false;
+    p->node->cluster.map.returned_at = p->node->now;
+    ring_catch_up_with(p);
+}
+
+bool ring_is_confirmed(struct node *n)
+{
+    uint32_t nodes = 1, fetched = 1;
+    NODE_FOR_EACH (n, i) {
+        const struct peer *p = node_peer(n, i);
+        nodes += p != NULL;
+        fetched += p && p->map_is_fetched && node_is_reachable(n, i);
+    }
+    return n->ring.epoch && fetched > nodes / 2;
+}
+
 void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
 {
     struct node *n = p->node;
     p->epoch = epoch;
-    if (epoch <= n->ring.epoch && n->cluster.map.known) return;
+    if (epoch <= n->ring.epoch && n->cluster.map.known) {
+        if (!n->lifecycle.active || !node_is_silent(n, p->id)) ring_catch_up_with(p);
+        return;
+    }
     struct buf *out = epoch ? peer_out(n, p->id) : NULL;
     if (out) ring_put_request(n, out);
 }
@@ -204,10 +234,11 @@ void ring_on_request(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     uint64_t above = reader_u64(&r);
-    struct buf *out = p->node->cluster.map.known && !r.bad ? peer_out(p->node, p->id) : NULL;
+    struct buf *out = r.bad ? NULL : peer_out(p->node, p->id);
     if (!out) return;
     size_t begun = wire_begin(out, WIRE_RING);
-    ring_put_rows(p->node, above, out);
+    /* Before the first map is chosen, the nodes have only their own provisional rows. */
+    if (p->node->ring.epoch) ring_put_rows(p->node, above, out);
     wire_end(out, begun);
 }
 
@@ -231,6 +262,9 @@ void ring_on_rows(struct peer *p, struct bytes payload)
             if (apply) ring_apply_row(n, &row);
         }
     }
+    if (p->map_is_fetched || !p->out_ready) return;
+    p->map_is_fetched = true;
+    for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
 }
 
 /* ---- the copy on disk ---- */

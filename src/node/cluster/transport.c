@@ -363,7 +363,13 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     struct lease_reply lease_reply;
 
     switch (type) {
-    case WIRE_HEARTBEAT: heartbeat_on_frame(p, payload); return true;
+    case WIRE_HEARTBEAT:
+        if (n->lifecycle.active && node_is_silent(n, p->id))
+            ring_on_peer_return(p);
+        else
+            ring_catch_up_with(p);
+        heartbeat_on_frame(p, payload);
+        return true;
     case WIRE_HEARTBEAT_REPLY:
         if (!n->lifecycle.active || !wire_get_heartbeat_reply(payload, &lease_reply)) return true;
         lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
@@ -513,6 +519,7 @@ static void finish_handshake(struct peer *p)
         p->up_since = p->last_received_at = n->now;
         p->state_sent_at = 0;
         clock_sync_request(p);
+        ring_on_peer_return(p);
         node_send_state_now(n);
         p->backoff = 0;
         for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
@@ -630,6 +637,7 @@ static void out_down(struct peer *p)
     p->out = NULL;
     p->watch.error = 0;
     p->out_ready = p->out_hello_pending = false;
+    p->map_is_fetched = false;
     buf_clear(&p->commands);
     buf_clear(&p->out_frames);
     p->lazy_bytes = 0;
@@ -939,6 +947,7 @@ void peers_tick(struct node *n)
         struct peer *p = node_peer(n, i);
         if (!p) continue;
         close_if_overdue(p);
+        if (n->lifecycle.active && node_is_silent(n, i)) p->map_is_fetched = false;
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);
         if (p->out_ready &&

@@ -187,11 +187,14 @@ struct scripts {
     struct script_name *name; /* their functions, sorted; the names point into `rows` */
     uint32_t names;
     uint64_t version;
-    /* The send times of the last successful and the last failed request to fetch the cluster's Lua
-     * function libraries; 0: never. */
-    uint64_t requested_at, failed_at;
-    uint64_t changed_at;        /* when a client of this node last changed a library, or may have */
-    uint64_t pending_since;     /* when the fetch in flight was sent; 0: none */
+    /* The send times of the last successful request for the libraries, and of the request in
+     * flight; 0: none. */
+    uint64_t requested_at, pending_since;
+    /* ring_settings.library_changes at those two times */
+    uint64_t fetched_changes, pending_changes;
+    /* ring_settings.script_flushes when the script cache was last cleared, and that time */
+    uint64_t script_flushes, flushed_at;
+    uint64_t prefetch_at;       /* the earliest time of the next request that no client waits for */
     struct buf text;            /* text of the command that is being resolved */
     struct rate_limit log_rate; /* lines of redis.log() */
 };

@@ -71,6 +71,8 @@ struct peer {
     uint16_t sentinel_port[2]; /* as in struct node_config */
     uint64_t disk;             /* disk id from its accepted HELLO; 0: none */
     uint64_t epoch;            /* last reported epoch of its cluster map */
+    /* This node has fetched the peer's cluster map since the two last lost contact. */
+    bool map_is_fetched;
     uint64_t incarnation;
     uint8_t cluster_version; /* highest version that it supports, from its last HELLO */
     uint64_t wal_synced;     /* last reported durable end of its WAL */

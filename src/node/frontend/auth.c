@@ -217,11 +217,13 @@ static void recheck_command(void *ctx, const struct command *cmd, const struct c
 
 /* Returns true if the client's user may still run its unfinished commands. They were checked when
  * they were parsed, but the client can postpone them indefinitely by not reading earlier replies. A
- * command that has no such reply before it ends by its deadline, and is left alone. */
+ * command that has no such reply before it ends by its deadline, and is left alone. That does not
+ * hold on a node that was cut off, where the command may be later than the change. */
 static bool may_keep_pipeline(const struct client *c)
 {
     struct recheck check = {c->user};
-    for (uint32_t i = io_conn_backlog(c->conn) ? 0 : 1; i < c->replies.count; i++) {
+    bool was_cut_off = !ring_is_confirmed(c->node) && !MUTANT(cut_off_command_keeps_rights);
+    for (uint32_t i = io_conn_backlog(c->conn) || was_cut_off ? 0 : 1; i < c->replies.count; i++) {
         const struct request *r = client_reply_at(c, i)->request;
         struct cmd_args a;
         if (!r || r->state == REQUEST_DONE) continue;

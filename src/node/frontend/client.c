@@ -334,6 +334,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     io_set_activity(n->io, "reading client commands", UINT32_MAX);
     if (!c) return in.size; /* the connection was rejected and is closing */
     client_requeue_lost(c);
+    cluster_config_admit(c);
     c->active_at = n->now;
     c->read_index.input = in;
     /* A migration orders its writes itself (guarantee G28). */

@@ -1,7 +1,12 @@
-/* Settings that a client changes for the whole cluster, such as users and CONFIG parameters.
+/* Changes that a client makes for the whole cluster: users, CONFIG parameters, function libraries
+ * and SCRIPT FLUSH.
  *
- * Each is an ordinary change of the cluster map. The client gets its reply once every reachable
- * node has the change. An unreachable node receives it when it reconnects.
+ * Each is a change of the cluster map. The client gets its reply once every reachable node has the
+ * change. An unreachable node fetches it when it returns, and holds its clients' commands
+ * meanwhile (cluster_config_admit).
+ *
+ * A change of code is the client's own command, whose reply has no epoch. SYNOD MAP EPOCH therefore
+ * follows it.
  *
  * The arguments of a pending request are those of the command for group 0.
  *
@@ -12,6 +17,7 @@
 
 #define RETRY_DELAY_NS      (20 * MS)
 #define STEP_TIMEOUT_MIN_NS (500 * MS)
+#define HOLD_NS             (1000 * MS) /* see cluster_config_admit */
 
 static void finish(struct request *r)
 {
@@ -29,13 +35,14 @@ static void on_reply(void *ctx, struct parsed_reply got)
     list_push(&r->node->frontend.setting_changes, &r->link);
     r->failure.partly_done |= got.type == REPLY_TYPE_INTEGER;
     if (done) {
-        buf_append_bytes(&r->reply, got.bytes);
+        if (!r->task.setting.changes_code) buf_append_bytes(&r->reply, got.bytes);
     } else if (got.type == REPLY_TYPE_INTEGER) {
         /* The groups install a feed one after another. */
         if (!r->task.setting.feed)
             r->deadline += r->node->group_count * node_cluster_allowance(r->node);
         r->task.setting.feed = got.number;
     } else if (!reply_is_retryable(got) || r->node->now > r->deadline) {
+        buf_clear(&r->reply);
         reply_error_bytes(&(struct reply){&r->reply, 2}, got.bytes);
         fanout_report_partial(r, "the change may still take effect; check `synod status`, and "
                                  "repeat the command to wait for it");
@@ -43,9 +50,24 @@ static void on_reply(void *ctx, struct parsed_reply got)
     }
 }
 
+static void on_code_reply(void *ctx, struct parsed_reply got)
+{
+    struct request *r = ctx;
+    struct reply out = {&r->reply, r->version};
+    if (got.status != REPLY_STATUS_OK) return on_reply(r, got);
+    if (r->command->fn == command_named("function|load")->fn)
+        reply_bulk(&out, got.bytes);
+    else
+        reply_ok(&out);
+    r->failure.partly_done = true;
+    list_push(&r->node->frontend.setting_changes, &r->link);
+    node_schedule_tick(r->node, 0);
+}
+
 static void send_step(struct request *r)
 {
-    char text[REPLY_I64_MAX];
+    char text[REPLY_I64_MAX], name[COMMAND_NAME_MAX];
+    struct bytes epoch = BYTES("epoch");
     struct bytes id = bytes_of(text, reply_format_i64(text, r->task.setting.feed));
     uint64_t now = r->node->now;
     if (r->client) request_renew_deadline(r, r->client);
@@ -53,9 +75,41 @@ static void send_step(struct request *r)
     uint64_t timeout = r->deadline > now + least ? r->deadline - now : least;
     struct router_command step = {r->task.setting.command, r->args.v, r->args.count, on_reply, r,
                                   .timeout_ns = timeout};
-    if (r->task.setting.feed) step.name = "synod|feed-await", step.arg = &id, step.count = 1;
+    if (r->task.setting.feed) {
+        step.name = "synod|feed-await";
+        step.arg = &id;
+        step.count = 1;
+    } else if (r->task.setting.changes_code && r->reply.size) {
+        step.name = "synod|map";
+        step.arg = &epoch;
+        step.count = 1;
+    } else if (r->task.setting.changes_code) {
+        command_full_name(r->command, name);
+        step.name = name;
+        step.arg += 2;
+        step.count -= 2;
+        step.done = on_code_reply;
+        step.follow_epoch = r->follow_epoch;
+    }
     if (MUTANT(setting_outlives_deadline)) step.timeout_ns = 0;
     router_send(r->node, 0, &step);
+}
+
+static struct request *begin_change(struct client *c, const struct command *cmd,
+                                    const struct cmd_args *a)
+{
+    struct request *r = request_new_parent(c, cmd, a);
+    r->frontend.purpose = PURPOSE_SETTING;
+    request_claim_parent(r);
+    order_after_replies(&c->order, r->seq);
+    list_push(&c->node->frontend.setting_changes, &r->link);
+    return r;
+}
+
+void cluster_config_change_code(struct client *c, const struct command *cmd,
+                                const struct cmd_args *a)
+{
+    begin_change(c, cmd, a)->task.setting.changes_code = true;
 }
 
 void cluster_config_send(struct local_context *l, const char *name, struct bytes *args,
@@ -65,25 +119,45 @@ void cluster_config_send(struct local_context *l, const char *name, struct bytes
     if (l->c->last_command != l->cmd || l->c->session)
         return reply_error(l->out, "ERR a cluster-wide setting cannot be changed inside a "
                                    "transaction; send the command on its own");
-    struct request *r = request_new_parent(l->c, l->cmd, &(struct cmd_args){args, count});
-    r->frontend.purpose = PURPOSE_SETTING;
-    r->task.setting.command = name;
-    request_claim_parent(r);
-    order_after_replies(&l->c->order, r->seq);
-    list_push(&l->n->frontend.setting_changes, &r->link);
+    begin_change(l->c, l->cmd, &(struct cmd_args){args, count})->task.setting.command = name;
 }
 
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 {
+    bool all = n->ring.epoch >= epoch;
     if (MUTANT(cluster_setting_early_reply)) return true;
-    NODE_FOR_EACH (n, i)
-        if (node_peer(n, i) && node_peer(n, i)->epoch < epoch && node_is_reachable(n, i))
-            return false;
-    return n->ring.epoch >= epoch;
+    NODE_FOR_EACH (n, i) {
+        struct peer *p = node_peer(n, i);
+        if (!p || p->epoch >= epoch) continue;
+        peer_need_heartbeats(p);
+        if (node_is_reachable(n, i) || peer_may_connect_soon(p)) all = false;
+    }
+    return all;
+}
+
+/* The other nodes regard a node as unreachable after a stall of this length. */
+static void note_stall(struct node *n)
+{
+    if (n->now > n->loop.last_iteration_at + n->config.timing.election_ms * MS)
+        n->cluster.map.returned_at = n->now;
+}
+
+/* The wait is bounded, because a node without a majority must still answer its clients. */
+void cluster_config_admit(struct client *c)
+{
+    struct node *n = c->node;
+    note_stall(n);
+    uint64_t until = n->cluster.map.returned_at + HOLD_NS;
+    if (n->now >= until || c->wait || !n->ring.epoch || MUTANT(returning_node_uses_old_map)) return;
+    if (ring_is_confirmed(n)) return;
+    client_stall(c, CLIENT_WAIT_SETTINGS);
+    node_schedule_tick(n, until);
 }
 
 void cluster_config_end_iteration(struct node *n)
 {
+    note_stall(n);
+    script_follow_map(n);
     LIST_FOR_EACH_SAFE (struct request, r, &n->frontend.setting_changes, link) {
         if (!r->task.setting.epoch) {
             if (!node_due(n, r->task.setting.retry_at) || request_turn(r) == ORDER_WAIT) continue;

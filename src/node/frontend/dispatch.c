@@ -276,6 +276,8 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         execute_local(c, cmd, a, out);
     } else if (c->session) {
         txn_session_command(c, cmd, a, out);
+    } else if (cluster_config_is_code_change(cmd)) {
+        cluster_config_change_code(c, cmd, a);
     } else if (cmd->flags & CMD_PUBLISH) {
         dispatch_publish(c, cmd, a);
     } else if (cmd->fanout == CMD_FANOUT_SCATTER) {
@@ -311,6 +313,7 @@ static bool reject_http(struct client *c, const struct cmd_args *a, struct reply
 /* Fetches what the command needs before it can run or be queued. This may replace arguments. */
 static enum resolve_result resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
 {
+    if (cmd->kind == CMD_IS_EXEC && !multi_calls_functions(c)) return RESOLVE_READY;
     enum resolve_result how = script_resolve(c, cmd, a);
     return how == RESOLVE_READY && c->multi && multi_must_run_early(c, cmd, a) ? RESOLVE_STALLED
                                                                                : how;

@@ -192,6 +192,16 @@ struct node_name cluster_node_name(const struct node *n, uint16_t id);
  * Sends each change to group 0, which stores the settings, and replies to the client once all
  * reachable nodes have it. */
 void cluster_config_end_iteration(struct node *n);
+/* Returns true for SCRIPT FLUSH and for the FUNCTION subcommands that change a library. */
+static inline bool cluster_config_is_code_change(const struct command *cmd)
+{
+    return (cmd->flags & CMD_LIBRARY && cmd->flags & CMD_WRITE) || cmd->kind == CMD_IS_SCRIPT_FLUSH;
+}
+/* Runs such a command in group 0, and replies once no reachable node uses the former code. */
+void cluster_config_change_code(struct client *c, const struct command *cmd,
+                                const struct cmd_args *a);
+/* Stalls the client if this node has just returned to the cluster, and may have missed a change. */
+void cluster_config_admit(struct client *c);
 
 /* ---- dispatch.c ---- */
 /* Returns true if CLIENT PAUSE WRITE delays this command. */
@@ -313,6 +323,8 @@ void multi_on_watch_reply(struct request *r);
 void multi_on_exec_reply(struct request *r);
 /* Returns the union of the flags (enum cmd_flag) of the commands queued since MULTI. */
 uint32_t multi_flags(const struct client *c);
+/* Returns true if the client has queued an FCALL. */
+bool multi_calls_functions(const struct client *c);
 /* Returns true if an EXEC would now start a cross-group transaction that may be batched. */
 bool multi_may_batch(struct client *c);
 
@@ -357,11 +369,17 @@ void script_init(struct node *n);
 void script_deinit(struct node *n);
 /* If the command names a script by SHA-1, or a function, puts the Lua code into the command's
  * arguments. If the code is not cached, the client waits while it is fetched from group 0, which
- * stores all scripts. Also decodes the payload of RESTORE. */
+ * stores all scripts. EXEC waits for the current libraries. Also decodes the payload of RESTORE. */
 enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a);
 /* Clears the state of the client's wait for script code. Call it once the command that waited is
  * finished with, so that the result of the fetch is not used for the client's next command. */
 void script_reset_lookup(struct client *c);
+/* Discards the code that the cluster map reports as changed, and fetches changed libraries. */
+void script_follow_map(struct node *n);
+/* Puts the current code into `name`, the first argument of an FCALL that script_resolve has
+ * resolved earlier. Call it only while dispatching EXEC. The result is valid until the next call.
+ */
+void script_refresh_function(struct node *n, struct bytes *name);
 /* Detaches a closing client from any fetch of script code that is in flight. */
 void script_client_closed(struct client *c);
 

@@ -26,8 +26,9 @@
 struct multi {
     bool active, failed; /* `failed` means that a command was rejected, so EXEC will fail */
     uint32_t flags;      /* union of the flags of the queued commands */
-    bool selects;
-    uint8_t selected; /* the database of the last queued SELECT */
+    bool selects, calls_functions;
+    uint64_t library_version; /* of this node's libraries when the first FCALL was queued */
+    uint8_t selected;         /* the database of the last queued SELECT */
     uint32_t count;
     /* the queued commands, encoded as in redis/command/multi.h, each preceded by its length */
     struct buf items;
@@ -49,6 +50,11 @@ static struct multi *multi_of(struct client *c)
 uint32_t multi_flags(const struct client *c)
 {
     return c->multi && c->multi->active ? c->multi->flags : 0;
+}
+
+bool multi_calls_functions(const struct client *c)
+{
+    return c->multi && c->multi->calls_functions;
 }
 
 uint8_t multi_database(const struct client *c)
@@ -166,6 +172,10 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
         m->flags |= in_tail || admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
         if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a))
             m->flags |= CMD_PAUSED;
+        if (cmd->kind == CMD_IS_FCALL && !m->calls_functions) {
+            m->calls_functions = true;
+            m->library_version = c->node->scripts.version;
+        }
         reply_simple(out, "QUEUED");
     } else {
         m->failed = true;
@@ -181,6 +191,7 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 static void multi_reset(struct multi *m)
 {
     m->active = m->failed = m->selects = m->ran_early = false;
+    m->calls_functions = false;
     m->flags = 0;
     m->count = m->tail_count = 0;
     buf_deinit(&m->tail_items);
@@ -393,6 +404,35 @@ static bool is_still_allowed(struct client *c, struct reply *out)
     return allowed;
 }
 
+/* Gives each queued FCALL the code that its function has now. Returns false, after writing an
+ * error, if the transaction becomes too large. */
+static bool refresh_functions(struct client *c, struct reply *out)
+{
+    struct multi *m = c->multi;
+    SCOPED_BUF storage = {0};
+    SCOPED_BUF item = {0};
+    struct buf items = {0};
+    struct cmd_args a;
+    if (!m->calls_functions || m->library_version == c->node->scripts.version ||
+        MUTANT(exec_calls_old_function))
+        return true;
+    size_t bytes_max = node_size_limit(c->node, ITEMS_MAX);
+    struct reader r = reader_of(buf_bytes(&m->items));
+    while (items.size <= bytes_max && reader_remaining(&r) &&
+           multi_get_command(reader_blob(&r), &a, &storage)) {
+        if (command_find(&a, NULL)->kind == CMD_IS_FCALL) script_refresh_function(c->node, &a.v[1]);
+        buf_clear(&item);
+        multi_put_command(&item, &a);
+        buf_blob(&items, buf_bytes(&item));
+    }
+    buf_deinit(&m->items);
+    m->items = items;
+    if (items.size <= bytes_max) return true;
+    reply_error(out, "EXECABORT Transaction discarded because a function library has grown, which "
+                     "makes it too large; split it into smaller transactions");
+    return false;
+}
+
 static void track_item(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
     tracking_on_command(ctx, cmd, a);
@@ -407,7 +447,7 @@ static bool may_exec(struct client *c, bool wrapped, struct reply *out)
         reply_error(out,
                     "EXECABORT Transaction discarded because TRACE and IDEMPOTENT cannot cover "
                     "commands that run after the commit; send those outside MULTI");
-    else
+    else if (refresh_functions(c, out))
         return !c->user_id || MUTANT(exec_skips_acl_check) || is_still_allowed(c, out);
     return false;
 }

@@ -5,10 +5,11 @@
  * Meanwhile the client's command stays in its input buffer, and is parsed again afterwards
  * (client.c).
  *
- * The body of a script never changes, so a cached body is always valid. Libraries do change. The
- * cached libraries are used for at most LIBRARY_CACHE_NS after they were requested, and not at all
- * once a client of this node has changed a library. "Function not found" is returned only after a
- * fresh fetch. */
+ * The cluster map counts the changes of libraries and the flushes of scripts, and their replies
+ * wait until the reachable nodes have that map (cluster_config.c). A node then clears its scripts,
+ * or fetches all libraries without waiting for a call. FCALL thus needs group 0 only during that
+ * fetch, or while the node cannot be sure that its map is current. "Function not found" is returned
+ * only after a fresh fetch. */
 #include "node/frontend/server_commands.h"
 #include "base/array.h"
 #include "base/mem.h"
@@ -16,8 +17,8 @@
 
 #include <stdlib.h>
 
-#define LIBRARY_CACHE_NS (1000 * MS)
-#define FETCH_TIMEOUT_NS (5000 * MS)
+#define PREFETCH_INTERVAL_NS (1000 * MS) /* after a failure */
+#define FETCH_TIMEOUT_NS     (5000 * MS)
 
 #define SCRIPT_LOG_BURST    100 /* for all scripts together; after that, one line per interval */
 #define SCRIPT_LOG_INTERVAL (100 * MS)
@@ -186,7 +187,12 @@ static void on_functions_reply(void *ctx, struct parsed_reply got)
         buf_append_bytes(&s->rows, reader_take(&r, reader_remaining(&r)));
         index_rows(s);
     }
-    *(good ? &s->requested_at : &s->failed_at) = s->pending_since;
+    if (good) {
+        s->requested_at = s->pending_since;
+        s->fetched_changes = s->pending_changes;
+    } else {
+        s->prefetch_at = n->now + PREFETCH_INTERVAL_NS;
+    }
     s->pending_since = 0;
     LIST_FOR_EACH (struct client, c, &n->clients.all, link)
         if (c->wait == CLIENT_WAIT_FUNCTIONS || (c->wait && MUTANT(library_fetch_wakes_reader)))
@@ -199,45 +205,76 @@ static void fetch_functions(struct node *n)
     SCOPED_BUF version = {0};
     if (s->pending_since) return;
     s->pending_since = n->now;
+    s->pending_changes = n->ring.library_changes;
     buf_u64(&version, s->requested_at ? s->version : UINT64_MAX);
     send_to_meta_group(n, "synod|functions", buf_bytes(&version), on_functions_reply, n);
 }
 
+void script_follow_map(struct node *n)
+{
+    struct scripts *s = &n->scripts;
+    if (s->script_flushes != n->ring.script_flushes && !MUTANT(script_flush_keeps_caches)) {
+        s->script_flushes = n->ring.script_flushes;
+        s->flushed_at = n->now;
+        script_engine_cache_clear(s->engine);
+    }
+    if (s->fetched_changes == n->ring.library_changes || MUTANT(libraries_not_prefetched)) return;
+    if (n->group_count && n->lifecycle.active && node_due(n, s->prefetch_at)) fetch_functions(n);
+}
+
 /* ---- resolving ---- */
 
-static enum resolve_result resolve_function(struct client *c, struct bytes *name)
+/* Stalls the client until this node's libraries include every change that has been confirmed. */
+static enum resolve_result await_libraries(struct client *c, bool must_fetch)
 {
     struct node *n = c->node;
-    struct scripts *s = &n->scripts;
-    const struct script_name *found = function_named(s, *name);
-    bool changed = s->requested_at <= s->changed_at;
-    bool fresh = s->requested_at && !changed && n->now < s->requested_at + LIBRARY_CACHE_NS;
-    bool fetched_since_stall =
-        c->script_wait.since && !changed && s->requested_at >= c->script_wait.since;
+    const struct scripts *s = &n->scripts;
+    bool unchanged = s->fetched_changes == n->ring.library_changes;
+    bool trusted = ring_is_confirmed(n) || MUTANT(cut_off_node_trusts_libraries);
     if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
-    if (!fetched_since_stall && !(fresh && found)) {
-        stall(c, CLIENT_WAIT_FUNCTIONS);
-        fetch_functions(n);
-        return RESOLVE_STALLED;
-    }
-    if (!found) {
-        /* The leader runs the text after a line feed as the library's code
-         * (redis/command/script.h), so no line feed may come from the client. Without one, the
-         * leader replies "Function not found". */
-        const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
-        if (line_feed) name->size = (size_t)(line_feed - name->data);
-        return RESOLVE_READY;
-    }
+    if (c->script_wait.since && s->requested_at >= c->script_wait.since) return RESOLVE_READY;
+    if (s->requested_at && unchanged && trusted && !must_fetch) return RESOLVE_READY;
+    stall(c, CLIENT_WAIT_FUNCTIONS);
+    fetch_functions(n);
+    return RESOLVE_STALLED;
+}
+
+void script_refresh_function(struct node *n, struct bytes *name)
+{
+    struct scripts *s = &n->scripts;
+    /* The leader runs the text after a line feed as the library's code (redis/command/script.h).
+     * Without one, it replies "Function not found". */
+    const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
+    if (line_feed) name->size = (size_t)(line_feed - name->data);
+    const struct script_name *found = function_named(s, *name);
+    if (!found) return;
     buf_clear(&s->text);
     script_put_function(&s->text, found->function, found->code);
     *name = buf_bytes(&s->text);
+}
+
+static enum resolve_result resolve_function(struct client *c, struct bytes *name)
+{
+    bool is_unknown = !function_named(&c->node->scripts, *name);
+    enum resolve_result resolved = await_libraries(c, is_unknown);
+    if (resolved != RESOLVE_READY) return resolved;
+    if (name->size && memchr(name->data, '\n', name->size))
+        *name = BYTES(""); /* no function has such a name */
+    script_refresh_function(c->node, name);
     return RESOLVE_READY;
 }
 
 static void on_body_reply(void *ctx, struct parsed_reply got)
 {
     struct client *c = ctx;
-    if (got.type == REPLY_TYPE_STRING) script_engine_cache_add(c->node->scripts.engine, got.bytes);
+    struct scripts *s = &c->node->scripts;
+    bool found = got.type == REPLY_TYPE_STRING;
+    if (found && c->script_wait.since <= s->flushed_at) {
+        /* The reply may be older than the flush, so the script is fetched again. */
+        script_reset_lookup(c);
+        return client_resume(c, CLIENT_WAIT_SCRIPT);
+    }
+    if (found) script_engine_cache_add(s->engine, got.bytes);
     unstall(c, CLIENT_WAIT_SCRIPT, got.status != REPLY_STATUS_OK);
 }
 
@@ -305,7 +342,6 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
 {
     struct node *n = c->node;
     enum resolve_result resolved = RESOLVE_READY;
-    if (cmd->flags & CMD_LIBRARY) n->scripts.changed_at = n->now;
     switch (cmd->kind) {
     case CMD_IS_EVAL: script_engine_cache_add(n->scripts.engine, a->v[1]); break;
     case CMD_IS_EVALSHA: resolved = resolve_sha(c, &a->v[0], &a->v[1]); break;
@@ -313,7 +349,7 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
     case CMD_IS_RESTORE: resolved = restore_resolve(c, &a->v[3]); break;
     case CMD_IS_SCRIPT_EXISTS: mark_known(n, a); break;
     case CMD_IS_SCRIPT_SHOW: resolved = await_body(c, a->v[2]); break;
-    case CMD_IS_SCRIPT_FLUSH: script_engine_cache_clear(n->scripts.engine); break;
+    case CMD_IS_EXEC: resolved = await_libraries(c, false); break;
     default: return RESOLVE_READY;
     }
     if (resolved == RESOLVE_REJECTED)

@@ -83,6 +83,7 @@ const char *client_wait_name(enum client_wait reason)
         [CLIENT_WAIT_PAUSE] = "pause",
         [CLIENT_WAIT_USER_LIMIT] = "user-limit",
         [CLIENT_WAIT_SUBSCRIBERS] = "subscribers",
+        [CLIENT_WAIT_SETTINGS] = "settings",
         [CLIENT_WAIT_MEMORY] = "memory",
         [CLIENT_WAIT_SCRIPT] = "script",
         [CLIENT_WAIT_FUNCTIONS] = "functions",

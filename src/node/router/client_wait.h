@@ -17,6 +17,7 @@ enum client_wait {
     CLIENT_WAIT_PAUSE,       /* CLIENT PAUSE */
     CLIENT_WAIT_USER_LIMIT,  /* the user's limit on commands per second or on bytes in flight */
     CLIENT_WAIT_SUBSCRIBERS, /* the command may publish, and subscribers are far behind */
+    CLIENT_WAIT_SETTINGS,    /* the node has just started or reconnected, and fetches the map */
     CLIENT_WAIT_MEMORY,      /* the memory budget is used up, and the client has unread replies */
 
     /* The command needs something first. Only the module that fetches it ends the wait. */

@@ -274,7 +274,6 @@ void request_done(struct request *r)
 {
     struct node *n = r->node;
     if (r->failure.maybe_executed) keep_outcome_unknown(r);
-    if (r->command->flags & CMD_LIBRARY && r->writes) n->scripts.changed_at = n->now;
     if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
     if (r->offload.state) offload_free(r);
     lock_order_leave(&r->lock.claim);
@@ -779,6 +778,8 @@ bool request_forward(struct request *r, struct group *g)
     char text[24];
     uint16_t leader = group_leader_node(g);
     if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
+    /* The leader's map may revoke the command's permission (cluster/map_sync.c). */
+    if (!node_peer(n, leader)->map_is_fetched && !MUTANT(forwards_before_map)) return false;
     key_wait_set_age(r);
 
     uint16_t slot_hi = r->slot_hi ? r->slot_hi : leader_order_slot_end(r, g);

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "redis/command/script.h"
 #include "redis/command/tables.h"
+#include "redis/internal/cluster_map_rows.h"
 
 #include <stdlib.h>
 
@@ -38,6 +39,14 @@ static struct bytes row_name(struct bytes key)
     script_row_key(&head, 'f', (struct bytes){0});
     size_t size = head.size;
     return bytes_of(key.data + size, key.size - size);
+}
+
+/* Ends a change of the libraries. */
+static void put_new_version(struct view *v, struct script_counts *counts)
+{
+    counts->version++;
+    script_counts_put(v, counts);
+    (void)map_note_code_change(v, MAP_LIBRARIES); /* after a miss, the command runs again */
 }
 
 /* ---- adding libraries ---- */
@@ -240,8 +249,7 @@ static void put_rows(struct library_load *a)
         script_row_key(&key, 'f', reader_blob(&r));
         view_put(a->v, buf_bytes(&key), reader_blob(&r));
     }
-    a->counts.version++;
-    script_counts_put(a->v, &a->counts);
+    put_new_version(a->v, &a->counts);
 }
 
 static bool library_load_begin(struct library_load *a, struct view *v, enum policy policy)
@@ -327,9 +335,8 @@ static void delete (struct view *v, const struct cmd_args *a, struct reply *out)
         case VIEW_MISS: break;
         case VIEW_FOUND:
             counts.libraries -= row.size < counts.libraries ? row.size : counts.libraries;
-            counts.version++;
             view_del(v, buf_bytes(&key));
-            script_counts_put(v, &counts);
+            put_new_version(v, &counts);
             reply_ok(out);
         }
     }
@@ -343,8 +350,7 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     if (!script_counts_get(v, &counts) || !script_rows_delete(v, 'f')) return;
     counts.libraries = 0;
-    counts.version++;
-    script_counts_put(v, &counts);
+    put_new_version(v, &counts);
     reply_ok(out);
 }
 

@@ -3,6 +3,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
+#include "redis/internal/cluster_map_rows.h"
 #include "shard/key_layout.h"
 
 #define ERR_NOSCRIPT    "NOSCRIPT No matching script. Please use EVAL."
@@ -268,7 +269,7 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
         counts.scripts = 0;
         script_counts_put(v, &counts);
     }
-    reply_ok(out);
+    if (map_note_code_change(v, MAP_SCRIPTS)) reply_ok(out);
 }
 
 /* SYNOD SCRIPT sha: replies with the body of the script, or nil. */

@@ -407,6 +407,16 @@ static void map_cluster_version(struct view *v, const struct cmd_args *a, struct
     reply_ok(out);
 }
 
+/* SYNOD MAP EPOCH changes nothing. Its reply has an epoch that covers all completed changes. */
+static void map_epoch(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    (void)a;
+    if (!map_change_begin(&c, v, out)) return;
+    map_change_end_with_epoch(&c);
+    reply_ok(out);
+}
+
 static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     static const struct {
@@ -421,7 +431,8 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"goal", map_goal},       {"level", map_cluster_version},
                 {"users", map_users},     {"master", map_master},
                 {"config", map_config},   {"backup", map_backup},
-                {"custody", map_custody}, {"zones", map_leader_zones}};
+                {"custody", map_custody}, {"zones", map_leader_zones},
+                {"epoch", map_epoch}};
     for (size_t i = 0; i < COUNT_OF(part); i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

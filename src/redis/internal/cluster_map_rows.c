@@ -1,4 +1,5 @@
 #include "redis/internal/cluster_map_rows.h"
+#include "base/mutant.h"
 #include "shard/key_layout.h"
 
 #define ERR_NO_MAP                                                                                 \
@@ -81,6 +82,20 @@ void map_change_end_with_epoch(struct map_change *c)
     map_change_end(c);
     reply_array(c->out, 2);
     reply_i64(c->out, (int64_t)c->settings.epoch);
+}
+
+bool map_note_code_change(struct view *v, enum map_code code)
+{
+    struct ring_row row;
+    enum row_found found = map_get_row(v, RING_ROW_SETTINGS, 0, &row);
+    if (found != ROW_FOUND) return found == ROW_ABSENT;
+    if (code == MAP_LIBRARIES)
+        row.settings.library_changes += !MUTANT(library_change_not_announced);
+    else
+        row.settings.script_flushes++;
+    row.settings.epoch++;
+    map_put_row(&(struct map_change){.v = v, .changed = true}, &row);
+    return true;
 }
 
 bool map_get_node(struct map_change *c, int64_t id, struct ring_node *n)

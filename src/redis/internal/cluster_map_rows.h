@@ -42,6 +42,11 @@ void map_settings_changed(struct map_change *c);
  * nodes must reach, as the first. The caller adds the reply for the client (see
  * node/frontend/cluster_config.c). */
 void map_change_end_with_epoch(struct map_change *c);
+/* Records in the cluster map that the function libraries have changed, or that the scripts were
+ * flushed, so that every node discards its copy. Does nothing while there is no map. Returns false,
+ * having written nothing, if the settings must first be loaded from disk. */
+enum map_code { MAP_LIBRARIES, MAP_SCRIPTS };
+bool map_note_code_change(struct view *v, enum map_code code);
 /* These two functions read the cluster map's record of a node or of a replication group. They
  * return false if the record must first be loaded from disk, or after writing an error because the
  * id is unknown. */

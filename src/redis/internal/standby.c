@@ -427,6 +427,8 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
         view_del(v, buf_bytes(&key));
     }
     map_change_end(&map);
+    /* The steps have written the libraries as plain rows. */
+    if (!MUTANT(standby_keeps_old_functions) && !map_note_code_change(v, MAP_LIBRARIES)) return;
     reply_ok(out);
 }
 

@@ -83,6 +83,7 @@ struct pool {
 struct data_limits {
     uint64_t generation; /* of the settings that the fields below reflect */
     uint64_t round_at, report_at;
+    uint64_t loaded_at;    /* when those settings were loaded */
     bool recheck_full;     /* a full pool may have shrunk, which must not wait for the next round */
     uint64_t evicting_dbs; /* the databases with a policy other than noeviction */
     uint8_t policy[KEYS_DATABASES], pool_of[KEYS_DATABASES];
@@ -158,6 +159,7 @@ static void load_settings(struct node *n, struct data_limits *l)
     if (!has_rounds(n)) forget_reports(n, l, REPORT_EARLY);
     l->generation = settings_generation(n);
     l->round_at = l->report_at = 0;
+    l->loaded_at = n->now;
     memset(l->pool, 0, sizeof l->pool);
     l->evicting_dbs = uses->lfu_dbs = uses->shared_dbs = 0;
     n->replicas.db_limits = (struct db_limits){0};
@@ -391,6 +393,21 @@ static void add_up(struct node *n, struct data_limits *l, struct totals *t)
     }
 }
 
+/* Returns true if the limits are new to this node, and a leader has not reported its group since.
+ * The totals may then be too low. Every leader reports within REPORT_INTERVAL. */
+static bool awaits_reports(struct node *n, struct data_limits *l)
+{
+    if (n->now > l->loaded_at + REPORT_INTERVAL || MUTANT(new_limit_ignores_other_groups))
+        return false;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->slot_lo < g->slot_hi && !g->leading && !usage_of(l, g)->at &&
+            group_leader_is_reachable(g))
+            return true;
+    }
+    return false;
+}
+
 static void update_flags(struct node *n, const struct pool *p)
 {
     struct db_limits *flags = &n->replicas.db_limits;
@@ -527,6 +544,7 @@ static void run_round(struct node *n, struct data_limits *l)
 {
     struct totals t;
     bool was_throttled = n->replicas.db_limits.delayed_dbs;
+    bool incomplete = awaits_reports(n, l);
     uint64_t over_dbs = 0;
     add_up(n, l, &t);
     for (int i = 0; i <= SHARED_POOL; i++) {
@@ -534,6 +552,7 @@ static void run_round(struct node *n, struct data_limits *l)
         if (!p->limit) continue;
         count_stuck_round(p, t.used[i]);
         pool_begin_round(p, t.used[i], t.evictable[i], t.leaders);
+        if (incomplete) p->allowance = p->set_aside = 0;
         update_flags(n, p);
         if (p->used > p->limit && p->evictable) over_dbs |= p->dbs & l->evicting_dbs;
     }
