@@ -45,7 +45,9 @@ enum node_replica_event {
     NODE_REPLICA_MERGED,    /* merged into its left neighbour; it will be dropped */
     NODE_REPLICA_SNAPSHOT_STARTED, /* this replica started to send a snapshot */
     NODE_REPLICA_SNAPSHOT_RESUMED, /* a snapshot transfer resumed after a reconnect */
-    NODE_REPLICA_DIVERGED,         /* its state checksum differs from the other replicas' */
+    /* This replica started a witness beyond the entries that another data replica has reported. */
+    NODE_REPLICA_WITNESS_RESEEDED,
+    NODE_REPLICA_DIVERGED, /* its state checksum differs from the other replicas' */
 };
 
 #define NODE_SETTINGS_MAX 16

@@ -730,31 +730,66 @@ TEST(a_witness_behind_all_logs_restarts_at_the_leaders_position)
     cluster_deinit(&c);
 }
 
-/* The last flush of the remaining data node is beyond what the other one has reported. */
+/* Lets the witness be declared dead, and then kills the data node that does not lead. The last
+ * flush of the leader, which is returned, is beyond what that node has reported. */
+static uint32_t lose_witness_and_follower(struct cluster *c)
+{
+    two_and_a_witness(c, true);
+    struct client *k = client_open(c, 0);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    cluster_kill(c, 2);
+    for (int i = 0; i < 3000; i += 100) {
+        fill(k, i, 100);
+        cluster_run(c, 300);
+    }
+    assert_int_equal(state_of(c, 0, 3), RING_NODE_DEAD);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 600000", "+OK\r\n");
+    uint32_t leader = cluster_leader(c, 0);
+    struct group *g = c->member[leader].node->group[0];
+    fill(client_open(c, leader), 3000, 1);
+    cluster_kill(c, 1 - leader);
+    cluster_run(c, 100);
+    world_enter(c->w, leader);
+    (void)group_flush(g);
+    world_leave(c->w, leader);
+    cluster_run(c, 100);
+    assert_true(g->shard->flushed > group_all_durable(g, false));
+    return leader;
+}
+
+/* The witness starts at an earlier flush, so its log still suffices for the other data node. */
 TEST(a_witness_behind_all_logs_gives_one_data_node_a_majority)
 {
     struct cluster c;
-    two_and_a_witness(&c, true);
-    struct client *k = client_open(&c, 0);
-    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
-    cluster_kill(&c, 2);
-    for (int i = 0; i < 3000; i += 100) fill(k, i, 100), cluster_run(&c, 300);
-    assert_int_equal(state_of(&c, 0, 3), RING_NODE_DEAD);
-    uint32_t leader = cluster_leader(&c, 0);
-    struct group *g = c.member[leader].node->group[0];
-    fill(client_open(&c, leader), 3000, 1);
-    cluster_kill(&c, 1 - leader);
-    cluster_run(&c, 100);
-    world_enter(c.w, leader);
-    (void)group_flush(g);
-    world_leave(c.w, leader);
-    cluster_run(&c, 100);
-    assert_true(g->shard->flushed > group_all_durable(g, false));
-
+    uint32_t leader = lose_witness_and_follower(&c);
     cluster_start(&c, 2);
     cluster_run(&c, 3000);
     assert_int_equal(c.member[2].installs, 2);
     fill(client_open(&c, leader), 3001, 1);
+    cluster_kill(&c, leader);
+    cluster_start(&c, 1 - leader);
+    cluster_settle(&c);
+    check(client_open(&c, 1 - leader), 0, 3002);
+    cluster_deinit(&c);
+}
+
+/* After a restart, the data node knows no flush that the other one has reached. */
+TEST(a_restarted_data_node_reseeds_a_witness_that_it_needs)
+{
+    struct cluster c;
+    uint32_t leader = lose_witness_and_follower(&c);
+    cluster_kill(&c, leader);
+    cluster_start(&c, leader);
+    cluster_start(&c, 2);
+    cluster_run(&c, 3000);
+    assert_int_equal(cluster_leader(&c, 0), leader);
+    fill(client_open(&c, leader), 3001, 1);
+
+    cluster_start(&c, 1 - leader);
+    cluster_run(&c, 3000);
+    cluster_kill(&c, leader);
+    cluster_settle(&c);
+    check(client_open(&c, 1 - leader), 0, 3002);
     cluster_deinit(&c);
 }
 

@@ -196,15 +196,35 @@ static bool witness_may_begin(struct group *g, uint64_t position)
     return position <= group_all_durable(g, false);
 }
 
+static bool votes_as_witness(const struct group *g, uint16_t node)
+{
+    for (int i = 0; i < g->config.count; i++)
+        if (g->config.member[i].node == node) return g->config.member[i].role == PAXOS_WITNESS;
+    return false;
+}
+
 /* The group may need the vote of a witness, which therefore starts at an earlier flush if it can.
  */
 static bool witness_may_begin_earlier(struct group *g, const struct group_peer *gp, uint64_t least)
 {
     uint64_t position = g->retention.witness_start.position;
-    bool votes = false;
-    for (int i = 0; i < g->config.count; i++)
-        votes |= g->config.member[i].node == gp->node && g->config.member[i].role == PAXOS_WITNESS;
-    return votes && position > least && witness_may_begin(g, position);
+    return votes_as_witness(g, gp->node) && position > least && witness_may_begin(g, position);
+}
+
+/* Returns true if the group has no majority without this witness. The witness then starts at the
+ * last flush even if an absent data replica lacks earlier entries, because the group would
+ * otherwise stop until that replica returns. */
+static bool witness_is_needed(struct group *g, const struct group_peer *gp)
+{
+    uint64_t present[PAXOS_MEMBERS_MAX];
+    if (!votes_as_witness(g, gp->node) || MUTANT(witness_waits_for_data_replica)) return false;
+    for (int i = 0; i < g->config.count; i++) {
+        uint16_t node = g->config.member[i].node;
+        const struct peer *p = node_peer(g->node, node);
+        present[i] = node != gp->node &&
+                     (node_is_reachable(g->node, node) || (p && peer_may_connect_soon(p)));
+    }
+    return !paxos_quorum_value(&g->config, present, paxos_quorum_prepare(&g->config));
 }
 
 static void send_start(struct group *g, struct group_peer *gp)
@@ -224,8 +244,9 @@ static void send_start(struct group *g, struct group_peer *gp)
         if (n->now >= g->retention.flush_retry_at) (void)group_flush(g);
         return;
     }
-    bool earlier = node_row(n, gp->node)->witness && !witness_may_begin(g, g->shard->flushed);
-    if (earlier && !witness_may_begin_earlier(g, gp, least)) return;
+    bool too_new = node_row(n, gp->node)->witness && !witness_may_begin(g, g->shard->flushed);
+    bool earlier = too_new && witness_may_begin_earlier(g, gp, least);
+    if (too_new && !earlier && !witness_is_needed(g, gp)) return;
     struct snapshot_out *out = snapshot_out_new(g->shard);
     if (!out) return; /* a flush is in progress; retry at the next tick */
     const struct witness_start *start = &g->retention.witness_start;
@@ -245,6 +266,14 @@ static void send_start(struct group *g, struct group_peer *gp)
     trace_line("group %u: snapshot of position %llu for node %u", g->id,
                (unsigned long long)s->position, s->node);
     group_notify_checker(g, NODE_REPLICA_SNAPSHOT_STARTED);
+    if (too_new && !earlier) {
+        node_log(
+            n, LOG_LEVEL_WARN,
+            "group %u: restarting the log of the witness on node %u to regain a majority; this "
+            "node has the only usable copy of the data until another data replica catches up",
+            g->id, s->node);
+        group_notify_checker(g, NODE_REPLICA_WITNESS_RESEEDED);
+    }
     send_begin(s);
 }
 

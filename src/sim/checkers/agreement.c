@@ -189,6 +189,17 @@ static void count_event(struct sim *s, enum node_replica_event event)
     }
 }
 
+/* The witness's log no longer serves the other data replicas, so they depend on `leader`. */
+static void note_witness_reseeded(struct member *leader, uint32_t group)
+{
+    struct sim *s = leader->s;
+    const struct paxos_config *c = members_newest_config(s, group, NULL);
+    SIM_COUNT(s, witness_reseeds);
+    for (int k = 0; c && k < c->count; k++)
+        for (struct member *m = s->member; m < s->member + s->nodes; m++)
+            m->behind |= m != leader && m->id == c->member[k].node && !m->config.witness;
+}
+
 void agreement_on_replica_event(struct member *m, enum node_replica_event event, uint32_t group,
                                 uint16_t replica, uint64_t position, struct paxos_id last_valid)
 {
@@ -201,6 +212,7 @@ void agreement_on_replica_event(struct member *m, enum node_replica_event event,
                  "node %u group %u: replica %u failed a consistency check although its disk was "
                  "not damaged",
                  m->host + 1, group, replica);
+    if (event == NODE_REPLICA_WITNESS_RESEEDED && c) note_witness_reseeded(m, group);
     if (event >= NODE_REPLICA_MERGED) return;
     if (c && !c->known && position && last_valid.position == position) {
         log_begin_after_split(m, group, last_valid);

@@ -45,7 +45,7 @@ bool majority_is_connected(struct sim *s, uint32_t hosts)
         const struct member *m = &s->member[i];
         if (!(hosts >> i & 1)) continue;
         if (!node_is_running(s, m) || !node_is_active(m->node) || m->stopping || m->damaged ||
-            m->behind || node_is_degraded(s, m))
+            (m->behind && !m->config.witness) || node_is_degraded(s, m))
             return false;
         for (uint32_t j = 0; j < s->nodes; j++)
             if (j != i && hosts >> j & 1 && !link_is_healthy(s, i, j)) return false;
