@@ -210,6 +210,33 @@ TEST(a_job_with_into_writes_its_result_to_keys)
     cluster_deinit(&c);
 }
 
+TEST(into_causes_a_notification_for_each_key)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *subscriber[3];
+    fill(k);
+    client_check(k, "CONFIG SET notify-keyspace-events K$", "+OK\r\n");
+    for (uint32_t n = 0; n < 3; n++) {
+        subscriber[n] = client_open(&c, n);
+        client_sendf(subscriber[n], "SUBSCRIBE __keyspace@0__:sum:s%u", n);
+        client_expect(subscriber[n], "*3\r\n$9\r\nsubscribe\r\n$21\r\n__keyspace@0__:sum:s");
+        client_await(subscriber[n], 7);
+        buf_clear(&subscriber[n]->got);
+    }
+    submit(k, "into", MAP, "sum:");
+    client_check(k, "JOB WAIT into 20000", "$4\r\ndone\r\n");
+    cluster_run(&c, 1000);
+    for (uint32_t n = 0; n < 3; n++) {
+        char message[80];
+        snprintf(message, sizeof message,
+                 "*3\r\n$7\r\nmessage\r\n$21\r\n__keyspace@0__:sum:s%u\r\n$3\r\nset\r\n", n);
+        client_expect(subscriber[n], message);
+        assert_int_equal(subscriber[n]->got.size, 0);
+    }
+    cluster_deinit(&c);
+}
+
 static void lower_limits(struct cluster *c, uint32_t into_keys)
 {
     for (uint32_t n = 0; n < 3; n++) {

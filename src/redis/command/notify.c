@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "redis/acl/user.h"
 #include "redis/encoding/stream_rows.h"
+#include "redis/internal/job.h"
 #include "shard/key_layout.h"
 #include "redis/protocol/reply_parse.h"
 
@@ -419,6 +420,7 @@ static const struct event_rule {
     void (*emit)(struct notification *t);
 } event_rules[] = {
     {" setnx setex psetex getset mset msetnx msetex bitop ", "set"},
+    {" synod-job-publish ", "set", '$'},
     {" incr decr decrby ", "incrby"},
     {" increx ", .emit = emit_increx},
     {" bitfield ", "setbit"},
@@ -478,7 +480,9 @@ void notify_run(const struct command *c, struct view *v, const struct cmd_args *
     size_t before = out->out->size;
     buf_clear(&v->event_facts);
     c->fn(v, a, out);
-    bool emits = v->event_facts.size && !v->missed && !v->refused && !(c->flags & CMD_INTERNAL);
+    bool for_client =
+        !(c->flags & CMD_INTERNAL) || (c->fn == job_publish && !MUTANT(job_output_is_silent));
+    bool emits = v->event_facts.size && !v->missed && !v->refused && for_client;
     if (emits && !reply_is_error(bytes_of(out->out->data + before, out->out->size - before)))
         emit_events(c, v, a);
     buf_clear(&v->event_facts);
