@@ -167,13 +167,10 @@ TEST(a_route_between_zones_delays_data_and_shares_its_bandwidth)
     world_free(w);
 }
 
-TEST(a_distant_host_that_lost_power_resets_a_connection_that_keeps_sending)
+/* Frees the world, in which a round trip between the hosts 0 and 2 is long. */
+static void check_reset_after_power_loss(struct world *w)
 {
     struct toy server = {0}, client = {0};
-    struct world *w = toy_world(1);
-    world_set_zone(w, 0, 1);
-    world_set_zone(w, 2, 2);
-    world_route(w, 1, 2)->latency_ns = 100 * MILLISECOND;
     toy_start(&server, w, 0, true);
     toy_start(&client, w, 2, false);
     toy_connect(&client, "10.0.0.1:7");
@@ -188,6 +185,22 @@ TEST(a_distant_host_that_lost_power_resets_a_connection_that_keeps_sending)
     toy_kill(&server, WORLD_EXIT);
     toy_kill(&client, WORLD_EXIT);
     world_free(w);
+}
+
+TEST(a_distant_host_that_lost_power_resets_a_connection_that_keeps_sending)
+{
+    struct world *w = toy_world(1);
+    world_set_zone(w, 0, 1);
+    world_set_zone(w, 2, 2);
+    world_route(w, 1, 2)->latency_ns = 100 * MILLISECOND;
+    check_reset_after_power_loss(w);
+}
+
+TEST(a_reset_also_arrives_over_a_slow_link_within_a_zone)
+{
+    struct world *w = toy_world(1);
+    world_link(w, 0, 2)->latency_ns = world_link(w, 2, 0)->latency_ns = 50 * MILLISECOND;
+    check_reset_after_power_loss(w);
 }
 
 /* Echoes many bytes over slow links that fragment the stream. Every byte must come back once and in

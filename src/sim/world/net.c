@@ -233,8 +233,8 @@ static void pipe_send(struct pipe *p, struct bytes data)
 /* Discards all data in flight and sends a reset to the other end. */
 static void pipe_reset(struct pipe *p)
 {
-    /* Over a long route, each further reset would replace this one before it arrives. */
-    if (p->head && p->head->kind == CHUNK_RESET && pipe_route(p)->latency_ns) return;
+    /* Over a slow link, each further reset would replace this one before it arrives. */
+    if (p->head && p->head->kind == CHUNK_RESET) return;
     pipe_clear(p);
     p->last_due = 0;
     pipe_append(p, CHUNK_RESET, (struct bytes){0});
