@@ -1,6 +1,7 @@
 /* Nodes that join and leave, and groups that move, split and merge. These are regression tests for
  * bugs that the simulator found. */
 #include "cluster.h"
+#include "node/groups/groups.h"
 #include "node/replica/replica.h"
 #include "internal_requests.h"
 
@@ -262,6 +263,96 @@ TEST(a_removed_replica_forwards_to_a_leader_that_was_elected_without_it)
     assert_true(removed && node_group(c.member[2].node, 1, &v));
     client_check(k, "SET c 1", "+OK\r\n"); /* slot 7365 */
     cluster_deinit(&c);
+}
+
+/* Starts five nodes. Group 0 is on the nodes 0 to 2, and group 2 on the nodes 2 to 4, led by
+ * node 3. The key "k0" is in the upper half of group 2. Returns a client of node 0. */
+static struct client *start_beside_group_2(struct cluster *c)
+{
+    cluster_init(c, 5, 5, 3);
+    await_booted(c);
+    struct client *k = client_open(c, 0);
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_run(c, 3000);
+    client_check(k, "SYNOD GROUP TRANSFER 2 4", "+OK\r\n");
+    client_check(k, "SET k0 1", "+OK\r\n");
+    cluster_run(c, 1000);
+    assert_int_equal(cluster_leader(c, 2), 3);
+    assert_null(group_find(c->member[0].node, 2)->px);
+    return k;
+}
+
+/* Takes the majority from group 0 as soon as the leader of group 2 has other slots. */
+static void lose_group_0_when_group_2_changes(struct cluster *c)
+{
+    const struct group *g = group_find(c->member[3].node, 2);
+    uint16_t slot_hi = g->slot_hi;
+    bool stop = false;
+    for (int i = 0; i < 200000 && g->slot_hi == slot_hi; i++)
+        world_run(c->w, world_now(c->w) + 50 * MICROSECOND, &stop);
+    assert_int_not_equal(g->slot_hi, slot_hi);
+    cluster_kill(c, 1);
+    cluster_kill(c, 2);
+    cluster_run(c, 3000);
+}
+
+static void check_upper_half_is_served(struct client *k)
+{
+    client_check(k, "INCR k0", ":2\r\n");
+    client_check(k, "MSET k0 4 c 1", "+OK\r\n"); /* "c" is in the lower half */
+    client_sendf(k, "BEGIN\r\nINCR k0\r\nCOMMIT");
+    client_expect(k, "+OK\r\n:5\r\n+OK\r\n");
+}
+
+TEST(a_node_without_a_replica_finds_a_split_that_group_0_has_not_recorded)
+{
+    struct cluster c;
+    struct client *k = start_beside_group_2(&c);
+    client_check(k, "SYNOD GROUP SPLIT 2", ":5\r\n");
+    lose_group_0_when_group_2_changes(&c);
+    assert_int_equal(row_of(&c, 0, 5).state, RING_GROUP_CREATING);
+    check_upper_half_is_served(k);
+    cluster_kill(&c, 0);
+    cluster_start(&c, 0);
+    client_check(client_open(&c, 0), "GET k0", "$1\r\n5\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_node_without_a_replica_finds_a_merge_that_group_0_has_not_recorded)
+{
+    struct cluster c;
+    struct client *k = start_beside_group_2(&c);
+    client_check(k, "SYNOD GROUP SPLIT 2", ":5\r\n");
+    cluster_run(&c, 3000);
+    client_check(k, "SYNOD GROUP MERGE 2", ":5\r\n");
+    lose_group_0_when_group_2_changes(&c);
+    assert_int_equal(row_of(&c, 0, 2).merge_id, 5);
+    check_upper_half_is_served(k);
+    cluster_deinit(&c);
+}
+
+/* The leader's report arrives before the map, and an idle group repeats it only every 4 s. */
+TEST(a_restarted_node_finds_the_leader_of_a_new_idle_group_at_once)
+{
+    for (uint64_t down_ms = 8000; down_ms < 12000; down_ms += 1500) {
+        struct cluster c;
+        (void)start_beside_group_2(&c);
+        cluster_kill(&c, 0);
+        cluster_run(&c, 2000);
+        client_check(client_open(&c, 3), "SYNOD GROUP SPLIT 2", ":5\r\n");
+        cluster_run(&c, down_ms);
+        uint32_t leader = cluster_leader(&c, 5);
+        cluster_isolate(&c, 0, true); /* no other node may send the map first */
+        world_link(c.w, 0, leader)->blocked = world_link(c.w, leader, 0)->blocked = false;
+        cluster_start(&c, 0);
+        struct ring_row row;
+        for (int i = 0; i < 300 && !node_ring_row(c.member[0].node, RING_ROW_GROUP, 5, &row); i++)
+            cluster_run(&c, 10);
+        cluster_run(&c, 20);
+        assert_int_equal(group_leader_node(group_find(c.member[0].node, 5)), leader + 1);
+        client_check(client_open(&c, 0), "GET k0", "$1\r\n1\r\n");
+        cluster_deinit(&c);
+    }
 }
 
 /* ---- merges ---- */

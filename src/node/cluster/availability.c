@@ -6,8 +6,9 @@
  * the same nodes agree. A leader that loses its quorum steps down (paxos/read.c) and retracts its
  * report.
  *
- * Routing does not use this information: it keeps the last known leader as its best guess
- * (group_leader_node). */
+ * Routing keeps the last known leader as its best guess (group_leader_node). Each scan corrects
+ * that guess, because a report may arrive before the group's row of the map, or before the last
+ * report of a deposed leader. */
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
@@ -183,6 +184,7 @@ static uint64_t scan_group(struct group *g)
         struct availability *all = &g->node->cluster.availability;
         if (!all->first_served_at) all->first_served_at = g->node->now;
         log_new_leader(g, leader);
+        if (!MUTANT(leader_report_forgotten)) group_note_leader_claim(g, leader);
         *a = (struct group_availability){.leader = leader};
         return UINT64_MAX;
     }

@@ -35,8 +35,9 @@ static void set_group_row(struct group *g, const struct ring_group *row)
 {
     struct node *n = g->node;
     bool moved = row->slot_lo != g->row.slot_lo || row->slot_hi != g->row.slot_hi ||
-                 row->state != g->row.state;
+                 row->state != g->row.state || g->claim.slot_hi;
     g->row = *row;
+    g->claim = (struct slot_claim){0};
     /* a local replica is the authority for these fields */
     if (!g->px && !g->shard && !g->lifecycle.dropping) {
         g->slot_lo = row->slot_lo;

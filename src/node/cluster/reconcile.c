@@ -303,7 +303,7 @@ static void run_split(void *ctx, struct view *v)
  * refer to groups by id (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
 {
-    /* nodes without a replica find the new group only through group 0 */
+    /* the new group cannot replace a member until group 0 has recorded it */
     if (!group_leader_is_reachable(g->node->group[0])) return;
     if (group_disk_is_full(g)) return; /* the new group serves only after a flush */
     /* The drain pauses transactions, so it must not begin while a feature delays the split. */

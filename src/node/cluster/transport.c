@@ -278,6 +278,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     if (p->report.complete) availability_forget(p);
     while (reader_remaining(&r) && wire_get_state(&r, &s)) {
         availability_record(p, s.group, s.leads);
+        if (s.claim.slot_hi) groups_note_slot_claim(n, s.group, s.claim);
         struct group *g = group_find(n, s.group);
         if (!g) continue;
         if (s.leads) placement_driver_on_state(n, p->id, &s);
@@ -813,6 +814,10 @@ static void state_of(struct group *g, struct wire_state *s)
         s->checkpoint_checksum = 0;
     s->keys = (uint64_t)g->shard->keys;
     s->load = g->load.rate;
+    if (!s->leads || !group_is_ahead_of_map(g)) return;
+    s->claim.row_epoch = g->row.epoch;
+    s->claim.slot_lo = g->slot_lo;
+    s->claim.slot_hi = g->slot_hi;
 }
 
 /* Returns true if the peer has received no STATE frame on this connection yet, so it needs every
@@ -835,9 +840,10 @@ static bool collect_states(struct node *n, struct buf *all, struct buf *changed)
         if (!g->px && !g->report.sent.replica) continue;
         s = g->report.sent;
         if (g->report.due) state_of(g, &s);
-        /* the group is still active, or a WAL write is pending */
-        g->report.due = g->schedule.busy || g->retention.hint_next;
-        if (full || memcmp(&s, &g->report.sent, sizeof s) != 0) wire_put_state(changed, &s);
+        /* the group is still active, a WAL write is pending, or a claim must be repeated */
+        g->report.due = g->schedule.busy || g->retention.hint_next || s.claim.slot_hi;
+        if (full || s.claim.slot_hi || memcmp(&s, &g->report.sent, sizeof s) != 0)
+            wire_put_state(changed, &s);
         if (all) wire_put_state(all, &s);
         n->transport.reported_keys += s.keys - g->report.sent.keys;
         n->transport.reported_leads += (uint64_t)s.leads - g->report.sent.leads;

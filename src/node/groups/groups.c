@@ -152,28 +152,53 @@ struct slot_range slot_range_at(const struct node *n, uint16_t lo, uint16_t end)
     return range;
 }
 
+/* A replica that has more slots than the map without a merge has not yet applied a split (seed
+ * 40000870). */
+bool group_is_ahead_of_map(const struct group *g)
+{
+    if (!g->shard || g->lifecycle.dropping || ring_is_merged_away(&g->row)) return false;
+    return g->row.state != RING_GROUP_SERVING || (g->row.merge_id && g->slot_hi > g->row.slot_hi);
+}
+
+static void route_slots(const struct group *g, uint16_t slot_lo, uint16_t slot_hi)
+{
+    for (uint32_t slot = slot_lo; slot < slot_hi; slot++) g->node->slot_group[slot] = g->id;
+}
+
 void groups_update_routes(struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        if (g->row.state != RING_GROUP_SERVING) continue;
-        for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = g->id;
+        if (g->row.state == RING_GROUP_SERVING) route_slots(g, g->row.slot_lo, g->row.slot_hi);
     }
-    /* After a local split or merge, a replica has its slots before the cluster map shows them. A
-     * replica that has more slots than the map without a merge has not yet applied a split (seed
-     * 40000870). */
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        bool merged = g->row.merge_id && g->slot_hi > g->row.slot_hi;
-        bool known = g->row.state == RING_GROUP_SERVING && !merged;
-        if (known || !g->shard || g->lifecycle.dropping || ring_is_merged_away(&g->row)) continue;
-        for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = g->id;
+        if (group_is_ahead_of_map(g))
+            route_slots(g, g->slot_lo, g->slot_hi);
+        else
+            route_slots(g, g->claim.slot_lo, g->claim.slot_hi);
     }
     node_note_leader_change(n);
     for (uint32_t i = 0; i < n->group_count; i++) {
         replica_wake_all(n->group[i]);
         group_signal(n->group[i], WAIT_ANY_REASON);
     }
+}
+
+/* A claim for another epoch is ignored. Either the map has since recorded the change, or this node
+ * is fetching the newer map, and the leader repeats its claim in every STATE frame. */
+void groups_note_slot_claim(struct node *n, uint32_t id, struct slot_claim claim)
+{
+    if (!n->ring.epoch || id > RING_GROUP_ID_MAX || group_is_superseded(n, id)) return;
+    struct group *g = group_get_or_create(n, id);
+    if (claim.row_epoch != g->row.epoch || claim.slot_hi == g->claim.slot_hi) return;
+    if (MUTANT(slot_claim_ignored)) return;
+    g->claim = claim;
+    if (!g->px && !g->shard && !g->lifecycle.dropping && !g->lifecycle.pending) {
+        g->slot_lo = claim.slot_lo;
+        g->slot_hi = claim.slot_hi;
+    }
+    groups_update_routes(n);
 }
 
 uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id)

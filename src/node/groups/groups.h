@@ -93,6 +93,12 @@ bool group_forget(struct group *g);
 /* Rebuilds the node's table from hash slot to replication group, and retries all waiting commands
  * with the new routes. */
 void groups_update_routes(struct node *n);
+/* Returns true if the local replica has slots from a split or merge that the cluster map does not
+ * show yet. */
+bool group_is_ahead_of_map(const struct group *g);
+/* Routes the slots to the group with this id, whose leader is ahead of the cluster map. Group 0 may
+ * be unable to record the change for a long time. */
+void groups_note_slot_claim(struct node *n, uint32_t id, struct slot_claim claim);
 /* Returns true if this replication group has taken over a neighboring group's slots and data in a
  * merge, and the result is not yet flushed to disk. */
 bool group_has_unflushed_merge(const struct group *g);

@@ -148,8 +148,9 @@ struct group {
 
     /* The fields below route commands to the group and schedule its work. They are used whether or
      * not this node has a replica of the group. */
-    uint16_t leader_hint;   /* last known leader's node; 0: unknown */
-    uint64_t seen_position; /* highest position that a reply from a remote leader reflected */
+    uint16_t leader_hint;    /* last known leader's node; 0: unknown */
+    struct slot_claim claim; /* from its leader's STATE frames; ends when `row` changes */
+    uint64_t seen_position;  /* highest position that a reply from a remote leader reflected */
     struct group_queue queue;
     struct group_schedule schedule;
     struct group_availability availability;

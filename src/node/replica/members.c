@@ -121,14 +121,16 @@ void group_note_leader_claim(struct group *g, uint16_t node)
     group_signal(g, WAIT_ANY_REASON);
 }
 
-/* A node without a replica is not notified when the leader steps down, so it counts the reachable
- * members. */
+/* A node without a replica counts the reachable members. It also accepts the leader's own report,
+ * because its map lacks the members of a group that has moved or split while group 0 was down. */
 bool group_leader_is_reachable(const struct group *g)
 {
     uint16_t leader = group_leader_node(g);
     if (group_serves(g)) return true;
     if (leader == g->node->identity.node || !node_is_reachable(g->node, leader)) return false;
-    return g->px ? paxos_leader(g->px) != 0 : group_has_majority(g);
+    if (g->px) return paxos_leader(g->px) != 0;
+    const struct peer *p = node_peer(g->node, leader);
+    return group_has_majority(g) || (p && map_get(&p->watch.leads, g->id));
 }
 
 bool group_serves(const struct group *g)

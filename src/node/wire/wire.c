@@ -339,7 +339,12 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
     buf_varint(out, s->log_first);
     buf_varint(out, s->keys);
     buf_varint(out, s->load);
-    buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2));
+    bool claims = s->claim.slot_hi;
+    buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3));
+    if (!claims) return;
+    buf_varint(out, s->claim.row_epoch);
+    buf_u16(out, s->claim.slot_lo);
+    buf_u16(out, s->claim.slot_hi);
 }
 
 bool wire_get_state(struct reader *r, struct wire_state *s)
@@ -359,7 +364,12 @@ bool wire_get_state(struct reader *r, struct wire_state *s)
     s->leads = (flags & 1) != 0;
     s->has_lease = (flags & 2) != 0;
     s->suspect = (flags & 4) != 0;
-    return !r->bad;
+    s->claim = (struct slot_claim){0};
+    if (!(flags & 8)) return !r->bad;
+    s->claim.row_epoch = reader_varint(r);
+    s->claim.slot_lo = reader_u16(r);
+    s->claim.slot_hi = reader_u16(r);
+    return !r->bad && s->claim.slot_lo < s->claim.slot_hi && s->claim.slot_hi <= SLOT_COUNT;
 }
 
 void wire_put_join(struct buf *out, const struct wire_join *j)

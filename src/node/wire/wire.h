@@ -114,6 +114,12 @@ struct wire_report {
     uint64_t master_key_id, encrypted_ppm;
 };
 
+/* The slots of a group whose split or merge the cluster map does not show yet. */
+struct slot_claim {
+    uint64_t row_epoch;        /* of the leader's map row of the group; 0: it has no such row */
+    uint16_t slot_lo, slot_hi; /* slot_hi is 0 if there is no claim */
+};
+
 struct wire_state {
     uint32_t group;
     uint16_t replica; /* id of the sender's replica */
@@ -123,10 +129,11 @@ struct wire_state {
      * SHARD_CHECKPOINT_INTERVAL (0: unknown). */
     uint64_t checksum_origin, checksum, checkpoint_checksum;
     uint64_t chosen, applied, flushed, log_first;
-    uint64_t keys, load; /* the replica's key count; commands per second, if it leads */
-    bool leads;          /* the sender serves the group as leader */
-    bool has_lease;      /* its lease is valid, so no other leader exists */
-    bool suspect;        /* its data will be rebuilt from a peer */
+    uint64_t keys, load;     /* the replica's key count; commands per second, if it leads */
+    struct slot_claim claim; /* only if it leads */
+    bool leads;              /* the sender serves the group as leader */
+    bool has_lease;          /* its lease is valid, so no other leader exists */
+    bool suspect;            /* its data will be rebuilt from a peer */
 };
 
 struct wire_command {

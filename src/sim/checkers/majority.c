@@ -138,14 +138,11 @@ static bool owns_slot(struct sim *s, uint32_t group, uint16_t slot)
     return owns;
 }
 
-bool majority_must_serve(struct sim *s, uint32_t hosts, uint32_t host, uint16_t slot)
+bool majority_must_serve(struct sim *s, uint32_t hosts, uint16_t slot)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
         if (!owns_slot(s, g, slot) || !group_must_serve(s, hosts, g)) continue;
-        /* a node without a replica finds a group that has split or moved only through group 0 */
-        struct node_group_view v;
-        bool needs_map = is_merging(s, g) || !view_on(s, host, g, &v);
-        return !needs_map || group_must_serve(s, hosts, sim_group_find(s, 0));
+        return !is_merging(s, g) || group_must_serve(s, hosts, sim_group_find(s, 0));
     }
     return false;
 }

@@ -20,8 +20,8 @@ bool majority_holds_group(struct sim *s, uint32_t hosts, uint32_t group);
 /* Returns true if majority_holds_group is false for at least one group. */
 bool majority_lacks_any_group(struct sim *s, uint32_t hosts);
 /* Returns true if these nodes, provided that they are connected, must serve the keys of `slot`
- * to the clients of `host`, which is one of them, without the help of any other node. */
-bool majority_must_serve(struct sim *s, uint32_t hosts, uint32_t host, uint16_t slot);
+ * to the clients of each of them, without the help of any other node. */
+bool majority_must_serve(struct sim *s, uint32_t hosts, uint16_t slot);
 /* Returns true if a flush, or a standby's step, is prepared in the group of `slot`, and these nodes
  * lack the majority of another group. G4 then lets all keys stay locked. */
 bool majority_awaits_flush(struct sim *s, uint32_t hosts, uint16_t slot);

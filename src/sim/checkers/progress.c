@@ -77,9 +77,8 @@ static bool flush_is_in_doubt(struct sim *s, const struct probe *probe)
 static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum probe_kind kind)
 {
     return majority_reaches_clients(s, probe->host) && majority_is_connected(s, probe->hosts) &&
-           majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 0)) &&
-           (kind != PROBE_TWO ||
-            majority_must_serve(s, probe->hosts, probe->host, probe_slot(probe, 1))) &&
+           majority_must_serve(s, probe->hosts, probe_slot(probe, 0)) &&
+           (kind != PROBE_TWO || majority_must_serve(s, probe->hosts, probe_slot(probe, 1))) &&
            !flush_is_in_doubt(s, probe);
 }
 

@@ -83,7 +83,7 @@ static bool is_excused(const struct full_disks *f)
         if (f->full >> i & hosts >> i & 1 && (n->wal_status.space >= limit || is_reshaping(n)))
             return true;
     }
-    return !(hosts >> f->host & 1) || !majority_must_serve(s, hosts, f->host, key_slot(f)) ||
+    return !(hosts >> f->host & 1) || !majority_must_serve(s, hosts, key_slot(f)) ||
            majority_awaits_flush(s, hosts, key_slot(f));
 }
 
