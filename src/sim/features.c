@@ -95,13 +95,6 @@ bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
            time >= started_ms * MILLISECOND;
 }
 
-/* A link's jitter is as large as its latency, whereas the limit of a freeze follows only the lowest
- * round-trip time. Routes between zones have no jitter. */
-bool sim_expects_snapshots(const struct sim *s)
-{
-    return s->link_ns <= 10 * MILLISECOND;
-}
-
 void sim_add_setting(struct sim *s, const char *name, const char *value)
 {
     struct setting_key key;

@@ -289,8 +289,6 @@ static inline uint8_t sim_database(const struct sim *s, uint32_t db)
 void features_draw(struct sim *s);
 /* Returns true if the run has no faults, and the node must be fully available at `time`. */
 bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time);
-/* Returns true if the network is fast enough for snapshots to succeed when there is no fault. */
-bool sim_expects_snapshots(const struct sim *s);
 /* Draws a node's sizes and inline limits into `c`. Never reduces c->wal_segment_bytes. */
 void features_draw_sizes(struct prng *random, struct node_config *c);
 /* Adds a setting to the configuration of every node. Call it before any node starts. */

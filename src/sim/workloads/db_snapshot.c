@@ -340,7 +340,7 @@ void snapshot_workload_free(struct snapshot_workload *k)
 void snapshot_workload_require_progress(struct snapshot_workload *k)
 {
     if (!k) return;
-    k->progress_required = sim_expects_snapshots(k->pool.s);
+    k->progress_required = true;
     client_pool_extend_timeout(&k->pool);
 }
 

@@ -99,11 +99,10 @@ static void draw_plan(struct job_workload *k, uint8_t db, struct tracked_job *e)
 
 /* Plans the job that follows the fault phase. It must succeed, because nothing interferes with
  * it. */
-static void draw_last(struct job_workload *k, struct tracked_job *e)
+static void draw_last(struct tracked_job *e)
 {
-    const struct sim *s = k->pool.s;
     e->after_faults = true;
-    e->plan.kind = sim_expects_snapshots(s) ? JOBS_BANK : JOBS_TASKS;
+    e->plan.kind = JOBS_BANK;
     e->plan.tasks = 5;
 }
 
@@ -122,7 +121,7 @@ static void round_begin(struct job_workload *k, struct job_client *w)
         tracked_job_reset(e);
         e->uses_client_snapshot = given;
         if (k->quiet)
-            draw_last(k, e);
+            draw_last(e);
         else
             draw_plan(k, w->db, e);
         snprintf(e->name, sizeof e->name, "job%u", ++k->serial);

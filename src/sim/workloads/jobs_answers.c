@@ -203,8 +203,7 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     const struct sim *s = k->pool.s;
     char why[300];
     uint32_t world = 0;
-    if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE) || !sim_expects_snapshots(s))
-        world |= JOBS_FAULTS;
+    if (!s->fault_free || sim_has(s, SIM_WITH_UPGRADE)) world |= JOBS_FAULTS;
     if (e->into && sim_has(s, SIM_WITH_FOLLOW)) world |= JOBS_FOLLOWING;
     if (e->rows.count > job_workload_into_keys_max(s)) world |= JOBS_TOO_MANY_KEYS;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;
