@@ -8,6 +8,7 @@
 #include "sim/standby.h"
 #include "sim/workloads/backup.h"
 #include "sim/workloads/cache.h"
+#include "sim/workloads/feed.h"
 #include "sim/workloads/jobs.h"
 
 #include <inttypes.h>
@@ -21,6 +22,12 @@ void member_fatal(void *ctx, const char *why)
     snprintf(m->exit_message, sizeof m->exit_message, "%s", why);
     world_log(m->s->w, m->host, "fatal: %s", why);
     world_die(m->s->w, m->host);
+}
+
+static void on_log_line(void *ctx, enum log_level level, const char *line)
+{
+    const struct member *m = ctx;
+    if (level == LOG_LEVEL_ERROR) feeds_on_log_line(m->s->feeds, line);
 }
 
 static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
@@ -287,6 +294,7 @@ void members_init(struct sim *s)
         m->config.groups = s->initial_groups;
         m->config.backend_name = "sim";
         m->config.callbacks.fatal = member_fatal;
+        m->config.callbacks.log_line = on_log_line;
         m->config.callbacks.on_applied = on_applied;
         m->config.callbacks.on_replica_event = on_replica;
         m->config.callbacks.on_batch_event = batch_cases_on_event;

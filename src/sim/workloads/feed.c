@@ -12,6 +12,7 @@
 #define CONSUMERS          3
 #define RESTARTS_MAX       3 /* after this many gaps, a consumer chooses a long retention */
 #define CLOCK_ERROR_MS_MAX 30000
+#define FEED_NAME_BYTES    24
 #define READ_COUNT         200
 #define COMMAND_WORDS      (READ_COUNT + 3)
 
@@ -29,6 +30,7 @@ enum consumer_step {
 struct consumer {
     enum consumer_step step;
     bool snapshot, by_group, pauses;
+    bool stopped_by_disk; /* a leader has ended the current feed because of a full disk */
     uint32_t restarts, max_entries, max_value;
     uint32_t backlog_bytes; /* 0 for the default */
     uint32_t audited;       /* the number of keys that were found equal to the database */
@@ -261,6 +263,11 @@ static void describe_step(const struct consumer *r, const char *name, struct buf
 }
 
 /* Each start has a new name, because a request from a lost connection may still arrive. */
+static void name_feed(const struct feeds *w, uint32_t consumer, char name[static FEED_NAME_BYTES])
+{
+    snprintf(name, FEED_NAME_BYTES, "copy%u.%u", consumer, w->consumer[consumer].restarts);
+}
+
 static bool next_read(void *ctx, struct sim_client *c)
 {
     static const char *const names[] = {"FEED CREATE", "XGROUP CREATE", "a read of a feed",
@@ -270,11 +277,11 @@ static bool next_read(void *ctx, struct sim_client *c)
     struct consumer *r = &w->consumer[c->id];
     struct buf text = {0};
     uint64_t now = io_now(w->readers.io);
-    char name[24];
+    char name[FEED_NAME_BYTES];
     if (r->step == STEP_FINISHED || (now < r->wake_at && !w->quiet)) return false;
     if (r->pauses && !client_pool_draw(&w->readers, 0, 60))
         r->wake_at = now + client_pool_draw(&w->readers, 100, 5000) * MILLISECOND;
-    snprintf(name, sizeof name, "copy%u.%u", c->id, r->restarts);
+    name_feed(w, c->id, name);
     describe_step(r, name, &text);
     sim_client_begin(c, names[r->step]);
     put_commands(c, &text);
@@ -375,6 +382,7 @@ static enum consumer_step next_step(struct feeds *w, struct sim_client *c, struc
         return STEP_FINISHED;
     case STEP_DROP:
         end_copy(w->readers.s, r);
+        r->stopped_by_disk = false;
         r->snapshot = true; /* the writers have started */
         if (++r->restarts == RESTARTS_MAX || w->quiet) r->max_entries = 1000000, r->pauses = false;
         return STEP_CREATE;
@@ -401,10 +409,21 @@ static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes t
 {
     const struct feeds *w = ctx;
     const struct consumer *r = &w->consumer[c->id];
-    /* A full disk may end any feed. */
-    if (w->readers.s->result->cover.disk_full && bytes_starts_with(text, "FEEDGAP")) return true;
-    return r->pauses && bytes_starts_with(text, "FEEDGAP") &&
-           reply_find(text, r->backlog_bytes ? "the feed" : "no longer retains").data;
+    if (!bytes_starts_with(text, "FEEDGAP")) return false;
+    if (reply_find(text, "has stopped").data)
+        return r->stopped_by_disk || (r->pauses && r->backlog_bytes);
+    return r->pauses && reply_find(text, "no longer retains").data;
+}
+
+void feeds_on_log_line(struct feeds *w, const char *line)
+{
+    char name[FEED_NAME_BYTES], text[128];
+    if (!w || !w->readers.s->result->cover.disk_full) return;
+    for (uint32_t i = 0; i < CONSUMERS; i++) {
+        name_feed(w, i, name);
+        snprintf(text, sizeof text, "the feed %s has stopped, because this node's disk", name);
+        w->consumer[i].stopped_by_disk |= strstr(line, text) != NULL;
+    }
 }
 
 /* ---- setup and progress ---- */

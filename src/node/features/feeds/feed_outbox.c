@@ -59,6 +59,7 @@ static bool is_behind(const struct feed_queue *q)
 /* Returns true if the next change would end the feed. */
 static bool is_full(const struct feed_queue *q)
 {
+    if (MUTANT(full_disk_ends_feed) && q->outbox->node->wal_status.any_full) return is_recording(q);
     return is_recording(q) && (q->bytes > q->feed->backlog_bytes_max ||
                                exceeds_full_disk_allowance(q->outbox->node, 1));
 }
