@@ -199,6 +199,7 @@ struct sim_options {
     X(info_polls) X(info_estimates) X(info_range_reads)                                            \
     /* counters of the general workload */                                                         \
     X(general_done) X(general_rejected) X(general_unknown) X(general_repeats) X(general_replayed)  \
+    X(general_copied_expiring) X(general_copied_fields) \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
     X(general_feeds_complete) X(general_ordered_pairs) X(general_dump_bytes)                       \
     X(general_deletions) X(general_healthy) X(general_keyspace_timeouts)                           \

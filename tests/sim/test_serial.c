@@ -5,7 +5,7 @@
 #include "node/core/evaluation.h"
 #include "redis/internal/participant.h"
 #include "sim/checkers/commit_log.h"
-#include "sim/checkers/serial_history.h"
+#include "sim/checkers/serial_copies.h"
 
 #define BALLOT    1
 #define WORDS_MAX 8
@@ -41,13 +41,18 @@ static bool finish(struct fixture *t)
     return accepted;
 }
 
-static void add_step(struct serial_request *r, const char *line)
+static uint32_t split_words(const char *line, struct bytes word[static WORDS_MAX])
 {
-    struct bytes word[WORDS_MAX];
     uint32_t count = 0;
     for (size_t size; *line; line += size + (line[size] == ' '))
         word[count++] = bytes_of(line, size = strcspn(line, " "));
-    serial_request_add(r, &(struct cmd_args){.v = word, .count = count});
+    return count;
+}
+
+static void add_step(struct serial_request *r, const char *line)
+{
+    struct bytes word[WORDS_MAX];
+    serial_request_add(r, &(struct cmd_args){.v = word, .count = split_words(line, word)});
 }
 
 static struct serial_attempt *send_line(struct fixture *t, const char *line)
@@ -155,6 +160,75 @@ TEST(dbsize_may_count_a_key_that_a_write_found_expired_only_if_the_key_was_locke
 {
     assert_true(accepts_count_of_expired_key("a"));
     assert_false(accepts_count_of_expired_key("d"));
+}
+
+/* Returns the value of the hash "h" after the commands in `lines`, which end with NULL. */
+static struct buf dump_of_hash(const char *const *lines)
+{
+    struct sequential *m = sequential_new(NULL);
+    struct buf dump = {0};
+    SCOPED_BUF replies = {0};
+    for (; *lines; lines++) {
+        struct bytes word[WORDS_MAX];
+        (void)sequential_begin(m, 0, &(struct circumstances){1, .cluster_version = 0xff});
+        sequential_run(m, &(struct cmd_args){word, split_words(*lines, word)}, false, &replies);
+        sequential_commit(m);
+    }
+    (void)sequential_key_state(m, 0, BYTES("h"), &dump);
+    sequential_free(m);
+    return dump;
+}
+
+/* The field "a" expires at 100 ms, and "b" at 200 ms. A snapshot is taken at `now_ms`, and shows
+ * the hash that the commands in `shown` create. A later write finds both fields expired. */
+static bool accepts_snapshot(int64_t now_ms, const char *const *shown)
+{
+    struct fixture *t = start();
+    SCOPED_BUF dump = dump_of_hash(shown);
+    run_at_leader(t, 1, "HSETEX h PXAT 100 FIELDS 1 a 1", ":1\r\n");
+    run_at_leader(t, 1, "HSETEX h PXAT 200 FIELDS 1 b 2", ":1\r\n");
+    t->sim.commit_log->group_time_ms = now_ms;
+    uint64_t sent = serial_history_now(t->history);
+    serial_copies_begin_snapshot(t->history->copies, sent, serial_history_now(t->history));
+    if (dump.size)
+        serial_copies_add_snapshot_key(t->history->copies, BYTES("h"), -1, buf_bytes(&dump));
+    serial_copies_end_snapshot(t->history->copies);
+    run_at_leader(t, 300, "HSET h c 3", ":1\r\n");
+    return finish(t);
+}
+
+#define HASH(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+TEST(a_snapshot_may_lack_only_the_fields_that_had_expired_at_its_time)
+{
+    const char *a = "HSETEX h PXAT 100 FIELDS 1 a 1", *b = "HSETEX h PXAT 200 FIELDS 1 b 2";
+    assert_true(accepts_snapshot(50, HASH(a, b)));
+    assert_false(accepts_snapshot(50, HASH(b)));
+    assert_true(accepts_snapshot(150, HASH(b)));
+    assert_false(accepts_snapshot(150, HASH("DEL h")));
+    assert_true(accepts_snapshot(250, HASH("DEL h")));
+    assert_false(accepts_snapshot(150, HASH("HSETEX h PXAT 200 FIELDS 1 b 3")));
+    assert_false(accepts_snapshot(150, HASH("HSETEX h PXAT 201 FIELDS 1 b 2")));
+    assert_false(accepts_snapshot(150, HASH(b, "HSET h c 3")));
+}
+
+/* The key expires at 100 ms, and a read finds that after the snapshot. */
+static bool accepts_empty_snapshot(int64_t now_ms)
+{
+    struct fixture *t = start();
+    run_at_leader(t, 1, "SET k 1 PXAT 100", "+OK\r\n");
+    t->sim.commit_log->group_time_ms = now_ms;
+    uint64_t sent = serial_history_now(t->history);
+    serial_copies_begin_snapshot(t->history->copies, sent, serial_history_now(t->history));
+    serial_copies_end_snapshot(t->history->copies);
+    run_at_leader(t, 300, "GET k", "$-1\r\n");
+    return finish(t);
+}
+
+TEST(a_snapshot_may_lack_a_key_only_if_it_had_expired_at_its_time)
+{
+    assert_false(accepts_empty_snapshot(50));
+    assert_true(accepts_empty_snapshot(150));
 }
 
 TEST_MAIN

@@ -104,6 +104,7 @@ static void put_record(struct reading *r, const struct object *o)
 static bool exists(struct view *v, const struct object *o)
 {
     uint64_t count;
+    if (MUTANT(db_snapshot_omits_expiring) && o->expire_ms >= 0) return false;
     if (o->type != OBJECT_HASH || MUTANT(db_snapshot_lists_empty_hash)) return true;
     return fields_count(v, o, &count) && count > 0;
 }

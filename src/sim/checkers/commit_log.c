@@ -227,6 +227,7 @@ void commit_log_add(struct sim *s, uint32_t group, struct bytes value)
                  group, commit_ts_ms(v.commit_ts) - commit_log_true_ms(s), l->ahead_ms);
     g->commit_ts = v.commit_ts;
     raise_ts(&l->newest_ts, v.commit_ts);
+    l->group_time_ms = later(l->group_time_ms, v.now_ms);
     if (l->keeps_entries && v.effects.size) keep(l, &v);
     for (struct reader r = reader_of(v.effects); effects_next(&r, &e) == 1;)
         on_effect(s, group, g, &e);

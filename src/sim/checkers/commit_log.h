@@ -43,6 +43,7 @@ struct commit_log {
     struct logged_entry *entry; /* in the order of first application, which each slot's log obeys */
     size_t count, capacity;
     uint64_t newest_ts;
+    int64_t group_time_ms; /* the latest time by which an entry has expired data */
     /* The largest differences so far between the true time and the time that a node used. */
     int64_t ahead_ms, behind_ms;
     int64_t drifted_ms; /* the largest lead of a group's time, in runs with extreme drift */

@@ -301,20 +301,15 @@ static struct bytes read_key(struct view *v, const char *command, struct bytes k
     return reply_parse(buf_bytes(reply)).bytes;
 }
 
-static bool dump_shrinks(struct view *v, const struct object *o, size_t size)
-{
-    struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
-    SCOPED_BUF later = {0};
-    v->now_ms = INT64_MAX;
-    return dump_put(v, o, &all, &later) && later.size < size;
-}
-
-struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key)
+struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key,
+                                      struct buf *dump)
 {
     struct key_state state = {0};
     struct view v;
     struct object o;
-    struct buf dump = {0}, type = {0}, string = {0};
+    SCOPED_BUF reply = {0};
+    SCOPED_BUF type = {0};
+    SCOPED_BUF string = {0};
     view_init(&v);
     view_open(m, &v, db, 0);
     (void)object_get(&v, key, &o);
@@ -325,15 +320,14 @@ struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct b
         if (o.expire_ms >= 0 && o.expire_ms < state.first_expiry_ms)
             state.first_expiry_ms = o.expire_ms;
         state.expires = o.expire_ms >= 0 || state.fields_expire;
-        struct bytes payload = read_key(&v, "dump", key, &dump), value = {0};
+        struct bytes payload = read_key(&v, "dump", key, &reply), value = {0};
         payload.size -= payload.size < DUMP_FOOTER_BYTES ? 0 : DUMP_FOOTER_BYTES;
         if (o.type == OBJECT_STRING) value = read_key(&v, "get", key, &string);
         if (o.type == OBJECT_JSON) value = read_key(&v, "json.get", key, &string);
         state.digest = sequential_digest(payload);
         state.outline = sequential_outline(read_key(&v, "type", key, &type), value);
-        state.has_tokens = o.type == OBJECT_STREAM && dump_shrinks(&v, &o, payload.size);
+        if (dump) buf_append_bytes(dump, payload);
     }
-    buf_deinit(&dump), buf_deinit(&type), buf_deinit(&string);
     view_deinit(&v);
     return state;
 }

@@ -24,8 +24,6 @@ struct key_state {
     int64_t expire_ms; /* of the key; -1 if it has none */
     int64_t first_expiry_ms; /* if `expires` is set: the earliest of those times */
     bool fields_expire;
-    bool
-        has_tokens; /* it is a stream with idempotency tokens, which DUMP omits once they are old */
     uint64_t outline; /* see sequential_outline */
 };
 
@@ -60,7 +58,9 @@ void sequential_drop_indexes(struct sequential *m);
 /* Adds a copy of a stored row, whose key must be new. */
 void sequential_load_row(struct sequential *m, struct bytes key, struct bytes value);
 
-/* Returns the committed state of a key. Does not disturb the transaction. */
-struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key);
+/* Returns the committed state of a key. Unless `dump` is NULL, also appends the bytes from which
+ * the digest is computed. Does not disturb the transaction. */
+struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct bytes key,
+                                      struct buf *dump);
 
 #endif

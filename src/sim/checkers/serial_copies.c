@@ -2,6 +2,7 @@
 
 #include "shard/key_layout.h"
 #include "sim/checkers/commit_log.h"
+#include "sim/checkers/expiring_value.h"
 #include "store/engine.h"
 
 #include <inttypes.h>
@@ -11,11 +12,14 @@
 
 struct version {
     struct key_state state;
-    /* The committed write that made this version. It is NULL for the initial absence, and for a
-     * deletion of expired data, which a server may make at another time than the model. */
+    struct expiring_value value;
+    /* The committed write that made this version. It is NULL for the initial absence, and if
+     * `shrunk` is set. */
     const struct serial_event *write;
-    /* The next write found the key alive, by more than the errors of the clocks. */
-    bool never_expired;
+    /* The version only lacks expired data, which a server may delete at another time than the
+     * model. */
+    bool shrunk;
+    int64_t until_ms; /* the latest time that the replay had reached when the next version began */
 };
 
 struct feed_event {
@@ -34,8 +38,7 @@ struct key {
     struct buf versions; /* an array of struct version */
     struct buf feed;     /* an array of struct feed_event: the last one of each transaction */
     /* While a cut is checked: the key's state in it, and the range of the possible versions. */
-    struct key_state seen;
-    int64_t shift_ms; /* by how much the cut may show earlier expiry times than are stored */
+    const struct expiring_value *seen;
     size_t first, end;
 };
 
@@ -48,7 +51,7 @@ struct change {
 
 struct seen_key {
     struct key *key;
-    struct key_state state;
+    struct expiring_value value;
 };
 
 /* A restore point or a snapshot. */
@@ -57,6 +60,8 @@ struct cut {
     uint64_t sent, replied;                /* of a snapshot */
     int64_t point_ms, ahead_ms, behind_ms; /* of a restore point, with the clocks' errors */
     struct buf keys;                       /* an array of struct seen_key */
+    int64_t now_ms;                        /* no group had reached a later time */
+    int64_t shift_ms; /* by how much the cut may show earlier expiry times than are stored */
 };
 
 struct serial_copies {
@@ -66,6 +71,7 @@ struct serial_copies {
     struct buf flushes;  /* an array of struct feed_flush, for the keys that are not known yet */
     struct cut snapshot; /* the one that is being read */
     uint64_t feed_created, feed_reached; /* moments; 0: never */
+    int64_t replayed_ms;                 /* the latest time of an event that has made a version */
 };
 
 /* ---- keys and versions ---- */
@@ -92,17 +98,17 @@ static struct key *key_get(struct serial_copies *c, uint8_t db, struct bytes nam
 }
 
 void serial_copies_add_version(struct serial_copies *c, uint8_t db, struct bytes name,
-                               struct key_state state, const struct serial_event *e)
+                               struct key_state state, struct bytes dump,
+                               const struct serial_event *e)
 {
     struct key *k = key_get(c, db, name);
     size_t count = COUNT(struct version, k->versions);
-    struct key_state before = ITEMS(struct version, k->versions)[count - 1].state;
-    bool may_be_expiry = before.fields_expire || (before.expires && !state.digest);
-    const struct commit_log *log = c->h->s->commit_log;
-    ITEMS(struct version, k->versions)
-    [count - 1].never_expired = e->wrote && state.digest &&
-                                e->at.now_ms + log->ahead_ms + log->behind_ms < before.expire_ms;
-    struct version v = {state, e->wrote && !may_be_expiry ? e : NULL};
+    struct version *before = ITEMS(struct version, k->versions) + count - 1;
+    struct version v = {state, expiring_value_of(dump, state.expire_ms), .until_ms = INT64_MAX};
+    if (c->replayed_ms < e->at.now_ms) c->replayed_ms = e->at.now_ms;
+    before->until_ms = c->replayed_ms;
+    v.shrunk = expiring_value_has_shrunk(&before->value, &v.value, e->at.now_ms);
+    v.write = e->wrote && !v.shrunk ? e : NULL;
     buf_append(&k->versions, &v, sizeof v);
     if (v.write) buf_append(&c->changes, &(struct change){k, count, e}, sizeof(struct change));
 }
@@ -120,9 +126,16 @@ static void fail(struct serial_copies *c, const char *copy, const struct key *k,
 
 /* ---- recording cuts ---- */
 
-static void cut_add(struct cut *cut, struct key *k, struct key_state state)
+static void cut_add(struct cut *cut, struct key *k, struct expiring_value value)
 {
-    buf_append(&cut->keys, &(struct seen_key){k, state}, sizeof(struct seen_key));
+    buf_append(&cut->keys, &(struct seen_key){k, value}, sizeof(struct seen_key));
+}
+
+static void cut_deinit(struct cut *cut)
+{
+    for (size_t i = 0; i < COUNT(struct seen_key, cut->keys); i++)
+        expiring_value_deinit(&ITEMS(struct seen_key, cut->keys)[i].value);
+    buf_deinit(&cut->keys);
 }
 
 void serial_copies_add_restore(struct serial_copies *c, struct engine *restored, int64_t point_ms)
@@ -140,27 +153,31 @@ void serial_copies_add_restore(struct serial_copies *c, struct engine *restored,
         if (!keys_is_meta(key)) continue;
         uint8_t db = keys_meta_db(key);
         if (serial_history_covers(c->h, db))
-            cut_add(&cut, key_get(c, db, keys_suffix(key, KEYS_META_HEAD)), (struct key_state){0});
+            cut_add(&cut, key_get(c, db, keys_suffix(key, KEYS_META_HEAD)),
+                    (struct expiring_value){0});
     }
     engine_iter_free(restored, it);
     struct seen_key *seen = ITEMS(struct seen_key, cut.keys);
-    for (size_t i = 0; i < COUNT(struct seen_key, cut.keys); i++)
-        seen[i].state = sequential_key_state(rows, seen[i].key->db, buf_bytes(&seen[i].key->name));
+    for (size_t i = 0; i < COUNT(struct seen_key, cut.keys); i++) {
+        SCOPED_BUF dump = {0};
+        struct key_state state =
+            sequential_key_state(rows, seen[i].key->db, buf_bytes(&seen[i].key->name), &dump);
+        seen[i].value = expiring_value_of(buf_bytes(&dump), state.expire_ms);
+    }
     sequential_free(rows);
     buf_append(&c->cuts, &cut, sizeof cut);
 }
 
 void serial_copies_begin_snapshot(struct serial_copies *c, uint64_t sent, uint64_t replied)
 {
-    buf_deinit(&c->snapshot.keys);
-    c->snapshot = (struct cut){true, sent, replied};
+    cut_deinit(&c->snapshot);
+    c->snapshot = (struct cut){true, sent, replied, .now_ms = c->h->s->commit_log->group_time_ms};
 }
 
 void serial_copies_add_snapshot_key(struct serial_copies *c, struct bytes name, int64_t expire_ms,
                                     struct bytes dump)
 {
-    struct key_state state = {.digest = sequential_digest(dump), .expire_ms = expire_ms};
-    cut_add(&c->snapshot, key_get(c, c->h->db, name), state);
+    cut_add(&c->snapshot, key_get(c, c->h->db, name), expiring_value_of(dump, expire_ms));
 }
 
 void serial_copies_end_snapshot(struct serial_copies *c)
@@ -197,29 +214,30 @@ static bool may_contain(const struct cut *cut, const struct serial_event *write)
                             : write->reported_ms - cut->behind_ms <= cut->point_ms;
 }
 
-/* Returns true if a node may show the key's expiry time as `shown_ms`. See commit_log.shift_ms. */
-static bool shows_expiry(const struct key_state *state, int64_t shown_ms, int64_t shift_ms)
+/* A restore point lacks only the expired data that one of its writes has deleted. A snapshot also
+ * omits what had expired by the time of its own entries, which the cut already has. */
+static void set_times(const struct serial_copies *c, struct cut *cut)
 {
-    if (!state->digest) return true;
-    return shown_ms <= state->expire_ms && shown_ms >= state->expire_ms - shift_ms;
+    struct serial_event **event = ITEMS(struct serial_event *, c->h->events);
+    for (size_t i = 0; i < COUNT(struct serial_event *, c->h->events); i++)
+        if (event[i]->at.now_ms > cut->now_ms && may_contain(cut, event[i]))
+            cut->now_ms = event[i]->at.now_ms;
+    cut->shift_ms = cut->is_snapshot ? c->h->s->commit_log->shift_ms : 0;
 }
 
-static bool is_seen(const struct key *k, size_t version)
+/* A shrunk version may have begun after the cut, so the version from which it comes is compared. */
+static bool is_seen(const struct cut *cut, const struct key *k, size_t version)
 {
     const struct version *v = ITEMS(struct version, k->versions) + version;
-    if (v->state.fields_expire) return true;
-    if (v->state.digest == k->seen.digest &&
-        shows_expiry(&v->state, k->seen.expire_ms, k->shift_ms))
-        return true;
-    if (!k->seen.digest) return v->state.expires && !v->never_expired;
-    return v->state.has_tokens || (version && !v->write && is_seen(k, version - 1));
+    while (v->shrunk) v--;
+    return expiring_value_matches(&v->value, k->seen, cut->now_ms, cut->shift_ms);
 }
 
 /* Moves k->first to the oldest version from `from` on that the cut may show. */
-static bool advance(struct key *k, size_t from)
+static bool advance(const struct cut *cut, struct key *k, size_t from)
 {
     for (k->first = from; k->first < k->end; k->first++)
-        if (is_seen(k, k->first)) return true;
+        if (is_seen(cut, k, k->first)) return true;
     return false;
 }
 
@@ -238,14 +256,16 @@ static void check_key(struct serial_copies *c, const struct cut *cut, const char
         if (write && !may_contain(cut, write)) break;
         if (write && must_contain(c, cut, write)) required = k->end;
     }
-    if (!advance(k, required))
+    if (!advance(cut, k, required))
         return fail(c, name, k,
                     required ? "has no version of the model at that time, which follows"
                              : "has no version of the model at that time",
                     v[required].write);
     struct sim_cover *cover = &c->h->s->result->cover;
     *(cut->is_snapshot ? &cover->general_snapshot_keys : &cover->general_restored_keys) +=
-        k->seen.digest && k->seen.digest == v[k->first].state.digest;
+        k->seen->digest != 0;
+    cover->general_copied_expiring += v[k->first].state.expires;
+    cover->general_copied_fields += k->seen->digest && v[k->first].state.fields_expire;
 }
 
 /* Moves all keys of a write past it if one of them is. Returns true if a key has moved. */
@@ -258,15 +278,16 @@ static bool complete_write(struct serial_copies *c, const struct cut *cut, const
     for (const struct change *x = from; contained && x < to; x++) {
         if (!covers(cut, x->key) || x->key->first >= x->version) continue;
         moved = true;
-        if (!advance(x->key, x->version)) fail(c, name, x->key, "lacks its part of", x->write);
+        if (!advance(cut, x->key, x->version)) fail(c, name, x->key, "lacks its part of", x->write);
     }
     return moved;
 }
 
 /* Finds the oldest versions that explain the cut. A key moves only when it has to, so the search
  * fails only if there are no such versions. */
-static void check_cut(struct serial_copies *c, const struct cut *cut)
+static void check_cut(struct serial_copies *c, struct cut *cut)
 {
+    static const struct expiring_value absent = {0};
     struct key **key = ITEMS(struct key *, c->keys);
     const struct seen_key *seen = ITEMS(struct seen_key, cut->keys);
     const struct change *change = ITEMS(struct change, c->changes);
@@ -275,13 +296,11 @@ static void check_cut(struct serial_copies *c, const struct cut *cut)
     snprintf(name, sizeof name, "%s %" PRIu64,
              cut->is_snapshot ? "the snapshot requested at moment" : "restore point",
              cut->is_snapshot ? cut->sent : (uint64_t)cut->point_ms);
-    for (size_t i = 0; i < keys; i++) {
-        key[i]->seen = (struct key_state){0};
-        key[i]->shift_ms = cut->is_snapshot ? c->h->s->commit_log->shift_ms : 0;
-    }
+    set_times(c, cut);
+    for (size_t i = 0; i < keys; i++) key[i]->seen = &absent;
     for (size_t i = 0; i < COUNT(struct seen_key, cut->keys); i++) {
-        if (seen[i].key->seen.digest) fail(c, name, seen[i].key, "appears twice", NULL);
-        seen[i].key->seen = seen[i].state;
+        if (seen[i].key->seen != &absent) fail(c, name, seen[i].key, "appears twice", NULL);
+        seen[i].key->seen = &seen[i].value;
     }
     for (size_t i = 0; i < keys; i++)
         if (covers(cut, key[i])) check_key(c, cut, name, key[i]);
@@ -327,10 +346,13 @@ void serial_copies_feed_reached(struct serial_copies *c, uint64_t moment)
     c->feed_reached = moment;
 }
 
+/* A node may show an expiry time that is up to `shift_ms` too early (commit_log.shift_ms). The
+ * event of a deletion fits a version that had expired before the next one began. */
 static bool is_reported(const struct version *v, struct feed_event e, int64_t shift_ms)
 {
-    if (v->state.outline == e.outline) return shows_expiry(&v->state, e.expire_ms, shift_ms);
-    return !e.outline && v->state.expires;
+    if (!e.outline) return expiring_value_is_gone(&v->value, v->until_ms);
+    return v->state.outline == e.outline && e.expire_ms <= v->state.expire_ms &&
+           e.expire_ms >= v->state.expire_ms - shift_ms;
 }
 
 /* Adds the versions that need no event of their own to the set `at`, and returns its last member.
@@ -400,12 +422,15 @@ void serial_copies_free(struct serial_copies *c)
 {
     for (size_t i = 0; i < COUNT(struct key *, c->keys); i++) {
         struct key *k = ITEMS(struct key *, c->keys)[i];
+        for (size_t at = 0; at < COUNT(struct version, k->versions); at++)
+            expiring_value_deinit(&ITEMS(struct version, k->versions)[at].value);
         buf_deinit(&k->name), buf_deinit(&k->versions), buf_deinit(&k->feed);
         mem_free(k);
     }
     for (size_t i = 0; i < COUNT(struct cut, c->cuts); i++)
-        buf_deinit(&ITEMS(struct cut, c->cuts)[i].keys);
+        cut_deinit(ITEMS(struct cut, c->cuts) + i);
     buf_deinit(&c->keys), buf_deinit(&c->changes), buf_deinit(&c->cuts);
-    buf_deinit(&c->snapshot.keys), buf_deinit(&c->flushes);
+    cut_deinit(&c->snapshot);
+    buf_deinit(&c->flushes);
     mem_free(c);
 }

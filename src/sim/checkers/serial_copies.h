@@ -3,9 +3,8 @@
  * reports every version of every key, and the copies are compared with those versions.
  *
  * A copy need not be a prefix of the replay's order, because it may order concurrent requests to
- * different groups in another way. A key that has an expiry time may be missing from a copy,
- * unless its next write found it alive. A
- * value is not compared while a part of it can expire: a hash field, or a stream's token. */
+ * different groups in another way. A copy may differ from a version only in the keys and hash
+ * fields that had expired by the latest time that a group had reached when the copy was made. */
 #ifndef SYNOD_SIM_CHECKERS_SERIAL_COPIES_H
 #define SYNOD_SIM_CHECKERS_SERIAL_COPIES_H
 
@@ -40,9 +39,11 @@ void serial_copies_feed_reached(struct serial_copies *c, uint64_t moment);
 
 /* ---- during the replay ---- */
 
-/* Records that `e` has changed a key. The event must outlive `c`'s check. */
+/* Records that `e` has changed a key. `dump` is from sequential_key_state. The event must outlive
+ * `c`'s check. */
 void serial_copies_add_version(struct serial_copies *c, uint8_t db, struct bytes name,
-                               struct key_state state, const struct serial_event *e);
+                               struct key_state state, struct bytes dump,
+                               const struct serial_event *e);
 /* Checks the rules. Call it after the last version. */
 void serial_copies_check(struct serial_copies *c);
 

@@ -70,7 +70,8 @@ static struct tracked_key *key_find(struct replay *p, uint8_t db, struct bytes n
 
 static void key_refresh(struct replay *p, struct tracked_key *k, const struct serial_event *e)
 {
-    struct key_state state = sequential_key_state(p->model, k->db, buf_bytes(&k->name));
+    SCOPED_BUF dump = {0};
+    struct key_state state = sequential_key_state(p->model, k->db, buf_bytes(&k->name), &dump);
     if (state.digest == k->state.digest && state.expire_ms == k->state.expire_ms) return;
     k->written = k->hidden && !state.digest ? k->hidden : e->moment;
     k->hidden = 0;
@@ -80,7 +81,7 @@ static void key_refresh(struct replay *p, struct tracked_key *k, const struct se
     bool locked = locks_conflict(&e->locks, buf_bytes(&k->name), LOCK_EXCLUSIVE);
     k->lingers = !e->wrote || (expired && !state.digest && locked);
     k->state = state;
-    serial_copies_add_version(p->h->copies, k->db, buf_bytes(&k->name), state, e);
+    serial_copies_add_version(p->h->copies, k->db, buf_bytes(&k->name), state, buf_bytes(&dump), e);
 }
 
 static bool names_key(const struct serial_request *r, struct bytes name)
