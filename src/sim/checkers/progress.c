@@ -1,20 +1,29 @@
 #include "sim/checkers/progress.h"
 
+#include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
 #include "node/frontend/frontend.h"
+#include "node/groups/groups.h"
+#include "node/replica/replica.h"
+#include "node/router/request.h"
 #include "ring/slot.h"
 #include "sim/checkers/majority.h"
 #include "sim/checkers/promptness.h"
 #include "sim/standby.h"
 #include "sim/workloads/client.h"
+#include "sim/workloads/reply.h"
 
 #define SAMPLE_INTERVAL (5 * MILLISECOND)
 #define PROBE_INTERVAL  (200 * MILLISECOND) /* from the end of a probe to the client's next one */
+#define PROBE_KEY       "probe"             /* follows the hash tag */
 
 enum probe_kind { PROBE_ONE, PROBE_BEGIN, PROBE_TWO, PROBE_KINDS }; /* one client for each */
 
 static const char *const probe_names[PROBE_KINDS] = {"a command", "a BEGIN transaction",
                                                      "a command on two slots"};
+
+/* The observable reasons for which a probe may take longer. Only the first that applies counts. */
+enum delay { DELAY_CONNECTION, DELAY_ELECTION, DELAY_PAUSE, DELAY_NONE };
 
 struct probe {
     bool active;
@@ -24,6 +33,7 @@ struct probe {
     uint32_t starts; /* sum of the start counts of the majority's nodes */
     char tag[2][8];  /* the hash tags of the keys; only PROBE_TWO uses the second */
     uint64_t began_at, next_at;
+    uint64_t delayed_ns[DELAY_NONE]; /* for how long each reason has been observed */
 };
 
 struct progress {
@@ -35,13 +45,46 @@ struct progress {
     uint64_t faultless_at; /* the last time at which no fault was active */
 };
 
-/* The constant part covers the detection of a dead connection (1.6 s), the delay before the next
- * attempt to connect (0.5 s), a split that waits for a stuck commit (1.5 s), and a request of the
- * probe that times out, with a reserve. The rest covers three rounds of elections. */
+/* ---- time limits ---- */
+
+static uint64_t exchanges_ns(const struct sim *s, uint32_t count)
+{
+    return count * (s->latency_ns + s->write_ns);
+}
+
+static uint64_t request_timeout_ns(const struct sim *s)
+{
+    return SECOND + exchanges_ns(s, 20);
+}
+
+/* A failover waits for the end of a lease and then for an election, which may fail once. */
+static uint64_t elections_ns(const struct sim *s)
+{
+    return 2 * (uint64_t)(s->knobs.timing.lease_ms + s->knobs.timing.election_ms) * MILLISECOND;
+}
+
+/* The limits of the single reasons add up to more, but no probe meets all of them in full. */
 uint64_t progress_bound_ns(const struct sim *s)
 {
-    uint64_t failover_ms = s->knobs.timing.lease_ms + s->knobs.timing.election_ms;
-    return 6 * SECOND + 3 * failover_ms * MILLISECOND + 60 * (s->latency_ns + s->write_ns);
+    return 6 * SECOND + elections_ns(s) + exchanges_ns(s, 60);
+}
+
+/* A request that was sent during a fault may be lost. So may the next, if it shares a batch with a
+ * request for a failing group, or meets a fault outside the majority. The third must succeed before
+ * it times out. Each reason adds the time for which it was observed, up to a limit:
+ * - A dead connection is detected after 1.6 s, and the next attempt to connect follows after 0.5 s.
+ * - A leader that only some nodes reach may keep its role until they have detected that.
+ * - A pause has no limit of its own, because it may wait for the failover of another group. */
+static uint64_t probe_bound_ns(const struct sim *s, const struct probe *probe)
+{
+    const uint64_t limit_ns[DELAY_NONE] = {
+        [DELAY_CONNECTION] = 2100 * MILLISECOND + exchanges_ns(s, 20),
+        [DELAY_ELECTION] = 1600 * MILLISECOND + elections_ns(s) + exchanges_ns(s, 20),
+        [DELAY_PAUSE] = UINT64_MAX};
+    uint64_t ns = 3 * request_timeout_ns(s);
+    for (enum delay d = 0; d < DELAY_NONE; d++)
+        ns += probe->delayed_ns[d] < limit_ns[d] ? probe->delayed_ns[d] : limit_ns[d];
+    return ns < progress_bound_ns(s) ? ns : progress_bound_ns(s);
 }
 
 /* ---- choosing and watching probes ---- */
@@ -82,6 +125,82 @@ static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum pr
            !flush_is_in_doubt(s, probe);
 }
 
+static bool lacks_connection(const struct sim *s, uint32_t hosts)
+{
+    for (uint32_t i = 0; i < s->nodes; i++)
+        for (uint32_t j = 0; j < s->nodes && hosts >> i & 1; j++) {
+            if (j == i || !(hosts >> j & 1)) continue;
+            if (!node_is_reachable(s->member[i].node, s->member[j].node->identity.node))
+                return true;
+        }
+    return false;
+}
+
+static bool has_probe_key(const struct request *r)
+{
+    for (uint32_t i = 0; i < r->args.count; i++)
+        if (reply_find(r->args.v[i], "}" PROBE_KEY).data) return true;
+    return false;
+}
+
+/* Returns true if the leader delays requests on purpose: for a split, a merge, a change of its
+ * members, a hand-over or a snapshot, or as back-pressure, for example from a feed. The keys of a
+ * probe are new, so it waits for a lock only behind a flush, a scan or a search. */
+static bool is_paused(const struct group *g)
+{
+    LIST_FOR_EACH (struct request, r, &g->queue.waiting, link) {
+        if (r->state != REQUEST_WAITING) continue;
+        if (r->wait_reason == WAIT_APPLY && r->writes) return true;
+        if (r->wait_reason == WAIT_LOCK && has_probe_key(r)) return true;
+    }
+    return g->reconcile.draining || g->shard->sealed || g->shard->boundary ||
+           g->txn_pause.until > g->node->now || g->leadership.successor ||
+           paxos_transferring(g->px) || g->freeze.snapshot_id;
+}
+
+/* Returns true if one of these nodes extends the lease of a silent peer, which may only be busy
+ * with a job's large result (paxos/lease_patience.h). */
+static bool excuses_silence(const struct sim *s, uint32_t hosts)
+{
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        if (!(hosts >> i & 1)) continue;
+        const struct node *n = s->member[i].node;
+        for (int position = 1; position <= NODE_POSITIONS; position++) {
+            const struct lease_peer *l = &n->leases.peer[position];
+            if (l->granted_until > l->heartbeat_at + n->leases.duration &&
+                l->granted_until > n->now)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* The state of the receiving node is no reason: it must find a leader that it can reach. */
+static enum delay delay_of_slot(struct sim *s, const struct probe *probe, uint16_t slot)
+{
+    uint32_t hosts = reachable_hosts(s, probe);
+    enum delay delay = DELAY_ELECTION;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        const struct group *g = hosts >> i & 1 ? group_at_slot(s->member[i].node, slot) : NULL;
+        if (!g || !group_serves(g) || !group_has_slot(g, slot)) continue;
+        if (lacks_connection(s, probe->hosts | 1u << i)) return DELAY_CONNECTION;
+        if (is_paused(g)) return DELAY_PAUSE;
+        delay = DELAY_NONE;
+    }
+    return delay == DELAY_ELECTION && excuses_silence(s, probe->hosts) ? DELAY_PAUSE : delay;
+}
+
+static enum delay delay_of(struct sim *s, const struct probe *probe, enum probe_kind kind)
+{
+    /* After a start or a stall, a node may hold its clients until it reaches a majority of all. */
+    struct node *n = s->member[probe->host].node;
+    bool holds = !ring_is_confirmed(n) && n->now - n->cluster.map.returned_at < SECOND;
+    if (holds || lacks_connection(s, probe->hosts)) return DELAY_CONNECTION;
+    enum delay first = delay_of_slot(s, probe, probe_slot(probe, 0));
+    enum delay second = delay_of_slot(s, probe, probe_slot(probe, kind == PROBE_TWO));
+    return first < second ? first : second;
+}
+
 /* Draws the slots and the receiving node, and looks for a majority that includes that node. It
  * keeps only the nodes that are needed, because faults on the others must not end the probe. */
 static void probe_begin(struct progress *p, enum probe_kind kind)
@@ -104,6 +223,7 @@ static void probe_begin(struct progress *p, enum probe_kind kind)
     probe->starts = count_starts(s, probe->hosts);
     probe->began_at = world_now(s->w);
     probe->sent = false;
+    memset(probe->delayed_ns, 0, sizeof probe->delayed_ns);
     p->pool.client[kind].last_error[0] = 0;
 }
 
@@ -121,14 +241,20 @@ static void probe_watch(struct progress *p, enum probe_kind kind)
     uint64_t waited_ns = world_now(s->w) - probe->began_at;
     if (s->faults_ended || probe->starts != count_starts(s, probe->hosts) ||
         !probe_must_succeed(s, probe, kind))
-        probe_end(p, probe);
-    else if (waited_ns > progress_bound_ns(s))
-        sim_fail(s, SIM_LIVENESS,
-                 "%s (slots %u, %u) through node %u has not succeeded for %u ms, although the "
-                 "nodes with mask %x are a healthy majority: %s",
-                 probe_names[kind], probe_slot(probe, 0), probe_slot(probe, kind == PROBE_TWO),
-                 probe->host + 1, (unsigned)(waited_ns / MILLISECOND), probe->hosts,
-                 error[0] ? error : "no reply");
+        return probe_end(p, probe);
+    enum delay delay = delay_of(s, probe, kind);
+    if (delay != DELAY_NONE) probe->delayed_ns[delay] += SAMPLE_INTERVAL;
+    if (waited_ns <= probe_bound_ns(s, probe)) return;
+    sim_fail(s, SIM_LIVENESS,
+             "%s (slots %u, %u) through node %u has not succeeded for %u ms (%u without a "
+             "connection, %u without a leader, %u paused), although the nodes with mask %x are a "
+             "healthy majority: %s",
+             probe_names[kind], probe_slot(probe, 0), probe_slot(probe, kind == PROBE_TWO),
+             probe->host + 1, (unsigned)(waited_ns / MILLISECOND),
+             (unsigned)(probe->delayed_ns[DELAY_CONNECTION] / MILLISECOND),
+             (unsigned)(probe->delayed_ns[DELAY_ELECTION] / MILLISECOND),
+             (unsigned)(probe->delayed_ns[DELAY_PAUSE] / MILLISECOND), probe->hosts,
+             error[0] ? error : "no reply");
 }
 
 /* This count decides /readyz and the cluster state. Splits, merges and moves must not raise it. */
@@ -188,7 +314,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     if (!probe->active) return false;
     if (c->node != probe->host) return c->switch_node = true, false;
     for (int k = 0; k < 2; k++)
-        snprintf(key[k], sizeof key[k], "{%s}probe%llu", probe->tag[k],
+        snprintf(key[k], sizeof key[k], "{%s}" PROBE_KEY "%llu", probe->tag[k],
                  (unsigned long long)++p->keys_used);
     (c->id == PROBE_BEGIN ? sim_client_begin_interactive : sim_client_begin)(c, probe_names[c->id]);
     if (c->id == PROBE_BEGIN) sim_client_put(c, "BEGIN", NULL, NULL);
@@ -238,7 +364,7 @@ struct progress *progress_new(struct sim *s)
     prng_init(&p->pool.random, hash_mix(s->options.seed ^ 0x70726f6265));
     client_pool_start(&p->pool, s);
     p->pool.think_ns = 25 * MILLISECOND;
-    p->pool.timeout_ns = SECOND + 20 * (s->latency_ns + s->write_ns);
+    p->pool.timeout_ns = request_timeout_ns(s);
     return p;
 }
 

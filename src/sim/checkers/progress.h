@@ -3,7 +3,8 @@
  * A probe is a single write, a BEGIN transaction or an MSET of two slots. It uses fresh keys in
  * random slots, and is sent to a node of a healthy majority of the slots' groups (majority.h). It
  * is repeated until it succeeds or that majority is disturbed. The run fails if neither happens
- * within progress_bound_ns.
+ * within 3 s and 60 exchanges. A probe may take longer only while the checker observes a reason: a
+ * missing connection, a group without a leader, or a leader that pauses its group on purpose.
  *
  * The checker also maintains member.unresponsive_ns for the deadlines of the client pools. */
 #ifndef SYNOD_SIM_CHECKERS_PROGRESS_H
@@ -15,7 +16,8 @@
 struct progress *progress_new(struct sim *s);
 /* Call it after registers_free. */
 void progress_free(struct progress *p);
-/* Returns the time within which an undisturbed majority must complete a probe. */
+/* Returns the time within which an undisturbed majority must complete a probe, whatever
+ * delays it. */
 uint64_t progress_bound_ns(const struct sim *s);
 /* Runs the world until each patient client has received the reply that it now awaits, or has failed
  * the run. Otherwise a hang shortly before the end of a run would go unnoticed. */
