@@ -83,9 +83,10 @@ subdir('src/node')
 subdir('src/host')
 subdir('src/sim')
 subdir('src/cli')
+subdir('src/transfer')
 subdir('src/demo')
 
-synod = executable('synod', cli_main,
+synod = executable('synod', cli_main, transfer_sources,
   dependencies: [cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
   link_args: lto_link_args, install: true)
 synod_sim = executable('synod-sim', 'src/sim/main.c', dependencies: [sim_dep, cli_dep, jemalloc])

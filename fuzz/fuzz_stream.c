@@ -3,8 +3,8 @@
  * and tracked in a list of stale keys, which must survive its encoding. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "cli/migrate/stream_parser.h"
-#include "cli/migrate/translate.h"
+#include "transfer/migrate/stream_parser.h"
+#include "transfer/migrate/translate.h"
 #include "ring/slot.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

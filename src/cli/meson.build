@@ -17,12 +17,9 @@ cli_main = files(
   'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
   'admin/history_cmd.c',
   'admin/key_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
-  'admin/set_cmd.c', 'admin/wal_cmd.c', 'dump/dump_file.c', 'dump/dump_reader.c',
-  'dump/export_cmd.c',
-  'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
+  'admin/set_cmd.c', 'admin/wal_cmd.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/rescue_file.c', 'server/redis_files.c', 'server/server_cmd.c')
-cli_main += files('dump/aof.c', 'dump/aof_replay.c', 'dump/scratch_node.c')
 cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.c', 'backup/list.c',
   'backup/prune.c', 'backup/verify_cmd.c')
 cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/standby_cmd.c')
@@ -30,5 +27,3 @@ cli_main += files('job/job_sample.c', 'job/job_sample_read.c')
 cli_main += files('backup/partial.c', 'backup/scratch_dir.c')
 doctor_checks = files('doctor/checks.c', 'doctor/report.c', 'doctor/survey.c', 'doctor/tolerance.c')
 cli_main += doctor_checks + files('doctor/bundle.c', 'doctor/doctor_cmd.c')
-subdir('migrate')
-subdir('link')

@@ -6,15 +6,15 @@ if is_variable('cli_dep')
   test('cli-redis-conf', executable('test_redis_conf', 'test_redis_conf.c', include_directories: test_inc,
     dependencies: [cli_dep, node_dep, cmocka]), suite: 'unit')
   test('cli-migrate-stream', executable('test_migrate_stream', 'test_migrate_stream.c',
-    '../../src/cli/migrate/stale_keys.c', '../../src/cli/migrate/stream_parser.c', '../../src/cli/migrate/translate.c',
+    '../../src/transfer/migrate/stale_keys.c', '../../src/transfer/migrate/stream_parser.c', '../../src/transfer/migrate/translate.c',
     include_directories: test_inc, dependencies: [node_dep, cmocka]), suite: 'unit')
-  test('cli-link-plan', executable('test_link_plan', 'test_link_plan.c', '../../src/cli/link/plan.c',
+  test('cli-link-plan', executable('test_link_plan', 'test_link_plan.c', '../../src/transfer/link/plan.c',
     include_directories: test_inc, dependencies: [cli_dep, cmocka]), suite: 'unit')
   test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
     include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-migrate-spool', executable('test_migrate_spool', 'test_migrate_spool.c',
-    '../../src/cli/migrate/checkpoint.c', '../../src/cli/migrate/copy_backoff.c',
-    '../../src/cli/migrate/spool.c', '../../src/cli/migrate/stale_keys.c',
+    '../../src/transfer/migrate/checkpoint.c', '../../src/transfer/migrate/copy_backoff.c',
+    '../../src/transfer/migrate/spool.c', '../../src/transfer/migrate/stale_keys.c',
     include_directories: test_inc, dependencies: [base_dep, threads, cmocka]), suite: 'unit')
   test('cli-doctor', executable('test_doctor', 'test_doctor.c', doctor_checks,
     include_directories: test_inc, dependencies: [cli_dep, threads, cmocka]), suite: 'unit')

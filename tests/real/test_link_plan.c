@@ -1,6 +1,6 @@
 /* The decisions of `synod link`. tests/real/links.py runs the command against real clusters. */
 #include "base/prng.h"
-#include "cli/link/plan.h"
+#include "transfer/link/plan.h"
 #include "test.h"
 
 #define ID(ms) ((struct stream_id){ms, 0})

@@ -1,7 +1,7 @@
 /* Tests of a migration's spool, checkpoints and pauses between copies. */
 #include "base/prng.h"
-#include "cli/migrate/copy_backoff.h"
-#include "cli/migrate/spool.h"
+#include "transfer/migrate/copy_backoff.h"
+#include "transfer/migrate/spool.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -3,8 +3,8 @@
 #include "test.h"
 
 #include "base/mem.h"
-#include "cli/migrate/stream_parser.h"
-#include "cli/migrate/translate.h"
+#include "transfer/migrate/stream_parser.h"
+#include "transfer/migrate/translate.h"
 #include "ring/slot.h"
 
 #include <stdio.h>

@@ -1,0 +1,273 @@
+/* synod link: the command line, the loop that reconnects, and --status. */
+#include "base/mutant.h"
+#include "cli/clock.h"
+#include "cli/commands.h"
+#include "transfer/link/session.h"
+#include "cli/terminal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/random.h>
+
+#define PAUSE_MIN_MS     100
+#define PAUSE_MAX_MS     10000
+#define RIVAL_CALM_MS    60000
+#define REMIND_FIRST_MS  60000
+#define REMIND_MAX_MS    600000
+#define READ_COUNT_FIRST 64
+
+static const char usage[] =
+    "usage: synod link --stream KEY --from ADDRESSES --to ADDRESSES [options]\n"
+    "       synod link --feed NAME --from ADDRESSES --to ADDRESSES [options]\n"
+    "       synod link --status --to ADDRESSES [options]\n\n"
+    "Forwards the entries of a stream, or the keys of a change feed, from one cluster to another,\n"
+    "exactly once and in order. It waits while either cluster is unreachable, and stops with an\n"
+    "error instead of skipping data. Its position is stored at the destination, so after any\n"
+    "interruption, run the same command again.\n\n"
+    "ADDRESSES is HOST:PORT[,HOST:PORT...], the client addresses of some nodes of one cluster.\n";
+
+struct link_options {
+    const char *from, *to;
+    bool status, accept_gap;
+    uint64_t lag_max_ms;
+};
+
+/* clang-format off */
+#define SIDE_OPTIONS(name, role, s)                                                                \
+    {name "-user", OPTION_TEXT, &(s)->user, .value = "NAME",                                       \
+     .help = "The ACL user at the " role ". Default: the default user."},                          \
+    {name "-password-file", OPTION_TEXT, &(s)->password_file, .value = "FILE",                     \
+     .help = "A file with that user's password, which is read for each connection. "               \
+             "Default: none."},                                                                    \
+    {name "-cacert", OPTION_TEXT, &(s)->cacert, .value = "FILE",                                   \
+     .help = "Use TLS, and verify the " role " against this CA certificate. Default: no TLS."},    \
+    {name "-cert", OPTION_TEXT, &(s)->cert, .value = "FILE",                                       \
+     .help = "The client certificate for the " role ". Default: none."},                           \
+    {name "-key", OPTION_TEXT, &(s)->key, .value = "FILE",                                         \
+     .help = "The private key of --" name "-cert. Default: the key in that file."}
+/* clang-format on */
+
+static int parse(struct link *l, struct link_options *o, int argc, char **argv)
+{
+    const struct option table[] = {
+        {"stream", OPTION_TEXT, &l->stream, .value = "KEY",
+         .help = "Append this stream's entries to the same key at the destination. Default: none."},
+        {"feed", OPTION_TEXT, &l->feed, .value = "NAME",
+         .help = "Keep a copy of this feed's keys at the destination. Default: none."},
+        {"from", OPTION_TEXT, &o->from, .value = "ADDRESSES",
+         .help = "The source. Default: none, which only --status allows."},
+        {"to", OPTION_TEXT, &o->to, .value = "ADDRESSES", .help = "The destination. Required."},
+        {"db", OPTION_NUMBER, &l->db, 0, 63, .value = "N",
+         .help = "The database, on both sides. Default: 0."},
+        {"trim-after", OPTION_NUMBER, &l->trim_after_ms, 1000, 1ull << 40, .value = "TIME",
+         .unit = QUANTITY_MILLISECONDS,
+         .help = "Remove a stream's entries from the source once the destination has had them for "
+                 "this long. Default: never."},
+        {"accept-gap", OPTION_FLAG, &o->accept_gap,
+         .help = "Make a stream's link continue after the destination's last entry, whatever is "
+                 "missing, and exit."},
+        {"replace", OPTION_FLAG, &l->replace,
+         .help = "Let a feed's link overwrite and delete matching keys that it has not written, or "
+                 "that came from a source that may since have been replaced or restored."},
+        {"once", OPTION_FLAG, &l->once,
+         .help = "Exit when the destination has caught up, or fail after --timeout without "
+                 "progress."},
+        {"batch-size", OPTION_NUMBER, &l->batch_bytes_max, 4 << 10, 8 << 20, .value = "SIZE",
+         .unit = QUANTITY_BYTES,
+         .help = "The data in one transaction at the destination. A feed's link uses up to four "
+                 "times as much to keep the source's transactions whole. Default: 1 MiB."},
+        {"timeout", OPTION_NUMBER, &l->timeout_ms, 2000, 3600000, .value = "TIME",
+         .unit = QUANTITY_MILLISECONDS,
+         .help = "Connect again if no data moves for this long. Default: 30 s."},
+        {"status", OPTION_FLAG, &o->status,
+         .help = "List the links that write to the destination's database. The exit status is 1 "
+                 "if there is none, or if one has stopped or lags by more than --max-lag."},
+        {"max-lag", OPTION_NUMBER, &o->lag_max_ms, 1, 1ull << 40, .value = "TIME",
+         .unit = QUANTITY_MILLISECONDS, .help = "The lag that --status accepts. Default: 1 m."},
+        SIDE_OPTIONS("from", "source", &l->from),
+        SIDE_OPTIONS("to", "destination", &l->to),
+        {0}};
+    return options_parse(&(struct options){usage, table}, argc, argv, NULL);
+}
+
+static int check_side(const char *command, struct link_side *s, const char *list)
+{
+    const char *o = s->option;
+    if (!list) return cli_usage(command, "--%s is required", o);
+    do {
+        char host[256], *address = s->address[s->addresses];
+        uint16_t port;
+        size_t size = strcspn(list, ",");
+        if (s->addresses++ == SOURCE_HOSTS_MAX)
+            return cli_usage(command, "--%s may have at most %d addresses", o, SOURCE_HOSTS_MAX);
+        source_copy_text(address, OPTION_ADDRESS_MAX, bytes_of(list, size));
+        if (!address_split(address, host, sizeof host, &port) || strpbrk(host, "/@"))
+            return cli_usage(command, "--%s must be HOST:PORT[,HOST:PORT...]", o);
+        list += size;
+    } while (*list++);
+    if (s->user && !s->password_file)
+        return cli_usage(command, "--%s-user needs --%s-password-file", o, o);
+    if ((s->cert && !s->cacert) || (s->key && !s->cert))
+        return cli_usage(command, "--%s-key needs --%s-cert, which needs --%s-cacert", o, o, o);
+    return EXIT_DONE;
+}
+
+static int check(struct link *l, const struct link_options *o, const char *command)
+{
+    int status = check_side(command, &l->to, o->to);
+    if (status != EXIT_DONE || o->status) return status;
+    if (!l->stream == !l->feed) return cli_usage(command, "give one of --stream and --feed");
+    if (l->feed && (o->accept_gap || l->trim_after_ms))
+        return cli_usage(command, "--accept-gap and --trim-after apply only to --stream");
+    if (l->stream && l->replace) return cli_usage(command, "--replace applies only to --feed");
+    if (l->stream && bytes_starts_with(bytes_str(l->stream), "__feed__:"))
+        return cli_usage(command, "use --feed NAME for a change feed");
+    if (o->from && strcmp(o->from, o->to) == 0)
+        return cli_usage(command, "--from and --to must be different clusters");
+    return check_side(command, &l->from, o->from);
+}
+
+static void disconnect(struct link *l)
+{
+    client_free(l->from.client), client_free(l->to.client);
+    l->from.client = l->to.client = NULL;
+}
+
+/* ---- --status ---- */
+
+struct report {
+    uint64_t lag_max_ms;
+    struct buf rows;
+    bool unhealthy;
+};
+
+static bool add_row(void *ctx, struct bytes name, const struct client_reply *fields)
+{
+    struct report *report = ctx;
+    struct link_checkpoint c;
+    char line[2 * SOURCE_ERROR_MAX], lag[32] = "-";
+    if (!link_checkpoint_parse(fields, &c)) return true;
+    struct bytes error = link_field(fields, "error")->text;
+    uint64_t now = (uint64_t)clock_wall_ms(),
+             lag_ms = now > c.complete_ms ? now - c.complete_ms : 0;
+    bool lags = lag_ms > report->lag_max_ms;
+    const char *state = lags && c.state == LINK_FOLLOWING ? "lagging" : link_state_name(c.state);
+    if (c.complete_ms) (void)snprintf(lag, sizeof lag, "%" PRIu64 " s", lag_ms / 1000);
+    report->unhealthy |= error.size || lags;
+    (void)snprintf(line, sizeof line, "%-36.*s %-10s %10s %10" PRIu64 "%s%.*s", (int)name.size,
+                   (const char *)name.data, error.size ? "stopped" : state, lag, c.pending,
+                   error.size ? "  " : "", (int)error.size, (const char *)error.data);
+    terminal_clean_line(line);
+    buf_printf(&report->rows, "%s\n", line);
+    return true;
+}
+
+static int print_status(struct link *l, uint64_t lag_max_ms)
+{
+    struct report report = {lag_max_ms};
+    bool good = false;
+    for (unsigned i = 0; !good && i < l->to.addresses; i++) {
+        report = (struct report){lag_max_ms, report.rows};
+        buf_clear(&report.rows);
+        good = link_connect(l, &l->to) && link_each_checkpoint(l, &l->to, add_row, &report);
+        disconnect(l);
+    }
+    bool found = good && report.rows.size;
+    if (found)
+        printf("%-36s %-10s %10s %10s\n%.*s", "CHECKPOINT", "STATE", "LAG", "PENDING",
+               (int)report.rows.size, (const char *)report.rows.data);
+    buf_deinit(&report.rows);
+    if (!good) return cli_fail("%s", l->error);
+    if (!found)
+        return cli_fail("no link has written to database %d; check --to and --db", (int)l->db);
+    return report.unhealthy ? EXIT_FAILED : EXIT_DONE;
+}
+
+/* ---- running ---- */
+
+/* Stores the error in the checkpoint, for the destination's operator. Returns false if the
+ * checkpoint has changed or belongs to a read-only cluster, such as a standby, because the error
+ * may then be the result of an old one. */
+static bool confirm_stop(struct link *l)
+{
+    static const char script[] =
+        "local version = redis.call('HGET', KEYS[1], 'version')\n"
+        "if (version or '0') ~= ARGV[1] then return 'changed' end\n"
+        "if version then redis.call('HSET', KEYS[1], 'error', ARGV[2]) end";
+    char error[SOURCE_ERROR_MAX], version[24];
+    const struct client_reply *r = NULL;
+    strcpy(error, l->error);
+    (void)snprintf(version, sizeof version, "%" PRIu64, l->checkpoint.version);
+    if (l->loaded && link_connect(l, &l->to)) {
+        LINK_SEND(&l->to, BYTES("EVAL"), bytes_str(script), BYTES("1"), buf_bytes(&l->name),
+                  bytes_str(version), bytes_str(error));
+        r = link_receive(l, &l->to, "store the error");
+    }
+    bool changed = client_reply_is(r, CLIENT_BULK, "changed");
+    if (client_reply_failed(r, "READONLY") && !MUTANT(link_stops_at_retired_checkpoint))
+        (void)link_reject(l, &l->to, r, "write the checkpoint");
+    else
+        (void)link_fail(l, changed ? LINK_RIVAL : LINK_STOP, "%s", error);
+    disconnect(l);
+    return l->failure == LINK_STOP;
+}
+
+static void report_outage(struct link *l, uint64_t now)
+{
+    if (l->outage_ms && now < l->remind_ms) return;
+    if (l->outage_ms)
+        link_log(l, LOG_LEVEL_WARN, "nothing delivered for %" PRIu64 " s; still retrying: %s",
+                 (now - l->outage_ms) / 1000, l->error);
+    else
+        link_log(l, LOG_LEVEL_WARN, "%s; retrying until it works", l->error);
+    if (!l->outage_ms) l->outage_ms = now;
+    uint64_t wait_ms = REMIND_FIRST_MS + now - l->outage_ms;
+    l->remind_ms = now + (wait_ms < REMIND_MAX_MS ? wait_ms : REMIND_MAX_MS);
+}
+
+static int run(struct link *l, bool accept_gap)
+{
+    for (uint64_t pause_ms = 0;;) {
+        uint64_t advances = l->advances, began_ms = clock_ms();
+        l->loaded = false;
+        if (link_connect(l, &l->from) && link_connect(l, &l->to) &&
+            (accept_gap  ? link_accept_gap(l)
+             : l->stream ? link_run_stream(l)
+                         : link_run_feed(l)))
+            return EXIT_DONE;
+        disconnect(l);
+        uint64_t now = clock_ms();
+        if ((l->failure == LINK_STOP && confirm_stop(l)) ||
+            (l->once && l->outage_ms && now - l->outage_ms > l->timeout_ms))
+            return link_log(l, LOG_LEVEL_ERROR, "%s", l->error), EXIT_FAILED;
+        if (l->failure == LINK_WAIT) report_outage(l, now);
+        /* Two processes of one link pause for ever longer, so that one can finish a long step. */
+        if (l->failure == LINK_RIVAL ? now - began_ms > RIVAL_CALM_MS : l->advances != advances)
+            pause_ms = 0;
+        /* The spread keeps many sites from returning at the same instant. */
+        sleep_ms((long)(pause_ms / 2 + clock_ns() % (pause_ms / 2 + 1)));
+        pause_ms = pause_ms < PAUSE_MAX_MS / 2 ? 2 * pause_ms + PAUSE_MIN_MS : PAUSE_MAX_MS;
+    }
+}
+
+int cmd_link(int argc, char **argv)
+{
+    struct link_options o = {.lag_max_ms = 60000};
+    struct link l = {.batch_bytes_max = 1 << 20,
+                     .timeout_ms = 30000,
+                     .from = {"source", "from"},
+                     .to = {"destination", "to"},
+                     .read_count = READ_COUNT_FIRST};
+    int status = parse(&l, &o, argc, argv);
+    if (status == EXIT_DONE) status = check(&l, &o, argv[0]);
+    if (status != EXIT_DONE) return status;
+    if (getrandom(&l.first_version, sizeof l.first_version, 0) != sizeof l.first_version)
+        return cli_fail("cannot get random numbers from the kernel");
+    l.first_version = l.first_version / 2 + 1;
+    l.batch_bytes = l.batch_bytes_max;
+    l.once |= o.accept_gap;
+    status = o.status ? print_status(&l, o.lag_max_ms) : run(&l, o.accept_gap);
+    disconnect(&l);
+    buf_deinit(&l.name);
+    return status;
+}

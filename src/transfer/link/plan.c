@@ -1,0 +1,580 @@
+#include "transfer/link/plan.h"
+
+#include "base/array.h"
+#include "base/hash.h"
+#include "base/mutant.h"
+#include "ring/slot.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define READ_COUNT_MAX  4096
+#define FIELDS_PER_CALL 1000
+
+bool link_key_is_checkpoint(struct bytes key)
+{
+    size_t size = sizeof LINK_SUFFIX - 1;
+    return key.size >= size && memcmp(key.data + key.size - size, LINK_SUFFIX, size) == 0;
+}
+
+struct bytes link_pattern_prefix(struct bytes pattern)
+{
+    size_t size = 0;
+    while (size < pattern.size && !strchr("*?[\\", pattern.data[size])) size++;
+    return bytes_of(pattern.data, size);
+}
+
+static bool covers(struct bytes a, struct bytes b)
+{
+    size_t size = link_pattern_prefix(a).size;
+    return size + 1 == a.size && a.data[size] == '*' &&
+           bytes_glob(a, link_pattern_prefix(b), false);
+}
+
+bool link_patterns_overlap(struct bytes a, struct bytes b)
+{
+    return bytes_equal(a, b) || covers(a, b) || covers(b, a);
+}
+
+const char *link_id_text(struct stream_id id, char out[LINK_ID_MAX])
+{
+    (void)snprintf(out, LINK_ID_MAX, "%" PRIu64 "-%" PRIu64, id.ms, id.seq);
+    return out;
+}
+
+bool link_number_parse(struct bytes text, uint64_t *n)
+{
+    *n = 0;
+    for (size_t i = 0; i < text.size; i++)
+        if (text.data[i] < '0' || text.data[i] > '9' || __builtin_mul_overflow(*n, 10, n) ||
+            __builtin_add_overflow(*n, text.data[i] - '0', n))
+            return false;
+    return text.size > 0;
+}
+
+bool link_id_parse(struct bytes text, struct stream_id *id)
+{
+    const uint8_t *dash = text.size ? memchr(text.data, '-', text.size) : NULL;
+    size_t size = dash ? (size_t)(dash - text.data) : 0;
+    return link_number_parse(bytes_of(text.data, size), &id->ms) &&
+           link_number_parse(bytes_of(dash + 1, text.size - size - 1), &id->seq);
+}
+
+const struct client_reply *link_item(const struct client_reply *array, size_t index)
+{
+    static const struct client_reply nil = {CLIENT_NIL};
+    return index < array->count ? &array->items[index] : &nil;
+}
+
+const struct client_reply *link_field(const struct client_reply *pairs, const char *name)
+{
+    size_t i = 0;
+    while (i < pairs->count && !bytes_equal(pairs->items[i].text, bytes_str(name))) i += 2;
+    return link_item(pairs, i + 1);
+}
+
+uint64_t link_field_number(const struct client_reply *pairs, const char *name)
+{
+    uint64_t n;
+    return link_number_parse(link_field(pairs, name)->text, &n) ? n : 0;
+}
+
+static bool field_is(const struct client_reply *pairs, const char *name, const char *value)
+{
+    return bytes_equal(link_field(pairs, name)->text, bytes_str(value));
+}
+
+/* ---- batches ---- */
+
+/* KEYS[1] is the checkpoint. ARGV has its expected version, the number of guards, three arguments
+ * for each guard, and then each command after its length. An error undoes all writes (G12). */
+static const char script[] =
+    "if (redis.call('HGET', KEYS[1], 'version') or '0') ~= ARGV[1] then return 'changed' end\n"
+    "local at, missing = 3 + 3 * ARGV[2], {}\n"
+    "for i = 3, at - 1, 3 do\n"
+    " local guard, key, top = ARGV[i], ARGV[i + 1], '0-0'\n"
+    " local found = redis.call('TYPE', key).ok\n"
+    " if guard == 'h' and found ~= 'hash' then missing[#missing + 1] = key end\n"
+    " if guard == 'a' and found ~= 'none' then return 'exists' end\n"
+    " if guard == 't' and found ~= 'none' then\n"
+    "  top = redis.call('XINFO', 'STREAM', key, 'FULL', 'COUNT', 1)[8]\n"
+    " end\n"
+    " if guard == 't' and top ~= ARGV[i + 2] then return 'top' end\n"
+    "end\n"
+    "if #missing > 0 then return missing end\n"
+    "while at <= #ARGV do\n"
+    " redis.call(unpack(ARGV, at + 1, at + ARGV[at]))\n"
+    " at = at + ARGV[at] + 1\n"
+    "end\n"
+    "return 'applied'";
+
+static void put(struct link_args *a, struct bytes arg)
+{
+    buf_printf(&a->resp, "$%zu\r\n", arg.size);
+    buf_append_bytes(&a->resp, arg);
+    buf_append(&a->resp, "\r\n", 2);
+    a->count++;
+}
+
+static void put_number(struct link_args *a, uint64_t n)
+{
+    char text[24];
+    put(a, bytes_of(text, (size_t)snprintf(text, sizeof text, "%" PRIu64, n)));
+}
+
+/* Starts a command, to which the caller adds `more` arguments. */
+static void put_command(struct link_batch *b, const char *name, struct bytes key, size_t more)
+{
+    put_number(&b->commands, 2 + more);
+    put(&b->commands, bytes_str(name));
+    put(&b->commands, key);
+}
+
+void link_batch_key(struct link_batch *b, struct bytes key)
+{
+    put(&b->keys, key);
+}
+
+void link_batch_guard(struct link_batch *b, enum link_guard guard, struct bytes key,
+                      struct bytes value)
+{
+    put(&b->guards, bytes_of(&"hta"[guard], 1));
+    put(&b->guards, key);
+    put(&b->guards, value);
+}
+
+void link_batch_command(struct link_batch *b, size_t argc, const struct bytes *argv)
+{
+    put_number(&b->commands, argc);
+    for (size_t i = 0; i < argc; i++) put(&b->commands, argv[i]);
+    link_batch_key(b, argv[1]);
+    b->items++;
+}
+
+size_t link_batch_bytes(const struct link_batch *b)
+{
+    return b->keys.resp.size + b->guards.resp.size + b->commands.resp.size;
+}
+
+void link_batch_clear(struct link_batch *b)
+{
+    buf_deinit(&b->keys.resp), buf_deinit(&b->guards.resp), buf_deinit(&b->commands.resp);
+    *b = (struct link_batch){0};
+}
+
+static void put_all(struct link_args *to, const struct link_args *from)
+{
+    buf_append_bytes(&to->resp, buf_bytes(&from->resp));
+    to->count += from->count;
+}
+
+void link_batch_move(struct link_batch *to, struct link_batch *from)
+{
+    put_all(&to->keys, &from->keys);
+    put_all(&to->guards, &from->guards);
+    put_all(&to->commands, &from->commands);
+    to->items += from->items;
+    link_batch_clear(from);
+}
+
+/* ---- checkpoints ---- */
+
+#define NUMBER(name, member)                                                                       \
+    {                                                                                              \
+        name, offsetof(struct link_checkpoint, member), false                                      \
+    }
+#define ID(name, member)                                                                           \
+    {                                                                                              \
+        name, offsetof(struct link_checkpoint, member), true                                       \
+    }
+static const struct {
+    const char *name;
+    size_t offset;
+    bool is_id;
+} stored[] = {
+    NUMBER("version", version),         NUMBER("batches", batches), ID("position", position),
+    NUMBER("complete-ms", complete_ms), NUMBER("entries", entries), NUMBER("digest", digest),
+    NUMBER("pending", pending),         ID("trim", trim),           NUMBER("trim-ms", trim_ms),
+    NUMBER("created", created_ms),      NUMBER("cursor", cursor),   NUMBER("ahead-ms", ahead_ms)};
+#define STORED (COUNT_OF(stored))
+
+const char *link_state_name(enum link_state state)
+{
+    return (const char *[]){"deleting", "copying", "converging", "following"}[state];
+}
+
+bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoint *c)
+{
+    *c = (struct link_checkpoint){0};
+    if (!hash->count) return hash->type == CLIENT_ARRAY;
+    for (size_t i = 0; i < STORED; i++) {
+        struct bytes text = link_field(hash, stored[i].name)->text;
+        void *to = (char *)c + stored[i].offset;
+        if (stored[i].is_id ? !link_id_parse(text, to) : !link_number_parse(text, to)) return false;
+    }
+    while (c->state < LINK_STATES && !field_is(hash, "state", link_state_name(c->state)))
+        c->state++;
+    return c->state < LINK_STATES && c->version;
+}
+
+static void put_checkpoint(struct link_batch *b, struct bytes name, const struct link_checkpoint *c)
+{
+    const char *texts[] = {"state", link_state_name(c->state), "error", ""};
+    put_command(b, "HSET", name, 4 + 2 * STORED);
+    for (size_t i = 0; i < 4; i++) put(&b->commands, bytes_str(texts[i]));
+    for (size_t i = 0; i < STORED; i++) {
+        char text[LINK_ID_MAX];
+        const void *from = (const char *)c + stored[i].offset;
+        put(&b->commands, bytes_str(stored[i].name));
+        if (stored[i].is_id)
+            put(&b->commands, bytes_str(link_id_text(*(const struct stream_id *)from, text)));
+        else
+            put_number(&b->commands, *(const uint64_t *)from);
+    }
+}
+
+void link_batch_send(struct link_batch *b, struct bytes name, uint64_t expected,
+                     const struct link_checkpoint *next, struct client *to)
+{
+    struct link_args head = {0};
+    put_checkpoint(b, name, next);
+    buf_printf(&head.resp, "*%zu\r\n", 6 + b->keys.count + b->guards.count + b->commands.count);
+    put(&head, BYTES("EVAL"));
+    put(&head, bytes_str(MUTANT(link_ignores_version) ? strchr(script, '\n') : script));
+    put_number(&head, 1 + b->keys.count);
+    put(&head, name);
+    buf_append_bytes(&head.resp, buf_bytes(&b->keys.resp));
+    put_number(&head, expected);
+    put_number(&head, b->guards.count / 3);
+    client_append_raw(to, buf_bytes(&head.resp));
+    client_append_raw(to, buf_bytes(&b->guards.resp));
+    client_append_raw(to, buf_bytes(&b->commands.resp));
+    buf_deinit(&head.resp);
+}
+
+/* ---- streams ---- */
+
+static bool is_before(struct stream_id a, struct stream_id b)
+{
+    return stream_id_compare(a, b) < 0;
+}
+
+/* Trimming leaves no trace in a stream except in its counters, so the check counts entries. */
+enum link_verdict link_stream_check(const struct link_checkpoint *c,
+                                    const struct link_stream_view *v)
+{
+    if (c->digest && v->anchor && v->anchor != c->digest && !MUTANT(link_ignores_digest))
+        return LINK_REPLACED;
+    bool unproven = c->digest && !v->anchor, has_older = v->after < v->length;
+    if (unproven && !MUTANT(link_ignores_rewind) &&
+        (is_before(v->last, c->position) || (has_older && is_before(v->deleted, c->position))))
+        return LINK_REWOUND;
+    if (v->added < c->entries || v->added - c->entries < v->after) return LINK_REPLACED;
+    if (v->added - c->entries > v->after && !MUTANT(link_skips_trimmed)) return LINK_GAP;
+    return unproven && !MUTANT(link_trusts_counters) ? LINK_UNPROVEN : LINK_CONTINUES;
+}
+
+uint64_t link_entry_digest(const struct client_reply *entry)
+{
+    const struct client_reply *fields = link_item(entry, 1);
+    uint64_t digest = hash64(link_item(entry, 0)->text, 0);
+    for (size_t i = 0; i < fields->count; i++) digest = hash64(fields->items[i].text, digest);
+    return digest | 1;
+}
+
+bool link_entry_id(const struct client_reply *entry, struct stream_id *id)
+{
+    return link_item(entry, 1)->count && link_id_parse(entry->items[0].text, id);
+}
+
+void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry)
+{
+    const struct client_reply *fields = &entry->items[1];
+    put_command(b, "XADD", key, 1 + fields->count);
+    put(&b->commands, entry->items[0].text);
+    for (size_t i = 0; i < fields->count; i++) put(&b->commands, fields->items[i].text);
+    b->items++;
+}
+
+struct stream_id link_stream_plan_trim(struct link_checkpoint *c, uint64_t now_ms,
+                                       uint64_t delay_ms)
+{
+    struct stream_id due = MUTANT(link_trims_at_once) ? c->position : c->trim;
+    if (!delay_ms || (c->trim_ms && now_ms < c->trim_ms + delay_ms)) return (struct stream_id){0};
+    c->trim = c->position;
+    c->trim_ms = now_ms;
+    return due;
+}
+
+uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t bytes_aim)
+{
+    if (!entries) return count;
+    uint64_t fit = bytes_aim / (bytes / entries + 1);
+    if (fit > 4 * count) fit = 4 * count;
+    return fit < 1 ? 1 : fit > READ_COUNT_MAX ? READ_COUNT_MAX : fit;
+}
+
+/* ---- a feed's window ---- */
+
+/* The kinds before EVENT_MERGE replace the whole key. */
+enum event_kind { EVENT_DELETE, EVENT_STRING, EVENT_HASH, EVENT_FETCH, EVENT_MERGE, EVENT_FLUSH };
+
+/* An event in a window. Its key and its data follow, padded to a multiple of 8 bytes. The data is a
+ * string's value, or the blobs "+name" or "-name" and the value of each field of a hash. */
+struct event {
+    struct stream_id previous; /* The feed's entry before this one. */
+    uint64_t time_ms, expire_ms;
+    uint32_t key_size, data_size;
+    uint16_t slot, last_slot; /* Only a flush has `last_slot`. */
+    uint8_t kind;
+};
+
+static struct bytes event_key(const struct event *e)
+{
+    return bytes_of(e + 1, e->key_size);
+}
+
+static struct bytes event_data(const struct event *e)
+{
+    return bytes_of((const uint8_t *)(e + 1) + e->key_size, e->data_size);
+}
+
+static size_t event_size(const struct event *e)
+{
+    return (sizeof *e + e->key_size + e->data_size + 7) & ~(size_t)7;
+}
+
+static struct event *event_at(const struct link_window *w, size_t offset)
+{
+    return (struct event *)(void *)(w->events.data + offset);
+}
+
+void link_window_reset(struct link_window *w, const struct link_checkpoint *c, uint64_t db)
+{
+    buf_deinit(&w->events);
+    *w = (struct link_window){
+        .last = c->position, .marker_ms = c->complete_ms, .applied_ms = c->complete_ms, .db = db};
+}
+
+/* Appends the event's data and returns its kind. */
+static uint8_t put_data(struct buf *out, const struct client_reply *f)
+{
+    const struct client_reply *value = link_field(f, "value");
+    if (link_field(f, "first-slot")->type != CLIENT_NIL) return EVENT_FLUSH;
+    if (field_is(f, "type", "none")) return EVENT_DELETE;
+    if (field_is(f, "type", "string") && value->type != CLIENT_NIL)
+        return buf_append_bytes(out, value->text), EVENT_STRING;
+    if (!field_is(f, "type", "hash")) return EVENT_FETCH;
+    for (size_t i = 0; i + 1 < f->count; i += 2) {
+        struct bytes name = f->items[i].text;
+        if (bytes_starts_with(name, "?")) return EVENT_FETCH;
+        if (!bytes_starts_with(name, "+") && !bytes_starts_with(name, "-")) continue;
+        buf_blob(out, name);
+        buf_blob(out, f->items[i + 1].text);
+    }
+    return field_is(f, "fields", "all") ? EVENT_HASH : EVENT_MERGE;
+}
+
+static void add_event(struct link_window *w, const struct client_reply *f, uint64_t time_ms,
+                      size_t bytes_max)
+{
+    struct bytes key = link_field(f, "key")->text;
+    struct event e = {w->last, time_ms, link_field_number(f, "expire"), (uint32_t)key.size};
+    size_t start = w->events.size;
+    buf_append(&w->events, &e, sizeof e);
+    buf_append_bytes(&w->events, key);
+    e.kind = put_data(&w->events, f);
+    e.data_size = (uint32_t)(w->events.size - start - sizeof e - key.size);
+    e.slot = (uint16_t)link_field_number(f, e.kind == EVENT_FLUSH ? "first-slot" : "slot");
+    if (e.kind == EVENT_FLUSH) e.last_slot = (uint16_t)link_field_number(f, "last-slot");
+    *event_at(w, start) = e;
+    while (w->events.size % 8) buf_u8(&w->events, 0);
+    w->full = start && w->events.size > bytes_max;
+    if (w->full) buf_truncate(&w->events, start);
+}
+
+bool link_window_add(struct link_window *w, const struct client_reply *entry, size_t bytes_max)
+{
+    const struct client_reply *f = link_item(entry, 1);
+    struct stream_id id;
+    uint64_t time_ms, db;
+    if (!link_entry_id(entry, &id) || !link_number_parse(link_field(f, "time")->text, &time_ms))
+        return false;
+    bool other_db = link_number_parse(link_field(f, "db")->text, &db) && db != w->db;
+    if (field_is(f, "op", "marker")) {
+        if (time_ms > w->marker_ms) w->marker_ms = time_ms;
+        if (!field_is(f, "snapshot", "done")) w->ahead_ms = time_ms;
+    } else if (!other_db && !link_key_is_checkpoint(link_field(f, "key")->text) &&
+               (time_ms >= w->applied_ms || MUTANT(link_repeats_events))) {
+        add_event(w, f, time_ms, bytes_max);
+    }
+    if (!w->full) w->last = id;
+    return true;
+}
+
+/* ---- cuts ---- */
+
+static bool is_due(const struct link_cut *cut, const struct event *e)
+{
+    return cut->divided || e->time_ms < cut->next.complete_ms || MUTANT(link_ignores_event_times);
+}
+
+/* Sorts by key. The events of one key keep their order, which is that of their addresses. */
+static int event_compare(const void *x, const void *y)
+{
+    const struct event *a = *(struct event *const *)x, *b = *(struct event *const *)y;
+    int order = bytes_compare(event_key(a), event_key(b));
+    return order ? order : (a > b) - (a < b);
+}
+
+/* Each run of set fields becomes one HSET, and each run of deleted fields one HDEL. */
+static void put_fields(struct link_batch *b, const struct event *e)
+{
+    for (struct reader r = reader_of(event_data(e)); reader_remaining(&r);) {
+        struct reader ahead = r, first = r;
+        uint8_t sign = reader_blob(&first).data[0];
+        size_t count = 0;
+        while (count < FIELDS_PER_CALL && reader_remaining(&ahead) &&
+               reader_blob(&ahead).data[0] == sign)
+            (void)reader_blob(&ahead), count++;
+        put_command(b, sign == '+' ? "HSET" : "HDEL", event_key(e),
+                    sign == '+' ? 2 * count : count);
+        while (count--) {
+            struct bytes name = reader_blob(&r), value = reader_blob(&r);
+            put(&b->commands, bytes_of(name.data + 1, name.size - 1));
+            if (sign == '+') put(&b->commands, value);
+        }
+    }
+}
+
+/* Plans the events [first, end) of one key. */
+static void plan_key(struct link_cut *cut, struct event **first, struct event **end)
+{
+    struct link_batch *b = &cut->batch;
+    struct event **base = end - 1, *last = end[-1];
+    struct bytes key = event_key(last);
+    while (base > first && (*base)->kind == EVENT_MERGE) base--;
+    uint8_t kind = (*base)->kind;
+    if (kind == EVENT_FETCH || (kind < EVENT_HASH && *base != last))
+        return buf_blob(&cut->fetch, key);
+    link_batch_key(b, key);
+    b->items++;
+    if (kind == EVENT_STRING) {
+        put_command(b, "SET", key, 1);
+        put(&b->commands, event_data(last));
+    } else if (kind != EVENT_MERGE) {
+        put_command(b, "DEL", key, 0);
+    } else if (!MUTANT(link_merges_into_nothing)) {
+        /* The hash may have expired or been evicted at the destination. */
+        link_batch_guard(b, LINK_GUARD_HASH, key, BYTES(""));
+    }
+    for (; kind >= EVENT_HASH && base < end; base++) put_fields(b, *base);
+    if (last->expire_ms) {
+        put_command(b, "PEXPIREAT", key, 1);
+        put_number(&b->commands, last->expire_ms);
+    } else if (kind == EVENT_MERGE) {
+        put_command(b, "PERSIST", key, 0);
+    }
+}
+
+/* Removes the events that a flush has undone from `due`, an array of pointers. */
+static void drop_flushed(struct buf *due, const struct event *flush)
+{
+    struct event **events = (void *)due->data;
+    size_t kept = 0;
+    for (size_t i = 0; i < due->size / sizeof *events; i++)
+        if (events[i]->slot < flush->slot || events[i]->slot > flush->last_slot)
+            events[kept++] = events[i];
+    buf_truncate(due, kept * sizeof *events);
+}
+
+void link_window_plan(const struct link_window *w, const struct link_checkpoint *c,
+                      struct link_cut *cut)
+{
+    struct buf due = {0};
+    bool holds = false;
+    unsigned flushed_slots = 0;
+    link_cut_clear(cut);
+    cut->next = *c;
+    cut->next.position = w->last;
+    cut->next.complete_ms = w->marker_ms;
+    cut->divided = w->full && w->marker_ms == c->complete_ms;
+    if (cut->next.ahead_ms < w->ahead_ms) cut->next.ahead_ms = w->ahead_ms;
+    for (size_t at = 0; at < w->events.size; at += event_size(event_at(w, at))) {
+        struct event *e = event_at(w, at);
+        if (!is_due(cut, e)) {
+            if (!holds && !MUTANT(link_forgets_held_events)) cut->next.position = e->previous;
+            holds = true;
+            continue;
+        }
+        if (cut->divided && cut->next.ahead_ms < e->time_ms) cut->next.ahead_ms = e->time_ms;
+        cut->flushed |= e->kind == EVENT_FLUSH && !MUTANT(link_ignores_flush);
+        if (e->kind == EVENT_FLUSH)
+            drop_flushed(&due, e), flushed_slots += e->last_slot + 1u - e->slot;
+        else
+            buf_append(&due, &e, sizeof e);
+    }
+    struct event **events = (void *)due.data;
+    size_t count = due.size / sizeof *events;
+    if (count) qsort(events, count, sizeof *events, event_compare);
+    for (size_t i = 0, next = 0; i < count; i = next) {
+        while (next < count && bytes_equal(event_key(events[next]), event_key(events[i]))) next++;
+        plan_key(cut, events + i, events + next);
+    }
+    buf_deinit(&due);
+    /* The cut must have every group's entry of the flush, and all later values. */
+    cut->needs_copy = cut->flushed && !MUTANT(link_trusts_part_of_flush) &&
+                      (c->state != LINK_FOLLOWING || cut->divided || cut->fetch.size ||
+                       flushed_slots % SLOT_COUNT);
+}
+
+static int reply_compare(const void *key, const void *reply)
+{
+    return bytes_compare(*(const struct bytes *)key, ((const struct client_reply *)reply)->text);
+}
+
+bool link_window_refetch(struct link_window *w, const struct client_reply *keys)
+{
+    bool changed = false;
+    for (size_t at = 0; keys->count && at < w->events.size; at += event_size(event_at(w, at))) {
+        struct event *e = event_at(w, at);
+        struct bytes key = event_key(e);
+        /* The script returns the keys in the order of the plan, which is sorted. */
+        if (e->kind == EVENT_MERGE &&
+            bsearch(&key, keys->items, keys->count, sizeof *keys->items, reply_compare))
+            e->kind = EVENT_FETCH, changed = true;
+    }
+    return changed;
+}
+
+void link_window_advance(struct link_window *w, const struct link_cut *cut)
+{
+    size_t kept = 0;
+    for (size_t at = 0, size; at < w->events.size; at += size) {
+        size = event_size(event_at(w, at));
+        if (is_due(cut, event_at(w, at))) continue;
+        memmove(event_at(w, kept), event_at(w, at), size);
+        kept += size;
+    }
+    buf_truncate(&w->events, kept);
+    w->full = false;
+}
+
+void link_cut_clear(struct link_cut *cut)
+{
+    link_batch_clear(&cut->batch);
+    buf_deinit(&cut->fetch);
+    *cut = (struct link_cut){0};
+}
+
+enum link_verdict link_feed_check(const struct link_checkpoint *c, const struct link_feed_view *v)
+{
+    bool known = c->created_ms && v->created_ms;
+    if (known && c->created_ms != v->created_ms && !MUTANT(link_trusts_any_feed))
+        return LINK_REPLACED;
+    if (is_before(c->position, v->trimmed))
+        return known && (v->witnessed || MUTANT(link_trusts_trimmed_feed)) ? LINK_GAP
+                                                                           : LINK_UNPROVEN;
+    return v->readable && !is_before(v->last, c->position) ? LINK_CONTINUES : LINK_REPLACED;
+}

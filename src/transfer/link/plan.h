@@ -1,0 +1,187 @@
+/* The decisions of `synod link` (docs/internals/links.md): the checkpoint, the batch that advances
+ * it, the check that a stream continues at the checkpoint, and the cuts of a feed.
+ *
+ * The functions do no I/O and keep no state. They take replies from servers, and assume nothing
+ * about their form. */
+#ifndef SYNOD_TRANSFER_LINK_PLAN_H
+#define SYNOD_TRANSFER_LINK_PLAN_H
+
+#include "base/buf.h"
+#include "cli/client.h"
+#include "redis/encoding/stream_rows.h"
+
+/* The end of every checkpoint's name. A feed link neither copies nor deletes such a key. */
+#define LINK_SUFFIX ":synod-link"
+#define LINK_ID_MAX 42 /* A stream id as text, with its NUL. */
+
+bool link_key_is_checkpoint(struct bytes key);
+/* Returns the part of a glob pattern before its first special character. */
+struct bytes link_pattern_prefix(struct bytes pattern);
+/* Returns true if the patterns are equal, or if one is "prefix*" and covers the other. */
+bool link_patterns_overlap(struct bytes a, struct bytes b);
+const char *link_id_text(struct stream_id id, char out[LINK_ID_MAX]);
+bool link_id_parse(struct bytes text, struct stream_id *id);
+bool link_number_parse(struct bytes text, uint64_t *n);
+/* Return an element of an array, and the value of `name` in an array of names and values. If there
+ * is none, they return a nil reply. */
+const struct client_reply *link_item(const struct client_reply *array, size_t index);
+const struct client_reply *link_field(const struct client_reply *pairs, const char *name);
+uint64_t link_field_number(const struct client_reply *pairs, const char *name); /* Or 0. */
+
+/* ---- the checkpoint, which is a hash at the destination ---- */
+
+enum link_state {
+    LINK_DELETING,   /* A feed link deletes the keys that the source lacks. */
+    LINK_COPYING,    /* A feed link copies all keys. */
+    LINK_CONVERGING, /* A feed link applies events, but some keys are newer than its cut. */
+    LINK_FOLLOWING,
+    LINK_STATES
+};
+const char *link_state_name(enum link_state state);
+
+#define LINK_AHEAD_UNKNOWN UINT64_MAX /* An ahead_ms that the next read of the time replaces. */
+
+/* All times are Unix times of the source. {0} stands for a missing checkpoint. */
+struct link_checkpoint {
+    uint64_t version; /* Each write sets a new value, which no other write of any process uses. */
+    uint64_t batches;
+    enum link_state state;
+    struct stream_id position; /* Reading continues after this entry. */
+    uint64_t complete_ms;      /* The destination has all changes before this time. */
+
+    /* Streams: */
+    uint64_t entries;      /* The source's entries-added after it had added `position`. */
+    uint64_t digest;       /* The hash of the entry at `position`; 0 if it is unknown. */
+    uint64_t pending;      /* The source's entries that follow `position`. */
+    struct stream_id trim; /* The entries before this id were delivered by `trim_ms`. */
+    uint64_t trim_ms;
+
+    /* Feeds: */
+    uint64_t created_ms; /* Identifies the feed; 0 if it is not known. */
+    uint64_t cursor;     /* The SCAN cursor in the states DELETING and COPYING. */
+    uint64_t ahead_ms;   /* No key at the destination is newer than this time or the cut. */
+};
+
+/* Parses a reply of HGETALL. Returns false if the hash is not a checkpoint. */
+bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoint *c);
+
+/* ---- a batch, which one script applies at the destination. {0} is empty. ---- */
+
+/* The most arguments of one command, because Lua can pass only about 8,000. */
+#define LINK_ARGS_MAX 7900
+
+struct link_args {
+    struct buf resp;
+    size_t count;
+};
+
+struct link_batch {
+    struct link_args keys, guards, commands;
+    size_t items; /* The number of keys or entries that it writes. */
+};
+
+/* The script writes nothing unless all guards hold. */
+enum link_guard {
+    LINK_GUARD_HASH,   /* The key is a hash. The script replies with all keys that are not. */
+    LINK_GUARD_TOP,    /* The stream's last id is `value`. Otherwise the reply is "top". */
+    LINK_GUARD_ABSENT, /* The key does not exist. Otherwise the reply is "exists". */
+};
+
+void link_batch_key(struct link_batch *b, struct bytes key); /* Declares a key of the script. */
+void link_batch_guard(struct link_batch *b, enum link_guard, struct bytes key, struct bytes value);
+/* Adds a command that writes the key argv[1], and declares that key. */
+void link_batch_command(struct link_batch *b, size_t argc, const struct bytes *argv);
+void link_batch_move(struct link_batch *to, struct link_batch *from); /* Appends, and clears. */
+size_t link_batch_bytes(const struct link_batch *b);
+void link_batch_clear(struct link_batch *b); /* Also frees its memory. */
+/* Appends the request that applies the batch and stores `next` in the hash `name`, if the hash
+ * still has the version `expected`. Its reply is "applied", "changed" or that of a guard. */
+void link_batch_send(struct link_batch *b, struct bytes name, uint64_t expected,
+                     const struct link_checkpoint *next, struct client *to);
+
+/* ---- streams ---- */
+
+/* The state of the source's stream, read in one transaction. {0} stands for a missing key. */
+struct link_stream_view {
+    uint64_t added, length;
+    struct stream_id last, deleted; /* `last` may have been removed. */
+    uint64_t anchor; /* The digest of the entry at the checkpoint's position, or 0 if it is gone. */
+    uint64_t after;  /* The number of entries after that position. */
+};
+
+enum link_verdict {
+    LINK_CONTINUES,
+    LINK_GAP,     /* The source has removed entries that the destination lacks. */
+    LINK_REWOUND, /* The source lacks the last delivered entry, although it was not trimmed. */
+    /* The source has removed the last delivered entry, which alone identifies its history. */
+    LINK_UNPROVEN,
+    LINK_REPLACED /* The source has another history. */
+};
+enum link_verdict link_stream_check(const struct link_checkpoint *c,
+                                    const struct link_stream_view *v);
+
+/* Returns a hash of an entry's id and fields, which is never 0. */
+uint64_t link_entry_digest(const struct client_reply *entry);
+/* Returns false unless `entry` is an array of an id and its fields. */
+bool link_entry_id(const struct client_reply *entry, struct stream_id *id);
+void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry);
+
+/* Returns the id before which the source may be trimmed once `c` is stored, or zero. The delay
+ * counts from the delivery of an entry, because a backlog is already old when it arrives. */
+struct stream_id link_stream_plan_trim(struct link_checkpoint *c, uint64_t now_ms,
+                                       uint64_t delay_ms);
+
+/* Returns the COUNT of the next read, so that its reply has about `bytes_aim` bytes. */
+uint64_t link_read_count(uint64_t count, uint64_t entries, size_t bytes, size_t bytes_aim);
+
+/* ---- feeds ---- */
+
+/* The events that a link has read but not applied, in the feed's order. */
+struct link_window {
+    struct buf events;
+    struct stream_id last; /* The last entry that was read. */
+    uint64_t marker_ms;    /* The newest marker. It starts as the checkpoint's complete_ms. */
+    uint64_t applied_ms;   /* Events before this time were applied earlier. */
+    uint64_t ahead_ms;     /* Markers up to this time are not consistent cuts. */
+    uint64_t db;
+    bool full; /* The next entry does not fit. */
+};
+
+void link_window_reset(struct link_window *w, const struct link_checkpoint *c, uint64_t db);
+/* Adds the feed's next entry, or sets `full` if the window would exceed `bytes_max`. The first
+ * event always fits. Returns false if the entry is malformed. */
+bool link_window_add(struct link_window *w, const struct client_reply *entry, size_t bytes_max);
+
+/* The changes that take the destination to its next checkpoint. {0} is empty. */
+struct link_cut {
+    struct link_batch batch;
+    struct buf fetch; /* As blobs, the keys whose values the events do not have. */
+    bool flushed;     /* A flush is due, so all keys must be deleted before the batch. */
+    bool needs_copy;  /* The events cannot rebuild the keys after that flush. */
+    bool divided;     /* The window is full and has no new marker, so this is no consistent cut. */
+    struct link_checkpoint next;
+};
+
+/* Plans the step from checkpoint `c`. Each key gets only the commands for its final state. */
+void link_window_plan(const struct link_window *w, const struct link_checkpoint *c,
+                      struct link_cut *cut);
+/* Makes later plans fetch these keys, an array that LINK_GUARD_HASH has returned. Returns false if
+ * that changes nothing. */
+bool link_window_refetch(struct link_window *w, const struct client_reply *keys);
+/* Removes the events of a cut that was applied. */
+void link_window_advance(struct link_window *w, const struct link_cut *cut);
+void link_cut_clear(struct link_cut *cut); /* Also frees its memory. */
+
+/* The state that a feed link finds when it connects. */
+struct link_feed_view {
+    uint64_t created_ms;
+    struct stream_id last, trimmed; /* The feed's newest entry, and the newest that was removed. */
+    bool readable;                  /* A read after the checkpoint's position gets no FEEDGAP. */
+    /* This connection has seen the feed contain that position. The source's disks cannot have been
+     * rolled back since, because that stops every node. */
+    bool witnessed;
+};
+/* LINK_GAP means that the feed has only dropped old events, so a new copy loses nothing. */
+enum link_verdict link_feed_check(const struct link_checkpoint *c, const struct link_feed_view *v);
+
+#endif

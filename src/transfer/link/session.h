@@ -1,0 +1,109 @@
+/* A running link: its two connections, its copy of the checkpoint, and its log.
+ *
+ * A link keeps no state of its own. After any failure it closes both connections, and continues
+ * from the destination's checkpoint. A function that returns false or NULL has set `failure` and
+ * `error`. All calls block. */
+#ifndef SYNOD_TRANSFER_LINK_SESSION_H
+#define SYNOD_TRANSFER_LINK_SESSION_H
+
+#include "base/log_level.h"
+#include "transfer/link/plan.h"
+#include "transfer/migrate/source.h"
+
+/* An idle link writes its checkpoint this often, to show its lag and to notice lost writes. */
+#define LINK_HEARTBEAT_MS 5000
+/* The events between two markers may be as large as this many batches before they are divided. */
+#define LINK_CUT_BATCHES 4
+
+struct link_side {
+    const char *role, *option; /* For messages, such as "source" and "from". */
+    const char *user, *password_file, *cacert, *cert, *key;
+    char address[SOURCE_HOSTS_MAX][OPTION_ADDRESS_MAX];
+    unsigned addresses, current;
+    char password_advice[80], tls_advice[160];
+    struct client *client; /* NULL while disconnected. */
+};
+
+enum link_failure {
+    LINK_WAIT,    /* The cause may pass, so try again after a pause. */
+    LINK_RESTART, /* The link has corrected something, and can continue at once. */
+    LINK_RIVAL,   /* The checkpoint has changed. */
+    LINK_STOP     /* Only an operator can help. */
+};
+
+struct link {
+    const char *stream, *feed; /* One of them is NULL. */
+    uint64_t db, batch_bytes_max, timeout_ms, trim_after_ms;
+    bool replace, once;
+    struct link_side from, to;
+
+    struct buf name;                   /* The checkpoint's key. */
+    struct link_checkpoint checkpoint; /* As last read or written. */
+    struct link_checkpoint written;    /* As last written by this process. */
+    bool loaded;                       /* `checkpoint` was read on this connection. */
+    uint64_t losses, lost_ms; /* How often it has vanished recently, and when it last did. */
+    uint64_t first_version, versions; /* The range of versions that this process has used. */
+    uint64_t commits, committed_ms;   /* This process's commits, and the last one's clock_ms(). */
+    uint64_t advances;                /* The commits that did not leave the link where it was. */
+    uint64_t batch_bytes, shrunk_ms;  /* The limit falls if the destination rejects a batch. */
+    uint64_t read_count;
+    size_t reply_bytes; /* The size of the last reply. */
+    uint64_t goal_ms;   /* For `once`: the link is done when complete_ms reaches this time. */
+    bool done;
+    char subject[SOURCE_ERROR_MAX /
+                 2]; /* For errors: the remedy if the batch's one item is too large. */
+
+    enum link_failure failure;
+    char error[SOURCE_ERROR_MAX];
+    uint64_t outage_ms, remind_ms; /* When the failures began, or 0; when to log them again. */
+    uint64_t log_debt_ms, lines_dropped;
+};
+
+/* Logs a line on stderr. After a burst, it drops all but one line per minute, except for errors. */
+void link_log(struct link *l, enum log_level level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+bool link_fail(struct link *l, enum link_failure failure, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Fails after the error or unexpected reply `r`, or after a broken connection if `r` is NULL.
+ * `action` completes the words "cannot ...". */
+bool link_reject(struct link *l, struct link_side *s, const struct client_reply *r,
+                 const char *action);
+
+bool link_connect(struct link *l, struct link_side *s);
+/* Appends a request to the side's pipeline. The arguments are struct bytes. */
+#define LINK_SEND(s, ...)                                                                          \
+    client_append((s)->client, sizeof((struct bytes[]){__VA_ARGS__}) / sizeof(struct bytes),       \
+                  (struct bytes[]){__VA_ARGS__})
+/* Sends the pipeline and returns the next reply, which may be an error. The timeout applies only
+ * while no data moves, so that a large batch can cross a thin link. */
+const struct client_reply *link_receive(struct link *l, struct link_side *s, const char *action);
+/* Like link_receive, but fails after an error reply. */
+const struct client_reply *link_reply(struct link *l, struct link_side *s, const char *action);
+/* Like link_receive, for the reply to a read of `read_count` entries from the source. Restarts with
+ * a lower count if the reply is too large for the link or for the source. */
+const struct client_reply *link_receive_entries(struct link *l, const char *action);
+/* Receives the source's reply to ROLE, and fails unless that cluster is the primary. The link would
+ * otherwise report a retired cluster's last state as current. */
+bool link_receive_role(struct link *l);
+/* Returns a reply of TIME in ms. */
+uint64_t link_time_of(const struct client_reply *r);
+
+/* Calls `each` with the name and the fields of every checkpoint that the side's user may read,
+ * until it returns false. */
+typedef bool link_each_fn(void *ctx, struct bytes name, const struct client_reply *fields);
+bool link_each_checkpoint(struct link *l, struct link_side *s, link_each_fn *each, void *ctx);
+/* Reads the checkpoint `name` from the destination. */
+bool link_load(struct link *l);
+/* Applies the batch and stores `next`, in one transaction, and empties the batch. If a guard
+ * fails, the function succeeds without a change, and sets *guard to the script's reply. */
+bool link_commit(struct link *l, struct link_batch *b, struct link_checkpoint next,
+                 const struct client_reply **guard);
+bool link_heartbeat_is_due(const struct link *l);
+
+/* These run on a connected link until it fails or is done. */
+bool link_run_stream(struct link *l);
+bool link_run_feed(struct link *l);
+/* Moves the checkpoint past a gap. */
+bool link_accept_gap(struct link *l);
+
+#endif
