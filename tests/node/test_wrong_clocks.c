@@ -4,9 +4,10 @@
 
 #include "node/groups/groups.h"
 
-#define YEAR_MS (365 * 24 * 3600000ll)
-#define OK      "+OK\r\n"
-#define GROUPS  4
+#define YEAR_MS      (365 * 24 * 3600000ll)
+#define UNDOUBTED_MS 40000 /* an error that an isolated node cannot tell from its downtime */
+#define OK           "+OK\r\n"
+#define GROUPS       4
 
 static const int64_t errors_ms[] = {300, -300, 2500, -2500, 60000, -60000, YEAR_MS, -YEAR_MS};
 
@@ -141,6 +142,27 @@ TEST(two_clocks_of_five_that_are_ahead_expire_nothing_if_their_nodes_start_first
 }
 
 /* The first node has long stopped waiting for its peers when the cluster forms. */
+/* The handshakes end after the first second, and the clock readings take one more round trip. */
+TEST(a_restarted_node_waits_for_the_clock_readings_of_distant_peers)
+{
+    struct cluster c;
+    cluster_prepare(&c, 3, GROUPS, 1);
+    cluster_set_zones(&c, "a,b,c");
+    for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    await_leadership(&c, 0);
+    struct client *k = client_open(&c, 1);
+    set_locks(k, 30000);
+    cluster_kill(&c, 0);
+    cluster_set_rtt(&c, "a", "b", 600);
+    cluster_set_rtt(&c, "a", "c", 600);
+    world_wall_jump(c.w, 0, UNDOUBTED_MS);
+    cluster_start(&c, 0);
+    cluster_run(&c, 5000);
+    expect_locks(k, true);
+    cluster_deinit(&c);
+}
+
 TEST(a_new_cluster_does_not_take_the_time_of_the_node_that_started_first)
 {
     struct cluster c;
@@ -168,10 +190,10 @@ TEST(a_restarted_node_does_not_lead_by_its_own_clock)
     uint32_t node = cluster_leader(&c, 1);
     struct client *k = client_open(&c, (node + 1) % 3);
     client_check(k, "IDEMPOTENT once INCR {c}n", ":1\r\n");
-    set_locks(k, 60000);
+    set_locks(k, 30000);
     cluster_isolate(&c, node, true);
-    restart_with_error(&c, node, YEAR_MS);
-    cluster_run(&c, 900);
+    restart_with_error(&c, node, UNDOUBTED_MS);
+    cluster_run(&c, 600);
     cluster_isolate(&c, node, false);
     cluster_settle(&c);
     expect_locks(k, true);
