@@ -93,6 +93,20 @@ TEST(a_frozen_node_does_not_keep_the_other_two_apart)
 }
 
 /* The node is paused at each step of its start, and then reads only what its sockets hold. */
+TEST(a_majority_recovers_after_one_of_its_connections_is_silently_dropped)
+{
+    for (uint32_t from = 0; from < 2; from++) {
+        struct cluster c;
+        cluster_init(&c, 3, 1, 3);
+        cluster_kill(&c, 2);
+        cluster_run(&c, 3000);
+        world_drop_connections(c.w, from, 1 - from);
+        cluster_run(&c, 6000);
+        for (uint32_t i = 0; i < 2; i++) client_check(client_open(&c, i), "SET k v", "+OK\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_node_that_receives_nothing_after_a_slow_handshake_becomes_unreachable)
 {
     for (uint64_t start_us = 0; start_us < 40000; start_us += 500) {

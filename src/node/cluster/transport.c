@@ -517,7 +517,7 @@ static void finish_handshake(struct peer *p)
     }
     if (p->out_hello_pending && p->out) {
         p->out_ready = true;
-        p->up_since = p->last_received_at = n->now;
+        p->up_since = p->last_received_at = p->echo_awaited_since = n->now;
         p->state_sent_at = 0;
         clock_sync_request(p);
         ring_on_peer_return(p);
@@ -567,6 +567,8 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
         io_conn_set_user(p->in, NULL);
         io_conn_close(p->in, false);
     }
+    if (p->state_valid_at >= p->echo_awaited_since && !MUTANT(dropped_connection_kept))
+        p->echo_awaited_since = n->now;
     p->in = c;
     handshake_remove(n, c);
     io_conn_set_user(c, p);
@@ -903,12 +905,13 @@ static uint64_t silence_deadline(const struct peer *p)
     return p->last_received_at == p->up_since ? at + 2 * handshake_ns : at;
 }
 
-/* Returns true if the peer sends reports but has received nothing since the handshake. It would
- * disconnect too, but after a slow handshake only much later, and replies wait for it meanwhile. */
+/* Returns true if the peer sends reports but has received nothing since a handshake. After a slow
+ * handshake, it would disconnect only much later. If a firewall has dropped the outgoing connection
+ * alone, the peer's reconnects would never replace it. */
 static bool is_deaf(const struct peer *p)
 {
-    return p->state_valid_at < p->up_since &&
-           p->report_at > p->up_since + PEER_TIMEOUT + node_allowance(p->node, p->id) &&
+    return p->state_valid_at < p->echo_awaited_since &&
+           p->report_at > p->echo_awaited_since + PEER_TIMEOUT + node_allowance(p->node, p->id) &&
            heartbeats_may_send(p->node) && !MUTANT(deaf_peer_stays_reachable);
 }
 

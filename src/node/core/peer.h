@@ -63,7 +63,8 @@ struct peer {
     /* A local time that is no later than the moment at which the peer built its latest status
      * report. It bounds how stale this node's follower replicas can be. */
     uint64_t state_valid_at;
-    struct io_conn *in; /* dialled by the peer; set after its HELLO */
+    uint64_t echo_awaited_since; /* a handshake after which the peer must echo a heartbeat */
+    struct io_conn *in;          /* dialled by the peer; set after its HELLO */
     uint64_t dial_at, backoff;
     bool knows_my_disk; /* it has recorded this node's disk id */
     bool removed;       /* removed from the cluster; freed in the next loop iteration */

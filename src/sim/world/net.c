@@ -47,6 +47,7 @@ struct stream {
     uint64_t stall_timeout_ns;
     size_t window;
     bool framed, open, timed_out;
+    bool dropped;               /* world_drop_connections */
     uint32_t refs;              /* number of scheduled events that refer to the stream */
     struct list delayed_frames; /* list of struct delayed_frame */
     /* Used only while connecting. */
@@ -168,7 +169,7 @@ static void pipe_step(void *ctx);
 static void pipe_wake(struct pipe *p)
 {
     struct world *w = p->stream->w;
-    if (!p->head || p->held) return;
+    if (!p->head || p->held || p->stream->dropped) return;
     if (p->event && p->event->at <= p->head->due) return;
     event_cancel(&p->event);
     p->event = world_event(w, p->head->due > w->now ? p->head->due - w->now : 0, pipe_step, p);
@@ -803,6 +804,15 @@ void net_reap(struct host *h, enum world_death how)
     }
     while ((at = list_pop(&h->listeners))) mem_free(LIST_OF(at, struct io_listener, in_host));
     while ((at = list_pop(&h->closed_conns))) conn_free(LIST_OF(at, struct conn, in_host));
+}
+
+void world_drop_connections(struct world *w, uint32_t from, uint32_t to)
+{
+    LIST_FOR_EACH (struct stream, s, &w->streams, in_world) {
+        if (s->host[0] != from || s->host[1] != to || !s->open) continue;
+        s->dropped = true;
+        for (int i = 0; i < 2; i++) event_cancel(&s->pipe[i].event);
+    }
 }
 
 void world_reset_one(struct world *w)

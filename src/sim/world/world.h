@@ -166,6 +166,9 @@ struct world_link *world_link(struct world *w, uint32_t from, uint32_t to);
 /* Blocks or unblocks the link from one host to another, in that direction only. */
 void world_block(struct world *w, uint32_t from, uint32_t to, bool blocked);
 void world_reset_one(struct world *w); /* resets one random open connection */
+/* Silently discards all traffic of the connections that `from` has opened to `to`, as a firewall
+ * does after losing their state. New connections work. */
+void world_drop_connections(struct world *w, uint32_t from, uint32_t to);
 struct world_disk *world_disk(struct world *w, uint32_t host);
 /* Ends a disk stall, so that the waiting writes complete. */
 void world_disk_resume(struct world *w, uint32_t host);
