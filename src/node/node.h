@@ -386,7 +386,7 @@ bool node_digest(struct node *n, uint32_t group, uint64_t *position, uint64_t *d
  * live bytes. Returns false, with the difference in `why`, if they disagree. Blocks. */
 bool node_counts_match_data(struct node *n, uint32_t group, char *why, size_t why_size);
 /* Returns true if this node leads the group and a transaction holds any lock on the key. */
-bool node_key_is_locked(struct node *n, uint32_t group, struct bytes key);
+bool node_key_is_locked(struct node *n, uint32_t group, uint8_t db, struct bytes key);
 uint16_t node_id(const struct node *n);    /* 0: not yet a member of a cluster */
 bool node_is_active(const struct node *n); /* true after bootstrap or join has completed */
 /* Returns true if node `n` has recorded the current incarnation (process start) of node `of`. */

@@ -101,10 +101,10 @@ struct touching {
     bool writes;
 };
 
-static void touch_key(void *ctx, struct bytes key)
+static void touch_key(void *ctx, uint8_t db, struct bytes key)
 {
     struct touching *t = ctx;
-    (void)view_touch(t->view, key, t->writes);
+    (void)view_touch_in(t->view, db, key, t->writes);
     if (t->view->reports_reads && !t->writes && t->view->messages.size < MESSAGE_READS_BYTES_MAX)
         message_put(&t->view->messages, &(struct message){MESSAGE_KEY_READ, key});
 }
@@ -142,7 +142,7 @@ static void try_command(struct script_engine *e, const struct command *c, const 
     const struct buf *reply = v->reply;
     size_t reply_max = v->reply_max;
     buf_clear(&e->reply);
-    (void)command_keys(c, a, touch_key, &touching);
+    database_keys(c, a, v->db, touch_key, &touching);
     if (v->missed) {
         key_discovery_guess(e, c);
         return;

@@ -62,6 +62,18 @@ struct keys_expiry_target keys_expiry_parse(struct bytes row)
                                        keys_suffix(row, KEYS_DB_EXPIRY_HEAD)};
 }
 
+uint8_t keys_name_db(uint8_t db, struct bytes key)
+{
+    if (MUTANT(lock_crosses_databases)) return 0;
+    bool is_shared = bytes_starts_with(key, KEYS_HIDDEN_PREFIX) && !MUTANT(feed_lock_per_database);
+    return is_shared ? KEYS_HIDDEN_DB : db;
+}
+
+uint64_t keys_name_hash(uint8_t db, struct bytes key)
+{
+    return hash64_numbered(key, keys_name_db(db, key));
+}
+
 uint64_t keys_database_bit(struct bytes row)
 {
     uint8_t kind = row.size >= 3 ? row.data[2] : 0;

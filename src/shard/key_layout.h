@@ -85,6 +85,9 @@
 /* The pseudo database number in the meta rows of hidden objects (redis/encoding/object.h). */
 #define KEYS_HIDDEN_DB KEYS_DATABASES
 
+/* Only names with this prefix can refer to hidden objects, which are the streams of feeds. */
+#define KEYS_HIDDEN_PREFIX "__feed__:"
+
 #define KEYS_SYSTEM_HEAD 3
 #define KEYS_META_HEAD   9 /* Bytes before the user key in the key of a meta row. */
 /* Length of the storage key prefix that all elements of one collection share: hash slot, type byte
@@ -132,6 +135,12 @@ struct keys_expiry_target keys_expiry_parse(struct bytes row);
 /* Returns the bit of the database that a meta row or a row of the expiry index belongs to, and 0
  * for any other row. For a slot and kind alone, returns the bits of all possible databases. */
 uint64_t keys_database_bit(struct bytes row);
+
+/* Returns the database under which the name `key` of database `db` is locked and waited for. A name
+ * that can refer to a hidden object is the same in all databases, and gets KEYS_HIDDEN_DB. */
+uint8_t keys_name_db(uint8_t db, struct bytes key);
+/* Returns a hash of the name and its keys_name_db. */
+uint64_t keys_name_hash(uint8_t db, struct bytes key);
 
 static inline uint8_t keys_meta_kind(uint8_t db)
 {

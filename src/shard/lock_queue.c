@@ -1,11 +1,11 @@
 #include "shard/lock_queue.h"
-#include "base/hash.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "shard/key_layout.h"
 
-/* The claims for prefix locks are queued as shared claims on a key with this hash. */
-#define PREFIX_HASH 0x7072656669786573ull
+/* The claims for locks on many keys are queued as shared claims on a key with this hash. */
+#define WIDE_HASH 0x7072656669786573ull
 
 /* The claims on one key. Both lists have the oldest claim first. */
 struct key_queue {
@@ -39,14 +39,12 @@ static struct key_queue *key_queue_get_or_add(struct lock_queue *q, uint64_t has
     return key_queue;
 }
 
-static void entry_add(void *ctx, enum lock_mode mode, struct bytes key)
+static void entry_add(void *ctx, struct lock_item item)
 {
     struct lock_claim *claim = ctx;
-    /* txn_locks.c handles waiting for a lock on the whole group. */
-    if (mode == LOCK_GROUP || mode == LOCK_CLEAR) return;
-    bool shared = mode == LOCK_SHARED || mode == LOCK_PREFIX;
+    bool wide = item.mode >= LOCK_GROUP, shared = wide || item.mode == LOCK_SHARED;
     struct key_queue *key_queue =
-        key_queue_get_or_add(claim->queue, mode == LOCK_PREFIX ? PREFIX_HASH : hash64(key, 0));
+        key_queue_get_or_add(claim->queue, wide ? WIDE_HASH : keys_name_hash(item.db, item.key));
     struct list *head = shared ? &key_queue->shared : &key_queue->exclusive, *before = head;
     while (before->prev != head && locks_older(&claim->request, &claim_at(before->prev)->request))
         before = before->prev;
@@ -102,11 +100,12 @@ struct search {
 };
 
 /* Searches the claims that need the key in `mode`. */
-static void search_list(struct search *s, const struct list *head, struct bytes key,
+static void search_list(struct search *s, const struct list *head, struct lock_item item,
                         enum lock_mode mode)
 {
     if (s->found || list_empty(head)) return;
-    bool covers_all = locks_conflict(s->locks, key, mode) || MUTANT(lock_stalled_claims);
+    bool covers_all =
+        locks_conflict(s->locks, item.db, item.key, mode) || MUTANT(lock_stalled_claims);
     for (const struct list *l = head->next; l != head && !s->found; l = l->next) {
         struct lock_claim *claim = claim_at(l);
         if (!locks_older(&claim->request, s->request)) return;
@@ -114,14 +113,15 @@ static void search_list(struct search *s, const struct list *head, struct bytes 
     }
 }
 
-/* A stalled claim is passed, because it would hold up all writers or searches of an index. */
+/* A stalled claim is passed, because it would hold up all writers of a database, or all searches of
+ * an index. */
 static bool is_ahead(const struct search *s, const struct lock_claim *claim)
 {
     return locks_older(&claim->request, s->request) && s->now < claim->stalls_at;
 }
 
-/* Searches the claims for prefix locks that cover a key which the request writes. */
-static void search_searches(struct search *s, const struct list *head)
+/* Searches the claims for many keys that conflict with the request. */
+static void search_wide(struct search *s, const struct list *head)
 {
     for (const struct list *l = head->next; l != head && !s->found; l = l->next)
         if (is_ahead(s, claim_at(l)) &&
@@ -150,15 +150,15 @@ static void search_writers(struct search *s)
     }
 }
 
-static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
+static void search_item(void *ctx, struct lock_item item)
 {
     struct search *s = ctx;
-    if (mode == LOCK_PREFIX && !MUTANT(search_starves_writers)) search_writers(s);
-    if (s->found || mode >= LOCK_GROUP) return;
-    const struct key_queue *key_queue = map_get(&s->queue->keys, hash64(key, 0));
-    if (!key_queue || locks_has(s->locks, s->request->id, key, mode)) return;
-    search_list(s, &key_queue->exclusive, key, LOCK_EXCLUSIVE);
-    if (mode != LOCK_SHARED) search_list(s, &key_queue->shared, key, LOCK_SHARED);
+    if (item.mode == LOCK_PREFIX && !MUTANT(search_starves_writers)) search_writers(s);
+    if (s->found || item.mode >= LOCK_GROUP) return;
+    const struct key_queue *key_queue = map_get(&s->queue->keys, keys_name_hash(item.db, item.key));
+    if (!key_queue || locks_has(s->locks, s->request->id, item)) return;
+    search_list(s, &key_queue->exclusive, item, LOCK_EXCLUSIVE);
+    if (item.mode != LOCK_SHARED) search_list(s, &key_queue->shared, item, LOCK_SHARED);
 }
 
 struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
@@ -167,8 +167,8 @@ struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
 {
     struct search s = {q, locks, request, now, NULL};
     if (q->claims && !MUTANT(lock_overtakes)) locks_items(request->items, search_item, &s);
-    const struct key_queue *searches = q->claims ? map_get(&q->keys, PREFIX_HASH) : NULL;
-    if (searches && !MUTANT(writers_starve_search)) search_searches(&s, &searches->shared);
+    const struct key_queue *wide = q->claims ? map_get(&q->keys, WIDE_HASH) : NULL;
+    if (wide && !MUTANT(writers_starve_search)) search_wide(&s, &wide->shared);
     return s.found;
 }
 
@@ -193,10 +193,10 @@ size_t lock_queue_list(const struct lock_queue *q, const struct lock_claim **cla
     return count;
 }
 
-void lock_queue_pops(const struct lock_queue *q, struct bytes key,
+void lock_queue_pops(const struct lock_queue *q, uint8_t db, struct bytes key,
                      void (*each)(void *ctx, struct lock_claim *claim), void *ctx)
 {
-    const struct key_queue *key_queue = q->pops ? map_get(&q->keys, hash64(key, 0)) : NULL;
+    const struct key_queue *key_queue = q->pops ? map_get(&q->keys, keys_name_hash(db, key)) : NULL;
     if (!key_queue) return;
     for (const struct list *l = key_queue->exclusive.next; l != &key_queue->exclusive; l = l->next)
         if (claim_at(l)->pops) each(ctx, claim_at(l));

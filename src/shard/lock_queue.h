@@ -10,6 +10,9 @@
  * on which another transaction holds a conflicting lock. One slow transaction therefore does not
  * block the free keys of every request that waits for it.
  *
+ * A claim for many keys, that of a scan, a flush or a search, makes the younger requests wait that
+ * conflict with it, until it stalls.
+ *
  * Keys are compared by hash; a collision only makes a younger request wait. Iteration order is
  * deterministic.
  *
@@ -67,7 +70,7 @@ size_t lock_queue_list(const struct lock_queue *q, const struct lock_claim **cla
 
 /* Calls `each` for every blocking pop (such as BLPOP) that is queued for a lock on the key. `each`
  * must not change the queue. */
-void lock_queue_pops(const struct lock_queue *q, struct bytes key,
+void lock_queue_pops(const struct lock_queue *q, uint8_t db, struct bytes key,
                      void (*each)(void *ctx, struct lock_claim *claim), void *ctx);
 
 #endif

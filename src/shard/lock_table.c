@@ -14,51 +14,105 @@ struct lock {
     struct lock *chain; /* Next lock in the hash bucket. */
     struct lock *next;  /* Next lock of the same owner. */
     struct lock_owner *owner;
-    uint64_t hash; /* Hash of the key. */
+    uint64_t hash; /* keys_name_hash */
     size_t size;
     uint8_t mode;
+    uint8_t db;     /* keys_name_db */
     bool revocable; /* See locks_note_command. */
     uint8_t key[];
 };
 
+/* A lock item on one key, as the hash table identifies it. */
 struct item {
     enum lock_mode mode;
+    uint8_t db; /* keys_name_db */
     struct bytes key;
     uint64_t hash;
 };
 
 /* ---- items ---- */
 
-static struct item item_of(enum lock_mode mode, struct bytes key)
+static struct item item_of(struct lock_item i)
 {
-    return (struct item){mode, key, hash64(key, 0)};
+    return (struct item){i.mode, keys_name_db(i.db, i.key), i.key, keys_name_hash(i.db, i.key)};
 }
 
-/* Decodes the next item without hashing its key. Returns false at the end of the list. */
-static inline bool item_read(struct reader *r, struct item *i)
+static struct item item_of_lock(const struct lock *k)
+{
+    return (struct item){k->mode, k->db, bytes_of(k->key, k->size), k->hash};
+}
+
+bool locks_next_item(struct reader *r, struct lock_item *i)
 {
     if (r->bad || !reader_remaining(r)) return false;
     i->mode = *r->at++;
+    i->db = reader_u8(r);
     i->key = reader_blob(r);
     return true;
 }
 
-static inline bool item_next(struct reader *r, struct item *i)
+static bool is_catalog(enum lock_mode mode, struct bytes key)
 {
-    if (!item_read(r, i)) return false;
-    i->hash = hash64(i->key, 0);
-    return true;
+    return mode == LOCK_RECORD && key.size > 2 && key.data[2] == KEYS_INDEX_CATALOG;
 }
 
-static uint64_t item_cleared_dbs(const struct item *i)
+uint64_t locks_item_dbs(struct lock_item i)
 {
-    return i->mode == LOCK_CLEAR ? be64_get(i->key.data + 2) : 0;
+    if (i.mode == LOCK_CLEAR) return be64_get(i.key.data + 2);
+    return i.mode == LOCK_RECORD && !is_catalog(i.mode, i.key) ? 0 : 1ull << i.db;
 }
 
-static struct bytes item_prefixes(const struct item *i)
+static struct bytes item_prefixes(struct lock_item i)
 {
-    return keys_suffix(i->key, 2);
+    return keys_suffix(i.key, 2);
 }
+
+/* ---- databases ---- */
+
+static void dbs_add(struct lock_dbs *dbs, struct lock_item i)
+{
+    uint64_t bits = locks_item_dbs(i);
+    if (i.mode != LOCK_PREFIX) dbs->used |= bits;
+    if (i.mode == LOCK_EXCLUSIVE) dbs->written |= bits;
+    if (i.mode == LOCK_GROUP) dbs->scanned |= bits;
+    if (i.mode == LOCK_CLEAR) dbs->cleared |= bits;
+}
+
+/* The summary of a list of lock items. */
+struct group_use {
+    struct lock_dbs dbs;
+    bool searches;
+};
+
+static void group_use_add(struct group_use *use, struct lock_item i)
+{
+    dbs_add(&use->dbs, i);
+    use->searches |= i.mode == LOCK_PREFIX;
+}
+
+static struct group_use group_use_of(struct bytes items)
+{
+    struct group_use use = {0};
+    struct reader r = reader_of(items);
+    for (struct lock_item i; locks_next_item(&r, &i);) group_use_add(&use, i);
+    return use;
+}
+
+static bool uses_any(struct group_use use, uint64_t dbs)
+{
+    if (dbs && MUTANT(flush_locks_all_databases)) return true;
+    return dbs == LOCK_ALL_DBS || dbs & (use.dbs.used | (use.searches ? 1 : 0));
+}
+
+/* A scan conflicts with every writer of its database. It also conflicts with another scan, because
+ * overlapping scans would otherwise starve the writers. */
+static bool scan_covers(struct lock_dbs scanner, struct lock_dbs other)
+{
+    if (MUTANT(scan_locks_all_databases)) return scanner.scanned && other.written | other.scanned;
+    return scanner.scanned & (other.written | other.scanned) && !MUTANT(scan_phantom_by_txn);
+}
+
+/* ---- lists of items ---- */
 
 static bool are_blobs(struct bytes list)
 {
@@ -68,10 +122,10 @@ static bool are_blobs(struct bytes list)
 }
 
 /* Returns true if a prefix lock conflicts with a lock on `key` in this mode. */
-static bool prefixes_cover(struct bytes prefixes, uint8_t mode, struct bytes key)
+static bool prefixes_cover(struct bytes prefixes, enum lock_mode mode, uint8_t db, struct bytes key)
 {
-    if (mode == LOCK_RECORD)
-        return key.size > 2 && key.data[2] == KEYS_INDEX_CATALOG && !MUTANT(search_ignores_catalog);
+    if (mode == LOCK_RECORD) return is_catalog(mode, key) && !MUTANT(search_ignores_catalog);
+    if (keys_name_db(db, key) != keys_name_db(0, key)) return false;
     for (struct reader r = reader_of(prefixes); mode == LOCK_EXCLUSIVE && reader_remaining(&r);) {
         struct bytes prefix = reader_blob(&r);
         if (prefix.size <= key.size && bytes_equal(prefix, bytes_of(key.data, prefix.size)))
@@ -83,33 +137,45 @@ static bool prefixes_cover(struct bytes prefixes, uint8_t mode, struct bytes key
 static bool prefixes_cover_items(struct bytes prefixes, struct bytes items)
 {
     struct reader r = reader_of(items);
-    for (struct item i; item_read(&r, &i);)
-        if (prefixes_cover(prefixes, (uint8_t)i.mode, i.key)) return true;
+    for (struct lock_item i; locks_next_item(&r, &i);)
+        if (prefixes_cover(prefixes, i.mode, i.db, i.key)) return true;
     return false;
 }
 
-bool locks_items_cover(struct bytes searcher, struct bytes writer)
+bool locks_items_cover(struct bytes wide, struct bytes other)
 {
-    struct reader r = reader_of(searcher);
-    for (struct item i; item_read(&r, &i);)
-        if (i.mode == LOCK_PREFIX && prefixes_cover_items(item_prefixes(&i), writer)) return true;
-    return false;
+    struct reader r = reader_of(wide);
+    struct lock_dbs dbs = {0};
+    for (struct lock_item i; locks_next_item(&r, &i);) {
+        if (i.mode == LOCK_PREFIX && prefixes_cover_items(item_prefixes(i), other)) return true;
+        dbs_add(&dbs, i);
+    }
+    if (!dbs.scanned && !dbs.cleared) return false;
+    struct group_use use = group_use_of(other);
+    return scan_covers(dbs, use.dbs) || (other.size && uses_any(use, dbs.cleared));
+}
+
+static bool item_is_valid(struct lock_item i)
+{
+    if (i.mode > LOCK_PREFIX || i.db >= KEYS_DATABASES) return false;
+    if (i.mode < LOCK_RECORD) return true;
+    if (i.key.size < 2 || (i.db && i.mode != LOCK_GROUP)) return false;
+    if (i.mode == LOCK_CLEAR) return i.key.size == CLEAR_KEY_BYTES && locks_item_dbs(i);
+    return i.mode != LOCK_PREFIX || are_blobs(item_prefixes(i));
 }
 
 bool locks_items_valid(struct bytes items)
 {
     struct reader r = reader_of(items);
-    for (struct item i; item_read(&r, &i);)
-        if (r.bad || i.mode > LOCK_PREFIX || (i.mode >= LOCK_RECORD && i.key.size < 2) ||
-            (i.mode == LOCK_PREFIX && !are_blobs(item_prefixes(&i))) ||
-            (i.mode == LOCK_CLEAR && (i.key.size != CLEAR_KEY_BYTES || !item_cleared_dbs(&i))))
-            return false;
+    for (struct lock_item i; locks_next_item(&r, &i);)
+        if (r.bad || !item_is_valid(i)) return false;
     return true;
 }
 
-void locks_put_item(struct buf *out, enum lock_mode mode, struct bytes key)
+void locks_put_item(struct buf *out, enum lock_mode mode, uint8_t db, struct bytes key)
 {
     buf_u8(out, (uint8_t)mode);
+    buf_u8(out, db);
     buf_blob(out, key);
 }
 
@@ -118,14 +184,13 @@ void locks_put_clear(struct buf *out, uint16_t slot, uint64_t dbs)
     uint8_t key[CLEAR_KEY_BYTES];
     be16_put(key, slot);
     be64_put(key + 2, dbs);
-    locks_put_item(out, LOCK_CLEAR, bytes_of(key, sizeof key));
+    locks_put_item(out, LOCK_CLEAR, 0, bytes_of(key, sizeof key));
 }
 
-void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode, struct bytes key),
-                 void *ctx)
+void locks_items(struct bytes items, lock_item_fn *each, void *ctx)
 {
     struct reader r = reader_of(items);
-    for (struct item i; item_read(&r, &i);) each(ctx, i.mode, i.key);
+    for (struct lock_item i; locks_next_item(&r, &i);) each(ctx, i);
 }
 
 /* ---- owners ---- */
@@ -165,7 +230,6 @@ static struct lock_owner *owner_begin(struct lock_table *l, struct txn_id id, ui
     o->hash_next = map_get(&l->ids, id_hash(id));
     map_put(&l->ids, id_hash(id), o);
     o->live_until_ms = INT64_MAX;
-    o->read_dbs = UINT64_MAX;
     return o;
 }
 
@@ -198,7 +262,8 @@ static inline struct lock *lock_next(const struct lock_table *l, const struct it
 {
     if (!l->held || i->mode >= LOCK_GROUP) return NULL;
     struct lock *k = after ? after->chain : *bucket_of(l, i->hash);
-    while (k && (k->hash != i->hash || !bytes_equal(bytes_of(k->key, k->size), i->key)))
+    while (k && (k->hash != i->hash || k->db != i->db ||
+                 !bytes_equal(bytes_of(k->key, k->size), i->key)))
         k = k->chain;
     return k;
 }
@@ -248,20 +313,25 @@ static void grow(struct lock_table *l)
     mem_free(old);
 }
 
-static bool locks_group(const struct lock_owner *o)
+static uint64_t group_locked_dbs(const struct lock_owner *o)
 {
-    return o->scans || o->cleared_dbs;
+    return o->dbs.scanned | o->dbs.cleared;
 }
 
 /* Returns true if the owner counts in l->scanners. */
 static bool locks_many(const struct lock_owner *o)
 {
-    return locks_group(o) || o->searches;
+    return group_locked_dbs(o) || o->searches;
 }
 
-static bool has_prefix(const struct lock_owner *o, struct bytes prefix)
+bool locks_owner_uses(const struct lock_owner *o, uint64_t dbs)
 {
-    return prefixes_cover(buf_bytes(&o->prefixes), LOCK_EXCLUSIVE, prefix);
+    return (o->locks || locks_many(o)) && uses_any((struct group_use){o->dbs, o->searches}, dbs);
+}
+
+static bool has_prefix(const struct lock_owner *o, uint8_t db, struct bytes prefix)
+{
+    return prefixes_cover(buf_bytes(&o->prefixes), LOCK_EXCLUSIVE, db, prefix);
 }
 
 static void prefixes_grant(struct lock_table *l, struct lock_owner *o, struct bytes prefixes)
@@ -271,7 +341,7 @@ static void prefixes_grant(struct lock_table *l, struct lock_owner *o, struct by
     o->searches = true;
     for (struct reader r = reader_of(prefixes); reader_remaining(&r);) {
         struct bytes prefix = reader_blob(&r);
-        if (!has_prefix(o, prefix)) buf_blob(&o->prefixes, prefix);
+        if (!has_prefix(o, 0, prefix)) buf_blob(&o->prefixes, prefix);
     }
 }
 
@@ -284,16 +354,8 @@ void locks_release_prefixes(struct lock_table *l, struct lock_owner *o)
     l->skipped_key &= --l->searchers > 0;
 }
 
-static void lock_grant(struct lock_table *l, struct lock_owner *o, const struct item *i)
+static void key_grant(struct lock_table *l, struct lock_owner *o, const struct item *i)
 {
-    o->writes |= i->mode == LOCK_EXCLUSIVE;
-    if (i->mode == LOCK_PREFIX) return prefixes_grant(l, o, item_prefixes(i));
-    if (i->mode >= LOCK_GROUP) {
-        l->scanners += !locks_many(o);
-        o->scans |= i->mode == LOCK_GROUP;
-        o->cleared_dbs |= item_cleared_dbs(i);
-        return;
-    }
     struct lock *k = lock_of(l, i, o);
     if (k) {
         if (i->mode > k->mode) k->mode = (uint8_t)i->mode;
@@ -303,10 +365,23 @@ static void lock_grant(struct lock_table *l, struct lock_owner *o, const struct 
     k = mem_alloc(sizeof *k + i->key.size);
     *k = (struct lock){.next = o->locks, .owner = o, .hash = i->hash, .size = i->key.size};
     k->mode = (uint8_t)i->mode;
+    k->db = i->db;
     if (i->key.size) memcpy(k->key, i->key.data, i->key.size);
     o->locks = k;
     l->held++;
     lock_link(l, k);
+}
+
+static void lock_grant(struct lock_table *l, struct lock_owner *o, struct lock_item item)
+{
+    if (item.mode == LOCK_PREFIX) return prefixes_grant(l, o, item_prefixes(item));
+    if (item.mode >= LOCK_GROUP) {
+        l->scanners += !locks_many(o);
+    } else {
+        struct item i = item_of(item);
+        key_grant(l, o, &i);
+    }
+    dbs_add(&o->dbs, item);
 }
 
 /* Frees the hash table with all its locks, which must belong to `o`. Unlinking them one by one
@@ -335,9 +410,8 @@ static void release_all(struct lock_table *l, struct lock_owner *o)
     }
     o->locks = NULL;
     locks_release_prefixes(l, o);
-    l->scanners -= locks_group(o);
-    o->scans = o->writes = false;
-    o->cleared_dbs = 0;
+    l->scanners -= locks_many(o);
+    o->dbs = (struct lock_dbs){0};
 }
 
 /* ---- operations ---- */
@@ -359,29 +433,16 @@ static bool lock_blocks(const struct lock *k, const struct item *i,
     return !revoked && has_priority(o, request);
 }
 
-struct group_use {
-    bool scans, writes, searches;
-    uint64_t cleared_dbs;
-};
-
-static void group_use_add(struct group_use *use, const struct item *i)
-{
-    use->cleared_dbs |= item_cleared_dbs(i);
-    use->scans |= i->mode == LOCK_GROUP;
-    use->writes |= i->mode == LOCK_EXCLUSIVE;
-    use->searches |= i->mode == LOCK_PREFIX;
-}
-
 /* Returns false if only locks on single keys can conflict with the request. */
 static bool involves_many(const struct lock_table *l, struct group_use use)
 {
-    return use.scans || use.cleared_dbs || use.searches || l->scanners;
+    return use.dbs.scanned || use.dbs.cleared || use.searches || l->scanners;
 }
 
 static bool prefixes_cover_owner(struct bytes prefixes, const struct lock_owner *o)
 {
     const struct lock *k = o->locks;
-    while (k && !prefixes_cover(prefixes, k->mode, bytes_of(k->key, k->size))) k = k->next;
+    while (k && !prefixes_cover(prefixes, k->mode, k->db, bytes_of(k->key, k->size))) k = k->next;
     return k;
 }
 
@@ -394,8 +455,8 @@ static bool prefix_conflict(const struct lock_owner *o, struct group_use use, st
     if (!use.searches || (o->bypassed && !o->committing)) return false;
     if (o->state == LOCK_PREPARED && MUTANT(search_ignores_prepared)) return false;
     struct reader r = reader_of(items);
-    for (struct item i; item_read(&r, &i);)
-        if (i.mode == LOCK_PREFIX && prefixes_cover_owner(item_prefixes(&i), o)) return true;
+    for (struct lock_item i; locks_next_item(&r, &i);)
+        if (i.mode == LOCK_PREFIX && prefixes_cover_owner(item_prefixes(i), o)) return true;
     return false;
 }
 
@@ -403,21 +464,18 @@ static bool prefix_conflict(const struct lock_owner *o, struct group_use use, st
  */
 static bool only_reads(struct group_use use, const struct lock_request *request)
 {
-    return !request->acquires && !use.writes;
+    return !request->acquires && !use.dbs.written;
 }
 
-/* A lock on all keys conflicts with every writer. It also conflicts with another lock on all keys,
- * because overlapping scans would otherwise starve the writers. A flush conflicts with readers too,
- * and with a request without items, which may read another database of a locked key. */
+/* A flush conflicts with every other lock in its databases. */
 static bool group_conflict(const struct lock_owner *o, struct group_use use,
                            const struct lock_request *request)
 {
-    bool conflicts = (use.scans && (o->writes || o->scans)) || (use.writes && o->scans);
-    bool flush = (use.cleared_dbs & o->read_dbs && (o->locks || o->scans || o->searches)) ||
-                 (o->cleared_dbs && (o->committing || !only_reads(use, request)));
-    return !txn_equal(o->id, request->id) && ((conflicts && !MUTANT(scan_phantom_by_txn)) ||
-                                              (flush && !MUTANT(flush_ignores_reading_txn)) ||
-                                              prefix_conflict(o, use, request->items));
+    if (txn_equal(o->id, request->id)) return false;
+    bool flush = locks_owner_uses(o, use.dbs.cleared) ||
+                 (uses_any(use, o->dbs.cleared) && (o->committing || !only_reads(use, request)));
+    return scan_covers(use.dbs, o->dbs) || scan_covers(o->dbs, use.dbs) ||
+           (flush && !MUTANT(flush_ignores_reading_txn)) || prefix_conflict(o, use, request->items);
 }
 
 static bool group_blocks(const struct lock_owner *o, struct group_use use,
@@ -433,8 +491,9 @@ bool locks_any_conflict(const struct lock_table *l, const struct lock_request *r
     const struct lock_owner *self = locks_find(l, request->id);
     struct reader r = reader_of(request->items);
     struct group_use use = {0};
-    for (struct item i; item_next(&r, &i);) {
-        group_use_add(&use, &i);
+    for (struct lock_item next; locks_next_item(&r, &next);) {
+        struct item i = item_of(next);
+        group_use_add(&use, next);
         if (conflict(l, &i, self, NULL)) return true;
     }
     for (const struct lock_owner *o = l->first; o && involves_many(l, use); o = o->next)
@@ -448,8 +507,9 @@ bool locks_blocked(const struct lock_table *l, const struct lock_request *reques
     struct reader r = reader_of(request->items);
     struct group_use use = {0};
     *began = UINT64_MAX;
-    for (struct item i; item_next(&r, &i);) {
-        group_use_add(&use, &i);
+    for (struct lock_item next; locks_next_item(&r, &next);) {
+        struct item i = item_of(next);
+        group_use_add(&use, next);
         for (const struct lock *k = NULL; (k = conflict(l, &i, self, k));)
             if (lock_blocks(k, &i, request) && k->owner->began_at < *began)
                 *began = k->owner->began_at;
@@ -466,9 +526,10 @@ const struct lock_owner *locks_find_blocker(const struct lock_table *l,
     const struct lock_owner *self = locks_find(l, request->id);
     struct reader r = reader_of(request->items);
     struct group_use use = {0};
-    for (struct item i; item_next(&r, &i);) {
-        group_use_add(&use, &i);
-        *item = (struct lock_item){i.mode, i.key};
+    for (struct lock_item next; locks_next_item(&r, &next);) {
+        struct item i = item_of(next);
+        group_use_add(&use, next);
+        *item = next;
         for (const struct lock *k = NULL; (k = conflict(l, &i, self, k));)
             if (lock_blocks(k, &i, request)) return k->owner;
     }
@@ -484,8 +545,9 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
     struct reader r = reader_of(request->items);
     struct group_use use = {0};
     uint32_t readers = 0;
-    for (struct item i; item_next(&r, &i);) {
-        group_use_add(&use, &i);
+    for (struct lock_item next; locks_next_item(&r, &next);) {
+        struct item i = item_of(next);
+        group_use_add(&use, next);
         if (i.mode == LOCK_SHARED && !request->acquires) continue;
         for (struct lock *k; (k = conflict(l, &i, self, NULL));) {
             bool reader = has_priority(k->owner, request);
@@ -523,17 +585,17 @@ enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t st
         if (start > l->newest) l->newest = start;
     }
     o->at = now;
-    for (struct item i; item_next(&r, &i);) lock_grant(l, o, &i);
+    for (struct lock_item i; locks_next_item(&r, &i);) lock_grant(l, o, i);
     return LOCKS_TAKEN;
 }
 
-bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, enum lock_mode mode)
+bool locks_has(const struct lock_table *l, struct txn_id id, struct lock_item item)
 {
     const struct lock_owner *o = locks_find(l, id);
     if (!o) return false;
-    struct item i = item_of(mode, key);
+    struct item i = item_of(item);
     const struct lock *k = lock_of(l, &i, o);
-    return k && k->mode >= mode;
+    return k && k->mode >= item.mode;
 }
 
 void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items,
@@ -541,7 +603,8 @@ void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes
 {
     struct reader r = reader_of(items);
     o->active_at = now;
-    for (struct item i; item_next(&r, &i);) {
+    for (struct lock_item next; locks_next_item(&r, &next);) {
+        struct item i = item_of(next);
         struct lock *k = lock_of(l, &i, o);
         if (k) k->revocable = only_reads || k->mode == LOCK_SHARED;
     }
@@ -556,9 +619,10 @@ struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_
     struct lock_owner *o = owner_begin(l, id, start, state);
     struct reader r = reader_of(items);
     o->live_until_ms = 0;
-    for (struct item i; item_next(&r, &i);) {
+    for (struct lock_item next; locks_next_item(&r, &next);) {
+        struct item i = item_of(next);
         ASSERT(!conflict(l, &i, o, NULL));
-        lock_grant(l, o, &i);
+        lock_grant(l, o, next);
     }
     owner_set_record(o, record);
     o->at = o->began_at = now;
@@ -572,10 +636,13 @@ void locks_copy(struct lock_table *to, const struct lock_table *from)
         struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
         copy->since_ms = o->since_ms;
         copy->token = o->token;
+        copy->dbs = o->dbs;
+        to->scanners += locks_many(copy);
         if (o->searches) prefixes_grant(to, copy, buf_bytes(&o->prefixes));
-        if (locks_group(o)) lock_grant(to, copy, &(struct item){LOCK_GROUP});
-        for (const struct lock *k = o->locks; k; k = k->next)
-            lock_grant(to, copy, &(struct item){k->mode, bytes_of(k->key, k->size), k->hash});
+        for (const struct lock *k = o->locks; k; k = k->next) {
+            struct item i = item_of_lock(k);
+            key_grant(to, copy, &i);
+        }
     }
 }
 
@@ -656,63 +723,68 @@ void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
     }
 }
 
-/* Returns true if the owner's locks on many keys conflict with a lock on `key` in this mode. */
-static bool many_cover(const struct lock_owner *o, enum lock_mode mode, struct bytes key)
+/* Returns true if the owner's locks on many keys conflict with a lock on this key. */
+static bool many_cover(const struct lock_owner *o, struct lock_item i)
 {
-    if (mode == LOCK_EXCLUSIVE && locks_group(o)) return !MUTANT(scan_phantom_by_command);
-    return o->searches && prefixes_cover(buf_bytes(&o->prefixes), (uint8_t)mode, key) &&
+    if (i.mode == LOCK_EXCLUSIVE && group_locked_dbs(o) >> i.db & 1)
+        return !MUTANT(scan_phantom_by_command);
+    return o->searches && prefixes_cover(buf_bytes(&o->prefixes), i.mode, i.db, i.key) &&
            !MUTANT(search_phantom_by_command);
 }
 
-static bool any_covers(const struct lock_table *l, enum lock_mode mode, struct bytes key)
+static bool any_covers(const struct lock_table *l, struct lock_item i)
 {
     const struct lock_owner *o = l->first;
-    while (o && !many_cover(o, mode, key)) o = o->next;
+    while (o && !many_cover(o, i)) o = o->next;
     return o;
 }
 
-static bool is_clearing(const struct lock_table *l)
+static bool is_clearing(const struct lock_table *l, uint8_t db)
 {
     const struct lock_owner *o = l->first;
-    while (o && !(o->cleared_dbs && o->committing)) o = o->next;
+    while (o && !(o->dbs.cleared >> db & 1 && o->committing)) o = o->next;
     return o && !MUTANT(read_ignores_prepared_flush);
 }
 
-bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode)
+bool locks_conflict(const struct lock_table *l, uint8_t db, struct bytes key, enum lock_mode mode)
 {
-    if (l->scanners && (mode == LOCK_SHARED ? is_clearing(l) : any_covers(l, mode, key)))
+    struct lock_item item = {mode, db, key};
+    ASSERT(db < KEYS_DATABASES);
+    if (l->scanners && (mode == LOCK_SHARED ? is_clearing(l, db) : any_covers(l, item)))
         return true;
     if (!l->held) return false; /* The common case needs no hashing. */
-    struct item i = item_of(mode, key);
+    struct item i = item_of(item);
     struct lock *k = conflict(l, &i, NULL, NULL);
     if (mode == LOCK_SHARED)
         while (k && !k->owner->committing) k = conflict(l, &i, NULL, k);
     return k;
 }
 
-bool locks_skip_key(struct lock_table *l, struct bytes key)
+bool locks_skip_key(struct lock_table *l, uint8_t db, struct bytes key)
 {
-    l->skipped_key |= l->searchers && any_covers(l, LOCK_EXCLUSIVE, key);
-    return locks_conflict(l, key, LOCK_EXCLUSIVE);
+    l->skipped_key |= l->searchers && any_covers(l, (struct lock_item){LOCK_EXCLUSIVE, db, key});
+    return locks_conflict(l, db, key, LOCK_EXCLUSIVE);
 }
 
-const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct bytes key)
+const struct lock_owner *locks_prepared_owner(const struct lock_table *l, uint8_t db,
+                                              struct bytes key)
 {
-    struct item i = item_of(LOCK_EXCLUSIVE, key);
+    struct item i = item_of((struct lock_item){LOCK_EXCLUSIVE, db, key});
     for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
         if (k->owner->state == LOCK_PREPARED) return k->owner;
     for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
-        if (o->cleared_dbs && o->state == LOCK_PREPARED) return o;
+        if (o->dbs.cleared >> db & 1 && o->state == LOCK_PREPARED) return o;
     return NULL;
 }
 
-bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
+bool locks_read_by(const struct lock_table *l, uint8_t db, struct bytes key, int64_t ms)
 {
-    struct item i = item_of(LOCK_EXCLUSIVE, key);
+    struct item i = item_of((struct lock_item){LOCK_EXCLUSIVE, db, key});
     for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
         if (k->owner->since_ms <= ms) return true;
     for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
-        if ((locks_group(o) || has_prefix(o, key)) && o->since_ms <= ms) return true;
+        if ((group_locked_dbs(o) >> db & 1 || has_prefix(o, db, key)) && o->since_ms <= ms)
+            return true;
     return false;
 }
 
@@ -728,11 +800,11 @@ bool locks_still_block(const struct lock_table *l, const struct lock_wait *w)
     return k->owner->state != LOCK_OPEN || k->owner->start < w->start;
 }
 
-void locks_note_wait(const struct lock_table *l, struct bytes key, enum lock_waiter waiter,
-                     uint64_t start, struct lock_wait *w)
+void locks_note_wait(const struct lock_table *l, uint8_t db, struct bytes key,
+                     enum lock_waiter waiter, uint64_t start, struct lock_wait *w)
 {
     if (w->waiter != LOCK_WAITER_NONE) return;
-    struct lock_wait candidate = {hash64(key, 0), start, (uint8_t)waiter};
+    struct lock_wait candidate = {keys_name_hash(db, key), start, (uint8_t)waiter};
     if (locks_still_block(l, &candidate)) *w = candidate;
 }
 
@@ -741,19 +813,21 @@ bool locks_each_committing(const struct lock_table *l, uint32_t max,
                            void (*each)(void *ctx, uint64_t hash), void *ctx)
 {
     for (const struct lock_owner *o = l->first; o; o = o->next) {
-        if (o->committing && o->cleared_dbs) return false;
+        if (o->committing && o->dbs.cleared) return false;
         for (const struct lock *k = o->committing ? o->locks : NULL; k; k = k->next) {
             if (!max--) return false;
-            if (k->mode == LOCK_EXCLUSIVE) each(ctx, k->hash);
+            if (k->mode == LOCK_EXCLUSIVE) each(ctx, hash64(bytes_of(k->key, k->size), 0));
         }
     }
     return true;
 }
 
-bool locks_any_committing_by(const struct lock_table *l, uint64_t at)
+bool locks_any_committing_by(const struct lock_table *l, uint64_t dbs, uint64_t at)
 {
     const struct lock_owner *o = l->first;
-    while (o && (!o->committing || o->committing_at > at)) o = o->next;
+    while (o && !(o->committing && o->committing_at <= at &&
+                  (dbs == LOCK_ALL_DBS || locks_owner_uses(o, dbs))))
+        o = o->next;
     return o;
 }
 
@@ -776,7 +850,7 @@ static uint32_t owner_check(const struct lock_table *l, const struct lock_owner 
     ASSERT(o->state != LOCK_OPEN ? o->record.data != NULL : o->record.data == NULL);
     ASSERT(o->state < LOCK_DECIDED || (o->state == LOCK_DECIDED && !o->locks));
     for (const struct lock *k = o->locks; k; k = k->next, held++) {
-        struct item i = item_of(k->mode, bytes_of(k->key, k->size));
+        struct item i = item_of((struct lock_item){k->mode, k->db, bytes_of(k->key, k->size)});
         ASSERT(k->owner == o && k->mode <= LOCK_RECORD && k->hash == i.hash);
         ASSERT(lock_of(l, &i, o) == k); /* The lock is reachable and unique. */
         ASSERT(!conflict(l, &i, o, NULL));
@@ -793,8 +867,8 @@ void locks_check(const struct lock_table *l)
         held += owner_check(l, o);
         scanners += locks_many(o);
         searchers += o->searches;
-        for (const struct lock_owner *k = l->first; k && o->scans && !o->cleared_dbs; k = k->next)
-            ASSERT(k == o || !k->writes);
+        for (const struct lock_owner *k = l->first; k && o->dbs.scanned; k = k->next)
+            ASSERT(k == o || !(k->dbs.written & o->dbs.scanned));
     }
     for (uint32_t b = 0; l->bucket && b <= l->mask; b++)
         for (const struct lock *k = l->bucket[b]; k; k = k->chain) chained++;

@@ -3,6 +3,9 @@
  * only check that their keys are free, and otherwise wait while holding nothing. shard/lock_queue.h
  * orders the waiting requests.
  *
+ * Each lock belongs to a numbered database, and locks of different databases do not conflict. The
+ * exception is a name that all databases share (keys_name_db).
+ *
  * A transaction in the table is an *owner*, in one of three states:
  *
  * - open: its coordinator is still acquiring locks and evaluating commands;
@@ -41,13 +44,32 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
 
 /* The kinds of lock that a transaction can hold. LOCK_SHARED and LOCK_EXCLUSIVE lock a Redis key.
  * LOCK_RECORD exclusively locks an internal record, identified by its storage key. LOCK_GROUP is a
- * read lock on all keys of the group, including absent ones; its key is any of the group's hash
- * slots, as 2 bytes. LOCK_CLEAR is an exclusive lock on the whole group, for a flush; its key is
- * such a slot and the bit set of the flushed databases, as 8 bytes. LOCK_PREFIX is a shared
+ * read lock on all keys of one database in the group, including absent ones; its key is any of the
+ * group's hash slots, as 2 bytes. LOCK_CLEAR is an exclusive lock on such keys, for a flush; its
+ * key is such a slot and the bit set of the flushed databases, as 8 bytes. LOCK_PREFIX is a shared
  * lock on the catalog of search indexes, and on all keys that begin with certain prefixes; its key
- * is such a slot and the prefixes, as blobs. */
+ * is such a slot and the prefixes, as blobs. Search indexes cover only database 0. */
 enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP, LOCK_CLEAR, LOCK_PREFIX };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
+
+/* As a set of databases, this also includes the records that are in no database. */
+#define LOCK_ALL_DBS UINT64_MAX
+
+/* One element of an encoded list of locks. */
+struct lock_item {
+    enum lock_mode mode;
+    uint8_t db; /* 0 for LOCK_RECORD, LOCK_CLEAR and LOCK_PREFIX */
+    struct bytes key;
+};
+typedef void lock_item_fn(void *ctx, struct lock_item item);
+
+/* The bit sets of the databases in which a transaction holds or requests locks. */
+struct lock_dbs {
+    uint64_t used;    /* with a lock of any mode but LOCK_PREFIX; the catalog is in database 0 */
+    uint64_t written; /* with a LOCK_EXCLUSIVE */
+    uint64_t scanned; /* with a LOCK_GROUP */
+    uint64_t cleared; /* with a LOCK_CLEAR */
+};
 
 struct lock; /* One owner's lock on one key. */
 
@@ -77,16 +99,12 @@ struct lock_owner {
      * until the transaction is prepared (two-phase commit). */
     uint64_t read_position;
     uint8_t state;
-    bool scans, writes;   /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
-    uint64_t cleared_dbs; /* The databases of its LOCK_CLEAR; 0 if it has none. */
-    bool searches;        /* It holds a LOCK_PREFIX. */
+    struct lock_dbs dbs;
+    bool searches; /* It holds a LOCK_PREFIX. */
     /* Set by the caller for an interactive transaction that may be idle. Prefix locks are then
      * granted despite its locks, until one side begins to commit (locks_abort_bypassing). */
     bool bypassed;
     struct buf prefixes; /* The prefixes of all those locks, as blobs. */
-    /* The databases that it may have read here; initially all. The caller narrows the set for an
-     * interactive transaction, so that a flush of another database does not conflict with it. */
-    uint64_t read_dbs;
     /* The transaction is prepared (two-phase commit) or about to be, so readers of the keys that it
      * writes must wait. */
     bool committing;
@@ -153,16 +171,19 @@ struct lock_owner *locks_find(const struct lock_table *l, struct txn_id id);
 
 enum locks_result { LOCKS_TAKEN, LOCKS_WAIT };
 
-/* Returns true if `items` is a well-formed encoded list of locks. Each item is a lock mode byte
- * followed by a length-prefixed key. For a lock on an internal record or on the whole group, the
- * key must contain at least its 2-byte hash slot. */
+/* Returns true if `items` is a well-formed encoded list of locks. Each item is a lock mode byte, a
+ * database byte and a length-prefixed key. For a lock on an internal record or on the whole group,
+ * the key must contain at least its 2-byte hash slot. */
 bool locks_items_valid(struct bytes items);
-void locks_put_item(struct buf *out, enum lock_mode mode, struct bytes key);
+void locks_put_item(struct buf *out, enum lock_mode mode, uint8_t db, struct bytes key);
 void locks_put_clear(struct buf *out, uint16_t slot, uint64_t dbs);
-/* Calls `each` with the mode and key of each lock in an encoded list of locks. The list must be
+/* Decodes the next item of a list; its key is borrowed. Returns false at the end. */
+bool locks_next_item(struct reader *items, struct lock_item *out);
+/* Returns the bit set of the databases to which the item belongs. */
+uint64_t locks_item_dbs(struct lock_item item);
+/* Calls `each` with each lock in an encoded list of locks. The list must be
  * well-formed (locks_items_valid). */
-void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode, struct bytes key),
-                 void *ctx);
+void locks_items(struct bytes items, lock_item_fn *each, void *ctx);
 
 /* Acquires all the locks in `items` for a transaction, or none of them. Returns LOCKS_WAIT,
  * changing nothing, if one conflicts with an older transaction or one that is prepared (two-phase
@@ -201,10 +222,6 @@ bool locks_blocked(const struct lock_table *l, const struct lock_request *reques
 /* Returns one of the transactions for which the request must wait, or NULL. *item is then the lock
  * that the request needs, and borrows from the request. Its mode is LOCK_GROUP if either side locks
  * the whole group. */
-struct lock_item {
-    enum lock_mode mode;
-    struct bytes key;
-};
 const struct lock_owner *locks_find_blocker(const struct lock_table *l,
                                             const struct lock_request *request,
                                             struct lock_item *item);
@@ -212,8 +229,10 @@ const struct lock_owner *locks_find_blocker(const struct lock_table *l,
  * The request must not have to wait for any of them (locks_blocked). Returns how many of them were
  * older, idle transactions that had only read the key. */
 uint32_t locks_wound(struct lock_table *l, const struct lock_request *request);
-/* Returns true if the transaction holds a lock on the key in this mode or a stronger one. */
-bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, enum lock_mode mode);
+/* Returns true if the transaction holds this lock on a key, or a stronger one. */
+bool locks_has(const struct lock_table *l, struct txn_id id, struct lock_item item);
+/* Returns true if the transaction holds a lock in one of the databases of the bit set `dbs`. */
+bool locks_owner_uses(const struct lock_owner *o, uint64_t dbs);
 /* Records that an interactive transaction (BEGIN) has just run a command that locked `items`. The
  * shared locks become revocable: a writer may abort the transaction if its client goes idle. The
  * exclusive locks become revocable too if the command only reads, because it then took them only to
@@ -235,9 +254,9 @@ void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state s
 /* Marks a transaction as committing: it has run all its commands and needs no more locks. From now
  * on, readers wait for the keys that it writes. */
 void locks_mark_committing(struct lock_owner *o, uint64_t now);
-/* Returns true if one of the prefix locks in `searcher` conflicts with a lock in `writer`. Both are
- * valid lists of lock items. */
-bool locks_items_cover(struct bytes searcher, struct bytes writer);
+/* Returns true if a lock on many keys in `wide`, which is a LOCK_GROUP, LOCK_CLEAR or LOCK_PREFIX,
+ * conflicts with a lock in `other`. Both are valid lists of lock items. */
+bool locks_items_cover(struct bytes wide, struct bytes other);
 /* Call when the transaction begins to commit. Aborts the searches that have bypassed it, and the
  * transactions that its own searches have bypassed. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
@@ -255,17 +274,18 @@ enum lock_loss locks_loss(const struct lock_table *l, uint64_t token);
  * before it reads (LOCK_SHARED) or writes (LOCK_EXCLUSIVE) the key. A read waits only for
  * transactions that have begun to commit. Any other transaction has written nothing yet, so the
  * read is serialized before it. */
-bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode);
+bool locks_conflict(const struct lock_table *l, uint8_t db, struct bytes key, enum lock_mode mode);
 
 /* Returns true if expiry or eviction must leave the key alone, and then may set l->skipped_key. */
-bool locks_skip_key(struct lock_table *l, struct bytes key);
+bool locks_skip_key(struct lock_table *l, uint8_t db, struct bytes key);
 
-/* Returns a prepared transaction that holds a lock on the key or flushes the group, or NULL. */
-const struct lock_owner *locks_prepared_owner(const struct lock_table *l, struct bytes key);
+/* Returns a prepared transaction that holds a lock on the key or flushes its database, or NULL. */
+const struct lock_owner *locks_prepared_owner(const struct lock_table *l, uint8_t db,
+                                              struct bytes key);
 
-/* Returns true if a transaction that holds a lock on the key, or on the whole group, may have read
- * the key at or before the time `ms`, on the clock by which the group expires keys. */
-bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
+/* Returns true if a transaction that holds a lock on the key, or on its whole database, may have
+ * read the key at or before the time `ms`, on the clock by which the group expires keys. */
+bool locks_read_by(const struct lock_table *l, uint8_t db, struct bytes key, int64_t ms);
 
 /* The kind of request that waits for another transaction's exclusive lock: a read, a write or a
  * transaction. A struct lock_wait remembers the key of such a wait, so that the request is not
@@ -280,16 +300,16 @@ struct lock_wait {
 /* If an exclusive lock on the key makes a request wait now, remembers the key in *w, so that the
  * caller can cheaply check when to retry. Does nothing if *w already has a key. The waiting request
  * must hold no locks in this table. */
-void locks_note_wait(const struct lock_table *l, struct bytes key, enum lock_waiter waiter,
-                     uint64_t start, struct lock_wait *w);
+void locks_note_wait(const struct lock_table *l, uint8_t db, struct bytes key,
+                     enum lock_waiter waiter, uint64_t start, struct lock_wait *w);
 /* Returns true if the locked key that *w remembers still makes its request wait, so that a retry
  * would fail. Takes constant time. */
 bool locks_still_block(const struct lock_table *l, const struct lock_wait *w);
 
-/* Returns true if a transaction that had begun to commit by the time `at` has not finished yet.
- * Transactions that began to commit later are ignored, so a caller that waits for false cannot
- * starve. */
-bool locks_any_committing_by(const struct lock_table *l, uint64_t at);
+/* Returns true if a transaction that uses one of the databases `dbs`, and had begun to commit by
+ * the time `at`, has not finished yet. Transactions that began to commit later are ignored, so a
+ * caller that waits for false cannot starve. */
+bool locks_any_committing_by(const struct lock_table *l, uint64_t dbs, uint64_t at);
 
 void locks_check(const struct lock_table *l); /* Asserts the invariants of the table. */
 

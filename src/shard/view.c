@@ -152,7 +152,7 @@ void view_refuse_locked(struct view *v, struct bytes key, bool writes)
 {
     if (!v->refused) {
         buf_clear(&v->miss.locked);
-        locks_put_item(&v->miss.locked, writes ? LOCK_EXCLUSIVE : LOCK_SHARED, key);
+        locks_put_item(&v->miss.locked, writes ? LOCK_EXCLUSIVE : LOCK_SHARED, v->db, key);
     }
     view_refuse(v, VIEW_LOCKED);
 }
@@ -270,6 +270,15 @@ bool view_touch(struct view *v, struct bytes key, bool writes)
     v->missed = true;
     v->miss.touch_denied = !v->refused;
     return false;
+}
+
+bool view_touch_in(struct view *v, uint8_t db, struct bytes key, bool writes)
+{
+    uint8_t own = v->db;
+    v->db = db;
+    bool allowed = view_touch(v, key, writes);
+    v->db = own;
+    return allowed;
 }
 
 bool view_require_coordinator(struct view *v)

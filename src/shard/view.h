@@ -496,6 +496,8 @@ void view_compact(struct view *v);
  * be run again. A command that knows several such keys should report them all before returning, so
  * that they are locked together. */
 bool view_touch(struct view *v, struct bytes key, bool writes);
+/* Like view_touch, for a key of database `db` instead of v->db. */
+bool view_touch_in(struct view *v, uint8_t db, struct bytes key, bool writes);
 
 /* Declares that the command must run as a cross-group transaction. Returns true if it is already
  * running at a transaction's coordinator. Otherwise aborts the command, so that it is retried as

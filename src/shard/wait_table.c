@@ -1,8 +1,9 @@
 #include "shard/wait_table.h"
 #include "base/assert.h"
-#include "base/hash.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/mutant.h"
+#include "shard/key_layout.h"
 
 struct wait_queue {          /* The waiters for one key and class. */
     struct wait_queue *next; /* The next queue of the same key. */
@@ -25,6 +26,11 @@ struct waiter {
 };
 
 /* ---- queues ---- */
+
+static uint64_t hash_of(uint8_t db, struct bytes key)
+{
+    return keys_name_hash(MUTANT(db_shared_wait_queue) ? 0 : db, key);
+}
 
 static struct wait_queue *queue_get_or_add(struct wait_table *w, uint64_t key, uint64_t class)
 {
@@ -80,7 +86,7 @@ struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
     x->entry_count = items;
     for (uint32_t i = 0; i < items; i++) {
         x->entry[i].waiter = x;
-        enqueue(queue_get_or_add(w, hash64(item[i].key, 0), item[i].class), &x->entry[i]);
+        enqueue(queue_get_or_add(w, hash_of(item[i].db, item[i].key), item[i].class), &x->entry[i]);
     }
     w->count++;
     return x;
@@ -98,9 +104,9 @@ void waits_drop(struct wait_table *w, struct waiter *x)
     if (--w->count == 0) map_deinit(&w->queues);
 }
 
-bool waits_has_key(const struct wait_table *w, struct bytes key)
+bool waits_has_key(const struct wait_table *w, uint8_t db, struct bytes key)
 {
-    return w->count && map_get(&w->queues, hash64(key, 0));
+    return w->count && map_get(&w->queues, hash_of(db, key));
 }
 
 /* Waking has two phases. The waiters are collected first, because the wake callback changes the
@@ -132,10 +138,10 @@ static void wake_collected(struct buf *collected, waits_wake *wake, void *ctx)
     buf_deinit(collected);
 }
 
-void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx)
+void waits_written(struct wait_table *w, uint8_t db, struct bytes key, waits_wake *wake, void *ctx)
 {
     struct buf collected = {0};
-    for (const struct wait_queue *queue = map_get(&w->queues, hash64(key, 0)); queue;
+    for (const struct wait_queue *queue = map_get(&w->queues, hash_of(db, key)); queue;
          queue = queue->next)
         collect_queue(&collected, queue, false);
     wake_collected(&collected, wake, ctx);

@@ -25,6 +25,7 @@ struct waiter;
 struct waits_item {
     struct bytes key; /* Borrowed for the call. */
     uint64_t class;
+    uint8_t db;
 };
 
 /* Registers a blocked client (such as BLPOP) as waiting for a write to the keys in `item`. `owner`
@@ -35,14 +36,14 @@ struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
                          const struct waits_item *item, uint32_t items);
 void waits_drop(struct wait_table *w, struct waiter *x);
 /* Returns true if a write to the key would wake a client. */
-bool waits_has_key(const struct wait_table *w, struct bytes key);
+bool waits_has_key(const struct wait_table *w, uint8_t db, struct bytes key);
 
 /* The callback for each blocked client that a write wakes. It may unregister that client or leave
  * it queued, but must not change the table of blocked clients otherwise. */
 typedef void waits_wake(void *ctx, void *owner);
 /* Wakes blocked clients after a write to the key. Only the oldest is woken in each class of
  * clients that compete for the same data. Clients that consume nothing (class 0) are all woken. */
-void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx);
+void waits_written(struct wait_table *w, uint8_t db, struct bytes key, waits_wake *wake, void *ctx);
 /* Wakes every blocked client in the table, regardless of its keys. */
 void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx);
 

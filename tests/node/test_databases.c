@@ -2,6 +2,8 @@
  * in the first and key a in the second. */
 #include "cluster.h"
 
+#include "redis/protocol/reply_parse.h"
+
 #include <stdlib.h>
 
 #define OK     "+OK\r\n"
@@ -463,6 +465,134 @@ TEST(swapdb_finds_one_key_among_many_of_another_database)
     client_check(client_in(&c, 0, 2), "GET a", ONE("1"));
     client_check(client_in(&c, 0, 1), "DBSIZE", ":0\r\n");
     cluster_deinit(&c);
+}
+
+/* ---- locks ---- */
+
+/* Like client_check. The reply must come sooner than any timeout of a wait for locks. */
+static void check_at_once(struct client *k, const char *line, const char *reply)
+{
+    uint64_t since = world_now(k->cluster->w);
+    client_check(k, line, reply);
+    assert_in_range((world_now(k->cluster->w) - since) / MILLISECOND, 0, 150);
+}
+
+TEST(an_idle_transaction_delays_nothing_in_other_databases_and_survives_their_flushes)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 3000);
+    struct client *idle = client_in(&c, 0, 1), *k = client_in(&c, 1, 2);
+    client_check(idle, "BEGIN TIMEOUT 60000\r\nMSET a 1 b 1", OK OK);
+    check_at_once(k, "SET a 2", OK);
+    check_at_once(k, "MSET a 2 b 2", OK);
+    check_at_once(k, "BEGIN\r\nINCR b\r\nCOMMIT", OK ":3\r\n" OK);
+    check_at_once(k, "EVAL \"return redis.call('dbsize')\" 0", ":2\r\n");
+    check_at_once(k, "MOVE a 3", ":1\r\n");
+    check_at_once(k, "SWAPDB 2 3", OK);
+    check_at_once(k, "FLUSHDB", OK);
+    check_at_once(k, "PSETEX a 10 v", OK);
+    cluster_run(&c, 500);
+    check_at_once(k, "DBSIZE", ":0\r\n"); /* the key has been deleted in the background */
+    client_check(idle, "COMMIT\r\nMGET a b", OK "*2\r\n" ONE("1") ONE("1"));
+    cluster_deinit(&c);
+}
+
+/* An idle transaction has locked a in database 2, so `line` waits there with locks on b's group. */
+static void expect_others_to_pass(const char *line)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 3000);
+    struct client *idle = client_in(&c, 0, 2), *k = client_in(&c, 1, 1);
+    client_check(idle, "BEGIN TIMEOUT 60000\r\nSET a 1", OK OK);
+    client_sendf(client_in(&c, 2, 2), "%s", line);
+    cluster_run(&c, 20);
+    check_at_once(k, "MSET a 1 b 1\r\nINCR b\r\nDBSIZE", OK ":2\r\n:2\r\n");
+    check_at_once(k, "EVAL \"return redis.call('dbsize')\" 0", ":2\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_waiting_flush_or_scan_delays_nothing_in_other_databases)
+{
+    expect_others_to_pass("FLUSHDB");
+    expect_others_to_pass("EVAL \"return redis.call('dbsize')\" 0");
+    expect_others_to_pass("SWAPDB 2 3");
+}
+
+/* Sends `line` in database 1 while a transaction writes `key` in database 2. The reply must wait
+ * for the commit, and end with `tail`. */
+static void expect_to_wait(const char *key, const char *line, int replies, const char *tail)
+{
+    struct cluster c;
+    SCOPED_BUF storage = {0};
+    cluster_init(&c, 3, 2, 3);
+    struct client *writer = client_in(&c, 0, 2), *k = client_in(&c, 1, 1);
+    client_check(k, "MSET a 1 b 1", OK);
+    client_sendf(writer, "BEGIN\r\nSET %s 2", key);
+    client_expect(writer, OK OK);
+    client_sendf(k, "%s", line);
+    for (int i = 1; i < replies; i++) (void)client_reply(k, &storage);
+    cluster_run(&c, 500);
+    assert_int_equal(k->got.size, 0);
+    client_check(writer, "COMMIT", OK);
+    client_expect(k, tail);
+    cluster_deinit(&c);
+}
+
+TEST(a_command_waits_for_the_locks_of_every_database_that_it_uses)
+{
+    expect_to_wait("a", "MOVE a 2", 1, ":0\r\n");
+    expect_to_wait("a", "COPY b a DB 2", 1, ":0\r\n");
+    expect_to_wait("a", "BEGIN\r\nMOVE a 2", 2, ":0\r\n");
+    expect_to_wait("a", "EVAL \"return redis.call('move','a',2)\" 1 a", 1, ":0\r\n");
+    expect_to_wait("a", "EVAL \"redis.call('select',2) return redis.call('incr','a')\" 1 a", 1,
+                   ":3\r\n");
+    expect_to_wait("a", "MULTI\r\nINCR a\r\nSELECT 2\r\nINCR a\r\nSELECT 1\r\nEXEC", 6,
+                   "*4\r\n:2\r\n" OK ":3\r\n" OK);
+    expect_to_wait("a", "MULTI\r\nINCR b\r\nSELECT 2\r\nINCR a\r\nEXEC", 5,
+                   "*3\r\n:2\r\n" OK ":3\r\n");
+    expect_to_wait("a", "SELECT 2\r\nWATCH a\r\nSELECT 1\r\nMULTI\r\nINCR b\r\nEXEC", 6, "*-1\r\n");
+}
+
+TEST(a_name_that_can_refer_to_a_feed_has_one_lock_for_all_databases)
+{
+    expect_to_wait("__feed__:f", "DEL __feed__:f", 1, ":0\r\n");
+}
+
+/* The transaction has read that a is absent, and must not find it present later. */
+TEST(a_swap_does_not_add_a_key_under_a_reader_of_either_database)
+{
+    for (int db = 1; db <= 2; db++) {
+        struct cluster c;
+        cluster_init(&c, 3, 2, 3);
+        struct client *reader = client_in(&c, 0, db), *k = client_in(&c, 1, 3 - db);
+        client_check(k, "SET a 1", OK);
+        client_check(reader, "BEGIN\r\nGET a", OK NIL);
+        client_check(k, "SWAPDB 1 2", OK);
+        expect_reply_with(reader, "COMMIT", "TXNABORT");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_new_leader_restores_the_locks_of_a_prepared_transaction_in_their_databases)
+{
+    for (uint64_t us = 0; us < 6000; us += 400) {
+        struct cluster c;
+        SCOPED_BUF storage = {0};
+        cluster_init(&c, 3, 2, 3);
+        uint32_t dying = cluster_leader(&c, 1);
+        struct client *k = client_in(&c, dying, 1), *other = client_in(&c, (dying + 1) % 3, 2);
+        client_check(k, "MULTI\r\nSET b 1\r\nSELECT 2\r\nSET a 1", OK QUEUED QUEUED QUEUED);
+        client_sendf(k, "EXEC");
+        world_run(c.w, world_now(c.w) + us * 1000, NULL);
+        cluster_kill(&c, dying);
+        client_sendf(other, "EXISTS a\r\nSELECT 1\r\nEXISTS b");
+        int64_t committed = reply_parse(client_reply(other, &storage)).number;
+        client_expect(other, OK);
+        assert_int_equal(reply_parse(client_reply(other, &storage)).number, committed);
+        cluster_deinit(&c);
+    }
 }
 
 TEST_MAIN

@@ -145,8 +145,7 @@ TEST(a_flush_aborts_a_transaction_that_moves_a_key_into_its_database)
     expect_flush_to_abort("SELECT 1\r\nBEGIN\r\nMOVE e 0", OK OK ":1\r\n");
 }
 
-/* The row in database 0 is fetched as a hint, together with that in database 2. */
-TEST(a_flush_aborts_a_transaction_that_has_read_its_database_by_looking_ahead)
+TEST(a_flush_aborts_a_transaction_whose_script_has_read_its_database)
 {
     expect_flush_to_abort(
         "SELECT 1\r\nBEGIN\r\nEVAL \"local n for _, db in ipairs{1, 2, 0} do "

@@ -769,7 +769,7 @@ TEST(writers_continue_while_dd_deletes_a_large_index)
     while (f.n->group[0]->shard->keys > 1100) {
         world_run(f.c.w, world_now(f.c.w) + MS / 50, NULL);
         locked |= locks->owners;
-        assert_false(locks_conflict(locks, BYTES("d:new"), LOCK_EXCLUSIVE));
+        assert_false(locks_conflict(locks, 0, BYTES("d:new"), LOCK_EXCLUSIVE));
     }
     assert_true(locked);
     client_expect(dropper, OK);

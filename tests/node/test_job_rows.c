@@ -185,7 +185,7 @@ static void send_lock(struct cluster *c, uint32_t node, uint64_t job, struct txn
     for (int i = 0; i < 3; i++) put(&publish, BYTES(""));
     struct cmd_args args = {publish.v, publish.count};
     assert_true(txn_row_key(NULL, command_named("synod|job-publish"), &args, &row));
-    locks_put_item(&items, LOCK_RECORD, buf_bytes(&row));
+    locks_put_item(&items, LOCK_RECORD, 0, buf_bytes(&row));
     txn_put_id(&text, id);
     put(&lock, buf_bytes(&text));
     put_number(&lock, 1), put_number(&lock, 0);

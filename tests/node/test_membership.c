@@ -1182,7 +1182,7 @@ static void abandon_transaction(struct cluster *c, uint32_t other, uint32_t prim
     struct buf id = {0}, items = {0}, groups = {0}, token = {0}, record = {0};
     struct bytes zero = bytes_of((uint8_t[8]){0}, 8), none = bytes_str("");
     txn_put_id(&id, internal_txn_id(c->member[0].node, world_now(c->w)));
-    locks_put_item(&items, LOCK_EXCLUSIVE, bytes_str("b"));
+    locks_put_item(&items, LOCK_EXCLUSIVE, 0, bytes_str("b"));
     buf_u32(&groups, 0), buf_u32(&groups, other);
     txn_record_put(&record, &(struct txn_record){TXN_PREPARED, 0, primary, 2, buf_bytes(&groups),
                                                  buf_bytes(&items), none});

@@ -285,15 +285,15 @@ TEST(searches_and_writers_of_one_index_take_turns_without_pauses)
 static uint32_t slow_group = UINT32_MAX; /* does not learn the outcome of its transactions */
 
 bool __real_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                        uint64_t arrived_at, struct lock_claim **claim);
+                        uint8_t db, uint64_t arrived_at, struct lock_claim **claim);
 bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                        uint64_t arrived_at, struct lock_claim **claim);
+                        uint8_t db, uint64_t arrived_at, struct lock_claim **claim);
 bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                        uint64_t arrived_at, struct lock_claim **claim)
+                        uint8_t db, uint64_t arrived_at, struct lock_claim **claim)
 {
     bool ends = cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE;
     if (ends && g->id == slow_group) return group_mark_active(g), false;
-    return __real_txn_may_run(g, cmd, a, arrived_at, claim);
+    return __real_txn_may_run(g, cmd, a, db, arrived_at, claim);
 }
 
 /* Group 1 is asked to absorb group 2, which has committed `line` and then received the key d:{d}.

@@ -824,7 +824,7 @@ static void lock_late(struct cluster *c, uint32_t node, const char *key)
     struct buf id = {0}, items = {0}, got = {0};
     struct bytes zero = BYTES("\0\0\0\0\0\0\0\0");
     txn_put_id(&id, internal_txn_id(c->member[node].node, 1u << 30));
-    locks_put_item(&items, LOCK_EXCLUSIVE, bytes_str(key));
+    locks_put_item(&items, LOCK_EXCLUSIVE, 0, bytes_str(key));
     struct bytes v[8] = {buf_bytes(&id), zero, zero, [7] = buf_bytes(&items)};
     send_to_group_0(c, "synod|lock", (struct cmd_args){v, 8}, &got);
     assert_int_equal(internal_txn_count(c->member[cluster_leader(c, 0)].node, 0), 2);

@@ -723,7 +723,7 @@ TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
 static bool admits(struct lock_table *l, struct arg_list *s)
 {
     struct cmd_args a = args_of(s);
-    return txn_admits(NULL, l, command_find(&a, NULL), &a, 0);
+    return txn_admits(NULL, l, command_find(&a, NULL), &a, 0, 0);
 }
 
 /* While a publishing transaction locks the job's record, no other command can change the record.
@@ -742,7 +742,7 @@ TEST(records_and_publications_exclude_each_other)
     struct arg_list load = {.v = {BYTES("SCRIPT"), BYTES("LOAD"), BYTES("x")}, .count = 3};
     struct cmd_args pa = args_of(&p), oa = args_of(&o);
     assert_true(txn_row_key(NULL, command_find(&pa, NULL), &pa, &row));
-    locks_put_item(&items, LOCK_RECORD, buf_bytes(&row));
+    locks_put_item(&items, LOCK_RECORD, 0, buf_bytes(&row));
     assert_int_equal(locks_take(&l, (struct txn_id){1, 1}, 5, buf_bytes(&items), 0), LOCKS_TAKEN);
 
     assert_false(admits(&l, &r));

@@ -20,11 +20,12 @@ static void put_items(struct buf *out, const char *text)
 {
     for (; *text; text += text[2] ? 3 : 2) {
         if (*text == '*')
-            locks_put_item(out, LOCK_PREFIX, bytes_of((char[]){0, 0, 1, text[1]}, 4));
+            locks_put_item(out, LOCK_PREFIX, 0, bytes_of((char[]){0, 0, 1, text[1]}, 4));
         else if (*text == '#')
-            locks_put_item(out, LOCK_RECORD, bytes_of((char[]){0, 0, text[1]}, 3));
+            locks_put_item(out, LOCK_RECORD, 0, bytes_of((char[]){0, 0, text[1]}, 3));
         else
-            locks_put_item(out, *text == '+' ? LOCK_EXCLUSIVE : LOCK_SHARED, bytes_of(text + 1, 1));
+            locks_put_item(out, *text == '+' ? LOCK_EXCLUSIVE : LOCK_SHARED, 0,
+                           bytes_of(text + 1, 1));
     }
 }
 
@@ -47,15 +48,15 @@ static void advance(struct lock_table *l, uint64_t n, enum lock_state state)
 TEST(readers_share_a_lock_and_a_writer_holds_it_exclusively)
 {
     struct lock_table l = {0};
-    assert_false(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, 0, BYTES("a"), LOCK_EXCLUSIVE));
     assert_int_equal(take(&l, 1, "-a"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 2, "-a"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 3, "+a"), LOCKS_WAIT);
-    assert_false(locks_conflict(&l, BYTES("a"), LOCK_SHARED));
-    assert_true(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, 0, BYTES("a"), LOCK_SHARED));
+    assert_true(locks_conflict(&l, 0, BYTES("a"), LOCK_EXCLUSIVE));
     assert_int_equal(take(&l, 1, "+b"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 2, "-b"), LOCKS_WAIT);
-    assert_true(locks_conflict(&l, BYTES("b"), LOCK_EXCLUSIVE));
+    assert_true(locks_conflict(&l, 0, BYTES("b"), LOCK_EXCLUSIVE));
     locks_clear(&l);
 }
 
@@ -67,9 +68,9 @@ TEST(a_prefix_lock_stops_only_the_writers_of_its_keys_and_of_the_catalog)
     assert_int_equal(take(&l, 3, "+a"), LOCKS_WAIT);
     assert_int_equal(take(&l, 3, "*b"), LOCKS_WAIT);
     assert_int_equal(take(&l, 3, (char[]){'#', KEYS_INDEX_CATALOG, 0}), LOCKS_WAIT);
-    assert_true(locks_conflict(&l, BYTES("ab"), LOCK_EXCLUSIVE));
-    assert_false(locks_conflict(&l, BYTES("ab"), LOCK_SHARED));
-    assert_false(locks_conflict(&l, BYTES("ca"), LOCK_EXCLUSIVE));
+    assert_true(locks_conflict(&l, 0, BYTES("ab"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, 0, BYTES("ab"), LOCK_SHARED));
+    assert_false(locks_conflict(&l, 0, BYTES("ca"), LOCK_EXCLUSIVE));
     locks_drop(&l, locks_find(&l, txn(2)));
     locks_release_prefixes(&l, locks_find(&l, txn(1)));
     assert_int_equal(take(&l, 3, "+a"), LOCKS_TAKEN);
@@ -122,11 +123,11 @@ TEST(a_plain_read_waits_for_a_prepared_writer_but_not_for_an_open_one)
 {
     struct lock_table l = {0};
     take(&l, 1, "+a -b");
-    assert_false(locks_conflict(&l, BYTES("a"), LOCK_SHARED));
-    assert_true(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, 0, BYTES("a"), LOCK_SHARED));
+    assert_true(locks_conflict(&l, 0, BYTES("a"), LOCK_EXCLUSIVE));
     advance(&l, 1, LOCK_PREPARED);
-    assert_true(locks_conflict(&l, BYTES("a"), LOCK_SHARED));
-    assert_false(locks_conflict(&l, BYTES("b"), LOCK_SHARED));
+    assert_true(locks_conflict(&l, 0, BYTES("a"), LOCK_SHARED));
+    assert_false(locks_conflict(&l, 0, BYTES("b"), LOCK_SHARED));
     locks_clear(&l);
 }
 
@@ -138,7 +139,7 @@ TEST(a_younger_open_transaction_is_wounded_and_loses_all_its_locks)
     assert_int_equal(take(&l, 4, "+a"), LOCKS_TAKEN);
     assert_null(locks_find(&l, txn(5)));
     assert_null(locks_find(&l, txn(6)));
-    assert_false(locks_conflict(&l, BYTES("c"), LOCK_SHARED));
+    assert_false(locks_conflict(&l, 0, BYTES("c"), LOCK_SHARED));
     assert_int_equal(l.held, 1);
     locks_clear(&l);
 }
@@ -188,7 +189,7 @@ TEST(a_request_that_must_wait_acquires_no_locks_and_wounds_no_transaction)
     assert_int_equal(take(&l, 5, "+c +a +b"), LOCKS_WAIT); /* `a` is available, but `b` is not. */
     assert_non_null(locks_find(&l, txn(9)));
     assert_null(locks_find(&l, txn(5)));
-    assert_false(locks_conflict(&l, BYTES("c"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, 0, BYTES("c"), LOCK_EXCLUSIVE));
     assert_int_equal(l.tokens, tokens);
     locks_clear(&l);
 }
@@ -222,10 +223,10 @@ TEST(an_owner_keeps_start_and_token_and_no_token_is_given_twice)
     locks_clear(&l);
 }
 
-static void each_item(void *ctx, enum lock_mode mode, struct bytes key)
+static void each_item(void *ctx, struct lock_item item)
 {
-    buf_printf(ctx, "%c%.*s ", mode == LOCK_EXCLUSIVE ? '+' : '-', (int)key.size,
-               (const char *)key.data);
+    buf_printf(ctx, "%c%.*s ", item.mode == LOCK_EXCLUSIVE ? '+' : '-', (int)item.key.size,
+               (const char *)item.key.data);
 }
 
 TEST(items_are_visited_in_the_order_in_which_they_were_put)
@@ -243,24 +244,26 @@ TEST(truncated_items_and_unknown_modes_are_rejected)
     struct buf items = {0};
     struct bytes encoded = {0};
     put_items(&items, "+a -b");
-    locks_put_item(&items, LOCK_SHARED, (struct bytes){0});
-    assert_int_equal(items.size, 8); /* Each item is mode, size and key. The last key is empty. */
+    locks_put_item(&items, LOCK_SHARED, 0, (struct bytes){0});
+    assert_int_equal(items.size, 11); /* mode, database, size and key; the last key is empty */
     for (size_t size = 0; size <= items.size; size++) {
         encoded = bytes_of(items.data, size);
         assert_int_equal(locks_items_valid(encoded),
-                         size == 0 || size == 3 || size == 6 || size == 8);
+                         size == 0 || size == 4 || size == 8 || size == 11);
     }
-    for (size_t at = 0; at < items.size; at += 3)
+    for (size_t at = 0; at < items.size; at += 4)
         for (unsigned mode = 0; mode < 256; mode++) {
             uint8_t was = items.data[at];
             items.data[at] = (uint8_t)mode;
             assert_int_equal(locks_items_valid(encoded), mode <= LOCK_EXCLUSIVE);
             items.data[at] = was;
         }
-    assert_true(locks_items_valid(bytes_of("\2\2ab", 4)));
-    assert_false(locks_items_valid(bytes_of("\2\1a", 3))); /* A row key must contain a slot. */
-    assert_false(locks_items_valid(bytes_of("\1\xff\xff\xff\xff\xff\xff\xff\xff\xff\1", 11)));
-    assert_false(locks_items_valid(bytes_of("\0\x80", 2)));
+    assert_true(locks_items_valid(bytes_of("\2\0\2ab", 5)));
+    assert_false(locks_items_valid(bytes_of("\2\1\2ab", 5)));  /* A record is in no database. */
+    assert_false(locks_items_valid(bytes_of("\1\100\1a", 4))); /* There is no database 64. */
+    assert_false(locks_items_valid(bytes_of("\2\0\1a", 4)));   /* A row key must contain a slot. */
+    assert_false(locks_items_valid(bytes_of("\1\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\1", 12)));
+    assert_false(locks_items_valid(bytes_of("\0\0\x80", 3)));
     buf_deinit(&items);
 }
 
@@ -436,7 +439,7 @@ static void random_items(struct rig *r, bool free_only)
         if (free_only && others && (others == EXCLUSIVE || mode == EXCLUSIVE)) continue;
         items->item[items->count].key = key;
         items->item[items->count++].mode = mode;
-        locks_put_item(&items->bytes, mode == SHARED ? LOCK_SHARED : LOCK_EXCLUSIVE,
+        locks_put_item(&items->bytes, mode == SHARED ? LOCK_SHARED : LOCK_EXCLUSIVE, 0,
                        buf_bytes(&r->key[key]));
     }
     assert_true(locks_items_valid(buf_bytes(&items->bytes)));
@@ -539,8 +542,9 @@ static void rig_compare(struct rig *r)
     for (unsigned k = 0; k < r->keys; k++) {
         unsigned strongest = model_strongest(&r->model, k);
         struct bytes key = buf_bytes(&r->key[k]);
-        assert_int_equal(locks_conflict(&r->locks, key, LOCK_SHARED), model_written(&r->model, k));
-        assert_int_equal(locks_conflict(&r->locks, key, LOCK_EXCLUSIVE), strongest != FREE);
+        assert_int_equal(locks_conflict(&r->locks, 0, key, LOCK_SHARED),
+                         model_written(&r->model, k));
+        assert_int_equal(locks_conflict(&r->locks, 0, key, LOCK_EXCLUSIVE), strongest != FREE);
     }
     for (unsigned n = 0; n < OWNERS; n++)
         assert_int_equal(!locks_find(&r->locks, id_at(n)), !model_find(&r->model, id_at(n)));
@@ -575,15 +579,15 @@ TEST(a_table_stays_usable_after_its_only_owner_drops_many_locks)
     struct buf items = {0};
     const uint32_t last = 2999;
     for (uint32_t i = 0; i <= last; i++)
-        locks_put_item(&items, LOCK_EXCLUSIVE, bytes_of(&i, sizeof i));
+        locks_put_item(&items, LOCK_EXCLUSIVE, 0, bytes_of(&i, sizeof i));
     for (uint64_t seq = 1; seq <= 2; seq++) {
         struct txn_id id = {1, seq};
         assert_int_equal(locks_take(&l, id, seq, buf_bytes(&items), 0), LOCKS_TAKEN);
-        assert_true(locks_conflict(&l, bytes_of(&last, sizeof last), LOCK_EXCLUSIVE));
+        assert_true(locks_conflict(&l, 0, bytes_of(&last, sizeof last), LOCK_EXCLUSIVE));
         locks_drop(&l, locks_find(&l, id));
         locks_check(&l);
         assert_null(l.bucket);
-        assert_false(locks_conflict(&l, bytes_of(&last, sizeof last), LOCK_EXCLUSIVE));
+        assert_false(locks_conflict(&l, 0, bytes_of(&last, sizeof last), LOCK_EXCLUSIVE));
     }
     locks_clear(&l);
     buf_deinit(&items);

@@ -71,7 +71,7 @@ static void write_key(struct model *t, uint32_t key)
     for (uint32_t i = 0; i < WAITERS; i++)
         for (uint32_t class = 0; t->one[i].waiter && class < CLASSES; class ++)
             must[i] |= t->one[i].at[key][class] && (!class || is_first(t, &t->one[i], key, class));
-    waits_written(&t->w, key_of(key), wake, t);
+    waits_written(&t->w, 0, key_of(key), wake, t);
     for (uint32_t i = 0; i < WAITERS; i++) {
         assert_int_equal(t->one[i].woken, must[i]);
         t->one[i].woken = false;
@@ -112,9 +112,9 @@ TEST(a_waiter_that_stays_registered_can_be_woken_again)
     int woken = 0;
     struct waits_item items[] = {{BYTES("a"), 1}, {BYTES("a"), 1}, {BYTES("b"), 0}};
     struct waiter *x = waits_add(&w, &woken, 5, items, 3);
-    waits_written(&w, BYTES("a"), count, &woken);
-    waits_written(&w, BYTES("b"), count, &woken);
-    waits_written(&w, BYTES("c"), count, &woken);
+    waits_written(&w, 0, BYTES("a"), count, &woken);
+    waits_written(&w, 0, BYTES("b"), count, &woken);
+    waits_written(&w, 0, BYTES("c"), count, &woken);
     waits_written_all(&w, count, &woken);
     assert_int_equal(woken, 3);
     waits_drop(&w, x);

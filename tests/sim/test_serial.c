@@ -143,7 +143,7 @@ static bool accepts_count_of_expired_key(const char *locked_key)
     struct fixture *t = start();
     struct lock_table locks = {0};
     struct buf items = {0};
-    locks_put_item(&items, LOCK_SHARED, bytes_str(locked_key));
+    locks_put_item(&items, LOCK_SHARED, t->history->db, bytes_str(locked_key));
     (void)locks_take(&locks, (struct txn_id){1, 1}, 0, buf_bytes(&items), 0);
     run_at_leader(t, 1, "SET a 1 PXAT 15", "+OK\r\n");
     t->view.leader.locks = &locks;

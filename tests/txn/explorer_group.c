@@ -95,7 +95,7 @@ struct bytes group_meta(uint32_t g)
 
 void group_items(uint32_t g, bool exclusive, struct buf *out)
 {
-    locks_put_item(out, exclusive ? LOCK_EXCLUSIVE : LOCK_SHARED, group_key(g));
+    locks_put_item(out, exclusive ? LOCK_EXCLUSIVE : LOCK_SHARED, 0, group_key(g));
 }
 
 static uint32_t cell_of(uint32_t g, struct bytes key)
@@ -449,7 +449,7 @@ void group_deliver(struct xrequest *a)
     args_make(&c, a);
     if (kind >= APPEND) args_make_plain(&c, a);
     bool ignores_locks = kind != LOCK && MUTANT(txn_command_ignores_locks);
-    if (ignores_locks || txn_admits(NULL, &table, command[kind], &c.args, 0)) {
+    if (ignores_locks || txn_admits(NULL, &table, command[kind], &c.args, 0, 0)) {
         evaluate(a, &c.args);
         if (narrate)
             printf("      -> %.*s\n", (int)(reply_text.size > 30 ? 3 : reply_text.size - 2),

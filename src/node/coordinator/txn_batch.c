@@ -257,9 +257,9 @@ static void join(struct transaction *t, struct transaction *m)
 static void plan_member(struct transaction *t, const struct transaction *m)
 {
     for (uint32_t i = 0; i < m->items; i++) {
-        const struct txn_lock_item *held = transaction_item_of(t, m->item[i].key);
+        const struct txn_lock_item *held = transaction_item_of(t, m->item[i].db, m->item[i].key);
         if (!held || held->mode < m->item[i].mode)
-            transaction_plan_key(t, m->item[i].key, (enum lock_mode)m->item[i].mode);
+            transaction_plan_key(t, m->item[i].db, m->item[i].key, (enum lock_mode)m->item[i].mode);
     }
     if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }

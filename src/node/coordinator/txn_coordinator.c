@@ -279,8 +279,8 @@ static struct bytes next_items(struct txn_participant *p)
 {
     struct bytes left = {p->items.data + p->items_requested, p->items.size - p->items_requested};
     struct reader r = reader_of(left);
-    for (int k = 0; k < LOCK_ITEMS_MAX && reader_remaining(&r); k++)
-        (void)reader_u8(&r), reader_blob(&r);
+    struct lock_item item;
+    for (int k = 0; k < LOCK_ITEMS_MAX && locks_next_item(&r, &item); k++) continue;
     left.size -= reader_remaining(&r);
     p->items_requested += left.size;
     return left;

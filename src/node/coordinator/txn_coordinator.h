@@ -31,6 +31,7 @@ struct txn_lock_item {
      * or from the transaction's `token` buffer. */
     struct bytes key;
     uint8_t mode; /* enum lock_mode */
+    uint8_t db;
     uint32_t part;
     /* the last batch of lock requests that included this lock or a stronger mode */
     uint32_t round;
@@ -80,9 +81,10 @@ struct txn_participant {
     struct buf lo, hi;
     bool reverse;
     struct buf more_rows; /* further storage keys for that request, as blobs */
-    /* The transaction locks all keys of this group, for a command such as KEYS or FLUSHDB. */
+    /* The transaction locks all keys of a database in this group, for a command such as KEYS or
+     * FLUSHDB. */
     bool scans;
-    uint64_t cleared_dbs; /* the databases for which it holds LOCK_CLEAR here */
+    uint64_t scanned_dbs, cleared_dbs; /* the databases of its LOCK_GROUP and LOCK_CLEAR here */
     /* for a lock on all keys of the group: one of its slots (big-endian), which names the lock */
     uint8_t slot[2];
     struct buf search_items; /* the locks that its searches have requested here */
@@ -287,7 +289,7 @@ void transaction_plan_keys(struct transaction *t);
 void transaction_plan_command(struct transaction *t);
 /* Adds a key that the transaction's command accessed without declaring it, as a script may, to the
  * next batch of lock requests. If the key is already listed, raises its lock mode. */
-void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
+void transaction_plan_key(struct transaction *t, uint8_t db, struct bytes key, enum lock_mode mode);
 /* Adds a lock on all keys of one group to the transaction, for a command such as KEYS or SCAN.
  * `page` identifies the batch of keys that the scan needs next, and thereby the group
  * (PAGE_SCANS). Returns the index of that participant. */
@@ -321,7 +323,8 @@ struct txn_lock_item *transaction_round_item(const struct transaction *t, uint32
 void transaction_raise_item(struct transaction *t, struct txn_lock_item *item, enum lock_mode mode);
 void transaction_free_items(struct transaction *t);
 /* Returns the transaction's lock entry for a user key, or NULL if it has none. */
-struct txn_lock_item *transaction_item_of(const struct transaction *t, struct bytes key);
+struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t db,
+                                          struct bytes key);
 
 /* Runs the transaction's command on the coordinator, over the data fetched from the group leaders
  * (txn_eval.c). Depending on the result, it then fetches missing locks or data, starts the commit,

@@ -65,8 +65,9 @@ uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, 
     uint32_t part = UINT32_MAX;
     while (effects_next(&r, &e) == 1) {
         bool meta = (e.op == EFFECT_PUT || e.op == EFFECT_DEL) && keys_is_meta(e.key);
-        struct txn_lock_item *item =
-            meta ? transaction_item_of(t, keys_suffix(e.key, KEYS_META_HEAD)) : NULL;
+        if (!meta) continue;
+        uint8_t db = keys_is_hidden_meta(e.key) ? v->db : keys_meta_db(e.key);
+        struct txn_lock_item *item = transaction_item_of(t, db, keys_suffix(e.key, KEYS_META_HEAD));
         if (!item || item->mode == LOCK_EXCLUSIVE || (part != UINT32_MAX && part != item->part))
             continue;
         transaction_raise_item(t, item, LOCK_EXCLUSIVE);
@@ -301,7 +302,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct transaction *t = ctx;
     enum lock_mode mode = writes ? LOCK_EXCLUSIVE : LOCK_SHARED;
-    struct txn_lock_item *item = transaction_item_of(t, key);
+    struct txn_lock_item *item = transaction_item_of(t, v->db, key);
     bool planned = item && item->mode >= mode;
     if (planned && !(t->eval.needs_locks && item->round == t->round)) {
         if (!t->eval.needs_locks && item->used_in != t->eval.runs) t->eval.keys_used++;
@@ -316,7 +317,10 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     }
     if (!t->eval.needs_locks) t->round++;
     t->eval.needs_locks = true;
-    if (!planned) transaction_plan_key(t, key, mode), t->eval.keys_discovered++;
+    if (!planned) {
+        transaction_plan_key(t, v->db, key, mode);
+        t->eval.keys_discovered++;
+    }
     uint32_t most = t->eval.keys_used < GUESS_AFTER ? 0 : GUESS_FACTOR * t->eval.keys_used;
     v->miss.guesses = most > t->eval.keys_discovered ? most - t->eval.keys_discovered : 0;
     return false;

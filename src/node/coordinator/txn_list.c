@@ -105,7 +105,8 @@ static void put_blocker(const struct group *g, const struct lock_claim *claim, s
     if (!o) return buf_printf(text, "earlier requests for the same keys");
     buf_printf(text, "transaction ");
     txn_put_name(text, o->id);
-    if (item.mode == LOCK_GROUP) return buf_printf(text, ", because of a lock on the whole group");
+    if (item.mode == LOCK_GROUP)
+        return buf_printf(text, ", because of a lock on all keys of a database");
     if (item.mode == LOCK_RECORD) return buf_printf(text, ", which has locked an internal record");
     buf_printf(text, ", which has locked the key ");
     buf_append(text, item.key.data, item.key.size < KEY_BYTES_MAX ? item.key.size : KEY_BYTES_MAX);

@@ -20,7 +20,7 @@ static struct view *view_of(struct txn_offload *a)
 /* Only the event loop can request more locks, so an unlocked key ends the evaluation. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
-    const struct txn_lock_item *item = transaction_item_of(ctx, key);
+    const struct txn_lock_item *item = transaction_item_of(ctx, v->db, key);
     if (!item || item->mode < (writes ? LOCK_EXCLUSIVE : LOCK_SHARED)) v->refused = VIEW_LOCKED;
     return !v->refused;
 }

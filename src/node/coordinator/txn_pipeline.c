@@ -73,7 +73,8 @@ bool txn_pipeline_may_wake(const struct transaction *t, const struct transaction
 {
     if (!member->batching.promoted || MUTANT(ordered_batch_passes_waiter)) return false;
     for (uint32_t i = 0; i < member->items; i++) {
-        const struct txn_lock_item *held = transaction_item_of(t, member->item[i].key);
+        const struct txn_lock_item *held =
+            transaction_item_of(t, member->item[i].db, member->item[i].key);
         if (member->item[i].mode == LOCK_EXCLUSIVE && held && t->part[held->part].awaited)
             return true;
     }

@@ -3,42 +3,35 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "redis/command/database.h"
 #include "redis/command/multi.h"
 #include "redis/acl/required.h"
 #include "redis/command/idempotency.h"
 
 #include <stdlib.h>
 
-struct planning {
-    struct transaction *t;
-    enum lock_mode mode;
-};
-
 static void items_reserve(struct transaction *t)
 {
     ARRAY_RESERVE(t->item, t->item_capacity, t->items + 1);
 }
 
-static void plan_key(void *ctx, struct bytes key)
+static void plan_item(void *ctx, struct lock_item item)
 {
-    struct planning *p = ctx;
-    struct transaction *t = p->t;
+    struct transaction *t = ctx;
     items_reserve(t);
-    t->item[t->items++] = (struct txn_lock_item){.key = key, .mode = (uint8_t)p->mode};
+    t->item[t->items++] = (struct txn_lock_item){item.key, (uint8_t)item.mode, item.db};
 }
 
-static void plan_command(void *ctx, const struct command *c, const struct cmd_args *a)
+static int key_order(const struct txn_lock_item *item, uint8_t db, struct bytes key)
 {
-    struct planning *p = ctx;
-    p->mode = txn_mode(c);
-    (void)command_keys(c, a, plan_key, p);
+    return item->db != db ? item->db - db : bytes_compare(item->key, key);
 }
 
 static int item_order(const void *a, const void *b)
 {
     const struct txn_lock_item *x = a, *y = b;
     int c = (x->mode == LOCK_RECORD) - (y->mode == LOCK_RECORD);
-    if (!c) c = bytes_compare(x->key, y->key);
+    if (!c) c = key_order(x, y->db, y->key);
     return c ? c : (int)y->mode - (int)x->mode;
 }
 
@@ -52,7 +45,7 @@ static void plan_sort(struct transaction *t)
     if (in_order < t->items) qsort(t->item, t->items, sizeof *t->item, item_order);
     for (uint32_t i = 0; i < t->items; i++)
         if (i == 0 || t->item[i].mode == LOCK_RECORD ||
-            !bytes_equal(t->item[i].key, t->item[kept - 1].key))
+            key_order(&t->item[kept - 1], t->item[i].db, t->item[i].key))
             t->item[kept++] = t->item[i];
     t->items = t->item_index.sorted = kept;
 }
@@ -100,13 +93,13 @@ static void plan_parts(struct transaction *t)
 }
 
 /* Returns the index of the first declared item whose key is not less than `key`. */
-static uint32_t item_place(const struct transaction *t, struct bytes key)
+static uint32_t item_place(const struct transaction *t, uint8_t db, struct bytes key)
 {
     uint32_t lo = 0, hi = t->item_index.sorted;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
         const struct txn_lock_item *item = &t->item[mid];
-        if (item->mode != LOCK_RECORD && bytes_compare(item->key, key) < 0)
+        if (item->mode != LOCK_RECORD && key_order(item, db, key) < 0)
             lo = mid + 1;
         else
             hi = mid;
@@ -114,47 +107,32 @@ static uint32_t item_place(const struct transaction *t, struct bytes key)
     return lo;
 }
 
-struct txn_lock_item *transaction_item_of(const struct transaction *t, struct bytes key)
+struct txn_lock_item *transaction_item_of(const struct transaction *t, uint8_t db, struct bytes key)
 {
-    uint32_t i = item_place(t, key);
+    uint32_t i = item_place(t, db, key);
     if (i < t->item_index.sorted && t->item[i].mode != LOCK_RECORD &&
-        bytes_equal(t->item[i].key, key))
+        key_order(&t->item[i], db, key) == 0)
         return &t->item[i];
     if (!t->item_index.by_hash.count) return NULL;
-    i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64(key, 0));
-    while (i && !bytes_equal(t->item[i - 1].key, key)) i = t->item[i - 1].hash_next;
+    i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64_numbered(key, db));
+    while (i && key_order(&t->item[i - 1], db, key)) i = t->item[i - 1].hash_next;
     return i ? &t->item[i - 1] : NULL;
 }
 
-static void plan_watch(void *ctx, struct bytes key, struct bytes watch)
+static void plan_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
 {
     struct transaction *t = ctx;
-    const struct txn_lock_item *item = transaction_item_of(t, key);
+    const struct txn_lock_item *item = transaction_item_of(t, db, key);
     if (item) buf_append_bytes(&t->part[item->part].watches, watch);
-}
-
-static void plan_keys(struct planning *p, const struct command *c, const struct cmd_args *a)
-{
-    if (c->kind == CMD_IS_BATCH) {
-        multi_commands(a, plan_command, p);
-        p->mode = LOCK_SHARED;
-        (void)multi_watched_keys(a->v[2], plan_key, p);
-    } else {
-        plan_command(p, c, a);
-    }
 }
 
 void transaction_plan_keys(struct transaction *t)
 {
     const struct request *r = t->r;
-    struct planning p = {.t = t};
-    struct cmd_args a;
-    const struct command *c = idempotency_unwrap(r->command, &r->args, &a);
     if (t->items) return;
-    if (!t->nil) plan_keys(&p, c, &a);
-    p.mode = LOCK_RECORD;
+    if (!t->nil) txn_keys(r->command, &r->args, r->db, plan_item, t);
     if (txn_row_key(&t->node->identity.colocation, r->command, &r->args, &t->token))
-        plan_key(&p, buf_bytes(&t->token));
+        plan_item(t, (struct lock_item){LOCK_RECORD, 0, buf_bytes(&t->token)});
     plan_sort(t);
 }
 
@@ -196,28 +174,30 @@ void transaction_raise_item(struct transaction *t, struct txn_lock_item *item, e
 }
 
 /* Appends a lock on a copy of `key` to the current batch. */
-static struct txn_lock_item *item_append(struct transaction *t, struct bytes key,
+static struct txn_lock_item *item_append(struct transaction *t, uint8_t db, struct bytes key,
                                          enum lock_mode mode)
 {
     uint16_t slot = txn_slot(&t->node->identity.colocation, mode, key);
     uint32_t part = bind_slot(t, slot, transaction_plan_group);
     items_reserve(t);
     struct txn_lock_item *item = &t->item[t->items++];
-    *item = (struct txn_lock_item){
-        .key = bytes_of(mem_dup(key.data, key.size), key.size), .part = part, .owned = true};
+    *item = (struct txn_lock_item){.key = bytes_of(mem_dup(key.data, key.size), key.size),
+                                   .db = db,
+                                   .part = part,
+                                   .owned = true};
     transaction_raise_item(t, item, mode);
     return item;
 }
 
-static void add_key(struct transaction *t, struct bytes key, enum lock_mode mode)
+static void add_key(struct transaction *t, uint8_t db, struct bytes key, enum lock_mode mode)
 {
-    struct txn_lock_item *item = transaction_item_of(t, key);
+    struct txn_lock_item *item = transaction_item_of(t, db, key);
     if (item) {
         if (item->mode < mode) transaction_raise_item(t, item, mode);
         return;
     }
-    uint64_t hash = hash64(key, 0);
-    item = item_append(t, key, mode);
+    uint64_t hash = hash64_numbered(key, db);
+    item = item_append(t, db, key, mode);
     item->hash_next = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash);
     map_put(&t->item_index.by_hash, hash, (void *)(uintptr_t)t->items);
 }
@@ -250,32 +230,35 @@ struct command_planning {
 
 /* A key that the command only reads, such as the source of COPY, gets a shared lock. Permission to
  * read a key would otherwise be enough to block its writers until the transaction ends. */
-static void add_command_key(void *ctx, struct bytes key)
+static void add_command_key(void *ctx, uint8_t db, struct bytes key)
 {
     struct command_planning *p = ctx;
-    uint8_t need = p->keys++ ? p->needs.others : p->needs.first;
-    add_key(p->t, key, need & ACL_ACCESS_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED);
+    bool is_first = !p->keys++ || p->t->r->command->kind == CMD_IS_MOVE;
+    uint8_t need = is_first ? p->needs.first : p->needs.others;
+    add_key(p->t, db, key, need & ACL_ACCESS_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED);
 }
 
 void transaction_plan_command(struct transaction *t)
 {
     const struct request *r = t->r;
     struct command_planning p = {t, acl_required_key_access(r->command, &r->args)};
-    (void)command_keys(r->command, &r->args, add_command_key, &p);
+    database_keys(r->command, &r->args, r->db, add_command_key, &p);
     if (r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
-void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode)
+void transaction_plan_key(struct transaction *t, uint8_t db, struct bytes key, enum lock_mode mode)
 {
     t->undeclared_keys = true;
-    add_key(t, key, mode);
+    add_key(t, db, key, mode);
 }
 
 uint32_t transaction_plan_scan(struct transaction *t, struct bytes page)
 {
     uint32_t i = bind_slot(t, be16_get(page.data), transaction_plan_group);
     t->undeclared_keys = t->part[i].scans = true;
-    t->part[i].cleared_dbs |= page_of(page).cleared_dbs;
+    struct page_request request = page_of(page);
+    t->part[i].cleared_dbs |= request.cleared_dbs;
+    if (!request.cleared_dbs) t->part[i].scanned_dbs |= 1ull << request.db;
     memcpy(t->part[i].slot, page.data, 2);
     return i;
 }
@@ -284,7 +267,7 @@ static bool has_item(struct bytes items, struct bytes item)
 {
     for (struct reader r = reader_of(items); reader_remaining(&r);) {
         const uint8_t *at = r.at;
-        (void)reader_u8(&r), (void)reader_blob(&r);
+        (void)locks_next_item(&r, &(struct lock_item){0});
         if (bytes_equal(item, bytes_of(at, (size_t)(r.at - at)))) return true;
     }
     return false;
@@ -306,12 +289,12 @@ void transaction_plan_tokens(struct transaction *t)
 {
     const struct buf *row = t->interactive.token_rows;
     for (int i = 0; i < TXN_TOKEN_ROWS_MAX && row[i].size; i++)
-        (void)item_append(t, buf_bytes(&row[i]), LOCK_RECORD);
+        (void)item_append(t, 0, buf_bytes(&row[i]), LOCK_RECORD);
 }
 
 static void put_item(struct transaction *t, const struct txn_lock_item *item)
 {
-    locks_put_item(&t->part[item->part].items, (enum lock_mode)item->mode, item->key);
+    locks_put_item(&t->part[item->part].items, (enum lock_mode)item->mode, item->db, item->key);
 }
 
 void transaction_put_items(struct transaction *t, uint32_t i)
@@ -322,11 +305,11 @@ void transaction_put_items(struct transaction *t, uint32_t i)
 }
 
 /* Sizes the only participant's lock list at once, because growing a list of many MiB by doubling
- * costs more than filling it. Each item is assumed to need 3 bytes besides its key. */
+ * costs more than filling it. Each item is assumed to need 4 bytes besides its key. */
 static void reserve_all_items(struct transaction *t)
 {
     size_t size = 0;
-    for (uint32_t k = 0; k < t->items; k++) size += t->item[k].key.size + 3;
+    for (uint32_t k = 0; k < t->items; k++) size += t->item[k].key.size + 4;
     if (size) (void)buf_reserve(&t->part[0].items, size);
 }
 
@@ -335,7 +318,9 @@ void transaction_put_all_items(struct transaction *t)
     for (uint32_t i = 0; i < t->parts; i++) {
         struct txn_participant *p = &t->part[i];
         buf_clear(&p->items);
-        if (p->scans) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
+        for (uint64_t dbs = p->scanned_dbs; dbs; dbs &= dbs - 1)
+            locks_put_item(&p->items, LOCK_GROUP, (uint8_t)__builtin_ctzll(dbs),
+                           bytes_of(p->slot, 2));
         if (p->cleared_dbs) locks_put_clear(&p->items, be16_get(p->slot), p->cleared_dbs);
         buf_append_bytes(&p->items, buf_bytes(&p->search_items));
     }

@@ -28,9 +28,9 @@ void transaction_collect_messages(void *head, struct transaction *member)
     t->machine.always_prepares = p->ordered.size > 0;
 }
 
-static void add_written_key(void *ctx, enum lock_mode mode, struct bytes key)
+static void add_written_key(void *ctx, struct lock_item item)
 {
-    if (mode == LOCK_EXCLUSIVE) message_stamp_add_key(ctx, key);
+    if (item.mode == LOCK_EXCLUSIVE) message_stamp_add_key(ctx, item.key);
 }
 
 /* The odd version follows those of the writes in the PREPARE's log entry. */

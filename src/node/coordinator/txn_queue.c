@@ -1,10 +1,10 @@
 /* The coordinator's queue for contended keys. txn_queue.h states its purpose and invariants. */
 #include "node/coordinator/txn_queue.h"
 #include "base/array.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/core/rtt.h"
+#include "shard/key_layout.h"
 
 #define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
@@ -76,7 +76,7 @@ static struct key_queue *queue_of(const struct queue_entry *e, const struct queu
 static struct queue_key key_of(const struct node *n, const struct txn_lock_item *item)
 {
     uint16_t slot = node_slot(n, item->key);
-    return (struct queue_key){hash64(item->key, 0) * SLOT_COUNT + slot, slot,
+    return (struct queue_key){keys_name_hash(item->db, item->key) * SLOT_COUNT + slot, slot,
                               item->mode == LOCK_EXCLUSIVE};
 }
 

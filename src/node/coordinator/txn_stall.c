@@ -155,12 +155,13 @@ void transaction_stall_carry_over(struct transaction *t, struct transaction *nex
 }
 
 /* A script may have stalled on a key that it had not declared. */
-static void plan_stalled_key(void *ctx, enum lock_mode mode, struct bytes key)
+static void plan_stalled_key(void *ctx, struct lock_item wanted)
 {
     struct transaction *t = ctx;
-    if (mode > LOCK_EXCLUSIVE) return;
-    const struct txn_lock_item *item = transaction_item_of(t, key);
-    if (!item || item->mode < mode) transaction_plan_key(t, key, mode);
+    if (wanted.mode > LOCK_EXCLUSIVE) return;
+    const struct txn_lock_item *item = transaction_item_of(t, wanted.db, wanted.key);
+    if (!item || item->mode < wanted.mode)
+        transaction_plan_key(t, wanted.db, wanted.key, wanted.mode);
 }
 
 /* A group whose leader is known to be unreachable is locked first from the start. */

@@ -90,10 +90,10 @@ bool node_counts_match_data(struct node *n, uint32_t group, char *why, size_t wh
     return true;
 }
 
-bool node_key_is_locked(struct node *n, uint32_t group, struct bytes key)
+bool node_key_is_locked(struct node *n, uint32_t group, uint8_t db, struct bytes key)
 {
     struct group *g = group_find(n, group);
-    return g && locks_conflict(&g->locks, key, LOCK_EXCLUSIVE);
+    return g && locks_conflict(&g->locks, db, key, LOCK_EXCLUSIVE);
 }
 
 uint16_t node_id(const struct node *n)

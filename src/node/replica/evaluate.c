@@ -3,6 +3,7 @@
 #include "node/replica/hot_session.h"
 #include "base/assert.h"
 #include "node/core/evaluation.h"
+#include "redis/command/database.h"
 #include "redis/internal/job.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
@@ -85,10 +86,11 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     if (!r->slots || (r->slots == 1 && slot != r->last_slot)) r->slots++, r->last_slot = slot;
     if (!group_has_slot(g, slot))
         v->refused = VIEW_CROSS_GROUP;
-    else if (locks_conflict(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
+    else if (locks_conflict(locks, v->db, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
         view_refuse_locked(v, key, writes);
     if (v->refused == VIEW_LOCKED && r->o->wait)
-        locks_note_wait(locks, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0, r->o->wait);
+        locks_note_wait(locks, v->db, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0,
+                        r->o->wait);
     return !v->refused;
 }
 
@@ -310,9 +312,9 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     return v->refused == VIEW_CROSS_GROUP ? EVAL_CROSS_GROUP : EVAL_DONE;
 }
 
-static void wake_next_waiter(void *ctx, struct bytes key)
+static void wake_next_waiter(void *ctx, uint8_t db, struct bytes key)
 {
-    replica_wake_key(ctx, key);
+    replica_wake_key(ctx, db, key);
 }
 
 void replica_count_command(struct node *n, const struct command *cmd, const struct view *v)
@@ -356,14 +358,14 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
      * WATCH itself waits only for those that have changed the key's meta row. */
     if (n->view.begins_watch && !MUTANT(read_index_ignores_watch))
         read_index_expose(g, g->shard->written_high);
-    if (blocked) handoff_begin_command(g, cmd, run->args, run->o->writer);
+    if (blocked) handoff_begin_command(g, cmd, run->args, run->o->db, run->o->writer);
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
                       waits);
     if (wrote && (n->view.follow.epoch ^ shard_follow_epoch(g->shard)) &
                      ~(FOLLOW_LOADING | STANDBY_STEP_BITS))
         replica_wake_all(g);
-    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
+    if (cmd->kind == CMD_IS_PASS) database_keys(cmd, run->args, run->o->db, wake_next_waiter, g);
     if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
 }
 

@@ -64,7 +64,7 @@ static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
     struct keys_expiry_target due = keys_expiry_parse(row);
     if (due.kind == KEYS_STAGED && staged_copy_in_progress(v, &g->locks, row)) return false;
     if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELD_EXPIRY) {
-        if (locks_skip_key(&g->locks, due.key)) return false;
+        if (locks_skip_key(&g->locks, due.db, due.key)) return false;
         node_prepare_view(g->node, 0, v);
     }
     return delete_due(NULL, v, row);

@@ -201,6 +201,7 @@ struct latency_sample {
 struct txn_pause {
     uint64_t until; /* new transactions wait until this time, so that old ones drain */
     uint64_t age;   /* the pause applies only to transactions younger than this age */
+    bool only_searches;
 };
 
 /* The number and the rate of commands that this node has executed in the group. loop.c computes the

@@ -2,11 +2,11 @@
 #include "node/replica/replica.h"
 #include "node/core/rtt.h"
 #include "base/array.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "redis/command/blocking.h"
 #include "redis/internal/participant.h"
+#include "shard/key_layout.h"
 
 /* The longest delay. It leaves 5 ms of the 50 ms of guarantee G20 to the event loop. */
 #define HANDOFF_NS   (45 * MS)
@@ -39,14 +39,15 @@ static void count_as_served(struct group *g, struct handoff *h)
     if (--h->waiters == 0) handoff_end(g, h);
 }
 
-void handoff_wake(struct group *g, struct bytes key)
+void handoff_wake(struct group *g, uint8_t db, struct bytes key)
 {
     struct handoffs *all = handoffs_of(g);
     struct handoff h = {.id = ++all->last_id, .chain = all->current};
-    waits_written(&g->waits, key, g->node->hooks.replica->wake, &h);
+    waits_written(&g->waits, db, key, g->node->hooks.replica->wake, &h);
     if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(waiter_overtaken)) return;
     ARRAY_RESERVE(all->item, all->capacity, all->count + 1);
-    h.key_hash = hash64(key, 0);
+    h.key_hash = keys_name_hash(db, key);
+    h.db = db;
     all->item[all->count++] = h;
     timer_set(&g->node->timers, &g->schedule.tick_timer, h.chain.until);
 }
@@ -84,41 +85,31 @@ struct search {
     struct handoff *found;
 };
 
-/* `key_hash` is NULL for all keys. */
-static void search_hash(struct search *s, const uint64_t *key_hash)
+static void search_item(void *ctx, struct lock_item item)
 {
+    struct search *s = ctx;
+    if (item.mode >= LOCK_RECORD && item.mode != LOCK_CLEAR) return;
+    uint64_t hash = keys_name_hash(item.db, item.key);
     for (uint32_t i = 0; i < s->all->count && !s->found; i++) {
         struct handoff *h = &s->all->item[i];
-        if ((!key_hash || h->key_hash == *key_hash) && h->chain.until <= s->until_max &&
+        bool matches = item.mode == LOCK_CLEAR
+                           ? h->db < KEYS_DATABASES && locks_item_dbs(item) >> h->db & 1
+                           : h->key_hash == hash;
+        if (matches && h->chain.until <= s->until_max &&
             !(s->only_from_transactions && h->chain.writer))
             s->found = h;
     }
 }
 
-static void search_key(void *ctx, struct bytes key)
-{
-    search_hash(ctx, &(uint64_t){hash64(key, 0)});
-}
-
-static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
-{
-    if (mode < LOCK_RECORD) search_key(ctx, key);
-    if (mode == LOCK_CLEAR) search_hash(ctx, NULL);
-}
-
 /* Returns the oldest hand-off for the first key of the command that has one, or NULL. */
-static struct handoff *search_keys(struct group *g, const struct command *cmd,
-                                   const struct cmd_args *a, struct search s)
+static struct handoff *search_keys(const struct command *cmd, const struct cmd_args *a, uint8_t db,
+                                   struct search s)
 {
-    SCOPED_BUF items = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         struct lock_args lock = lock_args_decode(a);
         (void)lock_args_each_item(&lock, search_item, &s);
-    } else if (cmd->flags & CMD_WRAPPER) {
-        txn_items(&g->node->identity.colocation, cmd, a, LOCK_SHARED, &items);
-        locks_items(buf_bytes(&items), search_item, &s);
-    } else if (cmd->first) {
-        (void)command_keys(cmd, a, search_key, &s);
+    } else if (cmd->first || cmd->flags & CMD_WRAPPER) {
+        txn_keys(cmd, a, db, search_item, &s);
     }
     return s.found;
 }
@@ -147,11 +138,11 @@ static struct handoff *search_transaction(struct group *g, const struct command 
 
 /* Returns the chain of the hand-off that the command has served; its id is 0 if there is none. */
 static struct handoff_chain serve(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a)
+                                  const struct cmd_args *a, uint8_t db)
 {
     struct search any = {.all = handoffs_of(g), .until_max = UINT64_MAX};
     struct handoff *h =
-        may_serve(cmd, a) ? search_keys(g, cmd, a, any) : search_transaction(g, cmd, a);
+        may_serve(cmd, a) ? search_keys(cmd, a, db, any) : search_transaction(g, cmd, a);
     if (!h) return (struct handoff_chain){0};
     struct handoff_chain chain = h->chain;
     /* The last client counts when its transaction ends, so that the writer also sees its changes in
@@ -164,10 +155,10 @@ static struct handoff_chain serve(struct group *g, const struct command *cmd,
 }
 
 void handoff_begin_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                           uint64_t writer)
+                           uint8_t db, uint64_t writer)
 {
     struct handoffs *all = handoffs_of(g);
-    if (all->count) all->current = serve(g, cmd, a);
+    if (all->count) all->current = serve(g, cmd, a, db);
     if (all->current.id || cmd->kind == CMD_IS_PASS) return;
     all->current = (struct handoff_chain){++all->last_id, txn_is_group_command(cmd) ? 0 : writer,
                                           deadline_from_now(g)};
@@ -194,7 +185,7 @@ bool handoff_chain_is_open(const struct group *g, uint64_t chain)
 }
 
 bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint64_t writer, uint64_t *until)
+                    uint8_t db, uint64_t writer, uint64_t *until)
 {
     struct search s = {.all = handoffs_of(g),
                        .only_from_transactions = cmd->kind != CMD_IS_LOCK,
@@ -205,7 +196,7 @@ bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd
         struct handoff *h = &s.all->item[i];
         if (h->chain.writer == writer && h->chain.until <= s.until_max) s.found = h;
     }
-    if (!s.found && !may_serve(cmd, a)) s.found = search_keys(g, cmd, a, s);
+    if (!s.found && !may_serve(cmd, a)) s.found = search_keys(cmd, a, db, s);
     if (s.found && until && !*until) *until = deadline_from_now(g);
     return s.found;
 }

@@ -30,7 +30,8 @@ struct handoff_chain {
 
 /* The clients that one write to one key has woken. */
 struct handoff {
-    uint64_t id, key_hash;
+    uint64_t id, key_hash; /* keys_name_hash */
+    uint8_t db;            /* KEYS_HIDDEN_DB for the stream of a feed */
     struct handoff_chain chain;
     uint32_t waiters;  /* woken clients that are not served yet */
     struct txn_id txn; /* the transaction of a woken client that has locked the key, or zeroes */
@@ -48,18 +49,18 @@ struct handoffs {
  * the hand-off that the command serves, if any. handoff_end_command returns the id of the chain
  * that the command has started, for which its reply must wait, or 0. */
 void handoff_begin_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                           uint64_t writer);
+                           uint8_t db, uint64_t writer);
 uint64_t handoff_end_command(struct group *g, const struct command *cmd);
 /* Wakes the clients that wait for `key`. Between the two calls above, also starts a hand-off. The
  * wake hook gets the struct handoff as its context, and must count the client in it. */
-void handoff_wake(struct group *g, struct bytes key);
+void handoff_wake(struct group *g, uint8_t db, struct bytes key);
 /* Records that a client which hand-off `id` has woken found no data, and waits again. */
 void handoff_decline(struct group *g, uint64_t id);
 /* Returns true if the command of `writer` must wait. *until is 0 at first and belongs to the
  * request. It records the deadline of the first delay, so that later ones cannot extend it. `until`
  * may be NULL. */
 bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint64_t writer, uint64_t *until);
+                    uint8_t db, uint64_t writer, uint64_t *until);
 bool handoff_chain_is_open(const struct group *g, uint64_t chain);
 /* Ends the hand-offs whose deadline has passed, and schedules the group's tick for the next one. */
 void handoffs_tick(struct group *g);

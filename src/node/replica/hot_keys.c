@@ -62,9 +62,9 @@ static void note_key(void *ctx, struct bytes key)
     count_key(n, n->view.db, key);
 }
 
-static void note_lock(void *ctx, enum lock_mode mode, struct bytes key)
+static void note_lock(void *ctx, struct lock_item item)
 {
-    if (mode == LOCK_SHARED || mode == LOCK_EXCLUSIVE) note_key(ctx, key);
+    if (item.mode < LOCK_RECORD) count_key(ctx, item.db, item.key);
 }
 
 static void note_command(void *ctx, const struct command *cmd, const struct cmd_args *a)

@@ -11,11 +11,11 @@
 
 /* ---- WATCH, blocked clients and the lock queue ---- */
 
-void replica_wake_key(struct group *g, struct bytes key)
+void replica_wake_key(struct group *g, uint8_t db, struct bytes key)
 {
     uint32_t blocked = g->waits.count;
-    if (blocked) handoff_wake(g, key);
-    if (g->lock_queue.pops) lock_order_key_written(g, key, g->waits.count < blocked);
+    if (blocked) handoff_wake(g, db, key);
+    if (g->lock_queue.pops) lock_order_key_written(g, db, key, g->waits.count < blocked);
 }
 
 void replica_wake_all(struct group *g)
@@ -37,7 +37,7 @@ static void notify_waiters(struct group *g, const struct command *cmd, const str
         multi_report_changes(&g->watch, buf_bytes(&v->effects), merges_commands(cmd));
     if (!g->waits.count && !g->lock_queue.pops) return;
     for (struct changes list = changes_of(buf_bytes(&v->effects)); changes_next(&list, &c);)
-        c.kind == CHANGE_WIPED ? replica_wake_all(g) : replica_wake_key(g, c.key);
+        c.kind == CHANGE_WIPED ? replica_wake_all(g) : replica_wake_key(g, c.db, c.key);
 }
 
 /* ---- pub/sub messages ---- */

@@ -102,29 +102,29 @@ bool lock_order_admits_locks(struct group *g, const struct lock_request *request
 /* A command of one group is younger than every transaction that the group has seen. It therefore
  * waits for the present owners, and transactions that begin later wait for it. */
 static struct lock_claim *command_claim(struct group *g, const struct command *cmd,
-                                        const struct cmd_args *a)
+                                        const struct cmd_args *a, uint8_t db)
 {
     SCOPED_BUF items = {0};
-    txn_items(&g->node->identity.colocation, cmd, a, txn_mode(cmd), &items);
+    txn_items(&g->node->identity.colocation, cmd, a, db, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
     if (MUTANT(lock_writer_oldest)) request.start = 0;
     return claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
 }
 
 bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                               struct lock_claim **claim)
+                               uint8_t db, struct lock_claim **claim)
 {
-    if (txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now)) return true;
+    if (txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, db, g->node->now)) return true;
     if (*claim) return false;
-    *claim = command_claim(g, cmd, a);
+    *claim = command_claim(g, cmd, a, db);
     return lock_order_retry(g, *claim) &&
-           txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now);
+           txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, db, g->node->now);
 }
 
 void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                        const struct view *v, struct lock_claim **claim)
+                        uint8_t db, const struct view *v, struct lock_claim **claim)
 {
-    if (!*claim) *claim = command_claim(g, cmd, a);
+    if (!*claim) *claim = command_claim(g, cmd, a, db);
     lock_queue_extend(*claim, buf_bytes(&v->miss.locked));
 }
 
@@ -134,15 +134,14 @@ void lock_order_add_key(struct group *g, const struct command *cmd, const struct
 void lock_order_check(const struct group *g, const struct lock_claim *claim)
 {
     struct reader r = reader_of(claim->request.items);
-    uint8_t mode = reader_u8(&r);
-    struct bytes key = reader_blob(&r);
+    struct lock_item item;
     uint32_t overtakers = 0;
-    if (r.bad || reader_remaining(&r) || mode != LOCK_EXCLUSIVE) return;
+    if (!locks_next_item(&r, &item) || reader_remaining(&r) || item.mode != LOCK_EXCLUSIVE) return;
+    item.mode = LOCK_SHARED;
     for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
         struct lock_request holder = {.id = o->id, .start = o->start};
         overtakers += o->state == LOCK_OPEN && o->began_at > claim->since &&
-                      locks_older(&claim->request, &holder) &&
-                      locks_has(&g->locks, o->id, key, LOCK_SHARED);
+                      locks_older(&claim->request, &holder) && locks_has(&g->locks, o->id, item);
     }
     ASSERT(overtakers <= 1);
 }
@@ -177,13 +176,13 @@ static void pop_resume_later(void *ctx, struct lock_claim *claim)
     if (claim->deferred_by != g->load.total) pop_resume(ctx, claim);
 }
 
-void lock_order_key_written(struct group *g, struct bytes key, bool woke)
+void lock_order_key_written(struct group *g, uint8_t db, struct bytes key, bool woke)
 {
-    lock_queue_pops(&g->lock_queue, key, pop_resume_later, g);
-    if (woke) lock_queue_pops(&g->lock_queue, key, pop_defer, g);
+    lock_queue_pops(&g->lock_queue, db, key, pop_resume_later, g);
+    if (woke) lock_queue_pops(&g->lock_queue, db, key, pop_defer, g);
 }
 
-void lock_order_key_empty(struct group *g, struct bytes key)
+void lock_order_key_empty(struct group *g, uint8_t db, struct bytes key)
 {
-    lock_queue_pops(&g->lock_queue, key, pop_resume, g);
+    lock_queue_pops(&g->lock_queue, db, key, pop_resume, g);
 }

@@ -22,12 +22,12 @@ bool lock_order_retry(struct group *g, struct lock_claim *claim);
  * keys; the command itself takes no locks. Otherwise the command joins the lock queue, and *claim
  * is set to its place. If *claim is already set, call lock_order_retry first. */
 bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                               struct lock_claim **claim);
+                               uint8_t db, struct lock_claim **claim);
 /* Call after a running command, such as a script, was stopped because it reached a key that a
  * transaction has locked. Adds that key (v->miss.locked) to the keys for which the command waits in
  * the lock queue. */
 void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                        const struct view *v, struct lock_claim **claim);
+                        uint8_t db, const struct view *v, struct lock_claim **claim);
 /* These two functions remove a request from the queue for key locks: they free its queue entry
  * (*claim), if it has one, and set the pointer to NULL. Use lock_order_granted if the request
  * obtained its locks. */
@@ -36,10 +36,10 @@ void lock_order_granted(struct lock_claim **claim);
 /* Keeps blocking pops such as BLPOP fair. Call it when the key was written, or when a woken client
  * passes its wake-up to the next blocked client. `woke` means that a client blocked on the key was
  * woken; newer pops of the key are then delayed so that this client is served first. */
-void lock_order_key_written(struct group *g, struct bytes key, bool woke);
+void lock_order_key_written(struct group *g, uint8_t db, struct bytes key, bool woke);
 /* Call when a client in a blocking pop such as BLPOP found the key empty. Resumes other clients'
  * pops of the key, which were delayed so that this client would be served first. */
-void lock_order_key_empty(struct group *g, struct bytes key);
+void lock_order_key_empty(struct group *g, uint8_t db, struct bytes key);
 /* For tests. Asserts that younger transactions have not overtaken the waiting request that has this
  * claim. */
 void lock_order_check(const struct group *g, const struct lock_claim *claim);

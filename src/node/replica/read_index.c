@@ -125,12 +125,12 @@ static void search_key(void *ctx, struct bytes key)
 
 /* The view refuses a key whose slot the replica does not have. */
 bool read_index_admits(struct group *g, const struct read_index *index, const struct command *cmd,
-                       const struct cmd_args *a)
+                       const struct cmd_args *a, uint8_t db)
 {
     struct lock_search locks = {index, false};
     if (g->shard->applied < index->position && !MUTANT(read_index_not_applied)) return false;
     if (index->applied < g->follower.index_min || index->applied < g->installed) return false;
     if (index->has_locks) (void)command_keys(cmd, a, search_key, &locks);
     return !locks.found &&
-           (MUTANT(read_index_ignores_prepared) || txn_allows_follower_read(g, cmd, a));
+           (MUTANT(read_index_ignores_prepared) || txn_allows_follower_read(g, cmd, a, db));
 }

@@ -62,7 +62,7 @@ static inline bool read_index_covers(const struct command *cmd)
 }
 /* Returns true if the local follower may try the command now. */
 bool read_index_admits(struct group *g, const struct read_index *index, const struct command *cmd,
-                       const struct cmd_args *a);
+                       const struct cmd_args *a, uint8_t db);
 /* After an evaluation, returns true if it may have read a write that the leader had not applied at
  * the instant of the index. */
 static inline bool read_index_is_exceeded(const struct group *g, const struct read_index *index)

@@ -167,7 +167,7 @@ uint64_t group_staleness(struct group *g);
 /* At the leader, replica_wake_key wakes the clients that are blocked (for example in BLPOP) on a
  * key that was just written. replica_wake_all wakes all blocked clients, for example when any key
  * may have changed or this node has stopped leading. */
-void replica_wake_key(struct group *g, struct bytes key);
+void replica_wake_key(struct group *g, uint8_t db, struct bytes key);
 void replica_wake_all(struct group *g);
 /* Returns a cluster-wide id for a client, made of its node's position and its client id. */
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
@@ -460,7 +460,7 @@ uint64_t txn_age(struct node *n);
  * command that has already waited keeps the timestamp of its place in the lock queue (`claim`,
  * lock_order.h). */
 struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
-                                  const struct cmd_args *a, struct lock_claim **claim);
+                                  const struct cmd_args *a, uint8_t db, struct lock_claim **claim);
 /* Locks further keys for a command that already holds locks from txn_lock_local. `items` must be a
  * valid encoded list of the keys to lock. Returns false if the command must wait for another
  * transaction. */
@@ -470,7 +470,7 @@ bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct
  * `arrived_at` is when the command reached this node. `claim` is its place in the lock queue
  * (lock_order.h), or NULL if the caller will not wait; the internal command that takes a
  * transaction's locks (LOCK) always waits. */
-bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a, uint8_t db,
                  uint64_t arrived_at, struct lock_claim **claim);
 /* Updates the leader's table of key locks after it has executed an internal two-phase commit
  * command, such as a prepare or a commit. Takes the log position of the latest write that the
@@ -503,6 +503,7 @@ void txn_prepared_reset(struct group *g);
 /* Returns true if a follower may serve this read. Returns false if a prepared transaction has
  * locked the keys, because its client may already have seen the commit while its writes are not yet
  * applied here. */
-bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a);
+bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                              uint8_t db);
 
 #endif

@@ -38,7 +38,8 @@ void txn_prepared_reset(struct group *g)
     g->follower.prepared_known = false;
 }
 
-bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a)
+bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                              uint8_t db)
 {
     if (MUTANT(follower_read_ignores_prepared)) return true;
     if (!g->follower.prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
@@ -46,6 +47,8 @@ bool txn_allows_follower_read(struct group *g, const struct command *cmd, const 
         return false;
     }
     g->follower.prepared_known = true;
-    if (cmd->flags & CMD_SCANS_KEYSPACE) return !g->follower.prepared.owners;
-    return txn_admits(&g->node->identity.colocation, &g->follower.prepared, cmd, a, g->node->now);
+    if (cmd->flags & CMD_SCANS_KEYSPACE)
+        return !locks_any_committing_by(&g->follower.prepared, 1ull << db, UINT64_MAX);
+    return txn_admits(&g->node->identity.colocation, &g->follower.prepared, cmd, a, db,
+                      g->node->now);
 }

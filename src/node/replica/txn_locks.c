@@ -42,10 +42,11 @@ struct slot_check {
     bool here;
 };
 
-static void check_slot(void *ctx, enum lock_mode mode, struct bytes key)
+static void check_slot(void *ctx, struct lock_item item)
 {
     struct slot_check *p = ctx;
-    p->here &= group_has_slot(p->group, txn_slot(&p->group->node->identity.colocation, mode, key));
+    p->here &= group_has_slot(p->group,
+                              txn_slot(&p->group->node->identity.colocation, item.mode, item.key));
 }
 
 /* Locked keys must belong to this group, even if the coordinator's cluster map is out of date. */
@@ -57,21 +58,12 @@ static bool items_are_here(const struct group *g, struct bytes items)
 }
 
 /* A prepared transaction may have been reported as committed before its writes are applied. A
- * command that scans keys therefore waits for all transactions that were prepared when it arrived.
- * It does not wait for later ones, and it blocks none. */
-static bool may_scan(struct group *g, uint64_t arrived_at)
+ * command that scans keys therefore waits for all transactions of its database that were prepared
+ * when it arrived. It does not wait for later ones, and it blocks none. */
+static bool may_scan(struct group *g, uint8_t db, uint64_t arrived_at)
 {
-    return MUTANT(scan_ignores_prepared) || !locks_any_committing_by(&g->locks, arrived_at);
-}
-
-/* Pauses younger transactions, because a request for all keys would starve while transactions
- * overlap. */
-static void pause_younger(struct group *g, uint64_t age, bool has)
-{
-    if (g->node->now < g->txn_pause.until && g->txn_pause.age < age) return;
-    g->txn_pause.age = age;
-    g->txn_pause.until =
-        has ? 0 : g->node->now + TXN_PAUSE_DURATION + node_cluster_allowance(g->node);
+    return MUTANT(scan_ignores_prepared) ||
+           !locks_any_committing_by(&g->locks, 1ull << db, arrived_at);
 }
 
 /* Returns the time by which a transaction that makes progress has moved on. */
@@ -93,7 +85,7 @@ static bool abort_interactive(struct group *g, uint64_t dbs)
     uint32_t owners = g->locks.owners;
     for (struct lock_owner *o = g->locks.first, *next; o; o = next) {
         next = o->next;
-        if (is_interactive(o) && o->read_dbs & dbs && !MUTANT(flush_waits_for_idle_client))
+        if (is_interactive(o) && locks_owner_uses(o, dbs) && !MUTANT(flush_waits_for_idle_client))
             locks_abort(&g->locks, o, LOCK_LOSS_FLUSH);
     }
     if (g->locks.owners == owners) return false;
@@ -105,12 +97,13 @@ static bool abort_interactive(struct group *g, uint64_t dbs)
  * blocks the writers of other groups meanwhile. It waits longer for locks that were taken recently.
  * They are about to be released, which takes several round trips between the nodes. That is not so
  * if an interactive transaction holds them, because its client may be idle. */
-static bool scan_gives_up(struct group *g, struct txn_id id, uint64_t arrived_at)
+static bool scan_gives_up(struct group *g, const struct lock_args *lock, uint64_t arrived_at)
 {
+    uint64_t dbs = lock->page.cleared_dbs | 1ull << lock->page.db;
     uint64_t until = arrived_at + SCAN_WAIT_MAX + node_txn_allowance(g->node);
     for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
         uint64_t due = is_interactive(o) ? 0 : overdue_at(g, o);
-        if (!txn_equal(o->id, id) && due < until) until = due;
+        if (!txn_equal(o->id, lock->id) && locks_owner_uses(o, dbs) && due < until) until = due;
     }
     if (until < arrived_at + SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
         until = arrived_at + SCAN_WAIT_MIN;
@@ -138,14 +131,15 @@ static void before_search(struct group *g, uint64_t age)
         MUTANT(search_starves_expiry))
         return;
     g->locks.skipped_key = false;
-    g->txn_pause.age = age;
-    g->txn_pause.until = n->now + SEARCH_PAUSE + node_cluster_allowance(n);
+    g->txn_pause = (struct txn_pause){n->now + SEARCH_PAUSE + node_cluster_allowance(n), age,
+                                      .only_searches = true};
 }
 
-static bool is_paused(struct group *g, uint64_t age)
+static bool is_paused(struct group *g, uint64_t age, bool searches)
 {
+    const struct txn_pause *p = &g->txn_pause;
     return g->reconcile.reshape_position ||
-           (age > g->txn_pause.age && !group_due(g, g->txn_pause.until));
+           (age > p->age && (searches || !p->only_searches) && !group_due(g, p->until));
 }
 
 bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
@@ -161,15 +155,15 @@ bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct
 
 /* The locks are exclusive even if the command only reads, because it deletes expired keys. */
 struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
-                                  const struct cmd_args *a, struct lock_claim **claim)
+                                  const struct cmd_args *a, uint8_t db, struct lock_claim **claim)
 {
     SCOPED_BUF items = {0};
-    if (is_paused(g, age)) return NULL;
+    if (is_paused(g, age, false)) return NULL;
     if (*claim) age = (*claim)->request.start;
     if (*claim && !(*claim)->request.acquires)
         lock_order_leave(claim); /* replaced by a claim that takes locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
-    txn_items(&g->node->identity.colocation, cmd, a, LOCK_EXCLUSIVE, &items);
+    txn_items(&g->node->identity.colocation, cmd, a, db, LOCK_EXCLUSIVE, &items);
     (void)txn_lock_more_local(g, id, age, buf_bytes(&items), claim);
     group_mark_active(g);
     return locks_find(&g->locks, id);
@@ -183,7 +177,7 @@ static bool lock_in_order(struct group *g, const struct command *cmd, const stru
     if (claim && !txn_lock_request(&g->locks, lock, &request))
         return true; /* the evaluation will reject it */
     if ((claim && !lock_order_admits_locks(g, &request, claim)) ||
-        !txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now))
+        !txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, 0, g->node->now))
         return false;
     if (claim) lock_order_granted(claim);
     group_mark_active(g);
@@ -202,34 +196,34 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
     struct lock_args lock = lock_args_decode(a);
     if (!lock.id.coordinator || !items_are_here(g, lock.items)) return true; /* it is rejected */
     if (lock.page.traits & PAGE_QUERIES) before_search(g, lock.start);
-    if (is_paused(g, lock.start) && !locks_find(&g->locks, lock.id))
+    if (is_paused(g, lock.start, lock.page.traits & PAGE_QUERIES) &&
+        !locks_find(&g->locks, lock.id))
         return false; /* (seed 35000739) */
     observe_ages(g);
     bool may = lock_in_order(g, cmd, a, &lock, claim);
     if (!(lock.page.traits & PAGE_SCANS)) return may;
 
-    bool late = !may && scan_gives_up(g, lock.id, arrived_at);
+    bool late = !may && scan_gives_up(g, &lock, arrived_at);
     if (late && abort_interactive(g, lock.page.cleared_dbs)) {
         may = lock_in_order(g, cmd, a, &lock, claim);
-        late = !may && scan_gives_up(g, lock.id, arrived_at);
+        late = !may && scan_gives_up(g, &lock, arrived_at);
     }
-    pause_younger(g, lock.start, may || late);
     struct lock_owner *o = late ? locks_find(&g->locks, lock.id) : NULL;
     if (o) locks_drop(&g->locks, o);
     return may || late; /* the evaluation reports the abort to the coordinator */
 }
 
-bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a, uint8_t db,
                  uint64_t arrived_at, struct lock_claim **claim)
 {
     if (cmd->kind == CMD_IS_LOCK) return lock_may_run(g, cmd, a, arrived_at, claim);
     if (claim && *claim && !lock_order_retry(g, *claim)) return false;
     if (!g->locks.owners || MUTANT(txn_command_ignores_locks)) return true;
     observe_ages(g);
-    if (cmd->flags & CMD_SCANS_KEYSPACE) return may_scan(g, arrived_at);
+    if (cmd->flags & CMD_SCANS_KEYSPACE) return may_scan(g, db, arrived_at);
     bool may = claim && cmd->fanout == CMD_FANOUT_NONE
-                   ? lock_order_admits_command(g, cmd, a, claim)
-                   : txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now);
+                   ? lock_order_admits_command(g, cmd, a, db, claim)
+                   : txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, db, g->node->now);
     if (may) group_mark_active(g);
     return may;
 }
@@ -285,8 +279,8 @@ static bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
     if (has_stuck_commit(g)) return false;
-    g->txn_pause.until = g->node->now + TXN_PAUSE_DURATION + node_cluster_allowance(g->node);
-    g->txn_pause.age = 0;
+    g->txn_pause = (struct txn_pause){.until = g->node->now + TXN_PAUSE_DURATION +
+                                               node_cluster_allowance(g->node)};
     group_mark_active(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;

@@ -25,6 +25,7 @@ static uint64_t class_of(const struct blocking_item *item, uint8_t db)
 }
 
 struct key_wait_items {
+    struct group *group;
     struct buf items;
     uint8_t db;
 };
@@ -32,25 +33,27 @@ struct key_wait_items {
 static void add_item(void *ctx, const struct blocking_item *item)
 {
     struct key_wait_items *p = ctx;
-    struct waits_item i = {item->key, class_of(item, MUTANT(db_shared_wait_queue) ? 0 : p->db)};
+    struct waits_item i = {item->key, class_of(item, MUTANT(db_shared_wait_queue) ? 0 : p->db),
+                           p->db};
     buf_append(&p->items, &i, sizeof i);
 }
 
 static void found_empty(void *ctx, const struct blocking_item *item)
 {
-    lock_order_key_empty(ctx, item->key);
+    const struct key_wait_items *p = ctx;
+    lock_order_key_empty(p->group, p->db, item->key);
 }
 
 void key_wait_begin(struct request *r, struct group *g)
 {
-    struct key_wait_items p = {.db = r->db};
+    struct key_wait_items p = {.group = g, .db = r->db};
     key_wait_set_age(r);
     struct reader in = reader_of(r->args.v[2]);
     uint64_t waited = reader_u64(&in),
              now = r->origin.node ? r->arrived_at
                                   : r->node->now; /* when the wait time was measured */
     blocking_await_items(&r->args, add_item, &p);
-    if (g->lock_queue.pops) blocking_await_items(&r->args, found_empty, g);
+    if (g->lock_queue.pops) blocking_await_items(&r->args, found_empty, &p);
     handoff_decline(g, r->key_wait.handoff);
     list_remove(&r->link);
     r->deadline = UINT64_MAX;

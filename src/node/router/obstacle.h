@@ -79,9 +79,9 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
         return OBSTACLE_LOG_FULL;
     if (leader_hooks_any(g) && leader_hooks_delay(g, cmd, q.holds_locks)) return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&
-        handoff_delays(g, cmd, q.args, q.writer, q.delayed_until))
+        handoff_delays(g, cmd, q.args, q.db, q.writer, q.delayed_until))
         return OBSTACLE_HANDOFF;
-    if (!q.holds_locks && !txn_may_run(g, cmd, q.args, q.arrived_at, q.claim))
+    if (!q.holds_locks && !txn_may_run(g, cmd, q.args, q.db, q.arrived_at, q.claim))
         return OBSTACLE_LOCKED;
     return OBSTACLE_NONE;
 }

@@ -220,9 +220,10 @@ static bool is_lock_blocked(struct offload *a)
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
     (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
-    if (searches && prepared.owners) view_refuse(&a->view, VIEW_CROSS_GROUP);
-    bool lock_blocked =
-        !searches && !txn_admits(&r->node->identity.colocation, &prepared, r->command, &r->args, 0);
+    if (searches && locks_any_committing_by(&prepared, 1, UINT64_MAX))
+        view_refuse(&a->view, VIEW_CROSS_GROUP);
+    bool lock_blocked = !searches && !txn_admits(&r->node->identity.colocation, &prepared,
+                                                 r->command, &r->args, r->db, 0);
     locks_clear(&prepared);
     buf_deinit(&lo), buf_deinit(&hi);
     return lock_blocked;
@@ -236,9 +237,9 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     (void)writes;
     uint16_t slot = view_slot(v, key);
     if (slot < v->slot_lo || slot >= v->slot_hi) v->refused = VIEW_CROSS_GROUP;
-    if (locks_conflict(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(write_set_undeclared_keys))
+    if (locks_conflict(&a->locks, v->db, key, LOCK_EXCLUSIVE) || MUTANT(write_set_undeclared_keys))
         return !v->refused;
-    locks_put_item(&a->missing_locks, LOCK_EXCLUSIVE, key);
+    locks_put_item(&a->missing_locks, LOCK_EXCLUSIVE, v->db, key);
     return false;
 }
 
@@ -396,7 +397,7 @@ static void done(void *ctx)
     }
     r->lock.blocked = a->view.refused == VIEW_LOCKED;
     if (r->lock.blocked) {
-        lock_order_add_key(g, r->command, &r->args, &a->view, &r->lock.claim);
+        lock_order_add_key(g, r->command, &r->args, r->db, &a->view, &r->lock.claim);
         offload_free(r);
         return group_mark_active(g); /* retry at the next tick: the lock may already be released */
     }
@@ -432,7 +433,8 @@ static struct offload *offload_new(struct request *r, struct group *g)
 bool offload_lock(struct request *r, struct group *g)
 {
     if (!r->offload.age) r->offload.age = txn_age(g->node);
-    struct lock_owner *o = txn_lock_local(g, r->offload.age, r->command, &r->args, &r->lock.claim);
+    struct lock_owner *o =
+        txn_lock_local(g, r->offload.age, r->command, &r->args, r->db, &r->lock.claim);
     if (!o) return false;
     r->offload.age = o->start;
     struct offload *a = offload_new(r, g);

@@ -44,9 +44,11 @@ static void add_key(void *ctx, struct bytes key)
         p->keys = AHEAD_KEYS_MAX;
 }
 
-static void add_lock_item(void *ctx, enum lock_mode mode, struct bytes key)
+static void add_lock_item(void *ctx, struct lock_item item)
 {
-    if (mode < LOCK_RECORD) add_key(ctx, key);
+    struct prefetch *p = ctx;
+    p->db = item.db;
+    if (item.mode < LOCK_RECORD) add_key(p, item.key);
 }
 
 static void add_command(void *ctx, const struct command *c, const struct cmd_args *a)

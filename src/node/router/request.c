@@ -634,7 +634,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
         return ATTEMPT_WAITING;
     case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
     case EVAL_LOCKED:
-        lock_order_add_key(g, r->command, &r->args, &n->view, &r->lock.claim);
+        lock_order_add_key(g, r->command, &r->args, r->db, &n->view, &r->lock.claim);
         r->misses += script_is_contained_in(r->command, &r->args);
         if (script_must_pause(r)) return start_offload(r, g);
         r->lock.blocked = true;
@@ -682,7 +682,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_LOCKED:
         r->lock.blocked = !txn_is_group_command(r->command);
-        r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args);
+        r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args, r->db);
         return waits_for(r, g, WAIT_LOCK);
     default: ASSERT(obstacle == OBSTACLE_NOT_SERVING); return waits_for(r, g, WAIT_LEADER);
     }

@@ -4,8 +4,7 @@
  * MOVE, COPY, and SELECT in a script or inside MULTI.
  *
  * A key name has the same hash slot, and therefore the same replication group, in all databases. It
- * also has a single lock for all databases, so a transaction need not know in advance which
- * databases its commands will use. */
+ * has a separate lock in each (shard/lock_table.h). */
 #ifndef SYNOD_REDIS_COMMAND_DATABASE_H
 #define SYNOD_REDIS_COMMAND_DATABASE_H
 
@@ -19,6 +18,13 @@ bool database_parse(struct bytes text, uint8_t count, uint8_t *db, struct reply 
 /* Returns the database number in the arguments of a SELECT, without checking its range. Returns -1
  * if the argument is not an integer. */
 int64_t database_of_select(const struct cmd_args *select);
+/* Like command_keys for a command that runs in database `db`, but also reports the database of each
+ * key. MOVE has its key in two databases, and COPY may have its destination in another one. */
+typedef void database_key_fn(void *ctx, uint8_t db, struct bytes key);
+void database_keys(const struct command *c, const struct cmd_args *a, uint8_t db,
+                   database_key_fn *each, void *ctx);
+/* Returns the database in which the commands after `c` run, if `c` runs in `db` inside MULTI. */
+uint8_t database_after(const struct command *c, const struct cmd_args *a, uint8_t db);
 /* Returns true if the arguments are valid for FLUSHDB or FLUSHALL. Otherwise writes an error to
  * `out`. */
 bool database_flush_parse(const struct cmd_args *a, struct reply *out);

@@ -80,13 +80,14 @@ bool multi_watched_keys(struct bytes watches, void (*each)(void *ctx, struct byt
 }
 
 void multi_watched_each(struct bytes watches,
-                        void (*each)(void *ctx, struct bytes key, struct bytes watch), void *ctx)
+                        void (*each)(void *ctx, uint8_t db, struct bytes key, struct bytes watch),
+                        void *ctx)
 {
     struct reader r = reader_of(watches);
     struct watched w;
     const uint8_t *at = r.at;
     for (; watched_next(&r, &w) == 1; at = r.at)
-        each(ctx, w.key, bytes_of(at, (size_t)(r.at - at)));
+        each(ctx, w.db, w.key, bytes_of(at, (size_t)(r.at - at)));
 }
 
 void multi_commands(const struct cmd_args *a, multi_each *each, void *ctx)

@@ -33,10 +33,11 @@ bool multi_get_command(struct bytes item, struct cmd_args *a, struct buf *storag
 /* Calls `each` for every key in `watches`, the encoded list of a transaction's WATCHed keys.
  * Returns false if the list is malformed. */
 bool multi_watched_keys(struct bytes watches, void (*each)(void *ctx, struct bytes key), void *ctx);
-/* Calls `each` for every WATCHed key of a transaction, with the key and its encoded entry in
- * `watches`, which records the key's version at the time of WATCH. */
+/* Calls `each` for every WATCHed key of a transaction, with its database, the key and its encoded
+ * entry in `watches`, which records the key's version at the time of WATCH. */
 void multi_watched_each(struct bytes watches,
-                        void (*each)(void *ctx, struct bytes key, struct bytes watch), void *ctx);
+                        void (*each)(void *ctx, uint8_t db, struct bytes key, struct bytes watch),
+                        void *ctx);
 /* A callback that receives the commands of a transaction. */
 typedef void multi_each(void *ctx, const struct command *c, const struct cmd_args *a);
 /* Calls `each` for every command of a MULTI/EXEC transaction. `a` holds the transaction, packed as

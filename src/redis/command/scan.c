@@ -91,8 +91,8 @@ static bool is_read_locked(struct view *v, const struct object *o)
 {
     if (v->at_follower) view_refuse(v, VIEW_RETRY_LATER);
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool held =
-        v->leader.locks && !v->locking && locks_read_by(v->leader.locks, o->key, o->expire_ms);
+    bool held = v->leader.locks && !v->locking &&
+                locks_read_by(v->leader.locks, v->db, o->key, o->expire_ms);
     assert_resume(scope);
     return held;
 }

@@ -16,7 +16,7 @@
 #define PAGE_NS_MAX  8000000    /* a page ends here even if the next key is still far away */
 #define WORK_MAX     100000000  /* nanoseconds for one page, with any pattern */
 #define FOUND_MAX    (8u << 20) /* bytes of pages that one command may read */
-#define SWAP_MAX     20000      /* keys per SWAPDB, during which no group accepts writes */
+#define SWAP_MAX     20000      /* keys per SWAPDB, during which both databases accept no writes */
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
     "changed; send it as a separate command"
@@ -104,11 +104,11 @@ static void page_key_at(struct buf *out, struct bytes key, uint16_t slot)
 
 static void page_put_lock(struct buf *items, struct bytes key)
 {
-    uint64_t cleared_dbs = page_of(key).cleared_dbs;
-    if (cleared_dbs)
-        locks_put_clear(items, be16_get(key.data), cleared_dbs);
+    struct page_request page = page_of(key);
+    if (page.cleared_dbs)
+        locks_put_clear(items, be16_get(key.data), page.cleared_dbs);
     else
-        locks_put_item(items, LOCK_GROUP, bytes_of(key.data, 2));
+        locks_put_item(items, LOCK_GROUP, page.db, bytes_of(key.data, 2));
 }
 
 static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
@@ -318,10 +318,14 @@ static void randomkey(struct found *f, struct reply *out)
     reply_nil(out);
 }
 
-static void lock_found(const struct found *f)
+/* Each key leaves one of the databases and enters the other. */
+static void lock_found(const struct found *f, const uint8_t db[2])
 {
     struct reader r = reader_of(buf_bytes(&f->keys));
-    for (struct object o; found_next(f->view, &r, &o);) (void)view_touch(f->view, o.key, true);
+    for (struct object o; found_next(f->view, &r, &o);) {
+        (void)view_touch_in(f->view, db[0], o.key, true);
+        if (!MUTANT(swap_locks_one_database)) (void)view_touch_in(f->view, db[1], o.key, true);
+    }
 }
 
 static uint64_t flushed_databases(const struct view *v, bool all)
@@ -437,7 +441,7 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     v->db = db[1];
     if (!read_all(f, out)) return;
     if (f->count > SWAP_MAX) return reply_error(out, ERR_SWAP_SIZE);
-    lock_found(f);
+    lock_found(f, db);
     exchange(f, db, in_first);
     buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */
     reply_ok(out);

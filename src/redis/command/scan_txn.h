@@ -2,8 +2,8 @@
  * the flushes anywhere. Such a command turns its script or MULTI into a cross-group transaction.
  *
  * The transaction's coordinator reads the key space in pages (redis/internal/page.h). The leader
- * blocks all writers to the group until the transaction ends (LOCK_GROUP), so no key can appear or
- * disappear unnoticed.
+ * blocks the writers of that database in its group until the transaction ends (LOCK_GROUP), so no
+ * key can appear or disappear unnoticed.
  *
  * In the format of a page, name:N is a field of N bytes, and a blob is a length followed by that
  * many bytes:
@@ -19,9 +19,9 @@
  * group's key count.
  *
  * A flush reads no keys. It requests each group's count with SCAN_TXN_PAGE_CLEARS in `db`, which
- * locks the group exclusively (LOCK_CLEAR) and returns its slots. It then writes one CLEAR for each
- * group. Such a page ends with
- * the group's follow epoch:4 and its next object id:8. */
+ * locks the flushed databases exclusively (LOCK_CLEAR) and returns the group's slots. It then
+ * writes one CLEAR for each group. Such a page ends with the group's follow epoch:4 and its next
+ * object id:8. */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_TXN_H
 #define SYNOD_REDIS_COMMAND_SCAN_TXN_H
 

@@ -193,8 +193,8 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
 {
     if (v->at_follower) return view_refuse(v, VIEW_RETRY_LATER), false;
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool locked = v->leader.locks && locks_conflict(v->leader.locks, key, LOCK_EXCLUSIVE);
-    bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, key, ms);
+    bool locked = v->leader.locks && locks_conflict(v->leader.locks, v->db, key, LOCK_EXCLUSIVE);
+    bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, v->db, key, ms);
     assert_resume(scope);
     if (read_while_live && !MUTANT(expired_locked)) view_refuse_locked(v, key, true);
     bool kept = locked || v->lifetime.must_keep;

@@ -30,6 +30,7 @@
 #define SYNOD_REDIS_ENCODING_STREAM_ROWS_H
 
 #include "redis/encoding/collection.h"
+#include "shard/key_layout.h"
 
 struct stream_id {
     uint64_t ms, seq;
@@ -78,7 +79,7 @@ struct stream {
 };
 
 /* Keys with this prefix name the streams of change feeds (redis/feed/feed_stream.h). */
-#define STREAM_FEED_PREFIX "__feed__:"
+#define STREAM_FEED_PREFIX KEYS_HIDDEN_PREFIX
 static inline bool stream_key_is_feed(struct bytes key)
 {
     return bytes_starts_with(key, STREAM_FEED_PREFIX);

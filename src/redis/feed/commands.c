@@ -200,7 +200,7 @@ static bool page_add(void *ctx, uint64_t cursor, const struct object *o)
 
 static void request_event(struct view *v, struct bytes row, uint64_t feed)
 {
-    int64_t time_ms = txn_time_of_value(v, keys_suffix(row, KEYS_META_HEAD), feed_time_ms(v));
+    int64_t time_ms = txn_time_of_value(v, row, feed_time_ms(v));
     feed_note_snapshot(v, row, feed, (struct feed_hash_rest){.time_ms = time_ms});
 }
 

@@ -45,8 +45,7 @@ void lock_args_encode(const struct lock_args *lock, struct buf *storage,
     arg[ARG_ITEMS] = lock->items;
 }
 
-bool lock_args_each_item(const struct lock_args *lock,
-                         void (*each)(void *ctx, enum lock_mode mode, struct bytes key), void *ctx)
+bool lock_args_each_item(const struct lock_args *lock, lock_item_fn *each, void *ctx)
 {
     if (!locks_items_valid(lock->items)) return false;
     locks_items(lock->items, each, ctx);

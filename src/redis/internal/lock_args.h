@@ -46,8 +46,7 @@ struct lock_args lock_args_decode(const struct cmd_args *a);
 void lock_args_encode(const struct lock_args *lock, struct buf *storage,
                       struct bytes arg[LOCK_ARGS_COUNT]);
 /* Calls `each` for every lock item. Returns false, without any call, if they are malformed. */
-bool lock_args_each_item(const struct lock_args *lock,
-                         void (*each)(void *ctx, enum lock_mode mode, struct bytes key), void *ctx);
+bool lock_args_each_item(const struct lock_args *lock, lock_item_fn *each, void *ctx);
 
 /* Returns the enum page_trait bits of the page that the command requests. They are 0 for a LOCK of
  * ordinary rows, and for any other command. */

@@ -13,7 +13,8 @@
 
 /* Every page has either PAGE_SCANS or PAGE_QUERIES. */
 enum page_trait {
-    /* It locks all keys of its group, and the coordinator visits the groups in turn. */
+    /* It locks all keys of a database in its group, and the coordinator visits the groups in turn.
+     */
     PAGE_SCANS = 1 << 0,
     PAGE_STARTS_SCAN = 1 << 1, /* it is the first page of the first group */
     /* The coordinator requests it from all groups at once. It may be computed on a pool thread. */

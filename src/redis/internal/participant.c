@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/internal/job.h"
+#include "redis/command/database.h"
 #include "redis/command/follow.h"
 #include "redis/command/multi.h"
 #include "redis/encoding/object.h"
@@ -168,9 +169,10 @@ static int64_t depend_on_row(struct view *v, struct txn_id id)
     return found ? r.time_ms : 0;
 }
 
-int64_t txn_time_of_value(struct view *v, struct bytes key, int64_t now_ms)
+int64_t txn_time_of_value(struct view *v, struct bytes row, int64_t now_ms)
 {
-    const struct lock_owner *o = locks_prepared_owner(v->leader.locks, key);
+    const struct lock_owner *o =
+        locks_prepared_owner(v->leader.locks, keys_meta_db(row), keys_suffix(row, KEYS_META_HEAD));
     int64_t prepared_ms = o && !MUTANT(feed_scan_ignores_prepared) ? depend_on_row(v, o->id) : 0;
     return prepared_ms ? prepared_ms : now_ms;
 }
@@ -200,19 +202,20 @@ static bool note_lifetime(struct view *v, struct bytes row)
     return !v->missed;
 }
 
-static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
+static void read_item(void *ctx, struct lock_item item)
 {
     struct reading *r = ctx;
+    struct bytes key = item.key;
     /* No lock of the request was taken if one of its keys is in another group. */
-    uint16_t slot = mode >= LOCK_RECORD ? be16_get(key.data) : view_slot(r->v, key);
+    uint16_t slot = item.mode >= LOCK_RECORD ? be16_get(key.data) : view_slot(r->v, key);
     if (slot < r->v->slot_lo || slot >= r->v->slot_hi) {
         view_refuse(r->v, VIEW_CROSS_GROUP);
         r->failed = true;
     }
     /* the coordinator requests the remaining rows later */
     if (r->failed || r->out->size > REPLY_BYTES_MAX) return;
-    if (mode != LOCK_RECORD) {
-        keys_meta(&r->meta, slot, r->v->db, key);
+    if (item.mode != LOCK_RECORD) {
+        keys_meta(&r->meta, slot, item.db, key);
         key = buf_bytes(&r->meta);
         if (r->v->eviction.access) access_touch(r->v->eviction.access, key, r->v->now_ms);
     }
@@ -223,8 +226,7 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 
 /* Reads the range or row that a LOCK names, and then its further rows. All that are missing are
  * loaded from disk together. Returns false after a cache miss. */
-static bool read_rows(struct view *v, const struct lock_args *lock, struct lock_owner *o,
-                      struct buf *out)
+static bool read_rows(struct view *v, const struct lock_args *lock, struct buf *out)
 {
     size_t bytes_max =
         TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2;
@@ -236,7 +238,6 @@ static bool read_rows(struct view *v, const struct lock_args *lock, struct lock_
         struct bytes row = reader_blob(&more);
         if (more.bad || lookahead_kind_of(row) == LOOKAHEAD_OTHER || !lookahead_continue(v, &l))
             break;
-        if (!MUTANT(flush_misses_hinted_database)) o->read_dbs |= keys_database_bit(row);
         if (remote_rows_encode(v, row, (struct bytes){0}, false, bytes_max, out))
             (void)note_lifetime(v, row);
     }
@@ -249,10 +250,10 @@ struct waiter_search {
     bool found;
 };
 
-static void search_waiter(void *ctx, enum lock_mode mode, struct bytes key)
+static void search_waiter(void *ctx, struct lock_item item)
 {
     struct waiter_search *s = ctx;
-    s->found |= mode == LOCK_EXCLUSIVE && waits_has_key(s->waits, key);
+    s->found |= item.mode == LOCK_EXCLUSIVE && waits_has_key(s->waits, item.db, item.key);
 }
 
 static uint64_t lock_flags(const struct view *v, struct bytes items)
@@ -263,21 +264,10 @@ static uint64_t lock_flags(const struct view *v, struct bytes items)
            (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0);
 }
 
-static void refuse_key_lock(void *view, enum lock_mode mode, struct bytes key)
+static void refuse_key_lock(void *view, struct lock_item item)
 {
-    (void)key;
-    if (mode != LOCK_RECORD && !MUTANT(standby_locks_while_loading))
+    if (item.mode != LOCK_RECORD && !MUTANT(standby_locks_while_loading))
         view_refuse(view, VIEW_LOADING);
-}
-
-/* A transaction reads a key's meta row before it uses the key in any other way. */
-static void note_databases(struct lock_owner *o, const struct view *v, const struct lock_args *lock)
-{
-    if (!o->since_ms && lock_is_interactive(lock)) o->read_dbs = 0;
-    if (lock->lo.size)
-        o->read_dbs |= MUTANT(flush_misses_second_database) ? 0 : keys_database_bit(lock->lo);
-    else if (lock->items.size)
-        o->read_dbs |= 1ull << v->db;
 }
 
 static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
@@ -318,7 +308,6 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!locks_items_valid(lock.items)) return reply_error(out, ERR_BAD);
     if (follow_is_loading(v)) locks_items(lock.items, refuse_key_lock, v);
     if (v->refused) return;
-    note_databases(o, v, &lock);
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
     if (lock.watches.size && !multi_watches_unchanged(v, lock.watches)) {
@@ -331,7 +320,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (lock.page.type)
         r.failed = !lock.page.type->build(v, o, lock.lo, &payload);
     else if (lock.lo.size)
-        r.failed = !read_rows(v, &lock, o, &payload);
+        r.failed = !read_rows(v, &lock, &payload);
     else
         locks_items(lock.items, read_item, &r);
     if (v->lifetime.until_ms < o->live_until_ms) o->live_until_ms = v->lifetime.until_ms;
@@ -643,15 +632,44 @@ struct lock_check {
     bool blocked;
 };
 
-/* Visits the keys that the command names, and the keys that it watches. */
-static void each_key(const struct command *c, const struct cmd_args *a,
-                     void (*each)(void *ctx, struct bytes key), void *ctx)
+struct key_visit {
+    lock_item_fn *each;
+    void *ctx;
+    enum lock_mode mode;
+    uint8_t db; /* in which the next command runs */
+};
+
+static void visit_key(void *ctx, uint8_t db, struct bytes key)
 {
+    const struct key_visit *v = ctx;
+    v->each(v->ctx, (struct lock_item){v->mode, db, key});
+}
+
+static void visit_command(void *ctx, const struct command *c, const struct cmd_args *a)
+{
+    struct key_visit *v = ctx;
+    v->mode = txn_mode(c);
+    database_keys(c, a, v->db, visit_key, v);
+    v->db = database_after(c, a, v->db);
+}
+
+static void visit_watch(void *ctx, uint8_t db, struct bytes key, struct bytes watch)
+{
+    const struct key_visit *v = ctx;
+    (void)watch;
+    v->each(v->ctx,
+            (struct lock_item){LOCK_SHARED, MUTANT(watch_locks_last_database) ? v->db : db, key});
+}
+
+void txn_keys(const struct command *c, const struct cmd_args *a, uint8_t db, lock_item_fn *each,
+              void *ctx)
+{
+    struct key_visit v = {each, ctx, .db = db};
     struct cmd_args request;
     c = idempotency_unwrap(c, a, &request);
-    if (c->fn != multi_exec) return (void)command_keys(c, &request, each, ctx);
-    multi_keys(&request, each, ctx);
-    (void)multi_watched_keys(request.v[2], each, ctx);
+    if (c->fn != multi_exec) return visit_command(&v, c, &request);
+    multi_commands(&request, visit_command, &v);
+    multi_watched_each(request.v[2], visit_watch, &v);
 }
 
 struct listing {
@@ -659,25 +677,25 @@ struct listing {
     enum lock_mode mode;
 };
 
-static void list_key(void *ctx, struct bytes key)
+static void list_key(void *ctx, struct lock_item item)
 {
     const struct listing *l = ctx;
-    locks_put_item(l->items, l->mode, key);
+    locks_put_item(l->items, l->mode, item.db, item.key);
 }
 
 void txn_items(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
-               enum lock_mode mode, struct buf *items)
+               uint8_t db, enum lock_mode mode, struct buf *items)
 {
     SCOPED_BUF row = {0};
-    if (!(c->flags & CMD_SYSTEM)) each_key(c, a, list_key, &(struct listing){items, mode});
-    if (txn_row_key(rules, c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
+    if (!(c->flags & CMD_SYSTEM)) txn_keys(c, a, db, list_key, &(struct listing){items, mode});
+    if (txn_row_key(rules, c, a, &row)) locks_put_item(items, LOCK_RECORD, 0, buf_bytes(&row));
 }
 
-static void check_key(void *ctx, struct bytes key)
+static void check_key(void *ctx, struct lock_item item)
 {
     struct lock_check *b = ctx;
     if (MUTANT(txn_read_ignores_prepared) && b->mode == LOCK_SHARED) return;
-    b->blocked |= locks_conflict(b->locks, key, b->mode);
+    b->blocked |= locks_conflict(b->locks, item.db, item.key, b->mode);
 }
 
 bool txn_row_key(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
@@ -690,11 +708,11 @@ static bool row_is_locked(const struct colocation *rules, const struct lock_tabl
                           const struct command *c, const struct cmd_args *a)
 {
     SCOPED_BUF row = {0};
-    return txn_row_key(rules, c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
+    return txn_row_key(rules, c, a, &row) && locks_conflict(l, 0, buf_bytes(&row), LOCK_RECORD);
 }
 
 bool txn_admits(const struct colocation *rules, struct lock_table *l, const struct command *c,
-                const struct cmd_args *a, uint64_t now)
+                const struct cmd_args *a, uint8_t db, uint64_t now)
 {
     struct lock_check b = {l, txn_mode(c), false};
     struct cmd_args request;
@@ -707,7 +725,7 @@ bool txn_admits(const struct colocation *rules, struct lock_table *l, const stru
     const struct command *inner = idempotency_unwrap(c, a, &request);
     /* a write to all keys must wait for every transaction */
     if (inner->fn != multi_exec && !inner->first) return !(inner->flags & CMD_WRITE);
-    each_key(c, a, check_key, &b);
+    txn_keys(c, a, db, check_key, &b);
     return !b.blocked;
 }
 
@@ -718,19 +736,15 @@ struct blocking {
     struct lock_wait found;
 };
 
-static void note_key(void *ctx, struct bytes key)
+static void note_item(void *ctx, struct lock_item item)
 {
     struct blocking *b = ctx;
-    locks_note_wait(b->locks, key, b->waiter, b->start, &b->found);
-}
-
-static void note_item(void *ctx, enum lock_mode mode, struct bytes key)
-{
-    if (mode < LOCK_GROUP) note_key(ctx, key);
+    if (item.mode < LOCK_GROUP)
+        locks_note_wait(b->locks, item.db, item.key, b->waiter, b->start, &b->found);
 }
 
 struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
-                                  const struct cmd_args *a)
+                                  const struct cmd_args *a, uint8_t db)
 {
     struct blocking b = {l, txn_mode(c) == LOCK_SHARED ? LOCK_WAITER_READ : LOCK_WAITER_WRITE};
     if (c->fn == txn_lock) {
@@ -741,7 +755,7 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
         b.start = lock.start;
         (void)lock_args_each_item(&lock, note_item, &b);
     } else if (!(c->flags & CMD_SYSTEM) && c->fanout == CMD_FANOUT_NONE) {
-        each_key(c, a, note_key, &b);
+        txn_keys(c, a, db, note_item, &b);
     }
     return b.found;
 }
@@ -758,7 +772,8 @@ static void abort_revivers(struct lock_table *l, const struct lock_owner *scanne
     for (struct lock_owner *o = l->first, *next; o; o = next) {
         next = o->next;
         bool interactive = o != scanner && o->state == LOCK_OPEN && !o->committing && o->active_at;
-        if (interactive && o->live_until_ms < time_ms && !MUTANT(txn_scan_omits_extended))
+        if (interactive && o->live_until_ms < time_ms &&
+            locks_owner_uses(o, scanner->dbs.scanned) && !MUTANT(txn_scan_omits_extended))
             locks_abort(l, o, LOCK_LOSS_SCAN);
     }
 }
@@ -771,7 +786,7 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     struct buf record = {0};
     bool commits = c->fn == txn_validate || c->fn == txn_prepare || c->fn == txn_apply;
     if (commits && open_owner(l, o->id, number_of(a->v[3]))) locks_abort_bypassing(l, o);
-    if (o->scans && txn_log_time_ms(c, a)) abort_revivers(l, o, txn_log_time_ms(c, a));
+    if (o->dbs.scanned && txn_log_time_ms(c, a)) abort_revivers(l, o, txn_log_time_ms(c, a));
     if (c->fn == txn_stage) {
         o->at = now;
     } else if (c->fn == txn_lock) {
@@ -815,7 +830,7 @@ uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const stru
     struct lock_owner *o = txn_get_id(a->v[2], &id) ? locks_find(l, id) : NULL;
     if (!o) return read_position;
     ASSERT((o->state == LOCK_OPEN) == !o->record.size);
-    ASSERT(o->state != LOCK_DECIDED || (!o->locks && !o->scans));
+    ASSERT(o->state != LOCK_DECIDED || (!o->locks && !o->dbs.used));
     uint64_t position = reply_position(o, c, read_position);
     update_owner(l, o, c, a, now);
     return position;

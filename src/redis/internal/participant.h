@@ -115,10 +115,11 @@ static inline struct txn_answer txn_answer_of(int64_t reply)
     return (struct txn_answer){(int)(reply % 4), reply / 4};
 }
 
-/* Returns the time for an event that reports the current value of `key`. That is `now_ms`, or the
- * time at which a transaction that may change the key was prepared, because the transaction's
- * events will follow and may be that early. May cause a cache miss. Only for a leader's view. */
-int64_t txn_time_of_value(struct view *v, struct bytes key, int64_t now_ms);
+/* Returns the time for an event that reports the current value of the meta row `row`. That is
+ * `now_ms`, or the time at which a transaction that may change the key was prepared, because the
+ * transaction's events will follow and may be that early. May cause a cache miss. Only for a
+ * leader's view. */
+int64_t txn_time_of_value(struct view *v, struct bytes row, int64_t now_ms);
 
 void txn_record_put(struct buf *out, const struct txn_record *r);
 /* Decodes a transaction record; its fields point into `in`. Returns false if it is malformed. */
@@ -160,23 +161,27 @@ static inline uint16_t txn_slot(const struct colocation *rules, enum lock_mode m
  * waits for that lock. Returns false if the command uses no such record. */
 bool txn_row_key(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
                  struct buf *out);
-/* Returns true if the command may be evaluated now, or false if it must wait for the locks of a
- * transaction. For SYNOD LOCK, this call also acquires the requested locks. */
+/* Returns true if the command may be evaluated now in database `db`, or false if it must wait for
+ * the locks of a transaction. For SYNOD LOCK, this call also acquires the requested locks. */
 bool txn_admits(const struct colocation *rules, struct lock_table *l, const struct command *c,
-                const struct cmd_args *a, uint64_t now);
+                const struct cmd_args *a, uint8_t db, uint64_t now);
 /* For a command that must wait for a transaction's locks, returns the first locked key that blocks
  * it (shard/lock_table.h). Returns {0} if the command waits for another reason; it must then be
  * retried after every change to the lock table. */
 struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
-                                  const struct cmd_args *a);
+                                  const struct cmd_args *a, uint8_t db);
 /* Fills in the lock table's request for a SYNOD LOCK. Returns false if the LOCK will be rejected,
  * because it is malformed or its transaction has lost its locks. Also updates l->newest, the latest
  * transaction start time that this leader has seen. */
 bool txn_lock_request(struct lock_table *l, const struct lock_args *lock, struct lock_request *out);
+/* Visits the keys of a request that starts in database `db`, each with the mode that its command
+ * needs. For a transaction, these include the watched keys. A key may be visited repeatedly. */
+void txn_keys(const struct command *c, const struct cmd_args *a, uint8_t db, lock_item_fn *each,
+              void *ctx);
 /* Appends the encoded list of locks (shard/lock_table.h) that a command within one replication
  * group needs: its keys in `mode`, and the record of its idempotency token or job, if any. */
 void txn_items(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
-               enum lock_mode mode, struct buf *items);
+               uint8_t db, enum lock_mode mode, struct buf *items);
 /* If the command is a one-phase commit (SYNOD APPLY) whose transaction still holds its locks,
  * returns the transaction's encoded writes. Otherwise returns empty bytes. */
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,

@@ -77,5 +77,8 @@ bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct 
     if (view_get(v, marker, &value) != VIEW_FOUND || !value.size || MUTANT(staged_copy_swept))
         return false;
     struct reader r = reader_of(value);
-    return locks_conflict(l, reader_blob(&r), LOCK_EXCLUSIVE);
+    struct bytes key = reader_blob(&r);
+    for (uint8_t db = 0; db < KEYS_DATABASES; db++) /* the marker names no database */
+        if (locks_conflict(l, db, key, LOCK_EXCLUSIVE)) return true;
+    return false;
 }

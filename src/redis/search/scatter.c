@@ -47,11 +47,11 @@ static void page_put_lock(struct buf *items, struct bytes page)
     if (scatter_page_is_locked(page)) return;
     if (scatter_page_mode(page) == SCATTER_WRITES_CATALOG) {
         keys_kind(&key, be16_get(page.data), KEYS_INDEX_CATALOG);
-        locks_put_item(items, LOCK_RECORD, buf_bytes(&key));
+        locks_put_item(items, LOCK_RECORD, 0, buf_bytes(&key));
     } else {
         buf_append(&key, page.data, 2);
         buf_append_bytes(&key, reader_blob(&r));
-        locks_put_item(items, LOCK_PREFIX, buf_bytes(&key));
+        locks_put_item(items, LOCK_PREFIX, 0, buf_bytes(&key));
     }
 }
 
@@ -63,7 +63,7 @@ bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms)
     if (expire_ms >= view_expiry_ms(v)) return view_note_lifetime(v, expire_ms), false;
     if (v->at_follower) view_refuse(v, VIEW_RETRY_LATER);
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool may_return = v->leader.locks && locks_read_by(v->leader.locks, key, expire_ms);
+    bool may_return = v->leader.locks && locks_read_by(v->leader.locks, 0, key, expire_ms);
     assert_resume(scope);
     v->lifetime.kept_expired |= !may_return;
     return !may_return;
@@ -155,7 +155,7 @@ static bool read_pages(struct view *v, struct buf *page, struct scatter_parts *o
 static bool can_answer_here(const struct view *v)
 {
     if (v->at_coordinator || v->slot_lo != 0 || v->slot_hi != SLOT_COUNT) return false;
-    return !v->leader.locks || !locks_any_committing_by(v->leader.locks, UINT64_MAX) ||
+    return !v->leader.locks || !locks_any_committing_by(v->leader.locks, 1, UINT64_MAX) ||
            MUTANT(local_search_ignores_prepared);
 }
 

@@ -161,14 +161,13 @@ struct failure {
 };
 
 /* multi.h has the format of an entry. */
-static void explain(void *ctx, struct bytes key, struct bytes entry)
+static void explain(void *ctx, uint8_t db, struct bytes key, struct bytes entry)
 {
     struct failure *f = ctx;
     const struct changed_keys *k = f->keys;
     struct reader r = reader_of(entry);
     uint32_t group = reader_u32(&r);
     uint64_t ballot = reader_u64(&r), version = reader_u64(&r);
-    uint8_t db = reader_u8(&r) >> 1;
     uintptr_t issued = (uintptr_t)map_get(&k->issued, hash64(entry, 0));
     int64_t expiry_ms = (int64_t)(uintptr_t)map_get(&k->expiry_ms, expiry_id_of(k, f->e, db, key));
     f->explained |= group != f->e->group || ballot != f->e->ballot ||

@@ -152,8 +152,9 @@ bool majority_awaits_flush(struct sim *s, uint32_t hosts, uint16_t slot)
     bool prepared = false;
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
-        if (hosts >> i & 1 && node_is_active(n))
-            prepared |= locks_prepared_owner(&group_at_slot(n, slot)->locks, BYTES("")) != NULL;
+        if (!(hosts >> i & 1) || !node_is_active(n)) continue;
+        for (const struct lock_owner *o = group_at_slot(n, slot)->locks.first; o; o = o->next)
+            prepared |= o->dbs.cleared && o->state == LOCK_PREPARED;
     }
     return prepared && majority_lacks_any_group(s, hosts);
 }

@@ -228,8 +228,7 @@ static int64_t locked_since(const struct node_evaluation *e, int64_t ms)
     if (e->command && e->command->kind == CMD_IS_LOCK) (void)txn_get_id(e->args->v[2], &own);
     for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next) {
         bool searches = o->searches && !txn_equal(o->id, own);
-        if ((o->locks || o->scans || o->cleared_dbs || searches) && o->since_ms < ms)
-            ms = o->since_ms;
+        if ((o->locks || o->dbs.used || searches) && o->since_ms < ms) ms = o->since_ms;
     }
     return ms;
 }

@@ -36,7 +36,7 @@
 #include "sim/checkers/sequential.h"
 #include "sim/workloads/client.h"
 
-#define SERIAL_OTHER_DB  7 /* the clients reach it with MOVE, COPY and SWAPDB */
+#define SERIAL_OTHER_DB  7 /* the clients reach it with MOVE, COPY, SWAPDB and scripts */
 #define SERIAL_STEPS_MAX 8
 
 enum serial_kind {

@@ -78,7 +78,7 @@ static void key_refresh(struct replay *p, struct tracked_key *k, const struct se
     if (k->settled < e->settled) k->settled = e->settled;
     /* Even a request that writes leaves an expired key in place while a transaction locks it. */
     bool expired = k->state.expires && k->state.expire_ms >= 0 && k->state.expire_ms < e->at.now_ms;
-    bool locked = locks_conflict(&e->locks, buf_bytes(&k->name), LOCK_EXCLUSIVE);
+    bool locked = locks_conflict(&e->locks, k->db, buf_bytes(&k->name), LOCK_EXCLUSIVE);
     k->lingers = !e->wrote || (expired && !state.digest && locked);
     k->state = state;
     serial_copies_add_version(p->h->copies, k->db, buf_bytes(&k->name), state, buf_bytes(&dump), e);

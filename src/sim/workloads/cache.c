@@ -167,7 +167,7 @@ void caches_on_eviction(void *member, const struct node_eviction *key)
         fault = "the database has no policy";
     else if (key->db == FIRST_DB + CACHE_VOLATILE && key->expire_ms < 0)
         fault = "the policy is volatile and the key has no expiry";
-    else if (node_key_is_locked(m->node, key->group, key->name))
+    else if (node_key_is_locked(m->node, key->group, key->db, key->name))
         fault = "a transaction has locked it";
     if (fault)
         sim_fail(m->s, SIM_ATOMICITY, "node %u evicted %.*s from database %u, although %s",

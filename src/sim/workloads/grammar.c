@@ -43,6 +43,8 @@
 #define SCRIPT_CALL  "return(redis.call(unpack(ARGV)))"
 #define SCRIPT_PCALL "redis.pcall(unpack(ARGV))return{redis.pcall(unpack(ARGV))}"
 #define SCRIPT_UNDO  "redis.pcall(unpack(ARGV))error('undone')"
+/* Uses the same key names in the simulator's second database, so that their locks meet. */
+#define SCRIPT_OTHER "redis.call('select',7)return(redis.call(unpack(ARGV)))"
 #define LIBRARY      "#!lua\tname=lib\nredis.register_function('f',function(k,a)return{k,a}end)"
 
 static const struct kind {
@@ -426,9 +428,12 @@ static void add_script(struct grammar *g, struct bytes script, const char *keys)
 
 static void add_command(struct grammar *g)
 {
-    if (grammar_one_in(g, g->tame ? 5 : 10)) {
+    if (grammar_one_in(g, g->tame ? 4 : 10)) {
         bool declares = g->tame && grammar_choose(g, 4); /* a key that it may not use */
-        add_script(g, any_word(g, SCRIPT_CALL " " SCRIPT_PCALL " " SCRIPT_UNDO),
+        bool selects = g->tame && grammar_one_in(g, 3);
+        add_script(g,
+                   selects ? BYTES(SCRIPT_OTHER)
+                           : any_word(g, SCRIPT_CALL " " SCRIPT_PCALL " " SCRIPT_UNDO),
                    declares ? "1" : "0");
         if (declares) add_key(g, type_of(g, ""));
     }

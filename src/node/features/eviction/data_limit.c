@@ -230,7 +230,7 @@ static uint64_t flushing_dbs(const struct group *g)
 {
     uint64_t dbs = 0;
     for (const struct lock_owner *o = g->locks.first; o && g->locks.scanners; o = o->next)
-        if (o->committing && !MUTANT(flush_makes_room_late)) dbs |= o->cleared_dbs;
+        if (o->committing && !MUTANT(flush_makes_room_late)) dbs |= o->dbs.cleared;
     return dbs;
 }
 

@@ -242,7 +242,8 @@ uint64_t evict_note_put(struct group *g, struct bytes row)
 
 static bool is_locked(const struct evictor *e, struct bytes meta_key)
 {
-    return locks_skip_key(&e->group->locks, keys_suffix(meta_key, KEYS_META_HEAD)) &&
+    return locks_skip_key(&e->group->locks, keys_meta_db(meta_key),
+                          keys_suffix(meta_key, KEYS_META_HEAD)) &&
            !MUTANT(evicts_locked);
 }
 

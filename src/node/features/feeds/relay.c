@@ -46,8 +46,8 @@ static void mark_tick(struct feed_outbox *o)
         o->next_mark_at = o->node->now;
     }
     if (!o->next_mark_ms) return;
-    bool waits =
-        locks_any_committing_by(&g->locks, o->next_mark_at) && !MUTANT(feed_mark_ignores_prepared);
+    bool waits = locks_any_committing_by(&g->locks, LOCK_ALL_DBS, o->next_mark_at) &&
+                 !MUTANT(feed_mark_ignores_prepared);
     waits |= group_delays_deletes(g) && !MUTANT(feed_marks_use_up_wal);
     if (waits || !replica_may_write(g, false) || !shard_mark_time(s, group_ms)) return;
     o->mark = (struct feed_mark){o->next_mark_ms, now_ms, s->objid_base + s->next};
