@@ -149,7 +149,7 @@ TEST(concurrent_copies_of_a_request_are_executed_once)
 }
 
 /* Two different requests use the same token by mistake. One is executed and the other gets an
- * error. Their first keys are in the same slot, but only the token makes them conflict. */
+ * error. Their smallest keys share a slot, but only the token makes them conflict. */
 TEST(only_one_of_two_requests_with_the_same_token_is_executed)
 {
     struct cluster c;
@@ -157,9 +157,9 @@ TEST(only_one_of_two_requests_with_the_same_token_is_executed)
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *l = client_open(&c, 1);
     for (int round = 0; round < 40; round++) {
-        client_sendf(k, "IDEMPOTENT r%d MSET {a}k 1 b 1", round);
+        client_sendf(k, "IDEMPOTENT r%d MSET {a}k 1 {b} 1", round);
         if (round % 2)
-            client_sendf(l, "IDEMPOTENT r%d MSET {a}l 1 c 1", round);
+            client_sendf(l, "IDEMPOTENT r%d MSET {a}l 1 {c} 1", round);
         else
             client_sendf(l, "IDEMPOTENT r%d INCR {a}l", round);
         struct bytes x = client_reply(k, &one), y = client_reply(l, &two);
@@ -481,6 +481,47 @@ TEST(a_commit_keeps_its_token_if_its_first_command_declares_no_key)
         client_check(k, "IDEMPOTENT t COMMIT", i ? "+REPEATED\r\n" : "+OK\r\n");
         client_check(k, "MGET a b c", "*3\r\n$1\r\n1\r\n$-1\r\n$-1\r\n");
     }
+    cluster_deinit(&c);
+}
+
+static void expect_reuse_error(struct client *k)
+{
+    SCOPED_BUF storage = {0};
+    assert_true(
+        bytes_starts_with(client_reply(k, &storage), "-ERR this IDEMPOTENT token was already"));
+}
+
+TEST(a_retry_with_its_keys_in_another_order_is_not_applied_again)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 3);
+        struct client *k = client_open(&c, 0);
+        client_check(k, "IDEMPOTENT t MSET c 1 d 1\r\nDEL c d", "+OK\r\n:2\r\n");
+        client_sendf(k, "IDEMPOTENT t MSET d 1 c 1");
+        expect_reuse_error(k);
+        client_check(k, "MULTI\r\nINCR d\r\nINCR c\r\nIDEMPOTENT u EXEC",
+                     "+OK\r\n" QUEUED QUEUED "*2\r\n:1\r\n:1\r\n");
+        client_check(k, "WATCH a\r\nMULTI\r\nINCR c\r\nINCR d\r\nIDEMPOTENT u EXEC",
+                     "+OK\r\n+OK\r\n" QUEUED QUEUED);
+        expect_reuse_error(k);
+        client_check(k, "MGET c d", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_commit_finds_its_token_after_the_same_first_command_or_the_same_keys)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "BEGIN\r\nMSET d 1 c 1\r\nSET a 1\r\nIDEMPOTENT t COMMIT",
+                 "+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+    client_check(k, "BEGIN\r\nMSET c 2 d 2\r\nSET b 2\r\nIDEMPOTENT t COMMIT",
+                 "+OK\r\n+OK\r\n+OK\r\n+REPEATED\r\n");
+    client_check(k, "BEGIN\r\nSET a 2\r\nMSET c 2 d 2\r\nIDEMPOTENT t COMMIT",
+                 "+OK\r\n+OK\r\n+OK\r\n+REPEATED\r\n");
+    client_check(k, "MGET a b c", "*3\r\n$1\r\n1\r\n$-1\r\n$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 

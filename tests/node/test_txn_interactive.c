@@ -310,7 +310,8 @@ TEST(a_commit_with_a_token_is_executed_once)
         client_check(k, "MGET a b", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
         client_check(k, "IDEMPOTENT t INCR a",
                      "-ERR this IDEMPOTENT token was already used for a different request; nothing "
-                     "was changed; use a new token\r\n");
+                     "was changed; a retry must repeat the same arguments in the same order, and a "
+                     "new request needs a new token\r\n");
         client_check(k, "COMMIT", "-ERR COMMIT without BEGIN\r\n");
         client_check(k, "IDEMPOTENT t COMMIT", "-ERR COMMIT without BEGIN\r\n");
     }
@@ -320,7 +321,8 @@ TEST(a_commit_with_a_token_is_executed_once)
     client_check(k, "INCR a", ":3\r\n");
     client_check(k, "IDEMPOTENT u COMMIT",
                  "-ERR this IDEMPOTENT token was already used for a different request; nothing was "
-                 "changed; use a new token\r\n");
+                 "changed; a retry must repeat the same arguments in the same order, and a new "
+                 "request needs a new token\r\n");
     client_check(k, "GET a", "$1\r\n2\r\n");
     client_check(k, "BEGIN", "+OK\r\n"); /* a transaction without writes stores no token */
     client_check(k, "GET a", "$1\r\n2\r\n");

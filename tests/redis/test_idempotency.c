@@ -7,7 +7,8 @@
 
 #define OTHER                                                                                      \
     "ERR this IDEMPOTENT token was already used for a different request; nothing was changed; "    \
-    "use a new token"
+    "a retry must repeat the same arguments in the same order, and a new request needs a new "     \
+    "token"
 #define BAD "ERR malformed internal SYNOD ONCE request from another node; this is a bug in synod"
 
 TEST(a_repeated_request_gets_the_first_reply_and_changes_nothing)
@@ -55,8 +56,8 @@ TEST(a_token_of_another_request_is_refused)
     EXPECT_RUN(&w, "synod once t append a 5", OTHER);
     assert_false(w.wrote);
     EXPECT_RUN(&w, "synod once t incrby b 5", "5"); /* Tokens are scoped to a slot. */
-    EXPECT_RUN(&w, "synod once s mset a 12 b 3", "OK");
-    EXPECT_RUN(&w, "synod once s mset a 1 2b 3", OTHER);
+    EXPECT_RUN(&w, "synod once s mset a 1b c 3", "OK");
+    EXPECT_RUN(&w, "synod once s mset a 1 bc 3", OTHER);
     world_deinit(&w);
 }
 

@@ -150,7 +150,7 @@ struct txn_copy {
     uint32_t from, to;
 };
 
-#define TXN_TOKEN_ROWS_MAX 2
+#define TXN_TOKEN_ROWS_MAX 3
 #define CAUSE_ROUTE        "a group of its keys has a new leader, or was split or merged"
 
 /* The state that connects an interactive transaction (opened by BEGIN) to its client

@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "node/core/settings.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/object.h"
@@ -47,12 +48,13 @@ struct session {
     struct client *client;
     struct transaction *t; /* NULL once the server has aborted it */
     bool read_only;
-    bool may_change;     /* it has run a command that may write or publish */
-    bool begins_keyless; /* its first command declared no key */
-    bool keyed;          /* a command had keys, and `slot` is the slot of the first one */
-    uint16_t slot;
-    struct buf abort_error; /* the error for further commands after an abort */
-    uint64_t rejected_at;   /* when a command first received that error; 0: never */
+    bool may_change;         /* it has run a command that may write or publish */
+    bool begins_keyless;     /* its first command declared no key */
+    bool keyed;              /* a command has declared keys, so the next two fields are set */
+    uint16_t first_slot;     /* of the smallest key of the first such command */
+    struct buf smallest_key; /* of all its commands */
+    struct buf abort_error;  /* the error for further commands after an abort */
+    uint64_t rejected_at;    /* when a command first received that error; 0: never */
     struct savepoint *savepoint;
     uint32_t savepoints;
 };
@@ -73,6 +75,7 @@ static void session_detach(struct client *c)
     savepoints_truncate(s, 0);
     mem_free(s->savepoint);
     buf_deinit(&s->abort_error);
+    buf_deinit(&s->smallest_key);
     mem_free(s);
     c->session = NULL;
 }
@@ -436,6 +439,21 @@ bool txn_session_is_read_only(const struct client *c)
     return c->session && c->session->read_only;
 }
 
+/* Records the keys beside which place_token stores a token. */
+static void note_keys(struct session *s, const struct command *cmd, const struct cmd_args *a)
+{
+    struct bytes key;
+    if (!idempotency_smallest_key(cmd, a, &key)) {
+        s->begins_keyless |= !s->keyed;
+        return;
+    }
+    if (s->keyed && bytes_compare(key, buf_bytes(&s->smallest_key)) >= 0) return;
+    if (!s->keyed) s->first_slot = node_slot(s->client->node, key);
+    s->keyed = true;
+    buf_clear(&s->smallest_key);
+    buf_append_bytes(&s->smallest_key, key);
+}
+
 void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          struct reply *out)
 {
@@ -448,12 +466,7 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
         reply_error(out, ERR_DISK_FULL);
         return;
     }
-    if (!s->keyed) {
-        slot = cmd->first ? route_slot(c->node, cmd, a) : -1;
-        s->keyed = slot >= 0;
-        s->begins_keyless |= !s->keyed;
-        s->slot = (uint16_t)slot;
-    }
+    note_keys(s, cmd, a);
     s->may_change |= (cmd->flags & (CMD_WRITE | CMD_PUBLISH)) != 0;
     (void)session_request(c, cmd, a);
 }
@@ -487,16 +500,25 @@ static bool reply_if_no_session(struct client *c, const char *command, struct re
     return true;
 }
 
-/* A repeated transaction must find its token, although it may read other values and then use other
- * keys. Only its first command is certain to be the same. If that command has no key, the token is
- * therefore also stored in the slot to which the token itself hashes. */
+static void add_token_row(struct transaction *t, uint16_t slot, struct bytes token)
+{
+    struct buf *row = t->interactive.token_rows;
+    for (; row->size; row++)
+        if (be16_get(row->data) == slot) return;
+    keys_idempotency(row, slot, token);
+}
+
+/* A repeated transaction must find its token. It may read other values and then use other keys, so
+ * the token is stored beside the first command's keys. It may also use the same keys in another
+ * order, so the token is stored beside the smallest of all too. If the first command has no key, a
+ * further copy is in the slot to which the token itself hashes. */
 static void place_token(const struct session *s, struct bytes token)
 {
-    struct buf *row = s->t->interactive.token_rows;
-    uint16_t own = colocation_slot(NULL, token);
-    if (s->keyed) keys_idempotency(row++, s->slot, token);
-    if (s->begins_keyless && !(s->keyed && s->slot == own) && !MUTANT(commit_drops_token))
-        keys_idempotency(row, own, token);
+    if (s->keyed) add_token_row(s->t, s->first_slot, token);
+    if (s->keyed && !MUTANT(commit_token_follows_first_command))
+        add_token_row(s->t, node_slot(s->client->node, buf_bytes(&s->smallest_key)), token);
+    if (s->begins_keyless && !MUTANT(commit_drops_token))
+        add_token_row(s->t, colocation_slot(NULL, token), token);
 }
 
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,

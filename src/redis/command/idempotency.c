@@ -14,7 +14,8 @@
     "ERR malformed internal SYNOD ONCE request from another node; this is a bug in synod"
 #define ERR_TOKEN_REUSED                                                                           \
     "ERR this IDEMPOTENT token was already used for a different request; nothing was changed; "    \
-    "use a new token"
+    "a retry must repeat the same arguments in the same order, and a new request needs a new "     \
+    "token"
 #define ERR_RESP                                                                                   \
     "ERR the request with this token was already executed, and its reply is stored in another "    \
     "RESP version; send HELLO %u and repeat the request"
@@ -52,29 +53,37 @@ const struct command *idempotency_unwrap(const struct command *c, const struct c
     return inner ? inner : c;
 }
 
-struct first_key {
-    const struct colocation *rules;
-    int32_t slot; /* -1: no key yet */
+struct smallest_key {
+    struct bytes key;
+    bool found;
 };
 
-static void first_key(void *ctx, struct bytes key)
+static void note_key(void *ctx, struct bytes key)
 {
-    struct first_key *first = ctx;
-    if (first->slot < 0) first->slot = colocation_slot(first->rules, key);
+    struct smallest_key *s = ctx;
+    if (s->found && (bytes_compare(key, s->key) >= 0 || MUTANT(token_follows_first_key))) return;
+    *s = (struct smallest_key){key, true};
 }
 
-/* Writes the key of the token's row, in the slot of the request's first key. Returns false if the
- * request has no key. */
+bool idempotency_smallest_key(const struct command *c, const struct cmd_args *a, struct bytes *key)
+{
+    struct smallest_key smallest = {0};
+    if (c->fn == multi_exec)
+        multi_keys(a, note_key, &smallest);
+    else
+        (void)command_keys(c, a, note_key, &smallest);
+    *key = smallest.key;
+    return smallest.found;
+}
+
+/* Writes the key of the token's row. Returns false if the request has no key. */
 static bool row_of(const struct colocation *rules, const struct command *c,
                    const struct cmd_args *request, struct bytes token, struct buf *out)
 {
-    struct first_key first = {rules, -1};
-    if (c->fn == multi_exec)
-        multi_keys(request, first_key, &first);
-    else
-        (void)command_keys(c, request, first_key, &first);
-    if (first.slot >= 0) keys_idempotency(out, (uint16_t)first.slot, token);
-    return first.slot >= 0;
+    struct bytes key;
+    if (!idempotency_smallest_key(c, request, &key)) return false;
+    keys_idempotency(out, colocation_slot(rules, key), token);
+    return true;
 }
 
 bool idempotency_row_key(const struct colocation *rules, const struct command *c,

@@ -2,8 +2,8 @@
  *
  * The reply to the first request with a token is stored together with the request's writes, in the
  * same log entry or the same two-phase commit. It is a record in the hash slot of the request's
- * first key. Every execution reads that record first. A repeated request gets the stored reply and
- * changes nothing. The record is the completion record of RIFL (Lee et al., "Implementing
+ * smallest key. Every execution reads that record first. A repeated request gets the stored reply
+ * and changes nothing. The record is the completion record of RIFL (Lee et al., "Implementing
  * Linearizability at Large Scale and Low Latency", 2015).
  *
  * Nodes send such a request to each other as SYNOD ONCE token request..., where the request is a
@@ -42,6 +42,10 @@ const struct command *idempotency_unwrap(const struct command *c, const struct c
 /* Returns true if the command may carry an idempotency token: it is a write command on keys, or a
  * MULTI/EXEC transaction. */
 bool idempotency_accepts(const struct command *c);
+/* Finds the key beside which a request's token is stored: the smallest declared one in byte order,
+ * so that the order of the keys does not matter. Watched keys do not count, because a retry may
+ * watch others. *key is borrowed from `a`. Returns false if the request declares no key. */
+bool idempotency_smallest_key(const struct command *c, const struct cmd_args *a, struct bytes *key);
 /* Writes the storage key under which the reply for the command's idempotency token is saved. A
  * transaction also locks this key. Returns false if the command has no token. */
 bool idempotency_row_key(const struct colocation *rules, const struct command *c,
