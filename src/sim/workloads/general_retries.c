@@ -163,7 +163,22 @@ static void put_end(struct general_retries *w, struct sim_client *c, bool has_to
         put(w, c, ROLE_COMMIT, "COMMIT", NULL, NULL);
 }
 
-/* All attempts with one token begin with the same key (G11). */
+/* All attempts with one token begin with the same keys (G11). A third of the transactions begin
+ * with two keys, in any order. `first` is the number of the first attempt. */
+static void put_first_command(struct general_retries *w, struct sim_client *c, uint32_t first,
+                              bool writes)
+{
+    if (first % 3 == 0) {
+        uint32_t flip = draw(w, 0, 1);
+        put(w, c, ROLE_REQUIRED, "EXISTS", w->key[(first + flip) % HELD],
+            w->key[(first + 1 - flip) % HELD]);
+    } else if (writes) {
+        put_append(w, c, first % HELD, false);
+    } else {
+        put(w, c, ROLE_REQUIRED, "LLEN", w->key[first % HELD], NULL);
+    }
+}
+
 static void put_transaction(struct general_retries *w, struct sim_client *c)
 {
     struct retrier *me = &w->client[c->id];
@@ -173,7 +188,7 @@ static void put_transaction(struct general_retries *w, struct sim_client *c)
     me->resends = has_token;
     if (first != me->attempt && chance(w, 10)) { /* a repetition that decides not to write */
         put(w, c, ROLE_REQUIRED, "BEGIN", NULL, NULL);
-        put(w, c, ROLE_REQUIRED, "LLEN", w->key[first % HELD], NULL);
+        put_first_command(w, c, first, false);
         return put_end(w, c, true);
     }
     if (chance(w, 4)) { /* the previous user of a pooled connection has left a transaction open */
@@ -181,7 +196,7 @@ static void put_transaction(struct general_retries *w, struct sim_client *c)
         put_append(w, c, draw_list(w), true);
     }
     put(w, c, ROLE_REQUIRED, "BEGIN", "TIMEOUT", chance(w, 4) ? "0" : chance(w, 5) ? "2" : "5000");
-    put_append(w, c, first % HELD, false);
+    put_first_command(w, c, first, true);
     put_trouble(w, c);
     for (uint32_t left = draw(w, 1, 2); left; left--) put_append(w, c, draw_list(w), false);
     put_end(w, c, has_token);
