@@ -202,7 +202,7 @@ struct sim_options {
     X(general_copied_expiring) X(general_copied_fields) \
     X(general_restored_keys) X(general_snapshot_keys) X(general_feed_events)                       \
     X(general_feeds_complete) X(general_ordered_pairs) X(general_dump_bytes)                       \
-    X(general_deletions) X(general_healthy) X(general_keyspace_timeouts)                           \
+    X(general_deletions) X(general_healthy)                           \
     /* counters of its clients that give up and resend (workloads/general_retries.h) */            \
     X(retries_runs) X(retries_committed) X(retries_repeated) X(retries_unknown)                    \
     X(retries_refused) X(retries_oom) X(retries_timed_out)                                         \

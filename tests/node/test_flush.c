@@ -3,6 +3,9 @@
 #include "cluster.h"
 #include "internal_requests.h"
 
+#include "base/array.h"
+#include "node/core/core.h"
+
 #define OK   "+OK\r\n"
 #define NIL  "$-1\r\n"
 #define ZERO ":0\r\n"
@@ -230,6 +233,65 @@ TEST(groups_with_a_witness_merge_after_a_flush)
     cluster_run(&c, 3000);
     assert_true(node_group(c.member[0].node, 1, &v));
     assert_int_equal(v.slot_hi, SLOT_COUNT);
+    cluster_deinit(&c);
+}
+
+/* Each client sends its transactions one after another. None may fail. `changes` are sent
+ * meanwhile. */
+static void run_crowd(struct cluster *c, uint32_t rounds, const char *const *changes)
+{
+    enum { CLIENTS = 9 };
+    static const struct {
+        const char *line;
+        uint32_t replies;
+    } requests[] = {{"FLUSHALL", 1},
+                    {"MULTI\r\nKEYS *\r\nSET a 1\r\nEXEC", 4},
+                    {"SWAPDB 0 1", 1},
+                    {"SWAPDB 1 0", 1}};
+    struct {
+        struct client *k;
+        uint32_t sent, awaited;
+    } all[CLIENTS] = {0};
+    SCOPED_BUF storage = {0};
+    struct client *admin = client_open(c, 0);
+    for (uint32_t i = 0; i < CLIENTS; i++) all[i].k = client_open(c, i % 3);
+    for (uint32_t tick = 0, busy = 1; busy; tick++) {
+        busy = 0;
+        if (tick % 100 == 20 && *changes) client_sendf(admin, "%s", *changes++);
+        for (uint32_t i = 0; i < CLIENTS; i++) {
+            assert_non_null(all[i].k->conn);
+            for (; all[i].awaited && all[i].k->got.size; all[i].awaited--) {
+                struct bytes reply = client_reply(all[i].k, &storage);
+                if (reply.data[0] == '-') fail_msg("%.*s", (int)reply.size, reply.data);
+            }
+            if (!all[i].awaited && all[i].sent < rounds) {
+                uint32_t kind = (i + all[i].sent++) % COUNT_OF(requests);
+                client_sendf(all[i].k, "%s", requests[kind].line);
+                all[i].awaited = requests[kind].replies;
+            }
+            busy += all[i].awaited;
+        }
+        cluster_run(c, 10);
+    }
+    assert_null(*changes);
+    assert_true(admin->got.size > 0);
+    while (admin->got.size) assert_int_equal(client_reply(admin, &storage).data[0], ':');
+}
+
+TEST(concurrent_transactions_over_all_keys_take_turns_on_a_slow_network_during_layout_changes)
+{
+    static const char *const changes[] = {"SYNOD GROUP SPLIT 1", "SYNOD GROUP SPLIT 0",
+                                          "SYNOD GROUP MERGE 5", "SYNOD GROUP SPLIT 8", NULL};
+    struct cluster c;
+    cluster_init(&c, 3, 12, 3);
+    for (uint32_t i = 0; i < 9; i++)
+        if (i / 3 != i % 3) world_link(c.w, i / 3, i % 3)->latency_ns = 50 * MILLISECOND;
+    cluster_run(&c, 3000);
+    run_crowd(&c, 8, changes);
+    uint64_t retries = 0;
+    for (uint32_t i = 0; i < 3; i++) retries += c.member[i].node->stats.txn_retried;
+    assert_in_range(retries, 0,
+                    50); /* of 72 transactions; an attempt that is aborted wastes a turn */
     cluster_deinit(&c);
 }
 

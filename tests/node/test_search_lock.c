@@ -296,21 +296,21 @@ bool __wrap_txn_may_run(struct group *g, const struct command *cmd, const struct
     return __real_txn_may_run(g, cmd, a, db, arrived_at, claim);
 }
 
-/* Group 1 is asked to absorb group 2, which has committed `line` and then received the key d:{d}.
- * Group 1 has only prepared `line`. */
+/* Group 2 is asked to absorb group 3, which has committed `line` and then received the key d:{a}.
+ * Group 2 has only prepared `line`. */
 static void merge_during(const char *line, const char *check, const char *reply)
 {
     struct cluster c;
     cluster_init(&c, 1, GROUPS, 1);
     struct client *k = client_open(&c, 0);
-    const struct group *left = c.member[0].node->group[1];
+    const struct group *left = c.member[0].node->group[2];
     uint16_t boundary = left->slot_hi;
-    client_check(k, "SET {c} old", OK);
+    client_check(k, "SET {d} old", OK);
     slow_group = left->id;
     client_sendf(client_open(&c, 0), "%s", line);
     cluster_run(&c, 100);
-    client_check(k, "HSET d:{d} t x", ":1\r\n");
-    client_sendf(client_open(&c, 0), "SYNOD GROUP MERGE 1");
+    client_check(k, "HSET d:{a} t x", ":1\r\n");
+    client_sendf(client_open(&c, 0), "SYNOD GROUP MERGE 2");
     cluster_run(&c, 1000);
     slow_group = UINT32_MAX;
     assert_int_equal(left->slot_hi, boundary);
@@ -323,7 +323,7 @@ static void merge_during(const char *line, const char *check, const char *reply)
 /* No replica could apply the commit after the merge. */
 TEST(a_merge_waits_for_a_flush_that_only_the_right_group_has_committed)
 {
-    merge_during("FLUSHALL", "KEYS *", "*1\r\n$5\r\nd:{d}\r\n");
+    merge_during("FLUSHALL", "KEYS *", "*1\r\n$5\r\nd:{a}\r\n");
 }
 
 /* The left group has no state rows yet, which would lead to the right group's first anchor. */

@@ -119,6 +119,42 @@ TEST(searches_and_the_writers_of_their_keys_wait_in_order_of_age)
     assert_false(queues_behind("*a", "*a"));
 }
 
+static enum locks_result take_in(struct lock_table *l, uint64_t n, enum lock_mode mode, uint8_t db)
+{
+    SCOPED_BUF items = {0};
+    if (mode == LOCK_CLEAR)
+        locks_put_clear(&items, 0, 1ull << db);
+    else
+        locks_put_item(&items, mode, db, BYTES("\0\0"));
+    return locks_take(l, txn(n), n, buf_bytes(&items), 0);
+}
+
+TEST(scans_flushes_and_keys_conflict_only_within_a_database)
+{
+    static const enum lock_mode modes[] = {LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_GROUP, LOCK_CLEAR};
+    static const bool conflicts[4][4] = {{0, 1, 0, 1}, {1, 1, 1, 1}, {0, 1, 1, 1}, {1, 1, 1, 1}};
+    for (int held = 0; held < 4; held++)
+        for (int wanted = 0; wanted < 4; wanted++) {
+            struct lock_table l = {0};
+            assert_int_equal(take_in(&l, 1, modes[held], 63), LOCKS_TAKEN);
+            assert_int_equal(take_in(&l, 2, modes[wanted], 0), LOCKS_TAKEN);
+            assert_int_equal(take_in(&l, 3, modes[wanted], 63) == LOCKS_WAIT,
+                             conflicts[held][wanted]);
+            locks_check(&l);
+            locks_clear(&l);
+        }
+}
+
+TEST(a_prefix_lock_covers_only_database_0)
+{
+    struct lock_table l = {0};
+    assert_int_equal(take(&l, 1, "*a"), LOCKS_TAKEN);
+    assert_false(locks_conflict(&l, 1, BYTES("a"), LOCK_EXCLUSIVE));
+    assert_int_equal(take_in(&l, 2, LOCK_CLEAR, 1), LOCKS_TAKEN);
+    assert_int_equal(take_in(&l, 3, LOCK_CLEAR, 0), LOCKS_WAIT);
+    locks_clear(&l);
+}
+
 TEST(a_plain_read_waits_for_a_prepared_writer_but_not_for_an_open_one)
 {
     struct lock_table l = {0};

@@ -61,6 +61,7 @@ static void transaction_free(struct transaction *t)
     remote_rows_free(t->rows);
     transaction_free_messages(t);
     buf_deinit(&t->stall.items);
+    buf_deinit(&t->stall.first_page);
     buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
         buf_deinit(&t->copy.staged);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
@@ -176,9 +177,19 @@ static bool is_search_too_large(const struct transaction *t, const struct txn_pa
 
 static void send_part(struct transaction *t, uint32_t i);
 
+/* Records the facts for scan_is_obstructed. */
+static void note_scan_reply(struct transaction *t, const struct txn_participant *p, bool granted)
+{
+    uint64_t now = t->node->now;
+    if (p->last_effect != TXN_FX_LOCK || !(page_of(buf_bytes(&p->lo)).traits & PAGE_SCANS)) return;
+    if (granted && !t->stall.scanning_since) t->stall.scanning_since = now;
+    if (!granted && now - p->requested_at >= TXN_SCAN_WAIT_MIN) t->stall.scan_rejected = true;
+}
+
 static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply result)
 {
     struct txn_participant *p = &t->part[i];
+    note_scan_reply(t, p, result.status == REPLY_STATUS_OK);
     if (result.status != REPLY_STATUS_OK) {
         transaction_event(t, event_for_error(t, result), i);
     } else if (p->last_effect == TXN_FX_LOCK && result.type == REPLY_TYPE_NIL) {
@@ -475,14 +486,17 @@ static bool lacks_leader(const struct transaction *t)
 }
 
 /* Returns true if the attempt has blocked all writers of some groups, and the next one would
- * probably fail too. That is not so if a split, a merge or a new leader has ended it. A standby's
- * step often stalls once behind readers, and would fall behind if it backed off each time. */
+ * probably fail too. That is not so if an older transaction, a split, a merge or a new leader has
+ * ended it. A standby's step often stalls once behind readers, and would fall behind if it backed
+ * off each time. */
 static bool scan_is_obstructed(const struct transaction *t)
 {
-    if (!t->parts || !t->part[0].scans) return false;
+    if (!t->stall.scanning_since) return false;
+    bool waited = t->stall.stalled || t->stall.scan_rejected;
     bool is_first_of_step =
         t->r->follow_epoch == FOLLOW_STANDBY && !t->tries && !MUTANT(standby_step_backs_off);
-    return (t->tried_epoch == t->node->leader_epoch && !is_first_of_step) || lacks_leader(t);
+    return (waited && t->tried_epoch == t->node->leader_epoch && !is_first_of_step) ||
+           lacks_leader(t);
 }
 
 /* Starts another attempt with the same age, after a random back-off. */
@@ -493,7 +507,8 @@ static struct transaction *start_retry(struct transaction *t)
     struct transaction *next = transaction_new(n, t->kind, t->r);
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
-    if (scan_is_obstructed(t)) wait += SCAN_BACKOFF_FACTOR * (n->now - t->tried_at) / MS;
+    if (scan_is_obstructed(t))
+        wait += SCAN_BACKOFF_FACTOR * (n->now - t->stall.scanning_since) / MS;
     transaction_script_end(t);
     t->r = NULL;
     if (t->trace) txn_trace_retry(t, next);

@@ -100,10 +100,14 @@ struct txn_stall {
     /* time in ns of the last liveness probe to the groups that have not replied to the
      * transaction */
     uint64_t probed_at;
-    uint32_t probes;  /* number of liveness probes still waiting for a reply */
-    uint32_t count;   /* number of this request's attempts that have stalled */
-    bool stalled;     /* this attempt stalled while it waited for `group` */
-    bool locks_first; /* this attempt locks `group` alone before it locks the other groups */
+    uint32_t probes; /* number of liveness probes still waiting for a reply */
+    uint32_t count;  /* number of this request's attempts that have stalled */
+    bool stalled;    /* this attempt stalled while it waited for `group` */
+    /* time in ns at which it first locked all keys of a database in a group; 0 if it has not */
+    uint64_t scanning_since;
+    struct buf first_page; /* the page by which this or an earlier attempt queued for such a lock */
+    bool scan_rejected;    /* a leader has rejected such a lock after a wait */
+    bool locks_first;      /* this attempt locks `group` alone before it locks the other groups */
     uint32_t group;
     struct buf items; /* the encoded locks that the stalled attempt had requested in `group` */
 };
@@ -494,7 +498,8 @@ void transaction_stall_carry_over(struct transaction *t, struct transaction *nex
 /* Avoids holding locks in healthy groups while waiting for an unresponsive one. If the
  * transaction's previous attempt timed out on a group, or a group's leader is unreachable, requests
  * only that group's locks and returns true. Otherwise returns false, and the caller locks all
- * groups at once. Call it after transaction_plan. */
+ * groups at once. The retry of a scan likewise begins with the first group. Call it after
+ * transaction_plan. */
 bool transaction_lock_stalled_first(struct transaction *t);
 /* For a transaction that first locked only a previously unresponsive group: requests the locks of
  * all other groups, now that the first has granted its locks. Returns false if there is nothing

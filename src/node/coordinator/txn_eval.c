@@ -234,13 +234,27 @@ static void fetch_more(struct transaction *t, const struct view *v)
     buf_deinit(&lo), buf_deinit(&hi);
 }
 
-/* A scan from the beginning will probably reach all groups, so their first pages are fetched in
- * parallel. */
+/* Transactions over all keys lock the first group alone, so they queue there and do not abort each
+ * other in the remaining groups. Returns true if the scan has left that queue with this page. */
+static bool has_passed_queue(const struct transaction *t, struct bytes page)
+{
+    const uint32_t *group = t->node->slot_group;
+    SCOPED_BUF start = {0};
+    uint16_t slot = be16_get(page.data);
+    if (page_of(page).traits & PAGE_STARTS_SCAN)
+        return t->stall.scanning_since || MUTANT(scans_do_not_queue);
+    if (!slot || group[slot - 1] != group[0] || group[slot] == group[0]) return false;
+    page_of(page).type->key_at(&start, page, slot);
+    return bytes_equal(buf_bytes(&start), page); /* the first page of the second group */
+}
+
+/* Such a scan will probably reach all remaining groups, so their first pages are
+ * fetched in parallel. */
 static void fetch_first_pages(struct transaction *t, struct bytes first)
 {
     SCOPED_BUF page = {0};
     clear_ranges(t, t->parts);
-    SLOT_RANGE_FOR_EACH (range, t->node, 0, SLOT_COUNT) {
+    SLOT_RANGE_FOR_EACH (range, t->node, be16_get(first.data), SLOT_COUNT) {
         page_of(first).type->key_at(&page, first, range.lo);
         uint32_t part = transaction_plan_scan(t, buf_bytes(&page));
         /* A group that has just been merged may have two ranges, and needs the first. */
@@ -382,7 +396,7 @@ void transaction_fetch_missing(struct transaction *t, const struct view *v)
         transaction_retry(t);
     else if (t->eval.needs_locks)
         (void)transaction_lock_round(t, 0);
-    else if (page.traits & PAGE_STARTS_SCAN &&
+    else if (page.traits & PAGE_SCANS && has_passed_queue(t, buf_bytes(&v->miss.lo)) &&
              (t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX || page.cleared_dbs) &&
              remote_rows_bytes(t->rows) < node_size_limit(t->node, PREFETCH_BYTES_MAX))
         fetch_first_pages(t, buf_bytes(&v->miss.lo));

@@ -6,6 +6,9 @@
  * A command, EXEC or script is retried with its old age. The next attempt first locks the group
  * that stalled it, holding nothing meanwhile, and the other groups afterwards.
  *
+ * Transactions over all keys queue for the first group. A retry of such a transaction does that
+ * before it locks its declared keys, because those ahead of it in the queue would take them away.
+ *
  * The node cannot repeat a transaction opened by BEGIN, so such a transaction may wait for locked
  * keys. It is aborted only if a group does not reply to a probe either. */
 #include "base/mutant.h"
@@ -65,6 +68,9 @@ static void schedule_check(struct transaction *t, const struct txn_participant *
 
 void transaction_stall_on_request(struct transaction *t, uint32_t part)
 {
+    struct bytes row = buf_bytes(&t->part[part].lo);
+    if (!t->stall.first_page.size && page_of(row).traits & PAGE_STARTS_SCAN)
+        buf_append_bytes(&t->stall.first_page, row);
     t->part[part].requested_at = t->node->now;
     if (may_stall(t)) schedule_check(t, &t->part[part]);
 }
@@ -148,6 +154,8 @@ void transaction_stall_tick(struct transaction *t)
 void transaction_stall_carry_over(struct transaction *t, struct transaction *next)
 {
     next->stall.count = t->stall.count;
+    if (!MUTANT(retried_scan_locks_keys_first))
+        buf_move(&next->stall.first_page, &t->stall.first_page);
     if (!t->stall.stalled) return;
     next->stall.locks_first = true;
     next->stall.group = t->stall.group;
@@ -181,11 +189,21 @@ bool transaction_lock_stalled_first(struct transaction *t)
 {
     struct txn_stall *s = &t->stall;
     find_unreachable(t);
+    bool queues = s->first_page.size && (!s->locks_first || s->group == t->node->slot_group[0]);
+    if (queues) {
+        s->locks_first = true;
+        s->group = t->node->slot_group[0];
+    }
     if (!s->locks_first) return false;
     txn_init_interactive(&t->machine);
     txn_grow(&t->machine, t->state, t->parts);
     locks_items(buf_bytes(&s->items), plan_stalled_key, t);
-    transaction_event(t, TXN_EV_LOCK_MORE, transaction_plan_group(t, s->group));
+    uint32_t part = transaction_plan_group(t, s->group);
+    if (queues) {
+        (void)transaction_plan_scan(t, buf_bytes(&s->first_page));
+        buf_append_bytes(&t->part[part].lo, buf_bytes(&s->first_page));
+    }
+    transaction_event(t, TXN_EV_LOCK_MORE, part);
     return true;
 }
 
@@ -193,7 +211,12 @@ bool transaction_lock_others(struct transaction *t)
 {
     if (!t->stall.locks_first) return false;
     t->stall.locks_first = false;
-    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (t->part[i].group != t->stall.group) transaction_event(t, TXN_EV_LOCK_MORE, i);
-    return t->parts > 1;
+    bool any = false;
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++) {
+        /* A request for a page has locked none of the group's keys. */
+        if (t->part[i].group == t->stall.group && !(t->part[i].lo.size && t->items)) continue;
+        any = true;
+        transaction_lock_more(t, i);
+    }
+    return any;
 }

@@ -450,6 +450,8 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
 void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
 
 /* ---- txn_locks.c ---- */
+/* A LOCK for all keys of a database waits at least this long before the leader rejects it. */
+#define TXN_SCAN_WAIT_MIN (200 * MS)
 /* These two functions return the id and the start timestamp (age) for a transaction that begins
  * now. The age is a Lamport timestamp; a smaller value means an older transaction, which wins lock
  * conflicts. */

@@ -9,8 +9,7 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 
-#define SCAN_WAIT_MIN      (200 * MS) /* see scan_gives_up */
-#define SCAN_WAIT_MAX      (2000 * MS)
+#define SCAN_WAIT_MAX      (2000 * MS) /* see scan_is_late */
 #define TXN_PAUSE_DURATION (500 * MS)
 #define AGE_SHIFT          20 /* an age is a time in Unix ms, and a counter of this many bits */
 #define BYPASS_AGE         (100 * MS)   /* see bypass_interactive */
@@ -97,7 +96,7 @@ static bool abort_interactive(struct group *g, uint64_t dbs)
  * blocks the writers of other groups meanwhile. It waits longer for locks that were taken recently.
  * They are about to be released, which takes several round trips between the nodes. That is not so
  * if an interactive transaction holds them, because its client may be idle. */
-static bool scan_gives_up(struct group *g, const struct lock_args *lock, uint64_t arrived_at)
+static bool scan_is_late(struct group *g, const struct lock_args *lock, uint64_t arrived_at)
 {
     uint64_t dbs = lock->page.cleared_dbs | 1ull << lock->page.db;
     uint64_t until = arrived_at + SCAN_WAIT_MAX + node_txn_allowance(g->node);
@@ -105,8 +104,8 @@ static bool scan_gives_up(struct group *g, const struct lock_args *lock, uint64_
         uint64_t due = is_interactive(o) ? 0 : overdue_at(g, o);
         if (!txn_equal(o->id, lock->id) && locks_owner_uses(o, dbs) && due < until) until = due;
     }
-    if (until < arrived_at + SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
-        until = arrived_at + SCAN_WAIT_MIN;
+    if (until < arrived_at + TXN_SCAN_WAIT_MIN || MUTANT(scan_gives_up_early))
+        until = arrived_at + TXN_SCAN_WAIT_MIN;
     return group_due(g, until);
 }
 
@@ -190,6 +189,14 @@ static void observe_ages(struct group *g)
         g->node->replicas.txn_clock = g->locks.newest;
 }
 
+/* A transaction's first scan starts in the first group, and has locked no other group yet. It may
+ * therefore wait there until its deadline. `o` is its owner in this group, or NULL. */
+static bool is_queued_scan(const struct lock_args *lock, const struct lock_owner *o)
+{
+    bool has_scanned = o && (o->dbs.scanned || o->dbs.cleared);
+    return lock->page.traits & PAGE_STARTS_SCAN && !has_scanned && !MUTANT(scans_do_not_queue);
+}
+
 static bool lock_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                          uint64_t arrived_at, struct lock_claim **claim)
 {
@@ -203,14 +210,16 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
     bool may = lock_in_order(g, cmd, a, &lock, claim);
     if (!(lock.page.traits & PAGE_SCANS)) return may;
 
-    bool late = !may && scan_gives_up(g, &lock, arrived_at);
+    bool late = !may && scan_is_late(g, &lock, arrived_at);
     if (late && abort_interactive(g, lock.page.cleared_dbs)) {
         may = lock_in_order(g, cmd, a, &lock, claim);
-        late = !may && scan_gives_up(g, &lock, arrived_at);
+        late = !may && scan_is_late(g, &lock, arrived_at);
     }
-    struct lock_owner *o = late ? locks_find(&g->locks, lock.id) : NULL;
+    if (!late) return may;
+    struct lock_owner *o = locks_find(&g->locks, lock.id);
+    if (is_queued_scan(&lock, o)) return false;
     if (o) locks_drop(&g->locks, o);
-    return may || late; /* the evaluation reports the abort to the coordinator */
+    return true; /* the evaluation reports the abort to the coordinator */
 }
 
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a, uint8_t db,

@@ -429,6 +429,11 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     uint8_t db[2];
     if (!parse_swap(v, a, db, out)) return;
     if (db[0] == db[1]) return reply_ok(out);
+    if (db[0] > db[1]) { /* so that swaps of the same databases queue for the same lock */
+        uint8_t higher = db[0];
+        db[0] = db[1];
+        db[1] = higher;
+    }
     size_t bytes = 0;
     uint64_t keys = 0;
     f->records = true;

@@ -16,7 +16,7 @@ enum page_trait {
     /* It locks all keys of a database in its group, and the coordinator visits the groups in turn.
      */
     PAGE_SCANS = 1 << 0,
-    PAGE_STARTS_SCAN = 1 << 1, /* it is the first page of the first group */
+    PAGE_STARTS_SCAN = 1 << 1, /* the first page of the first group, where scans queue */
     /* The coordinator requests it from all groups at once. It may be computed on a pool thread. */
     PAGE_QUERIES = 1 << 2,
     PAGE_ONE_GROUP = 1 << 3,      /* only the first group is needed after all */

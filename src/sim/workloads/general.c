@@ -18,10 +18,9 @@
 #define SHORT_PIPELINE_MAX   16
 #define TOKENS_KEPT          8 /* recent requests with a token, which may be repeated */
 #define DUMP_BYTES_MAX       4096
-#define LIMIT_BYTES          "20000"            /* maxmemory, in runs with eviction */
-#define DOCUMENT_LIMIT_BYTES "4000"             /* the same in runs with search */
-#define SLOW_STEP_NS         (10 * MILLISECOND) /* one message and one disk write */
-#define HEALTHY_WAIT_MAX     (8 * SECOND)       /* for one reply in a run without faults */
+#define LIMIT_BYTES          "20000"      /* maxmemory, in runs with eviction */
+#define DOCUMENT_LIMIT_BYTES "4000"       /* the same in runs with search */
+#define HEALTHY_WAIT_MAX     (8 * SECOND) /* for one reply in a run without faults */
 /* Reads a key in the selected database and in SERIAL_OTHER_DB. */
 #define FINAL_READ                                                                                 \
     "local r = {} for i = 1, 2 do r[i] = {redis.call('dump', KEYS[1]), "                           \
@@ -146,11 +145,7 @@ static const struct command *draw_focused(struct general *w)
                              {"mset", "mset", "mget", "del", "rename", "incr", "append", "sort"}},
         [FOCUS_SIZE] = {50, {"mset", "mset", "mset", "mset", "set", "rpush", "copy", "del"}},
     };
-    /* On a slow network, these transactions alone are an overload, above all if clients time out
-     * and send more. The checks of progress would then measure the length of the queue. */
-    const struct sim *s = w->pool.s;
-    bool piles_up = !s->fault_free && s->latency_ns + s->write_ns > SLOW_STEP_NS;
-    if (w->focus == FOCUS_KEYSPACE && (s->faults_ended || piles_up)) return NULL;
+    if (w->focus == FOCUS_KEYSPACE && w->pool.s->faults_ended) return NULL;
     if (!chance(w, focuses[w->focus].percent)) return NULL;
     w->grammar.group = w->focus == FOCUS_EXPIRY && chance(w, 50) ? "hash" : "string";
     const struct command *c = command_named(focuses[w->focus].name[draw(w, 0, 7)]);
@@ -355,17 +350,6 @@ static void on_send(void *ctx, struct sim_client *c, uint32_t index)
 
 /* ---- replies ---- */
 
-/* Returns true if the request is a transaction over all groups. */
-static bool locks_keyspace(const struct serial_request *r)
-{
-    for (const struct serial_step *s = r->step; s < r->step + r->steps; s++)
-        for (uint32_t i = 0; r->kind != SERIAL_KEYSPACE && i < s->args.count; i++) {
-            const struct command *c = command_find(&(struct cmd_args){s->args.v + i, 1}, NULL);
-            if (c && c->fanout && c->fanout != CMD_FANOUT_SCATTER && !c->first) return true;
-        }
-    return false;
-}
-
 /* A healthy cluster causes no error when it changes its layout. Only BEGIN and WATCH may have to
  * retry, and a pipelined script with undeclared keys unless pipelines are ordered (G6). */
 static void check_healthy(struct general *w, const struct sim_client *c,
@@ -379,13 +363,7 @@ static void check_healthy(struct general *w, const struct sim_client *c,
     bool retries = bytes_starts_with(raw, "TRYAGAIN") || bytes_starts_with(raw, "CLUSTERDOWN") ||
                    (bytes_starts_with(raw, "TXNABORT") && r->kind != SERIAL_BEGIN);
     bool ordered = sim_has(s, SIM_WITH_ORDER);
-    /* Such transactions exclude each other, and each change of the layout restarts them. */
-    uint64_t waited_ns = world_now(s->w) - w->pipeline[c->id].began_at;
     struct pipeline *p = &w->pipeline[c->id];
-    if (how != OUTCOME_DONE && waited_ns >= HEALTHY_WAIT_MAX && locks_keyspace(r)) {
-        p->cut_off = !raw.size || ordered;
-        return (void)SIM_COUNT(s, general_keyspace_timeouts);
-    }
     if (p->cut_off && how != OUTCOME_DONE && !raw.size) return;
     /* A queue limit of a few ms is an overload even without the overload workload. */
     if (overload_queue_ms(s) && bytes_starts_with(raw, "TRYAGAIN overloaded")) {
