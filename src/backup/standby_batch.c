@@ -20,10 +20,11 @@
 #define RESERVED_PER_MS_BITS 12
 #define RESERVED_MS_MAX      ((1ll << 43) - (1ll << 40))
 
-/* The effects that follow the same number of flushes in their slots. */
+/* The effects between two flushes, in the order in which the flushes first appear in the log. */
 struct segment {
     struct buf effects;
     uint64_t cleared_dbs; /* of the flush that ends the segment; 0 in the last one */
+    uint8_t cleared_slots[SLOT_COUNT / 8]; /* the bit set of the slots that have had that flush */
 };
 
 struct standby_builder {
@@ -38,7 +39,9 @@ struct standby_builder {
     struct standby_batch batch; /* its effects are only the stored transaction rows so far */
     struct segment *segment;
     uint32_t segments;
-    uint32_t segment_of[SLOT_COUNT];
+    /* By slot: the first segment whose flush it has not had, and the one after its latest flush.
+     * They differ only while it has had the flushes of different databases in another order. */
+    uint32_t segment_of[SLOT_COUNT], segment_after[SLOT_COUNT];
     size_t bytes;
 };
 
@@ -80,9 +83,32 @@ const char *standby_builder_error(const struct standby_builder *b)
 
 /* ---- segments ---- */
 
+static bool has_cleared(const struct segment *s, uint16_t slot)
+{
+    return s->cleared_slots[slot / 8] >> slot % 8 & 1;
+}
+
+/* Returns the databases whose flush would undo the effect. */
+static uint64_t dbs_of(const struct effect *e)
+{
+    if (e->op == EFFECT_COUNT) return 1ull << e->db;
+    return e->key.data[2] == KEYS_INDEX_CATALOG ? 1 : keys_database_bit(e->key);
+}
+
+/* Returns the first segment that follows the slot's flushes of the effect's database. */
+static struct segment *segment_for(struct standby_builder *b, uint16_t slot, const struct effect *e)
+{
+    uint32_t at = b->segment_after[slot];
+    for (; at > b->segment_of[slot]; at--) {
+        const struct segment *before = &b->segment[at - 1];
+        if (has_cleared(before, slot) && before->cleared_dbs & dbs_of(e)) break;
+    }
+    return &b->segment[at];
+}
+
 static void put_effect(struct standby_builder *b, uint16_t slot, const struct effect *e)
 {
-    struct buf *out = &b->segment[b->segment_of[slot]].effects;
+    struct buf *out = &segment_for(b, slot, e)->effects;
     size_t before = out->size;
     if (e->op == EFFECT_PUT) effects_put(out, e->key, e->value);
     if (e->op == EFFECT_DEL) effects_del(out, e->key);
@@ -104,15 +130,27 @@ static void add_segment(struct standby_builder *b)
     b->segment[b->segments++] = (struct segment){0};
 }
 
-/* A flush locks all groups, so all slots see the same flushes in the same order. */
+/* All slots have the flushes of one database in the same order, because those exclude each other.
+ * Flushes of different databases can commit at the same time, and then in any order. */
+static void clear_slot(struct standby_builder *b, uint16_t slot, uint64_t dbs)
+{
+    uint32_t at = b->segment_of[slot];
+    for (; at + 1 < b->segments && !MUTANT(standby_orders_all_flushes); at++)
+        if (!has_cleared(&b->segment[at], slot) && b->segment[at].cleared_dbs & dbs) break;
+    if (at + 1 == b->segments) {
+        b->segment[at].cleared_dbs = dbs;
+        add_segment(b);
+    }
+    if (b->segment[at].cleared_dbs != dbs) fail_partial_flush(b);
+    b->segment[at].cleared_slots[slot / 8] |= (uint8_t)(1u << slot % 8);
+    if (b->segment_after[slot] <= at) b->segment_after[slot] = at + 1;
+    while (has_cleared(&b->segment[b->segment_of[slot]], slot)) b->segment_of[slot]++;
+}
+
 static void put_clear(struct standby_builder *b, uint16_t lo, uint16_t hi, uint64_t dbs)
 {
     if (b->is_replay) return effects_clear(&b->segment[0].effects, lo, hi, dbs);
-    for (uint16_t slot = lo; slot < hi; slot++) {
-        uint32_t at = b->segment_of[slot]++;
-        if (at + 1 == b->segments) b->segment[at].cleared_dbs = dbs, add_segment(b);
-        if (b->segment[at].cleared_dbs != dbs) fail_partial_flush(b);
-    }
+    for (uint16_t slot = lo; slot < hi; slot++) clear_slot(b, slot, dbs);
 }
 
 static bool take_batch(struct standby_builder *b, struct standby_batch *out)
@@ -120,7 +158,7 @@ static bool take_batch(struct standby_builder *b, struct standby_batch *out)
     for (uint16_t slot = 0; b->segments > 1 && slot < SLOT_COUNT; slot++) {
         if (b->segment_of[slot] + 1 != b->segments && !MUTANT(standby_widens_flush))
             fail_partial_flush(b);
-        b->segment_of[slot] = 0;
+        b->segment_of[slot] = b->segment_after[slot] = 0;
     }
     *out = b->batch;
     for (struct segment *s = b->segment; s < b->segment + b->segments; s++) {

@@ -275,6 +275,46 @@ static void expect_rejected(struct buf *effects, const char *text)
     standby_builder_free(b);
 }
 
+/* Adds an entry of the group with the lower or upper half of the slots. It flushes database `db` if
+ * `keys` is 0, and otherwise adds that many keys to it. */
+static void add_half(struct standby_builder *b, uint16_t half, uint8_t db, int keys)
+{
+    SCOPED_BUF value = {0};
+    uint16_t lo = half ? SLOT_COUNT / 2 : 0, hi = lo + SLOT_COUNT / 2;
+    entry_value_put_header(&value, 1, 1);
+    if (keys)
+        effects_count_change(&value, (struct key_count){lo, db, keys});
+    else
+        effects_clear(&value, lo, hi, 1ull << db);
+    assert_true(standby_builder_add(b, &(struct log_entry){1, lo, hi, buf_bytes(&value)}));
+}
+
+TEST(groups_may_commit_the_flushes_of_different_databases_in_different_orders)
+{
+    struct standby_builder *b = standby_builder_new(limits, &(struct standby_state){0});
+    struct standby_batch batch;
+    struct effect e;
+    int64_t keys[3] = {0};
+    add_half(b, 0, 1, 0);
+    add_half(b, 0, 1, 1);
+    add_half(b, 0, 2, 2);
+    add_half(b, 1, 2, 0);
+    add_half(b, 1, 2, 4);
+    add_half(b, 1, 1, 8);
+    add_half(b, 0, 2, 0);
+    add_half(b, 1, 1, 0);
+    add_half(b, 1, 1, 16);
+    assert_true(standby_builder_end(b, 1, &batch));
+    for (struct reader r = reader_of(buf_bytes(&batch.effects)); effects_next(&r, &e) == 1;) {
+        if (e.op == EFFECT_COUNT) keys[e.db] += e.delta;
+        if (e.op == EFFECT_CLEAR) keys[__builtin_ctzll(e.dbs)] = 0;
+    }
+    assert_int_equal(keys[1], 1 + 16);
+    assert_int_equal(keys[2], 4);
+    buf_deinit(&batch.effects);
+    standby_builder_free(b);
+}
+
 TEST(entries_that_the_standby_cannot_apply_are_rejected_with_a_remedy)
 {
     struct buf effects = {0}, key = {0}, value = {0};
