@@ -543,6 +543,7 @@ static void expect_to_wait(const char *key, const char *line, int replies, const
 TEST(a_command_waits_for_the_locks_of_every_database_that_it_uses)
 {
     expect_to_wait("a", "MOVE a 2", 1, ":0\r\n");
+    expect_to_wait("a", "SELECT 2\r\nMOVE a 3\r\nSELECT 3\r\nGET a", 2, ":1\r\n" OK ONE("2"));
     expect_to_wait("a", "COPY b a DB 2", 1, ":0\r\n");
     expect_to_wait("a", "BEGIN\r\nMOVE a 2", 2, ":0\r\n");
     expect_to_wait("a", "EVAL \"return redis.call('move','a',2)\" 1 a", 1, ":0\r\n");
@@ -593,6 +594,29 @@ TEST(a_new_leader_restores_the_locks_of_a_prepared_transaction_in_their_database
         assert_int_equal(reply_parse(client_reply(other, &storage)).number, committed);
         cluster_deinit(&c);
     }
+}
+
+/* A write may publish while a transaction on the same name in another database is prepared. */
+TEST(a_write_in_another_database_does_not_make_the_messages_of_a_transaction_late)
+{
+    struct cluster c;
+    SCOPED_BUF storage = {0};
+    cluster_init(&c, 3, 2, 3);
+    struct client *listener = client_open(&c, 0), *k = client_in(&c, 1, 1),
+                  *other = client_in(&c, 2, 2);
+    expect_reply_with(listener, "SUBSCRIBE news", "subscribe");
+    for (uint64_t us = 0; us < 4000; us += 100) {
+        client_sendf(
+            k, "EVAL \"redis.call('mset','a',1,'b',1) redis.call('publish','news',1)\" 2 a b");
+        world_run(c.w, world_now(c.w) + us * 1000, NULL);
+        client_sendf(other,
+                     "EVAL \"redis.call('set',KEYS[1],1) redis.call('publish','news',2)\" 1 %s",
+                     us % 200 ? "a" : "b");
+        client_expect(k, NIL);
+        client_expect(other, NIL);
+        for (int i = 0; i < 2; i++) assert_int_equal(client_reply(listener, &storage).data[0], '*');
+    }
+    cluster_deinit(&c);
 }
 
 TEST_MAIN

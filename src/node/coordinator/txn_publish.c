@@ -30,7 +30,7 @@ void transaction_collect_messages(void *head, struct transaction *member)
 
 static void add_written_key(void *ctx, struct lock_item item)
 {
-    if (item.mode == LOCK_EXCLUSIVE) message_stamp_add_key(ctx, item.key);
+    if (item.mode == LOCK_EXCLUSIVE) message_stamp_add_key(ctx, item.db, item.key);
 }
 
 /* The odd version follows those of the writes in the PREPARE's log entry. */

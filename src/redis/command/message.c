@@ -1,8 +1,9 @@
 /* The encoding of pub/sub messages, PUBLISH and SPUBLISH, and the table rows of all pub/sub
  * commands. */
 #include "redis/command/message.h"
+#include "base/mutant.h"
+#include "shard/key_layout.h"
 #include "base/array.h"
-#include "base/hash.h"
 #include "redis/command/tables.h"
 
 void message_put(struct buf *out, const struct message *n)
@@ -34,9 +35,10 @@ void messages_take_deliverable(struct buf *messages, struct buf *out)
     buf_append_bytes(messages, buf_bytes(&kept));
 }
 
-void message_stamp_add_key(struct buf *keys, struct bytes key)
+void message_stamp_add_key(struct buf *keys, uint8_t db, struct bytes key)
 {
-    if (keys->size < 8 * MESSAGE_STAMP_KEYS_MAX) buf_u64(keys, hash64(key, 0));
+    if (MUTANT(stamp_ignores_database)) db = 0;
+    if (keys->size < 8 * MESSAGE_STAMP_KEYS_MAX) buf_u64(keys, keys_name_hash(db, key));
 }
 
 void message_stamp_put(struct buf *out, const struct message_stamp *s)

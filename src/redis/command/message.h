@@ -76,7 +76,7 @@ struct publisher {
  * nothing if the publisher is unknown. */
 void message_stamp_put_publisher(struct buf *out, struct publisher p);
 /* Appends a key to the `keys` of a stamp, unless they already have MESSAGE_STAMP_KEYS_MAX. */
-void message_stamp_add_key(struct buf *keys, struct bytes key);
+void message_stamp_add_key(struct buf *keys, uint8_t db, struct bytes key);
 void message_stamp_put(struct buf *out, const struct message_stamp *s);
 /* Decodes the next stamp; s->keys points into the input. Returns false at the end, or with r->bad
  * set if the input is malformed. */
