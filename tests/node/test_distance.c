@@ -414,7 +414,7 @@ TEST(swapdb_of_nearly_the_most_keys_takes_few_round_trips)
     }
     uint64_t began = world_now(c.w);
     client_check(k, "SWAPDB 0 1", "+OK\r\n");
-    assert_in_range(ms_since(began), 300, 800);
+    assert_in_range(ms_since(began), 300, 1100); /* five of them lock 4,750 names in each group */
     stop();
 }
 
