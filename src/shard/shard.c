@@ -693,6 +693,7 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     ASSERT(s->next > 0);
     view_begin(v, &src, next_time_ms(s, wall_ms), random, objid_first(s) | s->objects, s->slot_lo,
                s->slot_hi);
+    v->may_lag = v->now_ms < wall_ms && !MUTANT(ttl_counts_from_pinned_time);
     v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->changes.notes = s->derive;
     /* The engine must skip the tombstones of a flush until it has compacted them. */

@@ -285,7 +285,9 @@ struct view {
     struct view_source source;
     int64_t now_ms;
     int64_t wall_ms; /* The node's time of day (node/core/clock.h); 0 after view_begin. */
-    bool may_lag;    /* The node doubts wall_ms, so now_ms may be far behind the time of day. */
+    /* now_ms may be far behind the time of day, because the node doubts wall_ms, or because the
+     * group's time stands still until a database snapshot is proposed. */
+    bool may_lag;
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases; /* The number of databases; the maximum after view_begin. */

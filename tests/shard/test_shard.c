@@ -849,4 +849,37 @@ TEST(a_flush_that_found_the_disk_full_loses_nothing)
     rig_free(r);
 }
 
+static void pin_snapshot(void *ctx, struct view *v)
+{
+    (void)ctx;
+    view_db_snapshot(v, 1, 1000, 0);
+}
+
+/* The key is in one of the first SLOTS slots. */
+static void set_lease(void *ctx, struct view *v)
+{
+    struct rig *r = ctx;
+    struct cmd_args a = {
+        (struct bytes[]){BYTES("psetex"), BYTES("lease403"), BYTES("900"), BYTES("v")}, 4};
+    struct object o;
+    v->wall_ms = r->now_ms; /* as a node does */
+    command_named("psetex")->fn(v, &a, &(struct reply){&r->reply, 2});
+    assert_int_equal(object_get(v, BYTES("lease403"), &o), OBJECT_OK);
+    assert_int_equal(o.expire_ms, r->now_ms + 900);
+}
+
+/* A change of members can delay the proposal for seconds. */
+TEST(a_lifetime_counts_from_the_time_of_day_while_a_snapshot_awaits_its_proposal)
+{
+    struct rig *r = rig_new(1, 0);
+    uint64_t saw;
+    struct shard_task pin = {pin_snapshot, .block = true}, set = {set_lease, r, .block = true};
+    assert_int_equal(shard_evaluate(r->leader.shard, &r->view, &pin, r->now_ms, 0, &saw),
+                     SHARD_DONE);
+    r->now_ms += 3000;
+    assert_int_equal(shard_evaluate(r->leader.shard, &r->view, &set, r->now_ms, 0, &saw),
+                     SHARD_DONE);
+    rig_free(r);
+}
+
 TEST_MAIN
