@@ -54,6 +54,7 @@ struct offload {
     struct reply_barrier barrier;
     uint16_t slot_lo;
     int64_t now_ms;
+    bool may_lag;          /* as in struct view */
     int64_t live_until_ms; /* the data that a read finds live must not expire before this time */
     uint64_t seed;
     size_t reply_bytes_needed;
@@ -441,6 +442,7 @@ bool offload_lock(struct request *r, struct group *g)
     a->id = o->id;
     a->job.holds_locks = true;
     a->now_ms = o->since_ms = g->node->view.now_ms;
+    a->may_lag = g->node->view.may_lag;
     a->watches_valid = g->node->view.watches_unchanged;
     if (MUTANT(write_set_early)) a->after_position = 0;
     return true;
@@ -502,6 +504,7 @@ static void pin_state(struct offload *a, struct group *g)
     a->seed = prng_u64(&g->node->random);
     view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed,
                WRITE_SET_TEMP_ID_MIN, s->slot_lo, s->slot_hi);
+    v->may_lag = a->may_lag;
     a->users = replica_prepare_offload_view(g->node, a->r->user_id, v);
     v->delayed_dbs = node_delayed_dbs(g->node, a->r->db, a->r->more_dbs);
     follow_prepare_view(v, shard_follow_epoch(s), a->r->follow_epoch);
